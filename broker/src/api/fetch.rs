@@ -33,7 +33,7 @@ use super::moving::consumers::note_fetch;
 use super::moving::is_from_mirror;
 use super::moving::refusals::amend_fetch;
 use super::topic_bytes::{TopicBytes, Traffic};
-use crate::log::LogSlice;
+use crate::log::{LogSlice, SlicePlace};
 use crate::replica::error::{PartitionError, ReadFailure};
 use crate::replica::fetch::{FetchAnswer, FetchParams, SessionMetadata};
 use crate::replica::fetch_session::{FetchPartition, FetchReader, FetchedPartition, PartitionKey};
@@ -358,10 +358,9 @@ fn splice(
     };
     let chunk = |piece: Piece| match piece {
         Piece::Bytes(bytes) => Some(Chunk::Bytes(bytes)),
-        Piece::Records(place) => slices.get_mut(place).and_then(Option::take).map(|slice| Chunk::File {
-            file: slice.file,
-            position: slice.position,
-            length: slice.length,
+        Piece::Records(place) => slices.get_mut(place).and_then(Option::take).map(|slice| match slice.place {
+            SlicePlace::File { file, position } => Chunk::File { file, position, length: slice.length },
+            SlicePlace::Memory(bytes) => Chunk::Bytes(bytes),
         }),
     };
     Answer::Chunks(pieces.into_iter().filter_map(chunk).collect())

@@ -86,7 +86,8 @@ async fn look_up(
     let partition = replicas.resolve(key).map_err(|error| error.code())?;
     let query = match wanted.timestamp {
         LATEST => OffsetQuery::Latest,
-        EARLIEST | EARLIEST_LOCAL => OffsetQuery::Earliest,
+        EARLIEST => OffsetQuery::Earliest,
+        EARLIEST_LOCAL => OffsetQuery::EarliestLocal,
         MAX_TIMESTAMP => OffsetQuery::MaxTimestamp,
         // Nothing is ever tiered, nor waits for it.
         LATEST_TIERED | EARLIEST_PENDING_UPLOAD => return Ok(None),

@@ -5,13 +5,27 @@ use std::ops::ControlFlow;
 use common::ids::Offset;
 
 use super::damage::missing::overlap;
-use super::error::LogError;
+use super::error::{LogError, ReadError};
 use super::log::Log;
 use super::segment::transaction_index::AbortedTransaction;
 
 impl Log {
     /// Those with a batch in from..upper, where `upper` is the end of the reader's slice.
     pub fn aborted_transactions(
+        &self,
+        from: Offset,
+        upper: Offset,
+    ) -> Result<Vec<AbortedTransaction>, ReadError> {
+        let Some(evicted) = self.evicted_from(from) else { return Ok(self.aborted_on_disk(from, upper)?) };
+        let mut aborted = self.remote()?.aborted(evicted.start..upper, evicted.end)?;
+        if !aborted.is_complete {
+            aborted.found.extend(self.aborted_on_disk(from, upper)?);
+        }
+        Ok(aborted.found)
+    }
+
+    /// Only those whose marker is on this disk.
+    pub(super) fn aborted_on_disk(
         &self,
         from: Offset,
         upper: Offset,

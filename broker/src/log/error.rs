@@ -8,6 +8,7 @@ use std::sync::Arc;
 use common::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 
 use super::disk;
+use super::not_now::{MayPass, NotNow};
 
 /// The disk, or what is on it, failed. KAFKA_STORAGE_ERROR (a damaged batch met by a reader: CORRUPT_MESSAGE); the
 /// log's directory goes offline unless something merely ran out.
@@ -141,7 +142,19 @@ pub enum ReadError {
     /// OFFSET_OUT_OF_RANGE
     #[error("offset {offset} is outside of {log_start_offset}..={log_end_offset}")]
     OutOfRange { offset: Offset, log_start_offset: Offset, log_end_offset: Offset },
+    /// A Fetch gets no records and no error. Other requests get REQUEST_TIMED_OUT.
+    #[error(transparent)]
+    NotNow(#[from] NotNow),
+    /// CORRUPT_MESSAGE. It says nothing of this disk.
+    #[error("the log in the object store is damaged: {0}")]
+    RemoteDamage(String),
     /// CORRUPT_MESSAGE where a batch is damaged, else KAFKA_STORAGE_ERROR
     #[error(transparent)]
     Storage(#[from] LogError),
+}
+
+impl MayPass for ReadError {
+    fn not_now(&self) -> Option<&NotNow> {
+        if let ReadError::NotNow(not_now) = self { Some(not_now) } else { None }
+    }
 }

@@ -16,6 +16,7 @@ use super::damage::refill::StoredNote;
 use super::epoch_cache::EpochCache;
 use super::error::{AppendError, LogError};
 use super::producer_state::{ActiveProducer, ProducerEntry, ProducerState};
+use super::remote::RemoteLog;
 use super::segment::Segment;
 use super::segment::recent_batches::RecentBatches;
 
@@ -42,6 +43,9 @@ pub struct Log {
     /// By base offset, never empty.
     pub(super) segments: Vec<Segment>,
     pub(super) log_start: i64,
+    /// The segments below this offset are gone on purpose, because the remote tier has their batches. 0 in most logs.
+    pub(super) evicted_end: i64,
+    pub(super) remote: Option<Arc<dyn RemoteLog>>,
     /// Where the log began before refills. Other replicas may still begin there.
     pub(super) undone_starts: Vec<i64>,
     pub(super) log_end: i64,
@@ -108,8 +112,23 @@ impl Log {
         self.config = config;
     }
 
+    /// The first offset of the whole log, wherever its batch is stored.
     pub fn log_start_offset(&self) -> Offset {
         Offset(self.log_start)
+    }
+
+    /// The first offset that this disk serves.
+    pub fn local_start_offset(&self) -> Offset {
+        Offset(self.local_start())
+    }
+
+    pub(super) fn local_start(&self) -> i64 {
+        self.log_start.max(self.evicted_end)
+    }
+
+    /// Whether the log has offsets that are not on this disk.
+    pub fn has_evicted(&self) -> bool {
+        self.log_start < self.evicted_end
     }
 
     /// Whether the log began at `start` before a refill brought older records back.
@@ -132,6 +151,7 @@ impl Log {
         self.recovery.as_deref()
     }
 
+    /// On this disk.
     pub fn size_bytes(&self) -> u64 {
         self.segments.iter().map(Segment::size_bytes).sum()
     }

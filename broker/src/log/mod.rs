@@ -4,6 +4,9 @@
 //! knows nothing of leaders, in-sync replicas or metadata. The caller that holds its lock decides. Batches stay bytes:
 //! they are checked once where they enter, written with one `pwrite`, and read as ranges of files.
 //!
+//! A log has two starts. The *log start* is its first offset, and the *local start* is the first offset on this disk.
+//! Reads of the offsets between them go to a [`RemoteLog`], and may answer [`NotNow`].
+//!
 //! The files of this folder open a log, append to it, read it and apply its retention. The rest is in folders:
 //!
 //! - `segment`: one file of batches, with its indexes.
@@ -30,11 +33,13 @@ mod truncation;
 mod log;
 mod maintenance;
 mod manager;
+mod not_now;
 mod open;
 mod producer_snapshot;
 mod producer_state;
 pub mod proof;
 mod read;
+mod remote;
 mod retention;
 mod segment;
 mod shared_log;
@@ -63,10 +68,12 @@ pub use manager::directory::{LogDirectory, LogDirectoryFailure};
 pub use manager::future::{CopyStep, MoveError, is_movable};
 pub use manager::placement::Disk;
 pub use manager::{FoundLog, LogManager, LogManagerConfig, LogPlacement, PendingCut};
+pub use not_now::{MayPass, NotNow, READ_PATIENCE, patiently, patiently_blocking};
 pub use producer_state::{
     ActiveProducer, BatchContent, ProducerBatch, ProducerEntry, ProducerState, RememberedBatch,
 };
-pub use read::LogSlice;
+pub use read::{LogSlice, SlicePlace};
+pub use remote::{RemoteAborted, RemoteError, RemoteLog};
 pub use retention::Retention;
 pub use segment::transaction_index::AbortedTransaction;
 pub use shared_log::SharedLog;

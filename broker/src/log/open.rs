@@ -121,6 +121,8 @@ impl Log {
             config,
             segments,
             log_start,
+            evicted_end: 0,
+            remote: None,
             undone_starts: manifest.map(|manifest| manifest.undone_starts.clone()).unwrap_or_default(),
             log_end: first,
             gap_start: None,
@@ -201,16 +203,16 @@ impl Log {
             let has_grown = size_bytes > listed.size_bytes && self.segment_end(index) > end;
             if size_bytes != listed.size_bytes
                 && !has_grown
-                && self.log_start < end
+                && self.local_start() < end
                 && end <= self.compacted_end
             {
                 lost.push(listed.offsets.clone());
             }
         }
-        let first = self.segments[0].base_offset();
-        if self.log_start < first {
-            self.segments.insert(0, Segment::new(self.directory.clone(), self.log_start, now_ms));
-            lost.push(self.log_start..first);
+        let (start, first) = (self.local_start(), self.segments[0].base_offset());
+        if start < first {
+            self.segments.insert(0, Segment::new(self.directory.clone(), start, now_ms));
+            lost.push(start..first);
         }
         let note = |offsets: Range<i64>| {
             let (path, reason) =
@@ -223,7 +225,7 @@ impl Log {
 
     fn recall_missing(&mut self, listed: &[Range<i64>]) {
         for range in listed {
-            let range = range.start.max(self.log_start)..range.end.min(self.log_end);
+            let range = range.start.max(self.local_start())..range.end.min(self.log_end);
             // A file from before a cleaning has all offsets, and is still the wrong one.
             if range.start < self.compacted_end || !self.holds_all(&range) {
                 self.add_missing(range);

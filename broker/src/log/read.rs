@@ -1,25 +1,34 @@
-//! Reading: ranges of segment files that hold whole batches. Nothing is copied before `LogSlice::read`.
+//! The one reader of a log. It gives whole batches: a range of a segment file, or below the local start the bytes of the
+//! remote tier. Nothing is copied before `LogSlice::read`.
 
 use std::fs::File;
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
+use std::path::Path;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use common::ids::Offset;
 
 use super::damage::missing::overlap;
+use super::disk;
 use super::error::{LogError, ReadError};
 use super::log::Log;
+use super::remote::Evicted;
 use super::segment::recent_batches::BatchPlace;
 use super::segment::{LOG, MAX_RELATIVE};
 
-/// A range of a segment file: one or more whole batches.
+#[derive(Clone, Debug)]
+pub enum SlicePlace {
+    File { file: Arc<File>, position: u64 },
+    Memory(Bytes),
+}
+
+/// One or more whole batches.
 #[derive(Clone, Debug)]
 pub struct LogSlice {
-    pub file: Arc<File>,
-    pub position: u64,
+    pub place: SlicePlace,
     pub length: usize,
     /// Base offset of the first batch, which may lie below the offset asked for.
     pub first_offset: Offset,
@@ -30,9 +39,31 @@ pub struct LogSlice {
 impl LogSlice {
     /// A copy of its bytes, for those who go through the records.
     pub fn read(&self) -> io::Result<Bytes> {
-        let mut bytes = BytesMut::zeroed(self.length);
-        self.file.read_exact_at(&mut bytes, self.position)?;
-        Ok(bytes.freeze())
+        self.read_with(|file, bytes, position| file.read_exact_at(bytes, position))
+    }
+
+    /// The same with an error that tells damage from a failed disk, and names `path`.
+    pub(super) fn read_in(&self, path: &Path) -> Result<Bytes, LogError> {
+        self.read_with(|file, bytes, position| disk::read_at(file, path, bytes, position))
+    }
+
+    fn read_with<E>(&self, read: impl FnOnce(&File, &mut [u8], u64) -> Result<(), E>) -> Result<Bytes, E> {
+        match &self.place {
+            SlicePlace::Memory(bytes) => Ok(bytes.clone()),
+            SlicePlace::File { file, position } => {
+                let mut bytes = BytesMut::zeroed(self.length);
+                read(file, &mut bytes, *position)?;
+                Ok(bytes.freeze())
+            }
+        }
+    }
+
+    /// Where it begins in its segment. `None`: it comes from the remote tier.
+    pub(super) fn position(&self) -> Option<u64> {
+        match self.place {
+            SlicePlace::File { position, .. } => Some(position),
+            SlicePlace::Memory(_) => None,
+        }
     }
 }
 
@@ -54,6 +85,28 @@ impl Log {
         read
     }
 
+    /// The same for work on this disk's files. Offsets below the local start are out of its range.
+    pub(super) fn read_on_disk(
+        &self,
+        from: Offset,
+        max_bytes: usize,
+        upper: Offset,
+    ) -> Result<Option<LogSlice>, ReadError> {
+        self.check_not_retired()?;
+        if from.0 < self.local_start() {
+            return Err(self.out_of_range(from));
+        }
+        self.read(from, max_bytes, upper, true)
+    }
+
+    fn out_of_range(&self, offset: Offset) -> ReadError {
+        ReadError::OutOfRange {
+            offset,
+            log_start_offset: self.log_start_offset(),
+            log_end_offset: self.log_end_offset(),
+        }
+    }
+
     /// Fails where the reader would take offsets of `missing` for a gap of the cleaner.
     pub(super) fn read_stopping_at(
         &self,
@@ -65,12 +118,14 @@ impl Log {
     ) -> Result<Option<LogSlice>, ReadError> {
         self.check_not_retired()?;
         if from.0 < self.log_start || from.0 > self.log_end {
-            return Err(ReadError::OutOfRange {
-                offset: from,
-                log_start_offset: self.log_start_offset(),
-                log_end_offset: self.log_end_offset(),
-            });
+            return Err(self.out_of_range(from));
         }
+        if let Some(evicted) = self.evicted_from(from)
+            && let Evicted::Read(slice) = self.read_evicted(evicted, max_bytes, upper, min_one_batch)?
+        {
+            return Ok(slice);
+        }
+        let from = from.max(self.local_start_offset());
         let upper = upper.0.min(self.log_end);
         let skip_to = |next: i64| match missing.iter().find(|range| overlap(range, &(from.0..next))) {
             Some(range) => Err(LogError::corrupt(&self.directory, format!("offsets {range:?} are missing"))),
@@ -164,8 +219,7 @@ impl Log {
             }
         }
         Ok(Some(LogSlice {
-            file: segment.file()?,
-            position: first.position,
+            place: SlicePlace::File { file: segment.file()?, position: first.position },
             length: (end - first.position) as usize,
             first_offset: Offset(first.first_offset),
             end_offset: Offset(end_offset),

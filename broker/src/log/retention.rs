@@ -5,6 +5,7 @@ use common::ids::Offset;
 use super::config::LogConfig;
 use super::error::{LogError, ReadError};
 use super::log::Log;
+use super::not_now::patiently_blocking;
 use super::shared_log::SharedLog;
 use super::timestamps::TimeSearch;
 use super::{disk, producer_snapshot};
@@ -53,6 +54,10 @@ impl SharedLog {
     /// How many offsets below `below` retention would keep, if this log had grown to `end`. Blocks, and takes the
     /// log's lock.
     pub fn retained_below(&self, below: Offset, end: Offset, now_ms: i64) -> Result<i64, ReadError> {
+        patiently_blocking(&|| false, || self.count_retained(below, end, now_ms))
+    }
+
+    pub(super) fn count_retained(&self, below: Offset, end: Offset, now_ms: i64) -> Result<i64, ReadError> {
         let log = self.read();
         let (retention, log_start) = (Retention::of(&log.config), log.log_start_offset());
         // The records that this log lacks are taken to be as large as its own.
@@ -76,14 +81,22 @@ impl SharedLog {
 }
 
 impl Log {
-    /// The size of the batches from the one that holds `from` on.
+    /// The size of the batches from the one that holds `from` on, in both tiers. Each batch counts once.
     pub fn bytes_from(&self, from: Offset) -> Result<u64, ReadError> {
+        let evicted_bytes = match self.evicted_from(from) {
+            Some(evicted) => self.remote()?.size_bytes(evicted)?,
+            None => 0,
+        };
+        Ok(evicted_bytes + self.bytes_on_disk_from(from)?)
+    }
+
+    pub(super) fn bytes_on_disk_from(&self, from: Offset) -> Result<u64, ReadError> {
         let end = self.log_end_offset();
-        let Some(first) = self.read(from.max(self.log_start_offset()).min(end), 1, end, true)? else {
+        let Some(first) = self.read_on_disk(from.max(self.local_start_offset()).min(end), 1, end)? else {
             return Ok(0);
         };
         let segments = &self.segments[self.segment_for(first.first_offset.0)..];
-        Ok(segments.iter().map(|segment| segment.size_bytes()).sum::<u64>().saturating_sub(first.position))
+        Ok(segments.iter().map(|segment| segment.size_bytes()).sum::<u64>().saturating_sub(first.position().unwrap_or(0)))
     }
 
     /// Deletes what the topic's retention gives up, oldest first and never above the high watermark.

@@ -37,7 +37,7 @@ impl SharedLog {
             // After another crash, the old checkpoint would cover new records that no synchronous copy has confirmed.
             directory.high_watermark_moved.store(true, Ordering::Relaxed);
         }
-        let high_watermark = high_watermark.clamp(log.log_start_offset(), log.log_end_offset());
+        let high_watermark = high_watermark.clamp(log.local_start_offset(), log.log_end_offset());
         log.topic_record = Some(topic_record);
         log.note_high_watermark(high_watermark);
         SharedLog {

@@ -3,14 +3,15 @@
 use std::ops::{ControlFlow, Deref};
 use std::path::PathBuf;
 
+use bytes::Bytes;
 use common::ids::{LeaderEpoch, Offset};
-use protocol::record_batch::{BatchHeader, HEADER_BYTES, TimestampType};
+use protocol::record_batch::{BatchHeader, HEADER_BYTES, TimestampType, batches};
 
 use super::batch::compression::UNPACKED_CEILING_BYTES;
 use super::batch::record_walk::{WalkError, walk_records};
-use super::disk;
-use super::error::LogError;
+use super::error::{LogError, ReadError};
 use super::log::Log;
+use super::read::{LogSlice, SlicePlace};
 use super::segment::scanner::SWEEP_BYTES;
 use super::segment::{LOG, Segment};
 
@@ -71,10 +72,17 @@ pub struct TimeSearch {
 /// A batch whose header claims the wanted time.
 struct Candidate {
     path: PathBuf,
-    position: u64,
+    place: SlicePlace,
     header: BatchHeader,
     timestamp_ms: i64,
     log_start: i64,
+}
+
+enum Look {
+    At(Candidate),
+    /// The search has passed some evicted batches.
+    Further,
+    Nothing,
 }
 
 impl TimeSearch {
@@ -94,18 +102,22 @@ impl TimeSearch {
         log: impl Deref<Target = Log>,
         effort: Effort,
         budget: &mut SearchBudget,
-    ) -> Result<TimeStep, LogError> {
+    ) -> Result<TimeStep, ReadError> {
         if self.truncations != log.truncations() {
             (self.from, self.truncations) = (0, log.truncations());
         }
-        let Some((segment, batch)) = self.next_candidate(&log)? else { return Ok(TimeStep::Done(None)) };
+        let batch = match self.look_at_evicted(&log)? {
+            Look::At(batch) => Some(batch),
+            Look::Further => return Ok(TimeStep::Again(Effort::Light)),
+            Look::Nothing => self.next_candidate(&log)?,
+        };
+        let Some(batch) = batch else { return Ok(TimeStep::Done(None)) };
         let is_light = effort == Effort::Light;
         let heavier = if budget.is_spent() { TimeStep::OverBudget } else { TimeStep::Again(Effort::Heavy) };
         if is_light && batch.header.size_bytes() > LIGHT_BYTES {
             return Ok(heavier);
         }
-        let mut bytes = vec![0; batch.header.size_bytes()];
-        disk::read_at(&*segment.file()?, &batch.path, &mut bytes, batch.position)?;
+        let bytes = batch.read()?;
         drop(log);
 
         let compression = batch.header.compression().map_err(|error| batch.corrupt(&error))?;
@@ -138,7 +150,7 @@ impl TimeSearch {
     pub fn finish<L: Deref<Target = Log>>(
         mut self,
         log: impl Fn() -> L,
-    ) -> Result<Option<TimestampedOffset>, LogError> {
+    ) -> Result<Option<TimestampedOffset>, ReadError> {
         let mut budget = SearchBudget::default();
         loop {
             match self.step(log(), Effort::Heavy, &mut budget)? {
@@ -146,13 +158,44 @@ impl TimeSearch {
                 TimeStep::Again(_) => {}
                 TimeStep::OverBudget => {
                     let reason = "too many batches claim a time that none of their records has";
-                    return Err(LogError::corrupt(&log().directory, reason));
+                    return Err(LogError::corrupt(&log().directory, reason).into());
                 }
             }
         }
     }
 
-    fn next_candidate<'a>(&self, log: &'a Log) -> Result<Option<(&'a Segment, Candidate)>, LogError> {
+    fn look_at_evicted(&mut self, log: &Log) -> Result<Look, ReadError> {
+        let Some(evicted) = log.evicted_from(Offset(self.from)) else { return Ok(Look::Nothing) };
+        let remote = log.remote()?;
+        if self.timestamp_ms.is_none() {
+            let on_disk = greatest_timestamp(&log.segments)?.map(|(timestamp_ms, _)| timestamp_ms);
+            self.timestamp_ms = remote.newest_ms(evicted.clone())?.filter(|newest| Some(*newest) >= on_disk);
+        }
+        let Some(timestamp_ms) = self.timestamp_ms else { return Ok(Look::Nothing) };
+        let bytes = match remote.first_reaching(timestamp_ms, evicted.clone())? {
+            Some(first) => log.evicted_batches(first.max(evicted.start)..evicted.end, LIGHT_BYTES)?,
+            None => None,
+        };
+        let Some(bytes) = bytes else {
+            self.from = evicted.end.0;
+            return Ok(Look::Nothing);
+        };
+        for batch in batches(&bytes).map_while(Result::ok) {
+            if claims(&batch.header, timestamp_ms) {
+                return Ok(Look::At(Candidate {
+                    path: PathBuf::new(),
+                    place: SlicePlace::Memory(bytes.slice_ref(batch.bytes)),
+                    header: batch.header,
+                    timestamp_ms,
+                    log_start: log.log_start,
+                }));
+            }
+            self.from = batch.header.next_offset();
+        }
+        Ok(Look::Further)
+    }
+
+    fn next_candidate(&self, log: &Log) -> Result<Option<Candidate>, LogError> {
         let log_start = log.log_start;
         let mut segments = &log.segments[log.segment_for(log_start)..];
         let timestamp_ms = match self.timestamp_ms {
@@ -179,22 +222,19 @@ impl TimeSearch {
             }
             let mut scanner = segment.scanner(start, SWEEP_BYTES)?;
             while let Some((position, header)) = scanner.next()? {
-                // Markers are no records. A batch that a cleaner has emptied keeps its time.
-                if header.max_timestamp >= timestamp_ms
-                    && header.last_offset() >= log_start.max(self.from)
-                    && !header.is_control()
-                    && header.records_count != 0
-                {
-                    let path = segment.path(LOG);
-                    return Ok(Some((
-                        segment,
-                        Candidate { path, position, header, timestamp_ms, log_start },
-                    )));
+                if claims(&header, timestamp_ms) && header.last_offset() >= log_start.max(self.from) {
+                    let (path, place) = (segment.path(LOG), SlicePlace::File { file: segment.file()?, position });
+                    return Ok(Some(Candidate { path, place, header, timestamp_ms, log_start }));
                 }
             }
         }
         Ok(None)
     }
+}
+
+/// Markers are no records. A batch that a cleaner has emptied keeps its time.
+fn claims(header: &BatchHeader, timestamp_ms: i64) -> bool {
+    header.max_timestamp >= timestamp_ms && !header.is_control() && header.records_count != 0
 }
 
 /// With the index of the first segment that holds it.
@@ -230,7 +270,24 @@ impl Candidate {
         })
     }
 
-    fn corrupt(&self, error: &dyn std::fmt::Display) -> LogError {
-        LogError::corrupt(&self.path, format!("at byte {}: {error}", self.position))
+    fn read(&self) -> Result<Bytes, LogError> {
+        let slice = LogSlice {
+            place: self.place.clone(),
+            length: self.header.size_bytes(),
+            first_offset: Offset(self.header.base_offset),
+            end_offset: Offset(self.header.next_offset()),
+        };
+        slice.read_in(&self.path)
+    }
+
+    fn corrupt(&self, error: &dyn std::fmt::Display) -> ReadError {
+        match self.place {
+            SlicePlace::File { position, .. } => {
+                LogError::corrupt(&self.path, format!("at byte {position}: {error}")).into()
+            }
+            SlicePlace::Memory(_) => {
+                ReadError::RemoteDamage(format!("at offset {}: {error}", self.header.base_offset))
+            }
+        }
     }
 }

@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 use super::record::{StateEpoch, StateKey, StateRecord};
 use super::state::FailureReason;
 use crate::log::refill::MissedCleaning;
-use crate::log::{BatchMark, LogRange, Unended};
+use crate::log::{BatchMark, LogRange, MayPass, NotNow, Unended};
 use crate::replica::repair::MirrorSource;
 use common::client::{NodeIdentity, Security};
 
@@ -87,12 +87,20 @@ pub enum MirrorAppendError {
     Storage(String),
 }
 
-#[derive(Clone, Debug, Error, PartialEq, Eq)]
+#[derive(Clone, Debug, Error)]
 pub enum LocalReadError {
     #[error("offset is out of range")]
     OutOfRange,
+    #[error(transparent)]
+    NotNow(NotNow),
     #[error("{0}")]
     Storage(String),
+}
+
+impl MayPass for LocalReadError {
+    fn not_now(&self) -> Option<&NotNow> {
+        if let LocalReadError::NotNow(not_now) = self { Some(not_now) } else { None }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq)]

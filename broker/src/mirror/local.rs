@@ -128,7 +128,7 @@ impl LocalPartition for Partition {
     }
 
     fn marks(&self, from: Offset, most: usize) -> Result<Vec<BatchMark>, LocalReadError> {
-        Partition::marks_from(self, from, most).map_err(|error| LocalReadError::Storage(error.to_string()))
+        Partition::marks_from(self, from, most).map_err(|error| not_read(error.into()))
     }
 
     fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
@@ -163,16 +163,21 @@ impl LocalPartition for Partition {
     }
 
     fn read(&self, from: Offset, upper: Offset, max_bytes: usize) -> Result<Bytes, LocalReadError> {
-        let found = self.replicated_batches(from, max_bytes).map_err(|error| match error {
-            ReadFailure::OutOfRange { .. } => LocalReadError::OutOfRange,
-            error => LocalReadError::Storage(error.to_string()),
-        })?;
+        let found = self.replicated_batches(from, max_bytes).map_err(not_read)?;
         match found {
             Some(slice) if slice.first_offset < upper => {
                 slice.read().map_err(|error| LocalReadError::Storage(error.to_string()))
             }
             _ => Ok(Bytes::new()),
         }
+    }
+}
+
+fn not_read(failure: ReadFailure) -> LocalReadError {
+    match failure {
+        ReadFailure::OutOfRange { .. } => LocalReadError::OutOfRange,
+        ReadFailure::NotNow(not_now) => LocalReadError::NotNow(not_now),
+        failure => LocalReadError::Storage(failure.to_string()),
     }
 }
 

@@ -10,7 +10,7 @@ use super::comparison::{Comparison, LeaderBatches};
 use super::error::ReadFailure;
 use super::partition::{Inner, Partition};
 use super::state::{ReplicaEvent, Role};
-use crate::log::{BatchMark, Log, LogError, LogRange, MARKS_AT_ONCE, SharedLog};
+use crate::log::{BatchMark, Log, LogError, LogRange, MARKS_AT_ONCE, ReadError, SharedLog};
 
 /// What the fetcher does with a partition that compares.
 pub enum Compared {
@@ -64,7 +64,7 @@ impl Partition {
             comparison.answered(range_of(&log), answer, |from| log.marks_from(from, MARKS_AT_ONCE))
         };
         let hole = inner.log.read().first_missing_range();
-        if let (Err(LogError::Corrupt { .. }), Some(hole)) = (&compared, hole) {
+        if let (Err(ReadError::Storage(LogError::Corrupt { .. })), Some(hole)) = (&compared, hole) {
             // The search has come down to damage. The follower keeps what lies below, and compares again.
             if self.has_tried_to_save(&mut inner, hole.end)
                 && let Err(error) = self.cut_to_agreement(&mut inner, hole.start)
@@ -81,7 +81,9 @@ impl Partition {
                 Ok(()) => Compared::Agrees { log: inner.log.clone(), cut },
                 Err(error) => self.comparison_failed(&mut inner, &error),
             },
-            Err(error) => self.comparison_failed(&mut inner, &error),
+            Err(ReadError::Storage(error)) => self.comparison_failed(&mut inner, &error),
+            // What cannot be read is no difference, and says nothing of this disk.
+            Err(ReadError::NotNow(_) | ReadError::RemoteDamage(_) | ReadError::OutOfRange { .. }) => Compared::Pause,
         }
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use common::ids::*;
 use protocol::ErrorCode;
 
-use crate::log::{AppendError, LogError, ReadError};
+use crate::log::{AppendError, LogError, MayPass, NotNow, ReadError};
 
 /// Checks that every access by epoch and role makes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -146,6 +146,11 @@ pub enum ReadFailure {
     Denied,
     #[error("too many batches claim a time that none of their records has")]
     OverBudget,
+    /// The records exist. The reader waits or asks again, and concludes nothing.
+    #[error(transparent)]
+    NotNow(NotNow),
+    #[error("the log in the object store is damaged: {0}")]
+    RemoteDamage(String),
     #[error(transparent)]
     Storage(LogError),
 }
@@ -158,10 +163,18 @@ impl ReadFailure {
             ReadFailure::Denied => ErrorCode::TopicAuthorizationFailed,
             ReadFailure::OverBudget => ErrorCode::PolicyViolation,
             ReadFailure::OffsetNotAvailable => ErrorCode::OffsetNotAvailable,
+            ReadFailure::NotNow(_) => ErrorCode::RequestTimedOut,
+            ReadFailure::RemoteDamage(_) => ErrorCode::CorruptMessage,
             // A batch that is damaged on the disk: the others are well (Kafka's CorruptRecordException).
             ReadFailure::Storage(LogError::Corrupt { .. }) => ErrorCode::CorruptMessage,
             ReadFailure::Storage(_) => ErrorCode::KafkaStorageError,
         }
+    }
+}
+
+impl MayPass for ReadFailure {
+    fn not_now(&self) -> Option<&NotNow> {
+        if let ReadFailure::NotNow(not_now) = self { Some(not_now) } else { None }
     }
 }
 
@@ -171,6 +184,8 @@ impl From<ReadError> for ReadFailure {
             ReadError::OutOfRange { offset, log_start_offset, log_end_offset } => {
                 ReadFailure::OutOfRange { offset, log_start_offset, log_end_offset }
             }
+            ReadError::NotNow(not_now) => ReadFailure::NotNow(not_now),
+            ReadError::RemoteDamage(why) => ReadFailure::RemoteDamage(why),
             ReadError::Storage(error) => ReadFailure::Storage(error),
         }
     }

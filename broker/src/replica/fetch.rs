@@ -166,6 +166,9 @@ impl ReplicaManager {
                 if let Some(wait_ms) = fetched.throttled_ms() {
                     gathered.throttle(slot, wait_ms);
                 }
+                if let Some(not_now) = fetched.result.as_ref().ok().and_then(|read| read.not_now.as_ref()) {
+                    gathered.delay(slot, not_now);
+                }
                 is_ready |= fetched.is_urgent();
                 if tells_news && set.has_news(slot, &fetched) {
                     gathered.news();
@@ -186,6 +189,7 @@ impl ReplicaManager {
             watch.keep(*slot);
         }
         gathered.keep_throttled(watch);
+        gathered.keep_delayed(watch);
         let mut partitions = Vec::with_capacity(gathered.fetched.len());
         context.with(|set| {
             for (slot, fetched) in gathered.fetched {

@@ -236,7 +236,7 @@ impl FetchSet {
             min_one_batch,
         };
         let mut result = match &known.partition {
-            Some(partition) => partition.read(&request),
+            Some(partition) => partition.read_for_fetch(&request),
             None => Err(PartitionError::UnknownTopicOrPartition.into()),
         };
         if let Err(ReadFailure::Partition(_)) = result {
@@ -246,7 +246,7 @@ impl FetchSet {
                 if is_new && self.registered {
                     found.watch(&self.watch, slot, self.interest, None);
                 }
-                let read = found.read(&request);
+                let read = found.read_for_fetch(&request);
                 known.partition = Some(found);
                 read
             });

@@ -1,12 +1,14 @@
 //! The answer of a fetch while the fetch waits for more records.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
+use futures::future::{BoxFuture, select_all};
 use tokio::time::{Instant, sleep_until};
 
 use super::fetch_session::FetchedPartition;
 use super::purgatory::{FetchWatch, Pending};
+use crate::log::NotNow;
 
 /// How long a new high watermark waits for records that a follower is sent anyway. At a busy leader they
 /// come within it, and each append costs a follower one fetch instead of two.
@@ -21,6 +23,8 @@ pub(super) struct Gathered {
     /// Held back by a throttle until then.
     throttled: Vec<u32>,
     unthrottled_at: Option<Instant>,
+    /// The slots whose records are on their way from the remote tier.
+    delayed: BTreeMap<u32, NotNow>,
     /// There is something to tell that waits for records until then.
     news_due_at: Option<Instant>,
     pub(super) bytes: usize,
@@ -37,6 +41,10 @@ impl Gathered {
         self.throttled.push(slot);
     }
 
+    pub(super) fn delay(&mut self, slot: u32, not_now: &NotNow) {
+        self.delayed.insert(slot, not_now.clone());
+    }
+
     pub(super) fn news(&mut self) {
         self.news_due_at.get_or_insert_with(|| Instant::now() + NEWS_PATIENCE);
     }
@@ -47,6 +55,7 @@ impl Gathered {
 
     /// Until another look is worth while.
     pub(super) async fn wait(&mut self, watch: &FetchWatch, deadline: Instant) {
+        let mut delay = self.first_delay();
         loop {
             let unthrottled_at = self.unthrottled_at.unwrap_or(deadline);
             let wake_at = deadline.min(unthrottled_at).min(self.news_due_at.unwrap_or(deadline));
@@ -57,6 +66,9 @@ impl Gathered {
                     Pending::News => self.news(),
                     Pending::Nothing => {}
                 },
+                () = async { if let Some(delay) = &mut delay { delay.await } }, if !self.delayed.is_empty() => {
+                    return self.keep_delayed(watch);
+                }
                 () = sleep_until(wake_at) => {
                     if Instant::now() >= unthrottled_at {
                         self.keep_throttled(watch);
@@ -65,6 +77,22 @@ impl Gathered {
                 }
             }
         }
+    }
+
+    /// Resolves when one of the delayed slots is worth another look.
+    fn first_delay(&self) -> Option<BoxFuture<'static, ()>> {
+        if self.delayed.is_empty() {
+            return None;
+        }
+        let first = select_all(self.delayed.values().map(NotNow::passed));
+        Some(Box::pin(async move {
+            first.await;
+        }))
+    }
+
+    /// Queues them for another look.
+    pub(super) fn keep_delayed(&mut self, watch: &FetchWatch) {
+        std::mem::take(&mut self.delayed).into_keys().for_each(|slot| watch.keep(slot));
     }
 
     /// Queues them for another look.

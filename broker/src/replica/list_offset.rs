@@ -10,12 +10,13 @@ use super::error::ReadFailure;
 use super::partition::Partition;
 use super::read::Isolation;
 use super::state::LeaderState;
-use crate::log::{Effort, SearchBudget, TimeSearch, TimeStep, TimestampedOffset};
+use crate::log::{Effort, READ_PATIENCE, SearchBudget, TimeSearch, TimeStep, TimestampedOffset};
 use crate::unpacking::aside;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetQuery {
     Earliest,
+    EarliestLocal,
     Latest,
     MaxTimestamp,
     Timestamp(i64),
@@ -25,11 +26,14 @@ pub enum OffsetQuery {
 pub struct ListLimits {
     budget: SearchBudget,
     busy_since: Instant,
+    /// So long the searches wait for the remote tier.
+    waits_until: Instant,
 }
 
 impl Default for ListLimits {
     fn default() -> ListLimits {
-        ListLimits { budget: SearchBudget::default(), busy_since: Instant::now() }
+        let now = Instant::now();
+        ListLimits { budget: SearchBudget::default(), busy_since: now, waits_until: now + READ_PATIENCE }
     }
 }
 
@@ -72,10 +76,14 @@ impl Partition {
                 }
             };
             limits.budget = listing.budget;
-            match step? {
-                TimeStep::Done(found) => return Ok(found),
-                TimeStep::Again(next) => effort = next,
-                TimeStep::OverBudget => return Err(ReadFailure::OverBudget),
+            match step {
+                Ok(TimeStep::Done(found)) => return Ok(found),
+                Ok(TimeStep::Again(next)) => effort = next,
+                Ok(TimeStep::OverBudget) => return Err(ReadFailure::OverBudget),
+                Err(ReadFailure::NotNow(not_now)) if Instant::now() < limits.waits_until => {
+                    not_now.passed().await;
+                }
+                Err(failure) => return Err(failure),
             }
         }
     }
@@ -105,6 +113,9 @@ impl Partition {
         };
         match listing.query {
             OffsetQuery::Earliest => untimed(log.log_start_offset(), log.epoch_at(log.log_start_offset())),
+            OffsetQuery::EarliestLocal => {
+                untimed(log.local_start_offset(), log.epoch_at(log.local_start_offset()))
+            }
             OffsetQuery::Latest if is_known => untimed(last_fetchable, log.latest_epoch()),
             OffsetQuery::Latest => Err(ReadFailure::OffsetNotAvailable),
             OffsetQuery::MaxTimestamp | OffsetQuery::Timestamp(_) => {

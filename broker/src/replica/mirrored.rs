@@ -11,7 +11,7 @@ use super::error::{MirrorAppendError, PartitionError};
 use super::fetcher::fetch_state::epoch_above;
 use super::partition::{Inner, Partition};
 use super::state::ReplicaEvent;
-use crate::log::{AppendError, AppendInfo, BatchMark, LogConfig, LogError, LogRange, SharedLog};
+use crate::log::{AppendError, AppendInfo, BatchMark, LogConfig, LogError, LogRange, ReadError, SharedLog};
 
 impl Partition {
     /// The configuration of its log, and whether that was ever compacted.
@@ -60,7 +60,7 @@ impl Partition {
     }
 
     /// Headers of its batches, for a comparison with another log (`Log::marks_from`).
-    pub fn marks_from(&self, from: Offset, most: usize) -> Result<Vec<BatchMark>, LogError> {
+    pub fn marks_from(&self, from: Offset, most: usize) -> Result<Vec<BatchMark>, ReadError> {
         self.lock().log.read().marks_from(from, most)
     }
 

@@ -10,7 +10,7 @@ use super::read_replica::nearest;
 use super::state::{FollowerFetch, ReplicaEvent};
 use crate::log::Difference;
 use crate::log::refill::MissedCleaning;
-use crate::log::{AbortedTransaction, ActiveProducer, LogSlice, SharedLog};
+use crate::log::{AbortedTransaction, ActiveProducer, Log, LogSlice, NotNow, ReadError, SharedLog};
 use crate::replica::fetcher::fetch_state::DivergingEpoch;
 
 /// How far a consumer sees.
@@ -73,6 +73,8 @@ pub struct ReadResult {
     pub throttled_ms: Option<u64>,
     /// Records wait, but the answer has no room for their first batch.
     pub(super) lacks_room: bool,
+    /// Only for a Fetch. Every other reader gets `ReadFailure::NotNow`.
+    pub(super) not_now: Option<NotNow>,
     /// Of the partition at this read: tells a watch whether anything came between.
     pub(super) version: u64,
 }
@@ -93,6 +95,15 @@ impl Partition {
     /// asks the leader (as Kafka does it). A follower's fetch tells the state how far it is, before it is answered:
     /// so the answer carries the high watermark that this very fetch may have moved.
     pub fn read(&self, request: &ReadRequest<'_>) -> Result<ReadResult, ReadFailure> {
+        let mut result = self.read_for_fetch(request)?;
+        match result.not_now.take() {
+            Some(not_now) => Err(ReadFailure::NotNow(not_now)),
+            None => Ok(result),
+        }
+    }
+
+    /// Kafka's protocol says "not now" with an answer that has the partition's offsets, no error and no records.
+    pub(super) fn read_for_fetch(&self, request: &ReadRequest<'_>) -> Result<ReadResult, ReadFailure> {
         let mut inner = self.lock();
         let result = self.read_locked(&mut inner, request);
         result.inspect_err(|failure| self.read_failed(&inner.log, failure))
@@ -164,19 +175,19 @@ impl Partition {
         // A full answer only checks the offset, and touches no file.
         let until =
             if request.max_bytes == 0 && !request.min_one_batch { request.fetch_offset } else { upper };
-        result.records = log.read(request.fetch_offset, request.max_bytes, until, request.min_one_batch)?;
+        if let Reader::Consumer(Isolation::ReadCommitted) = request.reader {
+            result.aborted = Some(Vec::new());
+        }
+        match read_records(&log, request, until, &mut result) {
+            Err(ReadError::NotNow(not_now)) => return Ok(ReadResult { not_now: Some(not_now), ..result }),
+            other => other?,
+        }
         let may_share_fault = inner.mirroring || matches!(request.reader, Reader::Follower { .. });
         result.missed = inner.missed_cleaning(&log).filter(|missed| {
             (request.fetch_offset < missed.below && !result.is_empty())
                 || (missed.is_verified && may_share_fault)
         });
         result.lacks_room = result.is_empty() && !request.min_one_batch && request.fetch_offset < upper;
-        if let Reader::Consumer(Isolation::ReadCommitted) = request.reader {
-            result.aborted = Some(match &result.records {
-                Some(records) => log.aborted_transactions(request.fetch_offset, records.end_offset)?,
-                None => Vec::new(),
-            });
-        }
         if inner.leader_throttled && matches!(request.reader, Reader::Follower { .. }) {
             let now_ms = self.context.clock.monotonic_ms();
             self.context.leader_throttle.lock().record(result.len(), now_ms);
@@ -295,6 +306,21 @@ impl Partition {
     }
 }
 
+/// If `result` wants aborted transactions, it gets records only together with them.
+fn read_records(
+    log: &Log,
+    request: &ReadRequest<'_>,
+    until: Offset,
+    result: &mut ReadResult,
+) -> Result<(), ReadError> {
+    let records = log.read(request.fetch_offset, request.max_bytes, until, request.min_one_batch)?;
+    if let (Some(records), Some(aborted)) = (&records, &mut result.aborted) {
+        *aborted = log.aborted_transactions(request.fetch_offset, records.end_offset)?;
+    }
+    result.records = records;
+    Ok(())
+}
+
 /// Where the reader's log parts from ours.
 fn diverging(inner: &Inner, request: &ReadRequest<'_>) -> Result<Option<DivergingEpoch>, ReadFailure> {
     let log = inner.log.read();
@@ -340,6 +366,7 @@ fn position(inner: &Inner, request: &ReadRequest<'_>) -> ReadResult {
         difference: log.difference(),
         throttled_ms: None,
         lacks_room: false,
+        not_now: None,
         version: inner.version,
     }
 }

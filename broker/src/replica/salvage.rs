@@ -75,7 +75,7 @@ impl Partition {
         if !inner.log.read().doubts_cuts() {
             return Ok(None);
         }
-        let tail = Tail::behind(&inner.log, cut);
+        let tail = Tail::on_disk_behind(&inner.log, cut);
         if !tail.goes() {
             return Ok(None);
         }
@@ -95,7 +95,7 @@ impl Partition {
             }
             return is_over;
         }
-        let tail = Tail::behind(&inner.log, target);
+        let tail = Tail::on_disk_behind(&inner.log, target);
         if !tail.goes() {
             return true;
         }

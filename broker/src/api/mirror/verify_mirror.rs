@@ -20,7 +20,7 @@ use tokio::sync::OnceCell;
 use tracing::warn;
 
 use crate::api::BrokerContext;
-use crate::log::Retention;
+use crate::log::{ReadError, Retention, patiently};
 use crate::mirror::Mirroring;
 use crate::mirror::deps::LocalPartition;
 use crate::mirror::source::SourceClient;
@@ -153,7 +153,11 @@ impl Run<'_> {
             retention: Some(Retention::of(&config)),
         };
         let now_ms = self.mirroring.clock.now_ms();
-        let bytes = local.shared_log().read().bytes_from(Offset::ZERO).unwrap_or(0);
+        let log = local.shared_log();
+        let bytes = match patiently(|| log.read().bytes_from(Offset::ZERO)).await {
+            Err(ReadError::NotNow(why)) => return refused(index, ErrorCode::RequestTimedOut, why.to_string()),
+            counted => counted.unwrap_or(0),
+        };
         let expected = |retention: Option<Retention>| match release {
             Some(_) => Expected::FromItsOwnStart,
             None => Expected::of(retention.unwrap_or_default(), bytes, now_ms),

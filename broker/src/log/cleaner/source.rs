@@ -175,7 +175,7 @@ impl Log {
             directory: self.directory.clone(),
             config: self.config.clone(),
             next_bases,
-            aborted: self.aborted_transactions(Offset(first), Offset(plan.first_uncleanable))?,
+            aborted: self.aborted_on_disk(Offset(first), Offset(plan.first_uncleanable))?,
             rules: CleaningRules {
                 last_records: self.producers.last_records(),
                 upper_bound: plan.first_uncleanable,

@@ -38,7 +38,7 @@ fn insert(ranges: &mut Vec<Range<i64>>, mut new: Range<i64>) -> bool {
 }
 
 impl Log {
-    /// The lowest offsets at or above the log start that this log has lost, or cannot read.
+    /// The lowest offsets at or above the local start that this log has lost, or cannot read.
     pub fn first_missing_range(&self) -> Option<Range<Offset>> {
         self.missing_ranges().first().map(|range| Offset(range.start)..Offset(range.end))
     }
@@ -50,7 +50,7 @@ impl Log {
 
     /// Ascending. A whole log allocates nothing.
     pub(in crate::log) fn missing_ranges(&self) -> Vec<Range<i64>> {
-        let inside = |range: &Range<i64>| range.start.max(self.log_start)..range.end.min(self.log_end);
+        let inside = |range: &Range<i64>| range.start.max(self.local_start())..range.end.min(self.log_end);
         self.missing.lock().iter().map(inside).filter(|range| !range.is_empty()).collect()
     }
 
@@ -65,7 +65,7 @@ impl Log {
 
     /// In a log that is in use.
     pub(in crate::log) fn report_missing(&self, range: Range<i64>, error: &LogError) {
-        let range = range.start.max(self.log_start)..range.end;
+        let range = range.start.max(self.local_start())..range.end;
         if !insert(&mut self.missing.lock(), range.clone()) {
             return;
         }

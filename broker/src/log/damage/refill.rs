@@ -118,7 +118,7 @@ impl Log {
             // If the epochs were rebuilt from the batches, an epoch that began in a hole is unknown.
             let fits = |epoch| epoch == mark.leader_epoch || (is_damaged && epoch < mark.leader_epoch);
             let own =
-                if index == 0 && !is_damaged { self.marks_from(mark.base_offset, 1)?.pop() } else { None };
+                if index == 0 && !is_damaged { self.marks_on_disk(mark.base_offset, 1)?.pop() } else { None };
             let is_other =
                 own.is_some_and(|own| own.base_offset <= mark.last_offset && !own.may_be(&mark, true));
             if is_other || !self.epoch_at(mark.last_offset).is_none_or(fits) {

@@ -57,7 +57,7 @@ impl Scrub {
     /// False: the log is done.
     fn open_next_segment(&mut self, shared: &SharedLog) -> bool {
         let log = shared.read();
-        let left = self.left.get_or_insert(log.log_start..log.log_end);
+        let left = self.left.get_or_insert(log.local_start()..log.log_end);
         if log.is_offline() || !shared.directory().is_online() || left.start >= left.end.min(log.log_end) {
             return false;
         }
@@ -87,7 +87,8 @@ impl SharedLog {
     /// Blocks. Checks the batches that a fetch of so many bytes gets at `from`.
     pub fn scrub_from(&self, from: Offset, bytes: usize) {
         let log = self.read();
-        let Ok(Some(slice)) = log.read(from, bytes, log.log_end_offset(), true) else { return };
+        let Ok(Some(slice)) = log.read_on_disk(from, bytes, log.log_end_offset()) else { return };
+        let Some(position) = slice.position() else { return };
         let index = log.segment_for(slice.first_offset.0);
         let Ok(reader) = BatchReader::new(&log.segments[index], log.segments[index].size_bytes(), true)
         else {
@@ -95,9 +96,9 @@ impl SharedLog {
         };
         let left = slice.first_offset.0..log.segment_end(index);
         let mut segment =
-            ScrubbedSegment { reader, position: slice.position, left, truncations: log.truncations };
+            ScrubbedSegment { reader, position, left, truncations: log.truncations };
         drop(log);
-        while segment.check_some(self) && segment.position < slice.position + slice.length as u64 {}
+        while segment.check_some(self) && segment.position < position + slice.length as u64 {}
     }
 }
 

@@ -339,7 +339,7 @@ impl LogManager {
         let from = future.read().log_end_offset();
         let (slice, truncations) = {
             let log = current.read();
-            let slice = log.read(from, COPY_BYTES, end, true);
+            let slice = log.read_on_disk(from, COPY_BYTES, end);
             (slice, log.truncations())
         };
         let slice = match slice {
@@ -348,18 +348,17 @@ impl LogManager {
                 future.set_high_watermark(current.high_watermark().min(from));
                 return Ok(CopyStep::CaughtUp);
             }
-            // Cut meanwhile: the next step knows.
-            Err(ReadError::OutOfRange { .. }) => return Ok(CopyStep::Copied { bytes: 0 }),
+            // Cut or evicted meanwhile: the next step knows.
+            Err(ReadError::OutOfRange { .. } | ReadError::NotNow(_) | ReadError::RemoteDamage(_)) => return Ok(CopyStep::Copied { bytes: 0 }),
             Err(ReadError::Storage(error)) => {
                 return current.reporting(Err(error)).map_err(MoveError::Current);
             }
         };
-        let mut bytes = vec![0; slice.length];
-        let read = disk::read_at(&slice.file, current.directory().path(), &mut bytes, slice.position);
+        let read = slice.read_in(current.directory().path());
         if current.read().truncations() != truncations {
             return Ok(CopyStep::Copied { bytes: 0 });
         }
-        current.reporting(read).map_err(MoveError::Current)?;
+        let bytes = current.reporting(read).map_err(MoveError::Current)?;
         match future.write().append_as_follower(&bytes, now_ms) {
             Ok(_) => {}
             Err(AppendError::Storage(error)) => return written(Err(error)).map(|()| CopyStep::CaughtUp),

@@ -73,6 +73,7 @@ impl Log {
         self.gap_start = old.gap_start;
         self.difference = old.difference;
         self.config = old.config.clone();
+        self.remote = old.remote.clone();
         self.note_mirror_cut(Offset(old.mirror_cut.load(Ordering::Relaxed)));
         self.note_compacted(old.compacted_end)?;
         self.note_applied_cut(old.applied_cut);

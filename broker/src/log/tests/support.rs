@@ -1,6 +1,5 @@
 //! Logs in temporary directories, and batches to put into them.
 
-use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -115,9 +114,7 @@ impl TestLog {
 }
 
 pub fn bytes_of(slice: &LogSlice) -> Vec<u8> {
-    let mut bytes = vec![0; slice.length];
-    slice.file.read_exact_at(&mut bytes, slice.position).unwrap();
-    bytes
+    slice.read().unwrap().to_vec()
 }
 
 fn records(builder: BatchBuilder, count: i64, tag: i64) -> BatchBuilder {

@@ -6,6 +6,7 @@ use common::ids::Offset;
 use protocol::mirror::transactions::{CopiedCommit, Horizon};
 use protocol::record_batch::batches;
 
+use crate::log::not_now::patiently_blocking;
 use crate::log::producer_state::BatchContent;
 use crate::log::segment::scanner::control_content;
 use crate::log::shared_log::SharedLog;
@@ -13,7 +14,7 @@ use crate::log::shared_log::SharedLog;
 const READ_BYTES: usize = 1 << 20;
 
 /// Blocks. The transactions with a COMMIT from the horizon up to `end`. `None`: the log no longer has these offsets,
-/// or `goes_on` has said no. That function gets the number of commits so far.
+/// cannot read them, or `goes_on` has said no. That function gets the number of commits so far.
 pub fn above(
     log: &SharedLog,
     horizon: &Horizon,
@@ -33,7 +34,8 @@ pub fn above(
     }
     let (mut next, mut open) = (log_start.max(Offset(horizon.stable_offset)), HashMap::new());
     while next < end {
-        let slice = log.read().read(next, READ_BYTES, end, true).ok()?;
+        let read = || log.read().read(next, READ_BYTES, end, true);
+        let slice = patiently_blocking(&|| !goes_on(commits.len()), read).ok()?;
         let Some(slice) = slice else { break };
         let (bytes, before) = (slice.read().ok()?, next);
         for batch in batches(&bytes) {

@@ -28,6 +28,10 @@ impl Log {
         if last_stable == end || self.config.compact || self.was_compacted() {
             return Ok(end);
         }
+        // A failover must not need the remote tier.
+        if last_stable.0 < self.local_start() && self.has_evicted() {
+            return Ok(end);
+        }
         Ok(stopping_cut(last_stable, &self.producer_state_at(last_stable.0)?, end))
     }
 

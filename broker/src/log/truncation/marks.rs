@@ -1,11 +1,14 @@
 //! What identifies the batches of a log: enough to compare two logs without their records.
 
 use common::ids::{LeaderEpoch, Offset};
-use protocol::record_batch::{BatchError, BatchHeader};
+use protocol::record_batch::{BatchError, BatchHeader, batches};
 
-use crate::log::error::LogError;
+use crate::log::error::{LogError, ReadError};
 use crate::log::log::Log;
 use crate::log::segment::scanner::LOOKUP_BYTES;
+
+/// A read of marks takes so many bytes of evicted batches.
+const EVICTED_BYTES: usize = 256 << 10;
 
 /// One batch, as its header describes it. The CRC covers the records, but neither offset nor epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,10 +94,21 @@ impl BatchMark {
 
 impl Log {
     /// At most `most` batches, from the one that holds `from`, or else from the next one, up to the log end.
-    /// An empty list says that there is no batch between `from` and the log end. Only headers are read.
-    pub fn marks_from(&self, from: Offset, most: usize) -> Result<Vec<BatchMark>, LogError> {
+    /// Only an empty list says that there is no batch between `from` and the log end.
+    pub fn marks_from(&self, from: Offset, most: usize) -> Result<Vec<BatchMark>, ReadError> {
+        if let Some(evicted) = self.evicted_from(from)
+            && let Some(bytes) = self.evicted_batches(evicted, EVICTED_BYTES)?
+        {
+            let found = batches(&bytes).map_while(Result::ok).take(most);
+            return Ok(found.map(|batch| BatchMark::from(&batch.header)).collect());
+        }
+        Ok(self.marks_on_disk(from, most)?)
+    }
+
+    /// The same from the local start on. Only headers are read.
+    pub(in crate::log) fn marks_on_disk(&self, from: Offset, most: usize) -> Result<Vec<BatchMark>, LogError> {
         self.check_not_retired()?;
-        let from = from.0.max(self.log_start);
+        let from = from.0.max(self.local_start());
         let mut marks = Vec::new();
         if from >= self.log_end {
             return Ok(marks);

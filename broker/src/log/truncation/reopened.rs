@@ -34,7 +34,7 @@ impl Tail {
     pub(in crate::log) fn reopened(&self, gives_up: &dyn Fn() -> bool) -> Result<Reopened, TailError> {
         let mut found = Reopened { begins: self.reopened_transactions(gives_up)?, ..Reopened::default() };
         let Some(begin) = found.begins.values().min().copied() else { return Ok(found) };
-        self.below_from(begin).each_header(gives_up, |_, _, header| {
+        self.below_from(begin).each_header(gives_up, |header, _| {
             if found.has(header) {
                 found.first_offset.get_or_insert(Offset(header.base_offset));
                 found.records += i64::from(header.records_count.max(0));
@@ -51,9 +51,9 @@ impl Tail {
         }
         // Only the first marker of a producer can end a transaction that began below the cut.
         let mut commits: BTreeMap<i64, bool> = BTreeMap::new();
-        self.each_header(gives_up, |scanner, position, header| {
+        self.each_header(gives_up, |header, content| {
             if !commits.contains_key(&header.producer_id)
-                && let BatchContent::Marker { commit, .. } = scanner.content(position, header)?
+                && let BatchContent::Marker { commit, .. } = content()?
             {
                 commits.insert(header.producer_id, commit);
             }
@@ -64,7 +64,7 @@ impl Tail {
         if commits.is_empty() {
             return Ok(BTreeMap::new());
         }
-        let at_cut = self.log.read().producer_state_at(self.from.0)?;
+        let at_cut = self.when_readable(gives_up, |log| Ok(log.producers_at(self.from)?))?;
         let open = at_cut.open_transactions().map(|(first, id)| (id.0, first));
         Ok(open.filter(|(id, _)| commits.contains_key(id)).collect())
     }

@@ -112,7 +112,7 @@ impl Tail {
     ) -> Result<CutDetail, TailError> {
         let directory = self.folder_in(root)?;
         let reopened = self.reopened(&|| stop.is_cancelled())?;
-        let promise = Promise::ask(&directory, reopened.bytes + self.bytes()?, reserve)?;
+        let promise = Promise::ask(&directory, reopened.bytes + self.bytes(&|| stop.is_cancelled())?, reserve)?;
         let first = reopened.first_offset.unwrap_or(self.from);
         let (path, detail) =
             write_named(&directory, first, association, |path| self.copy_to(path, &reopened, promise, stop))?;
@@ -155,13 +155,13 @@ impl Tail {
         };
         if let Some(first) = reopened.first_offset {
             // The other batches keep their outcome. An operator who sent them again would double them.
-            self.below_from(first).each_slice(COPY_BYTES, |slice| {
+            self.below_from(first).each_slice(COPY_BYTES, &|| stop.is_cancelled(), |slice| {
                 let bytes = read(slice)?;
                 let batches = record_batch::batches(&bytes).map_while(Result::ok);
                 batches.filter(|batch| reopened.has(&batch.header)).try_for_each(|batch| write(batch.bytes))
             })?;
         }
-        self.each_slice(COPY_BYTES, |slice| {
+        self.each_slice(COPY_BYTES, &|| stop.is_cancelled(), |slice| {
             let bytes = read(slice)?;
             record_batch::batches(&bytes).map_while(Result::ok).for_each(|batch| tally.add(&batch.header));
             write(&bytes)

@@ -9,12 +9,14 @@ use std::time::Instant;
 
 use common::ids::Offset;
 use protocol::mirror::cut_detail::{CutDetail, OpenTransaction};
-use protocol::record_batch::{BatchHeader, TimestampType};
+use protocol::record_batch::{BatchHeader, TimestampType, batches};
 
 use crate::log::error::{LogError, ReadError};
 use crate::log::log::Log;
-use crate::log::read::LogSlice;
-use crate::log::segment::scanner::{HeaderScanner, SWEEP_BYTES};
+use crate::log::not_now::{MayPass, NotNow, patiently_blocking};
+use crate::log::producer_state::BatchContent;
+use crate::log::read::{LogSlice, SlicePlace};
+use crate::log::segment::scanner::{HeaderScanner, SWEEP_BYTES, control_content};
 use crate::log::shared_log::SharedLog;
 
 const SLICE_BYTES: usize = 1 << 20;
@@ -33,8 +35,27 @@ pub enum TailError {
     NoRoom { directory: PathBuf, free: u64, needed: u64 },
 }
 
+impl MayPass for TailError {
+    fn not_now(&self) -> Option<&NotNow> {
+        if let TailError::Read(error) = self { error.not_now() } else { None }
+    }
+}
+
+/// What a tail does about its batches below the local start.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum EvictedBatches {
+    Awaited,
+    /// A failover does not wait for the remote tier. Its counts stay unknown instead.
+    NotAwaited,
+    LeftOut,
+}
+
+/// Reads what a batch means to its producer.
+type Content<'a> = &'a dyn Fn() -> Result<BatchContent, TailError>;
+
 #[derive(Clone)]
 pub struct Tail {
+    evicted: EvictedBatches,
     pub(in crate::log) log: Arc<SharedLog>,
     cut: Offset,
     pub(in crate::log) from: Offset,
@@ -67,19 +88,28 @@ impl Tail {
         Tail { may_reopen, ..Tail::of(shared, &log, cut, from) }
     }
 
+    /// What that cut removes from this disk. Evicted batches are not this replica's to save.
+    pub fn on_disk_behind(shared: &Arc<SharedLog>, cut: Offset) -> Tail {
+        let log = shared.read();
+        let from = log.removed_from(cut).max(log.local_start_offset());
+        let may_reopen = log.local_start() < from.0 && from.0 < log.log_end;
+        Tail { may_reopen, evicted: EvictedBatches::LeftOut, ..Tail::of(shared, &log, cut, from) }
+    }
+
     /// What lies behind the last stable offset. `cut`: where the failover cuts, if that is decided already.
     pub fn of_failover(shared: &Arc<SharedLog>, cut: Option<Offset>) -> Result<Tail, LogError> {
         let log = shared.read();
         let end = log.log_end_offset();
         let cut = cut.map_or_else(|| log.stopping_cut_point(end), Ok)?;
-        Ok(Tail::of(shared, &log, cut, log.last_stable_offset(end).min(log.removed_from(cut))))
+        let from = log.last_stable_offset(end).min(log.removed_from(cut));
+        Ok(Tail { evicted: EvictedBatches::NotAwaited, ..Tail::of(shared, &log, cut, from) })
     }
 
     /// As `of_failover`, with the cut at the log end.
     pub fn of_synchronous_failover(shared: &Arc<SharedLog>) -> Tail {
         let log = shared.read();
         let end = log.log_end_offset();
-        Tail::of(shared, &log, end, log.last_stable_offset(end))
+        Tail { evicted: EvictedBatches::NotAwaited, ..Tail::of(shared, &log, end, log.last_stable_offset(end)) }
     }
 
     /// What a cut at `cut` leaves below the log start of a source that holds the offsets `source`. `None`: retention
@@ -88,6 +118,15 @@ impl Tail {
         shared: &Arc<SharedLog>,
         cut: Offset,
         source: Range<Offset>,
+        now_ms: i64,
+    ) -> Result<Option<Tail>, ReadError> {
+        patiently_blocking(&|| false, || Tail::find_older(shared, cut, &source, now_ms))
+    }
+
+    fn find_older(
+        shared: &Arc<SharedLog>,
+        cut: Offset,
+        source: &Range<Offset>,
         now_ms: i64,
     ) -> Result<Option<Tail>, ReadError> {
         let log = shared.read();
@@ -100,7 +139,7 @@ impl Tail {
         let last = log.read(below.plus(-1), 1, log.log_end_offset(), true);
         let tail = Tail::of(shared, &log, from, from);
         drop(log);
-        if shared.retained_below(below, grown_end, now_ms)? == 0 {
+        if shared.count_retained(below, grown_end, now_ms)? == 0 {
             return Ok(None);
         }
         let end = last?.filter(|last| last.first_offset < below).map_or(below, |last| last.end_offset);
@@ -111,6 +150,7 @@ impl Tail {
         let open = log.producers.open_transactions().map(|(first, id)| (id.0, first)).collect();
         let end = log.log_end_offset();
         Tail {
+            evicted: EvictedBatches::Awaited,
             log: shared.clone(),
             cut,
             from,
@@ -158,7 +198,7 @@ impl Tail {
     pub fn count(&self, until: Instant) -> CutDetail {
         let (mut tally, mut has_markers) = (Tally::new(self), false);
         let is_late = || Instant::now() > until;
-        let counted = self.each_header(&is_late, |_, _, header| {
+        let counted = self.each_header(&is_late, |header, _| {
             has_markers |= header.is_control();
             tally.add(header);
             Ok(())
@@ -166,33 +206,50 @@ impl Tail {
         match counted {
             Ok(()) if has_markers => tally.finish(self.reopened(&is_late).map_or(-1, |found| found.records)),
             Ok(()) => tally.finish(0),
-            Err(_) => CutDetail { bytes: self.bytes().map_or(-1, |bytes| bytes as i64), ..self.uncounted() },
+            Err(_) => CutDetail { bytes: self.bytes(&|| true).map_or(-1, |bytes| bytes as i64), ..self.uncounted() },
         }
     }
 
-    /// `visit` also gets the scanner and the position of the batch, with which it can read a marker.
     pub(in crate::log) fn each_header(
         &self,
         gives_up: &dyn Fn() -> bool,
-        mut visit: impl FnMut(&HeaderScanner, u64, &BatchHeader) -> Result<(), TailError>,
+        mut visit: impl FnMut(&BatchHeader, Content<'_>) -> Result<(), TailError>,
     ) -> Result<(), TailError> {
-        self.each_slice(SLICE_BYTES, |slice| {
+        self.each_slice(SLICE_BYTES, gives_up, |slice| {
             if gives_up() {
                 return Err(TailError::GivenUp);
             }
-            let end = slice.position + slice.length as u64;
-            let mut scanner =
-                HeaderScanner::new(slice.file, PathBuf::new(), slice.position, end, SWEEP_BYTES);
-            while let Some((position, header)) = scanner.next()? {
-                visit(&scanner, position, &header)?;
+            match slice.place {
+                SlicePlace::File { file, position } => {
+                    let end = position + slice.length as u64;
+                    let mut scanner = HeaderScanner::new(file, PathBuf::new(), position, end, SWEEP_BYTES);
+                    while let Some((position, header)) = scanner.next()? {
+                        visit(&header, &|| Ok(scanner.content(position, &header)?))?;
+                    }
+                }
+                SlicePlace::Memory(bytes) => {
+                    for batch in batches(&bytes).map_while(Result::ok) {
+                        visit(&batch.header, &|| {
+                            control_content(&batch)
+                                .map_err(|error| TailError::Read(ReadError::RemoteDamage(error.to_string())))
+                        })?;
+                    }
+                }
             }
             Ok(())
         })
     }
 
-    pub(in crate::log) fn bytes(&self) -> Result<u64, TailError> {
-        let mut bytes = 0;
-        self.each_slice(usize::MAX, |slice| {
+    pub(in crate::log) fn bytes(&self, gives_up: &dyn Fn() -> bool) -> Result<u64, TailError> {
+        let (mut bytes, from) = self.when_readable(gives_up, |log| {
+            let evicted = log.evicted_from(self.first_wanted(log, self.from));
+            let Some(evicted) = evicted.filter(|evicted| evicted.start < self.end) else {
+                return Ok((0, self.from));
+            };
+            let end = evicted.end.min(self.end);
+            Ok((log.remote()?.size_bytes(evicted.start..end).map_err(ReadError::from)?, end))
+        })?;
+        Tail { from, ..self.clone() }.each_slice(usize::MAX, gives_up, |slice| {
             bytes += slice.length as u64;
             Ok(())
         })?;
@@ -202,29 +259,44 @@ impl Tail {
     pub(in crate::log) fn each_slice(
         &self,
         max_bytes: usize,
+        gives_up: &dyn Fn() -> bool,
         mut visit: impl FnMut(LogSlice) -> Result<(), TailError>,
     ) -> Result<(), TailError> {
         let mut next = self.from;
         loop {
-            let slice = {
-                let log = self.log.read();
+            let slice = self.when_readable(gives_up, |log| {
                 // This check also follows the last slice: a truncation lets other batches take the same bytes.
                 if log.truncations != self.truncations {
                     return Err(TailError::Changed);
                 }
                 // What the log has lost must not keep the rest from being saved.
-                log.read_stopping_at(&[], next.max(log.log_start_offset()), max_bytes, self.end, true)?
-            };
+                Ok(log.read_stopping_at(&[], self.first_wanted(log, next), max_bytes, self.end, true)?)
+            })?;
             let Some(slice) = slice else { return Ok(()) };
             next = slice.end_offset;
             visit(slice)?;
         }
     }
 
+    fn first_wanted(&self, log: &Log, from: Offset) -> Offset {
+        let is_local = self.evicted == EvictedBatches::LeftOut;
+        from.max(if is_local { log.local_start_offset() } else { log.log_start_offset() })
+    }
+
+    /// Waits for the remote tier without the log's lock.
+    pub(in crate::log) fn when_readable<T>(
+        &self,
+        gives_up: &dyn Fn() -> bool,
+        read: impl Fn(&Log) -> Result<T, TailError>,
+    ) -> Result<T, TailError> {
+        let gives_up = || self.evicted != EvictedBatches::Awaited || gives_up();
+        patiently_blocking(&gives_up, || read(&self.log.read()))
+    }
+
     /// Whether the cut would still remove nothing but these batches. The cleaner may have passed the cut.
     pub(in crate::log) fn is_current(&self) -> bool {
         let log = self.log.read();
-        log.log_end_offset() == self.log_end && log.removed_from(self.cut) >= self.from
+        log.log_end_offset() == self.log_end && self.first_wanted(&log, log.removed_from(self.cut)) >= self.from
     }
 }
 

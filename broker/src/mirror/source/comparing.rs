@@ -7,8 +7,8 @@ use std::ops::Range;
 
 use common::ids::*;
 
-use crate::log::{Agreement, AgreementSearch, BatchMark, LogRange, MARKS_AT_ONCE, SearchStep};
-use crate::mirror::deps::LocalPartition;
+use crate::log::{Agreement, AgreementSearch, BatchMark, LogRange, MARKS_AT_ONCE, SearchStep, patiently};
+use crate::mirror::deps::{LocalPartition, LocalReadError};
 use crate::mirror::source::policy;
 use crate::mirror::state::{SourceBounds, SourceFailure, shared_end};
 
@@ -95,7 +95,7 @@ impl Compared<'_> {
         let here = self.local.log_range();
         let (mut next, end) = (here.log_start.max(there.start), here.compacted_end.min(there.end));
         while next < end {
-            let marks = self.local_marks(next)?;
+            let marks = self.local_marks(next).await?;
             let from = next;
             for mark in &marks {
                 if !holds_whole(mark, next) {
@@ -113,13 +113,14 @@ impl Compared<'_> {
         Ok(Gap::None)
     }
 
-    fn local_marks(&self, from: Offset) -> Result<Vec<BatchMark>, SourceFailure> {
-        let marks = self.local.marks(from, MARKS_AT_ONCE);
-        marks.map_err(|error| {
-            SourceFailure::CouldNotAsk(format!(
+    async fn local_marks(&self, from: Offset) -> Result<Vec<BatchMark>, SourceFailure> {
+        let marks = patiently(|| self.local.marks(from, MARKS_AT_ONCE)).await;
+        marks.map_err(|error| match error {
+            LocalReadError::NotNow(why) => SourceFailure::CouldNotAsk(format!("the comparison waits: {why}")),
+            error => SourceFailure::CouldNotAsk(format!(
                 "this broker cannot read its own log for the comparison ({error}). If the log is damaged, make \
                  another replica the leader"
-            ))
+            )),
         })
     }
 
@@ -153,7 +154,7 @@ impl Compared<'_> {
                 SearchStep::Found(agreement) => return Ok(agreement),
                 SearchStep::Read { from } => from,
             };
-            let here = self.local_marks(from)?;
+            let here = self.local_marks(from).await?;
             search.compare(&here, &self.source_marks(from, there.log_end).await?);
         }
         Err(SourceFailure::CouldNotAsk("its log cannot be compared: the search does not end".to_owned()))

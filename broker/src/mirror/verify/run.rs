@@ -12,6 +12,7 @@ use protocol::record_batch::{BatchError, batches};
 use protocol::{Request, Response};
 use thiserror::Error;
 
+use crate::log::patiently;
 use crate::mirror::deps::{LocalPartition, SourceConnection};
 use crate::mirror::source::SourceClient;
 use crate::mirror::source::client::naming::fetch_version;
@@ -186,7 +187,7 @@ pub async fn verify_partition(
         };
         let ours = async {
             let more = wants_local && local_next < ends.0;
-            if more { partition.read(local_next, ends.0, CHUNK_BYTES) } else { Ok(Bytes::new()) }
+            if more { patiently(|| partition.read(local_next, ends.0, CHUNK_BYTES)).await } else { Ok(Bytes::new()) }
         };
         // The source sends while this log is read.
         let (theirs, ours) = tokio::join!(theirs, ours);

@@ -12,7 +12,8 @@ use crate::replica::Partition;
 fn rot(partition: &Partition, offset: i64) {
     let log = partition.shared_log();
     let slice = log.read().read(Offset(offset), 1, Offset(i64::MAX), true).unwrap().unwrap();
-    slice.file.write_all_at(&[0xee], slice.position + slice.length as u64 - 1).unwrap();
+    let crate::log::SlicePlace::File { file, position } = slice.place else { panic!("it is on the disk") };
+    file.write_all_at(&[0xee], position + slice.length as u64 - 1).unwrap();
     log.write().pretend_hole(Offset(offset));
 }
 

@@ -26,7 +26,7 @@ use super::partition::{SharePartition, unreadable};
 use super::runs::Cause;
 use super::window::GivenUp;
 use crate::log::unpacked;
-use crate::replica::Partition;
+use crate::replica::{Partition, ReadFailure};
 use crate::unpacking::aside;
 
 /// A topic takes dead letters only if this key is true.
@@ -68,9 +68,15 @@ pub async fn send(broker: &Surroundings, source: &SharePartition, mut records: &
     };
     let mut copies = Copies::default();
     if target.copy_record {
-        let (replica, wanted) = (partition.clone(), records.to_vec());
-        let read;
-        (read, copies) = aside(move || (copies.read(&replica, offset, &wanted), copies)).await;
+        let read = loop {
+            let (replica, wanted) = (partition.clone(), records.to_vec());
+            let read;
+            (read, copies) = aside(move || (copies.read(&replica, offset, &wanted), copies)).await;
+            match read {
+                Err(DeliveryError::Read(ReadFailure::NotNow(not_now))) => not_now.passed().await,
+                read => break read,
+            }
+        };
         if let Err(error) = read {
             warn!(%group, %partition, offset, %error, "a dead letter goes without key and value");
         }

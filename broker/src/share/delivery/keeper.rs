@@ -140,6 +140,7 @@ impl Keeper {
             () = self.follow_log() => DeliveryError::Outdated,
             () = shutdown.cancelled() => PartitionError::NotLeader.into(),
             never = self.end_locks() => match never {},
+            never = self.end_delays() => match never {},
             never = self.send_dead_letters() => match never {},
         };
         debug!(share_partition = %self.partition.key, %error, "dropped");
@@ -187,6 +188,19 @@ impl Keeper {
                 () = work => {}
                 () = sleep_until(broker.clock.instant_at(expiry_ms).into()) => {}
             }
+        }
+    }
+
+    async fn end_delays(&self) -> Infallible {
+        loop {
+            let work = self.partition.work.notified();
+            let delay = self.partition.inner.lock().delay.take();
+            let Some(delay) = delay else {
+                work.await;
+                continue;
+            };
+            delay.passed().await;
+            self.partition.inner.lock().wake_sessions();
         }
     }
 
@@ -275,6 +289,7 @@ impl Keeper {
                 .await
             {
                 Err(ReadFailure::OffsetNotAvailable) => changed.await,
+                Err(ReadFailure::NotNow(not_now)) => not_now.passed().await,
                 // If no record is young enough, the group begins with the next record.
                 listed => return Ok(listed?.map_or(end, |found| found.offset)),
             }

@@ -14,7 +14,7 @@ use super::acknowledgement::Acknowledgement;
 use super::error::DeliveryError;
 use super::window::{Acquisition, Rules, Window};
 use crate::coordinator::share_states::ShareKey;
-use crate::log::AbortedTransaction;
+use crate::log::{AbortedTransaction, NotNow};
 use crate::replica::read::{Isolation, ReadFrom, ReadRequest, ReadResult, Reader};
 use crate::replica::{Partition, PartitionError, ReadFailure};
 
@@ -46,6 +46,8 @@ pub struct Inner {
     /// The sessions that have come since the keeper last read the stored state. An operator may have moved the start
     /// offset before they came, so nothing is delivered until the keeper has read the state again.
     pub newcomers: usize,
+    /// A fetch waits for records of the remote tier. The keeper wakes the sessions.
+    pub delay: Option<NotNow>,
     /// Callers that wait for the next write.
     pub waiting: Vec<oneshot::Sender<Result<(), DeliveryError>>>,
 }
@@ -104,6 +106,10 @@ impl SharePartition {
         }
         match filled {
             Ok(Filled::Interrupted) => inner.wake_sessions(),
+            Ok(Filled::Delayed(not_now)) => {
+                inner.delay = Some(not_now);
+                self.work.notify_waiters();
+            }
             // If the member holds records already, it has to get them. Its next fetch meets the error again.
             Err(error) if delivered.acquired.is_empty() => return Err(error),
             Ok(Filled::Done) | Err(_) => {}
@@ -134,6 +140,7 @@ impl SharePartition {
                 Err(ReadFailure::Partition(PartitionError::FencedLeaderEpoch { .. })) => {
                     return Ok(Filled::Done);
                 }
+                Err(ReadFailure::NotNow(not_now)) => return Ok(Filled::Delayed(not_now)),
                 Err(failure) => return Err(failure.into()),
             };
             let Some(slice) = read.records else { return Ok(Filled::Done) };
@@ -214,6 +221,7 @@ enum Filled {
     Done,
     /// The log has more, and the fetch wants more.
     Interrupted,
+    Delayed(NotNow),
 }
 
 fn begin(window: &Window, demand: &Demand<'_>) -> Acquisition {

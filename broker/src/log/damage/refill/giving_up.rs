@@ -12,11 +12,11 @@ use crate::log::segment::batch_reader::{BadBatch, BatchReader};
 impl Log {
     /// The batch that a reader gets at `from`, if its CRC is wrong, its offsets are confirmed, and it is no marker.
     pub fn rotten_batch(&self, from: Offset) -> Option<BatchHeader> {
-        let slice = self.read(from, 1, self.log_end_offset(), true).ok()??;
+        let slice = self.read_on_disk(from, 1, self.log_end_offset()).ok()??;
         let index = self.segment_for(slice.first_offset.0);
         let segment = &self.segments[index];
         let mut reader = BatchReader::new(segment, segment.size_bytes(), true).ok()?;
-        match reader.read(slice.position, slice.first_offset.0, self.segment_end(index)) {
+        match reader.read(slice.position()?, slice.first_offset.0, self.segment_end(index)) {
             Err(BadBatch::Rotten(header)) => Some(header),
             _ => None,
         }

@@ -11,6 +11,7 @@ use protocol::mirror::push_state::{PushRecord, Stretch};
 use super::read::{Kafka, Log, blocking};
 use super::sighting::{Confirmed, Sighting, cut_map};
 use super::{not_answered, not_known, refusal};
+use crate::log::patiently_blocking;
 use crate::mirror::source::comparing::Compared;
 use crate::mirror::state::SourceBounds;
 use crate::replica::Partition;
@@ -214,10 +215,11 @@ impl Here {
     pub async fn aborted_across(&self, shared: i64) -> Result<Option<i64>, Refusal> {
         let log = self.partition.shared_log();
         blocking(move || {
-            let log = log.read();
-            let from = Offset(shared).max(log.log_start_offset());
-            let aborted =
-                log.aborted_transactions(from, Offset(shared)).map_err(|error| error.to_string())?;
+            let read = || {
+                let log = log.read();
+                log.aborted_transactions(Offset(shared).max(log.log_start_offset()), Offset(shared))
+            };
+            let aborted = patiently_blocking(&|| false, read).map_err(|error| error.to_string())?;
             Ok(aborted.iter().map(|one| one.first_offset.0).min())
         })
         .await

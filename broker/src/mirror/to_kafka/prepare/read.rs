@@ -12,7 +12,7 @@ use tokio::task::spawn_blocking;
 
 use super::chunk::{Aborted, Chunk, HIGHEST_OFFSET};
 use super::{error_name, not_answered, not_known, refusal};
-use crate::log::SharedLog;
+use crate::log::{ReadError, SharedLog, patiently_blocking};
 use crate::mirror::source::client::unexpected;
 use crate::mirror::source::lineage::At;
 use crate::mirror::source::reader::{Obstacle, Reach, Read, Reader, Shrinking, Wanted};
@@ -138,14 +138,15 @@ pub fn chunk_of(read: Read, wanted: Range<i64>) -> Result<Chunk, String> {
 
 /// Offsets below the log start count as a gap. Blocks.
 fn chunk_here(log: &SharedLog, wanted: Range<i64>) -> Result<Chunk, String> {
-    let (slice, aborted) = {
+    let read = || -> Result<_, ReadError> {
         let log = log.read();
         let from = Offset(wanted.start).max(log.log_start_offset());
-        let slice = log.read(from, CHUNK_BYTES, Offset(wanted.end), true);
-        let Some(slice) = slice.map_err(|error| error.to_string())? else { return Ok(Chunk::empty(wanted)) };
-        let aborted = log.aborted_transactions(from, slice.end_offset).map_err(|error| error.to_string())?;
-        (slice, aborted)
+        let Some(slice) = log.read(from, CHUNK_BYTES, Offset(wanted.end), true)? else { return Ok(None) };
+        let aborted = log.aborted_transactions(from, slice.end_offset)?;
+        Ok(Some((slice, aborted)))
     };
+    let found = patiently_blocking(&|| false, read).map_err(|error| error.to_string())?;
+    let Some((slice, aborted)) = found else { return Ok(Chunk::empty(wanted)) };
     let aborted = aborted
         .iter()
         .map(|one| Aborted { first_offset: one.first_offset.0, producer_id: one.producer_id.0 });

@@ -23,6 +23,7 @@ use super::machine::Push;
 use super::pushers::{Shared, Standing};
 use super::requests::{Load, Target, Want};
 use super::writers::Writers;
+use crate::log::patiently;
 use crate::mirror::coordinator::StateKey;
 use crate::mirror::fetcher::throttle::Turn;
 use crate::mirror::metrics::MirrorCounters;
@@ -360,8 +361,10 @@ impl Task {
             min_one_batch: true,
         };
         let unreadable = |why: String| Reason::new(ReasonCode::LocalStorage, why);
-        let found = partition.read(&request).map_err(|failure| match failure {
-            ReadFailure::Storage(error) => unreadable(error.to_string()),
+        let found = patiently(|| partition.read(&request)).await.map_err(|failure| match failure {
+            ReadFailure::Storage(_) | ReadFailure::RemoteDamage(_) | ReadFailure::NotNow(_) => {
+                unreadable(failure.to_string())
+            }
             _ => not_led(),
         })?;
         read.stable_end = found.last_stable_offset.0;

@@ -101,11 +101,7 @@ fn read(log: &Log, checked: bool, trail: &mut Trail) {
 }
 
 fn bytes_of(slice: &broker::log::LogSlice) -> Vec<u8> {
-    use std::os::unix::fs::FileExt as _;
-    let mut bytes = vec![0; slice.length];
-    let read = slice.file.read_exact_at(&mut bytes, slice.position);
-    read.unwrap_or_else(|error| panic!("a slice past its file: {error}"));
-    bytes
+    slice.read().unwrap_or_else(|error| panic!("a slice past its file: {error}")).to_vec()
 }
 
 impl Target for Logs {
