@@ -358,10 +358,12 @@ fn splice(
     };
     let chunk = |piece: Piece| match piece {
         Piece::Bytes(bytes) => Some(Chunk::Bytes(bytes)),
-        Piece::Records(place) => slices.get_mut(place).and_then(Option::take).map(|slice| match slice.place {
-            SlicePlace::File { file, position } => Chunk::File { file, position, length: slice.length },
-            SlicePlace::Memory(bytes) => Chunk::Bytes(bytes),
-        }),
+        Piece::Records(place) => {
+            slices.get_mut(place).and_then(Option::take).map(|slice| match slice.place {
+                SlicePlace::File { file, position } => Chunk::File { file, position, length: slice.length },
+                SlicePlace::Memory(bytes) => Chunk::Bytes(bytes),
+            })
+        }
     };
     Answer::Chunks(pieces.into_iter().filter_map(chunk).collect())
 }

@@ -53,8 +53,22 @@ pub(crate) fn remove(log_directory: &Path, offset: Offset) -> Result<(), LogErro
     disk::remove(&path(log_directory, offset))
 }
 
+impl ProducerState {
+    /// As a `.snapshot` file, with its version and CRC. The bytes do not hold `end_offset`.
+    pub fn encode(&self) -> Vec<u8> {
+        encode(self)
+    }
+
+    /// `None`: the bytes are damaged, or of another version.
+    pub fn decode(bytes: &[u8], end_offset: Offset) -> Option<ProducerState> {
+        decode(bytes, end_offset)
+    }
+}
+
 pub(super) fn encode(state: &ProducerState) -> Vec<u8> {
-    let entries = state.entries();
+    // Sorted, so that equal states have equal bytes.
+    let mut entries = Vec::from_iter(state.entries());
+    entries.sort_unstable_by_key(|(producer_id, _)| *producer_id);
     let mut bytes = Vec::with_capacity(HEADER_BYTES + 4 + entries.len() * ENTRY_BYTES);
     bytes.extend_from_slice(&VERSION.to_be_bytes());
     bytes.extend_from_slice(&[0; 4]);

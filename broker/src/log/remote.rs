@@ -30,7 +30,11 @@ pub trait RemoteLog: Debug + Send + Sync {
     fn aborted(&self, offsets: Range<Offset>, markers_below: Offset) -> Result<RemoteAborted, RemoteError>;
 
     /// An offset in `offsets` below which no batch reaches this time. `None`: no batch in `offsets` reaches it.
-    fn first_reaching(&self, timestamp_ms: i64, offsets: Range<Offset>) -> Result<Option<Offset>, RemoteError>;
+    fn first_reaching(
+        &self,
+        timestamp_ms: i64,
+        offsets: Range<Offset>,
+    ) -> Result<Option<Offset>, RemoteError>;
 
     /// The greatest timestamp of the batches. `None`: there is no batch.
     fn newest_ms(&self, offsets: Range<Offset>) -> Result<Option<i64>, RemoteError>;

@@ -96,7 +96,11 @@ impl Log {
             return Ok(0);
         };
         let segments = &self.segments[self.segment_for(first.first_offset.0)..];
-        Ok(segments.iter().map(|segment| segment.size_bytes()).sum::<u64>().saturating_sub(first.position().unwrap_or(0)))
+        Ok(segments
+            .iter()
+            .map(|segment| segment.size_bytes())
+            .sum::<u64>()
+            .saturating_sub(first.position().unwrap_or(0)))
     }
 
     /// Deletes what the topic's retention gives up, oldest first and never above the high watermark.

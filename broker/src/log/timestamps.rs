@@ -223,7 +223,8 @@ impl TimeSearch {
             let mut scanner = segment.scanner(start, SWEEP_BYTES)?;
             while let Some((position, header)) = scanner.next()? {
                 if claims(&header, timestamp_ms) && header.last_offset() >= log_start.max(self.from) {
-                    let (path, place) = (segment.path(LOG), SlicePlace::File { file: segment.file()?, position });
+                    let (path, place) =
+                        (segment.path(LOG), SlicePlace::File { file: segment.file()?, position });
                     return Ok(Some(Candidate { path, place, header, timestamp_ms, log_start }));
                 }
             }

@@ -83,7 +83,9 @@ impl Partition {
             },
             Err(ReadError::Storage(error)) => self.comparison_failed(&mut inner, &error),
             // What cannot be read is no difference, and says nothing of this disk.
-            Err(ReadError::NotNow(_) | ReadError::RemoteDamage(_) | ReadError::OutOfRange { .. }) => Compared::Pause,
+            Err(ReadError::NotNow(_) | ReadError::RemoteDamage(_) | ReadError::OutOfRange { .. }) => {
+                Compared::Pause
+            }
         }
     }
 

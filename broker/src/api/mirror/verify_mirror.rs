@@ -155,7 +155,9 @@ impl Run<'_> {
         let now_ms = self.mirroring.clock.now_ms();
         let log = local.shared_log();
         let bytes = match patiently(|| log.read().bytes_from(Offset::ZERO)).await {
-            Err(ReadError::NotNow(why)) => return refused(index, ErrorCode::RequestTimedOut, why.to_string()),
+            Err(ReadError::NotNow(why)) => {
+                return refused(index, ErrorCode::RequestTimedOut, why.to_string());
+            }
             counted => counted.unwrap_or(0),
         };
         let expected = |retention: Option<Retention>| match release {

@@ -95,8 +95,7 @@ impl SharedLog {
             return;
         };
         let left = slice.first_offset.0..log.segment_end(index);
-        let mut segment =
-            ScrubbedSegment { reader, position, left, truncations: log.truncations };
+        let mut segment = ScrubbedSegment { reader, position, left, truncations: log.truncations };
         drop(log);
         while segment.check_some(self) && segment.position < position + slice.length as u64 {}
     }

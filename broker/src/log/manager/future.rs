@@ -349,7 +349,9 @@ impl LogManager {
                 return Ok(CopyStep::CaughtUp);
             }
             // Cut or evicted meanwhile: the next step knows.
-            Err(ReadError::OutOfRange { .. } | ReadError::NotNow(_) | ReadError::RemoteDamage(_)) => return Ok(CopyStep::Copied { bytes: 0 }),
+            Err(ReadError::OutOfRange { .. } | ReadError::NotNow(_) | ReadError::RemoteDamage(_)) => {
+                return Ok(CopyStep::Copied { bytes: 0 });
+            }
             Err(ReadError::Storage(error)) => {
                 return current.reporting(Err(error)).map_err(MoveError::Current);
             }

@@ -106,7 +106,11 @@ impl Log {
     }
 
     /// The same from the local start on. Only headers are read.
-    pub(in crate::log) fn marks_on_disk(&self, from: Offset, most: usize) -> Result<Vec<BatchMark>, LogError> {
+    pub(in crate::log) fn marks_on_disk(
+        &self,
+        from: Offset,
+        most: usize,
+    ) -> Result<Vec<BatchMark>, LogError> {
         self.check_not_retired()?;
         let from = from.0.max(self.local_start());
         let mut marks = Vec::new();

@@ -112,7 +112,8 @@ impl Tail {
     ) -> Result<CutDetail, TailError> {
         let directory = self.folder_in(root)?;
         let reopened = self.reopened(&|| stop.is_cancelled())?;
-        let promise = Promise::ask(&directory, reopened.bytes + self.bytes(&|| stop.is_cancelled())?, reserve)?;
+        let promise =
+            Promise::ask(&directory, reopened.bytes + self.bytes(&|| stop.is_cancelled())?, reserve)?;
         let first = reopened.first_offset.unwrap_or(self.from);
         let (path, detail) =
             write_named(&directory, first, association, |path| self.copy_to(path, &reopened, promise, stop))?;

@@ -109,7 +109,10 @@ impl Tail {
     pub fn of_synchronous_failover(shared: &Arc<SharedLog>) -> Tail {
         let log = shared.read();
         let end = log.log_end_offset();
-        Tail { evicted: EvictedBatches::NotAwaited, ..Tail::of(shared, &log, end, log.last_stable_offset(end)) }
+        Tail {
+            evicted: EvictedBatches::NotAwaited,
+            ..Tail::of(shared, &log, end, log.last_stable_offset(end))
+        }
     }
 
     /// What a cut at `cut` leaves below the log start of a source that holds the offsets `source`. `None`: retention
@@ -206,7 +209,9 @@ impl Tail {
         match counted {
             Ok(()) if has_markers => tally.finish(self.reopened(&is_late).map_or(-1, |found| found.records)),
             Ok(()) => tally.finish(0),
-            Err(_) => CutDetail { bytes: self.bytes(&|| true).map_or(-1, |bytes| bytes as i64), ..self.uncounted() },
+            Err(_) => {
+                CutDetail { bytes: self.bytes(&|| true).map_or(-1, |bytes| bytes as i64), ..self.uncounted() }
+            }
         }
     }
 
@@ -296,7 +301,8 @@ impl Tail {
     /// Whether the cut would still remove nothing but these batches. The cleaner may have passed the cut.
     pub(in crate::log) fn is_current(&self) -> bool {
         let log = self.log.read();
-        log.log_end_offset() == self.log_end && self.first_wanted(&log, log.removed_from(self.cut)) >= self.from
+        log.log_end_offset() == self.log_end
+            && self.first_wanted(&log, log.removed_from(self.cut)) >= self.from
     }
 }
 

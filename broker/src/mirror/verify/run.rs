@@ -187,7 +187,11 @@ pub async fn verify_partition(
         };
         let ours = async {
             let more = wants_local && local_next < ends.0;
-            if more { patiently(|| partition.read(local_next, ends.0, CHUNK_BYTES)).await } else { Ok(Bytes::new()) }
+            if more {
+                patiently(|| partition.read(local_next, ends.0, CHUNK_BYTES)).await
+            } else {
+                Ok(Bytes::new())
+            }
         };
         // The source sends while this log is read.
         let (theirs, ours) = tokio::join!(theirs, ours);
