@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use common::mirror::reason::{Reason, ReasonCode};
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, timeout_at};
 
 /// Partitions that wake at the same tick ask within this time.
 const LINGER: Duration = Duration::from_millis(1);
@@ -36,6 +37,10 @@ impl<Q, A> Gathering<Q, A> {
         gathered.extend(std::iter::from_fn(|| self.0.try_recv().ok()));
         gathered.retain(|(_, reply)| !reply.is_closed());
         Some(gathered)
+    }
+
+    pub async fn one_before(&mut self, until: Instant) -> Option<(Q, Reply<A>)> {
+        timeout_at(until, self.0.recv()).await.ok().flatten()
     }
 }
 

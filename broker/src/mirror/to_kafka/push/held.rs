@@ -15,15 +15,21 @@ use crate::log::{AbortedTransaction, UNPACKED_CEILING_BYTES, compress, unpacked}
 
 /// What the request and the answer for a batch take in memory.
 const REQUEST_BYTES: usize = 512;
+/// Kafka takes a request for each batch, and one for each gap, which waits for its replicas. Until it has taken all
+/// of a window, the lag does not fall, and the other partitions of the connection wait.
+const MOST_BATCHES: usize = 1_024;
+const MOST_PADDED_GAPS: usize = 128;
 
 #[derive(Default)]
 pub struct Held {
     batches: Vec<(Piece, BytesMut)>,
+    /// How many of the batches follow offsets without a committed record.
+    gaps: usize,
     /// All committed records below this offset are held.
     pub end: i64,
     /// The highest offset that the cleaner has emptied.
     pub cleaned: Option<i64>,
-    /// The bytes of the read that were used, if the room was not enough for all.
+    /// The bytes of the read that were used, if one window cannot have all.
     pub cut_after_bytes: Option<usize>,
 }
 
@@ -35,6 +41,7 @@ impl Held {
         from: i64,
         aborted: &[AbortedTransaction],
         mut room_bytes: usize,
+        padding: bool,
     ) -> Result<Held, String> {
         let mut spans: HashMap<i64, Vec<Range<i64>>> = HashMap::new();
         for one in aborted {
@@ -44,6 +51,9 @@ impl Held {
             let spans = spans.get(&header.producer_id).map_or(&[][..], Vec::as_slice);
             let span = spans.get(spans.partition_point(|span| span.end <= header.base_offset));
             header.is_transactional() && span.is_some_and(|span| span.start <= header.base_offset)
+        };
+        let is_full = |held: &Held, room_bytes: usize| {
+            room_bytes == 0 || held.batches.len() >= MOST_BATCHES || (padding && held.gaps >= MOST_PADDED_GAPS)
         };
         let (mut held, read_bytes) = (Held { end: from, ..Held::default() }, bytes.len());
         while !bytes.is_empty() {
@@ -64,20 +74,20 @@ impl Held {
             if header.is_control() || is_aborted(&header) {
                 held.end = offsets.end;
             } else if is_whole {
-                held.hold(Piece { offset: header.base_offset, count: header.records_count }, batch);
+                held.hold(Piece { offset: header.base_offset, count: header.records_count }, batch, from);
                 room_bytes = room_bytes.saturating_sub(REQUEST_BYTES);
             } else {
                 let wanted = held.end..offsets.end;
                 let flow = rebuild(&batch, wanted, |piece, built| {
                     room_bytes = room_bytes.saturating_sub(REQUEST_BYTES + built.capacity());
-                    held.hold(piece, built);
-                    if room_bytes == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+                    held.hold(piece, built, from);
+                    if is_full(&held, room_bytes) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
                 });
                 if flow.map_err(damaged)?.is_continue() {
                     held.reach(offsets.end);
                 }
             }
-            if room_bytes == 0 {
+            if is_full(&held, room_bytes) {
                 held.cut_after_bytes = Some(read_bytes - bytes.len());
                 break;
             }
@@ -92,7 +102,8 @@ impl Held {
         }
     }
 
-    fn hold(&mut self, piece: Piece, batch: BytesMut) {
+    fn hold(&mut self, piece: Piece, batch: BytesMut, from: i64) {
+        self.gaps += usize::from(piece.offset > self.batches.last().map_or(from, |(last, _)| last.end()));
         self.reach(piece.offset);
         self.end = piece.end();
         self.batches.push((piece, batch));

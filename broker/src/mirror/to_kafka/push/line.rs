@@ -1,7 +1,8 @@
 //! The ways from this broker to one Kafka: who leads there, and the connections that the partitions share.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use common::ids::{BrokerId, TopicIdPartition};
 use common::mirror::reason::{Reason, ReasonCode};
@@ -10,9 +11,11 @@ use parking_lot::Mutex;
 use protocol::messages::{FetchRequest, FetchResponse};
 use protocol::{ApiKey, Response};
 use tokio::runtime::Handle;
+use tokio::time::Instant;
 
 use super::event::Event;
-use super::gather::{self, Asking, Gathering, Reply};
+use super::gather::{self, Asking, Gathering};
+use super::queue::Queue;
 use super::requests::{Done, Job, Row, Target, Want};
 use crate::mirror::deps::SourceConnection;
 use crate::mirror::source::client::unexpected;
@@ -22,8 +25,7 @@ use crate::mirror::state::{SourceFailure, SourceLeader};
 
 /// A Fetch gives its first batch whole, however large it is.
 const MOST_ANSWER_BYTES: usize = 128 << 20;
-/// The requests of a row are in memory together.
-const PADS_IN_A_ROW: i64 = 65_536;
+const MOST_PATIENCE: Duration = Duration::from_secs(1);
 
 pub type Line = Asking<Job, Done>;
 /// The name of a topic, and a partition with the topic's id at Kafka.
@@ -97,7 +99,7 @@ impl Kafka {
             client_id: format!("broker-{}-pusher-{slot}-mirror-{}", self.broker, self.client.mirror),
             open: None,
         };
-        spawn_on(&self.runtime, "mirror-push-line", sender.run(jobs));
+        spawn_on(&self.runtime, "mirror-push-line", sender.run(Queue::new(jobs)));
         let line = Arc::new(line);
         lines.insert(key, Arc::downgrade(&line));
         line
@@ -127,29 +129,17 @@ struct Sender {
     open: Option<(Box<dyn SourceConnection>, Arc<SourceSettings>)>,
 }
 
-/// The jobs of the next row. A partition has two jobs only for a moment, after its task was replaced.
-fn next_row(waiting: &mut Vec<(Job, Reply<Done>)>) -> (Vec<Job>, Vec<Reply<Done>>) {
-    waiting.retain(|(_, reply)| !reply.is_closed());
-    let (mut partitions, mut pads) = (HashSet::new(), 0);
-    let fitting = waiting.iter().take_while(|(job, _)| {
-        let fits = pads < PADS_IN_A_ROW && partitions.insert((&job.target.topic, job.target.partition));
-        pads += job.pads();
-        fits
-    });
-    let count = fitting.count();
-    waiting.drain(..count).unzip()
-}
-
 impl Sender {
-    async fn run(mut self, mut jobs: Gathering<Job, Done>) {
-        while let Some(mut waiting) = jobs.next().await {
-            while !waiting.is_empty() {
-                let (row, replies) = next_row(&mut waiting);
-                match self.send(row).await {
-                    Ok(results) => gather::reply(replies, results),
-                    Err(reason) => gather::reply(replies, std::iter::repeat(Err(reason))),
-                }
+    async fn run(mut self, mut queue: Queue) {
+        let mut patience = Duration::ZERO;
+        while let Some((row, replies)) = queue.next_row(patience).await {
+            let began = Instant::now();
+            match self.send(row).await {
+                Ok(results) => gather::reply(replies, results),
+                Err(reason) => gather::reply(replies, std::iter::repeat(Err(reason))),
             }
+            // A partition that does not come back costs the others an eighth of their time at most.
+            patience = (began.elapsed() / 8).min(MOST_PATIENCE);
         }
     }
 

@@ -21,6 +21,8 @@ use crate::mirror::source::ends;
 /// Far below Kafka's `socket.request.max.bytes`. A larger batch goes alone.
 const REQUEST_BYTES: usize = 2 << 20;
 const PADS_IN_A_REQUEST: i64 = 1_024;
+/// For a smaller batch, Kafka's time goes to the request and not to the bytes.
+const SMALL_BATCH_BYTES: usize = 16 << 10;
 const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
 const CONSUMER: i32 = -1;
@@ -65,6 +67,13 @@ impl Job {
     pub fn pads(&self) -> i64 {
         let Want::Send(loads) = &self.want else { return 0 };
         loads.iter().map(|load| if let Load::Pads { count, .. } = load { *count } else { 0 }).sum()
+    }
+
+    /// The steps that cost Kafka next to nothing if they share a request with those of another partition.
+    pub fn small_steps(&self) -> usize {
+        let Want::Send(loads) = &self.want else { return 0 };
+        let is_large = |load: &Load| matches!(load, Load::Batch { bytes, .. } if bytes.len() >= SMALL_BATCH_BYTES);
+        loads.iter().filter(|load| !is_large(load)).count()
     }
 }
 

@@ -34,7 +34,7 @@ use crate::replica::read::{Isolation, ReadFrom, ReadRequest, Reader};
 use crate::replica::{Partition, PartitionStatus, ReadFailure};
 
 const MOST_WINDOW_BYTES: usize = 8 << 20;
-const LEAST_WINDOW_BYTES: usize = 64 << 10;
+const LEAST_WINDOW_BYTES: usize = 16 << 10;
 /// Besides the bytes of a read, for its requests and for rebuilt batches.
 const MOST_ROOM_BYTES: usize = 2 << 20;
 const HEADERS_BYTES: usize = 1 << 20;
@@ -69,6 +69,8 @@ struct Kept {
     read_bytes: Option<usize>,
     /// The newest question for Kafka's high watermark was asked while the push drains.
     checked_in_drain: bool,
+    /// The tick of the pace in which the newest record was stored.
+    stored_in_tick: u64,
 }
 
 fn not_led() -> Reason {
@@ -175,6 +177,7 @@ impl Task {
             Action::Prepare { earlier } => self.prepare(earlier).await.map(Event::Prepared),
             Action::Store(write) => {
                 fault::point("mirror.push.store", self.name()).await;
+                kept.stored_in_tick = self.tick();
                 let stored = self.access(PushAccess { write: Some(write), ..PushAccess::default() }).await?;
                 Ok(Event::Stored {
                     held_offsets: stored.map(|stored| stored.held_offsets).unwrap_or_default(),
@@ -385,7 +388,7 @@ impl Task {
         // A cut may have changed the file while this task waited for memory.
         self.status_as_leader(&partition)?;
         let held =
-            Held::of(bytes, from, &found.aborted.unwrap_or_default(), room_bytes).map_err(unreadable)?;
+            Held::of(bytes, from, &found.aborted.unwrap_or_default(), room_bytes, self.terms.padding).map_err(unreadable)?;
         kept.read_bytes = match held.cut_after_bytes {
             Some(bytes) => Some(bytes.max(LEAST_WINDOW_BYTES)),
             None => kept.read_bytes.map(|bytes| bytes.saturating_mul(2)),
@@ -393,6 +396,10 @@ impl Task {
         (read.pieces, read.end, read.cleaned) = (held.pieces(), held.end, held.cleaned);
         kept.held = Some((held, reserved));
         Ok(read)
+    }
+
+    fn tick(&self) -> u64 {
+        self.shared.deps.clock.monotonic_ms() / PACE_MS
     }
 
     fn until_tick(&self, period_ms: u64) -> Duration {
@@ -416,7 +423,9 @@ impl Task {
                 },
             }
         }
-        if !is_draining {
+        // A window that has outlasted its tick has kept the pace, and its line waits for the next one.
+        let is_due = wait == Wait::Pace && self.tick() > kept.stored_in_tick;
+        if !is_draining && !is_due {
             let _ = timeout(self.until_tick(PACE_MS), self.draining.changed()).await;
         }
     }

@@ -1,8 +1,10 @@
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use common::ids::*;
 use common::mirror::reason::ReasonCode;
+use futures::future::join_all;
 use protocol::messages::fetch_response::PartitionData;
 use protocol::mirror::push_state::{PushRecord, Run, StoredPush, Stretch, Window, translate};
 use protocol::record_batch::{
@@ -11,7 +13,8 @@ use protocol::record_batch::{
 use protocol::{ErrorCode, Request};
 
 use super::held::Held;
-use super::requests::{Job, Load, Row, Target, Want};
+use super::queue::Queue;
+use super::requests::{Done, Job, Load, Row, Target, Want};
 use super::scan::Scan;
 use super::writers::Writers;
 use super::*;
@@ -30,7 +33,7 @@ fn at(offset: i64) -> BatchBuilder {
 }
 
 fn held(batches: &[Bytes], aborted: &[AbortedTransaction], room_bytes: usize) -> Held {
-    Held::of(BytesMut::from(&batches.concat()[..]), 0, aborted, room_bytes).unwrap()
+    Held::of(BytesMut::from(&batches.concat()[..]), 0, aborted, room_bytes, true).unwrap()
 }
 
 /// The timestamp and the value of each record.
@@ -92,7 +95,7 @@ fn a_damaged_batch_gets_no_new_checksum() {
     let mut batch = at(0).record(1, None, Some(b"value")).build_mut();
     let last = batch.len() - 2;
     batch[last] ^= 1;
-    assert!(Held::of(batch, 0, &[], usize::MAX).is_err());
+    assert!(Held::of(batch, 0, &[], usize::MAX, true).is_err());
 }
 
 #[test]
@@ -295,4 +298,106 @@ fn partitions_share_their_requests() {
     let padded = Vec::from_iter(pads.markers.iter().map(|marker| marker.topics[0].partition_indexes.clone()));
     assert_eq!(padded, [vec![0, 1], vec![1], vec![1]]);
     assert!(row.results(Vec::new()).iter().all(Result::is_err), "no answer confirms nothing");
+}
+
+/// Each has one record and its marker.
+fn small_transactions(count: i64) -> Vec<Bytes> {
+    let marker = EndTxnMarker { committed: true, coordinator_epoch: 0 };
+    let transaction = |number: i64| {
+        let data = at(2 * number).producer(1, 0, 0).transactional().record(9, None, Some(b"v"));
+        [data.build(), at(2 * number + 1).producer(1, 0, -1).end_txn_marker(9, marker).build()]
+    };
+    (0..count).flat_map(transaction).collect()
+}
+
+/// The pushed offset of each record that is stored, for a log with one batch at each offset.
+fn stored_progress(log: &[Bytes], padding: bool) -> Vec<i64> {
+    let (mut push, end) = (Push::new(Terms { padding, ..TERMS }), log.len() as i64);
+    let (mut action, mut progress, mut kafka_end) = (Action::Load, Vec::new(), 0);
+    while progress.last() != Some(&end) {
+        let event = match action {
+            Action::Load => Event::Loaded(None),
+            Action::Prepare { .. } => Event::Prepared(Prepared { producer_epoch: 1, ..Prepared::default() }),
+            Action::Ends => Event::Ends { log_start: 0, log_end: 0, high_watermark: 0 },
+            Action::Store(write) => {
+                progress.push(write.record.window.from);
+                Event::Stored { held_offsets: Vec::new() }
+            }
+            Action::Read { from } => {
+                let bytes = BytesMut::from(&log[from as usize..].concat()[..]);
+                let held = Held::of(bytes, from, &[], usize::MAX, padding).unwrap();
+                Event::Read(LocalRead { end: held.end, ..read(&held.pieces(), end) })
+            }
+            Action::Send(steps) => {
+                let mut answers = Vec::new();
+                for step in steps {
+                    answers.push(Ok(kafka_end));
+                    kafka_end += match step {
+                        Step::Pads { count, .. } => count,
+                        Step::Batch { piece, .. } => i64::from(piece.count),
+                    };
+                }
+                Event::Sent { answers, high_watermark: kafka_end }
+            }
+            Action::Wait(Wait::Pace) => Event::Woken,
+            other => panic!("{other:?} after {progress:?}"),
+        };
+        action = push.step(event, 0);
+    }
+    progress.dedup();
+    progress
+}
+
+#[test]
+fn progress_is_stored_after_a_bounded_number_of_requests() {
+    assert_eq!(stored_progress(&small_transactions(500), true), [0, 257, 513, 769, 1_000]);
+    assert_eq!(stored_progress(&small_transactions(500), false), [0, 1_000], "gaps without pads are free");
+    let plain = Vec::from_iter((0..2_500).map(|offset| at(offset).record(9, None, Some(b"v")).build()));
+    assert_eq!(stored_progress(&plain, true), [0, 1_024, 2_048, 2_500]);
+}
+
+fn job_of_transactions(partition: i32, count: usize) -> Job {
+    let pad = Load::Pads { producer_id: PRODUCER, producer_epoch: 1, count: 1 };
+    let batch = |number| Load::Batch { bytes: Bytes::from_static(b"batch"), acks_all: number == count };
+    let loads = (1..=count).flat_map(|number| [pad.clone(), batch(number)]);
+    let target = Target { topic: "t".into(), partition, leader_epoch: LeaderEpoch(0) };
+    Job { target, want: Want::Send(loads.collect()) }
+}
+
+/// Partition N sends windows with these numbers of transactions, and takes 5 N ms to store the next one.
+async fn requests_for_pads(partitions: &[&[usize]], patience: Duration) -> usize {
+    let (line, jobs) = gather::channel::<Job, Done>();
+    let push = async move {
+        let line = &line;
+        let pushes = (0_u8..).zip(partitions).map(|(partition, windows)| async move {
+            for count in *windows {
+                assert!(line.ask(job_of_transactions(partition.into(), *count)).await.is_ok());
+                tokio::time::sleep(Duration::from_millis(5) * u32::from(partition)).await;
+            }
+        });
+        join_all(pushes).await;
+    };
+    let kafka = async move {
+        let (mut queue, mut pads) = (Queue::new(jobs), 0);
+        while let Some((row, replies)) = queue.next_row(patience).await {
+            let (_, requests) = Row::of(row, 1_000);
+            pads += requests.iter().filter(|one| matches!(one, Request::WriteTxnMarkers(_))).count();
+            gather::reply(replies, std::iter::repeat(Ok(Done::Event(Event::Woken))));
+        }
+        pads
+    };
+    futures::future::join(push, kafka).await.1
+}
+
+#[tokio::test]
+async fn partitions_with_small_transactions_share_each_request_although_they_store_at_different_speeds() {
+    // The last job only asks for the high watermark.
+    let windows = &[100, 100, 100, 100, 0][..];
+    assert_eq!(requests_for_pads(&[windows; 3], Duration::from_secs(3_600)).await, 400);
+}
+
+#[tokio::test]
+async fn a_row_does_not_wait_for_a_quiet_partition_and_not_for_ever_for_a_busy_one() {
+    assert_eq!(requests_for_pads(&[&[100, 100, 0], &[1]], Duration::from_secs(3_600)).await, 200);
+    assert_eq!(requests_for_pads(&[&[100, 100, 0], &[100]], Duration::from_millis(10)).await, 200);
 }
