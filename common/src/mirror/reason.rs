@@ -118,6 +118,7 @@ reason_codes! {
     ConsumersRun "consumers_run" Fails "consumers still read from this cluster",
     NotPushing "not_pushing" Fails "the push to Kafka does not run",
     PushBehind "push_behind" Lags "Kafka is far behind this cluster",
+    PushMayLag "push_may_lag" Warns "the push may not keep up",
     TopicNotPushed "topic_not_pushed" Warns "the topic is not pushed",
     GroupNotPushed "group_not_pushed" Fails "group offsets are not being copied to Kafka",
     ReadsTail "reads_tail" Warns "a group will read records that only Kafka has",

@@ -65,4 +65,8 @@ structure! {
         /// Where the leader will save the tail and the deleted keys. Null: there is nothing to save.
         salvage_directory: Option<StrBytes>,
     }
+    tagged {
+        /// How often a transaction has ended behind records in the offsets to push. -1: not known.
+        0 => transactions_per_second: i64 = -1,
+    }
 }

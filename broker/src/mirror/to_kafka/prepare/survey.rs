@@ -376,6 +376,7 @@ impl Asked {
             kafka_end: position.there.end,
             to_push: waiting.end - waiting.start,
             holes: backlog.holes.unwrap_or(-1),
+            transactions_per_second: backlog.transactions.per_second().unwrap_or(-1),
             ..Default::default()
         };
         let runs = self.recorded.is_some_and(|(_, runs)| runs);

@@ -2,6 +2,7 @@ use bytes::Bytes;
 use protocol::mirror::push_state::{PushRecord, Run, Stretch, Window};
 use protocol::record_batch::{BatchBuilder, BatchHeader, EndTxnMarker, batches};
 
+use super::backlog::Transactions;
 use super::chunk::{Aborted, Chunk, each_record};
 use super::keys::{Repairs, Share, Table, Waiting};
 use super::sighting::{Confirmed, Sighting};
@@ -167,4 +168,18 @@ fn repairs_have_consecutive_sequences_and_fit_the_largest_batch() {
     });
     assert_eq!(Vec::from_iter(told), [(4, true), (5, true), (6, true)]);
     assert_eq!(keys, b"abcd");
+}
+
+#[test]
+fn the_rate_of_transactions_counts_each_gap_once_and_needs_more_than_a_burst() {
+    let (data, marker) = (header(batch(0, (9, 0, 0), 1)), header(marker(1, 9, 0)));
+    let rate = |count: i64, apart_ms: i64| {
+        let mut transactions = Transactions::default();
+        for number in 0..count {
+            let marker = BatchHeader { max_timestamp: 5_000 + number * apart_ms, ..marker };
+            [data, data, marker, marker].iter().for_each(|header| transactions.take(header));
+        }
+        transactions.per_second()
+    };
+    assert_eq!([rate(1_000, 20), rate(100, 20), rate(1_000, -20), rate(0, 20)], [Some(50), None, None, None]);
 }

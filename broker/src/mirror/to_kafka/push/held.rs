@@ -53,7 +53,9 @@ impl Held {
             header.is_transactional() && span.is_some_and(|span| span.start <= header.base_offset)
         };
         let is_full = |held: &Held, room_bytes: usize| {
-            room_bytes == 0 || held.batches.len() >= MOST_BATCHES || (padding && held.gaps >= MOST_PADDED_GAPS)
+            room_bytes == 0
+                || held.batches.len() >= MOST_BATCHES
+                || (padding && held.gaps >= MOST_PADDED_GAPS)
         };
         let (mut held, read_bytes) = (Held { end: from, ..Held::default() }, bytes.len());
         while !bytes.is_empty() {
@@ -81,7 +83,11 @@ impl Held {
                 let flow = rebuild(&batch, wanted, |piece, built| {
                     room_bytes = room_bytes.saturating_sub(REQUEST_BYTES + built.capacity());
                     held.hold(piece, built, from);
-                    if is_full(&held, room_bytes) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+                    if is_full(&held, room_bytes) {
+                        ControlFlow::Break(())
+                    } else {
+                        ControlFlow::Continue(())
+                    }
                 });
                 if flow.map_err(damaged)?.is_continue() {
                     held.reach(offsets.end);

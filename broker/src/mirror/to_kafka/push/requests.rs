@@ -72,7 +72,8 @@ impl Job {
     /// The steps that cost Kafka next to nothing if they share a request with those of another partition.
     pub fn small_steps(&self) -> usize {
         let Want::Send(loads) = &self.want else { return 0 };
-        let is_large = |load: &Load| matches!(load, Load::Batch { bytes, .. } if bytes.len() >= SMALL_BATCH_BYTES);
+        let is_large =
+            |load: &Load| matches!(load, Load::Batch { bytes, .. } if bytes.len() >= SMALL_BATCH_BYTES);
         loads.iter().filter(|load| !is_large(load)).count()
     }
 }

@@ -26,6 +26,8 @@ use crate::security::acl::{Operation, Resource};
 const KEY_BYTES: usize = 1 << 20;
 /// Of the topics that stay here.
 const NAMED_TOPICS: usize = 1_000;
+/// From this rate on in one partition, a busy Kafka may replicate the pads too slowly (ADR 114).
+const MANY_TRANSACTIONS_PER_SECOND: i64 = 20;
 
 type Surveyed<'a> = HashMap<TopicIdPartition, &'a PlannedPush>;
 
@@ -307,6 +309,18 @@ impl Homeward<'_> {
             warn(
                 ReasonCode::SourceShorter,
                 format!("Kafka has lost {} of {name}, and gets them again", counted(lost, "offset")),
+            );
+        }
+        let rate = all.iter().map(|one| one.transactions_per_second).max().unwrap_or(-1);
+        if rate >= MANY_TRANSACTIONS_PER_SECOND && !self.operation.options.no_padding {
+            warn(
+                ReasonCode::PushMayLag,
+                format!(
+                    "a partition of {name} has had about {rate} transactions a second. Each needs a pad, and Kafka \
+                     replicates a pad before it takes the next records. The push keeps up only if that takes less \
+                     than {:.1} ms. If the lag does not fall, repeat the failback with --no-padding",
+                    1_000.0 / rate as f64
+                ),
             );
         }
         if let Some(why) = all.iter().find_map(|one| one.forced_by_age.as_deref()) {

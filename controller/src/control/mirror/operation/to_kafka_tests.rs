@@ -44,6 +44,8 @@ struct World {
     is_served: bool,
     consumers: TopicConsumers,
     has_transactions: bool,
+    transactions_per_second: i64,
+    no_padding: bool,
     coordinator_answers: bool,
     operations: u128,
     /// Of both partitions here. Kafka's logs begin at 0.
@@ -72,6 +74,8 @@ impl World {
             is_served: true,
             consumers: TopicConsumers { topic_id: topic_id(1).0, quiet_ms: 60_000, ..Default::default() },
             has_transactions: false,
+            transactions_per_second: -1,
+            no_padding: false,
             coordinator_answers: true,
             operations: 0,
             log_start: 0,
@@ -99,7 +103,8 @@ impl World {
         self.operations += 1;
         let id = Uuid::from_u128(self.operations);
         let request = StartMirrorOperationRequest { id, mirror_name: "m".into(), kind, ..Default::default() };
-        let request = StartMirrorOperationRequest { consent: self.consent.clone(), ..request };
+        let mut request = StartMirrorOperationRequest { consent: self.consent.clone(), ..request };
+        request.options.no_padding = self.no_padding;
         let asked = requested(request, Asker { principal: "User:anna".into(), ..Asker::default() })?;
         let records = self.decide(|deciding| start(deciding, asked, may))?.records;
         replay(&mut self.image, records);
@@ -191,7 +196,11 @@ impl World {
             Question::TopicNames => panic!("no ACL has a prefix"),
             Question::Ends => answers.ends = Some(Ok(self.ends())),
             Question::Survey(request) => {
-                let push = Some(PlannedPush { start: Some(PushStart::default()), ..Default::default() });
+                let push = Some(PlannedPush {
+                    start: Some(PushStart::default()),
+                    transactions_per_second: self.transactions_per_second,
+                    ..Default::default()
+                });
                 answers.survey =
                     Some(Ok(self.plan(&request, PlannedPartition { push, ..Default::default() })));
             }
@@ -262,6 +271,23 @@ fn a_failback_to_kafka_needs_read_on_each_name_that_can_join() {
         let refusal = World::new().start(Kind::FailbackToKafka, &may).unwrap_err();
         assert_eq!(refusal.code, ErrorCode::TopicAuthorizationFailed, "{denied}");
     }
+}
+
+#[test]
+fn the_preview_names_a_high_rate_of_transactions_and_recommends_no_padding() {
+    let notes = |transactions_per_second, no_padding| {
+        let mut world = World { transactions_per_second, no_padding, ..World::new() };
+        let progress = world.run(Kind::FailbackToKafka);
+        assert_eq!(progress.state, State::Done);
+        let texts = progress.preview.unwrap().notes.into_iter().map(|note| note.reason.text.to_string());
+        Vec::from_iter(texts.filter(|text| text.contains("--no-padding")))
+    };
+    let told = notes(50, false);
+    assert!(
+        told.len() == 1 && told[0].contains("about 50 transactions") && told[0].contains("20.0 ms"),
+        "{told:?}"
+    );
+    assert_eq!([notes(50, true).len(), notes(19, false).len(), notes(-1, false).len()], [0; 3]);
 }
 
 #[test]
