@@ -72,6 +72,13 @@ pub(crate) fn open(path: &Path) -> Result<File, LogError> {
     opened.map_err(|error| LogError::io("open", path, error))
 }
 
+/// For writing, in a directory that was just made.
+pub(crate) fn create(path: &Path) -> Result<File, LogError> {
+    let created =
+        before_open(path).and_then(|()| before(Step::Create, path)).and_then(|()| File::create_new(path));
+    created.map_err(|error| LogError::io("open", path, error))
+}
+
 /// For reading and writing; it was made before, so that it is gone is a failure like any other.
 pub(crate) fn open_existing(path: &Path) -> Result<File, LogError> {
     let opened = before_open(path).and_then(|()| OpenOptions::new().read(true).write(true).open(path));

@@ -63,6 +63,8 @@ pub struct Log {
     pub(super) directory_changed: bool,
     /// Made by this process, and neither its entry in the parent directory nor its identity is durable yet.
     pub(super) newly_made: bool,
+    /// This process has made its directory, so no earlier process has left a tail in it.
+    pub(super) was_made_empty: bool,
     /// Counts truncations, so that a flush that ran beside one does not raise the recovery point.
     pub(super) truncations: u64,
     /// That count when this process last made the log durable for a cut.
@@ -84,6 +86,8 @@ pub struct Log {
     pub(super) missing: Mutex<Vec<Range<i64>>>,
     /// Offsets before a missing range, with transactions whose markers may have been in that range.
     pub(super) undecided: Vec<Range<i64>>,
+    /// `None`: the log stands alone.
+    pub(super) findings: Option<(common::ids::TopicIdPartition, super::damage::findings::Findings)>,
     pub(super) lost_end: Option<Range<i64>>,
     pub(super) difference: Option<Difference>,
     pub(super) cleaning_note: Mutex<StoredNote>,

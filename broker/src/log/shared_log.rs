@@ -39,6 +39,7 @@ impl SharedLog {
         }
         let high_watermark = high_watermark.clamp(log.local_start_offset(), log.log_end_offset());
         log.topic_record = Some(topic_record);
+        log.findings = Some((id, directory.findings.clone()));
         log.note_high_watermark(high_watermark);
         SharedLog {
             id,

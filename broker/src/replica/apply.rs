@@ -107,6 +107,7 @@ impl ReplicaManager {
                 partition.apply(&mut partition.lock(), ReplicaEvent::Removed);
                 partitions.push(partition);
             }
+            self.context.due.forget(replica.id);
             match self.log_manager.delete(replica.id) {
                 Ok(true) => {
                     info!(topic = %replica.topic.name, partition = replica.id.partition, "log deleted")
@@ -135,7 +136,9 @@ impl ReplicaManager {
             }
         }
         let made = self.make_partitions(&missing);
-        self.partitions.write().extend(made.into_iter().map(|partition| (partition.id(), partition)));
+        let ids = Vec::from_iter(made.iter().map(|partition| partition.id()));
+        self.partitions.write().extend(ids.iter().copied().zip(made));
+        self.context.due.add(&ids);
         let partitions = self.partitions.read();
         local.iter().filter_map(|replica| Some((replica, partitions.get(&replica.id)?.clone()))).collect()
     }

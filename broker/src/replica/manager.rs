@@ -1,6 +1,7 @@
 //! The partitions that this broker holds, and the way in for everybody who uses them.
 
 use std::collections::{BTreeSet, HashMap};
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -18,6 +19,7 @@ use tokio::time::Instant;
 use super::alter_partition::{IsrQueue, isr_outcome};
 use super::append::{Append, Replicated, Written};
 use super::deps::{IsrProposalItem, ReplicaDeps};
+use super::due::Due;
 use super::error::{AppendFailure, PartitionError, WaitFailure};
 use super::fetch_session::FetchSession;
 use super::partition::Partition;
@@ -109,6 +111,8 @@ pub(super) struct Context {
     /// Of moves between log directories.
     pub(super) move_throttle: Mutex<Throttle>,
     pub(super) copy_waits: Histogram,
+    pub(super) due: Due,
+    pub(super) changes_of_copies: AtomicI64,
     /// Fetch sessions of followers, to be woken when one should ask again.
     followers: Mutex<HashMap<BrokerId, Vec<Weak<FetchWatch>>>>,
 }
@@ -298,6 +302,8 @@ impl ReplicaManager {
             move_throttle: Mutex::default(),
             // From 1 ms to 33 s.
             copy_waits: Histogram::new(exponential_buckets(0.001, 2.0, 16)),
+            due: Due::default(),
+            changes_of_copies: AtomicI64::new(0),
             followers: Mutex::new(HashMap::new()),
         });
         Arc::new(ReplicaManager {
@@ -326,6 +332,11 @@ impl ReplicaManager {
     /// The newest image that has been applied here: what it says of this broker's partitions holds.
     pub fn image(&self) -> Arc<MetadataImage> {
         self.context.image.load_full()
+    }
+
+    /// Rises whenever the role, the high watermark or the last stable offset of a read-only copy changes.
+    pub fn changes_of_copies(&self) -> i64 {
+        self.context.changes_of_copies.load(Ordering::Acquire)
     }
 
     pub fn log_manager(&self) -> &Arc<LogManager> {

@@ -12,6 +12,7 @@ pub mod cut;
 pub mod delete_records;
 pub mod deps;
 pub mod directories;
+mod due;
 pub mod error;
 pub mod fence;
 pub mod fetch;

@@ -5,6 +5,7 @@
 //! of ISR proposals.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use common::ids::*;
 use common::metadata::fences::FenceStage;
@@ -14,6 +15,7 @@ use tokio::sync::futures::Notified;
 use tracing::{debug, error, info, warn};
 
 use super::append::replicated_result;
+use super::due::Marks;
 use super::error::{PartitionError, WaitFailure};
 use super::manager::Context;
 use super::permits::Permits;
@@ -77,8 +79,7 @@ pub(super) struct Inner {
     pub(super) mirroring: bool,
     /// Clients may write (rules.md#release).
     pub(super) writable: bool,
-    /// The image had no cut at the last look. A cut comes with a new assignment, so the clock need not look again.
-    pub(super) was_never_cut: bool,
+    pub(super) due: Marks,
     pub(super) fence: Option<FenceStage>,
     /// An operator throttles this replica: as the leader, and as a follower.
     pub(super) leader_throttled: bool,
@@ -126,7 +127,7 @@ impl Partition {
             no_room: None,
             mirroring: false,
             writable: true,
-            was_never_cut: false,
+            due: Marks::default(),
             fence: None,
             leader_throttled: false,
             follower_throttled: false,
@@ -156,7 +157,15 @@ impl Partition {
         self.inner.lock().log.directory().id()
     }
 
+    /// The periodic jobs will look at the partition.
     pub(super) fn lock(&self) -> MutexGuard<'_, Inner> {
+        let mut inner = self.inner.lock();
+        self.make_due(&mut inner);
+        inner
+    }
+
+    /// The periodic jobs must not keep each other busy.
+    pub(super) fn lock_for_job(&self) -> MutexGuard<'_, Inner> {
         self.inner.lock()
     }
 
@@ -222,6 +231,7 @@ impl Partition {
                         inner.waiters.reached(*to, result);
                     }
                     inner.version += 1;
+                    self.count_change_of_copy(inner);
                     inner.watchers.high_watermark_moved();
                     self.changed.notify_waiters();
                 }
@@ -357,8 +367,15 @@ impl Partition {
 
     pub(super) fn visible_change(&self, inner: &mut Inner) {
         inner.version += 1;
+        self.count_change_of_copy(inner);
         inner.watchers.changed();
         self.changed.notify_waiters();
+    }
+
+    fn count_change_of_copy(&self, inner: &Inner) {
+        if inner.mirroring {
+            self.context.changes_of_copies.fetch_add(1, Ordering::AcqRel);
+        }
     }
 
     /// Leads under exactly this epoch, and serves.
@@ -403,7 +420,7 @@ impl Partition {
     /// On an unreleased mirror partition the epoch cache follows the batches; the leader's own epoch
     /// enters it with the release (rules.md#byte-identical).
     pub fn set_mirroring(&self, mirroring: bool) {
-        let mut inner = self.inner.lock();
+        let mut inner = self.lock();
         let was = std::mem::replace(&mut inner.mirroring, mirroring);
         if was && !mirroring && inner.state.is_leader() {
             let leader_epoch = inner.state.leader_epoch();
@@ -424,7 +441,7 @@ impl Partition {
 
     /// Whether clients may write; those who wait on a partition that becomes read-only are told.
     pub(super) fn set_writable(&self, writable: bool, fence: Option<FenceStage>) {
-        let mut inner = self.inner.lock();
+        let mut inner = self.lock();
         inner.fence = fence;
         if std::mem::replace(&mut inner.writable, writable) && !writable {
             inner.waiters.fail_all(WaitFailure::ReadOnlyTopic);

@@ -161,6 +161,21 @@ impl ReplicaState {
         self.is_serving() && self.fetched_under_epoch(self.leader_epoch)
     }
 
+    /// Whether the mere passing of time, or a change among the brokers, can give this replica something to do.
+    pub fn depends_on_clock(&self) -> bool {
+        match &self.role {
+            Role::Leader(leader) => {
+                leader.is_recovering()
+                    || leader.pending_isr().is_some()
+                    || leader.absent(&self.isr).next().is_some()
+                    || !leader.are_followers_at(self.log_end_offset)
+                    || self.waits_for_copy()
+            }
+            Role::Follower { leader } => leader.is_none(),
+            Role::None | Role::Suspended { .. } => false,
+        }
+    }
+
     pub fn apply(&mut self, event: ReplicaEvent) -> Vec<ReplicaEffect> {
         match event {
             ReplicaEvent::Assigned { assignment, now_ms } => self.assigned(assignment, now_ms),

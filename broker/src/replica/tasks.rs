@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use tokio::time::{MissedTickBehavior, interval};
 use tracing::{error, info, warn};
 
+use super::due::Job;
 use super::log_dir_moves::IDLE;
 use super::manager::ReplicaManager;
 use super::state::ReplicaEvent;
@@ -86,9 +87,12 @@ impl ReplicaManager {
     pub(super) fn tick(&self) {
         let now_ms = self.context.steady_ms();
         let (mut leaderless, mut to_lift) = (Vec::new(), Vec::new());
-        for partition in self.partitions() {
-            let mut inner = partition.lock();
+        for partition in self.due_for(Job::Tick) {
+            let mut inner = partition.lock_for_job();
             let Some(leader) = inner.state.leader() else {
+                if !inner.state.depends_on_clock() {
+                    partition.let_rest(&mut inner, Job::Tick);
+                }
                 drop(inner);
                 leaderless.extend(partition.log_end_without_leader());
                 continue;
@@ -102,8 +106,8 @@ impl ReplicaManager {
             if let Some(hold) = inner.state.hold_to_lift(now_ms).filter(|hold| !to_lift.contains(*hold)) {
                 to_lift.push(hold.clone());
             }
-            if !inner.was_never_cut {
-                partition.abort_copied_transactions(&mut inner);
+            if partition.abort_copied_transactions(&mut inner) && !inner.state.depends_on_clock() {
+                partition.let_rest(&mut inner, Job::Tick);
             }
         }
         if !leaderless.is_empty() {

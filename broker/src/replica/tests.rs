@@ -9,6 +9,7 @@ mod holds;
 mod holes;
 mod hostile;
 mod identity;
+mod idle;
 mod missed_markers;
 mod moves;
 mod read_replicas;

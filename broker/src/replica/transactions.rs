@@ -56,16 +56,14 @@ impl Partition {
     }
 
     /// rules.md#copied-transactions-end. Log and image tell what is owed, so any leader may call this at any time.
-    pub(super) fn abort_copied_transactions(&self, inner: &mut Inner) {
-        inner.was_never_cut = false;
+    /// `false`: a marker could not be written.
+    pub(super) fn abort_copied_transactions(&self, inner: &mut Inner) -> bool {
         if !inner.writable || !inner.state.is_serving() || !inner.state.has_enough_in_sync() {
-            return;
+            return true;
         }
         let image = self.context.image.load();
         let Some(partition) = image.partition(self.id).filter(|it| !it.mirror.cuts.is_empty()) else {
-            let epoch = image.partition(self.id).map(|known| known.registration.leader_epoch);
-            inner.was_never_cut = epoch == Some(inner.state.leader_epoch());
-            return;
+            return true;
         };
         let owed = {
             let log = inner.log.read();
@@ -79,7 +77,8 @@ impl Partition {
         for marker in owed {
             let (producer_id, marker_offset) = (marker.producer.id.0, inner.state.log_end_offset());
             if let Err(error) = self.append_marker(inner, marker) {
-                return warn!(partition = %self, producer_id, %error, "cannot end a copied transaction yet");
+                warn!(partition = %self, producer_id, %error, "cannot end a copied transaction yet");
+                return false;
             }
             if marker.end.committed {
                 info!(partition = %self, producer_id, %marker_offset,
@@ -89,6 +88,7 @@ impl Partition {
             warn!(partition = %self, producer_id, %marker_offset,
                 "aborted a transaction whose end was not copied before the failover");
         }
+        true
     }
 
     fn append_marker(&self, inner: &mut Inner, marker: Marker) -> Result<(), AppendFailure> {

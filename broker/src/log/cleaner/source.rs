@@ -102,6 +102,7 @@ impl Log {
         }
         write_compacted_end(&self.directory, end)?;
         self.compacted_end = end;
+        self.announce_finding();
         Ok(())
     }
 

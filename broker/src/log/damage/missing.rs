@@ -69,6 +69,7 @@ impl Log {
         if !insert(&mut self.missing.lock(), range.clone()) {
             return;
         }
+        self.announce_finding();
         tracing::error!(event = "storage.damaged", %error, offsets = ?range, "the log lacks records");
         if let Err(error) = self.write_manifest() {
             tracing::warn!(%error, "the next checkpoint notes the damage");
@@ -134,6 +135,7 @@ impl Log {
     #[cfg(test)]
     pub(crate) fn pretend_hole(&mut self, offset: Offset) {
         self.add_missing(offset.0..offset.0 + 1);
+        self.announce_finding();
     }
 }
 

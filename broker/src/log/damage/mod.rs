@@ -5,6 +5,7 @@
 
 pub(super) mod damaged_tail;
 pub(super) mod difference;
+pub(super) mod findings;
 pub(super) mod lost;
 pub(super) mod lost_end;
 pub(super) mod manifest;

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use super::checkpoints::Checkpoints;
 use super::startup::all_logs_have_manifests;
 use crate::log::checkpoint::{Durability, replace_file};
+use crate::log::damage::findings::Findings;
 use crate::log::disk;
 use crate::log::error::LogError;
 use crate::log::truncation::cut_checkpoint::{CUT_CHECKPOINT, CutCheckpoint};
@@ -44,6 +45,7 @@ pub struct LogDirectory {
     pub(in crate::log) recovery_point_lowered: AtomicBool,
     /// Logs that were written since the cleaner looked last.
     pub(in crate::log) touched: Mutex<Vec<TopicIdPartition>>,
+    pub(in crate::log) findings: Findings,
     /// What the checkpoint files hold. Each write costs a sync, so none is made in vain. A writer takes this lock
     /// before it lists the logs, so the newest list is written last.
     pub(in crate::log) checkpointed: Mutex<Checkpoints>,
@@ -76,6 +78,7 @@ impl LogDirectory {
             high_watermark_moved: AtomicBool::new(false),
             recovery_point_lowered: AtomicBool::new(false),
             touched: Mutex::default(),
+            findings: Findings::default(),
             checkpointed: Mutex::default(),
             on_failure,
         };

@@ -260,7 +260,7 @@ impl LogManager {
                 lost_end::write(&path, &lost_end::AT_LEAST_ONE)?;
                 lost::mark(&path)?;
             }
-            PartitionMetadata { topic_id: id.topic_id, topic_record }.write(&path)?;
+            PartitionMetadata { topic_id: id.topic_id, topic_record }.write_first(&path)?;
             let state = OpenState {
                 clean_shutdown: true,
                 recovery_point: Offset::ZERO,
@@ -271,7 +271,8 @@ impl LogManager {
             Log::open(&path, id.topic_id, config, state, now_ms)
         })();
         // Half made, it would only be set aside at the next attempt.
-        let log = made.inspect_err(|_| drop(fs::remove_dir_all(&path)))?;
+        let mut log = made.inspect_err(|_| drop(fs::remove_dir_all(&path)))?;
+        log.was_made_empty = true;
         let shared = Arc::new(SharedLog::new(id, topic, topic_record, directory.clone(), log, Offset::ZERO));
         directory.logs.fetch_add(1, Ordering::Relaxed);
         let mut logs = self.logs.write();

@@ -22,11 +22,24 @@ pub(crate) struct PartitionMetadata {
 }
 
 impl PartitionMetadata {
+    /// The id comes last: a part of it is no id, while a part of an offset is an offset.
+    fn texts(&self, log_directory: &Path) -> [(PathBuf, String); 2] {
+        [
+            (log_directory.join(TOPIC_RECORD), format!("version: 0\ntopic_record: {}\n", self.topic_record)),
+            (log_directory.join(PARTITION_METADATA), format!("version: 0\ntopic_id: {}\n", self.topic_id)),
+        ]
+    }
+
     pub fn write(&self, log_directory: &Path) -> Result<(), LogError> {
-        let record = format!("version: 0\ntopic_record: {}\n", self.topic_record);
-        replace_file(&log_directory.join(TOPIC_RECORD), record.as_bytes(), Durability::Process)?;
-        let metadata = format!("version: 0\ntopic_id: {}\n", self.topic_id);
-        replace_file(&log_directory.join(PARTITION_METADATA), metadata.as_bytes(), Durability::Process)
+        let mut texts = self.texts(log_directory).into_iter();
+        texts.try_for_each(|(path, text)| replace_file(&path, text.as_bytes(), Durability::Process))
+    }
+
+    /// For a directory that was just made, so no old file has to survive a crash. A replacement would empty its
+    /// temporary file first, and ext4 writes such a file to the disk as soon as it is closed.
+    pub fn write_first(&self, log_directory: &Path) -> Result<(), LogError> {
+        let mut texts = self.texts(log_directory).into_iter();
+        texts.try_for_each(|(path, text)| disk::write_at(&disk::create(&path)?, || &path, text.as_bytes(), 0))
     }
 
     /// To be synced with a log's first flush; none where the log stands alone, as in tests.

@@ -350,18 +350,22 @@ impl LogManager {
             let log = shared.read();
             (log.durable_truncations != Some(log.truncations)).then_some((shared, log.truncations))
         };
-        let logs: Vec<_> = cuts.clone().filter_map(unsynced).collect();
+        // A log that has never held a record has no tail. The next checkpoint flushes it.
+        let (unused, logs): (Vec<_>, Vec<_>) = cuts.clone().filter_map(unsynced).partition(|(shared, _)| {
+            let log = shared.read();
+            log.was_made_empty && log.truncations == 0 && log.log_end_offset() == Offset::ZERO
+        });
         flush_whole(directory, &logs.iter().map(|(log, _)| Arc::clone(log)).collect::<Vec<_>>())?;
         // After a failover this log may be the only copy of records that the source has acknowledged.
         for (shared, _) in cuts.clone() {
             let mut log = shared.write();
-            log.owes_flush = log.recovery_point() < log.log_end_offset();
+            log.owes_flush = log.newly_made || log.recovery_point() < log.log_end_offset();
         }
         if !logs.is_empty() {
             self.write_recovery_points(directory)?;
             self.write_high_watermarks(directory)?;
         }
-        for (log, truncations) in logs {
+        for (log, truncations) in logs.into_iter().chain(unused) {
             log.write().durable_truncations = Some(truncations);
         }
         for (log, _) in cuts.clone() {

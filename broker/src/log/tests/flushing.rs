@@ -3,13 +3,13 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use common::ids::Offset;
+use common::ids::{CutId, Offset};
 
 use super::managing::{fill, placement};
 use super::support::*;
 use crate::log::checkpoint::{HIGH_WATERMARK_CHECKPOINT, RECOVERY_POINT_CHECKPOINT};
 use crate::log::disk::faults::Faults;
-use crate::log::{LogConfig, LogManager, LogPlacement, SharedLog};
+use crate::log::{LogConfig, LogManager, LogPlacement, PendingCut, SharedLog};
 
 #[test]
 fn threat_a_producer_causes_many_segments_between_two_flushes() {
@@ -96,4 +96,23 @@ fn a_kill_after_a_cut_does_not_cancel_the_flush() {
     manager.checkpoint(NOW);
     let noted = std::fs::read_to_string(directory.path().join(RECOVERY_POINT_CHECKPOINT)).unwrap();
     assert_eq!(noted, "0\n1\ntopic-1 0 9\n");
+}
+
+#[test]
+fn new_logs_take_few_steps_and_their_first_cut_waits_only_for_its_note() {
+    let directory = directory();
+    let manager = open_one(directory.path());
+    let faults = Faults::watch(directory.path());
+    let cut = |partition| {
+        let log = manager.create(placement(1, partition), NOW).unwrap();
+        PendingCut { log, offset: Offset::ZERO, cut: Some(CutId(7)) }
+    };
+    let cuts = Vec::from_iter((0..20).map(cut));
+    // The directory, and two steps for each of its two files.
+    assert!(faults.steps() <= 20 * 5, "{} steps", faults.steps());
+    assert!(manager.apply_cuts(&cuts).iter().all(Result::is_ok));
+    assert!(cuts.iter().all(|cut| cut.log.read().newly_made), "no log is flushed yet");
+    assert_eq!(manager.applied_cut(cuts[0].log.id()), Some(CutId(7)));
+    manager.checkpoint(NOW);
+    assert!(cuts.iter().all(|cut| !cut.log.read().newly_made));
 }

@@ -14,7 +14,7 @@ pub(super) type Behind = Vec<(Offset, bool)>;
 impl Partition {
     /// The offsets at which a follower has stood still since the last call. Each offset is told once.
     pub(super) fn newly_stuck_at(&self) -> Vec<Offset> {
-        let mut inner = self.lock();
+        let mut inner = self.lock_for_job();
         let before = std::mem::take(&mut inner.repair.behind);
         let Some(leader) = inner.state.leader().filter(|_| !inner.leader_throttled) else {
             return Vec::new();

@@ -11,8 +11,9 @@ use tracing::warn;
 use super::attempt::Attempt;
 use super::donor::{Donor, NoDonor};
 use super::stuck_followers::CHECKED_BYTES;
-use super::{Failure, Lacks};
+use super::{Failure, Lacks, Older};
 use crate::log::refill::Mending;
+use crate::replica::due::Job;
 use crate::replica::partition::Inner;
 use crate::replica::state::ReplicaEvent;
 use crate::replica::{Partition, ReplicaManager};
@@ -31,7 +32,7 @@ impl ReplicaManager {
             while token.run_until_cancelled(tokio::time::sleep(LOOK_EVERY)).await.is_some() {
                 let Some(manager) = manager.upgrade() else { return };
                 let steady_ms = manager.context.steady_ms();
-                for partition in manager.partitions() {
+                for partition in manager.due_for_repair() {
                     for offset in partition.newly_stuck_at() {
                         let log = partition.shared_log();
                         let checking = spawn_blocking(move || log.scrub_from(offset, CHECKED_BYTES));
@@ -49,8 +50,15 @@ impl ReplicaManager {
         });
     }
 
+    fn due_for_repair(&self) -> Vec<Arc<Partition>> {
+        for partition in self.log_manager.take_findings().into_iter().filter_map(|id| self.partition(id)) {
+            drop(partition.lock());
+        }
+        self.due_for(Job::Repair)
+    }
+
     fn claim_for_repair(&self, partition: &Partition, steady_ms: i64) -> bool {
-        let mut inner = partition.lock();
+        let mut inner = partition.lock_for_job();
         let lacks = partition.lacks(&inner, steady_ms);
         let is_damaged = lacks.missing.is_some();
         let is_news = inner.state.is_damaged() != is_damaged;
@@ -63,6 +71,12 @@ impl ReplicaManager {
         let pauses = repair.failure.as_ref().is_some_and(|failure| steady_ms < failure.retry_at_ms);
         let is_due = is_settled && !is_whole && !pauses && !repair.is_running;
         repair.is_running |= is_due;
+        let lapses = matches!(repair.older, Older::Expired { until_ms, .. } if steady_ms < until_ms);
+        let may_rest = is_whole && !lapses && repair.behind.is_empty();
+        let log_end = inner.state.log_end_offset();
+        if may_rest && inner.state.leader().is_none_or(|leader| leader.are_followers_at(log_end)) {
+            partition.let_rest(&mut inner, Job::Repair);
+        }
         drop(inner);
         if is_news {
             self.fetchers.refresh(partition.id());

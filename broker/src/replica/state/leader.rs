@@ -159,6 +159,10 @@ impl LeaderState {
         !self.followers.is_empty()
     }
 
+    pub fn are_followers_at(&self, log_end_offset: Offset) -> bool {
+        self.followers.values().all(|progress| progress.log_end_offset == Some(log_end_offset))
+    }
+
     /// Replicas outside of this ISR.
     pub fn absent<'a>(&'a self, isr: &'a [BrokerId]) -> impl Iterator<Item = BrokerId> + 'a {
         self.followers.keys().copied().filter(|follower| !isr.contains(follower))

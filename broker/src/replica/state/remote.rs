@@ -139,6 +139,10 @@ impl ReplicaState {
             .map_or(self.high_watermark, |held| held.replicated_mark.max(self.high_watermark))
     }
 
+    pub(super) fn waits_for_copy(&self) -> bool {
+        self.held_as_leader().is_some_and(|held| !held.waits.is_empty())
+    }
+
     /// The hold, if a replicated record has waited for the copy longer than the time-out.
     pub fn overdue_hold(&self, now_ms: i64) -> Option<&Hold> {
         let held = self.held_as_leader()?;

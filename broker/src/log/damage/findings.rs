@@ -1,0 +1,32 @@
+//! Readers, the scrub and the cleaner change a log without its partition. So the log announces what may need a repair.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use common::ids::TopicIdPartition;
+use parking_lot::Mutex;
+
+use crate::log::log::Log;
+use crate::log::manager::LogManager;
+
+/// The logs of one directory that have announced something.
+pub(in crate::log) type Findings = Arc<Mutex<BTreeSet<TopicIdPartition>>>;
+
+impl Log {
+    /// To be called after the change.
+    pub(in crate::log) fn announce_finding(&self) {
+        if let Some((id, findings)) = &self.findings {
+            findings.lock().insert(*id);
+        }
+    }
+}
+
+impl LogManager {
+    /// The logs that have lost records or were compacted since the last call.
+    pub fn take_findings(&self) -> Vec<TopicIdPartition> {
+        self.directories()
+            .iter()
+            .flat_map(|directory| std::mem::take(&mut *directory.findings.lock()))
+            .collect()
+    }
+}

@@ -1,0 +1,76 @@
+//! The periodic jobs look only at replicas that have changed, or that wait for something.
+
+use std::time::Duration;
+
+use common::ids::{Offset, TopicIdPartition};
+use tokio::time::{sleep, timeout};
+
+use super::cluster::*;
+use crate::replica::ReplicaManager;
+use crate::replica::due::Job;
+
+fn due(replicas: &ReplicaManager, job: Job) -> Vec<TopicIdPartition> {
+    replicas.due_for(job).iter().map(|partition| partition.id()).collect()
+}
+
+async fn eventually(what: &str, is_so: impl Fn() -> bool) {
+    let waiting = async {
+        while !is_so() {
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
+    timeout(PATIENCE, waiting).await.expect(what);
+}
+
+async fn await_rest(replicas: &ReplicaManager) {
+    eventually("all rest", || due(replicas, Job::Tick).is_empty() && due(replicas, Job::Repair).is_empty())
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn idle_replicas_rest_until_they_are_written_or_damaged() {
+    let cluster = Cluster::start(1, 1).await;
+    cluster.create_topic(50);
+    let (replicas, partition) = (&cluster.broker(1).replicas, cluster.partition(1, 0));
+    let log = partition.shared_log();
+    await_rest(replicas).await;
+    assert_eq!(replicas.take_changed().len(), 50);
+    assert!(replicas.take_changed().is_empty());
+
+    cluster.produce_all(1, 3).await;
+    assert_eq!(replicas.take_changed(), [id(0)]);
+    assert_eq!(replicas.changes_of_copies(), 0, "it is no copy");
+    await_rest(replicas).await;
+
+    log.write().pretend_hole(Offset(0));
+    eventually("the hole is found", || partition.lock_for_job().state.is_damaged()).await;
+    assert_eq!(due(replicas, Job::Repair), [id(0)]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leaders_and_followers_rest_while_they_are_in_sync() {
+    let cluster = Cluster::start(2, 1).await;
+    cluster.create_topic(5);
+    cluster.produce_all(1, 3).await;
+    for broker in [1, 2] {
+        await_rest(&cluster.broker(broker).replicas).await;
+    }
+    cluster.fence(2, true);
+    let leader = &cluster.broker(1).replicas;
+    leader.tick();
+    assert!(due(leader, Job::Tick).contains(&id(0)), "its follower may come back");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_copy_counts_its_changes_and_no_look() {
+    let cluster = Cluster::start(1, 1).await;
+    cluster.create_topic(1);
+    cluster.add_to_mirror();
+    let (replicas, partition) = (&cluster.broker(1).replicas, cluster.partition(1, 0));
+    let before = replicas.changes_of_copies();
+    replicas.tick();
+    assert_eq!(partition.damage(), None);
+    assert_eq!(replicas.changes_of_copies(), before);
+    partition.append_mirrored(partition.status().leader_epoch, &mirrored(0, 0, 3)).expect("mirrored");
+    assert!(replicas.changes_of_copies() > before);
+}
