@@ -31,6 +31,8 @@ pub(crate) struct FlushJob {
     file_system: Option<PathBuf>,
     up_to: i64,
     truncations: u64,
+    /// The job also makes the names of the active segment's rebuilt indexes durable.
+    covers_rebuild: bool,
 }
 
 impl FlushJob {
@@ -251,6 +253,7 @@ impl Log {
             files.extend(PartitionMetadata::files(&self.directory)?);
         }
         // Nothing fails from here on. So if descriptors have run out, the next flush still knows what is owed.
+        let covers_rebuild = self.active().was_rebuilt() && self.directory_changed;
         let mut directories = Vec::new();
         if std::mem::take(&mut self.directory_changed) {
             directories.push(self.directory.to_path_buf());
@@ -261,7 +264,7 @@ impl Log {
         if is_first || durability == Durability::Process {
             self.newly_made = false;
         }
-        Ok(FlushJob { files, directories, file_system, up_to, truncations: self.truncations })
+        Ok(FlushJob { files, directories, file_system, up_to, truncations: self.truncations, covers_rebuild })
     }
 
     /// Second half. A failed sync is final: the kernel may have dropped the pages.
@@ -272,6 +275,10 @@ impl Log {
     ) -> Result<Offset, LogError> {
         let result = self.unless_retired(result);
         self.failing(result)?;
+        if job.truncations == self.truncations && job.covers_rebuild {
+            // Else the next roll syncs the segment again, and after a failback each log rolls.
+            self.active_mut().note_rebuild_synced();
+        }
         if job.truncations == self.truncations && job.up_to > self.recovery_point {
             self.recovery_point = job.up_to;
             if job.up_to == self.log_end {

@@ -22,6 +22,8 @@ pub(in crate::log) struct WrittenManifest {
     outline: Option<Outline>,
     crc: Option<u32>,
     synced_log_start: i64,
+    /// Up to this cut, the cuts that the file lacks can wait for the next append.
+    deferred_cut: Option<CutId>,
 }
 
 /// While this stays the same, only the active segment has grown.
@@ -38,7 +40,7 @@ struct Outline {
 impl WrittenManifest {
     pub fn found(manifest: &Manifest) -> WrittenManifest {
         let crc = Some(crc_fast::crc32_iscsi(manifest.encode().as_bytes()));
-        WrittenManifest { outline: None, crc, synced_log_start: manifest.log_start }
+        WrittenManifest { outline: None, crc, synced_log_start: manifest.log_start, deferred_cut: None }
     }
 }
 
@@ -54,6 +56,24 @@ impl Log {
     /// The cut is durable, and `cut-checkpoint` has it.
     pub(in crate::log) fn note_applied_cut(&mut self, cut: Option<CutId>) {
         self.applied_cut = self.applied_cut.max(cut);
+    }
+
+    /// The log ends at or below the cut that it is about to note. Until the next append, that cut would take nothing
+    /// if it ran again. So no checkpoint writes the manifest for it: a failover would replace a file in each log.
+    pub(in crate::log) fn defer_cut(&mut self, cut: Option<CutId>) {
+        if self.is_manifest_current() {
+            let written = self.manifest.get_mut();
+            written.deferred_cut = written.deferred_cut.max(cut);
+        }
+    }
+
+    fn is_manifest_current(&mut self) -> bool {
+        let now = self.outline();
+        let written = self.manifest.get_mut();
+        written.outline.is_some_and(|outline| {
+            now.applied_cut <= outline.applied_cut.max(written.deferred_cut)
+                && now == Outline { applied_cut: now.applied_cut, ..outline }
+        })
     }
 
     /// The log was found without a manifest, so it may be past cuts of which no note is left.
@@ -76,7 +96,7 @@ impl Log {
 
     /// With a checkpoint. Returns the file if it holds a log start that a power cut could still undo.
     pub(in crate::log) fn checkpoint_manifest(&mut self) -> Result<Option<PathBuf>, LogError> {
-        if Some(self.outline()) != self.manifest.get_mut().outline {
+        if !self.is_manifest_current() {
             self.write_manifest_if_used()?;
         }
         let synced = std::mem::replace(&mut self.manifest.get_mut().synced_log_start, self.log_start);

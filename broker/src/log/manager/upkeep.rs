@@ -312,7 +312,7 @@ impl LogManager {
                 if guard.lost_end().is_some_and(|lost| pending.offset <= lost.start && lost.start.0 > 0) {
                     guard.forget_lost_end();
                 }
-                let cut = guard.truncate_to(pending.offset).map(|_| ());
+                let cut = guard.truncate_to(pending.offset).map(|_| guard.defer_cut(pending.cut));
                 let log_end = guard.log_end_offset();
                 drop(guard);
                 pending.log.set_high_watermark(pending.log.high_watermark().min(log_end));

@@ -543,6 +543,10 @@ impl Segment {
         self.was_rebuilt
     }
 
+    pub fn note_rebuild_synced(&mut self) {
+        self.was_rebuilt = false;
+    }
+
     /// Drops the batches from `position` on; `end_offset` is the first offset that goes.
     pub fn truncate(&mut self, position: u64, end_offset: i64) -> Result<i64, LogError> {
         let path = self.path(LOG);

@@ -275,6 +275,48 @@ fn a_log_notes_its_cut_with_the_next_append_and_without_a_sync() {
 }
 
 #[test]
+fn cuts_that_remove_nothing_cost_the_same_steps_on_disk_for_any_number_of_logs() {
+    let steps_for = |count: i32| {
+        let directory = directory();
+        let manager = open_one(directory.path());
+        let logs = Vec::from_iter((0..count).map(|index| manager.create(placement(1, index), NOW).unwrap()));
+        logs.iter().for_each(|log| fill(log, 1));
+        let cut_all = |id: i64| {
+            let cuts =
+                logs.iter().map(|log| PendingCut { log: log.clone(), offset: Offset(3), cut: Some(CutId(id)) });
+            assert!(manager.apply_cuts(&Vec::from_iter(cuts)).iter().all(Result::is_ok));
+            manager.checkpoint(NOW);
+        };
+        // The first cut of a process flushes each log.
+        cut_all(7);
+        let faults = Faults::watch(directory.path());
+        cut_all(8);
+        cut_all(9);
+        let steps = (faults.steps(), faults.syncs());
+        fill(&logs[0], 1);
+        fs::remove_file(directory.path().join("cut-checkpoint")).unwrap();
+        assert_eq!(open_one(directory.path()).applied_cut(logs[0].id()), Some(CutId(9)));
+        steps
+    };
+    assert_eq!(steps_for(40), steps_for(2));
+}
+
+#[test]
+fn no_cut_is_deferred_while_the_manifest_lacks_a_cut_that_may_have_records_above_it() {
+    let directory = directory();
+    let manager = open_one(directory.path());
+    let log = manager.create(placement(1, 0), NOW).unwrap();
+    fill(&log, 1);
+    manager.checkpoint(NOW);
+    manager.note_cuts(&[(log.id(), CutId(7))]).unwrap();
+    let cut = PendingCut { log: log.clone(), offset: Offset(3), cut: Some(CutId(8)) };
+    manager.apply_cuts(&[cut]).remove(0).unwrap();
+    manager.checkpoint(NOW);
+    fs::remove_file(directory.path().join("cut-checkpoint")).unwrap();
+    assert_eq!(open_one(directory.path()).applied_cut(log.id()), Some(CutId(8)));
+}
+
+#[test]
 fn a_flipped_bit_and_a_kill_cost_one_batch_or_leave_a_salvage_file() {
     const IN_LENGTH: usize = 9;
     const IN_RECORDS: usize = 80;

@@ -147,6 +147,22 @@ fn a_recovery_of_the_tail_after_a_crash_does_not_wait_for_the_disk() {
 }
 
 #[test]
+fn a_recovered_segment_that_was_cut_and_flushed_is_not_synced_again_at_the_roll() {
+    let mut test = with_aborted_transaction();
+    test.produce(plain(1, 7)).unwrap();
+    let faults = watch(&test);
+    reopen(&mut test);
+    test.log.truncate_to(Offset(3)).unwrap();
+    test.log.flush().unwrap();
+    let syncs = faults.syncs();
+    test.log.roll(3, NOW).unwrap();
+    assert_eq!(faults.syncs(), syncs);
+    faults.cut_power();
+    reopen(&mut test);
+    assert_eq!((aborted(&test), test.log.log_end_offset()), (1, Offset(3)));
+}
+
+#[test]
 fn a_power_cut_brings_no_cut_batches_back_before_the_next_segment() {
     for flushes in [false, true] {
         let mut test = TestLog::new(LogConfig { segment_bytes: 1 << 20, ..config() });

@@ -3,6 +3,7 @@
 //! make a replica cut again, never make it believe it had.
 
 use std::collections::BTreeMap;
+use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
 use common::ids::{CutId, TopicId, TopicIdPartition};
@@ -76,9 +77,13 @@ impl CutCheckpoint {
         if changed == self.applied {
             return Ok(());
         }
-        let mut lines = String::new();
+        let (mut lines, mut topic) = (String::new(), (None, String::new()));
         for (id, cut) in &changed {
-            lines.push_str(&format!("{} {} {cut}\n", id.topic_id, id.partition));
+            if topic.0 != Some(id.topic_id) {
+                topic = (Some(id.topic_id), id.topic_id.to_string());
+            }
+            // A string takes each write.
+            let _ = writeln!(lines, "{} {} {cut}", topic.1, id.partition);
         }
         replace_file(&self.path, with_crc(&lines).as_bytes(), Durability::Power)?;
         self.applied = changed;
