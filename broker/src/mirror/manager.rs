@@ -493,7 +493,7 @@ impl ManagerTask {
         let before = machine.shown().state;
         let association = machine.facts().association;
         let (machine, effects) = hearing::step(machine, event, moment, &entry.lag);
-        let after = machine.shown().clone();
+        let after = machine.shown();
         if machine.facts().association != association {
             // The topic was removed and added again: what the source told for the earlier copy is out of date, and
             // the source may be another one.

@@ -121,11 +121,24 @@ impl Salvage {
         self.attempts.lock().remove(&id);
     }
 
+    /// As `save`, if the cut takes nothing: that needs no task. `false`: `save` is due.
+    pub fn finds_nothing(&self, log: &Arc<SharedLog>, wanted: Wanted) -> bool {
+        let tail = tail_of(log, wanted);
+        let is_nothing = tail.is_empty() && wanted.later_source.is_none();
+        let mut attempts = self.attempts.lock();
+        // The file of an earlier attempt for the same cut stays known.
+        let has_older = |(_, earlier): &(Wanted, CutDetail)| earlier.older.is_some();
+        if !is_nothing || attempts.get(&log.id()).is_some_and(has_older) {
+            return false;
+        }
+        attempts.insert(log.id(), (wanted, tail.uncounted()));
+        true
+    }
+
     /// If the future is dropped, the copying ends.
     pub async fn save(&self, log: &Arc<SharedLog>, wanted: Wanted, now_ms: i64) -> Result<(), NotSaved> {
         let is_failover = wanted.kind == CutKind::Stopping;
-        let of_failover = is_failover.then(|| Tail::of_failover(log, Some(wanted.offset)).ok()).flatten();
-        let tail = of_failover.unwrap_or_else(|| Tail::behind(log, wanted.offset));
+        let tail = tail_of(log, wanted);
         let repeated = self.repeated(log.id(), wanted, &tail.uncounted()).unwrap_or_default();
         // If the source's log start has risen since that file, the copy follows as every copy does.
         let older = repeated.older.clone().filter(|older| older.file.is_some());
@@ -222,6 +235,13 @@ impl Salvage {
         };
         result.unwrap_or_else(|why| CutDetail { not_saved: tail.goes().then(|| why.into()), ..counted })
     }
+}
+
+/// Reads no file.
+fn tail_of(log: &Arc<SharedLog>, wanted: Wanted) -> Tail {
+    let is_failover = wanted.kind == CutKind::Stopping;
+    let of_failover = is_failover.then(|| Tail::of_failover(log, Some(wanted.offset)).ok()).flatten();
+    of_failover.unwrap_or_else(|| Tail::behind(log, wanted.offset))
 }
 
 fn why_not_saved(detail: &CutDetail) -> Option<&str> {

@@ -24,22 +24,24 @@ pub async fn with_cuts(
     if which == cut_detail::NO_CUTS {
         return response;
     }
-    // If the count fails, the answer must still name all mirrors. A missing cut means "not known".
-    let without_cuts = response.clone();
-    let mirroring = mirroring.clone();
-    let fill = move || {
-        let (image, until) = (mirroring.cache.image(), Instant::now() + COUNTING);
-        for topic in response.mirrors.iter_mut().flat_map(|mirror| &mut mirror.topics) {
-            for detail in
-                topic.partitions.iter_mut().filter(|detail| detail.leader_id.0 == mirroring.broker.0)
-            {
-                let id = TopicIdPartition::new(TopicId(topic.topic_id), detail.partition_index);
-                detail.cut = cut_of(&mirroring, &image, id, which, until);
-            }
+    let (mut ids, mut details) = (Vec::new(), Vec::new());
+    for topic in response.mirrors.iter_mut().flat_map(|mirror| &mut mirror.topics) {
+        for detail in topic.partitions.iter_mut().filter(|detail| detail.leader_id.0 == mirroring.broker.0) {
+            ids.push(TopicIdPartition::new(TopicId(topic.topic_id), detail.partition_index));
+            details.push(detail);
         }
-        response
+    }
+    let mirroring = mirroring.clone();
+    let count = move || {
+        let (image, until) = (mirroring.cache.image(), Instant::now() + COUNTING);
+        Vec::from_iter(ids.into_iter().map(|id| cut_of(&mirroring, &image, id, which, until)))
     };
-    tokio::task::spawn_blocking(fill).await.unwrap_or(without_cuts)
+    // If the count fails, the answer must still name all mirrors. A missing cut means "not known".
+    let cuts = tokio::task::spawn_blocking(count).await.unwrap_or_default();
+    for (detail, cut) in details.into_iter().zip(cuts) {
+        detail.cut = cut;
+    }
+    response
 }
 
 fn cut_of(

@@ -28,6 +28,8 @@ use crate::mirror::record::{StateEpoch, StateKey, StateRecord};
 /// Longer than the coordinator itself waits for its replicas.
 const CALL_TIMEOUT: Duration = Duration::from_secs(7);
 
+pub type Written = Result<Result<StateEpoch, WriteRefusal>, CoordinatorError>;
+
 pub struct MirrorStateService {
     locator: Locator,
     metadata: Arc<MetadataCache>,
@@ -91,16 +93,53 @@ impl MirrorStateService {
     pub async fn write_here(
         &self,
         writes: Vec<StateWrite>,
-    ) -> Vec<Result<Result<StateEpoch, WriteRefusal>, CoordinatorError>> {
-        let writes = writes.into_iter().map(|write| async move {
-            self.run_for(&write.key.clone(), move |shard, records| {
-                let (epoch, record) = shard.write(&write)?;
-                records.push(record);
-                Ok(epoch)
-            })
-            .await
+    ) -> Vec<Written> {
+        let (image, mut results) = (self.metadata.image(), vec![Err(CoordinatorError::NotCoordinator); writes.len()]);
+        let mut shards: BTreeMap<i32, (Vec<usize>, Vec<StateWrite>)> = BTreeMap::new();
+        for (index, write) in writes.into_iter().enumerate() {
+            if let Some(partition) = self.locator.partition(&image, &write.key.coordinator_key()) {
+                let (indexes, of_shard) = shards.entry(partition).or_default();
+                indexes.push(index);
+                of_shard.push(write);
+            }
+        }
+        let writing = shards.into_iter().map(|(partition, (indexes, writes))| async move {
+            (indexes, self.write_to_shard(partition, writes).await)
         });
-        join_all(writes).await
+        for (indexes, answers) in join_all(writing).await {
+            for (index, answer) in indexes.into_iter().zip(answers) {
+                results[index] = answer;
+            }
+        }
+        results
+    }
+
+    /// The writes share one operation, one append and one commit, as far as a batch takes them.
+    async fn write_to_shard(&self, partition: i32, writes: Vec<StateWrite>) -> Vec<Written> {
+        let (writes, mut results) = (Arc::new(writes), Vec::new());
+        while results.len() < writes.len() {
+            match self.write_batch(partition, writes.clone(), results.len()).await {
+                Ok(decided) => results.extend(decided.into_iter().map(Ok)),
+                Err(error) => results.resize(writes.len(), Err(error)),
+            }
+        }
+        results
+    }
+
+    async fn write_batch(
+        &self,
+        partition: i32,
+        writes: Arc<Vec<StateWrite>>,
+        first: usize,
+    ) -> Result<Vec<Result<StateEpoch, WriteRefusal>>, CoordinatorError> {
+        self.runtime.loaded(partition).await?;
+        let run = self.runtime.write(partition, move |shard, (), at, caller| {
+            let mut outcome = Outcome::default();
+            let decided = shard.write_batch(&writes[first..], at.most_bytes, &mut outcome.records);
+            outcome.answer(caller, decided);
+            outcome
+        });
+        run.await
     }
 
     /// Tombstones in every shard that this broker serves.
@@ -187,7 +226,7 @@ impl MirrorStateService {
                 let request = Request::ReadMirrorStates(read_request(mirror, &keys));
                 match self.peers.call(broker, request, CALL_TIMEOUT).await {
                     Ok(Response::ReadMirrorStates(answer)) if answer.error_code == 0 => {
-                        keys.iter().map(|key| read_answer(&answer, key)).collect()
+                        read_answers(&answer, &keys)
                     }
                     Ok(Response::ReadMirrorStates(answer)) => {
                         keys.iter().map(|_| Err(store_error(answer.error_code))).collect()
@@ -274,21 +313,22 @@ fn read_request(mirror: &str, keys: &[StateKey]) -> protocol::mirror::ReadMirror
     request
 }
 
-fn read_answer(
+fn read_answers(
     answer: &protocol::mirror::ReadMirrorStatesResponse,
-    key: &StateKey,
-) -> Result<Option<StateRecord>, StoreError> {
-    let found = answer.topics.iter().find_map(|topic| {
-        let partition = topic.partitions.iter().find(|partition| {
-            partition.partition_index == key.partition && partition.topic_id == key.topic_id.0
-        })?;
-        Some((topic.name.0.as_str(), partition))
+    keys: &[StateKey],
+) -> Answers<Option<StateRecord>> {
+    // If a partition is answered twice, its first answer counts.
+    let answered = answer.topics.iter().flat_map(|topic| {
+        let name = topic.name.0.as_str();
+        topic.partitions.iter().map(move |found| ((found.topic_id, found.partition_index), (name, found)))
     });
-    // Left out of an answer is not "nothing recorded".
-    let Some((topic, partition)) = found else {
-        return Err(StoreError::Unavailable("the answer leaves the partition out".to_owned()));
+    let answered: HashMap<_, _> = answered.rev().collect();
+    let result = |key: &StateKey| match answered.get(&(key.topic_id.0, key.partition)) {
+        // Left out of an answer is not "nothing recorded".
+        None => Err(StoreError::Unavailable("the answer leaves the partition out".to_owned())),
+        Some(&(topic, partition)) => from_read_state(&Arc::from(topic), partition),
     };
-    from_read_state(&Arc::from(topic), partition)
+    keys.iter().map(result).collect()
 }
 
 fn write_request(mirror: &str, writes: &[StateWrite]) -> protocol::mirror::WriteMirrorStatesRequest {

@@ -1,13 +1,16 @@
 //! PURE: the states of the mirror partitions whose key hashes to one partition of `__mirror_state`.
 
+use std::collections::HashSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use common::ids::*;
 use common::mirror_state::MirrorState;
+use protocol::record_batch::HEADER_BYTES;
 use thiserror::Error;
 
+use crate::coordinator::serving::RECORD_OVERHEAD_BYTES;
 use crate::coordinator::{At, CoordinatorRecord, Event, Outcome, ReplayError, Replayed, Shard, StoredRecord};
 use crate::mirror::deps::StateWrite;
 
@@ -167,6 +170,31 @@ impl MirrorShard {
         Ok((state_epoch, CoordinatorRecord { key: encode_key(&write.key), value: Some(value) }))
     }
 
+    /// Decides the first of these writes, as many as one batch of `most_bytes` takes, and at least one. The second
+    /// write of a key is left over too, because it must see the first.
+    pub fn write_batch(
+        &self,
+        writes: &[StateWrite],
+        most_bytes: usize,
+        records: &mut Vec<CoordinatorRecord>,
+    ) -> Vec<Result<StateEpoch, WriteRefusal>> {
+        let (mut results, mut keys, mut bytes) = (Vec::new(), HashSet::new(), HEADER_BYTES);
+        for write in writes.iter().take_while(|write| keys.insert(write.key.id())) {
+            let written = self.write(write);
+            if let Ok((_, CoordinatorRecord { key, value })) = &written {
+                bytes += RECORD_OVERHEAD_BYTES + key.len() + value.as_ref().map_or(0, Bytes::len);
+                if bytes > most_bytes && !results.is_empty() {
+                    break;
+                }
+            }
+            results.push(written.map(|(epoch, record)| {
+                records.push(record);
+                epoch
+            }));
+        }
+        results
+    }
+
     /// Tombstones for the partitions of a topic that was deleted. A topic made anew with the same id has
     /// a later association, and keeps what is recorded of it.
     fn forget(&self, topic_id: TopicId, up_to: Association) -> Vec<CoordinatorRecord> {
@@ -278,6 +306,23 @@ mod tests {
             let got = apply(&mut shard, &write(state, epoch, association, expected));
             assert_eq!(got, outcome, "{state} under {epoch}, association {association}, expected {expected}");
         }
+    }
+
+    #[test]
+    fn many_partitions_share_one_batch_up_to_its_size_and_a_key_is_decided_once_in_it() {
+        let of = |partition, state| StateWrite { key: StateKey { partition, ..key() }, ..write(state, 5, 10, 0) };
+        let mut writes = Vec::from_iter((0..1_000).map(|partition| of(partition, MirrorState::Stopping)));
+        writes[1] = of(1, MirrorState::Stopped);
+        writes.extend([of(0, MirrorState::Stopping), of(1_000, MirrorState::Stopping)]);
+        let counts = |most_bytes| {
+            let mut records = Vec::new();
+            let results = MirrorShard::default().write_batch(&writes, most_bytes, &mut records);
+            assert_eq!(results.iter().filter(|result| result.is_ok()).count(), records.len());
+            (results.len(), records.len())
+        };
+        assert_eq!(counts(1 << 20), (1_000, 999));
+        assert_eq!(counts(0), (2, 1), "the log tells that one record is too large");
+        assert!((10..100).contains(&counts(5_000).1));
     }
 
     /// A paused leader writes a state after its successor.

@@ -182,7 +182,7 @@ impl ManagerTask {
         }
     }
 
-    fn send(&self, id: TopicIdPartition, event: MirrorEvent) {
+    pub(super) fn send(&self, id: TopicIdPartition, event: MirrorEvent) {
         // Closed only at shutdown.
         let _ = self.messages.send(Message::Event(id, event));
     }
@@ -200,6 +200,18 @@ impl ManagerTask {
 
     /// rules.md#stopping-cut. The source of a synchronous topic has acknowledged records behind open transactions.
     fn find_stopping_cut(&mut self, id: TopicIdPartition, token: Token) {
+        // Only an open transaction makes the search read files, and so needs a task.
+        let status = self.deps.replicas.partition(id).map(|partition| partition.status());
+        if let Some(status) = status
+            && status.is_leader()
+            && !status.recovering
+            && status.last_stable_offset == status.log_end_offset
+        {
+            let cut_point = status.log_end_offset;
+            let highest_batch_epoch = status.latest_batch_epoch.unwrap_or(LeaderEpoch::UNKNOWN);
+            self.replace_watcher(id, None);
+            return self.send(id, MirrorEvent::HighWatermarkAtEnd { token, cut_point, highest_batch_epoch });
+        }
         let machine = self.machines.get(&id).and_then(|entry| entry.machine.as_ref());
         let keeps_all = machine.is_some_and(|machine| machine.facts().is_synchronous);
         self.watch(id, token, move |partition, token| {

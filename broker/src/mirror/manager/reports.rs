@@ -20,6 +20,9 @@ use super::{ManagerTask, Message};
 const LAG_INTERVAL: Duration = Duration::from_secs(1);
 /// A new active controller knows nothing; this bounds how long (it is also told with each change).
 const EVERYTHING_EVERY: u32 = 30;
+/// After a large report the next one waits, so the states that a failover passes in the meantime cost no report.
+const REST_FOR_A_PARTITION: Duration = Duration::from_micros(200);
+const PARTITIONS_WITHOUT_REST: usize = 100;
 
 pub struct Reports {
     changed: BTreeSet<TopicIdPartition>,
@@ -31,6 +34,7 @@ pub struct Reports {
     under_way: bool,
     /// The last one was lost: the next turn of the clock tries again.
     held: bool,
+    rests_until: Option<Instant>,
 }
 
 /// What is worth a report when it changes: not the ages.
@@ -61,6 +65,7 @@ impl Default for Reports {
             rounds: 0,
             under_way: false,
             held: false,
+            rests_until: None,
         }
     }
 }
@@ -78,11 +83,22 @@ impl Reports {
     }
 
     fn may_send(&self) -> bool {
-        !self.changed.is_empty() && !self.under_way && !self.held
+        !self.changed.is_empty() && !self.under_way && !self.held && self.rests_until.is_none()
+    }
+
+    fn sent(&mut self, partitions: usize, now: Instant) {
+        self.under_way = true;
+        let counted = u32::try_from(partitions.saturating_sub(PARTITIONS_WITHOUT_REST)).unwrap_or(u32::MAX);
+        let rest = REST_FOR_A_PARTITION.saturating_mul(counted).min(LAG_INTERVAL);
+        self.rests_until = (counted > 0).then(|| now + rest);
+    }
+
+    fn end_rest(&mut self, now: Instant) {
+        self.rests_until.take_if(|until| *until <= now);
     }
 
     pub fn next(&self) -> Option<Instant> {
-        Some(self.next)
+        Some(self.rests_until.map_or(self.next, |until| until.min(self.next)))
     }
 }
 
@@ -123,6 +139,7 @@ impl ManagerTask {
             hearings.into_iter().for_each(|(id, event)| self.event(id, event));
             self.reports.silent.look(is_any_silent, &self.view, now);
         }
+        self.reports.end_rest(now);
         if !self.reports.may_send() {
             return;
         }
@@ -146,7 +163,7 @@ impl ManagerTask {
         if partitions.is_empty() {
             return;
         }
-        self.reports.under_way = true;
+        self.reports.sent(partitions.len(), Instant::now());
         let (controller, messages) = (self.deps.controller.clone(), self.messages.clone());
         spawn_on(&self.runtime, "mirror-report", async move {
             for (id, told) in ids.iter().zip(&partitions) {
@@ -203,5 +220,29 @@ mod tests {
         assert!(!reports.may_send(), "one at a time");
         reports.answered(Vec::new());
         assert!(reports.may_send());
+    }
+
+    #[test]
+    fn changes_share_one_report_while_the_rest_after_a_large_report_lasts() {
+        let start = Instant::now();
+        let reports_of_four_states = |partitions: i32| {
+            let (mut reports, mut sent) = (Reports::default(), 0);
+            for at_ms in [0, 200, 400, 600, 1_000] {
+                let now = start + Duration::from_millis(at_ms);
+                if at_ms < 1_000 {
+                    (0..partitions).for_each(|index| reports.changed(TopicIdPartition::new(TopicId::ZERO, index)));
+                }
+                reports.end_rest(now);
+                if reports.may_send() {
+                    let changed = std::mem::take(&mut reports.changed);
+                    reports.sent(changed.len(), now);
+                    reports.answered(Vec::new());
+                    sent += 1;
+                }
+            }
+            assert!(reports.changed.is_empty(), "the last state is told");
+            sent
+        };
+        assert_eq!([100, 6_000].map(reports_of_four_states), [4, 2]);
     }
 }

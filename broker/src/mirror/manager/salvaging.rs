@@ -15,6 +15,11 @@ const LOOK_AGAIN: Duration = Duration::from_millis(100);
 impl ManagerTask {
     /// The task takes the place of the partition's watcher, so the next step or a lost leadership ends the task.
     pub(super) fn save_records(&mut self, id: TopicIdPartition, wanted: Wanted) {
+        let log = self.deps.replicas.partition(id).map(|partition| partition.shared_log());
+        if log.is_some_and(|log| self.deps.salvage.finds_nothing(&log, wanted)) {
+            self.replace_watcher(id, None);
+            return self.send(id, MirrorEvent::Salvaged { token: wanted.token, result: Ok(()) });
+        }
         let (replicas, salvage) = (self.deps.replicas.clone(), self.deps.salvage.clone());
         let (messages, now_ms) = (self.messages.clone(), self.deps.clock.now_ms());
         let task = spawn_on(&self.runtime, "mirror-salvage", async move {

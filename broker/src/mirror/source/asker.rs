@@ -4,6 +4,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use common::ids::*;
 use common::metadata::writer_epochs::WriterChain;
@@ -37,6 +38,9 @@ const ROUND_QUESTIONS: usize = 2_000;
 const ROUNDS: usize = 4;
 /// Logs compared at a time: each takes a few answers, one after the other.
 const COMPARED_AT_ONCE: usize = 16;
+/// While no node of the source answers, a round keeps its turn so long for each of its questions. Else thousands of
+/// partitions take the processor with their retries, just when a failover needs it.
+const REST_FOR_A_QUESTION: Duration = Duration::from_micros(500);
 
 #[derive(Clone, Debug)]
 pub struct Question {
@@ -112,9 +116,13 @@ impl Asker {
                 let stop = stop.clone();
                 spawn_on(&own, "mirror-questions", async move {
                     let _permit = permit;
+                    let rest = REST_FOR_A_QUESTION * round.len() as u32;
                     tokio::select! {
                         () = stop.cancelled() => {}
                         () = ask_round(&client, round, &answers) => {}
+                    }
+                    if client.trouble().is_some() {
+                        stop.run_until_cancelled(tokio::time::sleep(rest)).await;
                     }
                 });
             }
@@ -467,4 +475,44 @@ fn fail(answers: &Answers, question: &Question, why: SourceFailure) {
         QuestionKind::Check { .. } => MirrorEvent::SourceChecked { token, result: Err(why) },
     };
     answers(Answer::Event(question.id, event));
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use super::*;
+    use crate::mirror::testing::{FakePartition, FakeSource, TOPIC, topic_id};
+
+    #[tokio::test(start_paused = true)]
+    async fn a_source_that_is_down_fails_only_so_many_questions_in_a_second() {
+        let source = FakeSource::new(Vec::new());
+        source.state.lock().refuse_connections = true;
+        let answered = Arc::new(AtomicUsize::new(0));
+        let counter = answered.clone();
+        let answers: Answers = Arc::new(move |_| {
+            counter.fetch_add(1, Ordering::Relaxed);
+        });
+        let asker = Asker::start(&Handle::current(), source.client(), answers, CancellationToken::new());
+        let local = LocalLog(FakePartition::new(1));
+        for partition in 0..10_000 {
+            asker.ask(Question {
+                id: TopicIdPartition::new(topic_id(), partition),
+                topic: TOPIC.into(),
+                token: Token { leadership: LeaderEpoch(1), association: Association(1), step: 0 },
+                kind: QuestionKind::Check {
+                    seen: None,
+                    bounds: false,
+                    compare: false,
+                    local_end: Offset::ZERO,
+                    last_epoch: None,
+                },
+                local: local.clone(),
+            });
+        }
+        tokio::time::sleep(Duration::from_millis(900)).await;
+        assert_eq!(answered.load(Ordering::Relaxed), ROUNDS * ROUND_QUESTIONS);
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        assert_eq!(answered.load(Ordering::Relaxed), 10_000);
+    }
 }
