@@ -5,8 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use common::mirror::pause::unconfirmed_leader;
+use common::mirror::reason::ReasonCode;
 use common::mirror_state::MirrorState;
 use protocol::mirror::DescribeMirrorOperationsRequest;
+use protocol::mirror::operations::{Progress, State};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
@@ -15,12 +17,16 @@ use super::gather::{DescribedPartition, look_at_visible};
 use super::history::Ended;
 use crate::failure::Failure;
 use crate::session::Session;
+use crate::verdict::code;
 use crate::words;
 
 const SHOWN_CAUSES: usize = 3;
 const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_PAUSE: Duration = Duration::from_millis(250);
-const USUAL_FOR_A_PARTITION: Duration = Duration::from_micros(150);
+const PATIENCE_FOR_A_PARTITION: Duration = Duration::from_millis(1);
+/// The operator sees no progress while the command waits for the controller.
+const LONGEST_SILENCE: Duration = Duration::from_secs(10);
+const ONE_QUESTION: Duration = Duration::from_secs(1);
 
 /// How far a command has come.
 #[derive(Clone, Debug, Default)]
@@ -157,20 +163,50 @@ impl Wanted {
     }
 }
 
+/// The cluster has told that an operation is done.
+pub struct Confirmed {
+    pub at: Instant,
+    pub topics: BTreeSet<String>,
+}
+
+/// How long `await_end_of_large_operation` may wait. `None`: a look at so few partitions costs little.
+fn patience_for(partitions: usize, time_left: Duration) -> Option<Duration> {
+    let patience = PATIENCE_FOR_A_PARTITION.saturating_mul(u32::try_from(partitions).unwrap_or(u32::MAX));
+    Some(patience.min(LONGEST_SILENCE).min(time_left / 4)).filter(|patience| *patience > LONGEST_PAUSE)
+}
+
+/// Otherwise the operation has ended, or it waits for something that the operator should see.
+fn is_under_way(progress: &Progress) -> bool {
+    let is_usual = |reason| matches!(code(reason), Some(ReasonCode::FailingOver | ReasonCode::Unconfirmed));
+    progress.state == State::Running && progress.reason.as_ref().is_none_or(is_usual)
+}
+
 /// A look at many partitions takes time from their leaders, while the controller tells the end of an operation for
-/// nothing. So `watch` begins after this wait. It also finds whatever this wait could not tell.
-pub async fn await_end_of_large_operation(session: &mut Session, id: Uuid, partitions: usize) {
-    let usual = USUAL_FOR_A_PARTITION.saturating_mul(u32::try_from(partitions).unwrap_or(u32::MAX));
-    let wait = usual.min(session.time_left() / 4);
-    if wait <= LONGEST_PAUSE {
-        return;
+/// nothing. So `watch` begins after this wait, and as a rule looks once. It also finds whatever this wait could not
+/// tell.
+pub async fn await_end_of_large_operation(
+    session: &mut Session,
+    id: Uuid,
+    partitions: usize,
+) -> Option<Confirmed> {
+    let (until, deadline) =
+        (Instant::now() + patience_for(partitions, session.time_left())?, session.deadline());
+    loop {
+        let wait = until.saturating_duration_since(Instant::now()).min(ONE_QUESTION);
+        session.go_on_until(deadline.min(Instant::now() + wait + ONE_QUESTION));
+        let max_wait_ms = i32::try_from(wait.as_millis()).unwrap_or(i32::MAX);
+        let request = DescribeMirrorOperationsRequest { id, max_wait_ms, ..Default::default() };
+        let answer = Box::pin(session.call(request)).await;
+        session.go_on_until(deadline);
+        let told = answer.ok()?.operations.pop()?;
+        if told.progress.state == State::Done {
+            let topics = told.topics.iter().map(|topic| topic.name.to_string()).collect();
+            return Some(Confirmed { at: Instant::now(), topics });
+        }
+        if !is_under_way(&told.progress) || Instant::now() + SHORTEST_PAUSE >= until {
+            return None;
+        }
     }
-    let deadline = session.deadline();
-    session.go_on_until(Instant::now() + wait + LONGEST_PAUSE);
-    let max_wait_ms = i32::try_from(wait.as_millis()).unwrap_or(i32::MAX);
-    let request = DescribeMirrorOperationsRequest { id, max_wait_ms, ..Default::default() };
-    let _ = Box::pin(session.call(request)).await;
-    session.go_on_until(deadline);
 }
 
 /// Ends when nothing is left, or at the session's deadline. Also returns the partitions as they were last seen.
@@ -281,6 +317,26 @@ mod tests {
         assert_eq!(left(partition("MIRRORING", 400, 100)), [""; 0]);
         assert_eq!(missing(&[], &topics, &mut Wanted::caught_up(BTreeMap::new())), ["t (not here yet)"]);
         assert_eq!(missing(&[], &topics, &mut Wanted::Writable), [""; 0]);
+    }
+
+    #[test]
+    fn a_large_failover_is_awaited_at_the_controller_until_something_hinders_it() {
+        let minute = Duration::from_secs(60);
+        let waits = [10, 1_000, 50_000].map(|partitions| patience_for(partitions, minute).is_some());
+        assert_eq!(waits, [false, true, true]);
+        for (state, cause, is_awaited) in [
+            (State::Running, ReasonCode::FailingOver, true),
+            (State::Running, ReasonCode::Unconfirmed, true),
+            (State::Running, ReasonCode::TooFewReplicas, false),
+            (State::Cancelled, ReasonCode::FailingOver, false),
+        ] {
+            let reason = Some(common::mirror::reason::Reason::new(cause, "").described());
+            assert_eq!(
+                is_under_way(&Progress { state, reason, ..Default::default() }),
+                is_awaited,
+                "{cause:?}"
+            );
+        }
     }
 
     #[test]

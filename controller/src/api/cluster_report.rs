@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use common::config::HostPort;
 use common::ids::BrokerId;
+use common::metadata::MetadataImage;
 use common::metadata::features::METADATA_FEATURE;
 use common::metadata::operations::STORED_OPERATIONS_LEVEL;
 use common::metadata::record::{BrokerRegistration, Endpoint};
@@ -16,11 +17,14 @@ use protocol::message::{decode_response_body, encode_request_body};
 use protocol::mirror::cluster_report::{BrokerReport, ClusterReport};
 use protocol::mirror::describe_mirrors::DescribedMirror;
 use protocol::mirror::{DescribeMirrorsRequest, DescribeMirrorsResponse};
+use protocol::proto::controller::ForwardRequest;
 use protocol::rights::{Kind, Verb};
 use protocol::{ApiKey, ErrorCode, StrBytes};
 
 use super::ApiContext;
 use crate::control::ControlError;
+
+pub(super) const OWN_PRINCIPAL: &str = "Kagami:controller";
 
 /// Without names: all mirrors.
 pub async fn describe(
@@ -94,30 +98,42 @@ async fn gather(
     })
 }
 
-/// The first of these brokers that may not know the image of the call. A broker answers only when it has applied that
-/// image. A broker of a release without operations never answers, and so is not asked.
+/// The first of these brokers that may not know the image. A broker answers only when it has applied that image. A
+/// broker of a release without operations never answers, and so is not asked.
 pub async fn first_behind(
-    call: &Call,
     context: &ApiContext,
-    mirror: &str,
+    image: &MetadataImage,
     brokers: BTreeSet<BrokerId>,
 ) -> Option<i32> {
-    let mirror_names = Some(vec![mirror.to_owned().into()]);
-    let question = DescribeMirrorsRequest { mirror_names, summary_only: true, ..Default::default() };
-    let question = encode_request_body(&question.into(), 0).unwrap_or_default();
-    let mut asking = Vec::new();
-    for (id, broker) in
-        call.image.brokers.iter().filter(|(id, broker)| brokers.contains(*id) && !broker.fenced)
-    {
-        if broker
-            .features
-            .get(METADATA_FEATURE)
-            .is_some_and(|(_, highest)| *highest >= STORED_OPERATIONS_LEVEL)
-        {
-            asking.push(ask(call, context, *id, broker, question.clone()));
+    // No mirror has this name, so the answer costs the broker no look at its partitions.
+    let question =
+        DescribeMirrorsRequest { mirror_names: Some(vec![StrBytes::default()]), ..Default::default() };
+    let envelope = own_envelope(question);
+    let answers_questions = |broker: &BrokerRegistration| {
+        let levels = broker.features.get(METADATA_FEATURE);
+        !broker.fenced && levels.is_some_and(|(_, highest)| *highest >= STORED_OPERATIONS_LEVEL)
+    };
+    let (mut asked, mut asking) = (Vec::new(), Vec::new());
+    for (id, broker) in image.brokers.iter() {
+        if brokers.contains(id) && answers_questions(broker) {
+            asked.push(id.0);
+            asking.push(context.questions.ask(*id, envelope.clone(), image.offset));
         }
     }
-    join_all(asking).await.into_iter().find(|report| report.trouble.is_some()).map(|report| report.broker_id)
+    let reports = join_all(asking).await.into_iter().map(|answer| answer.and_then(report_in));
+    let has_confirmed = reports.map(|report| report.is_some_and(|report| report.trouble.is_none()));
+    asked.into_iter().zip(has_confirmed).find(|(_, has_confirmed)| !has_confirmed).map(|(id, _)| id)
+}
+
+/// The question has no client, so the brokers hide nothing.
+pub(super) fn own_envelope(question: DescribeMirrorsRequest) -> ForwardRequest {
+    ForwardRequest {
+        api_key: i32::from(ApiKey::DescribeMirrors.code()),
+        principal: OWN_PRINCIPAL.to_owned(),
+        client_address: "0.0.0.0:0".to_owned(),
+        body: encode_request_body(&question.into(), 0).unwrap_or_default(),
+        ..ForwardRequest::default()
+    }
 }
 
 /// What the image alone tells.

@@ -10,20 +10,16 @@ use common::mirror::report::facts::{Facts, add_commits, doubtful_topics, horizon
 use common::process::clock::{Clock, SystemClock};
 use common::process::fault;
 use futures::future::join_all;
-use protocol::ApiKey;
-use protocol::message::encode_request_body;
 use protocol::mirror::DescribeMirrorsRequest;
 use protocol::mirror::cut_detail::FAILOVER_CUTS;
 use protocol::mirror::describe_mirrors::TopicPartitions;
-use protocol::proto::controller::ForwardRequest;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::ApiContext;
-use super::cluster_report::report_in;
+use super::cluster_report::{OWN_PRINCIPAL, first_behind, own_envelope, report_in};
 use crate::control::ControllerResult;
 use crate::control::mirror::report::{Answers, Due};
 
-const PRINCIPAL: &str = "Kagami:controller";
 /// For a broker that has not answered, or has not heard of its release. Then its part counts as not known.
 const PATIENCE: Duration = Duration::from_secs(10);
 const ASK_AGAIN: Duration = Duration::from_millis(100);
@@ -40,7 +36,7 @@ pub async fn keep_reporting(context: Arc<ApiContext>) {
                 // The answers can be large, and Raft must not wait for the thread that decodes them.
                 Some(due) => {
                     let reporting = report(context.clone(), due);
-                    context.forwarded.run(PRINCIPAL.to_owned(), 0, reporting).await.unwrap_or(false)
+                    context.forwarded.run(OWN_PRINCIPAL.to_owned(), 0, reporting).await.unwrap_or(false)
                 }
                 None => false,
             };
@@ -78,6 +74,9 @@ async fn gather(context: &ApiContext, due: &Due) -> Facts {
         ..plain.clone()
     };
     let until = Instant::now() + PATIENCE;
+    // A broker takes one question at a time. The short one that confirms the failover must not queue behind this one.
+    let brokers = BTreeSet::from_iter(due.image().brokers.keys().copied());
+    let _ = timeout(LONGEST_PAUSE, first_behind(context, due.image(), brokers)).await;
     let (mut facts, answers) = loop {
         let (image, asked_ms) = (context.image(), SystemClock::new().now_ms());
         let alive = Vec::from_iter(image.brokers.iter().filter(|(_, one)| !one.fenced).map(|(id, _)| id.0));
@@ -103,16 +102,8 @@ fn topics_in(answers: Answers) -> Vec<TopicPartitions> {
     answers.into_iter().flat_map(|(_, mirror)| mirror.topics).collect()
 }
 
-/// The question has no client, so the brokers hide nothing.
 async fn ask(context: &ApiContext, due: &Due, brokers: &[i32], question: DescribeMirrorsRequest) -> Answers {
-    let Ok(body) = encode_request_body(&question.into(), 0) else { return Vec::new() };
-    let envelope = ForwardRequest {
-        api_key: i32::from(ApiKey::DescribeMirrors.code()),
-        principal: PRINCIPAL.to_owned(),
-        client_address: "0.0.0.0:0".to_owned(),
-        body,
-        ..ForwardRequest::default()
-    };
+    let envelope = own_envelope(question);
     let mut asking = Vec::new();
     for broker in brokers {
         asking.push(context.questions.ask(BrokerId(*broker), envelope.clone(), due.image().offset));

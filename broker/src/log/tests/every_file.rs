@@ -282,8 +282,11 @@ fn cuts_that_remove_nothing_cost_the_same_steps_on_disk_for_any_number_of_logs()
         let logs = Vec::from_iter((0..count).map(|index| manager.create(placement(1, index), NOW).unwrap()));
         logs.iter().for_each(|log| fill(log, 1));
         let cut_all = |id: i64| {
-            let cuts =
-                logs.iter().map(|log| PendingCut { log: log.clone(), offset: Offset(3), cut: Some(CutId(id)) });
+            let cuts = logs.iter().map(|log| PendingCut {
+                log: log.clone(),
+                offset: Offset(3),
+                cut: Some(CutId(id)),
+            });
             assert!(manager.apply_cuts(&Vec::from_iter(cuts)).iter().all(Result::is_ok));
             manager.checkpoint(NOW);
         };

@@ -90,11 +90,9 @@ impl MirrorStateService {
         join_all(reads).await
     }
 
-    pub async fn write_here(
-        &self,
-        writes: Vec<StateWrite>,
-    ) -> Vec<Written> {
-        let (image, mut results) = (self.metadata.image(), vec![Err(CoordinatorError::NotCoordinator); writes.len()]);
+    pub async fn write_here(&self, writes: Vec<StateWrite>) -> Vec<Written> {
+        let (image, mut results) =
+            (self.metadata.image(), vec![Err(CoordinatorError::NotCoordinator); writes.len()]);
         let mut shards: BTreeMap<i32, (Vec<usize>, Vec<StateWrite>)> = BTreeMap::new();
         for (index, write) in writes.into_iter().enumerate() {
             if let Some(partition) = self.locator.partition(&image, &write.key.coordinator_key()) {

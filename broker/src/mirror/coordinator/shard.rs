@@ -310,7 +310,8 @@ mod tests {
 
     #[test]
     fn many_partitions_share_one_batch_up_to_its_size_and_a_key_is_decided_once_in_it() {
-        let of = |partition, state| StateWrite { key: StateKey { partition, ..key() }, ..write(state, 5, 10, 0) };
+        let of =
+            |partition, state| StateWrite { key: StateKey { partition, ..key() }, ..write(state, 5, 10, 0) };
         let mut writes = Vec::from_iter((0..1_000).map(|partition| of(partition, MirrorState::Stopping)));
         writes[1] = of(1, MirrorState::Stopped);
         writes.extend([of(0, MirrorState::Stopping), of(1_000, MirrorState::Stopping)]);

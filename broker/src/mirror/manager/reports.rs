@@ -230,7 +230,8 @@ mod tests {
             for at_ms in [0, 200, 400, 600, 1_000] {
                 let now = start + Duration::from_millis(at_ms);
                 if at_ms < 1_000 {
-                    (0..partitions).for_each(|index| reports.changed(TopicIdPartition::new(TopicId::ZERO, index)));
+                    (0..partitions)
+                        .for_each(|index| reports.changed(TopicIdPartition::new(TopicId::ZERO, index)));
                 }
                 reports.end_rest(now);
                 if reports.may_send() {

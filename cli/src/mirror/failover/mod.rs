@@ -416,20 +416,27 @@ async fn finish(
     began: Instant,
     progress: OnProgress<'_>,
 ) -> Result<FailedOver, Failure> {
-    await_end_of_large_operation(session, command.note().id, before.partitions).await;
+    let confirmed = await_end_of_large_operation(session, command.note().id, before.partitions).await;
     let (standing, partitions) =
         watch(session, mirror, &before.topics, before.wanted(), FAILOVER_CUTS, progress).await?;
     let seen_ms = SystemClock::new().now_ms();
     if !partitions.is_empty() {
         before.cuts = Cuts::of(&partitions);
     }
+    // The partitions were writable when their leaders confirmed it, however long the look at them has taken.
+    let confirmed = confirmed.filter(|confirmed| {
+        let is_covered = |one: &DescribedPartition| one.writable || confirmed.topics.contains(&one.topic);
+        standing.left.is_empty()
+            && standing.partitions <= before.partitions
+            && before.look.partitions.iter().all(is_covered)
+    });
     if standing.partitions > before.partitions {
         (before.topics, before.partitions) = (topics_of(&partitions), standing.partitions);
     }
     if before.writable > 0 && standing.left.is_empty() {
         fence::require_none(session, &before.topics).await?;
     }
-    let took = began.elapsed();
+    let took = confirmed.map_or_else(Instant::now, |confirmed| confirmed.at) - began;
     if !standing.left.is_empty() {
         before.claim = before.claim.unproven(Moment::Unfinished);
     } else if before.knows_sync() {

@@ -221,8 +221,7 @@ async fn confirmed(
     let topics = operation.topics.iter().filter_map(|topic| image.topic(topic.name.as_str()));
     let partitions = topics.flat_map(|topic| &topic.partitions);
     let leaders = BTreeSet::from_iter(partitions.filter_map(|partition| partition.registration.leader));
-    let call = Call { image: image.clone(), ..call.clone() };
-    if let Some(broker) = first_behind(&call, context, &operation.mirror, leaders).await {
+    if let Some(broker) = first_behind(context, image, leaders).await {
         let reason = Reason::new(ReasonCode::Unconfirmed, format!("broker {broker}"));
         (told.progress.state, told.progress.reason, told.ended_ms) =
             (State::Running, Some(reason.described()), -1);
