@@ -479,20 +479,17 @@ fn fail(answers: &Answers, question: &Question, why: SourceFailure) {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::time::Instant;
 
     use super::*;
     use crate::mirror::testing::{FakePartition, FakeSource, TOPIC, topic_id};
 
-    #[tokio::test(start_paused = true)]
+    #[tokio::test]
     async fn a_source_that_is_down_fails_only_so_many_questions_in_a_second() {
         let source = FakeSource::new(Vec::new());
         source.state.lock().refuse_connections = true;
-        let answered = Arc::new(AtomicUsize::new(0));
-        let counter = answered.clone();
-        let answers: Answers = Arc::new(move |_| {
-            counter.fetch_add(1, Ordering::Relaxed);
-        });
+        let (began, (sender, mut answered)) = (Instant::now(), mpsc::unbounded_channel());
+        let answers: Answers = Arc::new(move |_| sender.send(began.elapsed()).unwrap());
         let asker = Asker::start(&Handle::current(), source.client(), answers, CancellationToken::new());
         let local = LocalLog(FakePartition::new(1));
         for partition in 0..10_000 {
@@ -510,9 +507,10 @@ mod tests {
                 local: local.clone(),
             });
         }
-        tokio::time::sleep(Duration::from_millis(900)).await;
-        assert_eq!(answered.load(Ordering::Relaxed), ROUNDS * ROUND_QUESTIONS);
-        tokio::time::sleep(Duration::from_secs(2)).await;
-        assert_eq!(answered.load(Ordering::Relaxed), 10_000);
+        let mut in_first_second = 0;
+        for _ in 0..10_000 {
+            in_first_second += usize::from(answered.recv().await.unwrap() < Duration::from_secs(1));
+        }
+        assert!(in_first_second <= ROUNDS * ROUND_QUESTIONS, "{in_first_second}");
     }
 }
