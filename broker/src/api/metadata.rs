@@ -4,6 +4,7 @@
 //! offline replicas; 7 the leader epoch; 8 authorized operations; 10 topic ids; 12 is asked by id.
 
 use std::collections::BTreeSet;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use common::ids::{BrokerId, TopicId};
@@ -18,6 +19,7 @@ use protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 use protocol::messages::{BrokerId as WireBrokerId, MetadataRequest, MetadataResponse, TopicName};
+use protocol::mirror::fingerprint::Fingerprint;
 
 use super::BrokerContext;
 use super::admin::auto_create;
@@ -146,6 +148,8 @@ pub async fn handle(call: &Call, broker: &BrokerContext, request: MetadataReques
     let is_sent_away = old_metadata::sends_away(call, broker);
     if is_sent_away {
         image = old_metadata::without_this_broker(call, broker);
+    } else if let Some(response) = with_fingerprint(call, &request, &asker) {
+        return response;
     } else if broker.config.current().auto_create_topics_enable {
         let mut wanted = topics_to_create(&call.image, &request, call.version());
         not_creatable.extend(wanted.extract_if(.., |name| !may_create(call, name)));
@@ -161,6 +165,31 @@ pub async fn handle(call: &Call, broker: &BrokerContext, request: MetadataReques
         old_metadata::amend_metadata(call, &mut response);
     }
     response
+}
+
+/// `None`: the client has not asked for a fingerprint, or its request may change the metadata.
+pub fn with_fingerprint(
+    call: &Call,
+    request: &MetadataRequest,
+    asker: &Asker<'_>,
+) -> Option<MetadataResponse> {
+    let known =
+        Fingerprint::find(&request.unknown_tagged_fields).filter(|_| !request.allow_auto_topic_creation)?;
+    let (present, no_topics) =
+        (fingerprint(call, asker), MetadataRequest::default().with_topics(Some(Vec::new())));
+    let mut response = describe(&call.image, if known == present { &no_topics } else { request }, asker);
+    apply_rights(call, request, &BTreeSet::new(), &mut response);
+    Some(response.with_unknown_tagged_fields(present.tagged_fields()))
+}
+
+/// Of all that the topics in an answer depend on, apart from the question. Brokers with the same metadata agree on it.
+fn fingerprint(call: &Call, asker: &Asker<'_>) -> Fingerprint {
+    let (mut hasher, caller) = (DefaultHasher::new(), &call.session.caller);
+    let policy = call.authorizer.as_ref().map(|it| (&it.policy.super_users, it.policy.allow_if_no_acl));
+    (asker.cluster_id, call.image.offset.0, call.image.term.0, asker.listener_name, asker.version)
+        .hash(&mut hasher);
+    (caller.principal.as_str(), caller.address.ip(), policy).hash(&mut hasher);
+    Fingerprint::of(hasher.finish())
 }
 
 fn may_create(call: &Call, name: &str) -> bool {

@@ -121,6 +121,26 @@ fn errors(response: &MetadataResponse) -> Vec<i16> {
 }
 
 #[test]
+fn an_answer_leaves_the_topics_out_while_its_fingerprint_holds() {
+    use protocol::mirror::fingerprint::Fingerprint;
+    let ask = |known: &Fingerprint, image: MetadataImage, listener| {
+        let call = Call { image: image.into(), ..super::testing::call(protocol::ApiKey::Metadata, 12) };
+        let request = MetadataRequest::default()
+            .with_topics(None)
+            .with_allow_auto_topic_creation(false)
+            .with_unknown_tagged_fields(known.tagged_fields());
+        let response = metadata::with_fingerprint(&call, &request, &asker(listener, 12)).expect("an answer");
+        assert!(!response.brokers.is_empty());
+        (response.topics.len(), Fingerprint::find(&response.unknown_tagged_fields).expect("a fingerprint"))
+    };
+    let (topics, first) = ask(&Fingerprint::default(), image(), "PLAINTEXT");
+    assert_eq!(topics, 2);
+    assert_eq!(ask(&first, image(), "PLAINTEXT"), (0, first.clone()));
+    assert_eq!(ask(&first, image(), "OTHER").0, 2);
+    assert_eq!(ask(&first, MetadataImage { offset: MetadataOffset(99), ..image() }, "PLAINTEXT").0, 2);
+}
+
+#[test]
 fn all_topics_with_leaders_and_offline_replicas() {
     let request = MetadataRequest::default().with_topics(None);
     let response = metadata::describe(&image(), &request, &asker("PLAINTEXT", 13));

@@ -4,6 +4,7 @@
 //! All times are of the steady clock. An idle partition is in no answer of a fetch session: there the answers of
 //! its connection say that nothing has changed.
 
+mod alarm;
 mod contact;
 
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use common::process::clock::Clock;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::record::Heard;
+pub use alarm::{Alarms, Rest};
 pub use contact::Contact;
 
 /// A source that was asked and has not answered for so long, beyond the time that it may wait for data, is silent.
@@ -79,6 +81,8 @@ struct Known {
     reachable_ms: i64,
     /// Since when the source has offered records that have not come. `None`: the copy has all that is offered.
     waiting_since_ms: Option<i64>,
+    /// The next change rings it.
+    alarm: Option<(TopicIdPartition, Alarms)>,
 }
 
 /// What slows the copy on purpose.
@@ -236,20 +240,21 @@ impl Lag {
             overdue_ms: now_ms + PATIENCE_MS,
             reachable_ms: i64::MIN,
             waiting_since_ms: None,
+            alarm: None,
         };
         Lag { known: Mutex::new(known), fetched_bytes: AtomicU64::new(0) }
     }
 
     /// The partition is copied from now on: what was silent before says nothing.
     pub fn begins(&self, now_ms: i64) {
-        let mut known = self.known.lock();
+        let mut known = self.change();
         (known.begun_ms, known.overdue_ms) = (now_ms, now_ms + PATIENCE_MS);
         known.waiting_since_ms = None;
     }
 
     /// A fetcher takes the partition. `step` numbers the fetches of this leadership.
     pub fn joined(&self, step: u32, contact: &Arc<Contact>) {
-        let mut known = self.known.lock();
+        let mut known = self.change();
         if step >= known.step {
             known.settle();
             (known.step, known.fetcher) = (step, Some(contact.clone()));
@@ -281,7 +286,7 @@ impl Lag {
 
     /// The source told its end before any fetch.
     pub fn source_was_seen_at(&self, end: Offset) {
-        self.known.lock().first_seen = Some(end);
+        self.change().first_seen = Some(end);
     }
 
     /// The source's last answer, if the answer has that age and was not taken before.
@@ -303,7 +308,7 @@ impl Lag {
 
     /// What an earlier leader has heard counts until the source answers this leader.
     pub fn restore(&self, heard: Heard, now: Now) {
-        let mut known = self.known.lock();
+        let mut known = self.change();
         if known.source.is_none() {
             // The earlier leader's clock may be ahead, and its knowledge must not count as fresh.
             let latest_ms = known.begun_ms - 1;
@@ -317,7 +322,7 @@ impl Lag {
 
     /// The partition waits for `__mirror_state`, and the source has answered another question of this broker.
     pub fn source_is_reachable(&self, now_ms: i64) {
-        self.known.lock().reachable_ms = now_ms;
+        self.change().reachable_ms = now_ms;
     }
 
     /// The source answered with an error for this partition.
@@ -336,11 +341,11 @@ impl Lag {
     }
 
     fn current(&self, step: u32) -> Option<MutexGuard<'_, Known>> {
-        Some(self.known.lock()).filter(|known| known.step == step)
+        Some(self.change()).filter(|known| known.step == step)
     }
 
     pub fn destination_is_at(&self, log_end: Offset) {
-        let mut known = self.known.lock();
+        let mut known = self.change();
         if known.destination.replace(log_end) != Some(log_end) {
             known.waiting_since_ms = None;
         }

@@ -8,7 +8,9 @@ use bytes::Bytes;
 use common::ids::*;
 use futures::future::BoxFuture;
 use protocol::api::ApiKey;
-use protocol::proto::controller::{ProposeMirrorRequest, ProposeMirrorResponse, ReportMirrorRequest};
+use protocol::proto::controller::{
+    ProposeMirrorRequest, ProposeMirrorResponse, ReportMirrorRequest, ReportMirrorResponse,
+};
 use protocol::{Request, Response};
 use tokio::sync::mpsc;
 
@@ -50,11 +52,11 @@ impl MirrorController {
     }
 
     /// Soft state: a lost report is repeated with the next change.
-    pub async fn report(&self, request: ReportMirrorRequest) -> Result<(), String> {
+    pub async fn report(&self, request: ReportMirrorRequest) -> Result<ReportMirrorResponse, String> {
         let answer =
             self.0.report_mirror(request, REPORT_TIMEOUT).await.map_err(|error| error.to_string())?;
         match answer.error_code {
-            0 => Ok(()),
+            0 => Ok(answer),
             code => Err(format!("error {code}")),
         }
     }

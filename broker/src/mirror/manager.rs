@@ -105,6 +105,8 @@ pub(super) enum Message {
     /// The controller was told of states; of those in `lost` it may not have heard.
     Reported {
         lost: Vec<TopicIdPartition>,
+        /// `None`: no answer has come.
+        term: Option<u64>,
     },
 }
 
@@ -408,7 +410,7 @@ impl ManagerTask {
             Message::FirstContactDone { mirror } => {
                 self.batches.first_contacts.remove(&mirror);
             }
-            Message::Reported { lost } => self.reports.answered(lost),
+            Message::Reported { lost, term } => self.reports.answered(lost, term),
         }
     }
 
@@ -479,6 +481,7 @@ impl ManagerTask {
                 watcher.abort();
             }
             self.view.remove(id);
+            self.reports.wake(id);
         }
         if self.image.partition(id).is_none() {
             self.deps.salvage.forget(id);
@@ -489,6 +492,7 @@ impl ManagerTask {
         let moment = self.moment();
         let Some(entry) = self.machines.get_mut(&id) else { return };
         let Some(machine) = entry.machine.take() else { return };
+        self.reports.wake(id);
         let facts_changed = matches!(event, MirrorEvent::FactsChanged(_));
         let before = machine.shown().state;
         let association = machine.facts().association;

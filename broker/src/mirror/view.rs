@@ -3,15 +3,16 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 use common::ids::*;
 use common::mirror::reason::{ReasonCode, SEPARATOR, codes_in};
 use common::mirror_state::MirrorState;
 use common::process::clock::utc;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 
 pub use super::lag::Now;
-use super::lag::{Brake, Lag, LagReading, STALLED_MS, Silence};
+use super::lag::{Brake, Lag, LagReading, Rest, STALLED_MS, Silence};
 use super::state::{MirrorFacts, MirrorReport};
 
 #[derive(Clone, Debug)]
@@ -45,12 +46,32 @@ pub struct Seen {
 }
 
 impl ViewEntry {
+    /// A source in a drill answers, and tells no offsets.
+    fn copies(&self) -> bool {
+        let is_held = self.paused || self.report.reason_code == Some(ReasonCode::SourceInDrill);
+        self.report.state == MirrorState::Mirroring && !is_held
+    }
+
+    fn waits_for_coordinator(&self) -> bool {
+        self.report.state == MirrorState::Mirroring
+            && !self.paused
+            && !self.report.reason.is_empty()
+            && codes_in(&self.report.reason).contains(&ReasonCode::Coordinator)
+    }
+
+    /// How long `seen`, apart from its ages, stays true without a change.
+    pub fn rest(&self, seen: &Seen, now: Now) -> Rest {
+        match seen.lag {
+            _ if !self.copies() => Rest::UntilChanged,
+            Some(_) => self.lag.rest(now.steady_ms),
+            None => Rest::None,
+        }
+    }
+
     pub fn seen(&self, now: Now) -> Seen {
         let reading = self.lag.reading(now.steady_ms);
         let ago = |at_ms: i64| (now.steady_ms - at_ms).max(0);
-        // A source in a drill answers, and tells no offsets.
-        let is_held = self.paused || self.report.reason_code == Some(ReasonCode::SourceInDrill);
-        let copies = self.report.state == MirrorState::Mirroring && !is_held;
+        let copies = self.copies();
         let is_stalled = copies && reading.is_stalled;
         let stall = || {
             let (words, seconds) = (ReasonCode::Stalled.text(), STALLED_MS / 1_000);
@@ -151,20 +172,19 @@ impl MirrorLag {
 #[derive(Default)]
 pub struct MirrorView {
     partitions: RwLock<HashMap<TopicIdPartition, ViewEntry>>,
+    /// Those that wait for `__mirror_state`, each with its mirror.
+    waiting: Mutex<HashMap<TopicIdPartition, MirrorAndLag>>,
+    changes: AtomicI64,
 }
+
+type MirrorAndLag = (Arc<str>, Arc<Lag>);
 
 impl MirrorView {
     /// By mirror, the lags of the partitions that copy nothing until they can use `__mirror_state`.
     pub(super) fn waiting_for_coordinator(&self) -> HashMap<Arc<str>, Vec<Arc<Lag>>> {
         let mut waiting: HashMap<_, Vec<_>> = HashMap::new();
-        for entry in self.partitions.read().values() {
-            let copies = entry.report.state == MirrorState::Mirroring && !entry.paused;
-            if copies
-                && !entry.report.reason.is_empty()
-                && codes_in(&entry.report.reason).contains(&ReasonCode::Coordinator)
-            {
-                waiting.entry(entry.mirror.clone()).or_default().push(entry.lag.clone());
-            }
+        for (mirror, lag) in self.waiting.lock().values() {
+            waiting.entry(mirror.clone()).or_default().push(lag.clone());
         }
         waiting
     }
@@ -180,11 +200,29 @@ impl MirrorView {
             paused: facts.paused,
             lag: lag.clone(),
         };
+        self.insert(id, entry);
+    }
+
+    fn insert(&self, id: TopicIdPartition, entry: ViewEntry) {
+        if entry.waits_for_coordinator() {
+            self.waiting.lock().insert(id, (entry.mirror.clone(), entry.lag.clone()));
+        } else {
+            self.waiting.lock().remove(&id);
+        }
         self.partitions.write().insert(id, entry);
+        self.changes.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// Rises after each change of an entry. A change of its lag does not count.
+    pub fn changes(&self) -> i64 {
+        self.changes.load(Ordering::Acquire)
     }
 
     pub fn remove(&self, id: TopicIdPartition) {
-        self.partitions.write().remove(&id);
+        self.waiting.lock().remove(&id);
+        if self.partitions.write().remove(&id).is_some() {
+            self.changes.fetch_add(1, Ordering::AcqRel);
+        }
     }
 
     pub fn get(&self, id: TopicIdPartition) -> Option<ViewEntry> {
@@ -202,7 +240,7 @@ impl MirrorView {
     /// The view at this moment, without some topics.
     pub fn without(&self, is_left_out: impl Fn(TopicId) -> bool) -> MirrorView {
         let kept = self.all().into_iter().filter(|(id, _)| !is_left_out(id.topic_id));
-        MirrorView { partitions: RwLock::new(kept.collect()) }
+        MirrorView { partitions: RwLock::new(kept.collect()), ..MirrorView::default() }
     }
 
     /// Led partitions by mirror and state, for metrics.
@@ -273,7 +311,9 @@ mod tests {
 
     fn view(entries: Vec<ViewEntry>) -> MirrorView {
         let partitions = (0..).map(|partition| TopicIdPartition::new(TopicId::ZERO, partition));
-        MirrorView { partitions: RwLock::new(partitions.zip(entries).collect()) }
+        let view = MirrorView::default();
+        partitions.zip(entries).for_each(|(id, entry)| view.insert(id, entry));
+        view
     }
 
     #[test]

@@ -23,6 +23,8 @@ use crate::words;
 const SHOWN_CAUSES: usize = 3;
 const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_PAUSE: Duration = Duration::from_millis(250);
+/// Each look lists all partitions. So while many are left, the next look can wait.
+const LEAST_FOR_A_PARTITION: Duration = Duration::from_micros(20);
 const PATIENCE_FOR_A_PARTITION: Duration = Duration::from_millis(1);
 /// The operator sees no progress while the command waits for the controller.
 const LONGEST_SILENCE: Duration = Duration::from_secs(10);
@@ -250,7 +252,9 @@ pub async fn watch(
         }
         progress(&standing);
         // The questions must leave the brokers time for the work itself.
-        sleep((asked.elapsed() * 2).max(began.elapsed() / 20).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)).await;
+        let pause = (asked.elapsed() * 2).max(began.elapsed() / 20).clamp(SHORTEST_PAUSE, LONGEST_PAUSE);
+        let left = u32::try_from(standing.left.len()).unwrap_or(u32::MAX);
+        sleep(pause.max(LEAST_FOR_A_PARTITION.saturating_mul(left).min(session.time_left() / 4))).await;
     }
 }
 

@@ -121,7 +121,7 @@ pub fn report_mirror(
         };
         context.reports.take(term, &image, id, report);
     }
-    Ok(wire::ReportMirrorResponse::default())
+    Ok(wire::ReportMirrorResponse { term, metadata_offset: image.offset.0, ..Default::default() })
 }
 
 /// Takes the broker's answer to its last question, and waits a while for the next question.

@@ -42,6 +42,8 @@ structure! {
         86 => include_inheritable: bool,
         /// Each mirror has `syncs_at_failovers`.
         90 => include_syncs_at_failovers: bool,
+        /// For a client with CLUSTER_ACTION, a broker answers with nothing but `version`.
+        113 => version_only: bool,
     }
 
     pub struct DescribeMirrorsResponse {
@@ -66,6 +68,9 @@ structure! {
         70 => holds: Vec<super::synchronous::DescribedHold>,
         /// Roles and bootstrap listeners. Null: the request names a mirror, or the node is older or a controller.
         89 => site: Option<super::roles::DescribedSite>,
+        /// While it stays the same, so do the states, epochs and bounds of the copies that this broker leads. Empty: not
+        /// told.
+        113 => version: Vec<i64>,
     }
 
     pub struct DescribedMirror {

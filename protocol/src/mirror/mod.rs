@@ -17,6 +17,7 @@ pub mod delete_mirror;
 pub mod describe_drain;
 pub mod describe_mirrors;
 pub mod failover_report;
+pub mod fingerprint;
 pub mod last_mirrored_offsets;
 pub mod list_mirrors;
 pub mod list_source_topics;

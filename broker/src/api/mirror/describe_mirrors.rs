@@ -40,6 +40,9 @@ pub async fn handle(
     request: DescribeMirrorsRequest,
 ) -> DescribeMirrorsResponse {
     let mirroring = &broker.mirroring;
+    if request.version_only && call.may_quietly(Operation::ClusterAction, Resource::Cluster) {
+        return version(mirroring);
+    }
     if request.include_readiness {
         let asked = asked_names(&request, &mirroring.cache.image());
         mirroring.manager.mirrors().await_first_answers(&asked).await;
@@ -108,6 +111,13 @@ pub async fn handle(
     let response = shown(call, &request, response);
     let response = Box::pin(super::transactions::added(call, broker, &request, response)).await;
     Box::pin(super::cuts::with_cuts(mirroring, request.include_cuts, response)).await
+}
+
+/// The counts begin anew with each process, but its registration raises the metadata offset.
+fn version(mirroring: &Mirroring) -> DescribeMirrorsResponse {
+    let (view, replicas) = (mirroring.manager.view(), &mirroring.replicas);
+    let version = vec![mirroring.cache.image().offset.0, view.changes(), replicas.changes_of_copies()];
+    DescribeMirrorsResponse { version, ..Default::default() }
 }
 
 fn asked_names(request: &DescribeMirrorsRequest, image: &MetadataImage) -> Vec<String> {

@@ -88,6 +88,8 @@ struct State {
     fetchers: HashMap<FetcherKey, Fetcher>,
     running: HashMap<TopicIdPartition, Running>,
     throttled: ThrottledTopics,
+    /// Of `running`.
+    changes: u64,
 }
 
 impl FetcherManager {
@@ -187,7 +189,9 @@ impl FetcherManager {
         for task in confirmations.map(|(added, _)| added).into_iter().chain([added]) {
             let _ = task.send(slot.clone());
         }
-        self.state.lock().running.insert(id, Running { slot, key });
+        let mut state = self.state.lock();
+        state.changes += 1;
+        state.running.insert(id, Running { slot, key });
     }
 
     fn spawn(&self, key: &FetcherKey, client: &Arc<SourceClient>) -> Fetcher {
@@ -272,6 +276,7 @@ impl FetcherManager {
     pub fn stop(&self, id: TopicIdPartition) {
         let mut state = self.state.lock();
         let Some(running) = state.running.remove(&id) else { return };
+        state.changes += 1;
         if let Some(fetcher) = state.fetchers.get_mut(&running.key) {
             fetcher.partitions -= 1;
             if fetcher.partitions == 0 {
@@ -286,6 +291,11 @@ impl FetcherManager {
         if let Some(running) = self.state.lock().running.get(&id) {
             running.slot.append_under(leader_epoch);
         }
+    }
+
+    /// Rises whenever `sources_of` changes.
+    pub fn changes(&self) -> u64 {
+        self.state.lock().changes
     }
 
     /// What a mirror copies here, and from which epoch of the source.

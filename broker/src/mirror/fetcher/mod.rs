@@ -21,5 +21,5 @@ pub mod throttle;
 pub mod worker;
 
 pub use budget::FetchBudget;
-pub use manager::FetcherManager;
+pub use manager::{Copied, FetcherManager};
 pub use slot::FetchSlot;

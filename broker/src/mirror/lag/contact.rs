@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use super::{Brake, NOTHING_ASKED, PATIENCE_MS};
+use super::{Brake, FRESH_MS, NOTHING_ASKED, PATIENCE_MS};
 
 /// One fetcher's connection to a broker of the source.
 #[derive(Debug)]
@@ -83,6 +83,13 @@ impl Contact {
     /// When the pause is over, the source has the usual time for its answer.
     pub(super) fn is_throttled(&self, now_ms: i64) -> bool {
         now_ms <= self.throttled_until_ms.load(Ordering::Acquire) + PATIENCE_MS
+    }
+
+    /// The source answers in time, and nothing slows the connection.
+    pub fn is_lively(&self, now_ms: i64) -> bool {
+        now_ms <= self.overdue_ms.load(Ordering::Acquire)
+            && now_ms <= self.answered_ms.load(Ordering::Acquire) + FRESH_MS
+            && self.brake(now_ms).is_none()
     }
 
     pub(super) fn is_asked(&self) -> bool {

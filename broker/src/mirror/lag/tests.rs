@@ -209,3 +209,45 @@ fn a_source_is_not_silent_while_its_answer_arrives() {
     let found = [25_000, 25_001].map(|now_ms| lag.reading(now_ms).silence);
     assert_eq!(found, [Some(Silence::Line), Some(Silence::Source)]);
 }
+
+#[test]
+fn an_idle_partition_rests_only_as_long_as_its_lag_is_known() {
+    let (lag, contact) = copying();
+    told(&lag, &contact, 10, 1_000);
+    lag.destination_is_at(Offset(4));
+    assert!(matches!(lag.rest(1_000), Rest::None), "it may stall");
+    lag.destination_is_at(Offset(10));
+    assert!(matches!(lag.rest(1_000), Rest::While(_)));
+    let agree = |times: [i64; 2]| {
+        assert_eq!(times.map(|now_ms| contact.is_lively(now_ms)), [true, false]);
+        assert_eq!(times.map(|now_ms| lag.reading(now_ms).lag()), [Some(0), None]);
+    };
+    agree([6_500, 6_501]);
+    // Nothing is asked any more.
+    contact.answered(2_000);
+    agree([12_000, 12_001]);
+    contact.held_here(3_000);
+    assert!(matches!(lag.rest(3_000), Rest::None), "its reason names the throttle");
+}
+
+#[test]
+fn each_change_rings_the_alarm_and_no_reading_does() {
+    let (id, alarms) = (TopicIdPartition::new(TopicId::ZERO, 3), Alarms::default());
+    let (lag, contact) = copying();
+    let changes: [&dyn Fn(); 7] = [
+        &|| lag.begins(0),
+        &|| lag.joined(1, &contact),
+        &|| lag.source_is_at(1, Offset(5), Offset(5), 0),
+        &|| lag.destination_is_at(Offset(5)),
+        &|| lag.refused(1),
+        &|| lag.denied(1),
+        &|| lag.left(1),
+    ];
+    for change in changes {
+        lag.set_alarm(id, &alarms);
+        lag.reading(0);
+        assert!(alarms.take().is_empty());
+        change();
+        assert_eq!(Vec::from_iter(alarms.take()), [id]);
+    }
+}

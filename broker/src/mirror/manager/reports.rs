@@ -1,7 +1,8 @@
 //! Soft state to the active controller (rules.md#calls-to-a-controller): a changed state at once, offsets once a second
-//! while they move.
+//! while they move. Nobody looks at a partition that rests (ADR 113).
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use common::ids::*;
@@ -10,7 +11,7 @@ use common::process::task::spawn_on;
 use protocol::proto::controller::{ReportMirrorRequest, report_mirror_request::Partition};
 use tokio::time::Instant;
 
-use crate::mirror::lag::Silence;
+use crate::mirror::lag::{Alarms, Contact, Rest, Silence};
 use crate::mirror::view::{Now, Seen, ViewEntry};
 
 use super::hearing::{SilentSources, beside_fetch};
@@ -18,7 +19,10 @@ use super::proposals::topic_bytes;
 use super::{ManagerTask, Message};
 
 const LAG_INTERVAL: Duration = Duration::from_secs(1);
-/// A new active controller knows nothing; this bounds how long (it is also told with each change).
+/// A new active controller knows nothing. So in every so many rounds a report goes out, even an empty one, and its
+/// answer tells the term.
+const TERM_EVERY: u32 = 5;
+/// For an older controller, which tells no term.
 const EVERYTHING_EVERY: u32 = 30;
 /// After a large report the next one waits, so the states that a failover passes in the meantime cost no report.
 const REST_FOR_A_PARTITION: Duration = Duration::from_micros(200);
@@ -27,6 +31,13 @@ const PARTITIONS_WITHOUT_REST: usize = 100;
 pub struct Reports {
     changed: BTreeSet<TopicIdPartition>,
     told: HashMap<TopicIdPartition, Told>,
+    /// The partitions that the next round looks at.
+    awake: Alarms,
+    /// The connections on which partitions rest, by their address in memory.
+    contacts: HashMap<usize, Arc<Contact>>,
+    /// Of the controller that has the reports. 0: it tells none.
+    term: Option<u64>,
+    asks_term: bool,
     silent: SilentSources,
     next: Instant,
     rounds: u32,
@@ -38,19 +49,20 @@ pub struct Reports {
 }
 
 /// What is worth a report when it changes: not the ages.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 struct Told {
     source: Option<Offset>,
     destination: Option<Offset>,
     lag: Option<i64>,
     silence: Option<Silence>,
     is_stalled: bool,
+    reason: String,
 }
 
 impl Told {
     fn of(seen: &Seen) -> Told {
         let Seen { source, destination, lag, silence, is_stalled, .. } = *seen;
-        Told { source, destination, lag, silence, is_stalled }
+        Told { source, destination, lag, silence, is_stalled, reason: seen.reason.clone() }
     }
 }
 
@@ -60,6 +72,10 @@ impl Default for Reports {
         Reports {
             changed: BTreeSet::new(),
             told: HashMap::new(),
+            awake: Alarms::default(),
+            contacts: HashMap::new(),
+            term: None,
+            asks_term: false,
             silent: SilentSources::default(),
             next,
             rounds: 0,
@@ -73,17 +89,56 @@ impl Default for Reports {
 impl Reports {
     pub fn changed(&mut self, id: TopicIdPartition) {
         self.changed.insert(id);
+        self.wake(id);
+    }
+
+    /// The next round looks at the partition.
+    pub fn wake(&self, id: TopicIdPartition) {
+        self.awake.ring(id);
+    }
+
+    /// Returns the partitions to look at. Nobody notes which partitions rest on which connection, so one that falls
+    /// behind wakes all.
+    fn begin_round(&mut self, now_ms: i64) -> HashSet<TopicIdPartition> {
+        self.held = false;
+        self.rounds = (self.rounds + 1) % EVERYTHING_EVERY;
+        self.asks_term |= self.rounds.is_multiple_of(TERM_EVERY);
+        if self.rounds == 0 && self.term == Some(0) {
+            self.changed.extend(self.told.keys());
+        }
+        let (mut due, contacts) = (self.awake.take(), self.contacts.len());
+        self.contacts.retain(|_, contact| contact.is_lively(now_ms));
+        if self.contacts.len() < contacts {
+            due.extend(self.told.keys().chain(&self.changed));
+        }
+        due
+    }
+
+    fn let_rest(&mut self, id: TopicIdPartition, rest: Rest) {
+        match rest {
+            Rest::None => self.wake(id),
+            Rest::While(contact) => drop(self.contacts.insert(Arc::as_ptr(&contact).addr(), contact)),
+            Rest::UntilChanged => {}
+        }
     }
 
     /// A report was answered; what it told is told again where it was lost.
-    pub fn answered(&mut self, lost: Vec<TopicIdPartition>) {
+    pub fn answered(&mut self, lost: Vec<TopicIdPartition>, term: Option<u64>) {
         self.under_way = false;
         self.held = !lost.is_empty();
         self.changed.extend(lost);
+        if let Some(term) = term
+            && self.term.replace(term).is_some_and(|before| before != term)
+        {
+            self.changed.extend(self.told.keys());
+        }
     }
 
     fn may_send(&self) -> bool {
-        !self.changed.is_empty() && !self.under_way && !self.held && self.rests_until.is_none()
+        (self.asks_term || !self.changed.is_empty())
+            && !self.under_way
+            && !self.held
+            && self.rests_until.is_none()
     }
 
     fn sent(&mut self, partitions: usize, now: Instant) {
@@ -112,32 +167,36 @@ impl ManagerTask {
         seen
     }
 
+    fn look_at_changes(&mut self) {
+        let now = Now::of(&*self.deps.clock);
+        let mut due = self.reports.begin_round(now.steady_ms);
+        due.extend(self.deps.replicas.take_changed());
+        let (mut is_any_silent, mut hearings) = (false, Vec::new());
+        for id in due {
+            let Some(entry) = self.view.get(id) else {
+                self.reports.told.remove(&id);
+                continue;
+            };
+            entry.lag.set_alarm(id, &self.reports.awake);
+            let seen = self.seen(id, &entry, now);
+            let machine = self.machines.get(&id).and_then(|entry| entry.machine.as_ref());
+            let hearing = machine.and_then(|machine| beside_fetch(machine, &seen, &entry.lag, now));
+            hearings.extend(hearing.map(|event| (id, event)));
+            is_any_silent |= seen.silence == Some(Silence::Source);
+            if self.reports.told.get(&id) != Some(&Told::of(&seen)) {
+                self.reports.changed.insert(id);
+            }
+            self.reports.let_rest(id, entry.rest(&seen, now));
+        }
+        hearings.into_iter().for_each(|(id, event)| self.event(id, event));
+        self.reports.silent.look(is_any_silent, &self.view, now);
+    }
+
     pub(super) fn flush_reports(&mut self) {
         let now = Instant::now();
         if now >= self.reports.next {
             self.reports.next = now + LAG_INTERVAL;
-            self.reports.held = false;
-            self.reports.rounds = (self.reports.rounds + 1) % EVERYTHING_EVERY;
-            let everything = self.reports.rounds == 0;
-            let now = Now::of(&*self.deps.clock);
-            let mut is_any_silent = false;
-            let (mut changed, mut hearings) = (Vec::new(), Vec::new());
-            self.view.for_each(|id, entry| {
-                let seen = self.seen(id, entry, now);
-                let machine = self.machines.get(&id).and_then(|entry| entry.machine.as_ref());
-                if let Some(event) = machine.and_then(|machine| beside_fetch(machine, &seen, &entry.lag, now))
-                {
-                    hearings.push((id, event));
-                }
-                let told = Told::of(&seen);
-                is_any_silent |= told.silence == Some(Silence::Source);
-                if everything || self.reports.told.get(&id) != Some(&told) {
-                    changed.push(id);
-                }
-            });
-            self.reports.changed.extend(changed);
-            hearings.into_iter().for_each(|(id, event)| self.event(id, event));
-            self.reports.silent.look(is_any_silent, &self.view, now);
+            self.look_at_changes();
         }
         self.reports.end_rest(now);
         if !self.reports.may_send() {
@@ -152,6 +211,8 @@ impl ManagerTask {
                 Some(entry) => {
                     let seen = self.seen(id, &entry, now);
                     self.reports.told.insert(id, Told::of(&seen));
+                    // The round may have seen something else, and so may the next one.
+                    self.reports.wake(id);
                     ids.push(id);
                     partitions.push(wire(id, &entry, seen));
                 }
@@ -160,26 +221,32 @@ impl ManagerTask {
                 }
             }
         }
-        if partitions.is_empty() {
+        let asks_term = std::mem::take(&mut self.reports.asks_term) && !self.machines.is_empty();
+        if partitions.is_empty() && !asks_term {
             return;
         }
         self.reports.sent(partitions.len(), Instant::now());
         let (controller, messages) = (self.deps.controller.clone(), self.messages.clone());
+        let known_offset = self.image.offset.0;
         spawn_on(&self.runtime, "mirror-report", async move {
             for (id, told) in ids.iter().zip(&partitions) {
                 let passed = fault::point("mirror.report.send", format_args!("{id}@{}", told.state));
                 passed.await;
             }
             let request = ReportMirrorRequest { partitions, ..Default::default() };
-            let lost = match controller.report(request).await {
-                Ok(()) => Vec::new(),
+            let (lost, term) = match controller.report(request).await {
+                // A controller drops the report of a leader that it does not know yet.
+                Ok(answer) if answer.term > 0 && answer.metadata_offset < known_offset => {
+                    (ids, Some(answer.term))
+                }
+                Ok(answer) => (Vec::new(), Some(answer.term)),
                 Err(why) => {
                     tracing::debug!(why, "mirror report is lost; the next one repeats it");
-                    ids
+                    (ids, None)
                 }
             };
             // Closed only at shutdown.
-            let _ = messages.send(Message::Reported { lost });
+            let _ = messages.send(Message::Reported { lost, term });
         });
     }
 }
@@ -211,14 +278,14 @@ mod tests {
     fn a_lost_report_is_told_again_and_not_before_the_clock_turns() {
         let id = TopicIdPartition::new(TopicId::ZERO, 0);
         let mut reports = Reports { under_way: true, ..Reports::default() };
-        reports.answered(vec![id]);
+        reports.answered(vec![id], None);
         assert!(reports.changed.contains(&id));
         assert!(!reports.may_send(), "a controller that refuses is not asked in a busy loop");
         reports.held = false;
         assert!(reports.may_send());
         reports.under_way = true;
         assert!(!reports.may_send(), "one at a time");
-        reports.answered(Vec::new());
+        reports.answered(Vec::new(), None);
         assert!(reports.may_send());
     }
 
@@ -237,7 +304,7 @@ mod tests {
                 if reports.may_send() {
                     let changed = std::mem::take(&mut reports.changed);
                     reports.sent(changed.len(), now);
-                    reports.answered(Vec::new());
+                    reports.answered(Vec::new(), None);
                     sent += 1;
                 }
             }
@@ -245,5 +312,47 @@ mod tests {
             sent
         };
         assert_eq!([100, 6_000].map(reports_of_four_states), [4, 2]);
+    }
+
+    /// Has told of three partitions.
+    fn reports_at_rest() -> Reports {
+        let told = Told {
+            source: None,
+            destination: None,
+            lag: Some(0),
+            silence: None,
+            is_stalled: false,
+            reason: String::new(),
+        };
+        let ids = (0..3).map(|partition| TopicIdPartition::new(TopicId::ZERO, partition));
+        Reports { told: ids.map(|id| (id, told.clone())).collect(), ..Reports::default() }
+    }
+
+    #[test]
+    fn a_round_looks_only_at_what_was_woken_until_a_connection_falls_behind() {
+        let (mut reports, contact) = (reports_at_rest(), Arc::<Contact>::default());
+        let id = TopicIdPartition::new(TopicId::ZERO, 0);
+        contact.answered(0);
+        contact.asked(0, 500);
+        reports.let_rest(id, Rest::While(contact));
+        assert_eq!(reports.begin_round(1_000).len(), 0);
+        reports.wake(id);
+        let looks = [2_000, 3_000, 6_000].map(|now_ms| reports.begin_round(now_ms).len());
+        assert_eq!(looks, [1, 0, 3]);
+    }
+
+    #[test]
+    fn all_is_told_again_only_to_a_new_controller_or_to_one_that_tells_no_term() {
+        for (terms, told_again) in [([4, 4], 0), ([4, 5], 3), ([0, 0], 3)] {
+            let mut reports = reports_at_rest();
+            for term in terms {
+                reports.answered(Vec::new(), Some(term));
+            }
+            for _ in 0..EVERYTHING_EVERY {
+                reports.begin_round(0);
+            }
+            assert!(reports.may_send(), "it asks for the term");
+            assert_eq!(reports.changed.len(), told_again, "{terms:?}");
+        }
     }
 }

@@ -249,7 +249,7 @@ mod tests {
                 partitions: HashMap::new(),
             };
             let (brokers, topics) = ([(1, ("a".into(), 1))].into(), [("t".into(), topic)].into());
-            SourceMetadata { cluster_id: None, brokers, topics }
+            SourceMetadata { brokers, topics, ..SourceMetadata::default() }
         };
         for (how, told, is_gone) in [
             (SourceGone::Deleted, &[0, 0, 0][..], true),

@@ -14,6 +14,7 @@ mod first_listing;
 mod gained_ids;
 pub mod offsets;
 mod orphans;
+mod per_image;
 pub mod refresh;
 mod remarks;
 pub mod runner;

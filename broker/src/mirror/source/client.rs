@@ -2,6 +2,7 @@
 //! lead to the cluster it is meant for before anything else is said (rules.md#source-identity).
 
 pub mod naming;
+mod remembered;
 pub mod watch;
 mod witnesses;
 
@@ -78,6 +79,7 @@ pub struct SourceClient {
     /// are reused.
     nodes: Mutex<HashMap<String, i32>>,
     belief: Mutex<Belief>,
+    remembered: remembered::Remembered,
     copies: Option<Copies>,
     /// What the source has told for copies whose source id is not recorded, by the id of the copy.
     gained_ids: Mutex<HashMap<TopicId, TopicId>>,
@@ -127,6 +129,7 @@ impl SourceClient {
             replacements: Mutex::default(),
             nodes: Mutex::new(HashMap::new()),
             belief: Mutex::default(),
+            remembered: Default::default(),
             copies: None,
             gained_ids: Mutex::default(),
             created: Instant::now(),
@@ -350,10 +353,11 @@ impl SourceClient {
     }
 
     pub async fn metadata(&self, topics: Option<&[Arc<str>]>) -> Result<SourceMetadata, SourceFailure> {
-        let (response, version) = self.call(Request::Metadata(metadata::request(topics))).await?;
+        let question = self.question(topics);
+        let (response, version) = self.call(question.request()).await?;
         match response {
             Response::Metadata(response) if response.error_code == 0 => {
-                let found = metadata::parse(&response, version)?;
+                let found = self.remembered.read(&question, &response, version)?;
                 self.identity.load().check(found.cluster_id.as_deref())?;
                 Ok(found)
             }

@@ -9,6 +9,7 @@ use protocol::ErrorCode;
 use protocol::StrBytes;
 use protocol::messages::metadata_request::MetadataRequestTopic;
 use protocol::messages::{MetadataRequest, MetadataResponse, TopicName};
+use protocol::mirror::fingerprint::Fingerprint;
 
 use crate::mirror::state::{FailureKind, FailureReason, SourceFailure, SourceLeader};
 
@@ -21,6 +22,8 @@ pub struct SourceMetadata {
     /// Host and port by node id.
     pub brokers: HashMap<i32, (Arc<str>, u16)>,
     pub topics: HashMap<Arc<str>, SourceTopic>,
+    /// Two answers to one question with the same fingerprint have the same topics. Only large answers have one.
+    pub fingerprint: Option<Fingerprint>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -83,7 +86,7 @@ pub fn parse_brokers(response: &MetadataResponse) -> Result<SourceMetadata, Sour
         Some((broker.node_id.0, (Arc::from(broker.host.as_str()), port)))
     });
     let cluster_id = response.cluster_id.as_ref().map(|id| id.to_string());
-    Ok(SourceMetadata { cluster_id, brokers: brokers.collect(), topics: HashMap::new() })
+    Ok(SourceMetadata { cluster_id, brokers: brokers.collect(), ..SourceMetadata::default() })
 }
 
 pub fn parse(response: &MetadataResponse, version: i16) -> Result<SourceMetadata, SourceFailure> {

@@ -104,16 +104,17 @@ impl Here<'_> {
             log_start: Offset(told.log_start_offset),
             last_stable: Offset(told.last_stable_offset),
         };
-        self.mirroring(mirror, bounds, Some(CopyBounds::NEVER_COPIED)).await
+        self.mirroring(mirror, bounds, Some(CopyBounds::NEVER_COPIED)).await.0
     }
 
-    /// What `pick` takes from the answer of each leader. As for `copies`, a partition can be missing.
+    /// What `pick` takes from the answer of each leader. As for `copies`, a partition can be missing. Also tells
+    /// whether all leaders have answered.
     pub async fn mirroring<T: Copy>(
         self,
         mirror: &str,
         pick: fn(PartitionDetail) -> T,
         of_never_copied: Option<T>,
-    ) -> BTreeMap<TopicIdPartition, T> {
+    ) -> (BTreeMap<TopicIdPartition, T>, bool) {
         let mirror_names = Some(vec![StrBytes::from_string(mirror.to_owned())]);
         let request = DescribeMirrorsRequest { mirror_names, ..Default::default() };
         let asked: Vec<_> = self
@@ -121,7 +122,9 @@ impl Here<'_> {
             .into_iter()
             .map(|leader| Node::Here(self.peers, leader).ask(request.clone()))
             .collect();
-        let mirrors = join_all(asked).await.into_iter().flatten().flat_map(|answer| answer.mirrors);
+        let answers = join_all(asked).await;
+        let have_all_answered = answers.iter().all(Result::is_ok);
+        let mirrors = answers.into_iter().flatten().flat_map(|answer| answer.mirrors);
         let mut copies = BTreeMap::new();
         for topic in mirrors.flat_map(|mirror| mirror.topics) {
             for told in topic.partitions {
@@ -137,10 +140,20 @@ impl Here<'_> {
                 }
             }
         }
-        copies
+        (copies, have_all_answered)
     }
 
-    fn leaders(self) -> BTreeSet<BrokerId> {
+    /// While the versions stay the same, `mirroring` gives what it gave after this call. `None`: a leader tells none.
+    pub async fn versions(self, leaders: &BTreeSet<BrokerId>) -> Option<Vec<Vec<i64>>> {
+        // An older broker describes its mirrors.
+        let request = DescribeMirrorsRequest { version_only: true, summary_only: true, ..Default::default() };
+        let asked =
+            Vec::from_iter(leaders.iter().map(|leader| Node::Here(self.peers, *leader).ask(request.clone())));
+        let answers = try_join_all(asked).await.ok()?;
+        answers.into_iter().map(|answer| Some(answer.version).filter(|version| !version.is_empty())).collect()
+    }
+
+    pub fn leaders(self) -> BTreeSet<BrokerId> {
         let topics = self.topics.by_id.keys().filter_map(|id| self.image.topic_by_id(*id));
         topics
             .flat_map(|topic| &topic.partitions)

@@ -4,7 +4,7 @@
 //! decided before that question, so all records of its transaction lie below those ends. When the copy's last stable
 //! offsets have reached the ends, the noted offsets become the horizon.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,6 +21,7 @@ use super::plan::Topics;
 use super::source;
 use crate::coordinator::Peers;
 use crate::metadata::MetadataCache;
+use crate::mirror::metadata_sync::per_image::PerImage;
 use crate::mirror::metadata_sync::runner::SyncJob;
 use crate::mirror::source::SourceClient;
 use crate::mirror::state::SourceFailure;
@@ -106,14 +107,35 @@ struct Noted {
 }
 
 impl Noted {
+    fn asks_again_ms(&self) -> i64 {
+        if self.is_reached { i64::MAX } else { self.since_ms + LONGEST_WAIT_MS }
+    }
+
     fn is_reached_in(&self, look: &Look) -> bool {
         let stable = |id: &TopicIdPartition| look.get(id).map_or(Offset::ZERO, |ends| ends.last_stable);
         self.source_ends.iter().all(|(id, end)| stable(id) >= *end)
     }
 }
 
+/// All that a look depends on: the metadata here, and the versions of the leaders.
+type Version = (MetadataOffset, Vec<Vec<i64>>);
+
+/// The same look again would change nothing before this time.
+struct Settled {
+    version: Version,
+    until_ms: i64,
+}
+
+impl Settled {
+    fn spares_look(&self, version: &Version, now_ms: i64) -> bool {
+        self.version == *version && now_ms < self.until_ms
+    }
+}
+
 #[derive(Default)]
 pub struct Memory {
+    topics_and_leaders: PerImage<Arc<(Topics, BTreeSet<BrokerId>)>>,
+    settled: Option<Settled>,
     noted: Option<Noted>,
     look_took_ms: u64,
 }
@@ -124,36 +146,27 @@ impl SyncJob for HorizonSync {
 
     async fn cycle(&self, memory: &mut Memory) -> Result<(), SourceFailure> {
         self.client.reconfigure((*self.shared.settings()).clone(), (*self.shared.identity()).clone());
-        let (image, began_ms) = (self.metadata.image(), self.clock.steady_ms());
-        let topics = Topics::of(&image, &self.client.mirror);
-        let here =
-            Here { peers: &self.peers, broker: self.broker, image: &image, topics: &topics, idle_ms: 0 };
-        let mut look: Look = here.mirroring(&self.client.mirror, ends_of, None).await;
-        look.retain(|id, ends| topics.has(*id) && ends.high_watermark >= Offset::ZERO);
-        memory.look_took_ms = self.clock.steady_ms().abs_diff(began_ms);
-
-        if let Some(noted) = memory.noted.as_mut().filter(|noted| topics.includes(&noted.topics)) {
-            self.advance_if_reached(&image, noted, &look);
-            let is_idle = noted.is_reached && noted.at == image.offset && noted.look == look;
-            if is_idle || (!noted.is_reached && began_ms - noted.since_ms < LONGEST_WAIT_MS) {
-                return Ok(());
-            }
-        }
-        memory.noted = None;
-        let partitions: i64 = topics.by_id.values().map(|topic| i64::from(topic.partitions)).sum();
-        if look.is_empty() || i64::try_from(look.len()) != Ok(partitions) {
+        let (image, mirror) = (self.metadata.image(), &self.client.mirror);
+        let copied = memory.topics_and_leaders.of(&image, || {
+            let topics = Topics::of(&image, mirror);
+            let leaders = self.here(&image, &topics).leaders();
+            Arc::new((topics, leaders))
+        });
+        let (topics, leaders) = &*copied;
+        let here = self.here(&image, topics);
+        let version = here.versions(leaders).await.map(|versions| (image.offset, versions));
+        let began_ms = self.clock.steady_ms();
+        if let (Some(settled), Some(version)) = (&memory.settled, &version)
+            && settled.spares_look(version, began_ms)
+        {
+            memory.look_took_ms = 0;
             return Ok(());
         }
-        match self.source_ends(&image, &topics).await {
-            Ok(source_ends) => {
-                let (at, since_ms) = (image.offset, began_ms);
-                let mut noted =
-                    Noted { at, since_ms, topics, look: look.clone(), source_ends, is_reached: false };
-                self.advance_if_reached(&image, &mut noted, &look);
-                memory.noted = Some(noted);
-            }
-            Err(why) => debug!(mirror = %self.client.mirror, %why, "the horizon stays where it is"),
-        }
+        let (mut look, have_all_answered) = here.mirroring(mirror, ends_of, None).await;
+        look.retain(|id, ends| topics.has(*id) && ends.high_watermark >= Offset::ZERO);
+        memory.look_took_ms = self.clock.steady_ms().abs_diff(began_ms);
+        let until_ms = self.follow(&image, topics, look, began_ms, &mut memory.noted).await;
+        memory.settled = version.filter(|_| have_all_answered).map(|version| Settled { version, until_ms });
         Ok(())
     }
 
@@ -171,6 +184,52 @@ fn ends_of(told: PartitionDetail) -> CopyEnds {
 }
 
 impl HorizonSync {
+    fn here<'a>(&'a self, image: &'a MetadataImage, topics: &'a Topics) -> Here<'a> {
+        Here { peers: &self.peers, broker: self.broker, image, topics, idle_ms: 0 }
+    }
+
+    /// Returns until when the same look would change nothing.
+    async fn follow(
+        &self,
+        image: &MetadataImage,
+        topics: &Topics,
+        look: Look,
+        began_ms: i64,
+        noted: &mut Option<Noted>,
+    ) -> i64 {
+        if let Some(noted) = noted.as_mut().filter(|noted| topics.includes(&noted.topics)) {
+            self.advance_if_reached(image, noted, &look);
+            let is_idle = noted.is_reached && noted.at == image.offset && noted.look == look;
+            if is_idle || (!noted.is_reached && began_ms < noted.asks_again_ms()) {
+                return noted.asks_again_ms();
+            }
+        }
+        *noted = None;
+        let partitions: i64 = topics.by_id.values().map(|topic| i64::from(topic.partitions)).sum();
+        if look.is_empty() || i64::try_from(look.len()) != Ok(partitions) {
+            return i64::MAX;
+        }
+        match self.source_ends(image, topics).await {
+            Ok(source_ends) => {
+                let (at, since_ms, topics) = (image.offset, began_ms, topics.clone());
+                let noted = noted.insert(Noted {
+                    at,
+                    since_ms,
+                    topics,
+                    look: look.clone(),
+                    source_ends,
+                    is_reached: false,
+                });
+                self.advance_if_reached(image, noted, &look);
+                noted.asks_again_ms()
+            }
+            Err(why) => {
+                debug!(mirror = %self.client.mirror, %why, "the horizon stays where it is");
+                began_ms
+            }
+        }
+    }
+
     fn advance_if_reached(&self, image: &MetadataImage, noted: &mut Noted, look: &Look) {
         if !noted.is_reached && noted.is_reached_in(look) {
             noted.is_reached = true;

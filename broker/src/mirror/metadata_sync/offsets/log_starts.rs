@@ -16,6 +16,8 @@ const SOURCE_PAUSE_MS: i64 = 10_000;
 #[derive(Default)]
 pub struct LogStarts {
     seen: BTreeMap<TopicIdPartition, Offset>,
+    /// Of `seen`.
+    never_copied: usize,
     has_raised: bool,
     next_look_ms: Option<i64>,
     at_source: Ends,
@@ -33,10 +35,9 @@ impl LogStarts {
     }
 
     pub fn needs_look(&self, topics: &Topics, now_ms: i64) -> bool {
-        let has_no_offsets = |start: &Offset| *start == CopyBounds::NEVER_COPIED.log_start;
         let partitions = || topics.by_id.values().map(|topic| topic.partitions as usize).sum::<usize>();
         Some(now_ms) >= self.next_look_ms
-            && (self.has_raised || self.seen.len() < partitions() || self.seen.values().any(has_no_offsets))
+            && (self.has_raised || self.never_copied > 0 || self.seen.len() < partitions())
     }
 
     /// Gives the source's offsets the log starts to store with them, and counts those that lie below their log start.
@@ -81,7 +82,10 @@ impl LogStarts {
     pub fn note(&mut self, copies: &Copies) -> bool {
         let mut has_fallen = false;
         for (id, copy) in copies {
-            has_fallen |= self.seen.insert(*id, copy.log_start) > Some(copy.log_start);
+            let before = self.seen.insert(*id, copy.log_start);
+            has_fallen |= before > Some(copy.log_start);
+            self.never_copied += usize::from(copy.log_start == CopyBounds::NEVER_COPIED.log_start);
+            self.never_copied -= usize::from(before == Some(CopyBounds::NEVER_COPIED.log_start));
         }
         has_fallen
     }

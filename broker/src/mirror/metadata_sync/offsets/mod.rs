@@ -48,6 +48,7 @@ use self::report::{Cause, Copied, Round};
 use self::tail::Tails;
 use super::checked::Checked;
 use super::findings::Differences;
+use super::per_image::PerImage;
 use super::runner::SyncJob;
 use super::topics::mirrored;
 use crate::coordinator::Peers;
@@ -90,8 +91,10 @@ pub struct Memory {
     ledger: Ledger,
     tails: Tails,
     log_starts: LogStarts,
+    tried: PerImage<Checked>,
+    unfenced: PerImage<Arc<Topics>>,
     /// Of the last round.
-    topics: Topics,
+    topics: Arc<Topics>,
     has_broken_off: bool,
     pace: Pace,
     next_search_ms: Option<i64>,
@@ -112,7 +115,8 @@ impl SyncJob for OffsetSync {
     /// A failure goes into the report. The runner would write a line into the log for every round.
     async fn cycle(&self, memory: &mut Memory) -> Result<(), SourceFailure> {
         let began_ms = self.clock.steady_ms();
-        let tried = Checked::of(mirrored(&self.metadata.image(), &self.client.mirror));
+        let image = self.metadata.image();
+        let tried = memory.tried.of(&image, || Checked::of(mirrored(&image, &self.client.mirror)));
         memory.sight.hides_cluster = false;
         let round = self.round(began_ms, memory).await;
         let refusal = memory.sight.hides_cluster.then(|| sight::hidden_cluster(&self.client.settings()));
@@ -160,7 +164,8 @@ impl OffsetSync {
     /// `None`: the mirror has no topic here yet, or its topics have changed during the round.
     async fn round(&self, began_ms: i64, memory: &mut Memory) -> Result<Option<Round>, String> {
         let began_with = self.metadata.image();
-        let topics = Topics::unfenced(&began_with, &self.client.mirror);
+        let topics =
+            memory.unfenced.of(&began_with, || Arc::new(Topics::unfenced(&began_with, &self.client.mirror)));
         if topics.by_id.is_empty() {
             self.report.lock().awaited_since_ms = None;
             return Ok(None);
@@ -173,10 +178,11 @@ impl OffsetSync {
             memory.ledger.read_all_from(began_ms);
             memory.log_starts.hurry();
         }
-        if memory.topics != topics {
+        let before = std::mem::replace(&mut memory.topics, topics.clone());
+        if !Arc::ptr_eq(&before, &topics) && before != topics {
             memory.ledger.topics_changed(began_ms);
-            memory.renewals.follow_topics(&memory.topics, &topics);
-            (memory.topics, memory.log_starts) = (topics.clone(), LogStarts::default());
+            memory.renewals.follow_topics(&before, &topics);
+            memory.log_starts = LogStarts::default();
         }
         // At a lower level, the records did not say that the mirror wrote them.
         let level = began_with.metadata_level();

@@ -212,11 +212,13 @@ impl SourceClient {
     }
 
     pub async fn metadata_at(&self, address: &str, topics: &[Arc<str>]) -> Option<SourceMetadata> {
-        let request = Request::Metadata(metadata::request(Some(topics)));
-        let (Response::Metadata(response), version) = self.call_at(address, request).await.ok()? else {
+        let question = self.question(Some(topics));
+        let (Response::Metadata(response), version) = self.call_at(address, question.request()).await.ok()?
+        else {
             return None;
         };
-        let told = metadata::parse(&response, version).ok().filter(|_| response.error_code == 0)?;
+        let response = (response.error_code == 0).then_some(response)?;
+        let told = self.remembered.read(&question, &response, version).ok()?;
         self.identity().check(told.cluster_id.as_deref()).is_ok().then_some(told)
     }
 
