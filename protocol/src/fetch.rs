@@ -2,12 +2,14 @@
 //! from a file. And their reader, which bounds what a source can make us allocate; its records are
 //! slices of the frame.
 
+use std::time::Duration;
+
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::fetch_response::{
     AbortedTransaction, EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint,
     PartitionData, SnapshotId,
 };
-use kafka_protocol::messages::{BrokerId, FetchResponse, ProducerId, TopicName};
+use kafka_protocol::messages::{BrokerId, FetchRequest, FetchResponse, ProducerId, TopicName};
 
 use crate::api::ApiKey;
 use crate::error::{DecodeError, EncodeError};
@@ -26,6 +28,31 @@ pub const ANY_REPLICA_READER: i32 = -2;
 /// Our own tagged fields of a partition, far above Kafka's tags. They travel in `unknown_tagged_fields`.
 pub const MISSED_CLEANING_TAG: u16 = 10_000;
 pub const DIFFERENCE_TAG: u16 = 10_001;
+/// In a request, with the spacing in milliseconds as a uint8: the session continues where this answer ends. In the
+/// response, without a value: the broker has done so (ADR 111).
+pub const STREAM_TAG: u16 = 201;
+
+/// `spacing`: how long records may gather after the answer before. More than 255 ms count as 255 ms.
+pub fn ask_for_stream(request: FetchRequest, spacing: Duration) -> FetchRequest {
+    let spacing_ms = u8::try_from(spacing.as_millis()).unwrap_or(u8::MAX);
+    request.with_unknown_tagged_field(STREAM_TAG.into(), Bytes::copy_from_slice(&[spacing_ms]))
+}
+
+/// `None`: the request asks for no stream, or in a form that this program does not know.
+pub fn stream_spacing(request: &FetchRequest) -> Option<Duration> {
+    match request.unknown_tagged_fields.get(&i32::from(STREAM_TAG))?[..] {
+        [spacing_ms] => Some(Duration::from_millis(spacing_ms.into())),
+        _ => None,
+    }
+}
+
+pub fn mark_streamed(response: &mut FetchResponse) {
+    response.unknown_tagged_fields.insert(STREAM_TAG.into(), Bytes::new());
+}
+
+pub fn is_streamed(response: &FetchResponse) -> bool {
+    response.unknown_tagged_fields.contains_key(&i32::from(STREAM_TAG))
+}
 
 /// The records of one partition, which the caller sends itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -112,7 +139,7 @@ fn encode_pieces(
         }
         writer.no_tags();
     }
-    write_endpoints(&mut writer, &response.node_endpoints)?;
+    write_response_tags(&mut writer, response)?;
     if !out.is_empty() {
         pieces.push(Piece::Bytes(out.freeze()));
     }
@@ -192,15 +219,22 @@ fn write_partition_tags(writer: &mut Writer<'_>, partition: &PartitionData) -> R
     Ok(())
 }
 
-fn write_endpoints(writer: &mut Writer<'_>, endpoints: &[NodeEndpoint]) -> Result<(), EncodeError> {
+fn write_response_tags(writer: &mut Writer<'_>, response: &FetchResponse) -> Result<(), EncodeError> {
     if !writer.flexible {
         return Ok(());
     }
-    if endpoints.is_empty() || writer.version < FIRST_VERSION_WITH_ENDPOINTS {
-        writer.no_tags();
-        return Ok(());
+    let has_endpoints = !response.node_endpoints.is_empty() && writer.version >= FIRST_VERSION_WITH_ENDPOINTS;
+    writer.unsigned_varint(u32::from(has_endpoints) + u32::from(is_streamed(response)));
+    if has_endpoints {
+        write_endpoints(writer, &response.node_endpoints)?;
     }
-    writer.unsigned_varint(1);
+    if is_streamed(response) {
+        writer.tag(STREAM_TAG.into(), |_| Ok(()))?;
+    }
+    Ok(())
+}
+
+fn write_endpoints(writer: &mut Writer<'_>, endpoints: &[NodeEndpoint]) -> Result<(), EncodeError> {
     writer.tag(0, |content| {
         content.length(endpoints.len())?;
         for endpoint in endpoints {
@@ -244,6 +278,9 @@ fn read_response(reader: &mut Reader<'_>) -> Result<FetchResponse, DecodeError> 
     // A name or an id, and a count.
     response.responses = reader.array(2, read_topic)?;
     reader.tags(|tag, content| {
+        if tag == u32::from(STREAM_TAG) {
+            mark_streamed(&mut response);
+        }
         let known = tag == 0 && content.version >= FIRST_VERSION_WITH_ENDPOINTS;
         if known {
             response.node_endpoints = content.array(10, read_endpoint)?;

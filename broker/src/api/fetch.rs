@@ -18,7 +18,9 @@ use common::network::{Chunk, Share};
 use common::security::acl::{Operation, Resource};
 use common::service::{Answer, Call};
 use protocol::ErrorCode;
-use protocol::fetch::{ANY_REPLICA_READER, Piece, RecordsPlaceholder, encode_fetch_response_frame};
+use protocol::fetch::{
+    ANY_REPLICA_READER, Piece, RecordsPlaceholder, encode_fetch_response_frame, mark_streamed, stream_spacing,
+};
 use protocol::messages::fetch_response::{
     AbortedTransaction, EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
 };
@@ -64,7 +66,7 @@ pub async fn handle(call: &Call, broker: &BrokerContext, request: FetchRequest, 
     let (partitions, forgotten) = asked(request, version);
     let is_follower = matches!(params.reader, FetchReader::Follower { .. });
     if is_follower && !call.may(Operation::ClusterAction, Resource::Cluster) {
-        return respond(call, broker, denied(session, partitions), is_follower);
+        return respond(call, broker, denied(session, partitions), is_follower, false);
     }
     if is_follower && !call.session.is_meant_for_this_node() {
         // Perhaps a broker of another cluster, which has the same topic ids and an outdated address. Its fetch
@@ -86,6 +88,7 @@ pub async fn handle(call: &Call, broker: &BrokerContext, request: FetchRequest, 
         params.max_bytes = params.max_bytes.min(allowance.bytes);
         params.min_bytes = params.min_bytes.min(allowance.bytes);
     }
+    let asks_for_stream = params.stream_spacing.is_some();
     let mut fetching = pin!(replicas.fetch(params, session, partitions, forgotten));
     let answer = match futures::poll!(fetching.as_mut()) {
         Poll::Ready(answer) => answer,
@@ -95,7 +98,8 @@ pub async fn handle(call: &Call, broker: &BrokerContext, request: FetchRequest, 
             fetching.await
         }
     };
-    respond(call, broker, answer, is_follower)
+    let is_streamed = asks_for_stream && answer.session_id != 0;
+    respond(call, broker, answer, is_follower, is_streamed)
 }
 
 /// For a client that poses as a follower, and for a broker that has lost its right. That broker gives up its session,
@@ -122,7 +126,7 @@ fn withhold_log_starts(broker: &BrokerContext, image: &MetadataImage, answer: &m
     }
 }
 
-fn respond(call: &Call, broker: &BrokerContext, mut answer: FetchAnswer, is_follower: bool) -> Answer {
+fn respond(call: &Call, broker: &BrokerContext, mut answer: FetchAnswer, is_follower: bool, is_streamed: bool) -> Answer {
     let (image, quotas, version) = (broker.replicas.image(), &broker.node.quotas, call.version());
     let is_sent_away = !is_follower
         && (super::old_metadata::amend_fetch(call, broker, &mut answer)
@@ -147,7 +151,7 @@ fn respond(call: &Call, broker: &BrokerContext, mut answer: FetchAnswer, is_foll
         broker.node.metrics.observe_error(call.spec.name, code.name());
     }
     quotas.charge(call, Quota::FetchedBytes, slices.iter().flatten().map(|slice| slice.length).sum());
-    let response = FetchResponse::default()
+    let mut response = FetchResponse::default()
         .with_throttle_time_ms(call.session.throttle_time_ms())
         .with_error_code(answer.error.code())
         .with_session_id(answer.session_id)
@@ -155,6 +159,9 @@ fn respond(call: &Call, broker: &BrokerContext, mut answer: FetchAnswer, is_foll
         .with_node_endpoints(leaders.endpoints(|id, host, port, rack| {
             NodeEndpoint::default().with_node_id(id).with_host(host).with_port(port).with_rack(rack)
         }));
+    if is_streamed {
+        mark_streamed(&mut response);
+    }
     splice(&response, version, call.header.correlation_id, slices)
 }
 
@@ -187,6 +194,8 @@ fn params<'a>(call: &'a Call, request: &FetchRequest, request_bytes: usize) -> F
         max_bytes: usize::try_from(request.max_bytes).unwrap_or(0),
         max_wait: Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)),
         request_bytes,
+        // The offset of a follower counts as replicated, so only the follower may move it.
+        stream_spacing: stream_spacing(request).filter(|_| replica_id < 0),
     }
 }
 

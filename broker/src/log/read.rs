@@ -218,6 +218,13 @@ impl Log {
                 };
             }
         }
+        // A reader that goes on at `end_offset` must meet a hole behind this segment, and not step over it.
+        if end == segment.size_bytes()
+            && self.behind_hole(index).is_err()
+            && let Ok(last) = self.beginning_by(index, end - 1, first)
+        {
+            end_offset = end_offset.min(last.last_offset + 1);
+        }
         Ok(Some(LogSlice {
             place: SlicePlace::File { file: segment.file()?, position: first.position },
             length: (end - first.position) as usize,

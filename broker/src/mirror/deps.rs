@@ -162,6 +162,18 @@ pub trait SourceConnection: Send + Sync {
         version: i16,
         timeout: Duration,
     ) -> BoxFuture<'a, Result<Response, SourceCallError>>;
+    /// False while the next `send` has to wait for all answers.
+    fn may_send(&self) -> bool {
+        true
+    }
+    /// For a stream: the request does not wait for earlier answers. No `call` may come before each has its answer.
+    fn send(&mut self, _request: Request, _version: i16) -> BoxFuture<'_, Result<(), SourceCallError>> {
+        Box::pin(async { Err(SourceCallError("the connection carries no stream".to_owned())) })
+    }
+    /// The answer to the oldest request of `send`, without a time limit. The source may hold it back for `_wait`.
+    fn receive(&mut self, _room_bytes: usize, _wait: Duration) -> BoxFuture<'_, Result<Response, SourceCallError>> {
+        Box::pin(async { Err(SourceCallError("the connection carries no stream".to_owned())) })
+    }
     /// The node acts on the requests in their order. A real connection does not wait for an answer in between.
     fn call_all(
         &mut self,

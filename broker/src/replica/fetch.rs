@@ -7,7 +7,7 @@ use common::ids::*;
 use common::service::Call;
 use parking_lot::Mutex;
 use protocol::{ErrorCode, StrBytes};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 
 use super::error::PartitionError;
 use super::fetch_session::*;
@@ -31,6 +31,9 @@ pub struct FetchParams<'a> {
     pub max_wait: Duration,
     /// The size of the request, which stays in memory while the fetch waits.
     pub request_bytes: usize,
+    /// Only in a stream: the session continues where this answer ends. If the answer before had all records, this one
+    /// leaves no sooner than so long after it (ADR 111).
+    pub stream_spacing: Option<Duration>,
 }
 
 /// The session part of a request (KIP-227). Id 0 with epoch -1: none wanted.
@@ -108,6 +111,11 @@ impl ReplicaManager {
         let watch = context.watch().clone();
         let is_empty = context.with(|set| set.len() == 0);
         let mut waiting = None;
+        let spaced = params.stream_spacing.and_then(|spacing| Some(context.with(|set| set.drained_at)? + spacing));
+        if let Some(until) = spaced.map(|until| until.min(deadline)).filter(|until| *until > Instant::now()) {
+            waiting = Some(self.waiting_fetches.enter(params.request_bytes, &watch));
+            sleep_until(until).await;
+        }
         loop {
             let is_ready = self.visit_queued(&context, &params, &mut gathered);
             if is_ready || is_empty || params.max_wait.is_zero() || Instant::now() >= deadline {
@@ -119,6 +127,9 @@ impl ReplicaManager {
             if !self.counts(params.reader) {
                 return FetchAnswer::refused(ErrorCode::StaleBrokerEpoch);
             }
+        }
+        if params.stream_spacing.is_some() {
+            context.with(|set| set.continue_after(&gathered));
         }
         self.finish(&context, gathered)
     }
@@ -305,7 +316,13 @@ impl ReplicaManager {
             }
             state.next_epoch = if session_epoch == i32::MAX { 1 } else { session_epoch + 1 };
             forgotten.iter().for_each(|key| state.set.forget(key));
-            partitions.into_iter().for_each(|partition| state.set.set(partition));
+            for partition in partitions {
+                // The reader of a stream may have dropped earlier answers, so it is told everything again.
+                if params.stream_spacing.is_some() {
+                    state.set.forget(&partition.key);
+                }
+                state.set.set(partition);
+            }
             if call.checks_rights() && !params.reader.is_follower() && state.checked_at != call.image.offset {
                 state.checked_at = call.image.offset;
                 state.set.queue_denied(call);

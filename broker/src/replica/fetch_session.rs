@@ -11,9 +11,11 @@ use common::security::acl::{Operation, Resource};
 use common::service::{Call, Principal};
 use parking_lot::Mutex;
 use protocol::messages::TopicName;
+use tokio::time::Instant;
 
 use super::error::{PartitionError, ReadFailure};
 use super::fetch::FetchParams;
+use super::gathered::Gathered;
 use super::manager::ReplicaManager;
 use super::partition::Partition;
 use super::purgatory::{FetchWatch, Interest};
@@ -38,6 +40,13 @@ pub fn check_reader(call: &Call, name: Option<&TopicName>, id: TopicId) -> Resul
         None => &*call.image.topic_by_id(id).ok_or(PartitionError::UnknownTopicId)?.name,
     };
     if call.may(Operation::Read, Resource::Topic(name)) { Ok(()) } else { Err(ReadFailure::Denied) }
+}
+
+/// Unconfirmed records may still be lost. Only a user who may confirm them may see them.
+fn may_read_unconfirmed(call: &Call, key: &PartitionKey) -> bool {
+    let by_id = || call.image.topic_by_id(key.topic_id).map(|topic| &*topic.name);
+    let name = || key.topic.as_ref().map(|name| name.as_str()).or_else(by_id);
+    !call.checks_rights() || name().is_some_and(|name| call.may_quietly(Operation::Alter, Resource::Topic(name)))
 }
 
 #[derive(Clone, Debug)]
@@ -119,6 +128,8 @@ struct Slot {
     told: Option<(Offset, Offset, Option<Difference>)>,
     /// At the last read.
     version: u64,
+    /// At the last read, the reader lacked the right to unconfirmed records.
+    is_restricted: bool,
 }
 
 #[derive(Debug)]
@@ -130,11 +141,13 @@ pub(super) struct FetchSet {
     slots: Vec<Option<Slot>>,
     index: HashMap<PartitionKey, u32>,
     free: Vec<u32>,
+    /// When the last answer of a stream left, if it had records and left none behind.
+    pub(super) drained_at: Option<Instant>,
 }
 
 impl FetchSet {
     pub(super) fn new(watch: Arc<FetchWatch>, interest: Interest, registered: bool) -> FetchSet {
-        FetchSet { watch, interest, registered, slots: Vec::new(), index: HashMap::new(), free: Vec::new() }
+        FetchSet { watch, interest, registered, slots: Vec::new(), index: HashMap::new(), free: Vec::new(), drained_at: None }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -166,7 +179,7 @@ impl FetchSet {
         }
         match self.slots.get_mut(index) {
             Some(Some(known)) => known.wanted = wanted,
-            Some(empty) => *empty = Some(Slot { wanted, partition: None, told: None, version: 0 }),
+            Some(empty) => *empty = Some(Slot { wanted, partition: None, told: None, version: 0, is_restricted: false }),
             None => {}
         }
         self.watch.keep(slot);
@@ -181,10 +194,25 @@ impl FetchSet {
         self.free.push(slot);
     }
 
-    /// A consumer hears of a lost right also where a partition is idle.
+    /// A stream goes on behind the records of this answer.
+    pub(super) fn continue_after(&mut self, answer: &Gathered) {
+        let mut is_drained = answer.bytes > 0 && answer.skipped.is_empty();
+        for (slot, fetched) in &answer.fetched {
+            if let Ok(ReadResult { records: Some(records), last_stable_offset, .. }) = &fetched.result
+                && let Some(Some(known)) = self.slots.get_mut(*slot as usize)
+            {
+                (known.wanted.fetch_offset, known.wanted.last_fetched_epoch) = (records.end_offset, None);
+                is_drained &= records.end_offset >= *last_stable_offset;
+            }
+        }
+        self.drained_at = is_drained.then(Instant::now);
+    }
+
+    /// A consumer hears of a lost right also where a partition is idle, and a copy profits from a new right.
     pub(super) fn queue_denied(&self, call: &Call) {
         for (key, slot) in &self.index {
-            if check_reader(call, key.topic.as_ref(), key.topic_id).is_err() {
+            let is_restricted = matches!(self.slots.get(*slot as usize), Some(Some(known)) if known.is_restricted);
+            if is_restricted || check_reader(call, key.topic.as_ref(), key.topic_id).is_err() {
                 self.watch.keep(*slot);
             }
         }
@@ -219,9 +247,12 @@ impl FetchSet {
         {
             return Some(FetchedPartition { key: key.clone(), result: Err(failure) });
         }
+        known.is_restricted = matches!(params.reader, FetchReader::Consumer(Isolation::Replicated))
+            && !may_read_unconfirmed(params.call, key);
         let request = ReadRequest {
             from: params.rack.as_ref().map_or(ReadFrom::Leader, |rack| ReadFrom::Nearest { rack }),
             reader: match params.reader {
+                FetchReader::Consumer(_) if known.is_restricted => Reader::Consumer(Isolation::Confirmed),
                 FetchReader::Consumer(isolation) => Reader::Consumer(isolation),
                 FetchReader::Follower { broker_id, broker_epoch } => Reader::Follower {
                     broker_id,

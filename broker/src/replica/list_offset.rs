@@ -95,11 +95,11 @@ impl Partition {
         let shared = inner.log.clone();
         let log = shared.read();
         let high_watermark = match listing.isolation {
-            Isolation::Replicated => inner.state.replicated_mark(),
+            Isolation::Replicated | Isolation::Confirmed => inner.state.replicated_mark(),
             Isolation::ReadUncommitted | Isolation::ReadCommitted => inner.state.high_watermark(),
         };
         let last_fetchable = match listing.isolation {
-            Isolation::ReadUncommitted | Isolation::Replicated => high_watermark,
+            Isolation::ReadUncommitted | Isolation::Replicated | Isolation::Confirmed => high_watermark,
             Isolation::ReadCommitted => log.last_stable_offset(high_watermark),
         };
         // A new leader's high watermark may be behind what an earlier one showed to consumers; until it

@@ -22,6 +22,9 @@ pub enum Isolation {
     /// A synchronous copy reads all that the ISR has, also in open transactions. Its answers give the replicated mark
     /// as the high watermark and as the last stable offset.
     Replicated,
+    /// A reader that asks for `Replicated` without the right. It gets no record above the high watermark. It is told
+    /// the same ends, so that a copy concludes neither that it is complete nor that its source has lost records.
+    Confirmed,
 }
 
 /// The consumer or follower that reads.
@@ -160,12 +163,13 @@ impl Partition {
         let upper = match request.reader {
             Reader::Consumer(Isolation::ReadUncommitted) => result.high_watermark,
             // A later marker may have decided a transaction whose own marker was missed.
-            Reader::Consumer(Isolation::ReadCommitted | Isolation::Replicated)
+            Reader::Consumer(Isolation::ReadCommitted | Isolation::Replicated | Isolation::Confirmed)
                 if inner.mirroring && inner.repair.is_stale() =>
             {
                 result.log_start_offset
             }
             Reader::Consumer(Isolation::ReadCommitted | Isolation::Replicated) => result.last_stable_offset,
+            Reader::Consumer(Isolation::Confirmed) => inner.state.high_watermark(),
             Reader::Follower { .. } => inner.state.log_end_offset(),
         };
         let log = inner.log.read();
@@ -349,7 +353,7 @@ fn diverging(inner: &Inner, request: &ReadRequest<'_>) -> Result<Option<Divergin
 fn position(inner: &Inner, request: &ReadRequest<'_>) -> ReadResult {
     let log = inner.log.read();
     let (high_watermark, last_stable_offset) = match request.reader {
-        Reader::Consumer(Isolation::Replicated) => {
+        Reader::Consumer(Isolation::Replicated | Isolation::Confirmed) => {
             (inner.state.replicated_mark(), inner.state.replicated_mark())
         }
         _ => (inner.state.high_watermark(), log.last_stable_offset(inner.state.high_watermark())),

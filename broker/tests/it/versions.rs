@@ -288,8 +288,10 @@ async fn all_advertised_versions_are_answered() {
 #[test]
 fn the_tag_of_a_synchronous_copy_passes_the_decoder() {
     let tags = std::collections::BTreeMap::from([(synchronous::READS_REPLICATED_TAG, Default::default())]);
-    let requests: [Request; 2] = [
-        FetchRequest::default().with_unknown_tagged_fields(tags.clone()).into(),
+    let fetch = FetchRequest::default().with_unknown_tagged_fields(tags.clone());
+    let requests: [Request; 3] = [
+        protocol::fetch::ask_for_stream(fetch.clone(), std::time::Duration::from_secs(1)).into(),
+        fetch.into(),
         ListOffsetsRequest::default().with_unknown_tagged_fields(tags).into(),
     ];
     for request in requests {

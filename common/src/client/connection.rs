@@ -4,6 +4,7 @@
 //! connection is unusable afterwards; the owner connects again. What the other side sends is untrusted:
 //! a claimed length is bounded before anything is allocated, and memory grows only as bytes arrive.
 
+mod ahead;
 mod pipeline;
 
 use std::io;
@@ -51,6 +52,7 @@ pub struct Connection {
     pub(super) renewal: Option<Renewal>,
     pub(super) sasl_mechanisms: Vec<String>,
     buffer: BytesMut,
+    ahead: Option<Box<ahead::Ahead>>,
     /// The shortest time from a request to the first byte of its answer.
     round_trip: Duration,
     received_bytes: Arc<AtomicUsize>,
@@ -76,6 +78,7 @@ impl Connection {
             renewal: None,
             sasl_mechanisms: Vec::new(),
             buffer: BytesMut::new(),
+            ahead: None,
             round_trip: Duration::MAX,
             received_bytes: Arc::default(),
         }

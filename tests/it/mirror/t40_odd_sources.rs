@@ -71,11 +71,15 @@ async fn cases_40_41_a_corrupt_batch_and_a_tiered_offset_fail_only_their_partiti
         for (bad, why) in [(0, "corrupt batch"), (1, "offset moved to tiered storage")] {
             pair.here.await_described(RELAYED, why, |all| failed(all, bad, why)).await?;
         }
-        // This round ends each fetch that began before the failures.
-        write_round(&mut pair).await?;
-        relay.script().fetched_partitions.clear();
-        write_round(&mut pair).await?;
-        assert_eq!(relay.script().fetched_partitions, [2, 3].into(), "a FAILED partition has no fetcher");
+        // Each round ends at least one of the fetches that began before the failures.
+        for rounds_left in (0..30).rev() {
+            relay.script().fetched_partitions.clear();
+            write_round(&mut pair).await?;
+            if relay.script().fetched_partitions == [2, 3].into() {
+                break;
+            }
+            ensure!(rounds_left > 0, "a FAILED partition still has a fetcher");
+        }
         for bad in [0, 1] {
             assert_eq!(pair.here.end("orders", bad).await?, 0);
         }

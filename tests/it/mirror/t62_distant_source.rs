@@ -10,7 +10,8 @@ use protocol::ErrorCode;
 
 use crate::support::{MIRROR, Pair, Partition, Side, batch, slots};
 
-const DISTANT: Link = Link::Distant { delay: Duration::from_millis(15) };
+/// Each 64 KiB are delayed, so the cut meets answers that are on their way.
+const DISTANT: Link = Link::Slow { delay: Duration::from_millis(15), bytes_per_second: u32::MAX };
 const PARTITIONS: i32 = 4;
 const BATCHES: i64 = 40;
 const VALUE_BYTES: usize = 32 << 10;
@@ -45,7 +46,7 @@ async fn a_backlog_crosses_a_long_link_that_is_cut_on_the_way() -> Result<()> {
 
     link.set(DISTANT);
     let source = pair.source.bootstrap();
-    // An answer has one batch of each partition, so the copy takes many round trips.
+    // An answer has one batch of each partition, so the copy takes many answers.
     let configs = [
         ("bootstrap.servers", source.as_str()),
         ("mirror.fetch.backoff.ms", "100"),

@@ -1,4 +1,4 @@
-//! `mirror.fetch.memory.bytes`: taken before a fetch is sent, given back when its answer is appended.
+//! `mirror.fetch.memory.bytes`: taken before a fetch is sent or a stream is read, given back after the append.
 //!
 //! The fetchers share half of the budget in equal parts, and each fetcher waits for its part. The other half goes to
 //! fetchers that could use more, and no fetcher waits for that half. So if a source hangs while its fetchers hold much
@@ -71,6 +71,12 @@ impl FetchBudget {
         let share = self.share_bytes(wanted_bytes);
         let permit = self.shared.clone().acquire_many_owned(units(share)).await.ok()?;
         Some(self.with_spare(wanted_bytes, share, Some(permit)))
+    }
+
+    /// For an answer of a stream. Its size was a fair share when it was asked for. `None` only at shutdown.
+    pub async fn reserve_granted(&self, bytes: usize) -> Option<Reserved> {
+        let permit = self.shared.clone().acquire_many_owned(units(bytes.min(self.total_bytes / 4))).await.ok()?;
+        Some(Reserved { bytes, _share: Some(permit), _spare: None })
     }
 
     /// Producers at the source wait for this answer, so it does not queue behind the backlog of other partitions.

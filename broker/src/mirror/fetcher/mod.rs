@@ -15,6 +15,7 @@ pub mod progress;
 pub mod session;
 pub mod size;
 pub mod slot;
+pub mod stream;
 #[cfg(test)]
 mod tests;
 pub mod throttle;

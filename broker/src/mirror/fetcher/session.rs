@@ -57,6 +57,23 @@ impl SourceSession {
         self.wanted.insert(wanted.id, wanted);
     }
 
+    /// The source's session has moved on by itself. Only a request that names everything has to tell that offset.
+    pub fn continued(&mut self, id: TopicIdPartition, offset: Offset) {
+        if let Some(wanted) = self.wanted.get_mut(&id) {
+            wanted.offset = offset;
+        }
+    }
+
+    /// Of the next request. The numbers rise through all sessions of a connection.
+    pub fn next_number(&self) -> u64 {
+        self.requests
+    }
+
+    /// The next request does not wait for the answer to the last one.
+    pub fn sent_ahead(&mut self) {
+        self.answered(self.id);
+    }
+
     pub fn forget(&mut self, id: TopicIdPartition) {
         self.moved_at.remove(&id);
         self.forgotten.extend(self.wanted.remove_entry(&id));

@@ -1,7 +1,7 @@
 //! PURE: how much a fetcher asks for at once.
 //!
-//! One request is under way at a time. A distant source therefore brings one answer for each round trip, and the
-//! size of the answers decides the speed. The fetcher doubles the size while partitions stay behind and the round
+//! Without a stream, one request is under way at a time. A distant source then brings one answer for each round trip,
+//! and their size decides the speed. The fetcher doubles the size while partitions stay behind and the round
 //! trip takes most of the time. For a near source nothing grows: larger answers would only cost memory.
 //!
 //! Kafka gives up a read from remote storage after `remote.fetch.max.wait.ms`, and sends neither records nor an error.

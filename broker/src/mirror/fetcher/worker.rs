@@ -7,6 +7,7 @@
 
 mod asking;
 mod receiving;
+mod streaming;
 mod taking;
 mod throttled;
 mod unserved;
@@ -23,8 +24,9 @@ use common::process::fault;
 use common::process::task::{catch_panic, spawn_on};
 use parking_lot::Mutex;
 use protocol::api::ApiKey;
+use protocol::fetch::is_streamed;
 use protocol::messages::{FetchRequest, FetchResponse};
-use protocol::{ErrorCode, Request, Response};
+use protocol::{ErrorCode, Request};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -35,7 +37,6 @@ use crate::mirror::lag::Contact;
 use crate::mirror::local::random;
 use crate::mirror::metrics::MirrorCounters;
 use crate::mirror::source::SourceClient;
-use crate::mirror::source::client::unexpected;
 use crate::mirror::state::{FetchStop, SourceFailure};
 
 use super::budget::{FetchBudget, Reserved};
@@ -45,7 +46,10 @@ use super::named::NamedSource;
 use super::session::SourceSession;
 use super::size::{Answered, FetchSize};
 use super::slot::FetchSlot;
+use super::stream::{Credit, Cursor};
 use super::throttle::SharedRate;
+use receiving::LONGEST_ANSWER;
+use streaming::{Stream, leave_thread};
 
 /// Besides the records: headers of an answer with many partitions.
 const ANSWER_OVERHEAD_BYTES: usize = 1024 * 1024;
@@ -102,6 +106,7 @@ struct Fetching {
     out_of_range: Option<Offset>,
     /// What was asked for last: an idle partition is not named again in a session because others changed theirs.
     asked: Option<Offset>,
+    cursor: Cursor,
     /// As the source last told.
     high_watermark: Option<Offset>,
     last_stable: Offset,
@@ -129,6 +134,27 @@ struct Line<'a> {
     refused_sessions: u32,
     /// A quota of the source delays the next answer for so long.
     still_muted: Duration,
+    offers_stream: bool,
+    /// From the first answer in which the source accepts the offer, until the session ends.
+    stream: Option<Stream>,
+}
+
+/// What is known of an answer besides its content.
+struct Arrived {
+    /// Of its request.
+    number: u64,
+    sent_at: Instant,
+    at: Instant,
+    /// For so long a quota of the source mutes the connection.
+    throttle: Duration,
+    room: Reserved,
+}
+
+impl Arrived {
+    fn new(number: u64, sent_at: Instant, response: &FetchResponse, room: Reserved) -> Arrived {
+        let throttle_ms = response.throttle_time_ms.clamp(0, LONGEST_THROTTLE_MS).unsigned_abs();
+        Arrived { number, sent_at, at: Instant::now(), throttle: Duration::from_millis(throttle_ms.into()), room }
+    }
 }
 
 type Parts = Vec<(Arc<FetchSlot>, Offset, Bytes)>;
@@ -145,6 +171,16 @@ struct Taken {
     /// Partitions for which the source has more than it sent, and the largest part of these.
     behind: usize,
     largest_behind_bytes: usize,
+}
+
+impl Taken {
+    fn bytes(&self) -> usize {
+        record_bytes(&self.parts)
+    }
+}
+
+fn record_bytes(parts: &Parts) -> usize {
+    parts.iter().map(|(_, _, records)| records.len()).sum()
 }
 
 impl Worker {
@@ -183,6 +219,7 @@ impl Worker {
             joint,
             out_of_range: None,
             asked: None,
+            cursor: Cursor::default(),
             high_watermark: None,
             last_stable: Offset::ZERO,
             misses: 0,
@@ -222,6 +259,9 @@ impl Worker {
         let (client, address) = (self.client.clone(), self.address.clone());
         let appender = spawn_on(&self.runtime, "mirror-appender", async move {
             while let Some(delivery) = delivered.recv().await {
+                if record_bytes(&delivery.parts) >= TRICKLE_BYTES {
+                    leave_thread().await;
+                }
                 let mut arrived = vec![delivery];
                 if let Some(named) = &named {
                     // One question for all that has come.
@@ -239,6 +279,10 @@ impl Worker {
                 }
             }
         });
+        // Apache Kafka gets no tag of ours. A throttled fetcher asks for one ration at a time (ADR 39).
+        let offers_stream = connection.version_of(ApiKey::ConfirmCopies).is_some()
+            && version >= FIRST_VERSION_WITH_TOPIC_ID
+            && self.rate.is_none();
         let line = Line {
             connection: &mut *connection,
             version,
@@ -248,6 +292,8 @@ impl Worker {
             behind: HashSet::new(),
             refused_sessions: 0,
             still_muted: Duration::ZERO,
+            offers_stream,
+            stream: None,
         };
         let ended = self.fetch_loop(line, partitions, deliver).await;
         // The sender is gone with the loop: what was delivered is still appended.
@@ -270,72 +316,106 @@ impl Worker {
                 return Ok(());
             }
             let now = Instant::now();
-            if partitions.values().all(|fetching| fetching.resume_at.is_some_and(|at| at > now)) {
+            let all_rest = partitions.values().all(|fetching| fetching.resume_at.is_some_and(|at| at > now));
+            if all_rest && line.stream.as_ref().is_none_or(Stream::is_drained) {
                 self.pause(partitions).await;
                 continue;
             }
+            if line.stream.is_some() {
+                if !all_rest {
+                    self.grant(&mut line, partitions).await?;
+                }
+                if !self.take_next(&mut line, partitions, &deliver).await? {
+                    return Ok(());
+                }
+                continue;
+            }
+            let number = line.session.next_number();
             let Some((request, room)) = self.next_request(&mut line, partitions, allowed_bytes).await else {
                 return Ok(());
             };
-            self.fetch(&mut line, request, room, partitions, &deliver).await?;
+            self.fetch(&mut line, request, number, room, partitions, &deliver).await?;
         }
     }
 
-    /// Sends the request, waits for the answer and hands its records to the appender.
+    /// Sends the request, and waits for the answer.
     async fn fetch(
         &mut self,
         line: &mut Line<'_>,
         request: FetchRequest,
+        number: u64,
         room: Reserved,
         partitions: &mut HashMap<TopicIdPartition, Fetching>,
         deliver: &mpsc::Sender<Delivery>,
     ) -> Result<(), SourceFailure> {
-        let settings = self.client.settings();
-        let patience = settings.request_timeout + settings.fetch_wait_max + line.still_muted;
+        let (received, patience) = (line.connection.received_bytes(), self.patience(line));
         fault::point("mirror.fetch", &self.client.mirror).await;
-        let waiting_since = Instant::now();
+        let sent_at = Instant::now();
         self.contact.asked(self.clock.steady_ms(), i64::from(request.max_wait_ms));
-        let response =
-            match self.receive(line.connection, Request::Fetch(request), line.version, patience).await {
-                Ok(Response::Fetch(response)) => response,
-                Ok(_) => return Err(unexpected("Fetch")),
-                Err(error) => return Err(SourceFailure::CouldNotAsk(error.0)),
-            };
-        let took = waiting_since.elapsed();
-        self.metrics.requests.fetch_add(1, Ordering::Relaxed);
+        let answer = line.connection.call(Request::Fetch(request), line.version, LONGEST_ANSWER);
+        let response = self.receive(answer, &received, patience).await?;
         if !self.keeps_session(line, &response).await? {
             return Ok(());
         }
-        let throttle_ms = response.throttle_time_ms.clamp(0, LONGEST_THROTTLE_MS).unsigned_abs();
+        line.session.answered(response.session_id);
+        if line.offers_stream && response.session_id != 0 && is_streamed(&response) {
+            let credit = Credit::new(line.connection.round_trip(), self.is_synchronous);
+            line.stream = Some(Stream::new(credit, sent_at));
+        }
+        let arrived = Arrived::new(number, sent_at, &response, room);
+        self.take_answer(line, response, arrived, partitions, deliver).await
+    }
+
+    /// Hands the records of an answer to the appender.
+    async fn take_answer(
+        &mut self,
+        line: &mut Line<'_>,
+        response: FetchResponse,
+        arrived: Arrived,
+        partitions: &mut HashMap<TopicIdPartition, Fetching>,
+        deliver: &mpsc::Sender<Delivery>,
+    ) -> Result<(), SourceFailure> {
+        let throttle = arrived.throttle;
         // Such an answer does not say that the source has nothing new.
-        let withheld = throttle_ms > 0 && response.responses.is_empty();
-        let Taken { parts, behind, largest_behind_bytes } =
-            self.take_parts(response, line.version, partitions);
-        if throttle_ms > 0 {
-            self.contact.throttled(self.clock.steady_ms() + i64::from(throttle_ms));
+        let withheld = !throttle.is_zero() && response.responses.is_empty();
+        let taken = self.take_parts(response, arrived.number, line, partitions);
+        if !throttle.is_zero() {
+            self.contact.throttled(self.clock.steady_ms() + throttle.as_millis() as i64);
         }
         if !withheld {
             self.contact.answered(self.clock.steady_ms());
         }
-        let bytes: usize = parts.iter().map(|(_, _, records)| records.len()).sum();
+        let bytes = taken.bytes();
         if let Some(rate) = &self.rate {
             rate.lock().fetched(bytes, self.clock.monotonic_ms());
         }
-        let round_trip = line.connection.round_trip();
-        let partition_max = usize::try_from(settings.fetch_max_bytes).unwrap_or(LEAST_RESPONSE);
-        let answer = Answered { took, round_trip, bytes, behind, largest_behind_bytes };
+        let mut answer = Answered {
+            took: arrived.at.saturating_duration_since(arrived.sent_at),
+            round_trip: line.connection.round_trip(),
+            bytes,
+            behind: taken.behind,
+            largest_behind_bytes: taken.largest_behind_bytes,
+        };
+        if let Some(stream) = &mut line.stream {
+            // A stream wastes no round trip, so for the size of its answers each source is near.
+            (answer.took, answer.round_trip) = (stream.answered(&arrived, &taken), Duration::ZERO);
+        }
         if !withheld {
             self.mind_unserved(line, answer, partitions);
         }
+        let partition_max = usize::try_from(self.client.settings().fetch_max_bytes).unwrap_or(LEAST_RESPONSE);
         line.size.answered(answer, partition_max);
-        if parts.is_empty() {
-            drop(room);
-        } else if deliver.send(Delivery { parts, _room: room }).await.is_err() {
+        if taken.parts.is_empty() {
+            drop(arrived.room);
+        } else if deliver.send(Delivery { parts: taken.parts, _room: arrived.room }).await.is_err() {
             return Err(SourceFailure::CouldNotAsk("the appender is gone".to_owned()));
         }
-        let gathers = !self.is_synchronous && (1..TRICKLE_BYTES).contains(&bytes);
+        if bytes >= TRICKLE_BYTES {
+            leave_thread().await;
+        }
+        // In a stream, the source lets the records gather.
+        let gathers = !self.is_synchronous && line.stream.is_none() && (1..TRICKLE_BYTES).contains(&bytes);
         let gathering = if gathers { GATHERING } else { Duration::ZERO };
-        let throttle = Duration::from_millis(throttle_ms.into());
         let pause = throttle.min(LONGEST_PAUSE).max(gathering);
         line.still_muted = throttle.saturating_sub(pause);
         if !pause.is_zero() {
@@ -350,10 +430,10 @@ impl Worker {
         line: &mut Line<'_>,
         response: &FetchResponse,
     ) -> Result<bool, SourceFailure> {
+        self.metrics.requests.fetch_add(1, Ordering::Relaxed);
         match ErrorCode::from_code(response.error_code) {
             Some(ErrorCode::None) => {
                 line.refused_sessions = 0;
-                line.session.answered(response.session_id);
                 Ok(true)
             }
             Some(ErrorCode::FetchSessionIdNotFound | ErrorCode::InvalidFetchSessionEpoch) => {

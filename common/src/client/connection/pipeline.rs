@@ -55,7 +55,7 @@ impl Connection {
         Ok(())
     }
 
-    async fn renew_login(&mut self, timeout: Duration) -> Result<(), ClientError> {
+    pub(super) async fn renew_login(&mut self, timeout: Duration) -> Result<(), ClientError> {
         if let Some(renewal) = self.renewal.take_if(|renewal| renewal.due <= Instant::now()) {
             self.log_in(renewal.applicant, timeout).await?;
         }

@@ -1,8 +1,10 @@
 //! What a fetcher asks for next.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use common::ids::TopicIdPartition;
+use protocol::fetch::ask_for_stream;
 use protocol::messages::FetchRequest;
 use tokio::time::Instant;
 
@@ -32,24 +34,44 @@ impl Worker {
         let max_bytes = line.size.partition_bytes(room.bytes, partition_max);
         line.asked_bytes = (room.bytes.min(allowed_bytes), max_bytes);
         self.want(partitions, &mut line.session, max_bytes);
-        let mut max_wait_ms = i32::try_from(settings.fetch_wait_max.as_millis()).unwrap_or(i32::MAX);
+        let (bytes, spacing) = (room.bytes.min(allowed_bytes), line.offers_stream.then_some(Duration::ZERO));
+        Some((self.request(&mut line.session, line.version, bytes, self.longest_wait(), spacing), room))
+    }
+
+    pub(super) fn longest_wait(&self) -> Duration {
+        let configured = self.client.settings().fetch_wait_max;
+        let watched = Duration::from_millis(watch::LONGEST_WAIT_MS.unsigned_abs().into());
+        if self.is_synchronous { configured.min(watched) } else { configured }
+    }
+
+    /// With a `spacing`, the request asks for a stream.
+    pub(super) fn request(
+        &self,
+        session: &mut SourceSession,
+        version: i16,
+        max_bytes: usize,
+        wait: Duration,
+        spacing: Option<Duration>,
+    ) -> FetchRequest {
+        let mut max_wait_ms = i32::try_from(wait.as_micros().div_ceil(1_000)).unwrap_or(i32::MAX);
         if self.last_added.elapsed() < SETTLING {
             max_wait_ms = max_wait_ms.min(SETTLING_WAIT_MS);
         }
-        if self.is_synchronous {
-            max_wait_ms = max_wait_ms.min(watch::LONGEST_WAIT_MS);
-        }
         let limits = Limits {
             max_wait_ms,
-            min_bytes: if self.is_synchronous { 1 } else { settings.fetch_min_bytes },
-            max_bytes: i32::try_from(room.bytes.min(allowed_bytes)).unwrap_or(i32::MAX),
+            min_bytes: if self.is_synchronous { 1 } else { self.client.settings().fetch_min_bytes },
+            max_bytes: i32::try_from(max_bytes).unwrap_or(i32::MAX),
         };
-        let request = line.session.request(limits, line.version);
-        Some((if self.is_synchronous { replicated::fetch(request) } else { request }, room))
+        let request = session.request(limits, version);
+        let request = if self.is_synchronous { replicated::fetch(request) } else { request };
+        match spacing {
+            Some(spacing) => ask_for_stream(request, spacing),
+            None => request,
+        }
     }
 
     /// Tells the session what has changed. A partition that waits stays touched.
-    fn want(
+    pub(super) fn want(
         &mut self,
         partitions: &mut HashMap<TopicIdPartition, Fetching>,
         session: &mut SourceSession,
@@ -62,7 +84,7 @@ impl Worker {
             // A partition that begins again needs an answer, or its source looks silent. So it leaves the session first.
             let begins_again = fetching.asked.is_none() && session.holds_at(*id, fetching.next);
             if fetching.resume_at.is_some() || begins_again {
-                fetching.asked = None;
+                fetching.begin_again();
                 session.forget(*id);
                 return true;
             }
@@ -70,6 +92,7 @@ impl Worker {
                 let (topic, source_epoch) = (fetching.slot.topic.clone(), fetching.slot.source_epoch);
                 let max_bytes = i32::try_from(after_misses(max_bytes, fetching.misses)).unwrap_or(i32::MAX);
                 session.want(Wanted { id: *id, topic, offset: fetching.next, source_epoch, max_bytes });
+                fetching.cursor.name(session.next_number());
             }
             false
         });

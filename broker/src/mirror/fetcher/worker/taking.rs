@@ -10,13 +10,19 @@ use protocol::messages::FetchResponse;
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::{FIRST_VERSION_WITH_TOPIC_ID, Fetching, MOST_REFUSALS, Taken, Worker};
+use super::{FIRST_VERSION_WITH_TOPIC_ID, Fetching, Line, MOST_REFUSALS, Taken, Worker};
 use crate::log::refill::MissedCleaning;
 use crate::mirror::fetcher::answer::{Outcome, interpret};
 use crate::mirror::state::FetchStop;
 use crate::replica::fetcher::fetch_state::epoch_above;
 
 impl Fetching {
+    /// A later request names the partition. Until then, no answer of a stream counts for it.
+    pub(super) fn begin_again(&mut self) {
+        self.asked = None;
+        self.cursor.lose();
+    }
+
     /// rules.md#answers-can-be-overwritten. A source that has overwritten an answer refuses the next fetch. So if the
     /// source sends such batches again, its log really has them.
     fn unless_overwritten(&mut self, outcome: Outcome) -> Outcome {
@@ -32,14 +38,15 @@ impl Fetching {
 }
 
 impl Worker {
-    /// Sorts an answer into what is appended, what waits and what is handed back.
+    /// Sorts an answer into what is appended, what waits and what is handed back. `number` is that of its request.
     pub(super) fn take_parts(
         &mut self,
         response: FetchResponse,
-        version: i16,
+        number: u64,
+        line: &mut Line<'_>,
         partitions: &mut HashMap<TopicIdPartition, Fetching>,
     ) -> Taken {
-        let mut taken = Taken::default();
+        let (mut taken, version, is_streamed) = (Taken::default(), line.version, line.stream.is_some());
         if response.responses.is_empty() {
             return taken;
         }
@@ -67,6 +74,9 @@ impl Worker {
                     continue;
                 }
                 self.touched.insert(id);
+                if is_streamed && !(fetching.cursor.hears(number) && fetching.slot.is_open()) {
+                    continue;
+                }
                 fetching.high_watermark = (answer.error_code == 0).then_some(Offset(answer.high_watermark));
                 let outcome = fetching.unless_overwritten(interpret(&answer, fetching.next));
                 if let Outcome::Data { source, .. } | Outcome::Empty { source } = &outcome
@@ -76,6 +86,12 @@ impl Worker {
                     fetching.slot.stop(FetchStop::LastBatchDiffers);
                     continue;
                 }
+                let sent_bytes = answer.records.as_ref().map_or(0, Bytes::len);
+                let mut takes_all = match &outcome {
+                    Outcome::Data { records, .. } => records.len() == sent_bytes,
+                    Outcome::Empty { .. } => sent_bytes == 0,
+                    Outcome::Retry(_) | Outcome::Stop(_) => false,
+                };
                 match outcome {
                     Outcome::Data { records, next, source } => {
                         let (from, records) = match fetching.joint.take() {
@@ -100,6 +116,7 @@ impl Worker {
                             taken.largest_behind_bytes = taken.largest_behind_bytes.max(records.len());
                         }
                         fetching.next = next.max(from);
+                        takes_all &= next >= from;
                         fetching.slot.checked(fetching.next);
                         if !records.is_empty() {
                             taken.parts.push((fetching.slot.clone(), from, records));
@@ -136,6 +153,14 @@ impl Worker {
                     Outcome::Stop(why) => {
                         fetching.slot.stop(why);
                     }
+                }
+                // rules.md#stream-continues.
+                if is_streamed && takes_all {
+                    fetching.asked = Some(fetching.next);
+                    line.session.continued(id, fetching.next);
+                } else if is_streamed {
+                    fetching.begin_again();
+                    fetching.slot.refused();
                 }
                 // The appender asks for the proof, also where there is nothing to append.
                 if fetching.slot.held_answer().is_some() {

@@ -37,6 +37,10 @@ impl Worker {
             }
             true
         });
+        // The answers of a stream are small already, and an answer that this copy drops is no miss of the source.
+        if line.stream.is_some() {
+            return;
+        }
         let (asked_bytes, asked_partition_bytes) = line.asked_bytes;
         let shortfall = Shortfall { unserved: unserved.len(), is_new, asked_bytes, asked_partition_bytes };
         if !line.size.shrinks(answer, shortfall) {

@@ -85,6 +85,20 @@ impl Watch {
         }
     }
 
+    async fn over(
+        &self,
+        answer: BoxFuture<'_, Result<Response, SourceCallError>>,
+        wait: Duration,
+    ) -> Result<Response, SourceCallError> {
+        let overdue = self.due(wait) + LEAST_PATIENCE;
+        let answer = tokio::select! {
+            biased;
+            answer = answer => answer,
+            error = self.until_dropped(wait) => Err(error),
+        };
+        answer.inspect(|answer| self.answered(answer, Instant::now() <= overdue))
+    }
+
     async fn until_dropped(&self, wait: Duration) -> SourceCallError {
         let received = || self.received.load(Ordering::Relaxed);
         loop {
@@ -154,16 +168,19 @@ impl SourceConnection for Watched {
             Request::FetchCommits(fetch) => millis(fetch.max_wait_ms),
             _ => Duration::ZERO,
         };
-        let Watched { connection, watch } = self;
-        Box::pin(async move {
-            let overdue = watch.due(wait) + LEAST_PATIENCE;
-            let answer = tokio::select! {
-                biased;
-                answer = connection.call(request, version, timeout) => answer,
-                error = watch.until_dropped(wait) => Err(error),
-            };
-            answer.inspect(|answer| watch.answered(answer, Instant::now() <= overdue))
-        })
+        Box::pin(self.watch.over(self.connection.call(request, version, timeout), wait))
+    }
+
+    fn may_send(&self) -> bool {
+        self.connection.may_send()
+    }
+
+    fn send(&mut self, request: Request, version: i16) -> BoxFuture<'_, Result<(), SourceCallError>> {
+        self.connection.send(request, version)
+    }
+
+    fn receive(&mut self, room_bytes: usize, wait: Duration) -> BoxFuture<'_, Result<Response, SourceCallError>> {
+        Box::pin(self.watch.over(self.connection.receive(room_bytes, wait), wait))
     }
 
     fn call_each(
