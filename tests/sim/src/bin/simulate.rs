@@ -336,7 +336,9 @@ fn check_sync(options: &Options, mutation: Option<synchronous::Mutation>) -> any
     let rare =
         Vec::from_iter(counts.iter().filter(|(_, count)| count.load(Ordering::Relaxed) < SEEDS_IN_SITUATION));
     anyhow::ensure!(rare.is_empty() || options.sync_seeds < SYNC_SEEDS, "too few seeds reach {rare:?}");
-    Ok(())
+    print!("synchronous streams: ");
+    let run = |seed| synchronous::run(synchronous::FIRST_STREAM_SEED + seed, mutation, false);
+    check_seeds(&Options { seeds: options.sync_seeds.div_ceil(3), ..options.of_sync() }, &run, "--sync-seed")
 }
 
 fn find_sync_mutations(options: &Options) -> anyhow::Result<Vec<&'static str>> {

@@ -1,6 +1,7 @@
 //! The leader of a copy around the real `Confirmer`, and what the source's leader answers it.
 
 use broker::mirror::fetcher::confirmer::{Confirmer, Seen, Sent, request_in_force};
+use broker::mirror::fetcher::stream::Cursor;
 use broker::replica::state::{CopyReport, ReplicaEvent};
 use common::ids::*;
 use common::metadata::MetadataImage;
@@ -19,10 +20,13 @@ const MOST_IN_FETCH: usize = 8;
 pub struct Fetcher {
     pub confirmer: Confirmer,
     pub is_close_behind: bool,
-    number: u64,
+    pub cursor: Cursor,
+    /// The offset that a stream has to bring next.
+    pub next: usize,
+    pub number: u64,
     association: Association,
     own_epoch: LeaderEpoch,
-    source: Node,
+    pub source: Node,
     source_epoch: LeaderEpoch,
 }
 
@@ -97,6 +101,8 @@ impl World {
         replica.fetcher = Some(Fetcher {
             confirmer,
             is_close_behind: false,
+            cursor: Cursor::default(),
+            next: replica.log.len(),
             number,
             association,
             own_epoch: replica.state.leader_epoch(),
@@ -118,28 +124,50 @@ impl World {
             source.state.check_leader(Some(fetcher.source_epoch)).is_ok()
                 && image.topic_by_id(id.topic_id).is_some_and(|topic| topic.is_writable(id.partition))
         });
-        let Some(source) = source else { return self.stop_fetcher(node, id) };
+        if source.is_none() {
+            return self.stop_fetcher(node, id);
+        }
+        if self.streams {
+            return self.stream(node, id, passes_markers);
+        }
+        let (fetcher, offset, last) = (fetcher.number, own.log.len(), own.log.last().copied());
+        if let Some(records) = self.read_at_source(node, id, offset, last, passes_markers) {
+            self.send(Message::Fetched { to: node, id, fetcher, offset, records });
+        }
+    }
+
+    /// For the fetcher of `node`, behind the record `last`. `None`: no answer yet. `Some(None)`: the logs differ.
+    pub fn read_at_source(
+        &mut self,
+        node: Node,
+        id: TopicIdPartition,
+        offset: usize,
+        last: Option<Record>,
+        passes_markers: bool,
+    ) -> Option<Option<Vec<Record>>> {
+        let fetcher = self.replica(node, id)?.fetcher.as_ref()?;
+        let (source, epoch) = (self.replica(fetcher.source, id)?, fetcher.source_epoch);
         let reads_less = self.is(Mutation::CopyReadsToHighWatermark);
         let mark = if reads_less { source.state.high_watermark() } else { source.state.replicated_mark() };
-        let (offset, mark) = (own.log.len(), mark.0 as usize);
-        let records = if shared(&own.log, &source.log) < offset {
+        let mark = mark.0 as usize;
+        let records = if last.is_some_and(|last| source.log.get(offset - 1) != Some(&last)) {
             None
         } else if mark < offset {
-            return self.reached(Situation::CopyIsAheadOfNewLeader, true);
+            self.reached(Situation::CopyIsAheadOfNewLeader, true);
+            return None;
         } else if self.now_ms < self.broker(node).starves_until_ms {
             Some(Vec::new())
         } else {
             let records = source.log[offset..mark.min(offset + MOST_IN_FETCH)].iter().copied();
             Some(records.take_while(|it| passes_markers || !matches!(it.kind, Kind::Marker { .. })).collect())
         };
-        let (fetcher, epoch) = (fetcher.number, fetcher.source_epoch);
         if records.is_none() {
             self.note_divergence(node, id, epoch);
         }
-        self.send(Message::Fetched { to: node, id, fetcher, offset, records });
+        Some(records)
     }
 
-    fn stop_fetcher(&mut self, node: Node, id: TopicIdPartition) {
+    pub fn stop_fetcher(&mut self, node: Node, id: TopicIdPartition) {
         if let Some(replica) = self.replica_mut(node, id) {
             replica.fetcher = None;
         }

@@ -1,6 +1,6 @@
 //! Two clusters with a synchronous mirror in each direction (docs/development/testing.md#synchronous-mirrors).
 //!
-//! `replica.rs`, `copy.rs`, `control.rs` and `journal.rs` stand around the real machines. `producers.rs`,
+//! `replica.rs`, `copy.rs`, `stream.rs`, `control.rs` and `journal.rs` stand around the real machines. `producers.rs`,
 //! `finisher.rs`, `groups.rs` and `shards.rs` model transactions. `faults.rs` and `scenes.rs` have the faults and the
 //! operator, and `switchover.rs` drives a switchover. `oracle.rs` has the invariants of records, and `outcome.rs` those
 //! of transactions.
@@ -18,6 +18,7 @@ mod producers;
 mod replica;
 mod scenes;
 mod shards;
+mod stream;
 mod switchover;
 mod world;
 
@@ -27,6 +28,8 @@ use super::Outcome;
 use super::mutation::mutations;
 use world::World;
 
+/// From this seed on the source streams. Below it the copy fetches, as from an older source.
+pub const FIRST_STREAM_SEED: u64 = 1_000_000;
 const FAULTY_STEPS: u64 = 3_000;
 const HEALING_STEPS: u64 = 8_000;
 
@@ -37,6 +40,10 @@ mutations! {
     JoinsAtHighWatermark,
     /// rules.md#held-high-watermark: the copy reads up to the replicated mark
     CopyReadsToHighWatermark,
+    /// rules.md#stream-continues: a partition takes no answer to a request from before it was named
+    StreamHearsOldAnswers,
+    /// rules.md#stream-continues: after an answer that the copy has not taken, it names the partition again
+    StreamGoesOnAfterDrop,
     /// rules.md#confirmations: the copy confirms its high watermark, and not its log end
     ConfirmsLogEnd,
     /// rules.md#confirmations: the copy confirms only what it has checked under the source's epoch

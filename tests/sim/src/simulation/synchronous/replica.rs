@@ -95,6 +95,7 @@ impl World {
                 state,
                 log: Vec::new(),
                 fetcher: None,
+                stream: Default::default(),
                 has_ended_under: None,
             });
             let cuts =

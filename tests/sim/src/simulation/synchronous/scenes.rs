@@ -3,9 +3,9 @@
 
 use protocol::mirror::synchronous::HoldAction;
 
-use super::Mutation;
 use super::faults::{Fault, Pace, Row, Side};
 use super::shards::Shard;
+use super::{FIRST_STREAM_SEED, Mutation};
 
 const SEEDS_FOR_ONE_SCENE: u64 = 4;
 const SEEDS_FOR_ONE_WITH_SWITCHOVERS: u64 = 6;
@@ -164,6 +164,9 @@ impl Mutation {
     pub fn seed(self, attempt: u64) -> u64 {
         if self == Mutation::TakesOverWithoutRound {
             return attempt * SEEDS_FOR_ONE_WITH_SWITCHOVERS + 1;
+        }
+        if matches!(self, Mutation::StreamHearsOldAnswers | Mutation::StreamGoesOnAfterDrop) {
+            return FIRST_STREAM_SEED + attempt;
         }
         let scene = SCENES.iter().position(|scene| scene.shows.contains(&self));
         scene.map_or(attempt, |scene| (attempt * SCENES.len() as u64 + scene as u64) * SEEDS_FOR_ONE_SCENE)

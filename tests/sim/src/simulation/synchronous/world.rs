@@ -22,8 +22,9 @@ use super::log::Record;
 use super::oracle::Memory;
 use super::producers::Transaction;
 use super::shards::{Shards, TRANSACTION_SHARDS};
+use super::stream::Stream;
 use super::switchover::Switchover;
-use super::{Mutation, Situation, scenes};
+use super::{FIRST_STREAM_SEED, Mutation, Situation, scenes};
 use crate::simulation::random::Random;
 use crate::simulation::world::Violation;
 
@@ -59,6 +60,7 @@ pub struct Replica {
     pub state: ReplicaState,
     pub log: Vec<Record>,
     pub fetcher: Option<Fetcher>,
+    pub stream: Stream,
     /// The epoch under which it has written the markers that a failover owes.
     pub has_ended_under: Option<LeaderEpoch>,
 }
@@ -164,6 +166,7 @@ pub struct World {
     pub sites: [Site; 2],
     pub transactions: Vec<Transaction>,
     pub plan: Plan,
+    pub streams: bool,
     pub switchover: Option<Switchover>,
     pub memory: Memory,
     pub line_down_until_ms: i64,
@@ -194,6 +197,7 @@ impl World {
             sites,
             transactions: Vec::new(),
             plan,
+            streams: seed >= FIRST_STREAM_SEED,
             switchover: None,
             memory: Memory::default(),
             line_down_until_ms: 0,
