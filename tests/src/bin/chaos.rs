@@ -63,6 +63,9 @@ struct Arguments {
     /// One site of the dance is a real Apache Kafka.
     #[arg(long, requires = "dance", conflicts_with = "sync")]
     kafka: bool,
+    /// One of the two sites runs the programs in the folder KAGAMI_OLD_BIN.
+    #[arg(long, requires = "two_sites", conflicts_with = "kafka")]
+    old_site: bool,
     /// Fails over to a standby with a dead, frozen, full or cut-off node, and prints the time of each case.
     #[arg(long, conflicts_with_all = [
         "faults", "minutes", "no_full_disks", "money", "lost_sites", "history", "dance", "rounds", "sync", "small",
@@ -91,7 +94,7 @@ fn main() -> Result<ExitCode> {
         history: arguments.history,
     };
     let mode = if arguments.sync { Mode::Strict } else { Mode::Asynchronous };
-    let choice = Choice { strict: arguments.sync, small: arguments.small, kafka: arguments.kafka };
+    let choice = Choice { strict: arguments.sync, small: arguments.small, kafka: arguments.kafka, old_site: arguments.old_site };
     eprintln!("-- chaos, seed {}", options.seed);
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     runtime.block_on(async {
@@ -100,7 +103,7 @@ fn main() -> Result<ExitCode> {
             (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
         let run = async {
             match arguments.lost_sites {
-                Some(losses) => chaos::lost_site::run(options.seed, losses.get(), mode).await,
+                Some(losses) => chaos::lost_site::run(options.seed, losses.get(), mode, arguments.old_site).await,
                 None if arguments.sick_nodes => {
                     let jobs = arguments.jobs.map_or(1, NonZeroUsize::get);
                     chaos::sick::run(options.seed, &arguments.case, jobs).await

@@ -22,6 +22,8 @@ pub struct Choice {
     pub small: bool,
     /// Paris is Apache Kafka.
     pub kafka: bool,
+    /// Paris runs the last release.
+    pub old_site: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,6 +68,8 @@ pub struct KafkaFeatures {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Features {
     pub small: bool,
+    /// The dance then keeps to what that release has: no roles, no fence in a failover, no late topics, no chores.
+    pub old_site: bool,
     /// `None`: paris is a Kagami cluster.
     pub kafka: Option<KafkaFeatures>,
     pub mode: Mode,
@@ -84,8 +88,9 @@ impl Features {
         let random = &mut Random::new(seed.rotate_left(32));
         let (strict, bootstrap_listeners) = (random.chance(400), random.chance(500));
         let kafka = KafkaFeatures { quotas: random.chance(750), slow_store: random.chance(750) };
-        Features {
+        let drawn = Features {
             small: choice.small,
+            old_site: choice.old_site,
             kafka: choice.kafka.then_some(kafka),
             // Kafka neither waits for a copy nor has a bootstrap listener.
             mode: if (strict || choice.strict) && !choice.kafka { Mode::Strict } else { Mode::Asynchronous },
@@ -94,6 +99,16 @@ impl Features {
             own_retention: random.chance(500),
             interface: if random.chance(500) { Interface::Http } else { Interface::Command },
             resting_group: random.chance(667),
+        };
+        if !choice.old_site {
+            return drawn;
+        }
+        Features {
+            bootstrap_listeners: false,
+            start_point: StartPoint::Earliest,
+            own_retention: false,
+            interface: Interface::Command,
+            ..drawn
         }
     }
 
@@ -111,6 +126,7 @@ impl Features {
             format!("interface {:?}", self.interface),
             with(self.resting_group, "a resting group"),
         ];
+        words.extend(self.old_site.then(|| "the last release at paris".to_owned()));
         words.extend(self.kafka.is_some_and(|it| it.quotas).then(|| "quotas".to_owned()));
         words.extend(self.kafka.is_some_and(|it| it.slow_store).then(|| "a slow remote store".to_owned()));
         words

@@ -91,7 +91,9 @@ impl Floor {
             kafka =
                 Some(Kafka::start(&mut sites, features, defaults[0].set_in(ClusterSpec::new(0, 1))).await?);
         } else {
-            paris = Some(sites.format(PARIS, BERLIN, defaults[0].set_in(spec_of_kagami(features))).await?);
+            let programs = features.old_site.then(crate::interop::old_programs).transpose()?;
+            let spec = ClusterSpec { programs, ..spec_of_kagami(features) };
+            paris = Some(sites.format(PARIS, BERLIN, defaults[0].set_in(spec)).await?);
         }
         let berlin = sites.format(BERLIN, PARIS, defaults[1].set_in(spec_of_kagami(features))).await?;
         if let Some(paris) = paris.as_ref().filter(|_| features.bootstrap_listeners) {

@@ -173,9 +173,9 @@ pub fn rounds(seed: u64, features: Features) -> impl Iterator<Item = Round> {
             && draw(&mut for_variants, &mut topics, &[true, true, false]);
         late_topics += usize::from(creates_topic);
         let round = Round {
-            fences_source,
-            creates_topic,
-            chore,
+            fences_source: fences_source && !features.old_site,
+            creates_topic: creates_topic && !features.old_site,
+            chore: chore.filter(|_| !features.old_site),
             figure,
             trouble: draw(random, &mut troubles, &TROUBLES),
             meets_second: random.chance(500),
@@ -282,10 +282,10 @@ mod tests {
             let number = |flag: &str| -> u64 {
                 line.split(' ').skip_while(|word| *word != flag).nth(1).unwrap().parse().unwrap()
             };
-            let choice = Choice { strict: has("--sync"), small: has("--small"), kafka: has("--kafka") };
+            let choice = Choice { strict: has("--sync"), small: has("--small"), kafka: has("--kafka"), old_site: has("--old-site") };
             covered.extend(drawn(number("--seed"), choice, number("--rounds") as usize));
         }
-        let choices = [false, true].map(|kafka| Choice { strict: false, small: kafka, kafka });
+        let choices = [false, true].map(|kafka| Choice { small: kafka, kafka, ..Choice::default() });
         let possible = (0..100).flat_map(|seed| choices.map(|choice| drawn(seed, choice, 20))).flatten();
         assert_eq!(BTreeSet::from_iter(possible.filter(|name| !covered.contains(name))), BTreeSet::new());
     }

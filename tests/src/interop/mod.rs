@@ -38,6 +38,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use anyhow::Result;
+pub use upgrade::old_programs;
 
 type Run = Pin<Box<dyn Future<Output = Result<()>> + Send>>;
 

@@ -12,7 +12,7 @@ use super::{Bank, LEDGER, ORDERS, ordered_bookings, read_ledger};
 use crate::client::Client;
 use crate::cluster::{Cluster, ClusterSpec};
 use crate::dance::Mode;
-use crate::interop::note;
+use crate::interop::{note, old_programs};
 use crate::json_schema;
 use crate::proxy::Link;
 use crate::random::Random;
@@ -57,10 +57,12 @@ struct Story {
     damage: Damage,
 }
 
-/// Returns a line that sums up the run. If anything is damaged, that line is the error.
-pub async fn run(seed: u64, losses: usize, mode: Mode) -> Result<String> {
+/// Returns a line that sums up the run. If anything is damaged, that line is the error. With `old_site`, paris runs the
+/// last release.
+pub async fn run(seed: u64, losses: usize, mode: Mode, old_site: bool) -> Result<String> {
     let spec = ClusterSpec::new(1, 3).with("log.retention.ms", "-1");
-    let (sites, paris, berlin) = Box::pin(Sites::start(spec.clone(), spec)).await?;
+    let at_paris = ClusterSpec { programs: old_site.then(old_programs).transpose()?, ..spec.clone() };
+    let (sites, paris, berlin) = Box::pin(Sites::start(at_paris, spec)).await?;
     let (clusters, random) = ([paris, berlin], Random::new(seed));
     let mut story = Story { sites, clusters, source: 0, mode, random, damage: Damage::default() };
     let outcome = Box::pin(story.all(seed, losses)).await;
