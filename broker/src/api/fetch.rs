@@ -126,7 +126,13 @@ fn withhold_log_starts(broker: &BrokerContext, image: &MetadataImage, answer: &m
     }
 }
 
-fn respond(call: &Call, broker: &BrokerContext, mut answer: FetchAnswer, is_follower: bool, is_streamed: bool) -> Answer {
+fn respond(
+    call: &Call,
+    broker: &BrokerContext,
+    mut answer: FetchAnswer,
+    is_follower: bool,
+    is_streamed: bool,
+) -> Answer {
     let (image, quotas, version) = (broker.replicas.image(), &broker.node.quotas, call.version());
     let is_sent_away = !is_follower
         && (super::old_metadata::amend_fetch(call, broker, &mut answer)

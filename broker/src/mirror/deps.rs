@@ -171,7 +171,11 @@ pub trait SourceConnection: Send + Sync {
         Box::pin(async { Err(SourceCallError("the connection carries no stream".to_owned())) })
     }
     /// The answer to the oldest request of `send`, without a time limit. The source may hold it back for `_wait`.
-    fn receive(&mut self, _room_bytes: usize, _wait: Duration) -> BoxFuture<'_, Result<Response, SourceCallError>> {
+    fn receive(
+        &mut self,
+        _room_bytes: usize,
+        _wait: Duration,
+    ) -> BoxFuture<'_, Result<Response, SourceCallError>> {
         Box::pin(async { Err(SourceCallError("the connection carries no stream".to_owned())) })
     }
     /// The node acts on the requests in their order. A real connection does not wait for an answer in between.

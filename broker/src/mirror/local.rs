@@ -258,11 +258,17 @@ impl SourceConnection for Connection {
 
     fn send(&mut self, request: Request, version: i16) -> BoxFuture<'_, Result<(), SourceCallError>> {
         Box::pin(async move {
-            Connection::send(self, &request, version).await.map_err(|error| SourceCallError(error.to_string()))
+            Connection::send(self, &request, version)
+                .await
+                .map_err(|error| SourceCallError(error.to_string()))
         })
     }
 
-    fn receive(&mut self, room_bytes: usize, _: Duration) -> BoxFuture<'_, Result<Response, SourceCallError>> {
+    fn receive(
+        &mut self,
+        room_bytes: usize,
+        _: Duration,
+    ) -> BoxFuture<'_, Result<Response, SourceCallError>> {
         Box::pin(async move {
             Connection::receive(self, room_bytes).await.map_err(|error| SourceCallError(error.to_string()))
         })

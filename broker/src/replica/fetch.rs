@@ -111,7 +111,8 @@ impl ReplicaManager {
         let watch = context.watch().clone();
         let is_empty = context.with(|set| set.len() == 0);
         let mut waiting = None;
-        let spaced = params.stream_spacing.and_then(|spacing| Some(context.with(|set| set.drained_at)? + spacing));
+        let spaced =
+            params.stream_spacing.and_then(|spacing| Some(context.with(|set| set.drained_at)? + spacing));
         if let Some(until) = spaced.map(|until| until.min(deadline)).filter(|until| *until > Instant::now()) {
             waiting = Some(self.waiting_fetches.enter(params.request_bytes, &watch));
             sleep_until(until).await;

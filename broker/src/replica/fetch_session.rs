@@ -46,7 +46,8 @@ pub fn check_reader(call: &Call, name: Option<&TopicName>, id: TopicId) -> Resul
 fn may_read_unconfirmed(call: &Call, key: &PartitionKey) -> bool {
     let by_id = || call.image.topic_by_id(key.topic_id).map(|topic| &*topic.name);
     let name = || key.topic.as_ref().map(|name| name.as_str()).or_else(by_id);
-    !call.checks_rights() || name().is_some_and(|name| call.may_quietly(Operation::Alter, Resource::Topic(name)))
+    !call.checks_rights()
+        || name().is_some_and(|name| call.may_quietly(Operation::Alter, Resource::Topic(name)))
 }
 
 #[derive(Clone, Debug)]
@@ -147,7 +148,15 @@ pub(super) struct FetchSet {
 
 impl FetchSet {
     pub(super) fn new(watch: Arc<FetchWatch>, interest: Interest, registered: bool) -> FetchSet {
-        FetchSet { watch, interest, registered, slots: Vec::new(), index: HashMap::new(), free: Vec::new(), drained_at: None }
+        FetchSet {
+            watch,
+            interest,
+            registered,
+            slots: Vec::new(),
+            index: HashMap::new(),
+            free: Vec::new(),
+            drained_at: None,
+        }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -179,7 +188,9 @@ impl FetchSet {
         }
         match self.slots.get_mut(index) {
             Some(Some(known)) => known.wanted = wanted,
-            Some(empty) => *empty = Some(Slot { wanted, partition: None, told: None, version: 0, is_restricted: false }),
+            Some(empty) => {
+                *empty = Some(Slot { wanted, partition: None, told: None, version: 0, is_restricted: false })
+            }
             None => {}
         }
         self.watch.keep(slot);
@@ -211,7 +222,8 @@ impl FetchSet {
     /// A consumer hears of a lost right also where a partition is idle, and a copy profits from a new right.
     pub(super) fn queue_denied(&self, call: &Call) {
         for (key, slot) in &self.index {
-            let is_restricted = matches!(self.slots.get(*slot as usize), Some(Some(known)) if known.is_restricted);
+            let is_restricted =
+                matches!(self.slots.get(*slot as usize), Some(Some(known)) if known.is_restricted);
             if is_restricted || check_reader(call, key.topic.as_ref(), key.topic_id).is_err() {
                 self.watch.keep(*slot);
             }

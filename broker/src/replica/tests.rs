@@ -15,4 +15,5 @@ mod moves;
 mod read_replicas;
 mod replication;
 mod scale;
+mod streams;
 mod throttling;

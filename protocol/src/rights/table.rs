@@ -26,7 +26,9 @@ pub(crate) const fn needs(api: Api) -> Option<&'static [Need]> {
         ],
         Api::Fetch => &[
             Handler("a consumer: READ on the topic (item)"),
-            Handler("for unconfirmed records of a synchronous topic: also ALTER on the topic (else they are left out)"),
+            Handler(
+                "for unconfirmed records of a synchronous topic: also ALTER on the topic (else they are left out)",
+            ),
             Handler("a follower: CLUSTER_ACTION on the cluster (error 29 for every partition)"),
         ],
         Api::ListOffsets => &[BrokerSuffices, Each(Describe, Topic)],

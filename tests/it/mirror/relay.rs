@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use bytes::Bytes;
+use futures::FutureExt as _;
 use kagami_tests::raw::frame;
 use protocol::messages::fetch_response::PartitionData;
 use protocol::{ApiKey, Response};
@@ -29,6 +30,8 @@ pub struct Script {
     pub fetchers: BTreeSet<String>,
     /// How many connections have carried a request of a fetcher, closed connections included.
     pub fetcher_connections: usize,
+    /// How often a fetcher had sent its next request before it got an answer.
+    pub requests_ahead: usize,
     /// The partitions in the answers to Fetch. In a fetch session, only the answers show what is still fetched.
     pub fetched_partitions: BTreeSet<i32>,
 }
@@ -68,6 +71,8 @@ impl Relay {
             }
             broker.write_all(&frame(&request)).await?;
             let answer = self.changed(request, read_frame(&mut broker).await?)?;
+            let is_ahead = matches!(client.peek(&mut [0]).now_or_never(), Some(Ok(1)));
+            self.script().requests_ahead += usize::from(is_fetcher && is_ahead);
             let pause = self.script().pause_between_pieces;
             for (index, piece) in frame(&answer).chunks(PIECE_BYTES).enumerate() {
                 if index > 0 {

@@ -1,5 +1,6 @@
 //! Sources that send bad answers, slow answers or no answers.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -93,6 +94,30 @@ async fn cases_40_41_a_corrupt_batch_and_a_tiered_offset_fail_only_their_partiti
         pair.caught_up("orders", bad).await?;
     }
     Ok(())
+}
+
+#[tokio::test]
+async fn a_source_streams_and_a_dropped_answer_leaves_no_gap() -> Result<()> {
+    static ANSWERS: AtomicUsize = AtomicUsize::new(0);
+    let (mut pair, relay) = relayed(ClusterSpec::new(1, 1), 1).await?;
+    // The first answer with records, and then each third, loses the end of its last batch.
+    relay.script().change_partition = Some(|partition| {
+        if let Some(records) = partition.records.as_mut().filter(|records| !records.is_empty())
+            && ANSWERS.fetch_add(1, Ordering::Relaxed).is_multiple_of(3)
+        {
+            records.truncate(records.len() - 1);
+        }
+    });
+    for number in 0..20 {
+        pair.source.write("orders", 0, batch(&[number.to_string()])).await?;
+    }
+    eventually("a request that has not waited for an answer", LIMIT, || async {
+        pair.source.client.another().produce("orders", 0, batch(&["more"])).await?;
+        Ok((relay.script().requests_ahead > 0).then_some(()))
+    })
+    .await?;
+    pair.caught_up("orders", 0).await?;
+    pair.equal_to_source("orders", 0).await.map(drop)
 }
 
 #[tokio::test]

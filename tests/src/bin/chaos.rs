@@ -94,7 +94,12 @@ fn main() -> Result<ExitCode> {
         history: arguments.history,
     };
     let mode = if arguments.sync { Mode::Strict } else { Mode::Asynchronous };
-    let choice = Choice { strict: arguments.sync, small: arguments.small, kafka: arguments.kafka, old_site: arguments.old_site };
+    let choice = Choice {
+        strict: arguments.sync,
+        small: arguments.small,
+        kafka: arguments.kafka,
+        old_site: arguments.old_site,
+    };
     eprintln!("-- chaos, seed {}", options.seed);
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     runtime.block_on(async {
@@ -103,7 +108,9 @@ fn main() -> Result<ExitCode> {
             (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
         let run = async {
             match arguments.lost_sites {
-                Some(losses) => chaos::lost_site::run(options.seed, losses.get(), mode, arguments.old_site).await,
+                Some(losses) => {
+                    chaos::lost_site::run(options.seed, losses.get(), mode, arguments.old_site).await
+                }
                 None if arguments.sick_nodes => {
                     let jobs = arguments.jobs.map_or(1, NonZeroUsize::get);
                     chaos::sick::run(options.seed, &arguments.case, jobs).await

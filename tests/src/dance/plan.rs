@@ -282,7 +282,12 @@ mod tests {
             let number = |flag: &str| -> u64 {
                 line.split(' ').skip_while(|word| *word != flag).nth(1).unwrap().parse().unwrap()
             };
-            let choice = Choice { strict: has("--sync"), small: has("--small"), kafka: has("--kafka"), old_site: has("--old-site") };
+            let choice = Choice {
+                strict: has("--sync"),
+                small: has("--small"),
+                kafka: has("--kafka"),
+                old_site: has("--old-site"),
+            };
             covered.extend(drawn(number("--seed"), choice, number("--rounds") as usize));
         }
         let choices = [false, true].map(|kafka| Choice { small: kafka, kafka, ..Choice::default() });

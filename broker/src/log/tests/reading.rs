@@ -18,6 +18,15 @@ fn offsets(
 }
 
 #[test]
+fn a_reader_that_goes_on_at_the_end_of_a_slice_meets_a_hole() {
+    let mut test = TestLog::new(config());
+    test.fill(30);
+    let lost = test.log.segments.remove(1).base_offset();
+    assert_eq!(offsets(&test, 0, 1 << 20, 90, true).map(|(_, end, _)| end), Some(lost));
+    assert!(matches!(test.log.read(Offset(lost), 1 << 20, Offset(90), true), Err(ReadError::Storage(_))));
+}
+
+#[test]
 fn reads_give_whole_batches_within_the_bounds() {
     let mut test = TestLog::new(LogConfig { segment_bytes: 1 << 20, ..config() });
     test.fill(10); // three records each

@@ -75,7 +75,8 @@ impl FetchBudget {
 
     /// For an answer of a stream. Its size was a fair share when it was asked for. `None` only at shutdown.
     pub async fn reserve_granted(&self, bytes: usize) -> Option<Reserved> {
-        let permit = self.shared.clone().acquire_many_owned(units(bytes.min(self.total_bytes / 4))).await.ok()?;
+        let permit =
+            self.shared.clone().acquire_many_owned(units(bytes.min(self.total_bytes / 4))).await.ok()?;
         Some(Reserved { bytes, _share: Some(permit), _spare: None })
     }
 

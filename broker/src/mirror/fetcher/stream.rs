@@ -47,7 +47,9 @@ pub enum Brought {
     /// All that the source had.
     Trickle,
     /// `took`: since its request, or since the answer before if that came later.
-    Backlog { took: Duration },
+    Backlog {
+        took: Duration,
+    },
     /// A quota of the source mutes the connection.
     Throttle,
 }

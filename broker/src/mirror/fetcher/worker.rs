@@ -153,7 +153,13 @@ struct Arrived {
 impl Arrived {
     fn new(number: u64, sent_at: Instant, response: &FetchResponse, room: Reserved) -> Arrived {
         let throttle_ms = response.throttle_time_ms.clamp(0, LONGEST_THROTTLE_MS).unsigned_abs();
-        Arrived { number, sent_at, at: Instant::now(), throttle: Duration::from_millis(throttle_ms.into()), room }
+        Arrived {
+            number,
+            sent_at,
+            at: Instant::now(),
+            throttle: Duration::from_millis(throttle_ms.into()),
+            room,
+        }
     }
 }
 

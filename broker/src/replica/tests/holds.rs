@@ -24,7 +24,7 @@ use crate::replica::read::Isolation;
 use crate::replica::state::CopyReport;
 use crate::replica::{AppendOptions, WaitFailure};
 
-fn hold(cluster: &Cluster, mode: SyncMode, timeout_ms: i32) -> Arc<SyncHold> {
+pub(super) fn hold(cluster: &Cluster, mode: SyncMode, timeout_ms: i32) -> Arc<SyncHold> {
     let held = HeldTopic::named(cluster.image().offset.next(), 1);
     let hold = Arc::new(SyncHold {
         copy_cluster_id: "berlin".into(),
@@ -39,7 +39,7 @@ fn hold(cluster: &Cluster, mode: SyncMode, timeout_ms: i32) -> Arc<SyncHold> {
     hold
 }
 
-fn confirm(cluster: &Cluster, broker: i32, offset: i64) -> Confirmation {
+pub(super) fn confirm(cluster: &Cluster, broker: i32, offset: i64) -> Confirmation {
     let partition = cluster.partition(broker, 0);
     let report = CopyReport {
         copy_cluster_id: "berlin".into(),

@@ -35,7 +35,8 @@ impl Buffers {
     fn take(&mut self, length: usize) -> BytesMut {
         let free = self.0.iter_mut().position(|buffer| buffer.try_reclaim(length));
         // The next answer may be a little longer.
-        free.and_then(|place| self.0.remove(place)).unwrap_or_else(|| BytesMut::with_capacity(length + length / 8))
+        free.and_then(|place| self.0.remove(place))
+            .unwrap_or_else(|| BytesMut::with_capacity(length + length / 8))
     }
 
     fn split_answer(&mut self, mut buffer: BytesMut) -> Bytes {
@@ -110,9 +111,12 @@ impl Connection {
         };
         let body = read.map_err(|fault| match fault {
             Fault::Io(source) => self.failed(api, source),
-            Fault::Length(claimed) => {
-                ClientError::ResponseSize { address: self.address.clone(), api, claimed: claimed.into(), allowed }
-            }
+            Fault::Length(claimed) => ClientError::ResponseSize {
+                address: self.address.clone(),
+                api,
+                claimed: claimed.into(),
+                allowed,
+            },
         })?;
         self.broken = false;
         let decoded = protocol::decode_response(key, version, body);

@@ -106,7 +106,13 @@ impl Worker {
             line.session.sent_ahead();
             fault::point("mirror.fetch", &self.client.mirror).await;
             let (sent_at, sent_ms) = (Instant::now(), self.clock.steady_ms());
-            stream.under_way.push_back(Grant { number, bytes, sent_at, sent_ms, max_wait_ms: request.max_wait_ms });
+            stream.under_way.push_back(Grant {
+                number,
+                bytes,
+                sent_at,
+                sent_ms,
+                max_wait_ms: request.max_wait_ms,
+            });
             stream.granted_bytes += bytes;
             line.connection.send(Request::Fetch(request), line.version).await.map_err(broken)?;
         }

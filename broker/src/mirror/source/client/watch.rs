@@ -179,7 +179,11 @@ impl SourceConnection for Watched {
         self.connection.send(request, version)
     }
 
-    fn receive(&mut self, room_bytes: usize, wait: Duration) -> BoxFuture<'_, Result<Response, SourceCallError>> {
+    fn receive(
+        &mut self,
+        room_bytes: usize,
+        wait: Duration,
+    ) -> BoxFuture<'_, Result<Response, SourceCallError>> {
         Box::pin(self.watch.over(self.connection.receive(room_bytes, wait), wait))
     }
 
