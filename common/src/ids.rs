@@ -79,6 +79,11 @@ number! {
     CutId(i64)
 }
 number! {
+    /// Numbers the runs of tiered logs in the order of their opening: the metadata offset of the batch that opened the
+    /// run, or the next free number above it.
+    RunId(i64)
+}
+number! {
     /// Identifies an idempotent or transactional producer.
     ProducerId(i64)
 }
@@ -210,6 +215,10 @@ uuid_id! {
 uuid_id! {
     /// A new one for each start of a broker process.
     IncarnationId
+}
+uuid_id! {
+    /// Names the folder in the bucket under which a cluster uploads. A recovery or a separation draws another.
+    OwnerId
 }
 uuid_id! {
     /// Names the public key of a certificate: the first half of the key's SHA-256.

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use common::ids::{BrokerEpoch, BrokerId};
+use common::metadata::tier::TierProposal;
 use common::network::grpc::{BARRED_KEY, Transport};
 use protocol::proto::controller::controller_client::ControllerClient;
 use protocol::proto::controller::*;
@@ -23,6 +24,7 @@ use tracing::debug;
 use super::controllers::{Controller, Controllers, is_stranger, named_leader};
 use super::lifecycle::SessionWatch;
 use super::pulses::PulseWatch;
+use super::tier_answer::TierAnswer;
 
 /// Of one attempt: a controller that hangs must not eat the whole deadline of a call, nor a session.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -259,6 +261,27 @@ impl ControllerChannel {
             |mut client, request| async move { client.propose_mirror(request).await },
         )
         .await
+    }
+
+    /// After an error it is not known whether the proposals were committed.
+    pub async fn propose_tier(
+        &self,
+        proposals: &[TierProposal],
+        timeout: Duration,
+    ) -> Result<TierAnswer, ChannelError> {
+        let request = ProposeTierRequest {
+            cluster_id: self.cluster_id().to_owned(),
+            broker_id: self.broker_id.0,
+            broker_epoch: self.broker_epoch().0,
+            proposals: proposals.iter().map(|proposal| proposal.to_bytes().into()).collect(),
+        };
+        let patience = (ATTEMPT_TIMEOUT, timeout);
+        let response = self
+            .call("ProposeTier", timeout, patience, request, |mut client, request| async move {
+                client.propose_tier(request).await
+            })
+            .await?;
+        Ok(TierAnswer::of(&response, proposals.len()))
     }
 
     pub async fn report_mirror(

@@ -16,6 +16,7 @@ pub mod roll_call;
 pub mod separation;
 pub mod session;
 pub mod store;
+mod tier_answer;
 mod topic_configs;
 
 pub use cache::MetadataCache;
@@ -23,6 +24,7 @@ pub use controller_channel::{ChannelError, ControllerChannel, QuorumVoter};
 pub use dynamic_config::DynamicBrokerConfig;
 pub use peer_address::peer_address;
 pub use publisher::{MetadataPublisher, MetadataSubscriber};
+pub use tier_answer::{TierAnswer, TierRefusal};
 pub use topic_configs::topic_config_sources;
 
 #[cfg(test)]

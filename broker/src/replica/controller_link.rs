@@ -302,6 +302,7 @@ fn loss_cut(cut: &LossCut) -> Cut {
         source_cut_id: 0,
         has_open_transaction: false,
         log_end: cut.log_end.0,
+        mark: Bytes::new(),
     }
 }
 

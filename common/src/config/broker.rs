@@ -20,6 +20,7 @@ use super::reader::{Reader, find};
 use super::remote_store::StoreConfig;
 use super::resolve::BrokerLevels;
 use super::security::{NodeFile, SecurityConfig, tls};
+use super::tiering::TieringConfig;
 use super::topic::TopicConfig;
 use super::transactions::TransactionConfig;
 
@@ -126,6 +127,7 @@ pub struct BrokerConfig {
 
     pub groups: GroupConfig,
     pub transactions: TransactionConfig,
+    pub tiering: TieringConfig,
     /// What topics have that set nothing themselves; all the `log.*` defaults are in it.
     pub topic_defaults: TopicConfig,
     /// The file, for the levels below a dynamic configuration.
@@ -233,6 +235,7 @@ impl BrokerConfig {
             mirror_salvage_timeout_ms: reader.number("mirror.salvage.timeout.ms")?,
             groups: GroupConfig::read(&reader)?,
             transactions: TransactionConfig::read(&reader)?,
+            tiering: TieringConfig::read(&reader)?,
             topic_defaults,
             properties: properties.clone(),
         };

@@ -18,6 +18,7 @@ use super::listener::{
 use super::properties::Properties;
 use super::reader::Reader;
 use super::security::{NodeFile, SecurityConfig};
+use super::tiering::{SYSTEM_ENABLE, TIER_NEW_TOPICS};
 use super::topic::TopicConfig;
 
 pub use super::controller_keys::CONTROLLER_CONFIGS;
@@ -37,6 +38,9 @@ pub struct ControllerConfig {
     /// The brokers that must report that they have no metadata before a quorum is founded.
     pub founding_brokers: Vec<BrokerId>,
     pub auto_join_enable: bool,
+    pub remote_storage_system_enable: bool,
+    /// `log.remote.storage.enable`
+    pub tier_new_topics: bool,
     /// A controller has one data directory.
     pub log_dir: PathBuf,
     pub metrics_listener: Option<HostPort>,
@@ -112,6 +116,8 @@ impl ControllerConfig {
             advertised_listeners: advertised_listeners(&reader, &listeners, &own_address.host)?,
             founding_brokers: founding_brokers(&reader, &voters)?,
             auto_join_enable: reader.boolean("controller.quorum.auto.join.enable")?,
+            remote_storage_system_enable: reader.boolean(SYSTEM_ENABLE)?,
+            tier_new_topics: reader.boolean(TIER_NEW_TOPICS)?,
             admin_listener: admin_listener(&reader, &listeners, &security)?,
             security,
             node_id: ControllerId(node_id),
@@ -158,6 +164,13 @@ impl ControllerConfig {
     }
 
     fn check(&self) -> Result<(), ConfigError> {
+        if self.tier_new_topics && !self.remote_storage_system_enable {
+            return Err(ConfigError::inconsistent(
+                TIER_NEW_TOPICS,
+                true,
+                format!("it needs {SYSTEM_ENABLE}=true"),
+            ));
+        }
         if self.quorum_heartbeat_interval_ms >= self.quorum_election_timeout_ms {
             return Err(ConfigError::inconsistent(
                 "quorum.heartbeat.interval.ms",

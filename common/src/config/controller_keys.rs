@@ -106,6 +106,12 @@ const KEYS: &[ConfigDef] = &[
     ),
     shared_keys::METRICS_LISTENER,
     ConfigDef::new(
+        super::tiering::TIER_NEW_TOPICS,
+        ValueType::Boolean,
+        Some("false"),
+        "Whether each new topic or copy that may be tiered gets remote.storage.enable=true.",
+    ),
+    ConfigDef::new(
         "quorum.listener",
         ValueType::String,
         None,

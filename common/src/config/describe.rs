@@ -9,6 +9,7 @@ use super::mirror::MIRROR_CONFIGS;
 use super::properties::Properties;
 use super::reader::find;
 use super::resolve::{BrokerLevels, ConfigSource, Synonym};
+use super::tiering::UPLOAD_DEADLINE;
 use super::topic::{MIRROR_NAME, MIRROR_THROTTLED_REPLICAS, TOPIC_CONFIGS, TopicConfigSources};
 
 /// One key of an answer. The values of sensitive keys are absent, also in the synonyms.
@@ -53,9 +54,11 @@ pub fn describe_topic(sources: &TopicConfigSources<'_>, requested: Requested<'_>
         .filter(|def| is_requested(requested, def.name))
         // Kafka's internal keys show where they are set.
         .filter(|def| !def.name.starts_with("internal.") || is_set(sources.topic, def.name))
-        // Tools copy all keys of a topic to Apache Kafka, which refuses this key.
+        // Tools copy all keys of a topic to Apache Kafka, which refuses these keys.
         .filter(|def| {
-            def.name != MIRROR_THROTTLED_REPLICAS || requested.is_some() || is_set(sources.topic, def.name)
+            ![MIRROR_THROTTLED_REPLICAS, UPLOAD_DEADLINE].contains(&def.name)
+                || requested.is_some()
+                || is_set(sources.topic, def.name)
         })
         .map(|def| {
             let resolved = sources.resolve(def);

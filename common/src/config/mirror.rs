@@ -267,9 +267,13 @@ pub struct MirrorConfig {
 pub struct TopicPropertiesExclude(Patterns);
 
 impl TopicPropertiesExclude {
-    /// `mirror.name` is excluded whatever the list says. So is the throttle, which names brokers of this cluster.
+    /// `mirror.name` is excluded whatever the list says. So is the throttle, which names brokers of this cluster, and
+    /// so are the keys of the tier.
     pub fn is_excluded(&self, key: &str) -> bool {
-        key == MIRROR_NAME || key == super::topic::MIRROR_THROTTLED_REPLICAS || self.0.is_match(key)
+        key == MIRROR_NAME
+            || key == super::topic::MIRROR_THROTTLED_REPLICAS
+            || super::tiering::belongs_to_site(key)
+            || self.0.is_match(key)
     }
 }
 

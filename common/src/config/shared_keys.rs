@@ -138,9 +138,8 @@ pub(super) const REMOTE_LOG_STORAGE_SYSTEM_ENABLE: ConfigDef = ConfigDef::new(
     "remote.log.storage.system.enable",
     ValueType::Boolean,
     Some("false"),
-    "Whether remote storage is set up.",
-)
-.only("false");
+    "Whether topics may be tiered. Set it on all controllers and brokers.",
+);
 pub(super) const REQUEST_TIMEOUT_MS: ConfigDef = ConfigDef::new(
     "request.timeout.ms",
     types::POSITIVE_INT,

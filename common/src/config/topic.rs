@@ -14,6 +14,7 @@ use super::error::{ConfigError, nearest_key};
 use super::properties::Properties;
 use super::reader::find;
 use super::resolve::{BrokerLevels, ConfigSource, Resolved, Synonym};
+use super::tiering::{REMOTE_COPY_DISABLE, REMOTE_STORAGE_ENABLE, UPLOAD_DEADLINE, local_limit};
 
 pub use super::topic_keys::{MIRROR_THROTTLED_REPLICAS, TOPIC_CONFIGS};
 
@@ -48,6 +49,10 @@ pub struct TopicConfig {
     pub follower_throttled_replicas: Vec<String>,
     pub index_interval_bytes: i32,
     pub leader_throttled_replicas: Vec<String>,
+    /// The limit in force: never -2, and never above the total retention. -1: no limit.
+    pub local_retention_bytes: i64,
+    /// Likewise.
+    pub local_retention_ms: i64,
     pub max_compaction_lag_ms: i64,
     pub max_decompressed_message_bytes: i32,
     pub max_message_bytes: i32,
@@ -58,6 +63,9 @@ pub struct TopicConfig {
     pub min_compaction_lag_ms: i64,
     pub min_insync_replicas: i32,
     pub preallocate: bool,
+    pub remote_copy_disable: bool,
+    pub remote_storage_enable: bool,
+    pub remote_upload_deadline_ms: i64,
     pub retention_bytes: i64,
     pub retention_ms: i64,
     /// `internal.segment.bytes` wins over `segment.bytes`.
@@ -116,6 +124,7 @@ fn broker_synonyms(topic_key: &str) -> &'static [(&'static str, Unit)] {
         "preallocate" => &[("log.preallocate", Unit::Same)],
         "remote.copy.lag.bytes" => &[("log.remote.copy.lag.bytes", Unit::Same)],
         "remote.copy.lag.ms" => &[("log.remote.copy.lag.ms", Unit::Same)],
+        UPLOAD_DEADLINE => &[("log.remote.upload.deadline.ms", Unit::Same)],
         "retention.bytes" => &[("log.retention.bytes", Unit::Same)],
         "retention.ms" => &[
             ("log.retention.ms", Unit::Same),
@@ -202,6 +211,7 @@ impl TopicConfig {
         let segment_bytes = sources.number("segment.bytes", 1 << 30);
         let timestamp_type = sources.value("message.timestamp.type");
         let retention_ms: i64 = sources.number("retention.ms", 604_800_000);
+        let retention_bytes = sources.number("retention.bytes", -1);
         TopicConfig {
             compact: policy.iter().any(|item| item == "compact"),
             compression: stored_compression(sources),
@@ -213,6 +223,8 @@ impl TopicConfig {
             follower_throttled_replicas: sources.list("follower.replication.throttled.replicas"),
             index_interval_bytes: sources.number("index.interval.bytes", 4096),
             leader_throttled_replicas: sources.list("leader.replication.throttled.replicas"),
+            local_retention_bytes: local_limit(sources.number("local.retention.bytes", -2), retention_bytes),
+            local_retention_ms: local_limit(sources.number("local.retention.ms", -2), retention_ms),
             max_compaction_lag_ms: sources.number("max.compaction.lag.ms", i64::MAX),
             max_decompressed_message_bytes: sources.number("max.decompressed.message.bytes", 2_147_483_639),
             max_message_bytes: sources.number("max.message.bytes", 1_048_588),
@@ -226,7 +238,10 @@ impl TopicConfig {
             min_compaction_lag_ms: sources.number("min.compaction.lag.ms", 0),
             min_insync_replicas: sources.number("min.insync.replicas", 1),
             preallocate: sources.boolean("preallocate"),
-            retention_bytes: sources.number("retention.bytes", -1),
+            remote_copy_disable: sources.boolean(REMOTE_COPY_DISABLE),
+            remote_storage_enable: sources.boolean(REMOTE_STORAGE_ENABLE),
+            remote_upload_deadline_ms: sources.number(UPLOAD_DEADLINE, 300_000),
+            retention_bytes,
             retention_ms: retention_ms.max(-1),
             segment_bytes: sources.number("internal.segment.bytes", segment_bytes),
             segment_index_bytes: sources.number("segment.index.bytes", 10_485_760),
@@ -234,6 +249,11 @@ impl TopicConfig {
             segment_ms: sources.number("segment.ms", 604_800_000),
             unclean_leader_election_enable: sources.boolean("unclean.leader.election.enable"),
         }
+    }
+
+    /// Whether leaders upload and replicas evict.
+    pub fn uploads(&self) -> bool {
+        self.remote_storage_enable && !self.remote_copy_disable
     }
 
     /// The defaults of a properties file, without a topic.

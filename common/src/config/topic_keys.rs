@@ -2,7 +2,7 @@
 
 use super::definition::{ConfigDef, ValueType, types};
 
-/// The only key of this table that Kafka lacks.
+/// Kafka lacks this key, and `remote.upload.deadline.ms`.
 pub const MIRROR_THROTTLED_REPLICAS: &str = "mirror.replication.throttled.replicas";
 
 /// In the order of their names.
@@ -99,13 +99,13 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         "local.retention.bytes",
         types::long_from(-2),
         Some("-2"),
-        "Bytes kept on local disk with remote storage; -2 means retention.bytes.",
+        "Bytes that a tiered partition keeps on disk, at most retention.bytes; -2 means retention.bytes.",
     ),
     ConfigDef::new(
         "local.retention.ms",
         types::long_from(-2),
         Some("-2"),
-        "Time that segments stay on local disk with remote storage; -2 means retention.ms.",
+        "Time that a tiered partition keeps records on disk, at most retention.ms; -2 means retention.ms.",
     ),
     ConfigDef::new(
         "max.compaction.lag.ms",
@@ -178,21 +178,20 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         "remote.copy.lag.bytes",
         types::long_from(-1),
         Some("-1"),
-        "Bytes by which the copy to remote storage may lag; -1 means no bound.",
+        "Accepted as in Kafka, without effect. See remote.upload.deadline.ms.",
     ),
     ConfigDef::new(
         "remote.copy.lag.ms",
         types::long_from(-1),
         Some("0"),
-        "Time by which the copy to remote storage may lag; -1 means no bound.",
+        "Accepted as in Kafka, without effect. See remote.upload.deadline.ms.",
     ),
     ConfigDef::new(
         "remote.log.copy.disable",
         ValueType::Boolean,
         Some("false"),
-        "Whether remote storage is read only.",
-    )
-    .only("false"),
+        "Stops uploads and eviction. Records in the bucket stay readable.",
+    ),
     ConfigDef::new(
         "remote.log.delete.on.disable",
         ValueType::Boolean,
@@ -204,9 +203,14 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         "remote.storage.enable",
         ValueType::Boolean,
         Some("false"),
-        "Whether old segments move to remote storage.",
-    )
-    .only("false"),
+        "Whether the topic is tiered: its history lies in the bucket, and only its newest records on disk.",
+    ),
+    ConfigDef::new(
+        "remote.upload.deadline.ms",
+        types::POSITIVE_LONG,
+        Some("300000"),
+        "How long a record of a tiered topic waits for its upload, if no object fills up.",
+    ),
     ConfigDef::new(
         "retention.bytes",
         types::ANY_LONG,

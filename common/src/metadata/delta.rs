@@ -19,6 +19,10 @@ pub struct MetadataDelta {
     pub partitions: BTreeSet<TopicIdPartition>,
     /// Of these, the partitions whose leader has changed, even if the first leader leads again.
     pub leaders_changed: BTreeSet<TopicIdPartition>,
+    /// The tier or `cleaned_below` touched. A commit does not put its partition into `partitions`.
+    pub tiers: BTreeSet<TopicIdPartition>,
+    /// The owners, the store or the restore points touched.
+    pub remote_store: bool,
     /// `mirror.name` or its recopy mark touched.
     pub topics_mirror: BTreeSet<TopicId>,
     pub configs: BTreeSet<ConfigResource>,
@@ -42,6 +46,8 @@ impl MetadataDelta {
             topics_deleted,
             partitions,
             leaders_changed,
+            tiers,
+            remote_store,
             topics_mirror,
             configs,
             mirrors,
@@ -54,6 +60,8 @@ impl MetadataDelta {
             && topics_deleted.is_empty()
             && partitions.is_empty()
             && leaders_changed.is_empty()
+            && tiers.is_empty()
+            && !*remote_store
             && topics_mirror.is_empty()
             && configs.is_empty()
             && mirrors.is_empty()
@@ -68,6 +76,8 @@ impl MetadataDelta {
             topics_deleted,
             partitions,
             leaders_changed,
+            tiers,
+            remote_store,
             topics_mirror,
             configs,
             mirrors,
@@ -80,6 +90,8 @@ impl MetadataDelta {
         self.topics_deleted.extend(topics_deleted);
         self.partitions.extend(partitions);
         self.leaders_changed.extend(leaders_changed);
+        self.tiers.extend(tiers);
+        self.remote_store |= remote_store;
         self.topics_mirror.extend(topics_mirror);
         self.configs.extend(configs);
         self.mirrors.extend(mirrors);

@@ -24,6 +24,7 @@ use super::record::*;
 use super::scram::ScramCredential;
 use super::settlements::SettledTopic;
 use super::synchronous::{HeldTopic, InSync, Lift, SyncHold, SyncMode, SyncRequest};
+use super::tier::{Mark, OpenRun, Owner, PartitionTier, RemoteRange, RemoteStore, RestorePoint, Run};
 use super::writer_epochs::WriterEpoch;
 use super::{MetadataDelta, MetadataImage, codec, snapshot};
 
@@ -224,6 +225,18 @@ fn samples() -> Vec<MetadataRecord> {
             })),
         },
         R::LoweredMinIsr { topic: "t".into(), replicas: Some(1) },
+        R::PartitionTier { topic_id, partition, tier: Arc::new(partition_tier()) },
+        R::RemoteEnd { topic_id, partition, end: Offset(500), mark: MARK },
+        R::LogStart { topic_id, partition, offset: Offset(100) },
+        R::RemoteOwner { owner: owner() },
+        R::RemoteStore { store: RemoteStore { url: "s3://tier/paris".into(), is_owner_written: true } },
+        R::AdoptedOwner { owner: owner(), adopted_ms: 1 },
+        R::RestorePoint {
+            point: RestorePoint { owner: owner(), offset: MetadataOffset(1), term: Term(2), listed_ms: 3 },
+            dropped: 2,
+        },
+        R::LastRun { number: RunId(71) },
+        R::CleanedBelow { topic_id, partition, offset: Some(Offset(100)) },
         R::MirrorMode {
             name: mirror.clone(),
             mode: MirrorMode {
@@ -771,6 +784,30 @@ fn failover_report() -> protocol::mirror::failover_report::FailoverReport {
         more_torn: 43,
         made_drill_final: true,
         fewer_replicas: names("few", 44),
+    }
+}
+
+const MARK: Mark = Mark {
+    base_offset: Offset(490),
+    last_offset: Offset(499),
+    leader_epoch: LeaderEpoch(4),
+    crc: 0xdead_beef,
+};
+
+fn owner() -> Owner {
+    Owner { cluster_id: "paris".into(), id: OwnerId(Uuid::from_bytes([0x66; 16])) }
+}
+
+fn partition_tier() -> PartitionTier {
+    let run = |number| Run { owner: owner(), number: RunId(number), term: Term(3) };
+    PartitionTier {
+        log_start: Offset(100),
+        remote_end: Offset(500),
+        ranges: vec![RemoteRange { run: run(71), from: Offset(100), end: Offset(500) }],
+        mark: Some(MARK),
+        open_run: Some(OpenRun { run: run(72), leader_epoch: LeaderEpoch(5) }),
+        mend_run: Some(OpenRun { run: run(73), leader_epoch: LeaderEpoch(6) }),
+        older_end: Offset(200),
     }
 }
 

@@ -32,6 +32,7 @@ use super::roles::Roles;
 use super::scram::ScramUsers;
 use super::settlements::Settlements;
 use super::synchronous::Synchronous;
+use super::tier::Tiers;
 pub use super::topics::{PartitionImage, TopicImage, TopicsImage};
 use super::writer_epochs::WriterChains;
 
@@ -51,6 +52,7 @@ pub struct MetadataImage {
     pub broker_keys: BrokerKeys,
     pub impairments: Impairments,
     pub topics: TopicsImage,
+    pub tiers: Tiers,
     pub configs: Configs,
     pub lowered_min_isr: LoweredMinIsr,
     pub quotas: QuotaLimits,

@@ -437,6 +437,7 @@ impl MetadataImage {
         mut cut: Cut,
         delta: &mut MetadataDelta,
     ) -> Result<(), String> {
+        self.tiers.cut(id, cut.kind, cut.offset, delta);
         self.change_partition(id, delta, |PartitionImage { registration, mirror }| {
             registration.leader_epoch = registration.leader_epoch.next().max(cut.leader_epoch);
             registration.partition_epoch = registration.partition_epoch.next();

@@ -44,6 +44,7 @@ pub mod snapshot;
 pub mod source_ids;
 pub mod start_points;
 pub mod synchronous;
+pub mod tier;
 mod topics;
 pub mod writer_epochs;
 

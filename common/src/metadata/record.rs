@@ -37,6 +37,7 @@ use super::scram::ScramCredential;
 use super::settlements::SettledTopic;
 use super::start_points::{FirstListing, StartPoint};
 use super::synchronous::{InSync, SyncHold, SyncRequest};
+use super::tier::{Mark, Owner, PartitionTier, RemoteStore, RestorePoint};
 pub use super::topics::{LeaderRecoveryState, PartitionChange, PartitionRegistration};
 use super::writer_epochs::WriterChain;
 
@@ -347,6 +348,33 @@ records! {
 
     /// With an operator's consent, so many in-sync replicas are enough for a topic (ADR 96). `None`: its config holds.
     109 @4 LoweredMinIsr { topic: Arc<str>, replicas: Option<u16> },
+
+    /// All that the bucket holds of a partition, after a rare change such as a new run or a mend (ADR 103).
+    120 @4 PartitionTier { topic_id: TopicId, partition: i32, tier: Arc<PartitionTier> },
+
+    /// A commit: the open run now serves the offsets from the remote end up to `end`.
+    121 @4 RemoteEnd { topic_id: TopicId, partition: i32, end: Offset, mark: Mark },
+
+    /// The log start of a partition with a tier has risen.
+    122 @4 LogStart { topic_id: TopicId, partition: i32, offset: Offset },
+
+    /// The cluster uploads under this owner from now on. All runs close, and all adoptions end.
+    123 @4 RemoteOwner { owner: Owner },
+
+    /// A broker has written the `owner` object into this store.
+    124 @4 RemoteStore { store: RemoteStore },
+
+    /// The present owner has adopted the folder of another.
+    125 @4 AdoptedOwner { owner: Owner, adopted_ms: i64 },
+
+    /// A restore point is listed, and so many of the oldest points are dropped.
+    126 @4 RestorePoint { point: RestorePoint, dropped: u8 },
+
+    /// The highest number of a run. Only snapshots need this record: `PartitionTier` says the same.
+    127 @4 LastRun { number: RunId },
+
+    /// The partition has lost `compact`, and its replicas may differ below the offset. `None`: it is not known yet.
+    128 @4 CleanedBelow { topic_id: TopicId, partition: i32, offset: Option<Offset> },
 
     // From here on: records of snapshots. They restate what the image holds, and decide nothing.
 

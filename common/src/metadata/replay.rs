@@ -259,6 +259,36 @@ impl MetadataImage {
                 self.restore_partition_mirror(id(*topic_id, *partition), mirror, delta)?;
             }
 
+            R::PartitionTier { topic_id, partition, tier } => {
+                self.set_tier(id(*topic_id, *partition), tier, delta)?
+            }
+            R::RemoteEnd { topic_id, partition, end, mark } => {
+                self.change_tier(id(*topic_id, *partition), delta, |tier| tier.commit(*end, *mark))?;
+            }
+            R::LogStart { topic_id, partition, offset } => {
+                self.change_tier(id(*topic_id, *partition), delta, |tier| {
+                    tier.move_start(*offset);
+                    Ok(())
+                })?;
+            }
+            R::CleanedBelow { topic_id, partition, offset } => {
+                self.set_cleaned_below(id(*topic_id, *partition), *offset, delta)?;
+            }
+            R::LastRun { number } => self.tiers.last_run = self.tiers.last_run.max(Some(*number)),
+            R::RemoteOwner { owner } => self.tiers.set_owner(owner, delta),
+            R::RemoteStore { store } => {
+                self.tiers.store = Some(store.clone());
+                delta.remote_store = true;
+            }
+            R::AdoptedOwner { owner, adopted_ms } => {
+                self.tiers.adopt(owner, *adopted_ms)?;
+                delta.remote_store = true;
+            }
+            R::RestorePoint { point, dropped } => {
+                self.tiers.list_point(point, *dropped);
+                delta.remote_store = true;
+            }
+
             R::ProducerIds { next_producer_id, .. } | R::NextProducerId { next_producer_id } => {
                 self.set_next_producer_id(*next_producer_id);
             }

@@ -133,6 +133,7 @@ fn restate(image: &MetadataImage, take: impl FnMut(MetadataRecord)) {
         broker_keys,
         impairments,
         topics,
+        tiers,
         configs,
         lowered_min_isr,
         quotas,
@@ -164,6 +165,7 @@ fn restate(image: &MetadataImage, take: impl FnMut(MetadataRecord)) {
     broker_keys.restate(&mut out);
     super::impairments::restate(impairments, &mut out);
     topics::restate(topics, &mut out);
+    tiers.restate(&mut out);
     configs::restate(configs, &mut out);
     super::min_isr::restate(lowered_min_isr, &mut out);
     quotas::restate(quotas, &mut out);

@@ -220,6 +220,7 @@ impl MetadataImage {
         self.topics.by_name.remove(&topic.name);
         self.topics.source_ids.remove(id);
         self.fences.remove(&id);
+        self.tiers.forget_topic(&topic, delta);
         self.pushes.remove(&id);
         self.deleted_here.forget_topic(id);
         self.orphan_ages.forget(id);

@@ -18,6 +18,7 @@ pub mod mirror_reports;
 pub mod peers;
 pub mod producer_ids;
 pub mod propose_mirror;
+mod propose_tier;
 pub mod pulses;
 pub mod questions;
 pub mod relay;

@@ -5,6 +5,7 @@ use common::metadata::access::AccessChanges;
 use common::metadata::record::{CutKind, OffsetRange};
 use common::metadata::settlements::Settlement;
 use common::metadata::start_points::{FirstListing, StartChoice, StartFrom, StartPoint};
+use common::metadata::tier::Mark;
 use common::mirror::direction::chain_of;
 use common::mirror::synchronous::report::SyncReport;
 use common::mirror_state::SourceGone;
@@ -241,5 +242,11 @@ fn cut_request(cut: &wire::propose_mirror_request::Cut) -> Result<CutRequest, St
         only_release: cut.only_release,
         source_cut_id: (cut.source_cut_id > 0).then_some(CutId(cut.source_cut_id)),
         log_end: (cut.kind == 2).then_some(Offset(cut.log_end)),
+        mark: match &cut.mark[..] {
+            [] => None,
+            bytes => {
+                Some(Mark::from_bytes(bytes).ok_or_else(|| Status::invalid_argument("unreadable mark"))?)
+            }
+        },
     })
 }

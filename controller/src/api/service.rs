@@ -21,7 +21,7 @@ use tonic::{Request, Response, Status};
 use super::connection::Connection;
 use super::{
     ApiContext, admin, alter_partition, assign_directories, lifecycle, log_ends, mirror_reports,
-    producer_ids, propose_mirror, pulses, relay, safe_stop, subscribe,
+    producer_ids, propose_mirror, propose_tier, pulses, relay, safe_stop, subscribe,
 };
 
 /// Serves all of them.
@@ -159,6 +159,18 @@ impl Controller for Services {
             request,
             "ProposeMirror",
             propose_mirror::propose_mirror(&self.context, request.into_inner()).await
+        )
+    }
+
+    async fn propose_tier(
+        &self,
+        request: Request<wire::ProposeTierRequest>,
+    ) -> Result<Response<wire::ProposeTierResponse>, Status> {
+        of_broker!(
+            self,
+            request,
+            "ProposeTier",
+            propose_tier::propose_tier(&self.context, request.into_inner()).await
         )
     }
 

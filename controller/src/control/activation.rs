@@ -9,7 +9,7 @@ use raft_log::recovery::TERMS_SKIPPED;
 use super::partition::elect_leaderless;
 use super::settings::ControlSettings;
 use super::topic::Randomness;
-use super::{feature, min_isr, mirror};
+use super::{feature, min_isr, mirror, tier};
 
 /// Whether the log is a copy of another cluster's, which `kagami storage separate` has made a cluster of its own. The
 /// brokers in it are those of the original.
@@ -29,6 +29,7 @@ pub fn activate(
         records.push(MetadataRecord::Cluster { cluster_id: settings.cluster_id.as_str().into() });
         records.extend(super::secrets::of_the_original(image, settings));
         records.extend(order::forgotten(image));
+        records.extend(tier::owners::new_owner(image, settings, random));
     }
     records.extend(feature::bootstrap(image));
     if image.cluster_id.is_none() {
@@ -82,6 +83,17 @@ pub fn raise_epochs(image: &MetadataImage, before: Term, term: Term) -> Vec<Meta
         MetadataRecord::PartitionChange { topic_id, partition, change }
     });
     raised.chain(mirror::writer_epochs::forgotten(image)).chain(order::lapsed(image)).collect()
+}
+
+/// The cluster that a recovery or a restore has given up may still write into the bucket.
+pub fn owner_after_recovery(
+    image: &MetadataImage,
+    settings: &ControlSettings,
+    before: Term,
+    term: Term,
+    random: &mut dyn Randomness,
+) -> Option<MetadataRecord> {
+    if is_recovery(before, term) { tier::owners::new_owner(image, settings, random) } else { None }
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use super::partition::{Scope, after_config_change};
 use super::result::{ControllerResult, refuse};
 use super::settings::{ControlSettings, MIN_INSYNC_REPLICAS_CONFIG};
 use super::work::{Work, given_bytes};
-use super::{ControlError, internal_topics, limits, min_isr, topic};
+use super::{ControlError, internal_topics, limits, min_isr, tier, topic};
 
 fn refusal(error: ConfigError) -> ControlError {
     let code = match &error {
@@ -70,7 +70,9 @@ pub(super) fn validate_new_topic_configs(
     if !map.is_empty() {
         work.take_for_configs("", &ConfigMap::new(), configs.iter().map(pair_bytes))?;
         validate_topic_map(image, settings, &map)?;
+        tier::configs::check_change(image, settings, topic, &ConfigMap::new(), &map)?;
     }
+    tier::configs::complete(image, settings, topic, &mut map);
     Ok(map.into_iter().collect())
 }
 
@@ -325,7 +327,8 @@ fn validate_map(
     match resource.resource_type {
         ConfigResourceType::Topic => {
             internal_topics::check_configs(&resource.name, current, next)?;
-            validate_topic_map(image, settings, next)
+            validate_topic_map(image, settings, next)?;
+            tier::configs::check_change(image, settings, &resource.name, current, next)
         }
         ConfigResourceType::Broker => {
             let per_broker = !resource.name.is_empty();
@@ -367,8 +370,8 @@ fn difference(resource: &ConfigResource, current: &ConfigMap, next: &ConfigMap) 
     set.map(|(key, value)| record(key, Some(value))).chain(removed.map(|key| record(key, None))).collect()
 }
 
-/// The records that remove replicas that are no longer eligible under the changed configs. They belong to the same
-/// atomic step as the change.
+/// The records that remove replicas that are no longer eligible under the changed configs, and that note the end of
+/// compaction. They belong to the same atomic step as the change.
 pub(super) fn consequences(
     image: &MetadataImage,
     settings: &ControlSettings,
@@ -397,7 +400,9 @@ pub(super) fn consequences(
         };
         after.configs.insert(resource.clone(), Arc::new(map));
     }
-    after.map(|after| after_config_change(&after, settings, &scope)).unwrap_or_default()
+    let mut following = after.map(|after| after_config_change(&after, settings, &scope)).unwrap_or_default();
+    following.extend(tier::configs::after_policy_change(image, settings, records));
+    following
 }
 
 #[cfg(test)]

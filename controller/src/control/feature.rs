@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use common::ids::ControllerId;
 use common::metadata::features::{FEATURES, KnownLevels, METADATA_FEATURE, known_levels, not_supported};
+use common::metadata::tier::TIER_LEVEL;
 use common::metadata::{MetadataImage, MetadataRecord, snapshot};
 use protocol::error_code::ErrorCode;
 
@@ -48,6 +49,11 @@ fn hindrance(image: &MetadataImage, controllers: &Controllers, name: &str, level
             )),
         })
     })
+}
+
+fn fits_level(image: &MetadataImage, level: i16) -> bool {
+    snapshot::fits_level(image, level)
+        && (level >= TIER_LEVEL || !super::tier::configs::any_needs_level(image))
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,9 +107,7 @@ pub fn update(
             UpdateKind::SafeDowngrade if name == METADATA_FEATURE => {
                 return invalid("The logs may hold records that an older program cannot read.".to_owned());
             }
-            UpdateKind::UnsafeDowngrade
-                if name == METADATA_FEATURE && !snapshot::fits_level(image, *level) =>
-            {
+            UpdateKind::UnsafeDowngrade if name == METADATA_FEATURE && !fits_level(image, *level) => {
                 return invalid("The metadata holds facts that need the current level.".to_owned());
             }
             _ => {}

@@ -35,6 +35,7 @@ pub mod scram;
 pub mod scram_import;
 pub mod secrets;
 pub mod settings;
+pub mod tier;
 pub mod topic;
 mod topic_epochs;
 pub mod unclean;

@@ -30,6 +30,9 @@ pub struct ControlSettings {
     /// From `kagami storage format --add-scram`. These users count only if this controller founds the cluster.
     pub first_users: ScramUsers,
     pub has_scram_listener: bool,
+    pub remote_storage_system_enable: bool,
+    /// `log.remote.storage.enable`
+    pub tier_new_topics: bool,
     /// The properties file: what the topic configs fall back to.
     pub properties: Arc<Properties>,
 }
@@ -51,6 +54,8 @@ impl ControlSettings {
             master_keys: config.security.master_keys.clone(),
             first_users: ScramUsers::default(),
             has_scram_listener: mechanisms.any(|enabled| enabled.mechanism.scram_hash().is_some()),
+            remote_storage_system_enable: config.remote_storage_system_enable,
+            tier_new_topics: config.tier_new_topics,
             properties: Arc::new(config.properties.clone()),
         }
     }
@@ -72,6 +77,8 @@ impl Default for ControlSettings {
             master_keys: MasterKeys::default(),
             first_users: ScramUsers::default(),
             has_scram_listener: false,
+            remote_storage_system_enable: false,
+            tier_new_topics: false,
             properties: Arc::new(Properties::default()),
         }
     }

@@ -350,7 +350,16 @@ impl Writer {
         let before = image.term;
         self.skip_offsets(before);
         self.run_operation(Operation::internal("epochs after a recovery", move |context| {
-            activation::raise_epochs(context.image, before, Term(term))
+            let (image, term) = (context.image, Term(term));
+            let mut records = activation::raise_epochs(image, before, term);
+            records.extend(activation::owner_after_recovery(
+                image,
+                context.settings,
+                before,
+                term,
+                context.random,
+            ));
+            records
         }));
         if is_separated {
             // Fences the original's brokers at once: clients must not be sent to them.

@@ -262,6 +262,9 @@ fn line(record: &MetadataRecord, after: &MetadataImage) -> Option<String> {
         R::MirrorSourceGone { topic_id, gone: SourceGone::MadeAnew, .. } => {
             format!("topic {} is no longer copied: its source made it anew", name(*topic_id))
         }
+        R::RemoteOwner { owner } => format!("the cluster uploads under the new owner {}", owner.id),
+        R::RemoteStore { store } => format!("the cluster's owner is written in {}", store.url),
+        R::AdoptedOwner { owner, .. } => format!("the objects of owner {} are adopted", owner.id),
         _ => return None,
     })
 }

@@ -156,6 +156,13 @@ impl Controller for FakeController {
         Err(Status::unimplemented("not in these tests"))
     }
 
+    async fn propose_tier(
+        &self,
+        _: Request<ProposeTierRequest>,
+    ) -> Result<Response<ProposeTierResponse>, Status> {
+        Err(Status::unimplemented("not in these tests"))
+    }
+
     async fn report_mirror(
         &self,
         _: Request<ReportMirrorRequest>,

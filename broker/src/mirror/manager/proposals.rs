@@ -60,6 +60,7 @@ pub fn cut(
         directory: Bytes::copy_from_slice(DirectoryId::ZERO.0.as_bytes()),
         only_release: false,
         source_cut_id: 0,
+        mark: Bytes::new(),
         log_end: 0,
         has_open_transaction: false,
     }

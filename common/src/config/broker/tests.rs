@@ -85,7 +85,7 @@ fn wrong_values_are_refused_with_key_value_and_range() {
         (&[("broker.heartbeat.interval.ms", "9000")], "broker.session.timeout.ms"),
         (&[("authorizer.class.name", "kafka.security.authorizer.AclAuthorizer")], "StandardAuthorizer"),
         (&[("super.users", "User:admin;broker")], "such as User:admin;User:broker"),
-        (&[("remote.log.storage.system.enable", "true")], "not yet supported"),
+        (&[("remote.log.object.bytes", "1000")], "from 1024 to"),
         (&[("log.retention.ms", "soon")], "log.retention.ms"),
         (&[("metrics.listener", "9100")], "allowed is host:port"),
         (&[("log.segment.bytes", "1048575")], "at least 1048576"),

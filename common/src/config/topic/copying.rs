@@ -8,6 +8,7 @@ use super::{
     TOPIC_CONFIGS, TopicConfig, TopicConfigSources, deleting, topic_config_def, validate_topic_config,
 };
 use crate::config::definition::{ValueType, split_list};
+use crate::config::tiering::belongs_to_site;
 use crate::config::{ConfigSource, Properties};
 use crate::metadata::image::ConfigMap;
 
@@ -60,7 +61,7 @@ pub fn defaults(sources: TopicConfigSources<'_>) -> ConfigMap {
     TOPIC_CONFIGS.iter().filter_map(of).map(|(def, value)| (def.name.to_owned(), value)).collect()
 }
 
-/// A topic as DescribeConfigs tells it.
+/// A topic as DescribeConfigs tells it, without the keys that belong to its site.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DescribedTopic {
     /// Set on the topic itself.
@@ -74,7 +75,7 @@ impl DescribedTopic {
         let (mut topic, mut difference) = (DescribedTopic::default(), None);
         for entry in result.configs.iter().filter(|entry| !entry.is_sensitive).take(MOST_KEYS) {
             let (key, Some(value)) = (entry.name.as_str(), entry.value.as_deref()) else { continue };
-            if key.len() > LONGEST_KEY || value.len() > LONGEST_VALUE {
+            if key.len() > LONGEST_KEY || value.len() > LONGEST_VALUE || belongs_to_site(key) {
                 continue;
             }
             if key == TIMESTAMP_DIFFERENCE {
@@ -192,7 +193,8 @@ impl LocalTopic<'_> {
                 plan.changes.insert(key.clone(), (is_own || !is_default).then(|| value.clone()));
             }
         }
-        let only_here = self.own.keys().filter(|key| !is_excluded(key) && source.value(key).is_none());
+        let is_kept = |key: &str| is_excluded(key) || belongs_to_site(key);
+        let only_here = self.own.keys().filter(|key| !is_kept(key) && source.value(key).is_none());
         plan.changes.extend(only_here.map(|key| (key.clone(), None)));
         if may_keep_less != MayKeepLess::AnyValue {
             self.hold_back(&mut plan, source, may_keep_less);

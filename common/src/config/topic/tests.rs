@@ -19,7 +19,7 @@ fn every_default_fits_its_definition_and_agrees_with_its_broker_key() {
         assert!(def.documentation.len() > 20, "{}", def.name);
     }
     assert!(TOPIC_CONFIGS.is_sorted_by_key(|def| def.name));
-    assert_eq!(TOPIC_CONFIGS.len(), 39);
+    assert_eq!(TOPIC_CONFIGS.len(), 40);
 }
 
 #[test]
@@ -73,6 +73,28 @@ fn units_of_time_are_converted_and_the_finer_one_wins() {
 }
 
 #[test]
+fn the_smaller_of_the_local_and_the_total_retention_counts() {
+    for (local, total, expected) in [
+        ("-2", "50", 50),
+        ("-2", "-1", -1),
+        ("10", "50", 10),
+        ("90", "50", 50),
+        ("-1", "50", 50),
+        ("10", "-1", 10),
+    ] {
+        let (file, keys) = (
+            Properties::new(),
+            ["local.retention.ms", "retention.ms", "local.retention.bytes", "retention.bytes"],
+        );
+        let topic = values(&Vec::from_iter(keys.into_iter().zip([local, total, local, total])));
+        let sources = TopicConfigSources { topic: Some(&topic), broker: None, cluster: None, file: &file };
+        assert_eq!(validate_topic_configs(&sources), Ok(()));
+        let config = TopicConfig::resolve(&sources);
+        assert_eq!((config.local_retention_ms, config.local_retention_bytes), (expected, expected));
+    }
+}
+
+#[test]
 fn a_stored_value_that_does_not_fit_counts_as_not_set() {
     let file = Properties::new();
     let topic = values(&[("retention.ms", "soon"), ("cleanup.policy", "compact,delete")]);
@@ -95,7 +117,7 @@ fn clients_cannot_set_what_is_unknown_unsupported_or_ours() {
         "Invalid value 1000 for configuration segment.bytes: allowed is an integer of at least 1048576"
     );
     assert!(message("compression.type", "brotli").contains("allowed is one of"));
-    assert!(message("remote.storage.enable", "true").contains("not yet supported"));
+    assert!(message("remote.log.delete.on.disable", "true").contains("not yet supported"));
     assert!(message("mirror.name", "m").contains("adding the topic to a mirror"));
     assert!(message("min.insync.replicas", "0").contains("at least 1"));
     assert_eq!(validate_topic_config("internal.segment.bytes", "100"), Ok(()));

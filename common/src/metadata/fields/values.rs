@@ -68,8 +68,10 @@ ids!(
     LeaderEpoch,
     MetadataOffset,
     Offset,
+    OwnerId,
     PartitionEpoch,
     ProducerId,
+    RunId,
     Term,
     TopicId,
 );

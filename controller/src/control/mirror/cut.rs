@@ -3,6 +3,7 @@
 use common::ids::*;
 use common::metadata::image::{PartitionImage, TopicImage};
 use common::metadata::record::{CutKind, LeaderRecoveryState, PartitionChange, TopicMirror};
+use common::metadata::tier::Mark;
 use common::metadata::{MetadataImage, MetadataRecord};
 use protocol::error_code::ErrorCode;
 
@@ -10,6 +11,7 @@ use super::is_released;
 use super::synchronous::refusals::require_held_only_for_source;
 use crate::control::partition::led_partition;
 use crate::control::result::{ControlError, refuse};
+use crate::control::tier::partition::after_cut;
 
 /// An epoch that lies further ahead is a source that lies (rules.md#byte-identical).
 pub const MAX_EPOCH_JUMP: i32 = 1_000_000;
@@ -31,6 +33,8 @@ pub struct CutRequest {
     pub source_cut_id: Option<CutId>,
     /// LOSS: the leader's log end.
     pub log_end: Option<Offset>,
+    /// The last batch below the offset. A cut inside the ranges of a tier needs it, and other cuts ignore it.
+    pub mark: Option<Mark>,
 }
 
 /// The record of a cut, if the sender may make it.
@@ -88,6 +92,7 @@ pub fn cut(
         directory: request.directory,
         log_end: request.log_end,
     }];
+    records.extend(after_cut(image, request.id, request.kind, request.offset, request.mark)?);
     if let (CutKind::Preparing | CutKind::Source, Some(association), Some(cut_id)) =
         (request.kind, association, request.source_cut_id)
     {

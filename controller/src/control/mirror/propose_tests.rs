@@ -39,6 +39,7 @@ fn cut_request(
         only_release: false,
         source_cut_id: None,
         log_end: (kind == CutKind::Loss).then_some(Offset(offset + 5)),
+        mark: None,
     }
 }
 

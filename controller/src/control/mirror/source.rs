@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use common::config::mirror::topics::{StandingPatterns, replication_factor};
+use common::config::tiering::belongs_to_site;
 use common::ids::*;
 use common::metadata::image::TopicImage;
 use common::metadata::record::ConfigResourceType;
@@ -19,7 +20,7 @@ use crate::control::settings::ControlSettings;
 use crate::control::topic::{
     MAX_PARTITIONS_PER_REQUEST, Randomness, check_source_id, topic_config, topic_records, validate_topic_name,
 };
-use crate::control::{config, producer_id};
+use crate::control::{config, producer_id, tier};
 
 /// Records, and a remark for the broker's log where something was left out.
 pub type Outcome = Result<(Vec<MetadataRecord>, Option<String>), ControlError>;
@@ -196,7 +197,9 @@ pub fn create(
         only_active: true,
     };
     let replicas = place(image, spec, random.placement())?;
-    let (configs, remark) = usable_configs(&request.configs);
+    let (mut configs, remark) = usable_configs(&request.configs);
+    tier::configs::complete(image, settings, &request.name, &mut configs);
+    let configs = Vec::from_iter(configs);
     let name: Arc<str> = request.name.as_str().into();
     let mut records = topic_records(image, (request.topic_id, true), &name, replicas, &configs);
     records.push(topic_config(&name, MIRROR_NAME_CONFIG, Some(&mirror)));
@@ -204,13 +207,13 @@ pub fn create(
     Ok((records, remark))
 }
 
-/// One bad key never blocks the rest.
-fn usable_configs(configs: &BTreeMap<String, String>) -> (Vec<(String, String)>, Option<String>) {
-    let mut usable = Vec::new();
+/// One bad key never blocks the rest. Brokers of older releases still propose the keys of a site.
+fn usable_configs(configs: &BTreeMap<String, String>) -> (BTreeMap<String, String>, Option<String>) {
+    let mut usable = BTreeMap::new();
     let mut left_out = Vec::new();
-    for (key, value) in configs {
+    for (key, value) in configs.iter().filter(|(key, _)| !belongs_to_site(key)) {
         match config::validate_topic(key, value) {
-            Ok(()) => usable.push((key.clone(), value.clone())),
+            Ok(()) => usable.extend([(key.clone(), value.clone())]),
             Err(error) => left_out.push(error.message),
         }
     }
@@ -269,10 +272,10 @@ pub fn sync_configs(
     let (usable, remark) = usable_configs(set);
     let mut records: Vec<MetadataRecord> = usable
         .iter()
-        .filter(|(key, value)| value_of(key) != Some(value))
+        .filter(|(key, value)| value_of(key) != Some(*value))
         .map(|(key, value)| topic_config(&topic.name, key, Some(value)))
         .collect();
-    for key in unset {
+    for key in unset.iter().filter(|key| !belongs_to_site(key)) {
         if key != MIRROR_NAME_CONFIG && value_of(key).is_some() && !set.contains_key(key) {
             records.push(topic_config(&topic.name, key, None));
         }

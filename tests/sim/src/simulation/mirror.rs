@@ -273,6 +273,7 @@ impl World {
                     only_release: false,
                     source_cut_id,
                     log_end: None,
+                    mark: None,
                 };
                 self.propose_mirror(node, partition, token, Proposal::Cut(request));
             }

@@ -183,6 +183,7 @@ impl World {
             only_release: false,
             source_cut_id: None,
             log_end: Some(log_end),
+            mark: None,
         };
         self.propose(node, partition, None, Proposal::Cut(request));
     }

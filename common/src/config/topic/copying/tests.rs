@@ -57,6 +57,15 @@ fn a_new_copy_takes_the_values_in_force_where_they_differ() {
 }
 
 #[test]
+fn the_keys_of_the_tier_are_neither_copied_nor_removed_nor_compared() {
+    let source =
+        described("remote.storage.enable=true local.retention.ms=1 remote.log.copy.disable=true", broker(""));
+    let own = "local.retention.bytes=5 local.retention.ms=7";
+    assert_eq!(outcome(&source, "", &[broker("")], AnyValue), "");
+    assert_eq!(outcome(&source, own, &[broker("")], OwnValues), own);
+}
+
+#[test]
 fn a_default_of_the_source_never_makes_an_existing_copy_keep_less() {
     for (own, defaults, here, expected) in [
         ("", "log.retention.hours=720", "", "retention.ms=2592000000"),

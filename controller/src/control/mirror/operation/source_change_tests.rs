@@ -30,6 +30,7 @@ fn make_cut(image: &mut MetadataImage, name: &str, kind: CutKind) {
         only_release: false,
         source_cut_id: None,
         log_end: None,
+        mark: None,
     };
     let records = cut(image, LEADER, &request).unwrap();
     replay(image, records);

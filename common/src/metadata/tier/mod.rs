@@ -1,0 +1,142 @@
+//! PURE: which objects of the bucket form a log, who owns them, and which restore points are listed (ADR 103).
+
+mod owners;
+mod partition;
+mod proposal;
+mod restore;
+
+use std::sync::Arc;
+
+use crate::ids::*;
+
+use super::delta::MetadataDelta;
+use super::image::{MetadataImage, TopicImage};
+use super::record::{CutKind, MetadataRecord};
+
+pub use owners::{EarlierOwner, Owner, RemoteStore, RestorePoint};
+pub use partition::{Mark, OpenRun, PartitionTier, RemoteRange, Run};
+pub use proposal::{Adoption, MendCommit, NewPoint, TierChange, TierProposal};
+pub use restore::{RestoredPartition, TopicRestore};
+
+/// The first level of `kagami.metadata.version` that has tiered logs.
+pub const TIER_LEVEL: i16 = 4;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Tiers {
+    /// An entry begins with the first proposal of a leader, and stays until the topic is deleted.
+    pub partitions: imbl::OrdMap<TopicIdPartition, Arc<PartitionTier>>,
+    /// Partitions that have lost `compact`: their replicas may differ below this offset. `None`: the leader has not
+    /// told the offset yet.
+    pub cleaned_below: imbl::OrdMap<TopicIdPartition, Option<Offset>>,
+    /// The highest number that a run has got.
+    pub last_run: Option<RunId>,
+    /// The only owner under which this cluster uploads.
+    pub owner: Option<Owner>,
+    /// Oldest first.
+    pub earlier_owners: imbl::Vector<EarlierOwner>,
+    pub store: Option<RemoteStore>,
+    /// Oldest first.
+    pub points: imbl::Vector<RestorePoint>,
+}
+
+impl MetadataImage {
+    /// `None`: the log is an ordinary one, and its replicas keep the log start themselves.
+    pub fn tier(&self, id: TopicIdPartition) -> Option<&Arc<PartitionTier>> {
+        self.tiers.partitions.get(&id)
+    }
+
+    pub(super) fn set_tier(
+        &mut self,
+        id: TopicIdPartition,
+        tier: &Arc<PartitionTier>,
+        delta: &mut MetadataDelta,
+    ) -> Result<(), String> {
+        self.partition(id).ok_or_else(|| format!("no partition {id}"))?;
+        let newest = tier.open_run.iter().chain(&tier.mend_run).map(|open| open.run.number).max();
+        self.tiers.last_run = self.tiers.last_run.max(newest);
+        self.tiers.partitions.insert(id, tier.clone());
+        delta.tiers.insert(id);
+        Ok(())
+    }
+
+    pub(super) fn change_tier(
+        &mut self,
+        id: TopicIdPartition,
+        delta: &mut MetadataDelta,
+        change: impl FnOnce(&mut PartitionTier) -> Result<(), String>,
+    ) -> Result<(), String> {
+        let tier = self.tiers.partitions.get_mut(&id).ok_or_else(|| format!("partition {id} has no tier"))?;
+        delta.tiers.insert(id);
+        change(Arc::make_mut(tier))
+    }
+
+    pub(super) fn set_cleaned_below(
+        &mut self,
+        id: TopicIdPartition,
+        offset: Option<Offset>,
+        delta: &mut MetadataDelta,
+    ) -> Result<(), String> {
+        self.partition(id).ok_or_else(|| format!("no partition {id}"))?;
+        self.tiers.cleaned_below.insert(id, offset);
+        delta.tiers.insert(id);
+        Ok(())
+    }
+}
+
+impl Tiers {
+    /// Whether the replicas are known to hold equal batches from this offset on.
+    pub fn is_uncleaned_from(&self, id: TopicIdPartition, start: Offset) -> bool {
+        self.cleaned_below.get(&id).is_none_or(|end| end.is_some_and(|end| end <= start))
+    }
+
+    pub(super) fn cut(
+        &mut self,
+        id: TopicIdPartition,
+        kind: CutKind,
+        offset: Offset,
+        delta: &mut MetadataDelta,
+    ) {
+        if let Some(tier) = self.partitions.get_mut(&id) {
+            Arc::make_mut(tier).cut(kind, offset);
+            delta.tiers.insert(id);
+        }
+        if let Some(Some(end)) = self.cleaned_below.get_mut(&id).filter(|_| kind != CutKind::Loss) {
+            *end = offset.min(*end);
+            delta.tiers.insert(id);
+        }
+    }
+
+    /// A topic id that comes back begins without a tier.
+    pub(super) fn forget_topic(&mut self, topic: &TopicImage, delta: &mut MetadataDelta) {
+        for partition in 0..topic.partitions.len() as i32 {
+            let id = TopicIdPartition::new(topic.id, partition);
+            self.cleaned_below.remove(&id);
+            delta.tiers.extend(self.partitions.remove(&id).map(|_| id));
+        }
+    }
+
+    /// The owners come first, because the replay of an owner closes runs and ends adoptions.
+    pub(super) fn restate(&self, out: &mut impl Extend<MetadataRecord>) {
+        let Tiers { partitions, cleaned_below, last_run, owner, earlier_owners, store, points } = self;
+        let owners = earlier_owners.iter().map(|earlier| &earlier.owner).chain(owner);
+        out.extend(owners.map(|owner| MetadataRecord::RemoteOwner { owner: owner.clone() }));
+        out.extend(earlier_owners.iter().filter_map(|EarlierOwner { owner, adopted_ms }| {
+            Some(MetadataRecord::AdoptedOwner { owner: owner.clone(), adopted_ms: (*adopted_ms)? })
+        }));
+        out.extend(store.clone().map(|store| MetadataRecord::RemoteStore { store }));
+        out.extend(
+            points.iter().map(|point| MetadataRecord::RestorePoint { point: point.clone(), dropped: 0 }),
+        );
+        out.extend(last_run.map(|number| MetadataRecord::LastRun { number }));
+        out.extend(partitions.iter().map(|(id, tier)| MetadataRecord::PartitionTier {
+            topic_id: id.topic_id,
+            partition: id.partition,
+            tier: tier.clone(),
+        }));
+        out.extend(cleaned_below.iter().map(|(id, offset)| MetadataRecord::CleanedBelow {
+            topic_id: id.topic_id,
+            partition: id.partition,
+            offset: *offset,
+        }));
+    }
+}

@@ -1,0 +1,64 @@
+//! PURE: what the controller needs of a restore point to bring a topic back.
+
+use crate::ids::*;
+use crate::metadata::fields::fields;
+use crate::metadata::image::{ConfigMap, MetadataImage, TopicImage};
+use crate::metadata::record::ConfigResourceType;
+
+use super::{Mark, PartitionTier};
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct TopicRestore {
+    pub point: MetadataOffset,
+    /// The sender draws the new id, so that the controller recognises a repeated call.
+    pub topic_id: TopicId,
+    pub name: String,
+    pub replication_factor: i16,
+    /// As in the point. The controller lifts the retention, and leaves the mirror out.
+    pub configs: ConfigMap,
+    pub partitions: Vec<RestoredPartition>,
+}
+
+fields!(TopicRestore { point, topic_id, name, replication_factor, configs, partitions });
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct RestoredPartition {
+    /// As in the point.
+    pub leader_epoch: LeaderEpoch,
+    /// `None`: nothing was uploaded, so the partition comes back empty.
+    pub tier: Option<PartitionTier>,
+}
+
+fields!(RestoredPartition { leader_epoch, tier });
+
+impl TopicRestore {
+    /// All that the point has of a topic. `snapshot` is the point's metadata, and `topic` one of its topics.
+    pub fn of(snapshot: &MetadataImage, topic: &TopicImage, name: &str, topic_id: TopicId) -> TopicRestore {
+        let partitions = (0..).zip(&topic.partitions).map(|(partition, image)| RestoredPartition {
+            leader_epoch: image.registration.leader_epoch,
+            tier: snapshot.tier(TopicIdPartition::new(topic.id, partition)).map(|tier| (**tier).clone()),
+        });
+        let replicas = topic.partitions.front().map_or(1, |first| {
+            first.registration.replicas.len().saturating_sub(first.registration.adding_replicas.len())
+        });
+        let configs = snapshot.config(ConfigResourceType::Topic, &topic.name);
+        TopicRestore {
+            point: snapshot.offset,
+            topic_id,
+            name: name.to_owned(),
+            replication_factor: i16::try_from(replicas).unwrap_or(i16::MAX),
+            configs: configs.map(|configs| (**configs).clone()).unwrap_or_default(),
+            partitions: partitions.collect(),
+        }
+    }
+}
+
+impl RestoredPartition {
+    /// For `--before`: ends the partition after this batch. `None`: no batch is old enough.
+    pub fn end_after(&mut self, last: Option<Mark>) {
+        let Some(tier) = &mut self.tier else { return };
+        let end = last.map_or(tier.log_start, |last| Offset(last.last_offset.0.saturating_add(1)));
+        tier.shorten(end.max(tier.log_start));
+        tier.mark = last.filter(|_| tier.has_ranges());
+    }
+}

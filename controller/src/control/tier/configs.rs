@@ -1,0 +1,155 @@
+//! Which topics may be tiered, and what a change of their cleanup policy means for the tier.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use common::config::tiering::{REMOTE_COPY_DISABLE, REMOTE_STORAGE_ENABLE, SYSTEM_ENABLE, UPLOAD_DEADLINE};
+use common::config::{TopicConfig, TopicConfigSources};
+use common::ids::TopicIdPartition;
+use common::metadata::image::{ConfigMap, TopicImage};
+use common::metadata::record::{ConfigResource, ConfigResourceType};
+use common::metadata::tier::TIER_LEVEL;
+use common::metadata::{MetadataImage, MetadataRecord};
+use common::mirror_state::MIRROR_STATE_TOPIC;
+use common::names::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_TOPIC};
+use protocol::error_code::ErrorCode;
+
+use super::needs_level;
+use crate::control::result::{ControlError, refuse};
+use crate::control::settings::ControlSettings;
+
+pub(super) fn is_internal(topic: &str) -> bool {
+    [OFFSETS_TOPIC, TRANSACTION_TOPIC, SHARE_STATE_TOPIC, MIRROR_STATE_TOPIC].contains(&topic)
+}
+
+/// As far as a controller knows: it does not see the files of the brokers.
+pub(super) fn in_force(image: &MetadataImage, settings: &ControlSettings, topic: &str) -> TopicConfig {
+    resolve(image, settings, image.config(ConfigResourceType::Topic, topic).map(Arc::as_ref))
+}
+
+fn resolve(image: &MetadataImage, settings: &ControlSettings, own: Option<&ConfigMap>) -> TopicConfig {
+    let cluster = image.config(ConfigResourceType::Broker, "").map(Arc::as_ref);
+    TopicConfig::resolve(&TopicConfigSources {
+        topic: own,
+        broker: None,
+        cluster,
+        file: &settings.properties,
+    })
+}
+
+fn is_true(configs: &ConfigMap, key: &str) -> bool {
+    configs.get(key).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+}
+
+/// A config that programs without tiered logs refuse.
+fn key_of_the_tier(configs: &ConfigMap) -> Option<&'static str> {
+    let set = [REMOTE_STORAGE_ENABLE, REMOTE_COPY_DISABLE].into_iter().find(|key| is_true(configs, key));
+    set.or(configs.contains_key(UPLOAD_DEADLINE).then_some(UPLOAD_DEADLINE))
+}
+
+/// Whether a topic's configs keep the cluster from going below the level of tiered logs.
+pub fn any_needs_level(image: &MetadataImage) -> bool {
+    let mut topics = image.configs.iter().filter(|(of, _)| of.resource_type == ConfigResourceType::Topic);
+    topics.any(|(_, configs)| key_of_the_tier(configs).is_some())
+}
+
+fn partitions_of(topic: &TopicImage) -> impl Iterator<Item = TopicIdPartition> {
+    (0..topic.partitions.len() as i32).map(|partition| TopicIdPartition::new(topic.id, partition))
+}
+
+fn has_ranges(image: &MetadataImage, id: TopicIdPartition) -> bool {
+    image.tier(id).is_some_and(|tier| tier.has_ranges())
+}
+
+/// For a client's change. It looks only at what changes, so that a former copy with both `compact` and a tier can
+/// still get other configs.
+pub fn check_change(
+    image: &MetadataImage,
+    settings: &ControlSettings,
+    name: &str,
+    current: &ConfigMap,
+    next: &ConfigMap,
+) -> Result<(), ControlError> {
+    if let Some(key) = key_of_the_tier(next).filter(|_| image.metadata_level() < TIER_LEVEL) {
+        return refuse(ErrorCode::InvalidConfig, needs_level(key, image));
+    }
+    let is_tiered = is_true(next, REMOTE_STORAGE_ENABLE);
+    let begins = is_tiered && !is_true(current, REMOTE_STORAGE_ENABLE);
+    if begins && is_internal(name) {
+        return refuse(ErrorCode::InvalidConfig, format!("Internal topic {name} cannot be tiered."));
+    }
+    if begins && !settings.remote_storage_system_enable {
+        let why = format!(
+            "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log \
+             storage. Set {SYSTEM_ENABLE}=true on all controllers and brokers."
+        );
+        return refuse(ErrorCode::InvalidConfig, why);
+    }
+    let topic = image.topic(name);
+    let is_copy = topic.is_some_and(|topic| topic.mirror.as_ref().is_some_and(|of| !of.removed));
+    let has_objects = || topic.is_some_and(|topic| partitions_of(topic).any(|id| has_ranges(image, id)));
+    let is_compacted = |own: &ConfigMap| resolve(image, settings, Some(own)).compact;
+    if !is_copy && (is_tiered || has_objects()) && is_compacted(next) && (begins || !is_compacted(current)) {
+        let why = format!(
+            "Topic {name} cannot be both compacted and tiered, because compaction does not reach the records in the \
+             bucket. Use cleanup.policy=delete, or a topic without {REMOTE_STORAGE_ENABLE}."
+        );
+        return refuse(ErrorCode::InvalidConfig, why);
+    }
+    Ok(())
+}
+
+/// Applies `log.remote.storage.enable` to a new topic or copy. A value of the client stays.
+pub fn complete(image: &MetadataImage, settings: &ControlSettings, name: &str, configs: &mut ConfigMap) {
+    let may_be_tiered = settings.tier_new_topics
+        && image.metadata_level() >= TIER_LEVEL
+        && !is_internal(name)
+        && !resolve(image, settings, Some(configs)).compact;
+    if may_be_tiered {
+        configs.entry(REMOTE_STORAGE_ENABLE.to_owned()).or_insert_with(|| "true".to_owned());
+    }
+}
+
+/// Notes the partitions that lose `compact` through these records. A log with ranges was never cleaned.
+pub fn after_policy_change(
+    image: &MetadataImage,
+    settings: &ControlSettings,
+    records: &[MetadataRecord],
+) -> Vec<MetadataRecord> {
+    if !settings.remote_storage_system_enable || image.metadata_level() < TIER_LEVEL {
+        return Vec::new();
+    }
+    let is_policy = |resource: &ConfigResource, key: &str| match resource.resource_type {
+        ConfigResourceType::Topic => key == "cleanup.policy",
+        ConfigResourceType::Broker => key == "log.cleanup.policy" && resource.name.is_empty(),
+        _ => false,
+    };
+    let (mut after, mut names) = (image.clone(), BTreeSet::<&Arc<str>>::new());
+    for record in records {
+        let MetadataRecord::Config { resource, key, value } = record else { continue };
+        if !is_policy(resource, key) {
+            continue;
+        }
+        // Only the policy of `after` is read.
+        after.configs.insert(
+            resource.clone(),
+            Arc::new(value.iter().map(|value| (key.clone(), value.clone())).collect()),
+        );
+        match resource.resource_type {
+            ConfigResourceType::Topic => names.extend([&resource.name]),
+            _ => names.extend(image.topics.by_name.keys()),
+        }
+    }
+    let loses_it = |name: &&Arc<str>| {
+        in_force(image, settings, name).compact && !in_force(&after, settings, name).compact
+    };
+    let topics = names.into_iter().filter(loses_it).filter_map(|name| image.topic(name));
+    let cleaned = topics.flat_map(|topic| partitions_of(topic)).filter(|id| !has_ranges(image, *id));
+    cleaned
+        .map(|id| MetadataRecord::CleanedBelow {
+            topic_id: id.topic_id,
+            partition: id.partition,
+            offset: None,
+        })
+        .collect()
+}

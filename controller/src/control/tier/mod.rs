@@ -1,0 +1,84 @@
+//! The rules of tiered logs (ADR 103). Controllers never call the store: brokers read it, and propose what they found.
+
+pub mod configs;
+pub mod owners;
+pub mod partition;
+pub mod points;
+pub mod restore;
+
+use common::metadata::tier::{TIER_LEVEL, TierProposal};
+use common::metadata::{MetadataBatch, MetadataDelta, MetadataImage, MetadataRecord};
+use protocol::error_code::ErrorCode;
+
+use super::broker::{Sender, check_broker_epoch};
+use super::result::{ControlError, ControllerResult, refuse};
+use super::settings::ControlSettings;
+use super::topic::Randomness;
+
+pub type Decided = Result<Vec<MetadataRecord>, ControlError>;
+pub type TierResults = Vec<Result<(), ControlError>>;
+
+/// One atomic batch with a result for each item. Each item sees what the items before it have changed.
+pub fn propose(
+    image: &MetadataImage,
+    settings: &ControlSettings,
+    sender: Sender,
+    proposals: &[TierProposal],
+    wall_ms: i64,
+    random: &mut dyn Randomness,
+) -> Result<ControllerResult<TierResults>, ControlError> {
+    check_broker_epoch(image, sender)?;
+    if image.brokers.get(&sender.broker_id).is_some_and(|broker| broker.fenced) {
+        return refuse(ErrorCode::StaleBrokerEpoch, format!("broker {} is fenced", sender.broker_id));
+    }
+    if image.metadata_level() < TIER_LEVEL {
+        return refuse(ErrorCode::UnsupportedVersion, needs_level("tiered storage", image));
+    }
+    let (mut draft, mut records) = (image.clone(), Vec::new());
+    let decide = |proposal: &TierProposal| -> Result<(), ControlError> {
+        let (new, validate_only) = match proposal {
+            TierProposal::Partition { id, leader_epoch, change } => {
+                (partition::change(&draft, settings, sender.broker_id, *id, *leader_epoch, change)?, false)
+            }
+            TierProposal::DrawOwner => (owners::first_owner(&draft, settings, random), false),
+            TierProposal::ConfirmOwner { owner, url } => (owners::confirm(&draft, *owner, url)?, false),
+            TierProposal::Adopt { adoption, validate_only } => {
+                (owners::adopt(&draft, adoption, wall_ms)?, *validate_only)
+            }
+            TierProposal::ListPoint { point } => (points::list(&draft, point, wall_ms)?, false),
+            TierProposal::RestoreTopic { restore: asked, validate_only } => {
+                (restore::restore_topic(&draft, settings, asked, random)?, *validate_only)
+            }
+        };
+        if !validate_only && !new.is_empty() {
+            records.extend(replay(&mut draft, new)?);
+        }
+        Ok(())
+    };
+    let results = proposals.iter().map(decide).collect();
+    Ok(ControllerResult::new(records, results))
+}
+
+/// Gives the records back. The draft keeps its offset, because all items share one batch.
+fn replay(draft: &mut MetadataImage, records: Vec<MetadataRecord>) -> Decided {
+    let (offset, term) = (draft.offset, draft.term);
+    let batch =
+        MetadataBatch { term, offset: offset.next(), predecessor_term: term, timestamp_ms: 0, records };
+    let applied = draft.apply(&batch, &mut MetadataDelta::default());
+    applied.map_err(|error| ControlError::new(ErrorCode::UnknownServerError, error.to_string()))?;
+    draft.offset = offset;
+    Ok(batch.records)
+}
+
+fn needs_level(what: &str, image: &MetadataImage) -> String {
+    format!(
+        "{what} needs level {TIER_LEVEL} of kagami.metadata.version, and the cluster is at level {}. Upgrade all \
+         nodes, and then raise the level",
+        image.metadata_level()
+    )
+}
+
+/// The sender has decided on older metadata. It waits for the answer's offset, and decides again.
+fn outdated<T>(message: impl Into<String>) -> Result<T, ControlError> {
+    refuse(ErrorCode::InvalidUpdateVersion, message)
+}

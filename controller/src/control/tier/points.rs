@@ -1,0 +1,40 @@
+//! Which restore points are listed.
+
+use common::metadata::tier::{NewPoint, RestorePoint};
+use common::metadata::{History, MetadataImage, MetadataRecord};
+use protocol::error_code::ErrorCode;
+
+use super::{Decided, outdated, owners};
+use crate::control::result::refuse;
+
+/// So a wrong clock cannot drop all points at once.
+const MOST_DROPPED: usize = 2;
+/// Each node keeps the list in memory, and each point holds it again.
+pub const MOST_POINTS: usize = 10_000;
+
+pub fn list(image: &MetadataImage, new: &NewPoint, wall_ms: i64) -> Decided {
+    let NewPoint { owner, offset, term, previous, window_ms } = *new;
+    let (owner, points) = (owners::present(image, owner)?, &image.tiers.points);
+    if points.back().is_some_and(|newest| (newest.offset, newest.term) == (offset, term)) {
+        return Ok(Vec::new());
+    }
+    // A sweep judges by one point, and keeps only the points that its snapshot lists.
+    if points.back().map(|newest| newest.offset) != previous || Some(offset) <= previous {
+        return outdated(format!("the snapshot at {offset} does not list the newest restore point"));
+    }
+    if image.history(offset, term) != History::Shared {
+        return outdated(format!("the snapshot at {offset} has another metadata history"));
+    }
+    // A point from the future would otherwise stay for ever.
+    let is_outside = |point: &&RestorePoint| point.listed_ms.abs_diff(wall_ms) > window_ms.unsigned_abs();
+    let dropped = points.iter().take(MOST_DROPPED).take_while(is_outside).count();
+    if points.len() - dropped >= MOST_POINTS {
+        let why = format!(
+            "at most {MOST_POINTS} restore points are listed. Raise remote.log.restore.interval.ms, or lower \
+             remote.log.restore.window.ms"
+        );
+        return refuse(ErrorCode::PolicyViolation, why);
+    }
+    let point = RestorePoint { owner: owner.clone(), offset, term, listed_ms: wall_ms };
+    Ok(vec![MetadataRecord::RestorePoint { point, dropped: dropped as u8 }])
+}
