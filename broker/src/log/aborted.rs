@@ -17,9 +17,12 @@ impl Log {
         upper: Offset,
     ) -> Result<Vec<AbortedTransaction>, ReadError> {
         let Some(evicted) = self.evicted_from(from) else { return Ok(self.aborted_on_disk(from, upper)?) };
-        let mut aborted = self.remote()?.aborted(evicted.start..upper, evicted.end)?;
+        // If older records were added below this log, only the objects know where their transactions begin.
+        let markers_below = self.tier.map_or(evicted.end, |tier| tier.remote_end.max(evicted.end));
+        let mut aborted = self.remote()?.aborted(evicted.start..upper, markers_below)?;
         if !aborted.is_complete {
-            aborted.found.extend(self.aborted_on_disk(from, upper)?);
+            let on_disk = self.aborted_on_disk(from, upper)?.into_iter();
+            aborted.found.extend(on_disk.filter(|later| later.last_offset >= markers_below));
         }
         Ok(aborted.found)
     }

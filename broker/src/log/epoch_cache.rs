@@ -152,6 +152,21 @@ impl EpochCache {
         }
     }
 
+    /// Adds the epochs of `older` that begin below the oldest epoch here and below `end`.
+    pub fn prepend(&mut self, older: &[(LeaderEpoch, Offset)], end: Offset) {
+        let first = self.entries.first().copied();
+        let is_older = |(epoch, start): &(LeaderEpoch, Offset)| {
+            *start < end && first.is_none_or(|first| *epoch <= first.0 && *start < first.1)
+        };
+        if !older.iter().any(is_older) {
+            return;
+        }
+        let own = std::mem::take(&mut self.entries);
+        for (epoch, start) in older.iter().copied().filter(is_older).chain(own) {
+            self.assign(epoch, start);
+        }
+    }
+
     pub fn clear(&mut self) {
         self.dirty |= !self.entries.is_empty();
         self.entries.clear();

@@ -27,6 +27,9 @@ pub enum LogError {
     /// would prove nothing, so the log stays refused until the broker is restarted.
     #[error("{}: the log failed earlier and is offline", path.display())]
     Offline { path: PathBuf },
+    /// Nothing has changed. The replica has to attach instead.
+    #[error("{}: the log cannot end at offset {offset} without the object store", path.display())]
+    MustAttach { path: PathBuf, offset: Offset },
 }
 
 impl LogError {

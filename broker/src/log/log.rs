@@ -19,6 +19,8 @@ use super::producer_state::{ActiveProducer, ProducerEntry, ProducerState};
 use super::remote::RemoteLog;
 use super::segment::Segment;
 use super::segment::recent_batches::RecentBatches;
+use super::tiered::Tier;
+use super::truncation::marks::BatchMark;
 
 /// What the log manager's checkpoints say of a log before it is opened.
 #[derive(Clone, Copy, Debug)]
@@ -45,6 +47,9 @@ pub struct Log {
     pub(super) log_start: i64,
     /// The segments below this offset are gone on purpose, because the remote tier has their batches. 0 in most logs.
     pub(super) evicted_end: i64,
+    /// The last batch below `evicted_end`, if that is known.
+    pub(super) evicted_mark: Option<BatchMark>,
+    pub(super) tier: Option<Tier>,
     pub(super) remote: Option<Arc<dyn RemoteLog>>,
     /// Where the log began before refills. Other replicas may still begin there.
     pub(super) undone_starts: Vec<i64>,

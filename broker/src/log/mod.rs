@@ -13,6 +13,7 @@
 //! - `batch`: what is inside a batch, and whether a client may send it.
 //! - `truncation`: where two logs differ, and how records are saved and removed.
 //! - `damage`: how lost or rotten batches are found and replaced.
+//! - `tiered`: how a log uploads, evicts and attaches.
 //! - `cleaner`: compaction.
 //! - `manager`: the [`LogManager`] owns the log directories, opens all logs and does their periodic work.
 
@@ -44,12 +45,13 @@ mod retention;
 mod segment;
 mod shared_log;
 mod take_back;
+mod tiered;
 mod timestamps;
 
 #[cfg(test)]
 mod tests;
 #[cfg(test)]
-pub(crate) use tests::bombs;
+pub(crate) use tests::{bombs, bucket};
 
 pub use append::{AppendInfo, AppendOrigin, LeaderAppend};
 pub(crate) use batch::compression::compress;
@@ -77,6 +79,11 @@ pub use remote::{RemoteAborted, RemoteError, RemoteLog};
 pub use retention::Retention;
 pub use segment::transaction_index::AbortedTransaction;
 pub use shared_log::SharedLog;
+pub use tiered::base::LocalBase;
+pub use tiered::evict::Eviction;
+pub use tiered::standing::Standing;
+pub use tiered::upload::{Upload, UploadError, UploadSource};
+pub use tiered::{Stretch, Tier};
 pub use timestamps::{Effort, SearchBudget, TimeSearch, TimeStep, TimestampedOffset};
 pub use truncation::agreement::{Agreement, AgreementSearch, LogRange, MARKS_AT_ONCE, SearchStep};
 pub use truncation::commits;

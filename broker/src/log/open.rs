@@ -28,6 +28,8 @@ use super::producer_snapshot;
 use super::producer_state::ProducerState;
 use super::segment::recent_batches::RecentBatches;
 use super::segment::{LOG, MAX_RELATIVE, OFFSET_INDEX, Segment, TIME_INDEX, TRANSACTION_INDEX, segment_path};
+use super::tiered::attach::complete_interrupted_attach;
+use super::tiered::base::{LOCAL_START, LocalBase};
 use super::truncation::truncate::{RESTARTING, complete_restart};
 
 /// Extensions of files that an interrupted cleaning or deletion left behind.
@@ -51,7 +53,11 @@ impl Log {
         now_ms: i64,
     ) -> Result<Log, LogError> {
         let directory: Arc<Path> = Arc::from(directory);
-        let found = look_through(&directory)?;
+        let state = match complete_interrupted_attach(&directory)? {
+            Some(base) => OpenState { recovery_point: base.local_start(), ..state },
+            None => state,
+        };
+        let mut found = look_through(&directory)?;
         let state = match found.restarted.map(Offset) {
             // What the checkpoints say is of before.
             Some(start) => OpenState { recovery_point: start, log_start_offset: start, ..state },
@@ -59,6 +65,11 @@ impl Log {
         };
         let manifest = Manifest::read(&directory)?;
         let manifest = manifest.as_ref();
+        let base = LocalBase::read(&directory.join(LOCAL_START))?;
+        let stored_end = base.as_ref().map_or(0, |base| base.local_start().0);
+        let evicted_end = stored_end.max(manifest.map_or(0, |manifest| manifest.evicted_end));
+        let base = base.filter(|_| evicted_end > 0 && stored_end == evicted_end);
+        remove_evicted(&directory, &mut found, evicted_end)?;
         let noted_compacted_end = match read_compacted_end(&directory) {
             Err(LogError::Corrupt { .. }) if manifest.is_some() => 0,
             other => other?,
@@ -80,17 +91,18 @@ impl Log {
         let has_files = !segments.is_empty();
         if segments.is_empty() {
             // A log that never had a batch has no file. If the log had batches, it must not start empty unnoticed.
-            if state.recovery_point > state.log_start_offset && compacted_end != DROPPING {
+            let start = if evicted_end > 0 { Offset(evicted_end) } else { state.log_start_offset };
+            if state.recovery_point > start && compacted_end != DROPPING {
                 return Err(LogError::corrupt(
                     &directory,
                     format!(
                         "no segment is left, although offsets {}..{} were on disk. If no replica has them, stop \
                          the broker and move this folder out of the log directory",
-                        state.log_start_offset, state.recovery_point
+                        start, state.recovery_point
                     ),
                 ));
             }
-            segments.push(Segment::new(directory.clone(), state.log_start_offset.0, now_ms));
+            segments.push(Segment::new(directory.clone(), start.0, now_ms));
         }
         let first = segments[0].base_offset();
         let (mut epochs, mut epochs_damaged) = match EpochCache::load(&directory) {
@@ -104,7 +116,12 @@ impl Log {
                 None => (EpochCache::default(), state.clean_shutdown || state.recovery_point.0 > first),
             },
         };
-        let log_start = log_start(state, manifest, &epochs, first);
+        // For a log that has evicted, only files with a CRC count. The metadata corrects an old start.
+        let noted_start =
+            base.as_ref().map(|base| base.log_start.0).max(manifest.map(|listed| listed.log_start));
+        let log_start = noted_start
+            .filter(|_| evicted_end > 0)
+            .unwrap_or_else(|| log_start(state, manifest, &epochs, first));
         if let Some(manifest) = manifest.filter(|manifest| manifest.log_start == log_start)
             && manifest.epochs_end <= state.recovery_point.0
             && manifest.epochs_crc != epochs_crc(&epochs, log_start..manifest.epochs_end)
@@ -121,7 +138,9 @@ impl Log {
             config,
             segments,
             log_start,
-            evicted_end: 0,
+            evicted_end,
+            evicted_mark: base.as_ref().and_then(|base| base.mark),
+            tier: None,
             remote: None,
             undone_starts: manifest.map(|manifest| manifest.undone_starts.clone()).unwrap_or_default(),
             log_end: first,
@@ -177,7 +196,16 @@ impl Log {
         }
         log.recall_missing(manifest.map_or(&[], |manifest| &manifest.missing));
         log.mend_compacted_end(noted_compacted_end)?;
+        if let Some(base) = &base {
+            log.take_epochs_of(base);
+        }
         log.finish_opening()?;
+        if base.is_none()
+            && log.has_evicted()
+            && let Ok(rebuilt) = log.local_base()
+        {
+            unless_exhausted(log.store_base(&rebuilt))?;
+        }
         if let Some(stale) = manifest.and_then(|manifest| manifest.stale)
             && !log.missed_cleaning().is_some_and(|missed| missed.is_stale && missed.below >= stale.below)
         {
@@ -319,6 +347,19 @@ fn log_start(state: OpenState, manifest: Option<&Manifest>, epochs: &EpochCache,
     let is_gap = first_segment.saturating_sub(start) > MAX_RELATIVE / 2
         && !manifest.is_some_and(|manifest| manifest.knows_records_below(first_segment));
     if is_gap { first_segment } else { start }
+}
+
+/// What an interrupted eviction has left.
+fn remove_evicted(directory: &Arc<Path>, found: &mut Found, evicted_end: i64) -> Result<(), LogError> {
+    while let Some(first) = found.segments.first().copied().filter(|first| *first < evicted_end) {
+        Segment::new(directory.clone(), first, 0).delete()?;
+        found.segments.remove(&first);
+    }
+    while let Some(first) = found.snapshots.first().copied().filter(|first| *first < evicted_end) {
+        producer_snapshot::remove(directory, Offset(first))?;
+        found.snapshots.remove(&first);
+    }
+    Ok(())
 }
 
 /// Whether the batches are as the manifest lists them, and an index is not.

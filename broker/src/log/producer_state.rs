@@ -4,10 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use common::ids::{Offset, ProducerEpoch, ProducerId};
-use protocol::record_batch::{BatchHeader, NO_SEQUENCE, increment_sequence};
+use protocol::record_batch::{BatchError, BatchHeader, NO_SEQUENCE, batches, increment_sequence};
 
 use super::append::AppendOrigin;
 use super::error::AppendError;
+use super::segment::scanner::control_content;
 use super::segment::transaction_index::AbortedTransaction;
 
 /// Kafka remembers five batches a producer, since five may be in flight at once.
@@ -293,6 +294,23 @@ impl ProducerState {
                 None
             }
         }
+    }
+
+    /// Takes up the batches of `records` that end above `end_offset` and at or below `end`. Then the state is that at
+    /// `end`. Returns the transactions that their markers abort.
+    pub fn replay(&mut self, records: &[u8], end: Offset) -> Result<Vec<AbortedTransaction>, BatchError> {
+        let (offsets, mut aborted) = (self.end_offset.0..end.0, Vec::new());
+        for batch in batches(records) {
+            let batch = batch?;
+            if offsets.contains(&batch.header.last_offset())
+                && let Some(batch) = ProducerBatch::of(&batch.header, control_content(&batch)?)
+            {
+                aborted.extend(self.apply(&batch));
+            }
+        }
+        self.end_offset = end;
+        self.unreplicated.clear();
+        Ok(aborted)
     }
 
     /// Before batches of these producers are applied.

@@ -21,6 +21,7 @@ use super::manager::partition_metadata::PartitionMetadata;
 use super::producer_snapshot;
 use super::producer_state::ProducerState;
 use super::segment::Segment;
+use super::tiered::base::{LOCAL_START, LocalBase};
 use super::truncation::cut_checkpoint::CutCheckpoint;
 
 pub use super::cleaner::proof::clean;
@@ -64,6 +65,13 @@ pub fn rewrite_manifest(lines: &str) -> Result<bool, LogError> {
     let decode = |text: String| Manifest::decode(Path::new(MANIFEST), &text);
     let manifest = decode(checkpoint::with_crc(lines))?;
     Ok(decode(manifest.encode()).is_ok_and(|again| again == manifest))
+}
+
+/// The same for the base of a log that has evicted.
+pub fn rewrite_local_base(lines: &str) -> Result<bool, LogError> {
+    let decode = |text: String| LocalBase::decode(Path::new(LOCAL_START), &text);
+    let base = decode(checkpoint::with_crc(lines))?;
+    Ok(decode(base.encode()).is_ok_and(|again| again == base))
 }
 
 pub fn read_lost_end(log_directory: &Path) -> Result<(), LogError> {

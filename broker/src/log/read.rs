@@ -47,6 +47,17 @@ impl LogSlice {
         self.read_with(|file, bytes, position| disk::read_at(file, path, bytes, position))
     }
 
+    /// `bytes` has the slice's length.
+    pub(super) fn read_into(&self, path: &Path, bytes: &mut [u8]) -> Result<(), LogError> {
+        match &self.place {
+            SlicePlace::File { file, position } => disk::read_at(file, path, bytes, *position),
+            SlicePlace::Memory(own) => {
+                bytes.copy_from_slice(own);
+                Ok(())
+            }
+        }
+    }
+
     fn read_with<E>(&self, read: impl FnOnce(&File, &mut [u8], u64) -> Result<(), E>) -> Result<Bytes, E> {
         match &self.place {
             SlicePlace::Memory(bytes) => Ok(bytes.clone()),

@@ -22,6 +22,9 @@ pub struct Retention {
 }
 
 impl Retention {
+    /// Keeps no batch.
+    pub const NOTHING: Retention = Retention { ms: None, bytes: Some(0) };
+
     /// A negative value means no limit.
     pub fn new(deletes: bool, ms: i64, bytes: i64) -> Retention {
         let bytes = u64::try_from(bytes).ok().filter(|_| deletes);
@@ -104,8 +107,11 @@ impl Log {
     }
 
     /// Deletes what the topic's retention gives up, oldest first and never above the high watermark.
-    /// Returns the number of segments that went.
+    /// Returns the number of segments that went. A tiered log only deletes below its log start (`retention_start`).
     pub fn delete_old_segments(&mut self, now_ms: i64, high_watermark: Offset) -> Result<usize, LogError> {
+        if self.is_tiered() {
+            return self.delete_segments_below_start(now_ms);
+        }
         self.check_online()?;
         let count = self.deletable(now_ms, high_watermark.0)?;
         self.delete_segments(count, now_ms)
@@ -184,6 +190,14 @@ impl Log {
         }
         let start = self.segments[count].base_offset();
         self.increase_log_start_offset(Offset(start));
+        self.leave_base_behind()?;
+        self.remove_first(count)?;
+        Ok(count)
+    }
+
+    /// The manifest says already why these segments go.
+    pub(super) fn remove_first(&mut self, count: usize) -> Result<(), LogError> {
+        let start = self.segments[count].base_offset();
         for segment in self.segments.drain(..count) {
             segment.delete()?;
         }
@@ -194,7 +208,7 @@ impl Log {
         for offset in self.snapshots.drain(..below) {
             producer_snapshot::remove(&self.directory, offset)?;
         }
-        Ok(count)
+        Ok(())
     }
 }
 

@@ -345,8 +345,9 @@ impl Partition {
         Lacks {
             missing: log.first_missing_range(),
             mending: Mending::Committed,
-            older: older.filter(|older| !older.is_empty() && !has_expired),
-            is_stale: inner.missed_cleaning(&log).is_some_and(|missed| missed.is_stale),
+            // A refill would give a tiered log another start or another history than its objects.
+            older: older.filter(|older| !older.is_empty() && !has_expired && !log.is_tiered()),
+            is_stale: !log.has_ranges() && inner.missed_cleaning(&log).is_some_and(|missed| missed.is_stale),
         }
     }
 }

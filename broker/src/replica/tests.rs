@@ -4,6 +4,7 @@ mod apis;
 pub(crate) mod cluster;
 mod copied_transactions;
 mod cuts;
+mod evicted;
 mod fetching;
 mod holds;
 mod holes;

@@ -78,7 +78,7 @@ impl Pass<'_> {
             (self.checkpoint)()?;
             let mut log = self.log.maintain();
             // After a cut, other records get these offsets.
-            if log.truncations() != source.truncations() {
+            if log.truncations() != source.truncations() || log.has_ranges() {
                 return Err(PassError::Aborted);
             }
             log.note_compacted(relied_on)?;

@@ -123,7 +123,7 @@ impl Log {
         self.truncations
     }
 
-    /// What may be cleaned now. None: nothing is closed yet, or records are missing.
+    /// What may be cleaned now. None: nothing is closed yet, records are missing, or the log has objects.
     pub(crate) fn cleanable(
         &mut self,
         high_watermark: Offset,
@@ -131,7 +131,7 @@ impl Log {
     ) -> Result<Option<Cleanable>, LogError> {
         self.check_online()?;
         // A tombstone or a marker must stay while the records that it ends may come back.
-        if self.segments.len() < 2 || self.hole().is_some() {
+        if self.segments.len() < 2 || self.hole().is_some() || self.has_ranges() {
             return Ok(None);
         }
         let stable = self.last_stable_offset(high_watermark).0;
@@ -215,6 +215,7 @@ impl Log {
         let start = self.segment_for(first.base_offset);
         let end = start + group.len();
         let unchanged = self.truncations == source.truncations
+            && !self.has_ranges()
             && end < self.segments.len()
             && self.segments[start..end].iter().zip(group).all(|(segment, view)| is_same(segment, view));
         if !unchanged {

@@ -21,6 +21,8 @@ pub(in crate::log) const MANIFEST: &str = "log-manifest";
 pub(in crate::log) struct Manifest {
     pub topic: Option<PartitionMetadata>,
     pub log_start: i64,
+    /// 0: the log has not evicted.
+    pub evicted_end: i64,
     pub undone_starts: Vec<i64>,
     pub applied_cut: Option<CutId>,
     pub doubts_cuts: bool,
@@ -76,6 +78,7 @@ impl Manifest {
                 self.topic = Some(PartitionMetadata { topic_id: TopicId::parse(id)?, topic_record });
             }
             ["start", start] => self.log_start = offset(start)?,
+            ["evicted", end] => self.evicted_end = offset(end)?,
             ["undone", start] => self.undone_starts.push(offset(start)?),
             ["cut", id] => self.applied_cut = Some(CutId(id.parse().ok()?)),
             ["doubts-cuts"] => self.doubts_cuts = true,
@@ -108,6 +111,9 @@ impl Manifest {
         // Writing to a String cannot fail.
         if let Some(PartitionMetadata { topic_id, topic_record }) = self.topic {
             let _ = writeln!(text, "topic {topic_id} {topic_record}");
+        }
+        if self.evicted_end > 0 {
+            let _ = writeln!(text, "evicted {}", self.evicted_end);
         }
         if self.doubts_cuts {
             text.push_str("doubts-cuts\n");

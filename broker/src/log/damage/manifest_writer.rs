@@ -177,6 +177,7 @@ impl Log {
                 .map(|topic_record| PartitionMetadata { topic_id: self.topic_id, topic_record }),
             log_start: self.log_start,
             applied_cut: self.applied_cut,
+            evicted_end: self.evicted_end,
             undone_starts: self.undone_starts.clone(),
             doubts_cuts: self.doubts_cuts,
             stale: self.missed_cleaning().filter(|missed| missed.is_stale),

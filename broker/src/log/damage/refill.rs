@@ -150,9 +150,10 @@ impl Log {
 
 impl Refill {
     pub fn begin(old: &Arc<SharedLog>, plan: RefillPlan, now_ms: i64) -> Result<Refill, RefillError> {
-        let (config, truncations, size_bytes) = {
+        let (config, truncations, size_bytes, base) = {
             let log = old.read();
-            (log.config().clone(), log.truncations(), log.size_bytes())
+            let base = log.has_evicted().then(|| log.local_base()).transpose()?;
+            (log.config().clone(), log.truncations(), log.size_bytes(), base)
         };
         let (id, directory, topic_record) = (old.id(), old.directory(), old.topic_record());
         // A donor's offsets are not trusted, and the sum of all promises must not overflow.
@@ -167,7 +168,10 @@ impl Refill {
         let log = PartitionMetadata { topic_id: id.topic_id, topic_record }
             .write(&folder)
             .and_then(|()| Log::open(&folder, id.topic_id, config, state, now_ms))
+            // Evicted batches are not copied again.
+            .and_then(|mut log| base.as_ref().map_or(Ok(()), |base| log.attach(base)).map(|()| log))
             .inspect_err(|_| drop(fs::remove_dir_all(&folder)))?;
+        let next = log.log_end_offset();
         let new = SharedLog::new(id, old.topic().clone(), topic_record, directory.clone(), log, plan.start);
         // With so long a name, a start cannot complete a swap that a crash has interrupted.
         let has_long_name = !is_movable(old.topic(), id.partition);
@@ -180,7 +184,7 @@ impl Refill {
             folder,
             truncations,
             donated_end: plan.donated_end,
-            next: plan.start,
+            next,
             old_folder,
             mending: plan.mending,
             given_up: Vec::new(),
@@ -315,7 +319,11 @@ impl Refill {
         missed: Option<MissedCleaning>,
     ) -> Result<Arc<SharedLog>, RefillError> {
         logs.replace(&self.old, &self.new, self.old_folder, |new, old| {
-            new.increase_log_start_offset(start);
+            if old.is_tiered() {
+                new.follow_start(old.log_start_offset())?;
+            } else {
+                new.raise_log_start(start);
+            }
             new.complete_from(old, &self.given_up);
             if let Some((first, last)) = self.given_up.first().zip(self.given_up.last()) {
                 new.note_lost_for_good(first.base_offset..last.next_offset())?;

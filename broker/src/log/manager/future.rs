@@ -326,11 +326,19 @@ impl LogManager {
         now_ms: i64,
     ) -> Result<CopyStep, MoveError> {
         let written = |result: Result<(), LogError>| future.reporting(result).map_err(MoveError::Future);
-        let (cut, start, end) = {
+        let copied_end = future.read().log_end_offset();
+        let (cut, start, end, base) = {
             let mut log = current.maintain();
-            (log.take_cut_since(), log.log_start_offset(), log.log_end_offset())
+            // The copy begins anew at the local start if the log has attached, or has evicted what the copy lacks.
+            let is_apart = log.cut_since.unwrap_or(i64::MAX).min(copied_end.0) < log.local_start();
+            let base = (log.has_evicted() && is_apart).then(|| log.local_base()).transpose();
+            let base = current.reporting(base).map_err(MoveError::Current)?;
+            (log.take_cut_since(), log.log_start_offset(), log.log_end_offset(), base)
         };
-        let followed = follow_cut(future, cut, start, end);
+        let followed = match &base {
+            Some(base) => future.write().attach(base),
+            None => follow_cut(future, cut, start, end),
+        };
         if let (Err(_), Some(cut)) = (&followed, cut) {
             // It still has to go from the copy.
             current.maintain().note_cut(cut.0);
@@ -383,11 +391,11 @@ fn follow_cut(future: &SharedLog, cut: Option<Offset>, start: Offset, end: Offse
     let mut log = future.write();
     let cut_to = Some(cut.map_or(end, |cut| cut.min(end))).filter(|cut| *cut < log.log_end_offset());
     if cut_to.is_some_and(|cut| cut <= log.log_start_offset()) || log.log_end_offset() < start {
-        log.truncate_fully_and_start_at(start)?;
+        log.start_anew(start)?;
     } else if let Some(cut) = cut_to {
         log.truncate_to(cut)?;
     }
-    log.increase_log_start_offset(start);
+    log.raise_log_start(start);
     Ok(())
 }
 

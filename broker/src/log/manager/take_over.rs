@@ -48,7 +48,11 @@ impl Log {
     /// A copy that holds the same batches takes what is not in them: where the log starts, epochs that brought no
     /// batch, producers whose batches are gone, how far the cleaner has been.
     pub(in crate::log) fn take_over(&mut self, old: &Log) -> Result<(), LogError> {
-        self.increase_log_start_offset(old.log_start_offset());
+        if old.is_tiered() {
+            self.follow_start(old.log_start_offset())?;
+        } else {
+            self.raise_log_start(old.log_start_offset());
+        }
         if self.end_of_batches() != old.end_of_batches() || self.log_start != old.log_start {
             return Err(LogError::corrupt(
                 &self.directory,
@@ -73,7 +77,7 @@ impl Log {
         self.gap_start = old.gap_start;
         self.difference = old.difference;
         self.config = old.config.clone();
-        self.remote = old.remote.clone();
+        (self.tier, self.remote) = (old.tier, old.remote.clone());
         self.note_mirror_cut(Offset(old.mirror_cut.load(Ordering::Relaxed)));
         self.note_compacted(old.compacted_end)?;
         self.note_applied_cut(old.applied_cut);

@@ -2,6 +2,7 @@
 
 mod appending;
 pub mod bombs;
+pub mod bucket;
 mod cleaning;
 mod cleaning_model;
 mod cleaning_support;
@@ -30,5 +31,6 @@ mod salvaging;
 mod scrubbing;
 mod support;
 mod taking_back;
+mod tiering;
 mod truncating;
 mod validating;

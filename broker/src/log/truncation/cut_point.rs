@@ -29,7 +29,8 @@ impl Log {
             return Ok(end);
         }
         // A failover must not need the remote tier.
-        if last_stable.0 < self.local_start() && self.has_evicted() {
+        let remote_end = self.tier.map_or(0, |tier| tier.remote_end.0).max(self.evicted_end);
+        if self.has_ranges() && last_stable.0 < remote_end {
             return Ok(end);
         }
         Ok(stopping_cut(last_stable, &self.producer_state_at(last_stable.0)?, end))
@@ -53,6 +54,9 @@ impl Log {
 
     /// The state of producers as of `end`: the newest snapshot at or below, and the batches since.
     pub(in crate::log) fn producer_state_at(&self, end: i64) -> Result<ProducerState, LogError> {
+        if self.has_evicted() && end < self.evicted_end {
+            return Err(LogError::MustAttach { path: self.directory.to_path_buf(), offset: Offset(end) });
+        }
         let snapshot = producer_snapshot::load_newest(&self.directory, &self.snapshots, Offset(end))?;
         let taken_at = snapshot.as_ref().map(|state| state.end_offset);
         let state = self.replay(snapshot, end)?;
@@ -67,7 +71,11 @@ impl Log {
 
     fn replay(&self, snapshot: Option<ProducerState>, end: i64) -> Result<ProducerState, LogError> {
         let first = self.segments[0].base_offset();
-        let mut state = snapshot.unwrap_or_else(|| ProducerState::at(Offset(first)));
+        let mut state = match snapshot {
+            Some(snapshot) => snapshot,
+            None if self.has_evicted() => self.producers_of_base()?,
+            None => ProducerState::at(Offset(first)),
+        };
         let from = state.end_offset.0.max(first);
         self.each_producer_batch(from, end, |batch| {
             state.apply(batch);

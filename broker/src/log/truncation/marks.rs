@@ -78,6 +78,11 @@ impl BatchMark {
         self.origin.is_some_and(|origin| origin.has_all_records)
     }
 
+    /// Whether the header shows the work of a cleaner.
+    pub(in crate::log) fn is_cleaned(&self) -> bool {
+        self.origin.is_some_and(|origin| !origin.is_untouched())
+    }
+
     /// Whether both can be one batch in two logs. `may_be_cleaned`: a cleaner may have passed it in one of the logs.
     /// Two cleaned batches with equally many records can have other CRCs: horizons and compressors differ.
     pub fn may_be(&self, other: &BatchMark, may_be_cleaned: bool) -> bool {
@@ -96,6 +101,13 @@ impl Log {
     /// At most `most` batches, from the one that holds `from`, or else from the next one, up to the log end.
     /// Only an empty list says that there is no batch between `from` and the log end.
     pub fn marks_from(&self, from: Offset, most: usize) -> Result<Vec<BatchMark>, ReadError> {
+        if let Some(last) = self.mark_of_empty_log()
+            && self
+                .evicted_from(from)
+                .is_some_and(|evicted| (last.base_offset..=last.last_offset).contains(&evicted.start))
+        {
+            return Ok(vec![last]);
+        }
         if let Some(evicted) = self.evicted_from(from)
             && let Some(bytes) = self.evicted_batches(evicted, EVICTED_BYTES)?
         {

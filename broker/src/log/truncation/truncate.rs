@@ -14,6 +14,7 @@ use crate::log::log::Log;
 use crate::log::producer_snapshot;
 use crate::log::producer_state::ProducerState;
 use crate::log::segment::{LOG, Segment, segment_path};
+use crate::log::tiered::base::LOCAL_START;
 
 /// Ends the name of an empty file that stands beside the segments while they give way to an empty log; the
 /// offset where that one starts is the name.
@@ -36,6 +37,7 @@ pub(in crate::log) fn complete_restart(
     EpochCache::remove_file(directory)?;
     forget_compacted_end(directory)?;
     disk::remove(&directory.join(MANIFEST))?;
+    disk::remove(&directory.join(LOCAL_START))?;
     drop(disk::open(&segment_path(directory, start, LOG))?);
     disk::sync_directory(directory)?;
     disk::remove(&restarting_path(directory, start))?;
@@ -46,11 +48,14 @@ pub(in crate::log) fn complete_restart(
 impl Log {
     /// Removes every batch that holds an offset at or above `target`. At or below the log start nothing
     /// is left, and the log starts at `target`; nothing is left either below what was compacted. Returns
-    /// whether anything was cut.
+    /// whether anything was cut. Between the log start and the local start the answer is `LogError::MustAttach`.
     pub fn truncate_to(&mut self, target: Offset) -> Result<bool, LogError> {
         self.check_online()?;
         if target.0 >= self.log_end {
             return Ok(false);
+        }
+        if self.must_attach_for(target) {
+            return Err(self.must_attach(target));
         }
         if target.0 <= self.log_start {
             self.truncate_fully_and_start_at(target)?;
@@ -116,8 +121,20 @@ impl Log {
         }
     }
 
-    /// Empties the log, which then starts at `start`.
+    /// Empties the log, which then starts at `start`. A tiered log must attach instead of passing its log start.
     pub fn truncate_fully_and_start_at(&mut self, start: Offset) -> Result<(), LogError> {
+        let highest = self.log_start.max(self.tier.map_or(0, |tier| tier.log_start.0));
+        if self.is_tiered() && start.0 > highest {
+            return Err(self.must_attach(start));
+        }
+        self.start_anew(start)
+    }
+
+    fn must_attach(&self, offset: Offset) -> LogError {
+        LogError::MustAttach { path: self.directory.to_path_buf(), offset }
+    }
+
+    pub(in crate::log) fn start_anew(&mut self, start: Offset) -> Result<(), LogError> {
         self.check_online()?;
         let result = self.start_over(start.0);
         self.failing(result)
@@ -140,12 +157,26 @@ impl Log {
 
     fn empty_out(&mut self, start: i64) -> Result<(), LogError> {
         self.remove_manifest()?;
+        if self.evicted_end > 0 {
+            self.remove_base()?;
+        }
         while let Some(segment) = self.segments.last() {
             segment.delete()?;
             self.segments.pop();
         }
-        let segment = Segment::new(self.directory.clone(), start, self.last_flush_ms);
-        self.segments.push(segment);
+        self.reset_to(start);
+        for offset in std::mem::take(&mut self.snapshots) {
+            producer_snapshot::remove(&self.directory, offset)?;
+        }
+        self.save_epochs_after_cut()?;
+        let created = self.active().create_file();
+        // Also where there was no room for the file: what comes into the log is not to be dropped at the next start.
+        self.forget_compacted().and(created)
+    }
+
+    /// The files of the segments are gone.
+    pub(in crate::log) fn reset_to(&mut self, start: i64) {
+        self.segments = vec![Segment::new(self.directory.clone(), start, self.last_flush_ms)];
         self.note_emptied();
         self.forget_missing_from(0);
         self.difference = None;
@@ -159,13 +190,6 @@ impl Log {
         self.epochs.clear();
         self.producers = ProducerState::at(Offset(start));
         self.unflushed_records = 0;
-        for offset in std::mem::take(&mut self.snapshots) {
-            producer_snapshot::remove(&self.directory, offset)?;
-        }
-        self.save_epochs_after_cut()?;
-        let created = self.active().create_file();
-        // Also where there was no room for the file: what comes into the log is not to be dropped at the next start.
-        self.forget_compacted().and(created)
     }
 
     /// At once: batches that come next bring epochs that contradict the ones just dropped. A file that
@@ -199,7 +223,12 @@ impl Log {
     /// Records below `start` are gone for readers; whole segments below it go with the next retention
     /// pass. The caller has checked that `start` is not above the high watermark. Returns whether the
     /// start moved. The new start survives a kill at once, and a power cut after the next checkpoint.
+    /// A tiered log does nothing: its log start comes with `set_tier`.
     pub fn increase_log_start_offset(&mut self, start: Offset) -> bool {
+        !self.is_tiered() && self.raise_log_start(start)
+    }
+
+    pub(in crate::log) fn raise_log_start(&mut self, start: Offset) -> bool {
         let start = start.0.min(self.log_end);
         if start <= self.log_start {
             return false;

@@ -13,7 +13,7 @@ use crate::fuzz::{Target, Trail, bound};
 use crate::simulation::random::Random;
 
 /// The choices of the first byte.
-const FILES: [&str; 14] = [
+const FILES: [&str; 15] = [
     "recovery-point-offset-checkpoint",
     "replication-offset-checkpoint",
     "log-start-offset-checkpoint",
@@ -28,6 +28,7 @@ const FILES: [&str; 14] = [
     "log-manifest",
     "lost-records",
     "missed-cleaning",
+    "local-start",
 ];
 const PRODUCER_SNAPSHOT: &str = "00000000000000000042.snapshot";
 /// Of a producer snapshot: version, then the checksum of what follows.
@@ -112,6 +113,12 @@ fn snapshot_sample() -> Vec<u8> {
     proof::encode_producer_snapshot(&state)
 }
 
+fn local_base_sample() -> String {
+    let digits = snapshot_sample().into_iter().flat_map(|byte| [byte >> 4, byte & 15]);
+    let state: String = digits.filter_map(|digit| char::from_digit(u32::from(digit), 16)).collect();
+    format!("start 3\nproducers 42 {state}\nnote 0aff\nmark 40 41 2 77\nepoch 0 3\nepoch 2 30\n")
+}
+
 impl Target for Checkpoints {
     fn seeds(&self) -> Vec<Vec<u8>> {
         let offsets = "0\n3\norders 0 7\na.b_c-d 12 0\norders 1 9223372036854775807\n";
@@ -136,6 +143,7 @@ impl Target for Checkpoints {
             .zip(FILES)
             .map(|(selector, file)| match file {
                 PRODUCER_SNAPSHOT => [&[selector], &snapshot_sample()[..]].concat(),
+                "local-start" => [&[selector], local_base_sample().as_bytes()].concat(),
                 file => [&[selector], content(file).as_bytes()].concat(),
             })
             .chain([vec![0, b'0', b'\n', b'0', b'\n'], vec![5, b'0', b'\n', b'0', b'\n']])
@@ -218,6 +226,12 @@ impl Target for Checkpoints {
             "log-manifest" => {
                 trail.result(proof::rewrite_manifest(&String::from_utf8_lossy(content))).map(|is_same| {
                     assert!(is_same, "a manifest of what a manifest held");
+                    1
+                })
+            }
+            "local-start" => {
+                trail.result(proof::rewrite_local_base(&String::from_utf8_lossy(content))).map(|is_same| {
+                    assert!(is_same, "a base of what a base held");
                     1
                 })
             }
