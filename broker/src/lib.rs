@@ -15,5 +15,6 @@ pub mod own_rights;
 pub mod replica;
 pub mod server;
 pub mod share;
+pub mod tier;
 pub mod transaction;
 mod unpacking;

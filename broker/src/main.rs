@@ -4,6 +4,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use broker::server::{BrokerServer, StartError};
+use broker::tier::store::{self, OpenError, Store};
 use common::config::{BrokerConfig, ConfigDef, ConfigError, Properties, Review, Warning};
 use common::network::grpc::Transport;
 use common::process::daemon::Daemon;
@@ -40,13 +41,18 @@ impl Daemon for Broker {
         let directories = storage::load_all(&config.log_dirs, config.node_id.0)?;
         let meta = directories.first().ok_or(StartError::NoDirectory)?;
         Transport::open(&config.security.quorum, &meta.cluster_id, Some(NodeName::Broker(config.node_id.0)))?;
+        if let Some(store) = config.remote_store.as_ref().map(Store::open).transpose()? {
+            store.runtime().block_on(store::check(&store))?;
+        }
         Ok(())
     }
 
     fn needs_operator(error: &StartError) -> bool {
         match error {
             StartError::Storage(error) => error.needs_operator(),
+            StartError::UnusableStore(error) => !error.is_passing(),
             StartError::Config(_)
+            | StartError::Store(OpenError::Config(_))
             | StartError::Transport(_)
             | StartError::Voters(_)
             | StartError::NoDirectory => true,

@@ -80,6 +80,8 @@ use crate::replica::salvage::FollowerSalvage;
 use crate::replica::{ReplicaManager, ReplicaManagerConfig};
 use crate::share::delivery::{ShareDelivery, Surroundings};
 use crate::share::state::ShareCoordinator;
+use crate::tier::objects::{Objects, Rates};
+use crate::tier::store::{OpenError, Store, Unusable};
 use crate::transaction::TransactionCoordinator;
 use common::client::{Dialer, Security, Timeouts};
 
@@ -108,6 +110,10 @@ pub enum StartError {
     Voters(#[from] ChannelError),
     #[error(transparent)]
     Transport(#[from] TransportError),
+    #[error(transparent)]
+    Store(#[from] OpenError),
+    #[error(transparent)]
+    UnusableStore(#[from] Unusable),
     #[error("log.dirs names no directory")]
     NoDirectory,
     #[error("no log directory is left; the last one failed: {0}")]
@@ -135,6 +141,7 @@ pub struct BrokerServer {
     transactions: Arc<TransactionCoordinator>,
     share_coordinator: Arc<ShareCoordinator>,
     _runtimes: mirroring::Runtimes,
+    _objects: Option<Arc<Objects>>,
     listeners: TaskGroup,
     control: TaskGroup,
     http: TaskGroup,
@@ -164,6 +171,7 @@ impl BrokerServer {
         let transport = Transport::open(&config.security.quorum, &storage.cluster_id, Some(me))?;
         let entrances = Entrances::load(&config.listeners, &config.security)?;
         entrances.register(transport.tls(), &metrics);
+        let store = config.remote_store.as_ref().map(Store::open).transpose()?;
         let bound = Bound::bind(&config).await?;
         let (http, status_slot) = (TaskGroup::new(), StatusSlot::default());
         let metrics_address = serve_metrics(&config, status_slot.clone(), &http).await?;
@@ -215,6 +223,7 @@ impl BrokerServer {
             Arc::new(SystemClock::new()),
         );
         let dynamic_config = Arc::new(DynamicBrokerConfig::new(config.clone()));
+        let objects = store.map(|store| objects(store, dynamic_config.clone()));
         let cleaning = Cleaning::start(&logs.manager, &dynamic_config, &metrics);
 
         let (caught_up_sender, caught_up) = watch::channel(false);
@@ -371,6 +380,7 @@ impl BrokerServer {
             transactions,
             share_coordinator,
             _runtimes: runtimes,
+            _objects: objects,
             listeners,
             control,
             http,
@@ -467,6 +477,13 @@ fn channel(
         .map(|voter| QuorumVoter { node_id: voter.node_id, address: voter.address.to_string() })
         .collect();
     ControllerChannel::new(transport, cluster_id.to_owned(), config.node_id, &voters)
+}
+
+fn objects(store: Store, config: Arc<DynamicBrokerConfig>) -> Arc<Objects> {
+    Arc::new(Objects::new(store, move || {
+        let config = config.current();
+        Rates { copy: config.tiering.copy_max_bytes_per_second, fetch: config.tiering.fetch_max_bytes_per_second }
+    }))
 }
 
 fn start_replicas(

@@ -39,6 +39,7 @@ const LAYERS: &[(&str, &str, &[&[&str]])] = &[
             &["mirror", "group", "transaction", "share"],
             &["coordinator"],
             &["replica"],
+            &["tier"],
             &["log", "metadata", "own_rights"],
             &["unpacking"],
         ],

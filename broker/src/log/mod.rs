@@ -77,6 +77,7 @@ pub use producer_state::{
 pub use read::{LogSlice, SlicePlace};
 pub use remote::{RemoteAborted, RemoteError, RemoteLog};
 pub use retention::Retention;
+pub(crate) use segment::scanner::control_content;
 pub use segment::transaction_index::AbortedTransaction;
 pub use shared_log::SharedLog;
 pub use tiered::base::LocalBase;

@@ -1,0 +1,18 @@
+//! Logs in an object store (ADR 104). The metadata log alone says which objects form a log, and objects never change.
+//!
+//! - `store`: the calls of an S3 server, on the tier's own runtime.
+//! - `paths`, `format` and `owner_object`: the names and the bytes in the bucket.
+//! - `serving` and `listings`: which object of a run serves which offsets.
+//! - `objects`: uploads and reads of a log's objects, within the broker's memory and rates.
+
+mod flights;
+pub mod format;
+mod listings;
+mod lru;
+pub mod memory;
+pub mod objects;
+pub mod owner_object;
+pub mod paths;
+pub mod serving;
+pub mod store;
+mod throttle;

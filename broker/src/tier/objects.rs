@@ -1,0 +1,367 @@
+//! The objects of logs: uploads, reads and listings, within the broker's memory and rates. Each method is one try.
+//!
+//! A method that takes `offsets` of a run needs them to end at or below the end of a range in the metadata. Beyond that
+//! end, a listing can still change.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use common::ids::Offset;
+use common::metadata::tier::Run;
+use common::process::clock::{Clock, SystemClock};
+use futures::FutureExt;
+use parking_lot::Mutex;
+use thiserror::Error;
+
+use super::flights::Flights;
+use super::format::{Block, BuiltObject, Trailer, TrailerError};
+use super::listings::{Listed, Listings, RunIndex, Stretch};
+use super::lru::Lru;
+use super::memory::{Budget, Reservation};
+use super::paths::{ObjectName, key_before, object_key, run_folder};
+use super::serving::{Piece, RemoteObject};
+use super::store::{Entry, Store, StoreError};
+use super::throttle::Throttle;
+
+/// The first read of a trailer. It has room for about 1,400 producers.
+const TAIL_BYTES: u64 = 128 << 10;
+/// An operator may put a lost object back.
+const GAP_BELIEVED_MS: u64 = 30_000;
+/// Of one listing. Only objects that overlap make it longer than a page or two.
+const MOST_LISTED: usize = 20_000;
+
+/// Bytes a second.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Rates {
+    pub copy: i64,
+    pub fetch: i64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum ObjectError {
+    /// Says nothing about the object.
+    #[error(transparent)]
+    NotNow(StoreError),
+    #[error("the object {key} has format version {version}. Upgrade this broker to read it")]
+    Newer { key: String, version: u16 },
+    /// The object is lost or damaged. `offsets` are those of the object, or of its first wrong block.
+    #[error("the object {key} is damaged: {reason}")]
+    Damaged { key: String, offsets: Range<Offset>, reason: &'static str },
+}
+
+impl ObjectError {
+    fn of_store(key: &str, name: &ObjectName, error: StoreError) -> ObjectError {
+        let reason = match error {
+            StoreError::Missing(_) => "the bucket no longer has it",
+            StoreError::TooShort(_) => "it has become shorter",
+            other => return ObjectError::NotNow(other),
+        };
+        ObjectError::Damaged { key: key.to_owned(), offsets: name.offsets(), reason }
+    }
+
+    fn of_trailer(key: &str, name: &ObjectName, error: TrailerError) -> ObjectError {
+        let key = key.to_owned();
+        match error {
+            TrailerError::Damaged(reason) => ObjectError::Damaged { key, offsets: name.offsets(), reason },
+            TrailerError::Newer(version) => ObjectError::Newer { key, version },
+        }
+    }
+}
+
+/// Of one listing.
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct Question {
+    run: Run,
+    list_from: Offset,
+    offsets: Range<Offset>,
+    /// Otherwise the answer may end earlier, where a page ends.
+    needs_all: bool,
+}
+
+type TrailerKey = (Run, RemoteObject);
+
+pub struct Objects {
+    store: Store,
+    upload_memory: Budget,
+    read_memory: Budget,
+    rates: Box<dyn Fn() -> Rates + Send + Sync>,
+    copy_throttle: Throttle,
+    fetch_throttle: Throttle,
+    listings: Mutex<Listings>,
+    trailers: Mutex<Lru<TrailerKey, Arc<Trailer>>>,
+    listing_flights: Flights<Question, Result<Arc<Listed>, StoreError>>,
+    trailer_flights: Flights<TrailerKey, Result<Arc<Trailer>, ObjectError>>,
+    /// One long trailer at a time. Its reader may hold memory of the budget, and so cannot wait for more.
+    long_trailer: Arc<tokio::sync::Mutex<()>>,
+    clock: SystemClock,
+}
+
+impl Objects {
+    /// `rates` gives the values that are in force.
+    pub fn new(store: Store, rates: impl Fn() -> Rates + Send + Sync + 'static) -> Objects {
+        let half = store.config().memory_bytes / 2;
+        let cache_bytes = half / 8;
+        Objects {
+            store,
+            upload_memory: Budget::new(half),
+            read_memory: Budget::new(half - 2 * cache_bytes),
+            rates: Box::new(rates),
+            copy_throttle: Throttle::default(),
+            fetch_throttle: Throttle::default(),
+            listings: Mutex::new(Listings::new(cache_bytes as usize)),
+            trailers: Mutex::new(Lru::new(cache_bytes as usize)),
+            listing_flights: Flights::new(),
+            trailer_flights: Flights::new(),
+            long_trailer: Arc::default(),
+            clock: SystemClock::new(),
+        }
+    }
+
+    pub fn store(&self) -> &Store {
+        &self.store
+    }
+
+    /// An uploader reserves before it reads batches, and keeps the reservation while it has them.
+    pub fn upload_memory(&self) -> &Budget {
+        &self.upload_memory
+    }
+
+    pub fn read_memory(&self) -> &Budget {
+        &self.read_memory
+    }
+
+    pub fn cached_bytes(&self) -> usize {
+        let of_listings = self.listings.lock().bytes();
+        of_listings + self.trailers.lock().bytes()
+    }
+
+    pub async fn upload(&self, run: &Run, built: &BuiltObject) -> Result<(), StoreError> {
+        self.copy_throttle.pass(built.object.size_bytes, || (self.rates)().copy).await;
+        self.store.put(&object_key(run, &built.object.name), built.parts.clone()).await
+    }
+
+    /// The controller has accepted the commit of this object.
+    pub fn note_committed(&self, run: &Run, object: RemoteObject) {
+        self.listings.lock().add_committed(run, object);
+    }
+
+    pub async fn trailer(&self, run: &Run, object: RemoteObject) -> Result<Arc<Trailer>, ObjectError> {
+        let key = (run.clone(), object);
+        if let Some(trailer) = self.trailers.lock().get(&key) {
+            return Ok(trailer);
+        }
+        let reading = read_trailer(self.store.clone(), object_key(run, &object.name), object, self.long_trailer.clone());
+        let trailer = self.trailer_flights.join(key.clone(), reading.boxed()).await?;
+        self.trailers.lock().insert(key, trailer.clone(), trailer.memory_bytes());
+        Ok(trailer)
+    }
+
+    /// One request for blocks that follow each other, as `Trailer::blocks_for` gives them. Checks their CRCs. `memory`
+    /// is from `read_memory`, and stays reserved while any slice of the result lives.
+    pub async fn read_blocks(
+        &self,
+        run: &Run,
+        name: &ObjectName,
+        blocks: &[Block],
+        memory: Reservation,
+    ) -> Result<Bytes, ObjectError> {
+        let (Some(first), Some(last)) = (blocks.first(), blocks.last()) else { return Ok(Bytes::new()) };
+        let (key, start, end) = (object_key(run, name), first.positions.start, last.positions.end);
+        self.fetch_throttle.pass(end - start, || (self.rates)().fetch).await;
+        let bytes = self.store.get_range(&key, start..end).await;
+        let bytes = bytes.map_err(|error| ObjectError::of_store(&key, name, error))?;
+        for block in blocks {
+            let content = &bytes[(block.positions.start - start) as usize..(block.positions.end - start) as usize];
+            if crc_fast::crc32_iscsi(content) != block.crc {
+                let offsets = block.offsets.clone();
+                return Err(ObjectError::Damaged { key, offsets, reason: "a block has a wrong CRC" });
+            }
+        }
+        Ok(memory.hold(bytes))
+    }
+
+    /// The piece that begins at the first of the offsets. `None`: there are no offsets.
+    pub async fn piece_at(&self, run: &Run, offsets: Range<Offset>) -> Result<Option<Piece>, StoreError> {
+        let mut may_doubt = true;
+        loop {
+            let mut index = self.index(run);
+            let Some(stretch) = self.stretch_at(run, &mut index, &offsets).await? else { return Ok(None) };
+            let pieces = self.pieces(run, &stretch).await?;
+            let found = pieces.get(pieces.partition_point(|piece| piece.offsets.end <= offsets.start));
+            let found = found.and_then(|piece| piece.within(&offsets));
+            let is_gap = found.as_ref().is_some_and(|piece| piece.object.is_none());
+            if !is_gap || !self.doubts_gap(run, &index, &mut may_doubt) {
+                return Ok(found);
+            }
+        }
+    }
+
+    /// The first piece whose object has a timestamp of at least `timestamp_ms`, or a gap before that piece. The
+    /// timestamp may lie in a part of the object that is outside the piece.
+    pub async fn first_reaching(
+        &self,
+        run: &Run,
+        mut offsets: Range<Offset>,
+        timestamp_ms: i64,
+    ) -> Result<Option<Piece>, StoreError> {
+        let (mut index, mut may_doubt) = (self.index(run), true);
+        while let Some(stretch) = self.stretch_at(run, &mut index, &offsets).await? {
+            let mut next = stretch.offsets.end;
+            if stretch.has_gap || stretch.newest_timestamp_ms >= timestamp_ms {
+                let pieces = self.pieces(run, &stretch).await?;
+                let mut pieces = pieces.iter().filter_map(|piece| piece.within(&offsets));
+                let reaches = |object: RemoteObject| object.name.newest_timestamp_ms >= timestamp_ms;
+                match pieces.find(|piece| piece.object.is_none_or(reaches)) {
+                    Some(gap) if gap.object.is_none() && self.doubts_gap(run, &index, &mut may_doubt) => {
+                        (index, next) = (self.index(run), gap.offsets.start);
+                    }
+                    Some(piece) => return Ok(Some(piece)),
+                    None => {}
+                }
+            }
+            offsets.start = next;
+        }
+        Ok(None)
+    }
+
+    /// Counts each offset once, and a part of an object by its share of the offsets.
+    pub async fn size_bytes(&self, run: &Run, mut offsets: Range<Offset>) -> Result<u64, StoreError> {
+        let (mut index, mut sum) = (self.index(run), 0_u64);
+        while let Some(stretch) = self.stretch_at(run, &mut index, &offsets).await? {
+            if offsets.start <= stretch.offsets.start && stretch.offsets.end <= offsets.end {
+                sum = sum.saturating_add(stretch.size_bytes);
+            } else {
+                let pieces = self.pieces(run, &stretch).await?;
+                let within = pieces.iter().filter_map(|piece| piece.within(&offsets));
+                sum = within.map(|piece| piece.size_bytes()).fold(sum, u64::saturating_add);
+            }
+            offsets.start = stretch.offsets.end;
+        }
+        Ok(sum)
+    }
+
+    /// The offsets that no object has. Lists the run anew, and replaces what was cached.
+    pub async fn gaps(&self, run: &Run, offsets: Range<Offset>) -> Result<Vec<Range<Offset>>, StoreError> {
+        let (mut gaps, mut index) = (Vec::<Range<Offset>>::new(), RunIndex::empty(self.clock.monotonic_ms()));
+        while index.end() < offsets.end {
+            let listed = self.list_behind(run, &index, offsets.end).await?;
+            let unserved = listed.pieces.iter().filter(|piece| piece.object.is_none());
+            for gap in unserved.filter_map(|gap| gap.within(&offsets)) {
+                let earlier = gaps.pop_if(|earlier| earlier.end == gap.offsets.start);
+                gaps.push(earlier.map_or(gap.offsets.start, |earlier| earlier.start)..gap.offsets.end);
+            }
+            let mut listings = self.listings.lock();
+            // Only now, so that a store that hangs leaves the cache to the readers.
+            if index.end() == Offset::ZERO {
+                listings.forget(run);
+            }
+            index = listings.extend(run, &index, &listed);
+        }
+        Ok(gaps)
+    }
+
+    fn index(&self, run: &Run) -> Arc<RunIndex> {
+        self.listings.lock().index(run).unwrap_or_else(|| RunIndex::empty(self.clock.monotonic_ms()))
+    }
+
+    /// Forgets an old listing that shows a gap. Only once for each caller, because a slow listing is old at once.
+    fn doubts_gap(&self, run: &Run, index: &RunIndex, may_doubt: &mut bool) -> bool {
+        let is_old = std::mem::take(may_doubt) && self.clock.monotonic_ms().saturating_sub(index.begun_ms) > GAP_BELIEVED_MS;
+        if is_old {
+            self.listings.lock().forget(run);
+        }
+        is_old
+    }
+
+    /// Lists on until the index has the first of the offsets.
+    async fn stretch_at(
+        &self,
+        run: &Run,
+        index: &mut Arc<RunIndex>,
+        offsets: &Range<Offset>,
+    ) -> Result<Option<Stretch>, StoreError> {
+        if offsets.is_empty() {
+            return Ok(None);
+        }
+        while index.end() <= offsets.start {
+            let listed = self.list_behind(run, index, offsets.end).await?;
+            *index = self.listings.lock().extend(run, index, &listed);
+        }
+        Ok(index.stretch_at(offsets.start).cloned())
+    }
+
+    async fn pieces(&self, run: &Run, stretch: &Stretch) -> Result<Arc<[Piece]>, StoreError> {
+        if let Some(pieces) = self.listings.lock().pieces(run, stretch) {
+            return Ok(pieces);
+        }
+        let (list_from, offsets) = (stretch.list_from, stretch.offsets.clone());
+        let listed = self.list(Question { run: run.clone(), list_from, offsets, needs_all: true }).await?;
+        Ok(self.listings.lock().keep_pieces(run, stretch, &listed.pieces))
+    }
+
+    async fn list_behind(&self, run: &Run, index: &RunIndex, end: Offset) -> Result<Arc<Listed>, StoreError> {
+        let (list_from, offsets) = (index.resume_from, index.end()..end);
+        self.list(Question { run: run.clone(), list_from, offsets, needs_all: false }).await
+    }
+
+    async fn list(&self, question: Question) -> Result<Arc<Listed>, StoreError> {
+        self.listing_flights.join(question.clone(), list(self.store.clone(), question).boxed()).await
+    }
+}
+
+/// `None`: something else lies in the folder.
+fn object_of(folder: &str, entry: &Entry) -> Option<RemoteObject> {
+    let name = ObjectName::parse(entry.key.strip_prefix(folder)?)?;
+    Some(RemoteObject { name, size_bytes: entry.size_bytes })
+}
+
+async fn list(store: Store, question: Question) -> Result<Arc<Listed>, StoreError> {
+    let Question { run, list_from, mut offsets, needs_all } = question;
+    let (folder, mut objects) = (run_folder(&run), Vec::<RemoteObject>::new());
+    let mut listing = store.list(&folder).after(&key_before(&run, list_from));
+    while let Some(page) = listing.next_page().await? {
+        let listed = page.objects.iter().filter_map(|entry| object_of(&folder, entry));
+        objects.extend(listed.filter(|object| object.name.end > offsets.start));
+        if objects.len() > MOST_LISTED || !objects.is_sorted_by_key(|object| object.name.first) {
+            let why = format!("its listing of {folder} is out of order, or too many objects overlap");
+            return Err(StoreError::Unexpected(why));
+        }
+        // All objects that begin below this offset have been listed.
+        let complete_below = objects.last().map_or(offsets.start, |last| last.name.first);
+        if complete_below >= offsets.end {
+            break;
+        }
+        if !needs_all && !listing.is_over() && complete_below > offsets.start {
+            offsets.end = complete_below;
+            break;
+        }
+    }
+    Ok(Arc::new(Listed::of(&objects, offsets)))
+}
+
+async fn read_trailer(
+    store: Store,
+    key: String,
+    object: RemoteObject,
+    long_trailer: Arc<tokio::sync::Mutex<()>>,
+) -> Result<Arc<Trailer>, ObjectError> {
+    let RemoteObject { name, size_bytes } = object;
+    let unread = |error| ObjectError::of_store(&key, &name, error);
+    let wrong = |error| ObjectError::of_trailer(&key, &name, error);
+    let last = |bytes: u64| size_bytes.saturating_sub(bytes)..size_bytes;
+    let tail = store.get_range(&key, last(TAIL_BYTES)).await.map_err(unread)?;
+    let length = Trailer::length_in(&tail).map_err(wrong)? as u64;
+    let parsed = if length <= TAIL_BYTES || length > size_bytes {
+        Trailer::parse(&tail)
+    } else {
+        drop(tail);
+        let _turn = long_trailer.lock().await;
+        Trailer::parse(&store.get_range(&key, last(length)).await.map_err(unread)?)
+    };
+    let (own_name, trailer) = parsed.map_err(wrong)?;
+    if own_name != name || trailer.batch_bytes().checked_add(length) != Some(size_bytes) {
+        return Err(wrong(TrailerError::Damaged("its trailer does not fit its name or its size")));
+    }
+    Ok(Arc::new(trailer))
+}

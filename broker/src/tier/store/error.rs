@@ -1,0 +1,174 @@
+//! PURE: why a call of the store has failed, and what an operator can do about it.
+
+use std::fmt;
+
+use common::config::remote_store::{ENDPOINT, KEY_ID, REGION, SECRET_KEY, TRUSTSTORE, URL};
+use thiserror::Error;
+
+const LONGEST_QUOTE: usize = 300;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Call {
+    Put,
+    Get,
+    List,
+    Delete,
+}
+
+impl Call {
+    pub const ALL: [Call; 4] = [Call::Put, Call::Get, Call::List, Call::Delete];
+
+    /// For a label of a metric.
+    pub fn name(self) -> &'static str {
+        match self {
+            Call::Put => "put",
+            Call::Get => "get",
+            Call::List => "list",
+            Call::Delete => "delete",
+        }
+    }
+
+    /// As a bucket policy names it.
+    pub fn permission(self) -> &'static str {
+        match self {
+            Call::Put => "s3:PutObject",
+            Call::Get => "s3:GetObject",
+            Call::List => "s3:ListBucket",
+            Call::Delete => "s3:DeleteObject",
+        }
+    }
+}
+
+/// Only `Missing` and `TooShort` say anything about an object. After any other error, a PUT may still take effect.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum StoreError {
+    #[error("the object store is unavailable: {0}. Check the store, the network link and {ENDPOINT}")]
+    Unavailable(String),
+    #[error("the object store has no object {0}")]
+    Missing(String),
+    #[error("the object {0} is shorter than it was")]
+    TooShort(String),
+    #[error("the object store has no bucket {0}. Create the bucket, or correct {URL}")]
+    NoSuchBucket(String),
+    #[error("the object store refuses the credentials ({0}). Check {KEY_ID} and {SECRET_KEY}, or the machine's identity")]
+    Credentials(Said),
+    #[error("this machine has no AWS identity for the object store: {0}")]
+    NoIdentity(String),
+    #[error("the credentials lack the permission {} at the object store ({said}). Grant it for {URL}", .call.permission())]
+    Permission { call: Call, said: Said },
+    #[error("the bucket is in another region. Set {REGION} to {}", .0.as_deref().unwrap_or("the bucket's region"))]
+    Region(Option<String>),
+    #[error("the object store refuses this machine's time. Synchronise the clocks of the broker and of the store")]
+    Clock,
+    #[error("TLS with the object store failed: {0}. For a private CA, set {TRUSTSTORE}")]
+    Tls(String),
+    #[error("the object store gave an unexpected answer: {0}. Check that {ENDPOINT} names an S3 server")]
+    Unexpected(String),
+}
+
+/// The store's own words. The rest of its answer can repeat the request, with a session token.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Said {
+    status: u16,
+    code: String,
+    message: String,
+}
+
+impl fmt::Display for Said {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (self.code.as_str(), self.message.trim_end_matches('.')) {
+            ("", _) => write!(formatter, "HTTP status {}", self.status),
+            (code, "") => formatter.write_str(code),
+            (code, message) => write!(formatter, "{code}: {message}"),
+        }
+    }
+}
+
+/// An answer that refuses a call.
+pub struct Refusal<'a> {
+    pub call: Call,
+    /// `/BUCKET/KEY`.
+    pub path: &'a str,
+    pub status: u16,
+    /// The header `x-amz-bucket-region`.
+    pub region: Option<&'a str>,
+    pub body: &'a str,
+}
+
+impl StoreError {
+    /// Whether another try may work although nobody acts.
+    pub fn is_passing(&self) -> bool {
+        matches!(self, StoreError::Unavailable(_) | StoreError::NoIdentity(_))
+    }
+
+    /// A status alone never means that an object is lost: a proxy may answer 404 to everything.
+    pub fn of(refusal: &Refusal<'_>) -> StoreError {
+        let Refusal { call, status, body, .. } = *refusal;
+        let said = Said { status, code: element(body, "Code"), message: element(body, "Message") };
+        let region = refusal.region.map_or_else(|| element(body, "Region"), quote);
+        let object = refusal.path.trim_start_matches('/');
+        match (said.code.as_str(), status) {
+            ("NoSuchKey", _) if call == Call::Get => StoreError::Missing(object.to_owned()),
+            ("InvalidRange", _) if call == Call::Get => StoreError::TooShort(object.to_owned()),
+            ("NoSuchBucket" | "InvalidBucketName", _) => {
+                StoreError::NoSuchBucket(object.split('/').next().unwrap_or_default().to_owned())
+            }
+            ("RequestTimeTooSkewed", _) => StoreError::Clock,
+            ("PermanentRedirect" | "InvalidRegion" | "IllegalLocationConstraintException", _) => {
+                StoreError::Region(Some(region).filter(|region| !region.is_empty()))
+            }
+            ("AuthorizationHeaderMalformed", _) if !region.is_empty() => StoreError::Region(Some(region)),
+            (
+                "InvalidAccessKeyId" | "SignatureDoesNotMatch" | "AuthorizationHeaderMalformed" | "ExpiredToken"
+                | "InvalidToken" | "InvalidSecurity",
+                _,
+            )
+            | (_, 401) => StoreError::Credentials(said),
+            ("AccessDenied" | "AllAccessDisabled", _) => StoreError::Permission { call, said },
+            // The last two: the bytes were damaged on their way.
+            (
+                "InternalError" | "SlowDown" | "RequestTimeout" | "OperationAborted" | "TemporaryRedirect"
+                | "IncompleteBody" | "BadDigest" | "XAmzContentSHA256Mismatch",
+                _,
+            )
+            | (_, 408 | 429 | 500 | 502..) => StoreError::Unavailable(format!("it answers with {said}")),
+            _ => StoreError::Unexpected(said.to_string()),
+        }
+    }
+}
+
+fn element(xml: &str, name: &str) -> String {
+    let text = xml.split_once(&format!("<{name}>")).and_then(|(_, rest)| rest.split('<').next());
+    let text = quote(text.unwrap_or_default());
+    ["&#39;", "&apos;", "&#34;", "&quot;"].iter().fold(text, |text, entity| text.replace(entity, "'"))
+}
+
+/// Fit for one line of a log or a terminal.
+pub(super) fn quote(text: &str) -> String {
+    text.chars().filter(|letter| letter.is_ascii_graphic() || *letter == ' ').take(LONGEST_QUOTE).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_is_judged_by_its_code_and_shows_no_more_than_its_message() {
+        let of = |status, code: &str| {
+            let body = format!(
+                "<Error><Code>{code}</Code><Message>It&#39;s\n so.</Message><Region>eu-west-1</Region>\
+                 <CanonicalRequest>canary</CanonicalRequest></Error>"
+            );
+            StoreError::of(&Refusal { call: Call::Get, path: "/tier/a", status, region: None, body: &body })
+        };
+        assert_eq!(of(404, "NoSuchKey"), StoreError::Missing("tier/a".to_owned()));
+        assert_eq!(of(404, "NoSuchBucket"), StoreError::NoSuchBucket("tier".to_owned()));
+        assert_eq!(of(404, ""), StoreError::Unexpected("HTTP status 404".to_owned()));
+        assert_eq!(of(400, "AuthorizationHeaderMalformed"), StoreError::Region(Some("eu-west-1".to_owned())));
+        assert_eq!(of(403, "RequestTimeTooSkewed"), StoreError::Clock);
+        assert!(of(403, "AccessDenied").to_string().contains("permission s3:GetObject"));
+        assert!(of(503, "").is_passing() && of(400, "RequestTimeout").is_passing() && !of(501, "").is_passing());
+        let refused = of(403, "SignatureDoesNotMatch").to_string();
+        assert!(refused.contains("credentials (SignatureDoesNotMatch: It's so)") && !refused.contains("canary"));
+    }
+}
