@@ -482,7 +482,10 @@ fn channel(
 fn objects(store: Store, config: Arc<DynamicBrokerConfig>) -> Arc<Objects> {
     Arc::new(Objects::new(store, move || {
         let config = config.current();
-        Rates { copy: config.tiering.copy_max_bytes_per_second, fetch: config.tiering.fetch_max_bytes_per_second }
+        Rates {
+            copy: config.tiering.copy_max_bytes_per_second,
+            fetch: config.tiering.fetch_max_bytes_per_second,
+        }
     }))
 }
 

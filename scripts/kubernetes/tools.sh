@@ -12,19 +12,4 @@ case $choice in
     *) echo "usage: tools.sh [helm|cluster]" >&2 && exit 2 ;;
 esac
 
-cache=${XDG_CACHE_HOME:-$HOME/.cache}/kagami/kubernetes
-tools=$cache/$choice
-mkdir -p "$cache"
-exec 9>"$tools.lock"
-flock 9
-# The list is written last, so an installation that was interrupted begins again.
-if [ "$(cat "$tools/packages.txt" 2>/dev/null)" != "${packages[*]}" ]; then
-    if ! command -v micromamba >/dev/null; then
-        echo "tools.sh: micromamba is missing, and it installs ${packages[*]}. Put micromamba in the PATH." >&2
-        exit 1
-    fi
-    rm -rf "$tools"
-    micromamba create --yes --quiet --prefix "$tools" --override-channels --channel conda-forge "${packages[@]}" >&2
-    echo "${packages[*]}" >"$tools/packages.txt"
-fi
-echo "$tools/bin"
+exec "$(dirname -- "${BASH_SOURCE[0]}")/../conda-tools.sh" "kubernetes/$choice" "${packages[@]}"

@@ -175,7 +175,8 @@ mod tests {
         let (mut listings, mut index) = (Listings::new(128 << 10), RunIndex::empty(0));
         for first in (0..100_000).step_by(1_000) {
             let objects = Vec::from_iter((first..first + 1_000).map(|first| object(first, first + 1, 0)));
-            index = listings.extend(&run(), &index, &Listed::of(&objects, Offset(first)..Offset(first + 1_000)));
+            index =
+                listings.extend(&run(), &index, &Listed::of(&objects, Offset(first)..Offset(first + 1_000)));
         }
         assert!(listings.bytes() <= 128 << 10);
         assert_eq!(listings.index(&run()).unwrap().end(), Offset(100_000));

@@ -151,7 +151,12 @@ impl Objects {
         if let Some(trailer) = self.trailers.lock().get(&key) {
             return Ok(trailer);
         }
-        let reading = read_trailer(self.store.clone(), object_key(run, &object.name), object, self.long_trailer.clone());
+        let reading = read_trailer(
+            self.store.clone(),
+            object_key(run, &object.name),
+            object,
+            self.long_trailer.clone(),
+        );
         let trailer = self.trailer_flights.join(key.clone(), reading.boxed()).await?;
         self.trailers.lock().insert(key, trailer.clone(), trailer.memory_bytes());
         Ok(trailer)
@@ -172,7 +177,8 @@ impl Objects {
         let bytes = self.store.get_range(&key, start..end).await;
         let bytes = bytes.map_err(|error| ObjectError::of_store(&key, name, error))?;
         for block in blocks {
-            let content = &bytes[(block.positions.start - start) as usize..(block.positions.end - start) as usize];
+            let content =
+                &bytes[(block.positions.start - start) as usize..(block.positions.end - start) as usize];
             if crc_fast::crc32_iscsi(content) != block.crc {
                 let offsets = block.offsets.clone();
                 return Err(ObjectError::Damaged { key, offsets, reason: "a block has a wrong CRC" });
@@ -267,7 +273,8 @@ impl Objects {
 
     /// Forgets an old listing that shows a gap. Only once for each caller, because a slow listing is old at once.
     fn doubts_gap(&self, run: &Run, index: &RunIndex, may_doubt: &mut bool) -> bool {
-        let is_old = std::mem::take(may_doubt) && self.clock.monotonic_ms().saturating_sub(index.begun_ms) > GAP_BELIEVED_MS;
+        let is_old = std::mem::take(may_doubt)
+            && self.clock.monotonic_ms().saturating_sub(index.begun_ms) > GAP_BELIEVED_MS;
         if is_old {
             self.listings.lock().forget(run);
         }

@@ -136,7 +136,11 @@ fn number_and_term(text: &str) -> Option<(i64, Term)> {
 
 #[cfg(test)]
 pub(super) fn sample_run() -> Run {
-    Run { owner: Owner { cluster_id: "c".into(), id: OwnerId::ZERO }, number: RunId(71), term: Term(1_000_000_042) }
+    Run {
+        owner: Owner { cluster_id: "c".into(), id: OwnerId::ZERO },
+        number: RunId(71),
+        term: Term(1_000_000_042),
+    }
 }
 
 #[cfg(test)]
@@ -144,7 +148,13 @@ mod tests {
     use super::*;
 
     fn name(first: i64, end: i64, newest_timestamp_ms: i64) -> ObjectName {
-        ObjectName { first: Offset(first), end: Offset(end), epoch: LeaderEpoch(7), newest_timestamp_ms, crc: 0xab }
+        ObjectName {
+            first: Offset(first),
+            end: Offset(end),
+            epoch: LeaderEpoch(7),
+            newest_timestamp_ms,
+            crc: 0xab,
+        }
     }
 
     #[test]
@@ -162,7 +172,9 @@ mod tests {
         assert_eq!(point, "c/AAAAAAAAAAAAAAAAAAAAAA/points/00000000000000000009-3");
         assert_eq!(place_of(owner, &point), Some(Place::Point(MetadataOffset(9), Term(3))));
         assert_eq!(owner_of(&owner_folder(owner)).as_ref(), Some(owner));
-        for other in [format!("{key}-0"), key.replace("ab", "AB"), key.replace("-10", "-010"), format!("x{key}")] {
+        for other in
+            [format!("{key}-0"), key.replace("ab", "AB"), key.replace("-10", "-010"), format!("x{key}")]
+        {
             assert_eq!(place_of(owner, &other), None, "{other}");
         }
         let timeless = name(0, i64::MAX, NO_TIMESTAMP);

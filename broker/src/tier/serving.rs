@@ -35,7 +35,8 @@ impl Piece {
     pub fn size_bytes(&self) -> u64 {
         let count = |offsets: &Range<Offset>| u128::from(offsets.end.0.abs_diff(offsets.start.0));
         self.object.map_or(0, |object| {
-            (u128::from(object.size_bytes) * count(&self.offsets) / count(&object.name.offsets()).max(1)) as u64
+            (u128::from(object.size_bytes) * count(&self.offsets) / count(&object.name.offsets()).max(1))
+                as u64
         })
     }
 }
@@ -83,9 +84,11 @@ mod tests {
 
     #[test]
     fn a_deposed_leader_serves_nothing_that_its_successor_has_uploaded() {
-        let objects = [object(0, 10, 1), object(10, 15, 2), object(10, 30, 1), object(15, 20, 2), object(40, 60, 2)];
+        let objects =
+            [object(0, 10, 1), object(10, 15, 2), object(10, 30, 1), object(15, 20, 2), object(40, 60, 2)];
         let found = pieces(&objects, Offset(5)..Offset(50));
-        let told = found.iter().map(|piece| (piece.offsets.end.0, piece.object.map(|object| object.name.epoch.0)));
+        let told =
+            found.iter().map(|piece| (piece.offsets.end.0, piece.object.map(|object| object.name.epoch.0)));
         assert_eq!(
             Vec::from_iter(told),
             [(10, Some(1)), (15, Some(2)), (20, Some(2)), (30, Some(1)), (40, None), (50, Some(2))]

@@ -2,6 +2,7 @@
 
 mod node_files;
 mod safe_stop;
+mod store_check;
 mod t01_refusals;
 mod t02_http;
 mod t03_command;

@@ -1,4 +1,5 @@
-//! Short runs of the simulation and the fuzzer.
+//! Short runs of the simulation and the fuzzer, and the tests that link a daemon's code and need a server.
 
 mod fuzzing;
+mod object_store;
 mod simulation;

@@ -43,7 +43,10 @@ fn a_trailer_tells_the_transactions_and_epochs_up_to_its_end() {
     let bytes = built.parts.concat();
     let (name, trailer) = Trailer::parse(&bytes).unwrap();
     assert_eq!((name, bytes.len() as u64), (built.object.name, built.object.size_bytes));
-    assert_eq!((name.offsets(), name.epoch, name.newest_timestamp_ms), (Offset(2)..Offset(6), LeaderEpoch(5), 1_005));
+    assert_eq!(
+        (name.offsets(), name.epoch, name.newest_timestamp_ms),
+        (Offset(2)..Offset(6), LeaderEpoch(5), 1_005)
+    );
     assert_eq!(built.last_batch.base_offset, Offset(5));
     assert_eq!(trailer.leader_epochs, EPOCHS[..2]);
     let aborted = AbortedTransaction {
@@ -61,7 +64,8 @@ fn a_trailer_tells_the_transactions_and_epochs_up_to_its_end() {
 
 #[test]
 fn blocks_hold_whole_batches_that_were_not_copied() {
-    let batches = [plain(0, 400 << 10), plain(1, 400 << 10), plain(2, 400 << 10), plain(7, 2 << 20), plain(8, 1)];
+    let batches =
+        [plain(0, 400 << 10), plain(1, 400 << 10), plain(2, 400 << 10), plain(7, 2 << 20), plain(8, 1)];
     let built = build(0, ProducerState::at(Offset(0)), &batches);
     assert!(batches.iter().zip(&built.parts).all(|(batch, part)| batch.as_ptr() == part.as_ptr()));
     let bytes = built.parts.concat();
@@ -70,7 +74,10 @@ fn blocks_hold_whole_batches_that_were_not_copied() {
     assert_eq!(ends(&trailer.blocks), [2, 3, 8, 9]);
     for block in &trailer.blocks {
         let content = &bytes[block.positions.start as usize..block.positions.end as usize];
-        assert_eq!((block.crc, block.newest_timestamp_ms), (crc_fast::crc32_iscsi(content), 999 + block.offsets.end.0));
+        assert_eq!(
+            (block.crc, block.newest_timestamp_ms),
+            (crc_fast::crc32_iscsi(content), 999 + block.offsets.end.0)
+        );
     }
     assert_eq!(ends(trailer.blocks_for(Offset(1)..Offset(9), 2 << 20)), [2, 3]);
     assert_eq!(ends(trailer.blocks_for(Offset(4)..Offset(9), 1)), [8]);
@@ -117,6 +124,7 @@ fn an_object_has_the_bytes_of_its_golden_file() {
     if !path.exists() && std::env::var_os("KAGAMI_NEW_GOLDEN").is_some() {
         fs::write(&path, &text).unwrap();
     }
-    let stored = fs::read_to_string(&path).expect("`KAGAMI_NEW_GOLDEN=1 cargo test -p kagami-broker golden` writes it");
+    let stored = fs::read_to_string(&path)
+        .expect("`KAGAMI_NEW_GOLDEN=1 cargo test -p kagami-broker golden` writes it");
     assert_eq!(text, stored, "buckets that exist hold these bytes, so they must not change");
 }

@@ -55,7 +55,8 @@ impl Producers {
     }
 
     pub fn state(&self) -> Result<ProducerState, TrailerError> {
-        ProducerState::decode(&self.snapshot, self.offset).ok_or(TrailerError::Damaged("its producer state is invalid"))
+        ProducerState::decode(&self.snapshot, self.offset)
+            .ok_or(TrailerError::Damaged("its producer state is invalid"))
     }
 }
 
@@ -150,7 +151,8 @@ impl Trailer {
         let rest = &self.blocks[self.blocks.partition_point(|block| block.offsets.end <= offsets.start)..];
         let wanted = &rest[..rest.partition_point(|block| block.offsets.start < offsets.end)];
         let Some(first) = wanted.first() else { return wanted };
-        let fitting = wanted.partition_point(|block| block.positions.end - first.positions.start <= most_bytes);
+        let fitting =
+            wanted.partition_point(|block| block.positions.end - first.positions.start <= most_bytes);
         &wanted[..fitting.max(1)]
     }
 
@@ -167,12 +169,19 @@ impl Trailer {
     fn name(&self, crc: u32) -> ObjectName {
         let newest_timestamp_ms =
             self.blocks.iter().map(|block| block.newest_timestamp_ms).fold(NO_TIMESTAMP, i64::max);
-        ObjectName { first: self.offsets.start, end: self.offsets.end, epoch: self.epoch, newest_timestamp_ms, crc }
+        ObjectName {
+            first: self.offsets.start,
+            end: self.offsets.end,
+            epoch: self.epoch,
+            newest_timestamp_ms,
+            crc,
+        }
     }
 
     /// What readers rely on.
     fn is_consistent(&self) -> bool {
-        let begins_well = |first: &Block| first.offsets.start == self.offsets.start && first.positions.start == 0;
+        let begins_well =
+            |first: &Block| first.offsets.start == self.offsets.start && first.positions.start == 0;
         let ascend = |pair: &[(LeaderEpoch, Offset)]| pair[0].0 < pair[1].0 && pair[0].1 <= pair[1].1;
         self.offsets.start >= Offset::ZERO
             && self.epoch.0 >= 0

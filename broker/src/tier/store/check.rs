@@ -30,8 +30,9 @@ pub async fn check(store: &Store) -> Result<(), Unusable> {
         let config = store.config();
         Unusable { url: config.url.to_string(), server: config.endpoint.url.to_string(), problems }
     };
-    let only_permissions =
-        |problems: &[StoreError]| problems.iter().all(|problem| matches!(problem, StoreError::Permission { .. }));
+    let only_permissions = |problems: &[StoreError]| {
+        problems.iter().all(|problem| matches!(problem, StoreError::Permission { .. }))
+    };
     problems.extend(store.put(&key, vec![Bytes::from_static(CONTENT)]).await.err());
     if !only_permissions(&problems) {
         return Err(unusable(problems));
@@ -52,7 +53,9 @@ pub async fn check(store: &Store) -> Result<(), Unusable> {
 
 async fn read(store: &Store, key: &str) -> Result<(), StoreError> {
     let is_right = store.get_range(key, 3..9).await? == CONTENT[3..9];
-    is_right.then_some(()).ok_or_else(|| StoreError::Unexpected("it returns other bytes than it got".to_owned()))
+    is_right
+        .then_some(())
+        .ok_or_else(|| StoreError::Unexpected("it returns other bytes than it got".to_owned()))
 }
 
 async fn list(store: &Store, key: &str, is_written: bool) -> Result<(), StoreError> {

@@ -44,7 +44,11 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub async fn open(url: &Url, tls: Option<&TlsContext>, timeout: Duration) -> Result<Connection, StoreError> {
+    pub async fn open(
+        url: &Url,
+        tls: Option<&TlsContext>,
+        timeout: Duration,
+    ) -> Result<Connection, StoreError> {
         let address = url.address();
         let failed = |why: &dyn std::error::Error| StoreError::Unavailable(reason(why));
         let socket = open_socket(&address, None, timeout).await.map_err(|error| match error {
@@ -156,14 +160,22 @@ impl Watched {
 }
 
 impl AsyncRead for Watched {
-    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         let poll = Pin::new(&mut self.stream).poll_read(context, buffer);
         self.note(poll)
     }
 }
 
 impl AsyncWrite for Watched {
-    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         let poll = Pin::new(&mut self.stream).poll_write(context, bytes);
         self.note(poll)
     }

@@ -15,7 +15,8 @@ use hyper::header::{HOST, HeaderValue, USER_AGENT};
 use hyper::{Method, Response};
 use object_store::ClientOptions;
 use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody, HttpService,
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody,
+    HttpService,
 };
 use parking_lot::Mutex;
 
@@ -45,8 +46,10 @@ pub(super) struct Connector {
 
 impl Connector {
     async fn send(&self, call: Call, mut request: HttpRequest) -> Result<Response<Bytes>, StoreError> {
-        let unsendable = || StoreError::Unexpected("the library has made a request for another server".to_owned());
-        let is_ours = |url: &Url| url.authority() == self.server.authority() && url.uses_tls() == self.tls.is_some();
+        let unsendable =
+            || StoreError::Unexpected("the library has made a request for another server".to_owned());
+        let is_ours =
+            |url: &Url| url.authority() == self.server.authority() && url.uses_tls() == self.tls.is_some();
         let url = Url::of(request.uri().clone()).filter(is_ours).ok_or_else(unsendable)?;
         *request.uri_mut() = url.path_and_query().parse().map_err(|_| unsendable())?;
         let host = HeaderValue::from_str(url.authority()).map_err(|_| unsendable())?;

@@ -50,7 +50,9 @@ pub enum StoreError {
     TooShort(String),
     #[error("the object store has no bucket {0}. Create the bucket, or correct {URL}")]
     NoSuchBucket(String),
-    #[error("the object store refuses the credentials ({0}). Check {KEY_ID} and {SECRET_KEY}, or the machine's identity")]
+    #[error(
+        "the object store refuses the credentials ({0}). Check {KEY_ID} and {SECRET_KEY}, or the machine's identity"
+    )]
     Credentials(Said),
     #[error("this machine has no AWS identity for the object store: {0}")]
     NoIdentity(String),
@@ -58,7 +60,9 @@ pub enum StoreError {
     Permission { call: Call, said: Said },
     #[error("the bucket is in another region. Set {REGION} to {}", .0.as_deref().unwrap_or("the bucket's region"))]
     Region(Option<String>),
-    #[error("the object store refuses this machine's time. Synchronise the clocks of the broker and of the store")]
+    #[error(
+        "the object store refuses this machine's time. Synchronise the clocks of the broker and of the store"
+    )]
     Clock,
     #[error("TLS with the object store failed: {0}. For a private CA, set {TRUSTSTORE}")]
     Tls(String),
@@ -119,16 +123,26 @@ impl StoreError {
             }
             ("AuthorizationHeaderMalformed", _) if !region.is_empty() => StoreError::Region(Some(region)),
             (
-                "InvalidAccessKeyId" | "SignatureDoesNotMatch" | "AuthorizationHeaderMalformed" | "ExpiredToken"
-                | "InvalidToken" | "InvalidSecurity",
+                "InvalidAccessKeyId"
+                | "SignatureDoesNotMatch"
+                | "AuthorizationHeaderMalformed"
+                | "ExpiredToken"
+                | "InvalidToken"
+                | "InvalidSecurity",
                 _,
             )
             | (_, 401) => StoreError::Credentials(said),
             ("AccessDenied" | "AllAccessDisabled", _) => StoreError::Permission { call, said },
             // The last two: the bytes were damaged on their way.
             (
-                "InternalError" | "SlowDown" | "RequestTimeout" | "OperationAborted" | "TemporaryRedirect"
-                | "IncompleteBody" | "BadDigest" | "XAmzContentSHA256Mismatch",
+                "InternalError"
+                | "SlowDown"
+                | "RequestTimeout"
+                | "OperationAborted"
+                | "TemporaryRedirect"
+                | "IncompleteBody"
+                | "BadDigest"
+                | "XAmzContentSHA256Mismatch",
                 _,
             )
             | (_, 408 | 429 | 500 | 502..) => StoreError::Unavailable(format!("it answers with {said}")),
@@ -167,8 +181,12 @@ mod tests {
         assert_eq!(of(400, "AuthorizationHeaderMalformed"), StoreError::Region(Some("eu-west-1".to_owned())));
         assert_eq!(of(403, "RequestTimeTooSkewed"), StoreError::Clock);
         assert!(of(403, "AccessDenied").to_string().contains("permission s3:GetObject"));
-        assert!(of(503, "").is_passing() && of(400, "RequestTimeout").is_passing() && !of(501, "").is_passing());
+        assert!(
+            of(503, "").is_passing() && of(400, "RequestTimeout").is_passing() && !of(501, "").is_passing()
+        );
         let refused = of(403, "SignatureDoesNotMatch").to_string();
-        assert!(refused.contains("credentials (SignatureDoesNotMatch: It's so)") && !refused.contains("canary"));
+        assert!(
+            refused.contains("credentials (SignatureDoesNotMatch: It's so)") && !refused.contains("canary")
+        );
     }
 }

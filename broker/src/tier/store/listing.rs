@@ -55,7 +55,9 @@ impl Listing {
             return Ok(None);
         }
         let (folder, options) = (self.folder.clone(), self.options.clone());
-        let listing = self.store.run(Call::List, |s3| async move { s3.list_paginated(Some(folder.as_str()), options).await });
+        let listing = self
+            .store
+            .run(Call::List, |s3| async move { s3.list_paginated(Some(folder.as_str()), options).await });
         let listed = listing.await?;
         let token = listed.page_token.filter(|token| !token.is_empty());
         if token.is_some() && token == self.options.page_token {
@@ -70,7 +72,8 @@ impl Listing {
             let (size_bytes, modified_ms) = (object.size, object.last_modified.timestamp_millis());
             Some(Entry { key: relative(object.location.as_ref())?, size_bytes, modified_ms })
         });
-        let folders = listed.result.common_prefixes.iter().filter_map(|folder| relative(&format!("{folder}/")));
+        let folders =
+            listed.result.common_prefixes.iter().filter_map(|folder| relative(&format!("{folder}/")));
         Ok(Some(Page { objects: objects.collect(), folders: folders.collect() }))
     }
 }

@@ -73,7 +73,8 @@ impl Store {
     /// Reads the truststore, and starts the runtime. Connects to nothing.
     pub fn open(config: &StoreConfig) -> Result<Store, OpenError> {
         let tls = config.endpoint.tls.clone().map(TlsContext::client).transpose()?;
-        let (credentials, counters) = (Arc::new(Credentials::of(&config.credentials)), Arc::<Counters>::default());
+        let (credentials, counters) =
+            (Arc::new(Credentials::of(&config.credentials)), Arc::<Counters>::default());
         let server = &config.endpoint.url;
         let connector = Connector {
             server: server.clone(),
@@ -95,8 +96,14 @@ impl Store {
             .map_err(|error| ConfigError::invalid(URL, &config.url.to_string(), error.to_string()))?;
         let threads = std::thread::available_parallelism().map_or(2, usize::from).clamp(2, 4);
         let runtime = SideRuntime::new("tier", threads).map_err(OpenError::Threads)?;
-        if let Some(tls) = tls.filter(|_| config.endpoint.tls.as_ref().is_some_and(|tls| tls.has_truststore())) {
-            spawn_on(runtime.handle(), "certificates of the store", tls.watch_files(CancellationToken::new()));
+        if let Some(tls) =
+            tls.filter(|_| config.endpoint.tls.as_ref().is_some_and(|tls| tls.has_truststore()))
+        {
+            spawn_on(
+                runtime.handle(),
+                "certificates of the store",
+                tls.watch_files(CancellationToken::new()),
+            );
         }
         Ok(Store(Arc::new(Shared {
             config: config.clone(),
@@ -145,8 +152,11 @@ impl Store {
     /// One request, which copies none of the parts.
     pub async fn put(&self, key: &str, parts: Vec<Bytes>) -> Result<(), StoreError> {
         let (path, payload) = (self.path(key)?, PutPayload::from_iter(parts));
-        self.run(Call::Put, |s3| async move { s3.put_opts(&path, payload, PutOptions::default()).await.map(drop) })
-            .await
+        self.run(
+            Call::Put,
+            |s3| async move { s3.put_opts(&path, payload, PutOptions::default()).await.map(drop) },
+        )
+        .await
     }
 
     /// An object that is longer than `most_bytes` is `Unexpected`.
@@ -216,7 +226,8 @@ impl Store {
     }
 
     fn path(&self, key: &str) -> Result<Path, StoreError> {
-        Path::parse(self.full_key(key)).map_err(|invalid| StoreError::Unexpected(error::quote(&invalid.to_string())))
+        Path::parse(self.full_key(key))
+            .map_err(|invalid| StoreError::Unexpected(error::quote(&invalid.to_string())))
     }
 }
 

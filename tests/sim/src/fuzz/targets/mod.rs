@@ -18,6 +18,7 @@ mod metadata;
 mod metadata_samples;
 mod mirror_state;
 mod node_name;
+mod object_store;
 mod offset_hints;
 mod own;
 mod properties;
@@ -62,5 +63,7 @@ pub const TARGETS: &[TargetEntry] = &[
     TargetEntry { name: "verify-bookmark", make: || Box::new(verify_bookmark::VerifyBookmarks) },
     TargetEntry { name: "access", make: || Box::new(access::SourceListings::default()) },
     TargetEntry { name: "acls", make: || Box::new(acls::PeerAcls) },
+    TargetEntry { name: "object-trailer", make: || Box::new(object_store::Trailers) },
+    TargetEntry { name: "object-texts", make: || Box::new(object_store::Texts) },
     TargetEntry { name: "quorum-store", make: || Box::new(quorum_store::QuorumStore::new()) },
 ];

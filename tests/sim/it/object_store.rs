@@ -1,0 +1,224 @@
+//! The broker's client of the object store, against the tests' server and against MinIO.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use broker::log::ProducerState;
+use broker::tier::format::{BuiltObject, ObjectBuilder};
+use broker::tier::objects::{ObjectError, Objects, Rates};
+use broker::tier::paths::{ObjectName, object_key};
+use broker::tier::serving::RemoteObject;
+use broker::tier::store::{self, Listing, Store, StoreError};
+use bytes::Bytes;
+use common::config::{BrokerConfig, Properties};
+use common::ids::{LeaderEpoch, Offset, OwnerId, RunId, Term};
+use common::metadata::tier::{Owner, Run};
+use kagami_tests::eventually::eventually;
+use kagami_tests::minio::Minio;
+use kagami_tests::s3::{Call, Fault, Rule, S3};
+use protocol::record_batch::BatchBuilder;
+
+const PATIENT: (&str, &str) = ("remote.log.store.timeout.ms", "60000");
+
+fn open(lines: Vec<(String, String)>, changes: &[(&str, &str)]) -> Result<Store> {
+    let mut file = Properties::parse("node.id=1\nlog.dirs=unused\ncontroller.quorum.voters=9@127.0.0.1:1")?;
+    file.overlay(Properties::from_iter(lines));
+    file.overlay(Properties::from_iter(changes.iter().copied()));
+    Ok(Store::open(&BrokerConfig::from_properties(&file)?.0.remote_store.context("a store")?)?)
+}
+
+fn objects(store: Store) -> Objects {
+    Objects::new(store, || Rates { copy: i64::MAX, fetch: i64::MAX })
+}
+
+fn run() -> Run {
+    Run { owner: Owner { cluster_id: "cluster".into(), id: OwnerId::ZERO }, number: RunId(7), term: Term(1) }
+}
+
+/// Each batch has a producer of its own.
+fn build(offsets: Range<i64>, value_bytes: usize) -> Result<BuiltObject> {
+    let mut builder = ObjectBuilder::new(Offset(offsets.start), ProducerState::at(Offset(offsets.start)));
+    for offset in offsets {
+        let batch = BatchBuilder::new().base_offset(offset).producer(offset, 0, 0);
+        builder.push(batch.record(offset, None, Some(&vec![offset as u8; value_bytes])).build())?;
+    }
+    Ok(builder.finish(LeaderEpoch(1), &[])?)
+}
+
+async fn all_keys(mut listing: Listing) -> Result<Vec<String>> {
+    let mut keys = Vec::new();
+    while let Some(page) = listing.next_page().await? {
+        keys.extend(page.objects.into_iter().map(|object| object.key).chain(page.folders));
+    }
+    Ok(keys)
+}
+
+/// What the tests' server and a real one must agree on.
+async fn try_each_call(lines: Vec<(String, String)>) -> Result<()> {
+    let store = open(lines.clone(), &[PATIENT])?;
+    store.repeated(|| store.put("a/1", vec![Bytes::from("one "), Bytes::from("object")])).await?;
+    store::check(&store).await?;
+    let others = ["a/2", "a/b/1", "a/b/2", "a/c/1", "ab"].map(String::from);
+    for key in &others {
+        store.put(key, vec![Bytes::from("x")]).await?;
+    }
+    assert_eq!(store.get("a/1", 10).await?, "one object");
+    assert_eq!(store.get_range("a/1", 2..6).await?, "e ob");
+    assert!(matches!(store.get("a/1", 9).await, Err(StoreError::Unexpected(_))));
+    for beyond in [5..11, 10..11] {
+        assert!(matches!(store.get_range("a/1", beyond).await, Err(StoreError::TooShort(_))));
+    }
+    assert_eq!(store.get("a/3", 10).await, Err(StoreError::Missing("tier/kagami/a/3".to_owned())));
+    assert_eq!(all_keys(store.list("a/").after("a/1")).await?, others[..4]);
+    assert_eq!(all_keys(store.list("a/").shallow()).await?, ["a/1", "a/2", "a/b/", "a/c/"]);
+    for _ in 0..2 {
+        store.delete(&others).await?;
+    }
+    assert_eq!(all_keys(store.list("")).await?, ["a/1"]);
+
+    let (objects, built) = (objects(store), build(0..5, 400 << 10)?);
+    objects.upload(&run(), &built).await?;
+    let piece = objects.piece_at(&run(), Offset(3)..Offset(5)).await?.context("a piece")?;
+    assert_eq!(piece.object, Some(built.object));
+    let trailer = objects.trailer(&run(), built.object).await?;
+    let (blocks, memory) =
+        (trailer.blocks_for(piece.offsets, 4 << 20), objects.read_memory().reserve(4 << 20).await);
+    let read = objects.read_blocks(&run(), &built.object.name, blocks, memory).await?;
+    assert!(read == built.parts[2..5].concat());
+    assert_eq!(objects.read_memory().used_bytes() >> 10, (read.len() as u64).div_ceil(1 << 10));
+
+    let refusal = async |key: &str, value: &str| {
+        let store = open(lines.clone(), &[PATIENT, (&format!("remote.log.store.{key}"), value)])?;
+        store.get("a/1", 10).await.err().context("a refusal")
+    };
+    assert_eq!(refusal("url", "s3://other").await?, StoreError::NoSuchBucket("other".to_owned()));
+    assert_eq!(refusal("region", "eu-west-1").await?, StoreError::Region(Some("us-east-1".to_owned())));
+    assert!(matches!(refusal("secret.access.key", "wrong").await?, StoreError::Credentials(_)));
+    Ok(())
+}
+
+#[tokio::test]
+async fn each_call_works_over_tls_and_connections_are_kept() -> Result<()> {
+    let s3 = S3::start_with_tls()?;
+    s3.set_page_keys(2);
+    try_each_call(s3.properties()).await?;
+    assert!(s3.connections() < 12, "{} connections for more than 25 requests", s3.connections());
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "needs MinIO"]
+async fn each_call_works_at_minio() -> Result<()> {
+    let minio = Minio::start().await?;
+    try_each_call(minio.properties()).await
+}
+
+#[tokio::test]
+async fn a_failing_store_says_nothing_about_objects_and_a_slow_one_is_waited_for() -> Result<()> {
+    let s3 = S3::start()?;
+    s3.put("a", vec![7; 1 << 20]);
+    let store = open(s3.properties(), &[("remote.log.store.timeout.ms", "1000")])?;
+    for fault in [Fault::Hang, Fault::Drop, Fault::CutAnswer, Fault::Fail(503, "SlowDown")] {
+        s3.inject(Rule::of(fault));
+        assert!(matches!(store.get("a", 1 << 20).await, Err(StoreError::Unavailable(_))), "{fault:?}");
+        s3.heal();
+    }
+    assert_eq!(
+        (store.counters().requests(store::Call::Get), store.counters().failures(store::Call::Get)),
+        (4, 4)
+    );
+
+    // Twice the time-out, with progress all along.
+    s3.set_rate(Some(512 << 10));
+    s3.inject(Rule::of(Fault::Fail(500, "InternalError")).times(2));
+    let reading = tokio::time::timeout(Duration::from_secs(60), store.repeated(|| store.get("a", 1 << 20)));
+    assert_eq!((reading.await??.len(), store.counters().bytes(store::Call::Get)), (1 << 20, 1 << 20));
+
+    // The server closes the connection that was kept.
+    let store = open(s3.properties(), &[PATIENT])?;
+    store.put("b", vec![Bytes::from("b")]).await?;
+    s3.inject(Rule::of(Fault::Drop).times(1));
+    assert_eq!(store.get("b", 1).await?, "b");
+
+    s3.inject(Rule::of(Fault::Hold));
+    let is_held = eventually("a held PUT", Duration::from_secs(60), || async { Ok(s3.held().pop()) });
+    tokio::select! {
+        outcome = store.put("late", vec![Bytes::from("x")]) => panic!("{outcome:?}"),
+        held = is_held => assert_eq!((held?, s3.object("late")), ("late".to_owned(), None)),
+    }
+    s3.release();
+    assert_eq!(store.get("late", 1).await?, "x");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_trailer_costs_one_request_and_damage_is_told_from_an_outage() -> Result<()> {
+    let s3 = S3::start()?;
+    let (objects, run) = (objects(open(s3.properties(), &[PATIENT])?), run());
+    let [usual, crowded, lost] = [build(0..4, 400 << 10)?, build(4..4_000, 1)?, build(4_000..4_001, 1)?];
+    for built in [&usual, &crowded] {
+        objects.upload(&run, built).await?;
+    }
+    let readers = (0..50).map(|_| objects.trailer(&run, usual.object));
+    futures::future::try_join_all(readers).await?;
+    let trailer = objects.trailer(&run, usual.object).await?;
+    assert_eq!(s3.requests(Call::Get, ""), 1);
+    assert_eq!(objects.trailer(&run, crowded.object).await?.after.state()?.entries().len(), 3_996);
+    assert_eq!(s3.requests(Call::Get, ""), 3);
+
+    s3.flip_bit(&object_key(&run, &usual.object.name), 1 << 20)?;
+    let memory = objects.read_memory().reserve(4 << 20).await;
+    let read = objects.read_blocks(&run, &usual.object.name, &trailer.blocks, memory).await;
+    assert!(matches!(read, Err(ObjectError::Damaged { offsets, .. }) if offsets == (Offset(2)..Offset(4))));
+    assert_eq!(objects.read_memory().used_bytes(), 0);
+
+    s3.inject(Rule::of(Fault::Fail(404, "")).times(1));
+    assert!(matches!(objects.trailer(&run, lost.object).await, Err(ObjectError::NotNow(_))));
+    assert!(matches!(objects.trailer(&run, lost.object).await, Err(ObjectError::Damaged { .. })));
+    s3.put(&object_key(&run, &lost.object.name), build(4_001..4_002, 1)?.parts.concat());
+    assert!(matches!(objects.trailer(&run, lost.object).await, Err(ObjectError::Damaged { .. })));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_long_run_is_listed_once_and_then_only_where_it_is_read() -> Result<()> {
+    let s3 = S3::start()?;
+    let small = ("remote.log.memory.bytes", "1048576");
+    let (objects, run) = (objects(open(s3.properties(), &[PATIENT, small])?), run());
+    let put = |first: i64, end: i64, epoch: i32| {
+        let (epoch, newest_timestamp_ms) = (LeaderEpoch(epoch), end);
+        let name = ObjectName { first: Offset(first), end: Offset(end), epoch, newest_timestamp_ms, crc: 0 };
+        s3.put(&object_key(&run, &name), vec![0; (end - first) as usize]);
+        RemoteObject { name, size_bytes: (end - first) as u64 }
+    };
+    let mut all = Vec::from_iter((0..2_500).map(|index| put(10 * index, 10 * index + 10, 1)));
+    // It begins in the first page, and wins over objects of the second.
+    let long = put(9_900, 10_500, 2);
+    let serving = async |offset: i64, end: i64| {
+        let piece = objects.piece_at(&run, Offset(offset)..Offset(end)).await?;
+        anyhow::Ok(piece.context("a piece")?.object)
+    };
+    assert_eq!(serving(24_999, 25_000).await?, Some(all[2_499]));
+    assert_eq!(s3.requests(Call::List, ""), 3);
+    assert_eq!(serving(10_400, 25_000).await?, Some(long));
+    assert_eq!(serving(5, 25_000).await?, Some(all[0]));
+    assert_eq!(serving(15, 25_000).await?, Some(all[1]));
+    assert_eq!(s3.requests(Call::List, ""), 5);
+    assert!(objects.cached_bytes() <= 64 << 10);
+    assert_eq!(objects.size_bytes(&run, Offset(5)..Offset(24_000)).await?, 23_995);
+    let reaching = objects.first_reaching(&run, Offset(0)..Offset(25_000), 20_005).await?;
+    assert_eq!(reaching.context("a piece")?.object, Some(all[2_000]));
+
+    all.push(put(25_000, 25_010, 1));
+    assert_eq!(serving(25_000, 25_010).await?, Some(all[2_500]));
+    let (listed, committed) = (s3.requests(Call::List, ""), put(25_010, 25_020, 1));
+    objects.note_committed(&run, committed);
+    assert_eq!((serving(25_015, 25_020).await?, s3.requests(Call::List, "")), (Some(committed), listed));
+
+    s3.delete(&object_key(&run, &all[7].name))?;
+    let gaps = objects.gaps(&run, Offset(0)..Offset(25_030)).await?;
+    assert_eq!(gaps, [Offset(70)..Offset(80), Offset(25_020)..Offset(25_030)]);
+    assert_eq!(serving(75, 25_020).await?, None);
+    Ok(())
+}

@@ -1,0 +1,122 @@
+//! What a bucket holds, and what its server answers.
+
+use broker::log::ProducerState;
+use broker::tier::format::{BuiltObject, FOOTER_BYTES, ObjectBuilder, Trailer};
+use broker::tier::owner_object::OwnerObject;
+use broker::tier::paths::{self, Place};
+use broker::tier::store::{Call, Refusal, StoreError};
+use common::config::remote_store::StoreUrl;
+use common::ids::{LeaderEpoch, MetadataOffset, Offset, OwnerId, RunId, Term};
+use common::metadata::tier::{Owner, Run};
+use protocol::record_batch::{BatchBuilder, EndTxnMarker};
+
+use crate::fuzz::{Target, Trail, bound};
+use crate::simulation::random::Random;
+
+/// The first `count` of three batches: a transaction, its abort, and one that stays open.
+fn sample(count: usize) -> BuiltObject {
+    let of =
+        |offset, producer| BatchBuilder::new().base_offset(offset).producer(producer, 0, 0).transactional();
+    let abort = EndTxnMarker { committed: false, coordinator_epoch: 0 };
+    let batches =
+        [of(5, 7).record(9, None, None), of(6, 7).end_txn_marker(9, abort), of(7, 8).record(9, None, None)];
+    let mut builder = ObjectBuilder::new(Offset(5), ProducerState::at(Offset(5)));
+    batches.into_iter().take(count).for_each(|batch| builder.push(batch.build()).expect("a sound batch"));
+    builder
+        .finish(LeaderEpoch(3), &[(LeaderEpoch(0), Offset(0)), (LeaderEpoch(2), Offset(6))])
+        .expect("an object")
+}
+
+pub struct Trailers;
+
+impl Target for Trailers {
+    fn seeds(&self) -> Vec<Vec<u8>> {
+        (1..=3).filter_map(|count| sample(count).parts.pop()).map(Vec::from).collect()
+    }
+
+    fn repair(&self, input: &mut Vec<u8>, random: &mut Random) {
+        let length = input.len();
+        if length >= FOOTER_BYTES && random.chance(900) {
+            input[length - FOOTER_BYTES..][..4].copy_from_slice(&(length as u32).to_be_bytes());
+            let crc = crc_fast::crc32_iscsi(&input[..length - 8]);
+            input[length - 8..][..4].copy_from_slice(&crc.to_be_bytes());
+        }
+    }
+
+    fn bound_bytes(&self, input: &[u8]) -> usize {
+        bound(64 << 10, 64, input)
+    }
+
+    fn run(&mut self, input: &[u8]) -> Trail {
+        let mut trail = Trail::default();
+        if let Some((name, trailer)) = trail.result(Trailer::parse(input)) {
+            trail.accept();
+            let (same_name, bytes) = trailer.encode();
+            assert!(same_name == name && input.ends_with(&bytes), "each trailer has one encoding");
+            assert_eq!(
+                trailer.blocks_for(name.offsets(), u64::MAX),
+                trailer.blocks,
+                "the blocks cover the object"
+            );
+            assert!(trailer.before.state().is_ok() && trailer.after.state().is_ok());
+            trail.size(trailer.blocks.len() + trailer.aborted.len());
+        }
+        trail
+    }
+}
+
+/// Keys, the object `owner`, the store's URL, and refusals.
+pub struct Texts;
+
+fn owner() -> Owner {
+    Owner { cluster_id: "c".into(), id: OwnerId::ZERO }
+}
+
+impl Target for Texts {
+    fn seeds(&self) -> Vec<Vec<u8>> {
+        let run = Run { owner: owner(), number: RunId(71), term: Term(3) };
+        let texts = [
+            paths::owner_folder(&run.owner),
+            paths::owner_key(&run.owner),
+            paths::point_key(&run.owner, MetadataOffset(9), run.term),
+            paths::object_key(&run, &sample(3).object.name),
+            OwnerObject { owner: owner(), adopter: Some(OwnerId::ZERO) }.encode(),
+            "s3://tier/a/b".to_owned(),
+            "<Error><Code>AccessDenied</Code><Message>&#39;a&#39;</Message><Region>r</Region></Error>"
+                .to_owned(),
+        ];
+        Vec::from(texts.map(String::into_bytes))
+    }
+
+    fn bound_bytes(&self, input: &[u8]) -> usize {
+        bound(16 << 10, 64, input)
+    }
+
+    fn longest_input_bytes(&self) -> usize {
+        300
+    }
+
+    fn run(&mut self, input: &[u8]) -> Trail {
+        let (mut trail, text, owner) = (Trail::default(), String::from_utf8_lossy(input), owner());
+        if let Some(place) = paths::place_of(&owner, &text) {
+            trail.accept();
+            let key = match place {
+                Place::Owner => paths::owner_key(&owner),
+                Place::Point(offset, term) => paths::point_key(&owner, offset, term),
+                Place::Log(run, name) => paths::object_key(&run, &name),
+            };
+            assert_eq!(key, text, "each object has one key");
+        }
+        trail.note(paths::owner_of(&text).is_some());
+        if trail.result(OwnerObject::decode(input)).is_some() {
+            trail.accept();
+        }
+        if let Some(url) = StoreUrl::parse(&text) {
+            trail.accept();
+            assert_eq!(StoreUrl::parse(&url.to_string()), Some(url));
+        }
+        let refusal = Refusal { call: Call::Get, path: "/tier/a", status: 403, region: None, body: &text };
+        assert!(!StoreError::of(&refusal).to_string().contains(char::is_control), "a message is one line");
+        trail
+    }
+}
