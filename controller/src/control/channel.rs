@@ -36,6 +36,7 @@ fn rule(path: &str) -> Option<Rule> {
             | "AllocateProducerIds"
             | "Forward"
             | "ProposeMirror"
+            | "ProposeTier"
             | "ReportMirror",
         ) => Rule::RegisteredBrokers,
         ("metadata.Metadata", "Subscribe") | ("controller.Controller", "AskToStop") => {

@@ -6,6 +6,7 @@ use protocol::mirror::borrowed::BorrowChange;
 
 use super::{Creation, Homeward, KafkaTopic, KafkaTopics};
 use crate::config::definition::ValueType;
+use crate::config::tiering::belongs_to_site;
 use crate::config::topic::{TOPIC_CONFIGS, deleting};
 use crate::metadata::borrowed::{BorrowStage, BorrowedKey, Purpose};
 use crate::metadata::image::TopicImage;
@@ -27,7 +28,8 @@ pub fn keys_at_kafka() -> Vec<&'static str> {
     // A throttle names the brokers of its own cluster.
     let comparable =
         TOPIC_CONFIGS.iter().filter(|def| !matches!(def.value_type, ValueType::ThrottledReplicas));
-    Vec::from_iter(BTreeSet::from_iter(comparable.map(|def| def.name).chain([DIFFERENCE])))
+    let names = comparable.map(|def| def.name).filter(|key| !belongs_to_site(key));
+    Vec::from_iter(BTreeSet::from_iter(names.chain([DIFFERENCE])))
 }
 
 /// The partitions that a topic at Kafka lacks.
