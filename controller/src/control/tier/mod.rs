@@ -82,3 +82,6 @@ fn needs_level(what: &str, image: &MetadataImage) -> String {
 fn outdated<T>(message: impl Into<String>) -> Result<T, ControlError> {
     refuse(ErrorCode::InvalidUpdateVersion, message)
 }
+
+#[cfg(test)]
+mod tests;

@@ -310,6 +310,7 @@ pub fn batches() -> Vec<MetadataBatch> {
             ),
         }],
         synchronous(),
+        super::tier_proposal::records(),
         vec![MetadataRecord::Deletions {
             topic_id: COPIES,
             partition: 0,

@@ -27,6 +27,7 @@ mod record_batch;
 mod request;
 mod response;
 mod share_records;
+mod tier_proposal;
 mod tls_store;
 mod transaction_state;
 mod verify_bookmark;
@@ -57,6 +58,7 @@ pub const TARGETS: &[TargetEntry] = &[
     TargetEntry { name: "offset-hints", make: || Box::new(offset_hints::OffsetHints) },
     TargetEntry { name: "kafka-metadata", make: || Box::new(kafka_metadata::KafkaMetadata::default()) },
     TargetEntry { name: "kafka-tail", make: || Box::new(kafka_tail::KafkaTails) },
+    TargetEntry { name: "tier-proposal", make: || Box::new(tier_proposal::TierProposals::new()) },
     TargetEntry { name: "tls-store", make: || Box::new(tls_store::TlsStores) },
     TargetEntry { name: "node-name", make: || Box::new(node_name::NodeNames) },
     TargetEntry { name: "http-headers", make: || Box::new(http_headers::HttpHeaders) },
