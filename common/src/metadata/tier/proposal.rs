@@ -40,7 +40,7 @@ pub enum TierProposal {
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum TierChange {
-    /// Opens the run of this leader epoch, unless it is open. Also acts as `MoveLogStart`.
+    /// Opens the run of this leader epoch, and acts as `MoveLogStart`. Does nothing if that run is open.
     OpenRun {
         log_start: Offset,
     },

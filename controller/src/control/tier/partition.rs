@@ -151,7 +151,8 @@ impl Led<'_> {
         check_offset(log_start)?;
         let known = self.image.tier(self.id);
         if known.is_some_and(|tier| tier.run_of(self.leader_epoch).is_some()) {
-            return self.move_log_start(log_start);
+            // A late repetition must not undo a mend that has lowered the log start since.
+            return Ok(Vec::new());
         }
         if !configs::in_force(self.image, self.settings, &self.topic.name).uploads() {
             return refuse(ErrorCode::PolicyViolation, "the topic's configs allow no uploads");

@@ -77,11 +77,16 @@ impl Site {
     fn apply(&mut self, records: Vec<MetadataRecord>) {
         testing::replay(&mut self.image, records);
         assert_eq!(snapshot::read(&snapshot::write(&self.image)).unwrap(), self.image);
-        assert!(self.image.tiers.partitions.values().all(|tier| tier.is_consistent()), "{:?}", self.image.tiers);
+        assert!(
+            self.image.tiers.partitions.values().all(|tier| tier.is_consistent()),
+            "{:?}",
+            self.image.tiers
+        );
     }
 
     fn decide(&mut self, proposals: &[TierProposal]) -> Result<ControllerResult<TierResults>, ControlError> {
-        let sender = Sender { broker_id: LEADER, broker_epoch: self.image.brokers.get(&LEADER).unwrap().broker_epoch };
+        let sender =
+            Sender { broker_id: LEADER, broker_epoch: self.image.brokers.get(&LEADER).unwrap().broker_epoch };
         propose(&self.image, &self.settings, sender, proposals, self.wall_ms, &mut self.random)
     }
 
@@ -152,7 +157,13 @@ impl Site {
         set_mirror_name(&mut self.image, "t", "m")
     }
 
-    fn cut(&mut self, kind: CutKind, association: Option<Association>, offset: i64, mark: Option<Mark>) -> Outcome {
+    fn cut(
+        &mut self,
+        kind: CutKind,
+        association: Option<Association>,
+        offset: i64,
+        mark: Option<Mark>,
+    ) -> Outcome {
         let request = CutRequest {
             id: id(0),
             leader_epoch: self.epoch(),
@@ -173,7 +184,8 @@ impl Site {
 
     fn alter(&mut self, kind: ConfigResourceType, name: &str, key: &str, value: &str) -> Outcome {
         let change = Change { key: key.to_owned(), operation: 0, value: Some(value.to_owned()) };
-        let asked = AlterResource { resource_type: kind.code(), name: name.to_owned(), changes: vec![change] };
+        let asked =
+            AlterResource { resource_type: kind.code(), name: name.to_owned(), changes: vec![change] };
         let mut decided = incremental_alter(&self.image, &self.settings, &[asked]);
         self.apply(decided.records);
         decided.response.remove(0).map_err(|error| error.code)
@@ -188,8 +200,15 @@ impl Site {
     }
 
     fn create(&mut self, name: &str, configs: &[(&str, &str)]) -> Outcome {
-        let configs = configs.iter().map(|(key, value)| ((*key).to_owned(), Some((*value).to_owned()))).collect();
-        let new = NewTopic { name: name.to_owned(), partitions: 1, replication_factor: 1, configs, ..NewTopic::default() };
+        let configs =
+            configs.iter().map(|(key, value)| ((*key).to_owned(), Some((*value).to_owned()))).collect();
+        let new = NewTopic {
+            name: name.to_owned(),
+            partitions: 1,
+            replication_factor: 1,
+            configs,
+            ..NewTopic::default()
+        };
         let mut decided = create_topics(&self.image, &self.settings, &[new], false, &mut self.random);
         self.apply(decided.records);
         decided.response.remove(0).map(|_| ()).map_err(|error| error.code)
@@ -203,7 +222,12 @@ impl Site {
     }
 
     fn adoption(&self, owner: &Owner) -> Adoption {
-        Adoption { owner: owner.clone(), adopter: self.owner().id, newest_point_age_ms: None, incomplete_partitions: 0 }
+        Adoption {
+            owner: owner.clone(),
+            adopter: self.owner().id,
+            newest_point_age_ms: None,
+            incomplete_partitions: 0,
+        }
     }
 
     fn adopt(&mut self, adoption: Adoption) -> Outcome {
@@ -255,8 +279,12 @@ fn the_runs_of_one_batch_get_different_numbers_above_all_earlier_offsets() {
     let (before, leader_epoch) = (site.image.offset.0, site.epoch());
     let open = TierChange::OpenRun { log_start: Offset::ZERO };
     let items = [(0, open.clone()), (1, open), (0, TierChange::OpenMend)];
-    site.send_all(&items.map(|(partition, change)| TierProposal::Partition { id: id(partition), leader_epoch, change }))
-        .unwrap();
+    site.send_all(&items.map(|(partition, change)| TierProposal::Partition {
+        id: id(partition),
+        leader_epoch,
+        change,
+    }))
+    .unwrap();
     let other = site.image.tier(id(1)).unwrap().open_run.clone();
     let numbers = [site.tier().open_run, other, site.tier().mend_run].map(|open| open.unwrap().run.number.0);
     assert_eq!(numbers, [before + 1, before + 2, before + 3]);
@@ -279,16 +307,24 @@ fn a_commit_names_the_leader_epoch_the_open_run_and_the_old_remote_end() {
     assert_eq!(site.change(late), Err(InvalidUpdateVersion), "another run is open");
     site.commit(600, 650).unwrap();
     assert_eq!((site.spans(), site.tier().mark), (vec![(100, 600), (600, 650)], Some(mark(650))));
-    let found = [99, 100, 599, 600, 650].map(|offset| site.tier().range_at(Offset(offset)).map(|range| range.from.0));
+    let found =
+        [99, 100, 599, 600, 650].map(|offset| site.tier().range_at(Offset(offset)).map(|range| range.from.0));
     assert_eq!(found, [None, Some(100), Some(100), Some(600), None]);
 }
 
 #[test]
 fn a_commit_tells_brokers_only_of_its_tier() {
     let mut site = Site::uploaded();
-    let item = TierProposal::Partition { id: id(0), leader_epoch: site.epoch(), change: site.commit_of(500, 600) };
+    let item =
+        TierProposal::Partition { id: id(0), leader_epoch: site.epoch(), change: site.commit_of(500, 600) };
     let (records, term) = (site.decide(&[item]).unwrap().records, site.image.term);
-    let batch = MetadataBatch { term, offset: site.image.offset.next(), predecessor_term: term, timestamp_ms: 0, records };
+    let batch = MetadataBatch {
+        term,
+        offset: site.image.offset.next(),
+        predecessor_term: term,
+        timestamp_ms: 0,
+        records,
+    };
     let mut delta = MetadataDelta::default();
     site.image.apply(&batch, &mut delta).unwrap();
     assert!(!delta.is_empty());
@@ -321,15 +357,23 @@ fn the_log_start_rises_and_takes_the_remote_end_along() {
 #[test]
 fn a_cut_closes_the_runs_and_shortens_the_ranges() {
     // The cut's offset -> the log start, the remote end, and the end of the marked batch
-    for (offset, start, end, marked) in
-        [(600, 100, 500, Some(500)), (500, 100, 500, Some(500)), (300, 100, 300, Some(300)), (100, 100, 100, None), (40, 40, 40, None)]
-    {
+    for (offset, start, end, marked) in [
+        (600, 100, 500, Some(500)),
+        (500, 100, 500, Some(500)),
+        (300, 100, 300, Some(300)),
+        (100, 100, 100, None),
+        (40, 40, 40, None),
+    ] {
         let mut site = Site::uploaded();
         site.change(TierChange::OpenMend).unwrap();
         let association = Some(site.make_copy());
         site.cut(CutKind::Preparing, association, offset, Some(mark(offset))).unwrap();
         let tier = site.tier();
-        assert_eq!((tier.log_start.0, tier.remote_end.0, tier.mark), (start, end, marked.map(mark)), "{offset}");
+        assert_eq!(
+            (tier.log_start.0, tier.remote_end.0, tier.mark),
+            (start, end, marked.map(mark)),
+            "{offset}"
+        );
         assert_eq!((tier.open_run, tier.mend_run), (None, None));
     }
 }
@@ -344,7 +388,10 @@ fn a_cut_inside_the_ranges_needs_a_mark_unless_it_is_a_loss() {
     site.change_partition(PartitionChange { leader_recovery_state, ..Default::default() });
     assert_eq!(site.commit(500, 600), Err(InvalidRequest), "the loss comes first");
     site.cut(CutKind::Loss, None, 300, None).unwrap();
-    assert_eq!((site.spans(), site.tier().mark, site.tier().open_run), (vec![(100, 500)], Some(mark(500)), None));
+    assert_eq!(
+        (site.spans(), site.tier().mark, site.tier().open_run),
+        (vec![(100, 500)], Some(mark(500)), None)
+    );
 }
 
 #[test]
@@ -370,6 +417,7 @@ fn a_mend_replaces_offsets_and_only_a_copy_gets_older_ones() {
     assert_eq!(site.mend(100, 50, 90), Err(InvalidRequest), "a hole");
     assert_eq!(site.mend(90, 50, 110), Err(InvalidUpdateVersion), "the log start has moved");
     site.mend(100, 50, 110).unwrap();
+    site.open().expect("a late repetition, with the old log start");
     assert_eq!(site.spans()[..2], [(50, 110), (110, 200)]);
     assert_eq!((site.tier().older_end, site.tier().mark), (Offset(110), Some(mark(600))));
     site.cut(CutKind::Preparing, association, 80, Some(mark(80))).unwrap();
@@ -479,7 +527,10 @@ fn a_restored_topic_names_the_ranges_of_a_listed_point() {
     let (ranges, point) = (site.tier().ranges, site.point_at(0));
     site.apply(vec![MetadataRecord::RemoveTopic { topic_id: topic_id(7) }]);
     let of = |name: &str, number| TopicRestore::of(&point, point.topic("t").unwrap(), name, topic_id(number));
-    assert_eq!(site.restore(&TopicRestore { point: MetadataOffset(1), ..of("old", 8) }), Err(ResourceNotFound));
+    assert_eq!(
+        site.restore(&TopicRestore { point: MetadataOffset(1), ..of("old", 8) }),
+        Err(ResourceNotFound)
+    );
     assert_eq!(site.restore(&of("__consumer_offsets", 8)), Err(InvalidRequest));
     site.restore(&of("old", 8)).unwrap();
     site.restore(&of("old", 8)).expect("a repeated call");
@@ -490,7 +541,10 @@ fn a_restored_topic_names_the_ranges_of_a_listed_point() {
     let tier = site.image.tier(TopicIdPartition::new(topic_id(8), 0)).unwrap();
     assert_eq!((&tier.ranges, tier.mark, &tier.open_run), (&ranges, Some(mark(500)), &None));
     let configs = ["retention.ms", "retention.bytes", "segment.ms", ENABLE, "mirror.name"];
-    assert_eq!(configs.map(|key| site.config("old", key)), [Some("-1"), Some("-1"), Some("7"), Some("true"), None]);
+    assert_eq!(
+        configs.map(|key| site.config("old", key)),
+        [Some("-1"), Some("-1"), Some("7"), Some("true"), None]
+    );
 
     for (name, number, last, end) in [("early", 9, Some(mark(300)), 300), ("empty", 10, None, 100)] {
         let mut restore = of(name, number);
@@ -507,7 +561,9 @@ fn a_restored_topic_names_the_ranges_of_a_listed_point() {
 #[test]
 fn tiering_needs_the_level_and_the_system_key_and_no_internal_topic_gets_it() {
     let mut old = Site::at_level(3);
-    for (key, value) in [(ENABLE, "true"), ("remote.log.copy.disable", "true"), ("remote.upload.deadline.ms", "5")] {
+    for (key, value) in
+        [(ENABLE, "true"), ("remote.log.copy.disable", "true"), ("remote.upload.deadline.ms", "5")]
+    {
         assert_eq!(old.set("t", key, value), Err(InvalidConfig), "{key}");
     }
     assert_eq!((old.set("t", ENABLE, "false"), old.set("t", "local.retention.ms", "5")), (Ok(()), Ok(())));
@@ -543,12 +599,25 @@ fn the_controllers_default_tiers_new_topics_and_copies_that_may_be_tiered() {
     }
     add_mirror(&mut site.image, "m", Some("source"));
     site.apply(vec![MetadataRecord::PendingMirrorTopic { topic: "copy".into(), mirror: Some("m".into()) }]);
-    let configs = BTreeMap::from([(ENABLE, "false"), ("local.retention.ms", "1")].map(|(k, v)| (k.to_owned(), v.to_owned())));
+    let configs = BTreeMap::from(
+        [(ENABLE, "false"), ("local.retention.ms", "1")].map(|(k, v)| (k.to_owned(), v.to_owned())),
+    );
     let (mirror, name) = ("m".to_owned(), "copy".to_owned());
-    let copy = source::SourceTopic { mirror, name, topic_id: topic_id(8), partitions: 1, replication_factor: 1, configs };
-    let (records, _) = source::create(&site.image, &site.settings, &copy, &mut BTreeMap::new(), &mut site.random).unwrap();
+    let copy = source::SourceTopic {
+        mirror,
+        name,
+        topic_id: topic_id(8),
+        partitions: 1,
+        replication_factor: 1,
+        configs,
+    };
+    let (records, _) =
+        source::create(&site.image, &site.settings, &copy, &mut BTreeMap::new(), &mut site.random).unwrap();
     site.apply(records);
-    assert_eq!((site.config("copy", ENABLE), site.config("copy", "local.retention.ms")), (Some("true"), None));
+    assert_eq!(
+        (site.config("copy", ENABLE), site.config("copy", "local.retention.ms")),
+        (Some("true"), None)
+    );
     for (set, unset) in [(copy.configs, vec![]), (BTreeMap::new(), vec![ENABLE.to_owned()])] {
         let synced = source::sync_configs(&site.image, &site.settings, "m", topic_id(8), &set, &unset);
         assert_eq!(synced, Ok((Vec::new(), None)), "a mirror changes no key of the site");
@@ -558,7 +627,10 @@ fn the_controllers_default_tiers_new_topics_and_copies_that_may_be_tiered() {
 #[test]
 fn only_a_copy_may_be_both_compacted_and_tiered() {
     let mut site = Site::uploaded();
-    assert_eq!(site.create("u", &[(ENABLE, "true"), ("cleanup.policy", "compact,delete")]), Err(InvalidConfig));
+    assert_eq!(
+        site.create("u", &[(ENABLE, "true"), ("cleanup.policy", "compact,delete")]),
+        Err(InvalidConfig)
+    );
     assert_eq!(site.set("t", "cleanup.policy", "compact"), Err(InvalidConfig));
     site.set("t", ENABLE, "false").unwrap();
     assert_eq!(site.set("t", "cleanup.policy", "compact"), Err(InvalidConfig), "ranges are left");
@@ -574,7 +646,10 @@ fn only_a_copy_may_be_both_compacted_and_tiered() {
 
 #[test]
 fn the_first_upload_waits_until_the_log_start_has_passed_what_was_compacted() {
-    for (kind, name, key) in [(ConfigResourceType::Topic, "t", "cleanup.policy"), (ConfigResourceType::Broker, "", "log.cleanup.policy")] {
+    for (kind, name, key) in [
+        (ConfigResourceType::Topic, "t", "cleanup.policy"),
+        (ConfigResourceType::Broker, "", "log.cleanup.policy"),
+    ] {
         let mut site = Site::tiered();
         site.open().unwrap();
         set_config(&mut site.image, kind, name, key, Some("compact"));

@@ -51,7 +51,9 @@ pub fn records() -> Vec<MetadataRecord> {
     let point = RestorePoint { owner: owner(2), offset: POINT, term: Term(3), listed_ms: 0 };
     vec![
         MetadataRecord::RemoteOwner { owner: owner(2) },
-        MetadataRecord::RemoteStore { store: RemoteStore { url: "s3://tier".into(), is_owner_written: true } },
+        MetadataRecord::RemoteStore {
+            store: RemoteStore { url: "s3://tier".into(), is_owner_written: true },
+        },
         MetadataRecord::AdoptedOwner { owner: owner(1), adopted_ms: 5 },
         MetadataRecord::RestorePoint { point, dropped: 0 },
         MetadataRecord::PartitionTier { topic_id: ORDERS, partition: 0, tier: Arc::new(tier) },
@@ -64,7 +66,8 @@ pub fn records() -> Vec<MetadataRecord> {
 
 fn after(image: &MetadataImage, records: Vec<MetadataRecord>) -> MetadataImage {
     let (mut image, term) = (image.clone(), image.term);
-    let batch = MetadataBatch { term, offset: image.offset.next(), predecessor_term: term, timestamp_ms: 0, records };
+    let batch =
+        MetadataBatch { term, offset: image.offset.next(), predecessor_term: term, timestamp_ms: 0, records };
     let applied = image.apply(&batch, &mut MetadataDelta::default());
     applied.unwrap_or_else(|error| panic!("the records fit the image: {error}"));
     image
@@ -81,9 +84,17 @@ impl TierProposals {
         let mut records = records();
         records.extend([
             MetadataRecord::FeatureLevel { name: METADATA_FEATURE.to_owned(), level: METADATA_LEVEL },
-            MetadataRecord::BrokerChange { broker_id, broker_epoch, fenced: Some(false), in_controlled_shutdown: None },
+            MetadataRecord::BrokerChange {
+                broker_id,
+                broker_epoch,
+                fenced: Some(false),
+                in_controlled_shutdown: None,
+            },
         ]);
-        TierProposals { image: after(&metadata_samples::image(), records), settings: ControlSettings::default() }
+        TierProposals {
+            image: after(&metadata_samples::image(), records),
+            settings: ControlSettings::default(),
+        }
     }
 }
 
@@ -98,19 +109,31 @@ impl Target for TierProposals {
             TierChange::LowerLogStart { old_log_start: log_start, log_start: Offset::ZERO },
             TierChange::OpenMend,
             TierChange::Mend { mend },
-            TierChange::Extend { ranges: vec![RemoteRange { run: run(owner(3), 4), from, end }], mark: mark(60) },
+            TierChange::Extend {
+                ranges: vec![RemoteRange { run: run(owner(3), 4), from, end }],
+                mark: mark(60),
+            },
             TierChange::CleanedBelow { log_end: end },
         ];
         let (id, leader_epoch, adopter) = (TopicIdPartition::new(ORDERS, 0), LeaderEpoch(2), owner(2).id);
         let mut seeds = Vec::from(changes.map(|change| TierProposal::Partition { id, leader_epoch, change }));
-        let adoption = Adoption { owner: owner(3), adopter, newest_point_age_ms: None, incomplete_partitions: 0 };
-        let restore = TopicRestore::of(&self.image, self.image.topic_by_id(ORDERS).expect("a sample"), "old", NEW_TOPIC);
+        let adoption =
+            Adoption { owner: owner(3), adopter, newest_point_age_ms: None, incomplete_partitions: 0 };
+        let restore = TopicRestore::of(
+            &self.image,
+            self.image.topic_by_id(ORDERS).expect("a sample"),
+            "old",
+            NEW_TOPIC,
+        );
         seeds.extend([
             TierProposal::DrawOwner,
             TierProposal::ConfirmOwner { owner: adopter, url: "s3://tier".into() },
             TierProposal::Adopt { adoption, validate_only: false },
             TierProposal::ListPoint { point: NewPoint::of(&self.image, 1000).expect("a confirmed owner") },
-            TierProposal::RestoreTopic { restore: TopicRestore { point: POINT, ..restore }, validate_only: false },
+            TierProposal::RestoreTopic {
+                restore: TopicRestore { point: POINT, ..restore },
+                validate_only: false,
+            },
         ]);
         seeds.iter().map(TierProposal::to_bytes).chain([mark(50).to_bytes()]).collect()
     }
