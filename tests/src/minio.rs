@@ -1,5 +1,5 @@
-//! A real MinIO on loopback, with the bucket and the credentials of `s3`. `scripts/minio.sh` installs it, so a test that
-//! starts one is `#[ignore]`.
+//! A real MinIO on loopback, with the bucket and the credentials of `s3`. `scripts/minio.sh` installs it, so a test
+//! that starts one is `#[ignore]`.
 
 use std::fs::File;
 use std::process::Stdio;

@@ -1,6 +1,6 @@
-//! PURE: which object of a run serves which offsets. An upload that seemed to fail can still arrive, so objects overlap.
-//! One leader writes a run under one epoch, so their batches are equal, and the object that reaches farthest serves.
-//! An object of an older epoch never serves in place of a newer one.
+//! PURE: which object of a run serves which offsets. An upload that seemed to fail can still arrive, so objects
+//! overlap. One leader writes a run under one epoch, so their batches are equal, and the object that reaches farthest
+//! serves. An object of an older epoch never serves in place of a newer one.
 
 use std::collections::BinaryHeap;
 use std::ops::Range;
@@ -100,10 +100,12 @@ mod tests {
         #[test]
         fn each_offset_has_the_highest_epoch(mut drawn in prop::collection::vec((0..40_i64, 1..15_i64, 0..4), 0..12)) {
             drawn.sort_unstable();
-            let objects = Vec::from_iter(drawn.iter().map(|(first, count, epoch)| object(*first, first + count, *epoch)));
+            let objects = drawn.iter().map(|(first, count, epoch)| object(*first, first + count, *epoch));
+            let objects = Vec::from_iter(objects);
             let found = pieces(&objects, Offset(3)..Offset(50));
             let served = found.iter().flat_map(|piece| {
-                (piece.offsets.start.0..piece.offsets.end.0).map(|offset| (offset, piece.object.map(|object| object.name.epoch)))
+                let epoch = piece.object.map(|object| object.name.epoch);
+                (piece.offsets.start.0..piece.offsets.end.0).map(move |offset| (offset, epoch))
             });
             let highest = (3..50).map(|offset| {
                 let holders = objects.iter().filter(|object| object.name.offsets().contains(&Offset(offset)));

@@ -10,11 +10,15 @@ use crate::tier::paths::PROBES;
 const CONTENT: &[u8] = b"kagami-broker --check wrote this object. You can delete it.\n";
 
 #[derive(Debug, Error)]
-#[error("{url} at {server} is not usable: {}", Vec::from_iter(.problems.iter().map(ToString::to_string)).join(". Also, "))]
+#[error("{url} at {server} is not usable: {}", joined(.problems))]
 pub struct Unusable {
     url: String,
     server: String,
     problems: Vec<StoreError>,
+}
+
+fn joined(problems: &[StoreError]) -> String {
+    Vec::from_iter(problems.iter().map(ToString::to_string)).join(". Also, ")
 }
 
 impl Unusable {

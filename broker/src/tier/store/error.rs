@@ -56,7 +56,10 @@ pub enum StoreError {
     Credentials(Said),
     #[error("this machine has no AWS identity for the object store: {0}")]
     NoIdentity(String),
-    #[error("the credentials lack the permission {} at the object store ({said}). Grant it for {URL}", .call.permission())]
+    #[error(
+        "the credentials lack the permission {} at the object store ({said}). Grant it for {URL}",
+        .call.permission()
+    )]
     Permission { call: Call, said: Said },
     #[error("the bucket is in another region. Set {REGION} to {}", .0.as_deref().unwrap_or("the bucket's region"))]
     Region(Option<String>),
