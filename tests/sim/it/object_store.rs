@@ -89,7 +89,7 @@ async fn try_each_call(lines: Vec<(String, String)>) -> Result<()> {
     assert_eq!(objects.read_memory().used_bytes() >> 10, (read.len() as u64).div_ceil(1 << 10));
 
     let refusal = async |key: &str, value: &str| {
-        let store = open(lines.clone(), &[PATIENT, (&format!("remote.log.store.{key}"), value)])?;
+        let store = open(lines.clone(), &[PATIENT, (format!("remote.log.store.{key}").as_str(), value)])?;
         store.get("a/1", 10).await.err().context("a refusal")
     };
     assert_eq!(refusal("url", "s3://other").await?, StoreError::NoSuchBucket("other".to_owned()));

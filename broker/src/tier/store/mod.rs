@@ -22,7 +22,7 @@ use common::config::remote_store::{StoreConfig, URL};
 use common::process::runtime::SideRuntime;
 use common::process::task::spawn_on;
 use common::security::tls::TlsContext;
-use futures::{StreamExt, TryStreamExt};
+use futures::StreamExt;
 use object_store::aws::{AmazonS3, AmazonS3Builder};
 use object_store::path::Path;
 use object_store::{GetOptions, GetRange, ObjectStore, PutOptions, PutPayload, RetryConfig};
@@ -186,8 +186,7 @@ impl Store {
     pub async fn delete(&self, keys: &[String]) -> Result<(), StoreError> {
         for keys in keys.chunks(DELETIONS_AT_ONCE) {
             let paths: Vec<Path> = keys.iter().map(|key| self.path(key)).collect::<Result<_, _>>()?;
-            let paths = futures::stream::iter(paths).map(Ok::<Path, object_store::Error>).boxed();
-            self.run(Call::Delete, |s3| s3.delete_stream(paths).try_collect::<Vec<Path>>()).await?;
+            self.run(Call::Delete, |s3| delete_all(s3, paths)).await?;
         }
         Ok(())
     }
@@ -229,6 +228,14 @@ impl Store {
         Path::parse(self.full_key(key))
             .map_err(|invalid| StoreError::Unexpected(error::quote(&invalid.to_string())))
     }
+}
+
+async fn delete_all(s3: AmazonS3, paths: Vec<Path>) -> object_store::Result<()> {
+    let mut results = s3.delete_stream(futures::stream::iter(paths).map(Ok).boxed());
+    while let Some(result) = results.next().await {
+        result?;
+    }
+    Ok(())
 }
 
 /// Without an error of ours among the causes, the library could not read a successful answer.
