@@ -13,3 +13,4 @@ mod t02_replication;
 mod t03_unclean_elections;
 mod t04_coordinators;
 mod third_site;
+mod tier;

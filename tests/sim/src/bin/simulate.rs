@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use clap::Parser;
 use kagami_sim::simulation::{
     Mutation, Outcome, Run, coordinators, direction, patterns, push, readiness, site_role, synchronous,
-    third_site, verbs,
+    third_site, tier, verbs,
 };
 
 const SYNC_SEEDS: u64 = 300;
@@ -109,6 +109,15 @@ struct Options {
     /// Only the seeds of synchronous mirrors, or with `--mutations` only their mutations.
     #[arg(long)]
     only_sync: bool,
+    /// How many seeds of logs with a tier in a bucket.
+    #[arg(long, default_value_t = 10_000)]
+    tier_seeds: u64,
+    /// Only this one of those.
+    #[arg(long)]
+    tier_seed: Option<u64>,
+    /// Only the seeds of the tier, or with `--mutations` only their mutations.
+    #[arg(long)]
+    only_tier: bool,
     /// How many seeds of the quorum, after the others.
     #[arg(long, default_value_t = 500)]
     quorum_seeds: u64,
@@ -149,6 +158,10 @@ impl Options {
 
     fn of_sync(&self) -> Options {
         Options { seeds: self.sync_seeds, minutes: None, ..self.clone() }
+    }
+
+    fn of_tier(&self) -> Options {
+        Options { seeds: self.tier_seeds, minutes: None, ..self.clone() }
     }
 
     fn of_readiness(&self) -> Options {
@@ -231,6 +244,18 @@ fn main() -> anyhow::Result<()> {
     if of_sync.is_some() || options.only_sync {
         return check_sync(&options, of_sync);
     }
+    let of_tier = options.mutation.as_deref().and_then(tier::Mutation::named);
+    if let Some(seed) = options.tier_seed {
+        return show(&tier::run(seed, of_tier, options.trace));
+    }
+    if options.only_tier && options.mutations {
+        let missed = find_tier_mutations(&options)?;
+        anyhow::ensure!(missed.is_empty(), "not found: {}", missed.join(", "));
+        return Ok(());
+    }
+    if of_tier.is_some() || options.only_tier {
+        return check_tier(&options, of_tier);
+    }
     let of_coordinators = options.mutation.as_deref().and_then(coordinators::Mutation::named);
     let of_readiness = options.mutation.as_deref().and_then(readiness::Mutation::named);
     let mutation =
@@ -277,6 +302,7 @@ fn main() -> anyhow::Result<()> {
     check_roles(&options, None)?;
     check_push(&options, None)?;
     check_sync(&options, None)?;
+    check_tier(&options, None)?;
     quorum::search(options.quorum_seeds, options.jobs, None)
 }
 
@@ -346,6 +372,21 @@ fn find_sync_mutations(options: &Options) -> anyhow::Result<Vec<&'static str>> {
     for &mutation in synchronous::Mutation::ALL {
         let run = |attempt| synchronous::run(mutation.seed(attempt), Some(mutation), false);
         missed.extend(find(&options.of_sync(), &run, mutation.name(), mutation.rule())?);
+    }
+    Ok(missed)
+}
+
+#[allow(clippy::print_stdout)] // what it finds is its output
+fn check_tier(options: &Options, mutation: Option<tier::Mutation>) -> anyhow::Result<()> {
+    print!("tier: ");
+    check_seeds(&options.of_tier(), &|seed| tier::run(seed, mutation, false), "--tier-seed")
+}
+
+fn find_tier_mutations(options: &Options) -> anyhow::Result<Vec<&'static str>> {
+    let mut missed = Vec::new();
+    for &mutation in tier::Mutation::ALL {
+        let run = |seed| tier::run(seed, Some(mutation), false);
+        missed.extend(find(&options.of_tier(), &run, mutation.name(), mutation.rule())?);
     }
     Ok(missed)
 }
@@ -430,6 +471,7 @@ fn find_mutations(options: &Options) -> anyhow::Result<()> {
     }
     missed.extend(find_role_mutations(options)?);
     missed.extend(find_sync_mutations(options)?);
+    missed.extend(find_tier_mutations(options)?);
     missed.extend(quorum::find_mutations(options.quorum_seeds, options.jobs)?);
     anyhow::ensure!(missed.is_empty(), "not found: {}", missed.join(", "));
     println!(
@@ -443,6 +485,7 @@ fn find_mutations(options: &Options) -> anyhow::Result<()> {
             + site_role::Mutation::ALL.len()
             + push::Mutation::ALL.len()
             + synchronous::Mutation::ALL.len()
+            + tier::Mutation::ALL.len()
             + quorum::mutations()
     );
     Ok(())

@@ -44,6 +44,7 @@ pub mod source;
 pub mod switchover;
 pub mod synchronous;
 pub mod third_site;
+pub mod tier;
 pub mod verbs;
 pub mod world;
 

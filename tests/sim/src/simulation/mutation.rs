@@ -180,7 +180,7 @@ mutations! {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::simulation::{patterns, site_role, synchronous, third_site};
+    use crate::simulation::{patterns, site_role, synchronous, third_site, tier};
 
     #[test]
     fn the_list_of_rules_names_every_mutation_of_a_rule_and_no_other() {
@@ -193,6 +193,7 @@ mod tests {
         all.extend(patterns::Mutation::ALL.iter().map(|one| (one.name(), one.rule())));
         all.extend(site_role::Mutation::ALL.iter().map(|one| (one.name(), one.rule())));
         all.extend(third_site::Mutation::ALL.iter().map(|one| (one.name(), one.rule())));
+        all.extend(tier::Mutation::ALL.iter().map(|one| (one.name(), one.rule())));
         let of_rules = Vec::from_iter(all.iter().filter(cites_a_rule));
         assert!(!of_rules.is_empty(), "no mutation cites a rule");
         for (name, _) in of_rules {
