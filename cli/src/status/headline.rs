@@ -16,8 +16,10 @@ pub fn summary(status: &Status) -> Vec<String> {
     status.report.as_ref().map_or_else(|| vec!["NO NODE ANSWERS".to_owned()], |report| report.summary())
 }
 
-pub fn roles(status: &Status) -> Vec<String> {
-    status.report.as_ref().map(|report| report.role_lines()).unwrap_or_default()
+/// The roles, and the tier.
+pub fn below_summary(status: &Status) -> Vec<String> {
+    let Some(report) = &status.report else { return Vec::new() };
+    report.role_lines().into_iter().chain(report.tier().map(|tier| tier.line(status.at_ms))).collect()
 }
 
 /// Stays the same while the condition lasts, so that a screen reader reads the headline once.

@@ -288,6 +288,7 @@ impl Observer {
             summary_only: true,
             include_readiness: true,
             include_refused_commits: true,
+            include_tier: true,
             ..Default::default()
         };
         let answer = self.ask(&node.address, request).await?.unwrap_or_default();
@@ -303,6 +304,7 @@ impl Observer {
         node.refused_commits = answer.refused_commits;
         node.holds = answer.holds;
         node.site = answer.site;
+        node.tier = answer.tier;
         let at_ms = now_ms();
         let request = DescribeLogDirsRequest::default().with_topics(Some(Vec::new()));
         node.disks = self.ask(&node.address, request).await.ok().flatten().map(disks).unwrap_or_default();

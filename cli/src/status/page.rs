@@ -12,7 +12,8 @@ use crate::words::rfc3339;
 
 /// A few lines for the cluster and for each mirror, and then a paragraph for each finding.
 pub fn text(status: &Status) -> String {
-    let of_cluster = [headline::summary(status).join(" · ")].into_iter().chain(headline::roles(status));
+    let of_cluster =
+        [headline::summary(status).join(" · ")].into_iter().chain(headline::below_summary(status));
     let mut blocks = vec![(status.access.name.clone(), Vec::from_iter(of_cluster))];
     blocks.extend(
         status.mirrors.iter().map(|mirror| (format!("mirror {}", mirror.name), mirror_lines(status, mirror))),
@@ -65,7 +66,7 @@ pub fn as_value(status: &Status) -> Value {
         })
     });
     let findings = status.findings().into_iter().map(|found| found.as_value(access));
-    json!({
+    let mut value = json!({
         "cluster": access.name, "at": rfc3339(status.at_ms), "healthy": status.is_healthy(),
         "cluster_id": facts.map(|facts| &facts.id), "level": facts.and_then(|facts| facts.level()),
         "nodes": facts.map(|facts| facts.nodes.iter().map(node_value).collect::<Value>()),
@@ -75,7 +76,11 @@ pub fn as_value(status: &Status) -> Value {
         "roles": facts.and_then(|facts| facts.roles_value()),
         "bootstrap_listeners": facts.and_then(|facts| facts.listeners_value()),
         "next": status.next().into_iter().map(|next| next.line(access)).collect::<Value>(),
-    })
+    });
+    if let Some(tier) = facts.and_then(|facts| facts.tier()) {
+        value["tier"] = tier.as_value();
+    }
+    value
 }
 
 fn node_value(node: &Node) -> Value {

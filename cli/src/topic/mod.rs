@@ -5,6 +5,7 @@ mod contents;
 #[cfg(feature = "embedded")]
 mod dump;
 mod earlier_try;
+mod tier;
 
 use clap::Subcommand;
 use common::mirror_state::MIRROR_NAME_CONFIG;
@@ -229,6 +230,7 @@ async fn describe(target: ServerTarget, topic: Option<String>) -> Result<(), Fai
     let names: Vec<String> =
         topics.iter().filter_map(|topic| Some(topic.name.as_ref()?.to_string())).collect();
     let all_configs = configs::of_topics(&mut session, &names).await?;
+    let tiers = Box::pin(tier::of_topics(&mut session, &response.brokers, &topics, &all_configs)).await;
     let mut printed = Vec::new();
     for described in &topics {
         let name = described.name.as_ref().map(|name| name.to_string()).unwrap_or_default();
@@ -242,20 +244,28 @@ async fn describe(target: ServerTarget, topic: Option<String>) -> Result<(), Fai
         let rows: Vec<_> = partitions
             .iter()
             .map(|partition| {
-                json!({
+                let mut row = json!({
                     "partition": partition.partition_index,
                     "leader": partition.leader_id.0,
                     "leader_epoch": partition.leader_epoch,
                     "replicas": ids(&partition.replica_nodes),
                     "isr": ids(&partition.isr_nodes),
-                })
+                });
+                if let Some(tier) = tiers.get(&name) {
+                    row["tier"] = tier.figures(partition.partition_index).as_value();
+                }
+                row
             })
             .collect();
         let topic_id = common::ids::TopicId(described.topic_id).to_string();
         let configs = all_configs.get(&name).and_then(|told| told.as_ref().ok());
-        printed.push(json!({
+        let mut value = json!({
             "topic": name, "topic_id": topic_id, "mirror_name": mirror, "configs": configs, "partitions": rows,
-        }));
+        });
+        if let Some(tier) = tiers.get(&name) {
+            value["tier"] = tier.as_value();
+        }
+        printed.push(value);
     }
     if output::is_json() {
         return output::print_json(&json!(printed));
@@ -272,13 +282,19 @@ async fn describe(target: ServerTarget, topic: Option<String>) -> Result<(), Fai
         for line in configs::lines(topic["topic"].as_str().and_then(|name| all_configs.get(name))) {
             println!("  {line}");
         }
+        let tier = topic["topic"].as_str().and_then(|name| tiers.get(name));
+        if let Some(tier) = tier {
+            println!("  {}", tier.line());
+        }
         let list = |value: &serde_json::Value| {
             let ids = value.as_array().into_iter().flatten().map(|id| id.to_string());
             ids.collect::<Vec<_>>().join(",")
         };
         for partition in topic["partitions"].as_array().into_iter().flatten() {
+            let index = partition["partition"].as_i64().and_then(|index| i32::try_from(index).ok());
+            let figures = tier.zip(index).map(|(tier, index)| tier.columns(index)).unwrap_or_default();
             println!(
-                "  Partition: {}  Leader: {}  LeaderEpoch: {}  Replicas: {}  Isr: {}",
+                "  Partition: {}  Leader: {}  LeaderEpoch: {}  Replicas: {}  Isr: {}{figures}",
                 partition["partition"],
                 partition["leader"],
                 partition["leader_epoch"],

@@ -244,12 +244,25 @@ reason_codes! {
     BrokerImpaired "broker_impaired" Warns "a broker is impaired",
     MinIsrLowered "min_isr_lowered" Warns "topics accept writes with fewer replicas than min.insync.replicas",
     BelowMinIsr "below_min_isr" Warns "production topics refuse writes, because too few replicas are in sync",
+
+    // Of tiered logs.
+    RemoteUnreachable "remote_unreachable" Fails "a broker cannot use the object store",
+    UploadBehind "upload_behind" Warns "uploads to the object store are behind",
+    RestorePointOld "restore_point_old" Warns "restore points are overdue",
+    SweepStopped "sweep_stopped" Warns "unused objects are not being deleted from the bucket",
 }
 
 /// Stands between the parts of a partition's sentence.
 pub const SEPARATOR: &str = "; ";
 
 impl ReasonCode {
+    pub const OF_THE_TIER: [ReasonCode; 4] = [
+        ReasonCode::RemoteUnreachable,
+        ReasonCode::UploadBehind,
+        ReasonCode::RestorePointOld,
+        ReasonCode::SweepStopped,
+    ];
+
     /// On the wire, in JSON and in metrics.
     pub const fn name(self) -> &'static str {
         self.row().0

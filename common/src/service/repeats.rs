@@ -22,7 +22,9 @@ pub fn remove(request: &mut Request) {
         R::DescribeConfigs(request) => keep_first_by(&mut request.resources, |asked| {
             (asked.resource_type, asked.resource_name.clone(), asked.configuration_keys.clone())
         }),
-        R::DescribeMirrors(request) => request.mirror_names.iter_mut().for_each(keep_first),
+        R::DescribeMirrors(request) => {
+            request.mirror_names.iter_mut().chain(&mut request.tiered_topics).for_each(keep_first);
+        }
         R::DescribeGroups(request) => keep_first(&mut request.groups),
         R::ConsumerGroupDescribe(request) => keep_first(&mut request.group_ids),
         R::ShareGroupDescribe(request) => keep_first(&mut request.group_ids),

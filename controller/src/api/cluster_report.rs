@@ -74,6 +74,7 @@ async fn gather(
     };
     let question = DescribeMirrorsRequest {
         include_refused_commits: names.is_empty(),
+        include_tier: names.is_empty(),
         mirror_names: Some(names),
         include_led_elsewhere: true,
         summary_only: true,

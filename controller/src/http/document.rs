@@ -21,7 +21,7 @@ macro_rules! schema_files {
 const OF_THE_COMMAND: &[(&str, &str)] = schema_files!(
     "checks.json" "group-describe.json" "group-list.json" "group-side.json" "mirror-describe.json" "mirror-verify.json"
     "sync.json" "mirror-history.json" "failover-report.json" "names.json" "possibly-torn.json"
-    "roles.json" "bootstrap-listeners.json");
+    "roles.json" "bootstrap-listeners.json" "tier.json");
 
 macro_rules! json_of_the_command {
     ($($name:ident $file:literal,)*) => {$(
@@ -42,6 +42,7 @@ json_of_the_command! {
     CheckRows "checks.json",
     ListenerRows "bootstrap-listeners.json",
     RoleRows "roles.json",
+    Tier "tier.json",
     FailoverReport "failover-report.json",
     GroupRows "group-list.json",
     OneGroup "group-describe.json",

@@ -16,7 +16,7 @@ use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use super::document::{ListenerRows, RoleRows};
+use super::document::{ListenerRows, RoleRows, Tier};
 use super::error::ApiError;
 use super::finding::Finding;
 use super::synchronous::Hold;
@@ -50,6 +50,8 @@ pub struct Status {
     holds: Option<Vec<Hold>>,
     roles: RoleRows,
     bootstrap_listeners: ListenerRows,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tier: Option<Tier>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -108,6 +110,7 @@ impl Status {
             mirrors: mirrors.collect(),
             roles: RoleRows(report.roles_value().into()),
             bootstrap_listeners: ListenerRows(report.listeners_value().into()),
+            tier: report.tier().map(|tier| Tier(tier.as_value())),
             holds: has_answer.then(|| report.holds().into_iter().map(Into::into).collect()),
         }
     }

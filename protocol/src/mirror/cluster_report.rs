@@ -48,6 +48,7 @@ structure! {
         0 => certificate_ends_ms: i64 = -1,
         1 => refused_commits: Option<super::transactions::RefusedCommits>,
         89 => site: Option<super::roles::DescribedSite>,
+        120 => tier: Option<Box<super::tier::DescribedTier>>,
     }
 
     pub struct DiskReport {

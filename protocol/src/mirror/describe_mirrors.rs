@@ -44,6 +44,10 @@ structure! {
         90 => include_syncs_at_failovers: bool,
         /// For a client with CLUSTER_ACTION, a broker answers with nothing but `version`.
         113 => version_only: bool,
+        /// The answer has `tier`.
+        120 => include_tier: bool,
+        /// A broker answers with nothing but `tier.topics`, for the topics of these names.
+        121 => tiered_topics: Option<Vec<StrBytes>>,
     }
 
     pub struct DescribeMirrorsResponse {
@@ -71,6 +75,8 @@ structure! {
         /// While it stays the same, so do the states, epochs and bounds of the copies that this broker leads. Empty: not
         /// told.
         113 => version: Vec<i64>,
+        /// Null: not asked for, or the cluster has no tiered log.
+        120 => tier: Option<Box<super::tier::DescribedTier>>,
     }
 
     pub struct DescribedMirror {

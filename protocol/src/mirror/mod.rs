@@ -34,6 +34,7 @@ pub mod remove_topics_from_mirror;
 pub mod roles;
 pub mod source_fence;
 pub mod synchronous;
+pub mod tier;
 pub mod transactions;
 pub mod verify_mirror;
 pub mod write_mirror_states;

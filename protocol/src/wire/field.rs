@@ -154,6 +154,19 @@ impl<T: Field> Field for Option<Vec<T>> {
     }
 }
 
+/// For a rare part of a message. Each request and response has the size of the largest one.
+impl<T: Structure> Field for Box<T> {
+    const MIN_BYTES: usize = T::MIN_BYTES;
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        T::read(reader).map(Box::new)
+    }
+    fn write(&self, writer: &mut Writer<'_>) -> Result<(), EncodeError> {
+        T::write(self, writer)
+    }
+}
+
+impl<T: Structure> Structure for Box<T> {}
+
 impl<T: Structure> Field for Option<T> {
     const MIN_BYTES: usize = 1;
     fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {

@@ -165,6 +165,7 @@ async fn report(broker: &BrokerContext, question: Question) -> Result<BrokerRepo
         login_trouble: described.login_trouble,
         holds: described.holds,
         site: described.site,
+        tier: described.tier,
         certificate_ends_ms: described.certificate_ends_ms,
         refused_commits: described.refused_commits,
         disks,

@@ -39,7 +39,7 @@ pub fn overview(status: &Status) -> Markup {
         div.padded {
             div.row.apart { h2 { (status.access.name) } (marked(tone, word)) }
             ul.summary { @for part in headline::summary(status) { li { (part) } } }
-            @for line in headline::roles(status) { p { (line) } }
+            @for line in headline::below_summary(status) { p { (line) } }
             (list_of_findings(&status.of_cluster))
             @if !next.is_empty() { h3 { "Commands" } (commands(&next)) }
         }

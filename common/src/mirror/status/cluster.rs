@@ -31,6 +31,7 @@ impl ClusterReport {
         let mut told = Vec::from_iter(self.holds().into_iter().filter_map(|hold| hold.reason));
         for node in &self.nodes {
             told.extend(node.log_damage.iter().cloned());
+            told.extend(node.tier.iter().flat_map(|tier| &tier.reasons).cloned());
             reasons.extend(node.disks.iter().filter_map(|disk| full(node, disk)));
             reasons
                 .extend(node.login_trouble.iter().map(|why| unknown(format!("broker {}: {why}", node.id))));
@@ -140,6 +141,7 @@ fn of_node(node: &Node, now_ms: i64) -> Vec<Finding> {
     found.extend(
         node.log_damage.iter().map(|damage| Finding::from(damage).run(Command::runbook("not-ready"))),
     );
+    found.extend(node.tier.iter().flat_map(|tier| &tier.reasons).map(Finding::from));
     found.extend(node.disks.iter().filter_map(|disk| of_disk(node, disk)));
     if let Some(ends_ms) = node.program.certificate_ends_ms.filter(|at| *at < now_ms + CERTIFICATE_WARNING_MS)
     {

@@ -600,6 +600,28 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
             "An operator has accepted that in a failover. If one more broker fails, acknowledged records can be lost.",
             "bring back the missing brokers. The configured minimum holds again as soon as they are in sync.",
         ],
+        RemoteUnreachable => [
+            code.text(),
+            "Producers and failovers go on. But consumers may not get the records that only the bucket has, and the \
+             disks or the bucket can grow.",
+            "remove the cause named above. `kagami-broker --config FILE --check` tries a broker's settings.",
+        ],
+        UploadBehind => [
+            code.text(),
+            "These records stay on the brokers' disks, and no restore point has them.",
+            "remove the cause named above. If none is named, check the speed of the store and \
+             remote.log.manager.copy.max.bytes.per.second.",
+        ],
+        RestorePointOld => [
+            code.text(),
+            "If newer records are deleted by mistake, you cannot restore them.",
+            "remove the cause named above. The unfenced broker with the lowest id writes the points.",
+        ],
+        SweepStopped => [
+            code.text(),
+            "Objects that no log needs stay in the bucket, and cost money. No record is lost.",
+            "remove the cause named above.",
+        ],
         _ => [code.text(), "", ""],
     }
 }

@@ -210,6 +210,7 @@ impl Finding {
             (Paused, Some(code)) => matches!(code, GroupOffsetsOld | GroupOffsetsAwaited | Behind),
             (Preparing | CatchingUp, Some(code)) => code == GroupOffsetsAwaited,
             (GroupHeldBack, Some(code)) => code == GroupOffsetsDiffer,
+            (RemoteUnreachable, Some(code)) => matches!(code, UploadBehind | RestorePointOld),
             (Stalled, Some(code)) => matches!(code, Behind | CatchingUp),
             _ => false,
         }

@@ -11,6 +11,7 @@ pub mod mirror_findings;
 pub mod report;
 pub mod roles;
 pub mod synchronous;
+pub mod tier;
 pub mod verdict;
 
 use protocol::mirror::describe_mirrors::DescribedMirror;
@@ -67,9 +68,14 @@ impl Status {
         all
     }
 
-    /// If the source claims production, a finding of the cluster says so, and what to do.
+    /// If the source claims production, a finding of the cluster says so, and what to do. That also holds for the tier.
     fn findings_of(&self, mirror: &MirrorStatus) -> Vec<Finding> {
         let mut all = mirror.findings(&self.access);
+        for code in ReasonCode::OF_THE_TIER {
+            if self.of_cluster.iter().any(|found| found.is(code)) {
+                all.retain(|found| !found.is(code));
+            }
+        }
         let known = self.report.as_ref().zip(mirror.described.source_cluster_id.as_deref());
         if known.is_some_and(|(report, source)| report.is_claimed_by(&mirror.name, source)) {
             all.retain(|found| !found.is(ReasonCode::SourceTakesWrites));

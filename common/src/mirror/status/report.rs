@@ -10,6 +10,7 @@ use protocol::mirror::describe_mirrors::DescribedMirror;
 use protocol::mirror::reason::DescribedReason;
 use protocol::mirror::roles::DescribedSite;
 use protocol::mirror::synchronous::DescribedHold;
+use protocol::mirror::tier::DescribedTier;
 use protocol::mirror::transactions::RefusedCommits;
 use protocol::quorum::certificate_ends_ms;
 use protocol::{ErrorCode, StrBytes};
@@ -83,6 +84,8 @@ pub struct Node {
     pub holds: Vec<DescribedHold>,
     /// `None`: not a broker, or an older one.
     pub site: Option<DescribedSite>,
+    /// `None`: not told, or the cluster has no tiered log.
+    pub tier: Option<Box<DescribedTier>>,
     pub is_fenced: bool,
 }
 
@@ -101,6 +104,7 @@ impl Node {
             refused_commits: None,
             holds: Vec::new(),
             site: None,
+            tier: None,
             is_fenced: false,
         }
     }
@@ -276,6 +280,7 @@ fn node_of(report: BrokerReport, level: i16) -> Node {
         refused_commits: report.refused_commits,
         holds: report.holds,
         site: report.site,
+        tier: report.tier,
         is_fenced: report.is_fenced,
         ..Node::new(report.broker_id, Role::Broker, report.address.to_string())
     }

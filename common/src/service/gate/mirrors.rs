@@ -138,6 +138,10 @@ pub fn shown(
     }
     hide_topics(call, &mut response.log_damage);
     response.log_damage = shortened(response.log_damage, DAMAGED_REPLICAS_NAMED);
+    if let Some(tier) = &mut response.tier {
+        hide_topics(call, &mut tier.reasons);
+        tier.reasons = shortened(std::mem::take(&mut tier.reasons), NAMED);
+    }
     response
 }
 
