@@ -17,6 +17,7 @@ pub mod names;
 pub mod network;
 pub mod process;
 pub mod rate;
+pub mod restore;
 pub mod security;
 pub mod service;
 pub mod topic_patterns;

@@ -306,6 +306,12 @@ apis! {
     // Ours: SCRAM users move without their passwords.
     ImportScramCredentials = 12830, flexible 0, 0..=0, both forwarded;
     ExportScramCredentials = 12831, flexible 0, 0..=0, broker answered;
+    // Ours: restore points, and the folders of the bucket.
+    DescribeRestorePoints = 12840, flexible 0, 0..=0, broker answered;
+    RestoreTopic = 12841, flexible 0, 0..=0, broker answered;
+    RestoreGroups = 12842, flexible 0, 0..=0, broker answered;
+    AdoptOwner = 12843, flexible 0, 0..=0, broker answered;
+    AssistRestore = 12844, flexible 0, 0..=0, broker answered;
 }
 
 #[cfg(test)]
@@ -364,7 +370,7 @@ mod tests {
             assert!(!spec.forwarded || spec.controller, "{} is forwarded to nobody", spec.name);
         }
         // Kafka 4.4 has no gap from 0 to 94.
-        assert_eq!(ApiKey::ALL.len(), 95 + 32);
+        assert_eq!(ApiKey::ALL.len(), 95 + 37);
         assert_eq!(spec(95), None);
         assert_eq!(spec(12798), None);
     }

@@ -20,6 +20,7 @@ pub mod produce;
 pub mod quorum;
 pub mod record_batch;
 pub mod replica;
+pub mod restore;
 pub mod rights;
 pub mod share_state;
 mod throttle;

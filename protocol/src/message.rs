@@ -12,6 +12,7 @@ use crate::messages::*;
 use crate::mirror::*;
 use crate::quorum::*;
 use crate::replica::{DescribeBatchesRequest, DescribeBatchesResponse};
+use crate::restore::*;
 use crate::wire::{Field, Reader, Writer};
 
 /// `kafka-protocol`'s.
@@ -318,6 +319,11 @@ messages! {
     UpdateRaftVoter: UpdateRaftVoterRequest by Kafka, UpdateRaftVoterResponse by Kafka;
     TransferQuorumLeader: TransferQuorumLeaderRequest by Own, TransferQuorumLeaderResponse by Own;
     BackUpMetadata: BackUpMetadataRequest by Own, BackUpMetadataResponse by Own;
+    DescribeRestorePoints: DescribeRestorePointsRequest by Own, DescribeRestorePointsResponse by Own;
+    RestoreTopic: RestoreTopicRequest by Own, RestoreTopicResponse by Own;
+    RestoreGroups: RestoreGroupsRequest by Own, RestoreGroupsResponse by Own;
+    AdoptOwner: AdoptOwnerRequest by Own, AdoptOwnerResponse by Own;
+    AssistRestore: AssistRestoreRequest by Own, AssistRestoreResponse by Own;
 }
 
 fn whole<T>((message, left): (T, usize)) -> Result<T, DecodeError> {

@@ -58,7 +58,7 @@ top_level_errors! {
         DescribeClientQuotas DescribeAcls
         AlterFence DescribeDrain StartMirrorOperation DescribeMirrorOperations CancelMirrorOperation
         AlterSyncHold ConfirmCopies GatherCommits FetchCommits ListOpenTransactions PreviewMirrorOperation
-        AlterSiteRole
+        AlterSiteRole DescribeRestorePoints RestoreTopic RestoreGroups AdoptOwner AssistRestore
         ShareAcknowledge ShareFetch
         AlterShareGroupOffsets DeleteShareGroupOffsets ShareGroupHeartbeat
         ConsumerGroupHeartbeat

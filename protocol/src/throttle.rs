@@ -34,7 +34,7 @@ with_throttle_time! {
     AlterSyncHold ConfirmCopies GatherCommits FetchCommits ListOpenTransactions PreviewMirrorOperation
     ConsumerGroupHeartbeat CreateMirror CreatePartitions CreateTopics DeleteGroups DeleteMirror DeleteRecords
     DeleteShareGroupOffsets DeleteTopics DescribeBatches DescribeClientQuotas DescribeCluster DescribeConfigs
-    AlterSiteRole
+    AlterSiteRole DescribeRestorePoints RestoreTopic RestoreGroups AdoptOwner AssistRestore
     ControlMirror DescribeMirrorHistory
     DescribeGroups DescribeLogDirs DescribeMirrors DescribeProducers DescribeShareGroupOffsets
     DescribeTopicPartitions DescribeTransactions ElectLeaders EndTxn Fetch FindCoordinator Heartbeat

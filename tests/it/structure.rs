@@ -17,7 +17,7 @@ const LAYERS: &[(&str, &str, &[&[&str]])] = &[
             &["client", "service"],
             &["network"],
             &["process"],
-            &["mirror"],
+            &["mirror", "restore"],
             &["config"],
             &["metadata"],
             &["security", "topic_patterns"],

@@ -121,6 +121,7 @@ pub(crate) const fn needs(api: Api) -> Option<&'static [Need]> {
         | Api::DescribeLogDirs
         | Api::ListPartitionReassignments
         | Api::DescribeUserScramCredentials
+        | Api::DescribeRestorePoints
         | Api::DescribeQuorum => &[Whole(Describe, Cluster)],
         Api::CreateAcls
         | Api::DeleteAcls
@@ -133,6 +134,9 @@ pub(crate) const fn needs(api: Api) -> Option<&'static [Need]> {
         | Api::UnregisterBroker
         | Api::AddRaftVoter
         | Api::RemoveRaftVoter
+        | Api::RestoreTopic
+        | Api::RestoreGroups
+        | Api::AdoptOwner
         | Api::TransferQuorumLeader => &[Whole(Alter, Cluster)],
         Api::UpdateRaftVoter
         | Api::BackUpMetadata
@@ -145,6 +149,7 @@ pub(crate) const fn needs(api: Api) -> Option<&'static [Need]> {
         | Api::ListOpenTransactions
         | Api::ReadMirrorStates
         | Api::WriteMirrorStates
+        | Api::AssistRestore
         | Api::DescribeBatches => &[Whole(ClusterAction, Cluster)],
 
         Api::ExportScramCredentials => &[

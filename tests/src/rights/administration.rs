@@ -7,6 +7,7 @@ use protocol::messages::*;
 use protocol::mirror::*;
 use protocol::quorum::{BackUpMetadataRequest, TransferQuorumLeaderRequest};
 use protocol::replica::DescribeBatchesRequest;
+use protocol::restore;
 
 use super::Outcome::{Error, Hides};
 use super::requests::{Form, create_acls, delete_acl, name, set_config};
@@ -121,6 +122,11 @@ fn cluster() -> Vec<Row> {
         row(AS_BROKER, |_| BackUpMetadataRequest { timeout_ms: 30_000 }),
         row(AS_BROKER, |_| UpdateRaftVoterRequest::default().with_voter_id(NO_NODE)),
         row(AS_BROKER, |_| DescribeBatchesRequest::default()),
+        row(SEE, |_| restore::DescribeRestorePointsRequest::default()),
+        row(CHANGE, |_| restore::RestoreTopicRequest::default()),
+        row(CHANGE, |_| restore::RestoreGroupsRequest::default()),
+        row(CHANGE, |_| restore::AdoptOwnerRequest::default()),
+        row(AS_BROKER, |_| restore::AssistRestoreRequest::default()),
     ]
 }
 

@@ -51,12 +51,13 @@ fn parse(value: &str) -> Option<StartFrom> {
     match value.trim() {
         "earliest" => Some(StartFrom::Earliest),
         "latest" => Some(StartFrom::Latest),
-        time => since_epoch_ms(&time.to_ascii_uppercase()).map(StartFrom::TimeMs),
+        time => since_epoch_ms(time).map(StartFrom::TimeMs),
     }
 }
 
-/// The library knows no zone but `Z`.
-fn since_epoch_ms(time: &str) -> Option<i64> {
+/// A time with its zone, as in RFC 3339. The library knows no zone but `Z`.
+pub fn since_epoch_ms(time: &str) -> Option<i64> {
+    let time = time.to_ascii_uppercase();
     let (local, east_minutes) = match time.strip_suffix('Z') {
         Some(local) => (local, 0),
         None => {

@@ -1,0 +1,100 @@
+//! PURE: restore points, restores and adoptions as JSON, for the command and the HTTP API.
+
+use protocol::ErrorCode;
+use protocol::restore::*;
+use serde_json::{Value, json};
+
+use crate::ids::{OwnerId, TopicId};
+use crate::words::rfc3339;
+
+fn known(number: i64) -> Option<i64> {
+    (number >= 0).then_some(number)
+}
+
+fn spans_value(spans: &[Span]) -> Value {
+    let rows = spans.iter().enumerate();
+    rows.map(|(index, span)| json!({ "partition": index, "start": span.start, "end": span.end })).collect()
+}
+
+/// The protocol has -1 for groups without a coordinator.
+fn coordinators_value(brokers: &[i32]) -> Value {
+    brokers.iter().map(|broker| json!(known(i64::from(*broker)))).collect()
+}
+
+fn point_value(point: &DescribedPoint) -> Value {
+    let topic = point.topic.as_ref().map(|topic| {
+        json!({
+            "topic_id": TopicId(topic.topic_id).to_string(), "offsets": topic.offsets,
+            "deleted_afterwards": known(topic.deleted_afterwards), "suggested": topic.is_suggested,
+            "partitions": topic.partitions.as_deref().map(spans_value),
+        })
+    });
+    let is_read = point.trouble.is_none();
+    json!({
+        "point": point.id, "owner": OwnerId(point.owner).to_string(), "time": rfc3339(point.time_ms),
+        "trouble": point.trouble.as_deref(), "tiered_topics": is_read.then_some(point.tiered_topics),
+        "silent_coordinators": is_read.then(|| coordinators_value(&point.silent_coordinators)), "topic": topic,
+    })
+}
+
+pub fn points_value(told: &DescribeRestorePointsResponse) -> Value {
+    let owners = told.owners.iter().map(|owner| {
+        json!({
+            "owner": OwnerId(owner.id).to_string(), "cluster_id": owner.cluster_id.as_str(),
+            "present": owner.is_present, "adopted": known(owner.adopted_ms).map(rfc3339),
+        })
+    });
+    json!({
+        "window_ms": told.window_ms, "owners": Value::from_iter(owners),
+        "points": Value::from_iter(told.points.iter().map(point_value)),
+    })
+}
+
+pub fn topic_value(asked: &RestoreTopicRequest, told: &RestoreTopicResponse) -> Value {
+    let missing = told.missing.iter().map(|missing| {
+        json!({
+            "partition": missing.partition_index, "start": missing.offsets.start, "end": missing.offsets.end,
+            "folder": missing.folder.as_str(),
+        })
+    });
+    json!({
+        "topic": asked.topic.as_str(), "as": asked.new_name.as_str(),
+        "topic_id": (!asked.validate_only).then(|| TopicId(asked.new_topic_id).to_string()),
+        "point": told.point, "time": rfc3339(told.time_ms), "partitions": spans_value(&told.partitions),
+        "bytes": told.size_bytes, "missing": Value::from_iter(missing), "more_missing": told.more_missing,
+        "open_transactions": known(i64::from(told.open_transactions)),
+    })
+}
+
+pub fn has_members(group: &RestoredGroup) -> bool {
+    group.error_code == ErrorCode::NonEmptyGroup.code()
+}
+
+pub fn groups_value(point: i64, told: &RestoreGroupsResponse) -> Value {
+    let groups = told.groups.iter().map(|group| {
+        let (result, error) = match group.error_code {
+            0 => ("restored", None),
+            _ if has_members(group) => ("has_members", None),
+            code => ("failed", Some(ErrorCode::from_peer(code).name())),
+        };
+        json!({
+            "group": group.id.as_str(), "result": result, "error": error, "partitions": group.partitions,
+            "lowered": group.lowered, "raised": group.raised,
+        })
+    });
+    json!({
+        "point": point, "time": rfc3339(told.time_ms), "restored": told.restored_groups,
+        "skipped": told.skipped_groups, "failed": told.failed_groups, "groups": Value::from_iter(groups),
+        "skipped_topics": Vec::from_iter(told.skipped_topics.iter().map(|name| name.as_str())),
+        "silent_coordinators": coordinators_value(&told.silent_coordinators),
+    })
+}
+
+pub fn adoption_value(owner: OwnerId, told: &AdoptOwnerResponse) -> Value {
+    let unnamed = told.unnamed.as_ref().map(|unnamed| {
+        json!({ "objects": unnamed.objects, "bytes": unnamed.size_bytes, "complete": unnamed.is_complete })
+    });
+    json!({
+        "owner": owner.to_string(), "changed": !told.was_adopted, "window_ms": told.window_ms, "unnamed": unnamed,
+    })
+}

@@ -1,0 +1,198 @@
+//! Restore points, restores and adoption (ours). Any broker with the store's settings answers (ADR 109).
+//!
+//! Each `timeout_ms` says how long the broker may work before it answers REQUEST_TIMED_OUT.
+
+use bytes::Bytes;
+use kafka_protocol::protocol::StrBytes;
+use uuid::Uuid;
+
+use crate::wire::structure;
+
+structure! {
+    pub struct DescribeRestorePointsRequest {
+        /// Tell what each point has of this topic.
+        topic: Option<StrBytes>,
+        timeout_ms: i32,
+    }
+
+    pub struct DescribeRestorePointsResponse {
+        throttle_time_ms: i32,
+        error_code: i16,
+        error_message: Option<StrBytes>,
+        /// The broker's `remote.log.restore.window.ms`.
+        window_ms: i64,
+        owners: Vec<DescribedOwner>,
+        /// Oldest first.
+        points: Vec<DescribedPoint>,
+    }
+
+    pub struct DescribedOwner {
+        cluster_id: StrBytes,
+        id: Uuid,
+        is_present: bool,
+        adopted_ms: i64 = -1,
+    }
+
+    pub struct DescribedPoint {
+        id: i64,
+        owner: Uuid,
+        time_ms: i64,
+        /// Why the point cannot be read. Then the later fields say nothing.
+        trouble: Option<StrBytes>,
+        tiered_topics: i32,
+        /// The point lacks the groups of these brokers. -1 stands for groups that had no coordinator.
+        silent_coordinators: Vec<i32>,
+        /// Null: the request names no topic, or the point does not have it.
+        topic: Option<TopicInPoint>,
+    }
+
+    pub struct TopicInPoint {
+        topic_id: Uuid,
+        /// The sum over the partitions.
+        offsets: i64,
+        /// So many of them are gone in the next point, or now. -1: nothing newer is known.
+        deleted_afterwards: i64 = -1,
+        /// The last point before the largest deletion.
+        is_suggested: bool,
+        /// Null in a long answer, except for the suggested point.
+        partitions: Option<Vec<Span>>,
+    }
+
+    /// Offsets of one partition. `end` is exclusive.
+    pub struct Span {
+        start: i64,
+        end: i64,
+    }
+
+    pub struct RestoreTopicRequest {
+        topic: StrBytes,
+        new_name: StrBytes,
+        /// The client draws it, so a repeated request does nothing.
+        new_topic_id: Uuid,
+        /// -1: the newest point that has the topic, which must be deleted.
+        point: i64 = -1,
+        /// End each partition before its first batch that reaches this time. -1: take all.
+        before_ms: i64 = -1,
+        validate_only: bool,
+        timeout_ms: i32,
+    }
+
+    pub struct RestoreTopicResponse {
+        throttle_time_ms: i32,
+        error_code: i16,
+        error_message: Option<StrBytes>,
+        point: i64,
+        time_ms: i64,
+        partitions: Vec<Span>,
+        size_bytes: i64,
+        missing: Vec<MissingOffsets>,
+        /// Those beyond the limit of the list.
+        more_missing: i32,
+        /// They have no marker below the partitions' ends, so the leaders abort them. -1: not counted.
+        open_transactions: i32 = -1,
+    }
+
+    /// No object in the folder has these offsets.
+    pub struct MissingOffsets {
+        partition_index: i32,
+        offsets: Span,
+        folder: StrBytes,
+    }
+
+    pub struct RestoreGroupsRequest {
+        point: i64,
+        /// Null: all tiered topics.
+        topic: Option<StrBytes>,
+        /// The topic that gets the offsets of `topic`. Null: the topic of the same name.
+        new_name: Option<StrBytes>,
+        validate_only: bool,
+        timeout_ms: i32,
+    }
+
+    pub struct RestoreGroupsResponse {
+        throttle_time_ms: i32,
+        error_code: i16,
+        error_message: Option<StrBytes>,
+        time_ms: i64,
+        restored_groups: i32,
+        /// They have members.
+        skipped_groups: i32,
+        failed_groups: i32,
+        /// Up to a limit. Those with an error come first.
+        groups: Vec<RestoredGroup>,
+        /// The point has offsets for these topics, but they are deleted, read-only, or without the point's records.
+        skipped_topics: Vec<StrBytes>,
+        /// As in `DescribedPoint`.
+        silent_coordinators: Vec<i32>,
+    }
+
+    pub struct RestoredGroup {
+        id: StrBytes,
+        /// NON_EMPTY_GROUP: it has members.
+        error_code: i16,
+        partitions: i32,
+        /// In so many partitions the saved offset lay above the records that the topic has of the point.
+        lowered: i32,
+        /// In so many it lay below the log start.
+        raised: i32,
+    }
+
+    pub struct AdoptOwnerRequest {
+        owner: Uuid,
+        validate_only: bool,
+        timeout_ms: i32,
+    }
+
+    pub struct AdoptOwnerResponse {
+        throttle_time_ms: i32,
+        error_code: i16,
+        error_message: Option<StrBytes>,
+        was_adopted: bool,
+        /// The sweep covers the folder after this time.
+        window_ms: i64,
+        /// Only with `validate_only`.
+        unnamed: Option<UnnamedObjects>,
+    }
+
+    /// The objects of an owner's logs that no range names.
+    pub struct UnnamedObjects {
+        objects: i64,
+        size_bytes: i64,
+        /// Otherwise the time has run out, and there may be more.
+        is_complete: bool,
+    }
+
+    /// A broker asks another for its part of a restore point, a group restore or an adoption. Groups travel in the
+    /// format that a restore point stores.
+    pub struct AssistRestoreRequest {
+        /// The receiver first waits for this metadata.
+        metadata_offset: i64,
+        read: Option<GroupPage>,
+        /// Groups whose offsets the receiver commits.
+        commit: Bytes,
+        validate_only: bool,
+        counts_incomplete: bool,
+    }
+
+    pub struct GroupPage {
+        /// Of `__consumer_offsets`.
+        partition_index: i32,
+        /// Only the groups whose ids sort behind this one.
+        after: Option<StrBytes>,
+    }
+
+    pub struct AssistRestoreResponse {
+        throttle_time_ms: i32,
+        error_code: i16,
+        error_message: Option<StrBytes>,
+        /// The groups that were read know of no later metadata.
+        metadata_offset: i64,
+        groups: Bytes,
+        /// Null: this was the last page.
+        continues_after: Option<StrBytes>,
+        /// An error code for each group of `commit`.
+        results: Vec<i16>,
+        /// Tiered partitions that the receiver leads, and that lack offsets.
+        incomplete_partitions: i32,
+    }
+}
