@@ -80,6 +80,7 @@ use crate::replica::salvage::FollowerSalvage;
 use crate::replica::{ReplicaManager, ReplicaManagerConfig};
 use crate::share::delivery::{ShareDelivery, Surroundings};
 use crate::share::state::ShareCoordinator;
+use crate::tier::Tiering;
 use crate::tier::objects::{Objects, Rates};
 use crate::tier::store::{OpenError, Store, Unusable};
 use crate::transaction::TransactionCoordinator;
@@ -141,7 +142,6 @@ pub struct BrokerServer {
     transactions: Arc<TransactionCoordinator>,
     share_coordinator: Arc<ShareCoordinator>,
     _runtimes: mirroring::Runtimes,
-    _objects: Option<Arc<Objects>>,
     listeners: TaskGroup,
     control: TaskGroup,
     http: TaskGroup,
@@ -188,8 +188,12 @@ impl BrokerServer {
             config.security.outgoing.inter_broker_login.clone(),
         );
         let runtimes = mirroring::Runtimes::start().map_err(StartError::Threads)?;
+        let dynamic_config = Arc::new(DynamicBrokerConfig::new(config.clone()));
+        let objects = store.map(|store| objects(store, dynamic_config.clone()));
+        let tiering = Arc::new(Tiering::new(objects, applied.clone(), config.tiering.object_bytes as u64));
+        tiering.start(&config, channel.clone(), &control);
         let replicas =
-            start_replicas(&config, &logs.manager, &channel, &between_brokers, &control, &runtimes);
+            start_replicas(&config, &logs.manager, &channel, &between_brokers, &control, &runtimes, tiering);
         let own_rights = OwnRights::of(&config, entrances.tls(&config.inter_broker_listener_name));
         let mirroring = mirroring::start(
             &runtimes,
@@ -222,8 +226,6 @@ impl BrokerServer {
             peers.clone(),
             Arc::new(SystemClock::new()),
         );
-        let dynamic_config = Arc::new(DynamicBrokerConfig::new(config.clone()));
-        let objects = store.map(|store| objects(store, dynamic_config.clone()));
         let cleaning = Cleaning::start(&logs.manager, &dynamic_config, &metrics);
 
         let (caught_up_sender, caught_up) = watch::channel(false);
@@ -380,7 +382,6 @@ impl BrokerServer {
             transactions,
             share_coordinator,
             _runtimes: runtimes,
-            _objects: objects,
             listeners,
             control,
             http,
@@ -496,6 +497,7 @@ fn start_replicas(
     security: &Security,
     control: &TaskGroup,
     runtimes: &mirroring::Runtimes,
+    tiering: Arc<Tiering>,
 ) -> Arc<ReplicaManager> {
     let fetcher = FetcherConfig {
         broker_id: config.node_id,
@@ -540,6 +542,7 @@ fn start_replicas(
         replication_rates: topic_settings::replication_rates(config.clone()),
         rack_aware_reads: config.replica_selector_is_rack_aware,
         salvage: FollowerSalvage::new(mirroring::salvage_directory(config)),
+        tiering,
     };
     let deps = ControllerLink::new(channel.clone(), control.clone());
     let replicas = ReplicaManager::new(

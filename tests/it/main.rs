@@ -34,5 +34,7 @@ mod structure;
 mod support;
 mod synchronous;
 #[cfg(debug_assertions)]
+mod tier;
+#[cfg(debug_assertions)]
 mod transactions;
 mod writer_epochs;

@@ -19,6 +19,7 @@ use super::cut::{self, LossPart};
 use super::manager::{ReplicaManager, TopicSettings};
 use super::partition::Partition;
 use super::state::{Assignment, ReplicaEffect, ReplicaEvent, ReplicaSettings};
+use super::tiered::tell_log;
 use crate::log::{FoundLog, LogError, LogPlacement, PendingCut};
 use crate::replica::fetcher::manager::FetchAssignment;
 
@@ -62,6 +63,7 @@ impl ReplicaManager {
         let local: Vec<LocalReplica> = changes.leaders.into_iter().chain(changes.followers).collect();
         let mut settings = SettingsByTopic::new();
         let hosted = self.host(&local, after, &mut settings);
+        self.tell_tiers(delta, after);
         let touched = self.update_mirror_facts(delta, after);
         self.apply_cuts(&hosted);
         self.context.image.store(after.clone());
@@ -135,7 +137,7 @@ impl ReplicaManager {
                 missing.push((replica, resolved));
             }
         }
-        let made = self.make_partitions(&missing);
+        let made = self.make_partitions(&missing, image);
         let ids = Vec::from_iter(made.iter().map(|partition| partition.id()));
         self.partitions.write().extend(ids.iter().copied().zip(made));
         self.context.due.add(&ids);
@@ -156,9 +158,14 @@ impl ReplicaManager {
             && !registration.elr.contains(&self.broker_id())
     }
 
-    fn make_partitions(&self, missing: &[(&LocalReplica, TopicSettings)]) -> Vec<Arc<Partition>> {
+    fn make_partitions(
+        &self,
+        missing: &[(&LocalReplica, TopicSettings)],
+        image: &MetadataImage,
+    ) -> Vec<Arc<Partition>> {
         let make = |chunk: &[(&LocalReplica, TopicSettings)]| -> Vec<Arc<Partition>> {
-            let opened = chunk.iter().map(|(replica, settings)| (*replica, self.make(replica, settings)));
+            let opened =
+                chunk.iter().map(|(replica, settings)| (*replica, self.make(replica, settings, image)));
             let logged = opened.filter_map(|(replica, made)| match made {
                 Ok(partition) => Some(partition),
                 Err(error) => {
@@ -181,7 +188,20 @@ impl ReplicaManager {
         })
     }
 
-    fn make(&self, replica: &LocalReplica, settings: &TopicSettings) -> Result<Arc<Partition>, LogError> {
+    fn make(
+        &self,
+        replica: &LocalReplica,
+        settings: &TopicSettings,
+        image: &MetadataImage,
+    ) -> Result<Arc<Partition>, LogError> {
+        // Before the topic's config reaches the log, because a cleaner must not touch a log with ranges.
+        if let Some(tier) = image.tier(replica.id)
+            && let Some(log) = self.log_manager.log(replica.id)
+            && log.topic_record() == replica.topic.created_at
+        {
+            let told = tell_log(&mut log.write(), tier);
+            log.reporting(told)?;
+        }
         let registration = &replica.partition.registration;
         let place = registration.replicas.iter().position(|broker| *broker == self.broker_id());
         let directory = place.and_then(|place| registration.directories.get(place)).copied();
@@ -212,7 +232,7 @@ impl ReplicaManager {
             self.replica_settings(settings),
             self.context.clone(),
         );
-        self.set_throttled(&partition, settings);
+        self.store_settings(&partition, settings);
         Ok(Arc::new(partition))
     }
 
@@ -442,7 +462,7 @@ impl ReplicaManager {
                 let Some(partition) = self.partition(TopicIdPartition::new(topic.id, index)) else {
                     continue;
                 };
-                self.set_throttled(&partition, &resolved);
+                self.store_settings(&partition, &resolved);
                 let mut inner = partition.lock();
                 let changed = **inner.log.read().config() != *resolved.log;
                 if changed {
@@ -454,11 +474,12 @@ impl ReplicaManager {
         }
     }
 
-    fn set_throttled(&self, partition: &Partition, settings: &TopicSettings) {
+    fn store_settings(&self, partition: &Partition, settings: &TopicSettings) {
         let (number, local) = (partition.id().partition, self.broker_id());
         let mut inner = partition.lock();
         inner.leader_throttled = settings.leader_throttled.contains(number, local);
         inner.follower_throttled = settings.follower_throttled.contains(number, local);
+        inner.tiered.settings = settings.tier;
     }
 
     fn topic_settings(

@@ -30,10 +30,12 @@ use super::salvage::FollowerSalvage;
 use super::session_cache::{SessionCache, SessionLimits};
 use super::state::{IsrOutcome, ReplicaEvent};
 use super::throttle::{Throttle, ThrottledReplicas, UNLIMITED};
+use super::tiered::TierSettings;
 use super::waiting_fetches::WaitingFetches;
 use crate::log::{AppendInfo, AppendOrigin, LogConfig, LogManager};
 use crate::replica::fetcher::leader_endpoint::LeaderConnector;
 use crate::replica::fetcher::{FetcherConfig, FetcherManager};
+use crate::tier::Tiering;
 
 /// What a topic's resolved configuration says to its replicas.
 #[derive(Clone, Debug)]
@@ -43,6 +45,7 @@ pub struct TopicSettings {
     /// `leader.replication.throttled.replicas` and `follower.replication.throttled.replicas`
     pub leader_throttled: Arc<ThrottledReplicas>,
     pub follower_throttled: Arc<ThrottledReplicas>,
+    pub tier: TierSettings,
 }
 
 /// Bytes a second of throttled replicas, as this broker's dynamic configuration has them now.
@@ -90,6 +93,7 @@ pub struct ReplicaManagerConfig {
     pub rack_aware_reads: bool,
     /// `mirror.salvage.dir`
     pub salvage: FollowerSalvage,
+    pub tiering: Arc<Tiering>,
 }
 
 /// Partitions over all fetch sessions: bounds their memory at some tens of MiB.

@@ -40,6 +40,7 @@ mod tasks;
 #[cfg(test)]
 pub(crate) mod tests;
 pub mod throttle;
+pub mod tiered;
 mod transactions;
 mod waiting_fetches;
 

@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 
 use common::ids::*;
 use common::metadata::fences::FenceStage;
+use common::metadata::tier::PartitionTier;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
@@ -23,6 +24,7 @@ use super::purgatory::{FetchWatch, Interest, ProduceWaiters, Watchers};
 use super::repair::Repair;
 use super::salvage::Saving;
 use super::state::*;
+use super::tiered::Tiered;
 use super::{IsrProposalItem, LossCut, ReplicaLogEnd};
 use crate::log::{AppendError, LogError, SharedLog};
 
@@ -97,6 +99,9 @@ pub(super) struct Inner {
     /// The salvage file that a follower's next truncation waits for.
     pub(super) saving: Option<Saving>,
     pub(super) repair: Repair,
+    /// As the newest applied image has it.
+    pub(super) tier: Option<Arc<PartitionTier>>,
+    pub(super) tiered: Tiered,
     /// As it was after the last pass of retention.
     pub(super) noticed_log_start: Offset,
     /// The log has lost records, or replaces a log that others counted on. The replica has not been in sync since.
@@ -139,6 +144,8 @@ impl Partition {
             compares_for: None,
             saving: None,
             repair,
+            tier: None,
+            tiered: Tiered::default(),
             noticed_log_start: start,
             replaces_lost_log,
         };

@@ -6,12 +6,14 @@ use common::config::topic::TimestampType as ConfiguredTimestampType;
 use common::config::{BrokerConfig, TopicConfig};
 use common::metadata::record::ConfigResourceType;
 
-use crate::log::{LogConfig, TimestampType};
+use crate::api::topic_names::is_internal;
+use crate::log::{LogConfig, Retention, TimestampType};
 use crate::metadata::topic_config_sources;
 use crate::replica::manager::{
     ReplicationRates, ResolveReplicationRates, ResolveTopicSettings, TopicSettings,
 };
 use crate::replica::throttle::ThrottledReplicas;
+use crate::replica::tiered::TierSettings;
 
 pub fn log_config(topic: &TopicConfig, producer_id_expiration_ms: i32) -> LogConfig {
     // Ranges are the definitions': none of these is negative.
@@ -56,6 +58,15 @@ pub fn resolver(config: Arc<BrokerConfig>) -> ResolveTopicSettings {
                 .min_isr_in_force(topic, usize::try_from(resolved.min_insync_replicas).unwrap_or(1)),
             leader_throttled: Arc::new(ThrottledReplicas::parse(&resolved.leader_throttled_replicas)),
             follower_throttled: Arc::new(ThrottledReplicas::parse(&resolved.follower_throttled_replicas)),
+            tier: TierSettings {
+                uploads: resolved.uploads() && !is_internal(topic),
+                deadline_ms: resolved.remote_upload_deadline_ms,
+                local_retention: Retention::new(
+                    true,
+                    resolved.local_retention_ms,
+                    resolved.local_retention_bytes,
+                ),
+            },
         }
     })
 }

@@ -4,15 +4,23 @@
 //! - `paths`, `format` and `owner_object`: the names and the bytes in the bucket.
 //! - `serving` and `listings`: which object of a run serves which offsets.
 //! - `objects`: uploads and reads of a log's objects, within the broker's memory and rates.
+//! - `proposer` and `ownership`: what a broker asks the controller, and whether the bucket is this cluster's.
 
+pub mod base_note;
 mod flights;
 pub mod format;
 mod listings;
 mod lru;
+pub mod marks;
 pub mod memory;
 pub mod objects;
 pub mod owner_object;
+pub mod ownership;
 pub mod paths;
+pub mod proposer;
 pub mod serving;
 pub mod store;
 mod throttle;
+mod tiering;
+
+pub use tiering::{Tiering, upkeep_interval};

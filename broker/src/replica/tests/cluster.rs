@@ -518,6 +518,7 @@ async fn start_broker(
                 min_insync_replicas: min_isr,
                 leader_throttled: listed("leader.replication.throttled.replicas"),
                 follower_throttled: listed("follower.replication.throttled.replicas"),
+                tier: Default::default(),
             }
         }),
         replication_rates: Arc::new(|image| {
@@ -533,6 +534,11 @@ async fn start_broker(
             }
         }),
         rack_aware_reads: true,
+        tiering: Arc::new(crate::tier::Tiering::new(
+            None,
+            Arc::new(crate::metadata::MetadataCache::new(Arc::default())),
+            1 << 20,
+        )),
     };
     let connector =
         BrokerConnector { cluster_id: CLUSTER_ID.to_owned(), dialer: Dialer::new(format!("broker-{id}")) };

@@ -37,6 +37,20 @@ pub struct RemoteRange {
 
 fields!(RemoteRange { run, from, end });
 
+impl RemoteRange {
+    /// For the note in a log's base.
+    pub fn list_to_bytes(ranges: Vec<RemoteRange>) -> Vec<u8> {
+        let mut out = Writer::new(METADATA_LEVEL);
+        ranges.put(&mut out);
+        out.into_bytes()
+    }
+
+    pub fn list_from_bytes(bytes: &[u8]) -> Option<Vec<RemoteRange>> {
+        let mut input = Reader::new(bytes);
+        <Vec<RemoteRange> as Field>::take(&mut input).ok().filter(|_| input.is_empty())
+    }
+}
+
 /// Identifies a batch by its header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mark {

@@ -1,0 +1,85 @@
+//! What an operator sees of a partition's tier.
+
+use common::ids::Offset;
+use thiserror::Error;
+
+use crate::replica::partition::Partition;
+use crate::tier::ownership::OwnerProblem;
+use crate::tier::proposer::ProposalError;
+use crate::tier::store::StoreError;
+
+/// Why a leader does not upload.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum Stall {
+    #[error("the topic lacks remote.storage.enable=true, or has remote.log.copy.disable=true")]
+    TurnedOff,
+    #[error(transparent)]
+    Owner(OwnerProblem),
+    #[error("a compacted topic makes no first upload")]
+    Compacted,
+    /// `None`: the offset is not known yet.
+    #[error("the topic was compacted, so uploads wait until the log start has passed the compacted records")]
+    WasCompacted(Option<Offset>),
+    #[error("the first upload waits until the replicas have copied the records that they lack")]
+    Refill,
+    #[error("the leader lacks the records at offset {0}, and uploads go on when it has them again")]
+    Missing(Offset),
+    /// A recovery has forgotten commits.
+    #[error("offsets {from} to {} are neither on the leader's disk nor in the metadata's ranges", .end.plus(-1))]
+    Gap { from: Offset, end: Offset },
+    #[error(transparent)]
+    Store(StoreError),
+    #[error("the controller has not accepted the upload: {0}")]
+    Controller(ProposalError),
+    #[error("the leader cannot make an object of its records: {0}")]
+    Unreadable(String),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TierFacts {
+    /// The topic's configs allow uploads and evictions.
+    pub uploads: bool,
+    pub deadline_ms: i64,
+    pub log_start: Offset,
+    pub local_start: Offset,
+    /// The log start if the bucket has nothing.
+    pub remote_end: Offset,
+    pub local_bytes: u64,
+    /// `None`: this replica does not lead, or has only just begun to.
+    pub leader: Option<UploadFacts>,
+}
+
+/// At most about a second old.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct UploadFacts {
+    /// `None`: unknown.
+    pub remote_bytes: Option<u64>,
+    /// Of the batches from the remote end to the last stable offset. `None`: unknown.
+    pub lag_bytes: Option<u64>,
+    /// How long the oldest of them has waited at this leader. 0 if none waits.
+    pub lag_ms: i64,
+    /// They fill an object.
+    pub has_full_object: bool,
+    pub stall: Option<Stall>,
+}
+
+impl Partition {
+    /// `None`: the log neither shall upload nor has ranges. Reads no file, and wakes no job.
+    pub fn tier_facts(&self) -> Option<TierFacts> {
+        let inner = self.lock_for_job();
+        let (settings, tier) = (inner.tiered.settings, inner.tier.as_ref());
+        if !settings.uploads && !tier.is_some_and(|tier| tier.has_ranges()) {
+            return None;
+        }
+        let log = inner.log.read();
+        Some(TierFacts {
+            uploads: settings.uploads,
+            deadline_ms: settings.deadline_ms,
+            log_start: log.log_start_offset(),
+            local_start: log.local_start_offset(),
+            remote_end: tier.map_or(log.log_start_offset(), |tier| tier.remote_end),
+            local_bytes: log.size_bytes(),
+            leader: inner.tiered.facts.clone().filter(|_| inner.state.is_leader()),
+        })
+    }
+}

@@ -1,0 +1,106 @@
+//! A replica of a tiered log. The metadata tells it the tier, its leader uploads, and each replica evicts.
+
+mod facts;
+
+use std::sync::Arc;
+
+use common::ids::{LeaderEpoch, TopicIdPartition};
+use common::metadata::tier::{PartitionTier, TierChange, TierProposal};
+use common::metadata::{MetadataDelta, MetadataImage};
+
+use super::manager::ReplicaManager;
+use super::partition::{Inner, Partition};
+use super::state::ReplicaEvent;
+use crate::log::{Log, LogError, Retention, Tier};
+use crate::tier::Tiering;
+use crate::tier::marks::batch_mark;
+use crate::tier::proposer::ProposalError;
+
+pub use facts::{Stall, TierFacts, UploadFacts};
+
+/// What a topic's configs say about its tier.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TierSettings {
+    /// `remote.storage.enable` without `remote.log.copy.disable`. Eviction needs it too.
+    pub uploads: bool,
+    pub deadline_ms: i64,
+    pub local_retention: Retention,
+}
+
+#[derive(Default)]
+pub(super) struct Tiered {
+    pub(super) settings: TierSettings,
+    /// As the leader has last seen them.
+    facts: Option<UploadFacts>,
+}
+
+/// Gives the log the metadata's tier. Returns whether its log start has moved.
+///
+/// A replica that has deleted up to a higher start keeps that start, because it may not know the transactions that
+/// began below it. If it leads, it commits that start.
+pub(super) fn tell_log(log: &mut Log, tier: &PartitionTier) -> Result<bool, LogError> {
+    let own = log.log_start_offset();
+    let log_start = if own > tier.log_start.max(tier.older_end) { own } else { tier.log_start };
+    log.set_tier(Some(Tier { log_start, remote_end: tier.remote_end, mark: tier.mark.map(batch_mark) }))
+}
+
+impl Partition {
+    /// As the newest applied image has it. `None`: an ordinary log.
+    pub fn tier(&self) -> Option<Arc<PartitionTier>> {
+        self.lock_for_job().tier.clone()
+    }
+
+    pub fn tiering(&self) -> &Arc<Tiering> {
+        &self.context.config.tiering
+    }
+
+    /// See `Proposer::propose`. Takes none of the partition's locks.
+    pub fn propose_tier(
+        &self,
+        leader_epoch: LeaderEpoch,
+        change: TierChange,
+    ) -> impl Future<Output = Result<(), ProposalError>> + use<> {
+        self.tiering().proposer.propose(TierProposal::Partition { id: self.id, leader_epoch, change })
+    }
+
+    /// Tells the log `inner.tier`. It is due again after the log was emptied or replaced.
+    pub(super) fn tell_tier(&self, inner: &mut Inner) {
+        let Some(tier) = inner.tier.clone().filter(|_| !inner.offline) else { return };
+        let told = tell_log(&mut inner.log.write(), &tier);
+        match told {
+            Ok(false) => self.notify_changed(),
+            Ok(true) => {
+                let log_start_offset = inner.log.read().log_start_offset();
+                self.apply(inner, ReplicaEvent::LogStartRaised { log_start_offset });
+                self.visible_change(inner);
+            }
+            Err(error) => self.fail_storage(inner, &error),
+        }
+    }
+}
+
+impl ReplicaManager {
+    pub fn tiering(&self) -> &Arc<Tiering> {
+        &self.context.config.tiering
+    }
+
+    /// Before the cuts and the configs of the same change. Returns the replicas whose tier has changed.
+    pub(super) fn tell_tiers(&self, delta: &MetadataDelta, image: &MetadataImage) -> Vec<Arc<Partition>> {
+        let ids: Vec<TopicIdPartition> = match delta.everything {
+            true => image.tiers.partitions.keys().copied().collect(),
+            // A new replica's partition is among the latter.
+            false => delta.tiers.union(&delta.partitions).copied().collect(),
+        };
+        let tell = |id: TopicIdPartition| {
+            let (tier, partition) = (image.tier(id)?, self.partition(id)?);
+            let mut inner = partition.lock();
+            if inner.tier.replace(tier.clone()).is_some_and(|before| before == *tier) {
+                return None;
+            }
+            partition.tell_tier(&mut inner);
+            drop(inner);
+            Some(partition)
+        };
+        ids.into_iter().filter_map(tell).collect()
+    }
+}

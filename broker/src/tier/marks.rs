@@ -1,0 +1,15 @@
+//! PURE: the metadata and a log name a batch by the same fields.
+
+use common::metadata::tier::Mark;
+
+use crate::log::BatchMark;
+
+pub fn batch_mark(mark: Mark) -> BatchMark {
+    let Mark { base_offset, last_offset, leader_epoch, crc } = mark;
+    BatchMark { base_offset, last_offset, leader_epoch, crc, origin: None }
+}
+
+pub fn mark_of(batch: BatchMark) -> Mark {
+    let BatchMark { base_offset, last_offset, leader_epoch, crc, .. } = batch;
+    Mark { base_offset, last_offset, leader_epoch, crc }
+}

@@ -1,0 +1,61 @@
+//! What all tiered logs of a broker share.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::config::BrokerConfig;
+use common::process::task::TaskGroup;
+
+use super::objects::Objects;
+use super::ownership::Ownership;
+use super::proposer::Proposer;
+use crate::metadata::{ControllerChannel, MetadataCache};
+
+const SHORTEST_PAUSE: Duration = Duration::from_secs(1);
+const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+
+pub struct Tiering {
+    /// `None`: the broker has no store settings, and so behaves as if the store were down.
+    pub objects: Option<Arc<Objects>>,
+    pub proposer: Proposer,
+    pub ownership: Ownership,
+    /// `remote.log.object.bytes`, or less if the memory for uploads is smaller.
+    pub object_bytes: u64,
+}
+
+impl Tiering {
+    /// `applied` has the images that all parts of the broker have acted on.
+    pub fn new(objects: Option<Arc<Objects>>, applied: Arc<MetadataCache>, object_bytes: u64) -> Tiering {
+        let memory_bytes = objects.as_ref().map_or(u64::MAX, |it| it.upload_memory().capacity_bytes());
+        Tiering {
+            objects,
+            proposer: Proposer::new(applied.clone()),
+            ownership: Ownership::new(applied),
+            object_bytes: object_bytes.min(memory_bytes),
+        }
+    }
+
+    pub fn start(
+        self: &Arc<Self>,
+        config: &BrokerConfig,
+        channel: Arc<ControllerChannel>,
+        tasks: &TaskGroup,
+    ) {
+        let (this, shutdown) = (self.clone(), tasks.shutdown_token());
+        tasks.spawn("tier-proposals", async move {
+            shutdown.run_until_cancelled(this.proposer.run(&channel)).await;
+        });
+        let (this, shutdown, interval) = (self.clone(), tasks.shutdown_token(), upkeep_interval(config));
+        tasks.spawn("tier-owner", async move {
+            let store = this.objects.as_deref().map(Objects::store);
+            shutdown.run_until_cancelled(this.ownership.run(store, &this.proposer, interval)).await;
+        });
+    }
+}
+
+/// Between two reads of `owner`, and between two metadata snapshots for commits alone. An eviction needs both, so the
+/// interval follows a short `log.remote.upload.deadline.ms`.
+pub fn upkeep_interval(config: &BrokerConfig) -> Duration {
+    let deadline_ms = u64::try_from(config.topic_defaults.remote_upload_deadline_ms).unwrap_or(0);
+    Duration::from_millis(deadline_ms).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)
+}

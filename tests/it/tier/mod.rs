@@ -1,0 +1,72 @@
+//! Tiered logs, with the store of the test process.
+
+mod uploading;
+
+use anyhow::{Context, Result, ensure};
+use kagami_tests::cluster::ClusterSpec;
+use kagami_tests::eventually::eventually;
+use kagami_tests::s3::S3;
+use kagami_tests::segments;
+
+use crate::support::{LIMIT, Side, batch};
+
+pub const TOPIC: &str = "orders";
+/// A topic whose replicas evict all that the bucket has.
+pub const EVICTING: &[(&str, &str)] = &[("remote.storage.enable", "true"), ("local.retention.bytes", "0")];
+/// The records in a batch of `fill`. Each has about 1 KiB.
+pub const BATCH_RECORDS: usize = 10;
+
+/// One controller. Retention runs five times a second. A later `with` wins.
+pub fn spec(s3: &S3, brokers: i32) -> ClusterSpec {
+    s3.tiering(ClusterSpec::new(1, brokers)).with("log.retention.check.interval.ms", "200")
+}
+
+/// A cluster with one partition of `TOPIC`, which has a replica at each broker and evicts.
+pub async fn tiered_side(s3: &S3, brokers: i32) -> Result<Side> {
+    let mut side = Side::start(spec(s3, brokers)).await?;
+    side.client.create_topic(TOPIC, 1, brokers as i16, EVICTING).await?;
+    Ok(side)
+}
+
+/// Writes so many batches to partition 0, and returns their values.
+pub async fn fill(side: &mut Side, topic: &str, prefix: &str, batches: usize) -> Result<Vec<String>> {
+    let values = (0..batches * BATCH_RECORDS).map(|number| format!("{prefix}-{number:01000}"));
+    let values = Vec::from_iter(values);
+    for values in values.chunks(BATCH_RECORDS) {
+        side.write(topic, 0, batch(values)).await?;
+    }
+    Ok(values)
+}
+
+/// Where the first segment of this replica of partition 0 begins.
+pub fn first_segment(side: &Side, broker: i32, topic: &str) -> Result<i64> {
+    let directory = segments::partition_directory(&side.cluster.data_directory(broker), topic, 0);
+    let files = segments::files(&directory, "log")?;
+    let name = files.first().and_then(|file| file.file_stem()?.to_str()).context("no segment")?;
+    Ok(name.parse()?)
+}
+
+/// Waits until this replica of partition 0 has no segment that begins below `offset`.
+pub async fn await_eviction(side: &Side, broker: i32, topic: &str, offset: i64) -> Result<()> {
+    eventually("the eviction", LIMIT, || async {
+        let first = first_segment(side, broker, topic)?;
+        ensure!(first >= offset, "the first segment of broker {broker} begins at {first}, below {offset}");
+        Ok(Some(()))
+    })
+    .await
+}
+
+/// `fill`, and then waits until each awake broker has evicted the whole log. Each must have a replica.
+pub async fn fill_and_evict(
+    side: &mut Side,
+    topic: &str,
+    prefix: &str,
+    batches: usize,
+) -> Result<Vec<String>> {
+    let values = fill(side, topic, prefix, batches).await?;
+    let end = side.end(topic, 0).await?;
+    for broker in side.awake_brokers() {
+        await_eviction(side, broker, topic, end).await?;
+    }
+    Ok(values)
+}
