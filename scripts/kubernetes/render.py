@@ -8,6 +8,7 @@ import json
 import os
 import re
 import shutil
+import socket
 import subprocess
 import sys
 import tempfile
@@ -45,6 +46,13 @@ REFUSED = [
     ("backup.enabled=true", "backup.claim"),
     (r"broker.config.node\.id=7", "Remove the key"),
     (r"broker.config.ssl\.key\.password=x", "configSecret"),
+    (r"broker.config.remote\.log\.store\.secret\.access\.key=x", "configSecret"),
+    ("tiering.newTopics=true", "without tiering.url"),
+    ("tiering.url=bucket,tiering.credentialsSecret=store", "url"),
+    ("tiering.url=s3://b", "either"),
+    ("tiering.url=s3://b,tiering.credentialsSecret=store,tiering.machineIdentity=true", "either"),
+    ("tiering.url=s3://b,tiering.credentialsSecret=store,tiering.endpoint=https://user:secret@store", "endpoint"),
+    ("tiering.url=s3://b,tiering.credentialsSecret=store,tiering.endpoint=http://store,tiering.caSecret=ca", "no TLS"),
 ]
 
 
@@ -114,6 +122,8 @@ class Secrets:
             "master-keys": {"master.keys": (self.folder / "master.keys").read_text()},
             "users": {"users": "SCRAM-SHA-512=[name=operator,password=only-for-this-test]\n"},
             "broker-config": {"secret.properties": "num.partitions=7\n"},
+            "store": {"store.properties": "remote.log.store.access.key.id=a\nremote.log.store.secret.access.key=b\n"},
+            "store-ca": {"ca.pem": authority},
         }[name]
 
 
@@ -140,7 +150,8 @@ class Pod:
             return {item["path"]: files[item["key"]] for item in secret["items"]} if "items" in secret else files
         return {path: text for source in volume["projected"]["sources"] for path, text in self.files(source).items()}
 
-    def run(self, container, *options):
+    def command(self, container):
+        """Mounts the container's volumes, and returns its command line."""
         shutil.rmtree(self.root / "etc", ignore_errors=True)
         volumes = {volume["name"]: volume for volume in self.spec["volumes"]}
         for mount in container["volumeMounts"]:
@@ -157,7 +168,10 @@ class Pod:
             if "valueFrom" in variable
         }
         words = [re.sub(r"\$\((\w+)\)", lambda name: variables[name[1]], word) for word in container["args"]]
-        result = run(*container["command"], *map(self.relocate, words), *options)
+        return [*container["command"], *map(self.relocate, words)]
+
+    def run(self, container, *options):
+        result = run(*self.command(container), *options)
         return result.stdout + result.stderr
 
     def check(self):
@@ -215,6 +229,36 @@ def check_placement():
     require(rules[1]["labelSelector"] == spec["selector"], "onePerMachine selects other pods")
 
 
+def check_tiering():
+    """No test may reach a cloud. So the store is a port of this process, and no program gets the machine's identity."""
+    with socket.socket() as closed, tempfile.TemporaryDirectory() as folder:
+        closed.bind(("127.0.0.1", 0))
+        endpoint = f"https://127.0.0.1:{closed.getsockname()[1]}"
+        values = f"url=s3://tier/berlin endpoint={endpoint} region=eu-west-1 credentialsSecret=store caSecret=store-ca"
+        options = [f"--set=tiering.{value}" for value in [*values.split(), "newTopics=true"]]
+        objects = parse(render(VALUES / "defaults.yaml", *options))
+        secrets = Secrets(Path(folder), "")
+        controller = Pod(Path(folder) / "101", objects, secrets, "controller", 101)
+        controller.check()
+        require("store" not in json.dumps(controller.spec["volumes"]), "a controller gets the store's credentials")
+        keys = objects["ConfigMap", "berlin-controller"]["data"]["controller.properties"]
+        require("log.remote.storage.enable=true" in keys, "the controllers do not tier new topics")
+        broker = Pod(Path(folder) / "1", objects, secrets, "broker", 1)
+        broker.run(broker.spec["initContainers"][0])
+        result = attempt(*broker.command(broker.spec["containers"][0]), "--check")
+        output = result.stdout + result.stderr
+        has_tried = f"s3://tier/berlin at {endpoint}" in output and "store is unavailable" in output
+        require(result.returncode == 1 and has_tried, f"the broker has not tried its store:\n{output}")
+
+    options = ["--set=tiering.url=s3://tier,tiering.machineIdentity=true,broker.serviceAccountName=uploader"]
+    objects = parse(render(VALUES / "defaults.yaml", *options))
+    keys = objects["ConfigMap", "berlin-broker"]["data"]["broker.properties"]
+    require("remote.log.store.machine.identity.enable=true" in keys, "the brokers do not use their identity")
+    for role, account in (("broker", "uploader"), ("controller", None)):
+        spec = objects["StatefulSet", f"berlin-{role}"]["spec"]["template"]["spec"]
+        require(spec.get("serviceAccountName") == account, f"the {role}s have a wrong service account")
+
+
 def check_refusals():
     for setting, message in REFUSED:
         result = attempt("helm", "template", "berlin", CHART, "--values", VALUES / "defaults.yaml", "--set", setting)
@@ -243,6 +287,7 @@ def main():
     check_monitoring()
     check_growth()
     check_placement()
+    check_tiering()
     check_refusals()
     print(f"the chart refuses {len(REFUSED)} wrong settings")
 

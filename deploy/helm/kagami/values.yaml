@@ -45,6 +45,8 @@ broker:
   # A label of the pod that gives broker.rack, such as topology.kubernetes.io/zone. The chart does not set the label.
   # A broker whose pod lacks it starts without a rack, so check `kagami broker list`.
   rackLabel: ""
+  # An existing ServiceAccount, for example one that has an AWS role. Empty means the namespace's default.
+  serviceAccountName: ""
   # Ports that are open only while this cluster is production (docs/run/moving-clients.md).
   bootstrapListener:
     # The mirror that decides. Empty means no such ports.
@@ -100,6 +102,23 @@ auth:
 masterKeys:
   # A Secret whose key master.keys is the file of `kagami master-key new`.
   secret: ""
+
+# Object storage for the history of topics (docs/run/tiering.md).
+tiering:
+  # s3://BUCKET/PREFIX. Empty means no tiering. It cannot change after the first topic is tiered.
+  url: ""
+  # https://HOST:PORT. Empty means Amazon S3.
+  endpoint: ""
+  # Empty means us-east-1.
+  region: ""
+  # A Secret whose key store.properties sets remote.log.store.access.key.id and remote.log.store.secret.access.key.
+  credentialsSecret: ""
+  # Authenticate with the pod's AWS identity instead. See broker.serviceAccountName.
+  machineIdentity: false
+  # A Secret whose key ca.pem has the private CA of the endpoint.
+  caSecret: ""
+  # Tier each new topic and each new copy, unless it is compacted. Existing topics stay as they are.
+  newTopics: false
 
 mirrors:
   # The TOML text for `kagami mirror apply`. A Job applies it after each install and upgrade.

@@ -9,6 +9,9 @@
 - --config=/etc/kagami/config/founding.properties
 {{ end -}}
 - --config=/etc/kagami/config/{{ $role }}.properties
+{{- if and (eq $role "broker") $.Values.tiering.credentialsSecret }}
+- --config=/etc/kagami/store/store.properties
+{{- end }}
 {{- if (get $.Values $role).configSecret }}
 - --config=/etc/kagami/secret-config/secret.properties
 {{- end }}
@@ -53,6 +56,12 @@
 {{- if $.Values.masterKeys.secret }}
 - {name: master-keys, mountPath: /etc/kagami/master-keys, readOnly: true}
 {{- end }}
+{{- if and (eq (index . 1) "broker") $.Values.tiering.credentialsSecret }}
+- {name: store, mountPath: /etc/kagami/store, readOnly: true}
+{{- end }}
+{{- if and (eq (index . 1) "broker") $.Values.tiering.caSecret }}
+- {name: store-ca, mountPath: /etc/kagami/store-ca, readOnly: true}
+{{- end }}
 {{- end }}
 
 {{- define "kagami.nodeVolumes" -}}
@@ -82,5 +91,13 @@
 {{- end }}
 {{- with $.Values.masterKeys.secret }}
 {{ include "kagami.secretVolume" (list "master-keys" .) }}
+{{- end }}
+{{- if eq $role "broker" }}
+{{- with $.Values.tiering.credentialsSecret }}
+{{ include "kagami.secretVolume" (list "store" .) }}
+{{- end }}
+{{- with $.Values.tiering.caSecret }}
+{{ include "kagami.secretVolume" (list "store-ca" .) }}
+{{- end }}
 {{- end }}
 {{- end }}

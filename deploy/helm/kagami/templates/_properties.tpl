@@ -17,6 +17,9 @@ min.insync.replicas={{ include "kagami.minInSync" $ }}
 {{- if $.Values.masterKeys.secret }}
 secret.keys.file=/etc/kagami/master-keys/master.keys
 {{- end }}
+{{- if $.Values.tiering.url }}
+remote.log.storage.system.enable=true
+{{- end }}
 {{- if $.Values.auth.acls }}
 {{- $users := prepend $.Values.auth.superUsers "User:CN=admin" }}
 {{- range untilStep 1 101 1 }}
@@ -59,6 +62,9 @@ quorum.listener=0.0.0.0:9094
 controller.quorum.auto.join.enable=true
 mirror.state.topic.replication.factor={{ include "kagami.replicationFactor" . }}
 mirror.state.topic.min.isr={{ include "kagami.minInSync" . }}
+{{- if .Values.tiering.newTopics }}
+log.remote.storage.enable=true
+{{- end }}
 {{- include "kagami.ownProperties" .Values.controller.config }}
 {{- end }}
 
@@ -103,6 +109,21 @@ transaction.state.log.replication.factor={{ include "kagami.replicationFactor" .
 transaction.state.log.min.isr={{ include "kagami.minInSync" . }}
 share.coordinator.state.topic.replication.factor={{ include "kagami.replicationFactor" . }}
 share.coordinator.state.topic.min.isr={{ include "kagami.minInSync" . }}
+{{- with .Values.tiering.url }}
+remote.log.store.url={{ . }}
+{{- end }}
+{{- with .Values.tiering.endpoint }}
+remote.log.store.endpoint={{ . }}
+{{- end }}
+{{- with .Values.tiering.region }}
+remote.log.store.region={{ . }}
+{{- end }}
+{{- if .Values.tiering.machineIdentity }}
+remote.log.store.machine.identity.enable=true
+{{- end }}
+{{- if .Values.tiering.caSecret }}
+remote.log.store.ssl.truststore.location=/etc/kagami/store-ca/ca.pem
+{{- end }}
 {{- include "kagami.ownProperties" .Values.broker.config }}
 {{- end }}
 

@@ -52,6 +52,18 @@
 {{- end }}
 {{- end }}
 
+{{- with .Values.tiering }}
+{{- if and (not .url) (or .endpoint .region .credentialsSecret .machineIdentity .caSecret .newTopics) }}
+{{- fail "The values below tiering have no effect without tiering.url. Name the bucket, as in s3://BUCKET/PREFIX." }}
+{{- end }}
+{{- if and .url (eq (empty .credentialsSecret) (not .machineIdentity)) }}
+{{- fail "The brokers need one way to authenticate at the object store. Set either tiering.credentialsSecret or tiering.machineIdentity." }}
+{{- end }}
+{{- if and .caSecret (hasPrefix "http://" .endpoint) }}
+{{- fail "tiering.caSecret is set, but http:// uses no TLS. Write https:// in tiering.endpoint." }}
+{{- end }}
+{{- end }}
+
 {{- if and .Values.backup.enabled (not .Values.backup.claim) }}
 {{- fail "backup.claim is missing. Create a PersistentVolumeClaim for the backups, and give its name." }}
 {{- end }}
@@ -85,7 +97,7 @@
 {{- if has $key $fixed }}
 {{- fail (printf "%s.config sets %s, which the chart derives from its other values. Remove the key." $role $key) }}
 {{- end }}
-{{- if regexMatch "(password|sasl\\.jaas\\.config|keystore\\.key)$" $key }}
+{{- if regexMatch "(password|sasl\\.jaas\\.config|keystore\\.key|secret\\.access\\.key)$" $key }}
 {{- fail (printf "%s.config sets %s, which would be readable in a ConfigMap. Move the key to %s.configSecret." $role $key $role) }}
 {{- end }}
 {{- end }}

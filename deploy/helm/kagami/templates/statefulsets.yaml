@@ -31,6 +31,9 @@ spec:
     spec:
       {{- include "kagami.pod" (list $ $values) | nindent 6 }}
       terminationGracePeriodSeconds: {{ add $values.stopWaitSeconds 30 }}
+      {{- with $values.serviceAccountName }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
       {{- with $values.priorityClassName }}
       priorityClassName: {{ quote . }}
       {{- end }}
