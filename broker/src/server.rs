@@ -18,6 +18,7 @@ mod mirroring;
 mod opening;
 mod serving;
 mod subscribers;
+mod tier_metrics;
 pub mod topic_settings;
 
 use std::collections::BTreeMap;

@@ -527,3 +527,119 @@ tests:
       - eval_time: 25h
         alertname: KagamiMixedVersions
         exp_alerts: []
+
+  - name: KagamiRemoteUnreachable fires if one broker reports it
+    interval: 1m
+    input_series:
+      - series: kagami_remote_finding{cluster="berlin",code="remote_unreachable",instance="a"}
+        values: 0 1x4
+      - series: kagami_remote_finding{cluster="berlin",code="remote_unreachable",instance="b"}
+        values: 0x5
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: KagamiRemoteUnreachable
+        exp_alerts:
+          - exp_labels: {severity: page, cluster: berlin}
+            exp_annotations:
+              summary: >-
+                A broker of berlin cannot use the object store. Older records may be unreadable, and disks can fill.
+              next: kagami status --cluster berlin
+              runbook: not-ready
+  - name: KagamiRemoteUnreachable is quiet while the finding is new, and for other findings
+    interval: 1m
+    input_series:
+      - series: kagami_remote_finding{cluster="berlin",code="remote_unreachable",instance="a"}
+        values: 0x2 1
+      - series: kagami_remote_finding{cluster="berlin",code="upload_behind",instance="a"}
+        values: 1x5
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: KagamiRemoteUnreachable
+        exp_alerts: []
+
+  - name: KagamiUploadBehind fires if one broker reports it
+    interval: 1m
+    input_series:
+      - series: kagami_remote_finding{cluster="berlin",code="upload_behind",instance="a"}
+        values: 0 1x13
+      - series: kagami_remote_finding{cluster="berlin",code="upload_behind",instance="b"}
+        values: 0x14
+    alert_rule_test:
+      - eval_time: 12m
+        alertname: KagamiUploadBehind
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: berlin}
+            exp_annotations:
+              summary: >-
+                Uploads at berlin are behind. The disks fill, and no restore point has the newer records.
+              next: kagami status --cluster berlin
+              runbook: not-ready
+  - name: KagamiUploadBehind is quiet while the finding is new, and for other findings
+    interval: 1m
+    input_series:
+      - series: kagami_remote_finding{cluster="berlin",code="upload_behind",instance="a"}
+        values: 0x11 1
+      - series: kagami_remote_finding{cluster="berlin",code="sweep_stopped",instance="a"}
+        values: 1x14
+    alert_rule_test:
+      - eval_time: 12m
+        alertname: KagamiUploadBehind
+        exp_alerts: []
+
+  - name: KagamiRestorePointOld fires if one broker reports it
+    interval: 1m
+    input_series:
+      - series: kagami_remote_finding{cluster="berlin",code="restore_point_old",instance="a"}
+        values: 0 1x13
+      - series: kagami_remote_finding{cluster="berlin",code="restore_point_old",instance="b"}
+        values: 0x14
+    alert_rule_test:
+      - eval_time: 12m
+        alertname: KagamiRestorePointOld
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: berlin}
+            exp_annotations:
+              summary: >-
+                berlin writes no restore points. Newer records cannot be restored after a deletion.
+              next: kagami status --cluster berlin
+              runbook: not-ready
+  - name: KagamiRestorePointOld is quiet while the finding is new, and for other findings
+    interval: 1m
+    input_series:
+      - series: kagami_remote_finding{cluster="berlin",code="restore_point_old",instance="a"}
+        values: 0x11 1
+      - series: kagami_remote_finding{cluster="berlin",code="upload_behind",instance="a"}
+        values: 1x14
+    alert_rule_test:
+      - eval_time: 12m
+        alertname: KagamiRestorePointOld
+        exp_alerts: []
+
+  - name: KagamiSweepStopped fires if one broker reports it
+    interval: 1m
+    input_series:
+      - series: kagami_remote_finding{cluster="berlin",code="sweep_stopped",instance="a"}
+        values: 0 1x123
+      - series: kagami_remote_finding{cluster="berlin",code="sweep_stopped",instance="b"}
+        values: 0x124
+    alert_rule_test:
+      - eval_time: 122m
+        alertname: KagamiSweepStopped
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: berlin}
+            exp_annotations:
+              summary: >-
+                berlin has not deleted unused objects for 2 hours, so its bucket grows.
+              next: kagami status --cluster berlin
+              runbook: not-ready
+  - name: KagamiSweepStopped is quiet while the finding is new, and for other findings
+    interval: 1m
+    input_series:
+      - series: kagami_remote_finding{cluster="berlin",code="sweep_stopped",instance="a"}
+        values: 0x121 1
+      - series: kagami_remote_finding{cluster="berlin",code="upload_behind",instance="a"}
+        values: 1x124
+    alert_rule_test:
+      - eval_time: 122m
+        alertname: KagamiSweepStopped
+        exp_alerts: []

@@ -225,3 +225,46 @@ groups:
             The nodes of {{ $labels.cluster }} have run different versions for a day.
           next: kagami status --cluster {{ $labels.cluster }}
           runbook: upgrade
+
+      # The brokers report the findings of `kagami status`. They have already waited a minute for a store that is down.
+      - alert: KagamiRemoteUnreachable
+        expr: max by (cluster) (kagami_remote_finding{code="remote_unreachable"}) == 1
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: >-
+            A broker of {{ $labels.cluster }} cannot use the object store. Older records may be unreadable, and disks
+            can fill.
+          next: kagami status --cluster {{ $labels.cluster }}
+          runbook: not-ready
+
+      - alert: KagamiUploadBehind
+        expr: max by (cluster) (kagami_remote_finding{code="upload_behind"}) == 1
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            Uploads at {{ $labels.cluster }} are behind. The disks fill, and no restore point has the newer records.
+          next: kagami status --cluster {{ $labels.cluster }}
+          runbook: not-ready
+
+      - alert: KagamiRestorePointOld
+        expr: max by (cluster) (kagami_remote_finding{code="restore_point_old"}) == 1
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            {{ $labels.cluster }} writes no restore points. Newer records cannot be restored after a deletion.
+          next: kagami status --cluster {{ $labels.cluster }}
+          runbook: not-ready
+
+      # After a restore, `kagami remote adopt` is refused for an hour.
+      - alert: KagamiSweepStopped
+        expr: max by (cluster) (kagami_remote_finding{code="sweep_stopped"}) == 1
+        for: 2h
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            {{ $labels.cluster }} has not deleted unused objects for 2 hours, so its bucket grows.
+          next: kagami status --cluster {{ $labels.cluster }}
+          runbook: not-ready

@@ -23,6 +23,7 @@ use super::metadata_sync::coverage::of_synchronous_topics;
 use super::metadata_sync::findings::{SomeGroups, bounded};
 use super::state::StartFacts;
 use crate::coordinator::locator::Locator;
+use crate::replica::tiered::without_details;
 
 impl Mirroring {
     /// This broker's part of the verdict. `sees` tells what the client may describe.
@@ -55,6 +56,8 @@ impl Mirroring {
                 found.extend(self.waiting_deletions(topic));
             }
         }
+        let shown = |reason| if sees(Resource::Cluster) { reason } else { without_details(reason) };
+        found.extend(self.tier_reasons(image, name).into_iter().map(shown));
         found.extend(image.mirrors.get(name).and_then(|mirror| held_pause(mirror)));
         if let Some(differences) = self.manager.mirrors().differences(name) {
             found.extend(groups_below_start(image, name, &differences.below_start, sees));
@@ -89,6 +92,21 @@ impl Mirroring {
         }
         reasons.extend(described.sync.as_ref().and_then(|sync| sync.reason.clone()));
         reasons
+    }
+
+    /// Only if this broker has a replica of a tiered copy. After a failover, the cluster's status tells the same.
+    fn tier_reasons(&self, image: &MetadataImage, mirror: &str) -> Vec<Reason> {
+        if !self.replicas.knows_tiering() {
+            return Vec::new();
+        }
+        let copies = image.topics.by_id.values().filter(|topic| {
+            topic.mirror.as_ref().is_some_and(|of| *of.mirror == *mirror) && !topic.is_failover_accepted()
+        });
+        let ids = copies.flat_map(|topic| {
+            (0..).take(topic.partitions.len()).map(move |index| TopicIdPartition::new(topic.id, index))
+        });
+        let summary = self.replicas.tier_summary(ids.filter_map(|id| self.replicas.partition(id)));
+        if summary.replicas == 0 { Vec::new() } else { summary.reasons }
     }
 
     /// Starts this topic, and no other, behind its records of an old format. `None`: that would not help.

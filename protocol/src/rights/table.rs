@@ -223,6 +223,7 @@ pub(crate) const fn needs(api: Api) -> Option<&'static [Need]> {
             Handler("DESCRIBE on the mirror (item; left out if the client asks for all)"),
             Handler("DESCRIBE on the topic and on the group (left out, and counted)"),
             Handler("for the partitions that a coordinator cannot load: DESCRIBE on the cluster (left out)"),
+            Handler("for the sums and details of tiered storage: DESCRIBE on the cluster (left out)"),
         ],
         _ => return None,
     })

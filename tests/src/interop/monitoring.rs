@@ -24,11 +24,12 @@ const LIMIT: Duration = Duration::from_secs(60);
 const PORT: u16 = 9900;
 /// Has data only after the failover.
 const LAST_FAILOVER: &str = "kagami_mirror_last_failover_duration_seconds";
-/// These clusters have no TLS and no synchronous mirror.
-const ABSENT: [&str; 3] = [
+/// These clusters have no TLS, no synchronous mirror and no tiering.
+const ABSENT: [&str; 4] = [
     "kagami_certificate_expiry_timestamp_seconds",
     "kagami_mirror_sync_blocked_partitions",
     "kagami_mirror_sync_lifted",
+    "kagami_remote_",
 ];
 
 pub async fn case_37_prometheus_takes_alerts_and_dashboard() -> Result<()> {

@@ -43,6 +43,12 @@ pub async fn handle(
     if request.version_only && call.may_quietly(Operation::ClusterAction, Resource::Cluster) {
         return version(mirroring);
     }
+    if let Some(names) = &request.tiered_topics {
+        return DescribeMirrorsResponse {
+            tier: super::tier::of_topics(call, broker, names),
+            ..Default::default()
+        };
+    }
     if request.include_readiness {
         let asked = asked_names(&request, &mirroring.cache.image());
         mirroring.manager.mirrors().await_first_answers(&asked).await;
@@ -94,6 +100,9 @@ pub async fn handle(
         response.log_damage =
             ordinary.flat_map(|topic| mirroring.log_damage(topic)).map(|reason| reason.described()).collect();
         response.login_trouble = broker.node.logins.readiness().err().map(text);
+    }
+    if request.include_tier {
+        response.tier = super::tier::described(call, broker, &broker.metadata.image());
     }
     if call.may_quietly(Operation::Describe, Resource::Cluster) {
         let failing = broker.failing_coordinator_partitions().into_iter().flat_map(|(topic, partitions)| {

@@ -19,6 +19,7 @@ pub mod preview_operation;
 pub mod read_mirror_states;
 pub mod resume;
 mod source_groups;
+pub mod tier;
 mod transactions;
 pub mod verify_mirror;
 pub mod write_mirror_states;

@@ -1,6 +1,7 @@
 //! A replica of a tiered log. The metadata tells it the tier, its leader uploads, and each replica evicts.
 
 mod facts;
+mod summary;
 
 use std::sync::Arc;
 
@@ -17,6 +18,7 @@ use crate::tier::marks::batch_mark;
 use crate::tier::proposer::ProposalError;
 
 pub use facts::{Stall, TierFacts, UploadFacts};
+pub use summary::{TierSummary, without_details};
 
 /// What a topic's configs say about its tier.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -108,6 +108,11 @@ impl StoreError {
         matches!(self, StoreError::Unavailable(_) | StoreError::NoIdentity(_))
     }
 
+    /// Whether a setting of the broker or of the store is wrong, whichever object the call was for.
+    pub fn needs_operator(&self) -> bool {
+        !self.is_passing() && !matches!(self, StoreError::Missing(_) | StoreError::TooShort(_))
+    }
+
     /// A status alone never means that an object is lost: a proxy may answer 404 to everything.
     pub fn of(refusal: &Refusal<'_>) -> StoreError {
         let Refusal { call, status, body, .. } = *refusal;

@@ -1,0 +1,122 @@
+//! The figures and findings of many tiered replicas, for the status, the readiness check and the metrics.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::mirror::reason::{Reason, ReasonCode};
+use common::mirror::status::tier::Figures;
+use common::words::duration_ms;
+
+use super::facts::{Stall, TierFacts};
+use crate::replica::manager::ReplicaManager;
+use crate::replica::partition::Partition;
+use crate::tier::ownership::{OwnerCheck, OwnerProblem};
+
+/// How long a store may be unavailable before that is a finding: this time, or so many of its time-outs if that is less.
+const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENT_TIMEOUTS: u32 = 6;
+
+#[derive(Debug, Default)]
+pub struct TierSummary {
+    pub replicas: usize,
+    pub led: usize,
+    /// The local bytes are of all replicas, and the other figures of those that lead.
+    pub figures: Figures,
+    pub reasons: Vec<Reason>,
+}
+
+fn signed(bytes: u64) -> i64 {
+    i64::try_from(bytes).unwrap_or(i64::MAX)
+}
+
+fn only_local(bytes: u64) -> Figures {
+    Figures { local_bytes: Some(signed(bytes)), remote_bytes: Some(0), lag_bytes: Some(0), lag_ms: Some(0) }
+}
+
+fn of_leader(facts: &TierFacts) -> Figures {
+    let leader = facts.leader.as_ref();
+    let remote_bytes = leader.and_then(|leader| leader.remote_bytes).map(signed);
+    let known = Figures { remote_bytes, ..only_local(facts.local_bytes) };
+    if !facts.uploads {
+        return known;
+    }
+    let lag_bytes = leader.and_then(|leader| leader.lag_bytes).map(signed);
+    Figures { lag_bytes, lag_ms: leader.map(|leader| leader.lag_ms), ..known }
+}
+
+/// Whether the problem may end although nobody acts.
+fn is_passing(problem: &OwnerProblem) -> bool {
+    match problem {
+        OwnerProblem::Store(error) => error.is_passing(),
+        other => matches!(other, OwnerProblem::Unchecked | OwnerProblem::Controller(_)),
+    }
+}
+
+impl Partition {
+    /// `None`: this replica does not lead.
+    pub fn tier_figures(&self) -> Option<Figures> {
+        self.status().is_leader().then(|| match self.tier_facts() {
+            Some(facts) => of_leader(&facts),
+            None => only_local(self.lock_for_job().log.read().size_bytes()),
+        })
+    }
+}
+
+impl ReplicaManager {
+    /// False: the cluster has never had a tiered topic, as far as this broker knows.
+    pub fn knows_tiering(&self) -> bool {
+        self.tiering().ownership.status().check != OwnerCheck::Unneeded
+    }
+
+    /// Of those among `replicas` that are tiered. It wakes none of them.
+    pub fn tier_summary(&self, replicas: impl IntoIterator<Item = Arc<Partition>>) -> TierSummary {
+        let (mut summary, mut parts, mut longest) = (TierSummary::default(), Vec::new(), BTreeMap::new());
+        let mut refusal = None;
+        for replica in replicas {
+            let Some(facts) = replica.tier_facts() else { continue };
+            let leads = replica.status().is_leader();
+            summary.led += usize::from(leads);
+            parts.push(if leads { of_leader(&facts) } else { only_local(facts.local_bytes) });
+            let Some(leader) = facts.leader else { continue };
+            if let Some(Stall::Store(error)) = &leader.stall
+                && error.needs_operator()
+            {
+                refusal = Some(error.to_string());
+            }
+            if facts.uploads && leader.lag_ms >= facts.deadline_ms.saturating_mul(2) {
+                let worst = longest.entry(replica.topic().clone()).or_insert((-1, 0, None));
+                if leader.lag_ms > worst.0 {
+                    *worst = (leader.lag_ms, replica.id().partition, leader.stall);
+                }
+            }
+        }
+        summary.reasons.extend(self.owner_problem().or(refusal).map(|why| self.remote_unreachable(&why)));
+        summary.reasons.extend(longest.into_iter().map(|(topic, (lag_ms, partition, stall))| {
+            let why = stall.map(|stall| format!(": {stall}")).unwrap_or_default();
+            let detail =
+                format!("records of partition {partition} have waited for {}{why}", duration_ms(lag_ms));
+            Reason::new(ReasonCode::UploadBehind, detail).of_topic(topic)
+        }));
+        TierSummary { replicas: parts.len(), figures: Figures::joined(&parts), ..summary }
+    }
+
+    pub fn remote_unreachable(&self, why: &str) -> Reason {
+        Reason::new(ReasonCode::RemoteUnreachable, format!("broker {}: {why}", self.broker_id().0))
+    }
+
+    /// A wrong setting counts at once, so that the first status after the set-up names it.
+    fn owner_problem(&self) -> Option<String> {
+        let tiering = self.tiering();
+        let status = tiering.ownership.status();
+        let OwnerCheck::Invalid(problem) = &status.check else { return None };
+        let timeout = tiering.objects.as_ref().map_or(PATIENCE, |objects| objects.store().config().timeout);
+        let has_lasted = status.since.elapsed() >= PATIENCE.min(timeout * PATIENT_TIMEOUTS);
+        (has_lasted || !is_passing(problem)).then(|| problem.to_string())
+    }
+}
+
+/// The details can name the bucket and quote the store. The code stays, so that no missing permission hides a finding.
+pub fn without_details(reason: Reason) -> Reason {
+    Reason { detail: "the details need DESCRIBE on the cluster".to_owned(), command: None, ..reason }
+}
