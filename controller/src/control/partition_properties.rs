@@ -229,6 +229,7 @@ impl Model {
                     only_release: false,
                     source_cut_id: None,
                     log_end: None,
+                    mark: None,
                 });
                 let mut random = Numbers::default();
                 let result =
