@@ -46,6 +46,8 @@ const FIRST_VERSION_WITH_RACK: i16 = 11;
 const FIRST_VERSION_WITH_TOPIC_ID: i16 = 13;
 const FIRST_VERSION_WITH_REPLICA_STATE: i16 = 15;
 const READ_COMMITTED: i8 = 1;
+/// A client that takes no byte of its answer keeps the remote tier's memory from other readers for so long.
+const REMOTE_STALL: Duration = Duration::from_secs(30);
 
 pub async fn handle(call: &Call, broker: &BrokerContext, request: FetchRequest, share: Share) -> Answer {
     let (replicas, version) = (&broker.replicas, call.version());
@@ -58,6 +60,11 @@ pub async fn handle(call: &Call, broker: &BrokerContext, request: FetchRequest, 
     }
     let mut params = params(call, &request, share.bytes());
     params.max_wait = params.max_wait.min(broker.longest_fetch_wait());
+    // Followers and streams keep their own pace, because producers can wait for their next request.
+    if matches!(params.reader, FetchReader::Consumer(_)) && params.stream_spacing.is_none() {
+        let wait = Duration::from_millis(broker.config.current().tiering.fetch_max_wait_ms);
+        params.remote_wait = wait.min(broker.longest_fetch_wait());
+    }
     let session = if version >= FIRST_VERSION_WITH_SESSION {
         SessionMetadata { session_id: request.session_id, session_epoch: request.session_epoch }
     } else {
@@ -98,6 +105,9 @@ pub async fn handle(call: &Call, broker: &BrokerContext, request: FetchRequest, 
             fetching.await
         }
     };
+    if answer.partitions.iter().any(FetchedPartition::is_remote) {
+        call.session.limit_stalls(REMOTE_STALL);
+    }
     let is_streamed = asks_for_stream && answer.session_id != 0;
     respond(call, broker, answer, is_follower, is_streamed)
 }
@@ -199,6 +209,7 @@ fn params<'a>(call: &'a Call, request: &FetchRequest, request_bytes: usize) -> F
         min_bytes: usize::try_from(request.min_bytes).unwrap_or(0),
         max_bytes: usize::try_from(request.max_bytes).unwrap_or(0),
         max_wait: Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)),
+        remote_wait: Duration::ZERO,
         request_bytes,
         // The offset of a follower counts as replicated, so only the follower may move it.
         stream_spacing: stream_spacing(request).filter(|_| replica_id < 0),

@@ -1,22 +1,26 @@
 //! ListOffsets: offsets by time. 4 checks leader epochs, 5 knows OFFSET_NOT_AVAILABLE, 7 the offset with
-//! the largest timestamp, 8, 9 and 11 positions of tiered logs, which do not exist here.
+//! the largest timestamp, 8, 9 and 11 positions of tiered logs.
 
 use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
 
 use common::ids::*;
 use common::service::Call;
+use futures::future::select_all;
 use protocol::ErrorCode;
 use protocol::messages::list_offsets_request::ListOffsetsPartition;
 use protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
+use tokio::time::{Instant, timeout_at};
 
 use super::BrokerContext;
-use crate::log::TimestampedOffset;
-use crate::replica::ReplicaManager;
+use crate::log::{READ_PATIENCE, TimestampedOffset};
 use crate::replica::error::ReadFailure;
 use crate::replica::fetch_session::PartitionKey;
-use crate::replica::list_offset::{ListLimits, OffsetQuery};
+use crate::replica::list_offset::{ListLimits, Listing, OffsetQuery};
 use crate::replica::read::Isolation;
+use crate::replica::{Partition, ReplicaManager};
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
@@ -28,6 +32,14 @@ const EARLIEST_PENDING_UPLOAD: i64 = -6;
 const FIRST_VERSION_WITH_OFFSET_NOT_AVAILABLE: i16 = 5;
 const FIRST_VERSION_WITH_LEADER_EPOCH: i16 = 4;
 const NOT_FOUND: i64 = -1;
+
+/// The lookup of one partition.
+struct Lookup {
+    /// Of its topic in the answer, and of the partition in that topic.
+    place: (usize, usize),
+    partition: Arc<Partition>,
+    listing: Listing,
+}
 
 pub async fn handle(call: &Call, broker: &BrokerContext, request: ListOffsetsRequest) -> ListOffsetsResponse {
     let (replicas, version) = (&broker.replicas, call.version());
@@ -42,44 +54,46 @@ pub async fn handle(call: &Call, broker: &BrokerContext, request: ListOffsetsReq
             }
         }
     }
-    let mut limits = ListLimits::default();
-    let mut topics = Vec::with_capacity(request.topics.len());
+    let (mut topics, mut lookups) = (Vec::with_capacity(request.topics.len()), Vec::new());
     for topic in &request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for wanted in &topic.partitions {
-            if twice.contains(&(&topic.name, wanted.partition_index)) {
-                partitions.push(refused(wanted.partition_index, ErrorCode::InvalidRequest));
-                continue;
-            }
             let key = PartitionKey {
                 topic_id: TopicId::ZERO,
                 topic: Some(topic.name.clone()),
                 partition: wanted.partition_index,
             };
-            let mut answer = match look_up(replicas, &key, wanted, isolation, version, &mut limits).await {
-                Ok(found) => answered(wanted.partition_index, found),
-                Err(code) => refused(wanted.partition_index, code),
+            let begun = match twice.contains(&(&topic.name, wanted.partition_index)) {
+                true => Err(ErrorCode::InvalidRequest),
+                false => begin(replicas, &key, wanted, isolation, version),
             };
-            if version < FIRST_VERSION_WITH_LEADER_EPOCH {
-                answer.leader_epoch = LeaderEpoch::UNKNOWN.0;
-            }
-            partitions.push(answer);
+            let code = match begun {
+                Ok((partition, listing)) => {
+                    lookups.push(Lookup { place: (topics.len(), partitions.len()), partition, listing });
+                    // Unless the lookup ends in time.
+                    ErrorCode::RequestTimedOut
+                }
+                Err(code) => code,
+            };
+            partitions.push(refused(wanted.partition_index, code));
         }
         topics.push(
             ListOffsetsTopicResponse::default().with_name(topic.name.clone()).with_partitions(partitions),
         );
     }
+    let asked_ms = u64::try_from(request.timeout_ms).ok().filter(|ms| *ms > 0);
+    let patience = asked_ms.map_or(READ_PATIENCE, Duration::from_millis).min(READ_PATIENCE);
+    Box::pin(look_up(lookups, &mut topics, version, patience)).await;
     ListOffsetsResponse::default().with_topics(topics)
 }
 
-async fn look_up(
+fn begin(
     replicas: &ReplicaManager,
     key: &PartitionKey,
     wanted: &ListOffsetsPartition,
     isolation: Isolation,
     version: i16,
-    limits: &mut ListLimits,
-) -> Result<Option<TimestampedOffset>, ErrorCode> {
+) -> Result<(Arc<Partition>, Listing), ErrorCode> {
     if version < first_version_with(wanted.timestamp) {
         return Err(ErrorCode::UnsupportedVersion);
     }
@@ -89,18 +103,49 @@ async fn look_up(
         EARLIEST => OffsetQuery::Earliest,
         EARLIEST_LOCAL => OffsetQuery::EarliestLocal,
         MAX_TIMESTAMP => OffsetQuery::MaxTimestamp,
-        // Nothing is ever tiered, nor waits for it.
-        LATEST_TIERED | EARLIEST_PENDING_UPLOAD => return Ok(None),
+        LATEST_TIERED => OffsetQuery::LatestTiered,
+        EARLIEST_PENDING_UPLOAD => OffsetQuery::EarliestPendingUpload,
         timestamp if timestamp >= 0 => OffsetQuery::Timestamp(timestamp),
         _ => return Err(ErrorCode::UnsupportedVersion),
     };
     let leader_epoch = (wanted.current_leader_epoch >= 0).then_some(LeaderEpoch(wanted.current_leader_epoch));
-    partition.list_offset(leader_epoch, query, isolation, limits).await.map_err(|failure| match failure {
-        ReadFailure::OffsetNotAvailable if version < FIRST_VERSION_WITH_OFFSET_NOT_AVAILABLE => {
-            ErrorCode::LeaderNotAvailable
+    Ok((partition, Listing::new(leader_epoch, query, isolation)))
+}
+
+/// The partitions wait for the remote tier at the same time.
+async fn look_up(
+    mut lookups: Vec<Lookup>,
+    topics: &mut [ListOffsetsTopicResponse],
+    version: i16,
+    patience: Duration,
+) {
+    let (mut limits, deadline) = (ListLimits::default(), Instant::now() + patience);
+    loop {
+        let mut delays = Vec::new();
+        for mut lookup in std::mem::take(&mut lookups) {
+            let listed = lookup.partition.continue_listing(&mut lookup.listing, &mut limits).await;
+            let answer = &mut topics[lookup.place.0].partitions[lookup.place.1];
+            let index = answer.partition_index;
+            match listed {
+                Ok(found) => *answer = answered(index, found),
+                Err(ReadFailure::NotNow(not_now)) => {
+                    delays.push(not_now.passed());
+                    lookups.push(lookup);
+                }
+                Err(ReadFailure::OffsetNotAvailable) if version < FIRST_VERSION_WITH_OFFSET_NOT_AVAILABLE => {
+                    *answer = refused(index, ErrorCode::LeaderNotAvailable);
+                }
+                Err(failure) => *answer = refused(index, failure.code()),
+            }
+            if version < FIRST_VERSION_WITH_LEADER_EPOCH {
+                answer.leader_epoch = LeaderEpoch::UNKNOWN.0;
+            }
         }
-        failure => failure.code(),
-    })
+        if delays.is_empty() || Instant::now() >= deadline {
+            return;
+        }
+        let _ = timeout_at(deadline, select_all(delays)).await;
+    }
 }
 
 /// Earlier versions refuse a special timestamp, as Kafka does.

@@ -37,8 +37,11 @@ pub struct LogSlice {
 }
 
 impl LogSlice {
-    /// A copy of its bytes, for those who go through the records.
+    /// A copy of its bytes, for those who go through the records. They may keep it without holding up remote reads.
     pub fn read(&self) -> io::Result<Bytes> {
+        if let SlicePlace::Memory(bytes) = &self.place {
+            return Ok(Bytes::copy_from_slice(bytes));
+        }
         self.read_with(|file, bytes, position| file.read_exact_at(bytes, position))
     }
 

@@ -39,7 +39,7 @@ pub trait RemoteLog: Debug + Send + Sync {
     /// The greatest timestamp of the batches. `None`: there is no batch.
     fn newest_ms(&self, offsets: Range<Offset>) -> Result<Option<i64>, RemoteError>;
 
-    /// The size of the batches. It may include the rest of the blocks at both ends.
+    /// The size of the batches. For a part of an object, it is an estimate.
     fn size_bytes(&self, offsets: Range<Offset>) -> Result<u64, RemoteError>;
 
     /// The state after all batches that end at or below `end`.

@@ -29,6 +29,8 @@ pub struct FetchParams<'a> {
     pub min_bytes: usize,
     pub max_bytes: usize,
     pub max_wait: Duration,
+    /// `remote.fetch.max.wait.ms`. A fetch that has no records yet waits at least so long for the remote tier.
+    pub remote_wait: Duration,
     /// The size of the request, which stays in memory while the fetch waits.
     pub request_bytes: usize,
     /// Only in a stream: the session continues where this answer ends. If the answer before had all records, this one
@@ -107,7 +109,8 @@ impl ReplicaManager {
             Err(error) => return FetchAnswer::refused(error),
         };
         let mut gathered = Gathered::default();
-        let deadline = Instant::now() + params.max_wait;
+        let begun = Instant::now();
+        let deadline = begun + params.max_wait;
         let watch = context.watch().clone();
         let is_empty = context.with(|set| set.len() == 0);
         let mut waiting = None;
@@ -119,7 +122,9 @@ impl ReplicaManager {
         }
         loop {
             let is_ready = self.visit_queued(&context, &params, &mut gathered);
-            if is_ready || is_empty || params.max_wait.is_zero() || Instant::now() >= deadline {
+            let deadline =
+                if gathered.awaits_remote() { deadline.max(begun + params.remote_wait) } else { deadline };
+            if is_ready || is_empty || Instant::now() >= deadline {
                 break;
             }
             context.with(FetchSet::register);
@@ -181,13 +186,14 @@ impl ReplicaManager {
                 if let Some(not_now) = fetched.result.as_ref().ok().and_then(|read| read.not_now.as_ref()) {
                     gathered.delay(slot, not_now);
                 }
-                is_ready |= fetched.is_urgent();
+                is_ready |= fetched.is_urgent() || fetched.is_remote();
                 if tells_news && set.has_news(slot, &fetched) {
                     gathered.news();
                 }
                 gathered.put(slot, fetched);
             }
-            is_ready || gathered.bytes >= params.min_bytes || gathered.news_are_due()
+            let has_enough = gathered.bytes >= params.min_bytes && !gathered.awaits_remote();
+            is_ready || has_enough || gathered.news_are_due()
         })
     }
 

@@ -20,7 +20,7 @@ use super::manager::ReplicaManager;
 use super::partition::Partition;
 use super::purgatory::{FetchWatch, Interest};
 use super::read::{Isolation, ReadFrom, ReadRequest, ReadResult, Reader};
-use crate::log::Difference;
+use crate::log::{Difference, LogSlice, SlicePlace};
 
 /// A partition as the client names it: by topic id from Fetch 13 on, by name before.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -96,6 +96,14 @@ impl FetchedPartition {
         self.result
             .as_ref()
             .map_or(true, |result| result.diverging.is_some() || result.preferred_read_replica.is_some())
+    }
+
+    /// Its records hold memory of the remote tier, so they do not wait for `min_bytes`.
+    pub fn is_remote(&self) -> bool {
+        matches!(
+            &self.result,
+            Ok(ReadResult { records: Some(LogSlice { place: SlicePlace::Memory(_), .. }), .. })
+        )
     }
 
     pub(super) fn throttled_ms(&self) -> Option<u64> {

@@ -45,6 +45,11 @@ impl Gathered {
         self.delayed.insert(slot, not_now.clone());
     }
 
+    /// There are no records yet, and some are on their way.
+    pub(super) fn awaits_remote(&self) -> bool {
+        self.bytes == 0 && !self.delayed.is_empty()
+    }
+
     pub(super) fn news(&mut self) {
         self.news_due_at.get_or_insert_with(|| Instant::now() + NEWS_PATIENCE);
     }

@@ -10,13 +10,15 @@ use super::error::ReadFailure;
 use super::partition::Partition;
 use super::read::Isolation;
 use super::state::LeaderState;
-use crate::log::{Effort, READ_PATIENCE, SearchBudget, TimeSearch, TimeStep, TimestampedOffset};
+use crate::log::{Effort, SearchBudget, TimeSearch, TimeStep, TimestampedOffset};
 use crate::unpacking::aside;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetQuery {
     Earliest,
     EarliestLocal,
+    LatestTiered,
+    EarliestPendingUpload,
     Latest,
     MaxTimestamp,
     Timestamp(i64),
@@ -26,19 +28,17 @@ pub enum OffsetQuery {
 pub struct ListLimits {
     budget: SearchBudget,
     busy_since: Instant,
-    /// So long the searches wait for the remote tier.
-    waits_until: Instant,
 }
 
 impl Default for ListLimits {
     fn default() -> ListLimits {
-        let now = Instant::now();
-        ListLimits { budget: SearchBudget::default(), busy_since: now, waits_until: now + READ_PATIENCE }
+        ListLimits { budget: SearchBudget::default(), busy_since: Instant::now() }
     }
 }
 
+/// One query, and how far its search has come.
 #[derive(Clone, Copy)]
-struct Listing {
+pub struct Listing {
     current_leader_epoch: Option<LeaderEpoch>,
     query: OffsetQuery,
     isolation: Isolation,
@@ -47,7 +47,22 @@ struct Listing {
     budget: SearchBudget,
 }
 
+impl Listing {
+    pub fn new(
+        current_leader_epoch: Option<LeaderEpoch>,
+        query: OffsetQuery,
+        isolation: Isolation,
+    ) -> Listing {
+        let search = match query {
+            OffsetQuery::Timestamp(timestamp_ms) => TimeSearch::at_or_after(timestamp_ms),
+            _ => TimeSearch::greatest(),
+        };
+        Listing { current_leader_epoch, query, isolation, search, budget: SearchBudget::default() }
+    }
+}
+
 impl Partition {
+    /// Waits for the remote tier without a limit.
     pub async fn list_offset(
         self: &Arc<Self>,
         current_leader_epoch: Option<LeaderEpoch>,
@@ -55,11 +70,22 @@ impl Partition {
         isolation: Isolation,
         limits: &mut ListLimits,
     ) -> Result<Option<TimestampedOffset>, ReadFailure> {
-        let search = match query {
-            OffsetQuery::Timestamp(timestamp_ms) => TimeSearch::at_or_after(timestamp_ms),
-            _ => TimeSearch::greatest(),
-        };
-        let mut listing = Listing { current_leader_epoch, query, isolation, search, budget: limits.budget };
+        let mut listing = Listing::new(current_leader_epoch, query, isolation);
+        loop {
+            match self.continue_listing(&mut listing, limits).await {
+                Err(ReadFailure::NotNow(not_now)) => not_now.passed().await,
+                listed => return listed,
+            }
+        }
+    }
+
+    /// After "not now", a further call goes on where this call has stopped.
+    pub async fn continue_listing(
+        self: &Arc<Self>,
+        listing: &mut Listing,
+        limits: &mut ListLimits,
+    ) -> Result<Option<TimestampedOffset>, ReadFailure> {
+        listing.budget = limits.budget;
         let mut effort = Effort::Light;
         loop {
             // After much work, other clients and the broker's heartbeat get the thread.
@@ -67,12 +93,13 @@ impl Partition {
                 tokio::task::yield_now().await;
                 limits.busy_since = Instant::now();
             }
-            let step;
-            (step, listing) = match effort {
-                Effort::Light => (self.list_step(&mut listing, effort), listing),
+            let step = match effort {
+                Effort::Light => self.list_step(listing, effort),
                 Effort::Heavy => {
-                    let partition = self.clone();
-                    aside(move || (partition.list_step(&mut listing, effort), listing)).await
+                    let (partition, mut moved) = (self.clone(), *listing);
+                    let (step, moved) = aside(move || (partition.list_step(&mut moved, effort), moved)).await;
+                    *listing = moved;
+                    step
                 }
             };
             limits.budget = listing.budget;
@@ -80,9 +107,6 @@ impl Partition {
                 Ok(TimeStep::Done(found)) => return Ok(found),
                 Ok(TimeStep::Again(next)) => effort = next,
                 Ok(TimeStep::OverBudget) => return Err(ReadFailure::OverBudget),
-                Err(ReadFailure::NotNow(not_now)) if Instant::now() < limits.waits_until => {
-                    not_now.passed().await;
-                }
                 Err(failure) => return Err(failure),
             }
         }
@@ -106,7 +130,10 @@ impl Partition {
         // has passed the start of its epoch, offsets could seem to go back (KIP-207).
         let epoch_start = inner.state.leader().map_or(Offset::ZERO, LeaderState::epoch_start_offset);
         let is_known = epoch_start <= high_watermark;
+        let may_upload = inner.tiered.settings.is_enabled;
         drop(inner);
+        let remote_end =
+            log.tier().filter(|tier| tier.log_start < tier.remote_end).map(|tier| tier.remote_end);
         let untimed = |offset, leader_epoch: Option<LeaderEpoch>| {
             let leader_epoch = leader_epoch.unwrap_or(LeaderEpoch::UNKNOWN);
             Ok(TimeStep::Done(Some(TimestampedOffset { timestamp_ms: -1, offset, leader_epoch })))
@@ -116,6 +143,15 @@ impl Partition {
             OffsetQuery::EarliestLocal => {
                 untimed(log.local_start_offset(), log.epoch_at(log.local_start_offset()))
             }
+            OffsetQuery::LatestTiered => match remote_end {
+                Some(end) => untimed(end.plus(-1), log.epoch_at(end.plus(-1))),
+                None => Ok(TimeStep::Done(None)),
+            },
+            OffsetQuery::EarliestPendingUpload if remote_end.is_some() || may_upload => {
+                let first = remote_end.unwrap_or(log.log_start_offset());
+                untimed(first, log.epoch_at(first))
+            }
+            OffsetQuery::EarliestPendingUpload => Ok(TimeStep::Done(None)),
             OffsetQuery::Latest if is_known => untimed(last_fetchable, log.latest_epoch()),
             OffsetQuery::Latest => Err(ReadFailure::OffsetNotAvailable),
             OffsetQuery::MaxTimestamp | OffsetQuery::Timestamp(_) => {

@@ -60,6 +60,7 @@ pub fn resolver(config: Arc<BrokerConfig>) -> ResolveTopicSettings {
             follower_throttled: Arc::new(ThrottledReplicas::parse(&resolved.follower_throttled_replicas)),
             tier: TierSettings {
                 uploads: resolved.uploads() && !is_internal(topic),
+                is_enabled: resolved.remote_storage_enable && !is_internal(topic),
                 deadline_ms: resolved.remote_upload_deadline_ms,
                 local_retention: Retention::new(
                     true,

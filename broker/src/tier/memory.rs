@@ -38,7 +38,12 @@ impl Budget {
 
     /// Whether somebody waits. A cache should then give up what it holds.
     pub fn is_wanted(&self) -> bool {
-        self.waiting.load(Relaxed) > 0
+        self.waiting() > 0
+    }
+
+    /// How many callers wait.
+    pub fn waiting(&self) -> usize {
+        self.waiting.load(Relaxed)
     }
 
     /// A wish above the capacity takes the whole budget, so that one large batch still passes.

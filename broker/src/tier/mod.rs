@@ -4,6 +4,7 @@
 //! - `paths`, `format` and `owner_object`: the names and the bytes in the bucket.
 //! - `serving` and `listings`: which object of a run serves which offsets.
 //! - `objects`: uploads and reads of a log's objects, within the broker's memory and rates.
+//! - `reader`: reads of evicted offsets, for all readers of a log.
 //! - `proposer` and `ownership`: what a broker asks the controller, and whether the bucket is this cluster's.
 
 pub mod base_note;
@@ -18,6 +19,7 @@ pub mod owner_object;
 pub mod ownership;
 pub mod paths;
 pub mod proposer;
+pub mod reader;
 pub mod serving;
 pub mod store;
 mod throttle;

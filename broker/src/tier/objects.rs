@@ -231,6 +231,28 @@ impl Objects {
         Ok(None)
     }
 
+    /// A piece whose object has the greatest timestamp, or a gap. That timestamp may lie outside the piece.
+    pub async fn newest(&self, run: &Run, offsets: Range<Offset>) -> Result<Option<Piece>, StoreError> {
+        let (mut index, mut rest, mut newest) = (self.index(run), offsets.clone(), None::<(i64, Piece)>);
+        // The last stretch is usually the newest, so the pieces of the others are not needed.
+        while !rest.is_empty() {
+            let last = rest.end.plus(-1)..offsets.end;
+            let Some(stretch) = self.stretch_at(run, &mut index, &last).await? else { break };
+            rest.end = stretch.offsets.start;
+            if !stretch.has_gap && newest.as_ref().is_some_and(|(ms, _)| *ms >= stretch.newest_timestamp_ms) {
+                continue;
+            }
+            let pieces = self.pieces(run, &stretch).await?;
+            for piece in pieces.iter().filter_map(|piece| piece.within(&offsets)) {
+                let Some(object) = piece.object else { return Ok(Some(piece)) };
+                if newest.as_ref().is_none_or(|(ms, _)| *ms < object.name.newest_timestamp_ms) {
+                    newest = Some((object.name.newest_timestamp_ms, piece));
+                }
+            }
+        }
+        Ok(newest.map(|(_, piece)| piece))
+    }
+
     /// Counts each offset once, and a part of an object by its share of the offsets.
     pub async fn size_bytes(&self, run: &Run, mut offsets: Range<Offset>) -> Result<u64, StoreError> {
         let (mut index, mut sum) = (self.index(run), 0_u64);

@@ -7,8 +7,9 @@ use common::config::BrokerConfig;
 use common::process::task::TaskGroup;
 
 use super::objects::Objects;
-use super::ownership::Ownership;
+use super::ownership::{OwnerCheck, Ownership};
 use super::proposer::Proposer;
+use super::reader::Reader;
 use crate::metadata::{ControllerChannel, MetadataCache};
 
 const SHORTEST_PAUSE: Duration = Duration::from_secs(1);
@@ -17,6 +18,8 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 pub struct Tiering {
     /// `None`: the broker has no store settings, and so behaves as if the store were down.
     pub objects: Option<Arc<Objects>>,
+    /// `None` as for `objects`.
+    pub reader: Option<Arc<Reader>>,
     pub proposer: Proposer,
     pub ownership: Ownership,
     /// `remote.log.object.bytes`, or less if the memory for uploads is smaller.
@@ -27,10 +30,14 @@ impl Tiering {
     /// `applied` has the images that all parts of the broker have acted on.
     pub fn new(objects: Option<Arc<Objects>>, applied: Arc<MetadataCache>, object_bytes: u64) -> Tiering {
         let memory_bytes = objects.as_ref().map_or(u64::MAX, |it| it.upload_memory().capacity_bytes());
+        let ownership = Ownership::new(applied.clone());
+        let owner = ownership.watch();
+        let is_right_bucket = move || matches!(owner.borrow().check, OwnerCheck::Valid(_));
         Tiering {
+            reader: objects.clone().map(|objects| Reader::new(objects, is_right_bucket)),
             objects,
-            proposer: Proposer::new(applied.clone()),
-            ownership: Ownership::new(applied),
+            proposer: Proposer::new(applied),
+            ownership,
             object_bytes: object_bytes.min(memory_bytes),
         }
     }

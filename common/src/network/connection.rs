@@ -283,7 +283,9 @@ impl<H: Handler> Connection<H> {
     }
 
     async fn flush(&mut self) {
-        let written = self.stream.write_chunks(&mut self.out, self.limits.idle_timeout).await;
+        let idle = self.limits.idle_timeout;
+        let stall = self.handler.longest_stall(&self.context).map_or(idle, |stall| stall.min(idle));
+        let written = self.stream.write_chunks(&mut self.out, stall).await;
         match written {
             Ok(()) => {
                 self.limits.metrics.bytes_out.inc_by(self.out_bytes as u64);

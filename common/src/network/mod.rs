@@ -110,6 +110,11 @@ pub trait Handler: Send + Sync + 'static {
         None
     }
 
+    /// `Some`: a client that takes no byte of its answers is closed after this time, even before it counts as idle.
+    fn longest_stall(&self, _connection: &Self::Connection) -> Option<Duration> {
+        None
+    }
+
     /// Whether a request may begin while earlier requests with the same API key have no answer yet.
     fn overlaps(&self, _api_key: i16) -> bool {
         false

@@ -56,6 +56,10 @@ impl<S: Service> Handler for Dispatcher<S> {
         Client(if uses_sasl { Entry::Sasl(Arc::new(logins.begin(session))) } else { Entry::Free(session) })
     }
 
+    fn longest_stall(&self, client: &Client) -> Option<Duration> {
+        client.session().longest_stall()
+    }
+
     fn hung_up(&self, client: &Arc<Client>) {
         client.session().closed.cancel();
     }

@@ -81,6 +81,7 @@ pub struct Session {
     muted_until_us: AtomicU64,
     appending: tokio::sync::Mutex<DoubtfulBatches>,
     runtime: OnceLock<Handle>,
+    longest_stall: OnceLock<Duration>,
     dismissal: CancellationToken,
     handed_out: OnceLock<Arc<str>>,
     enrolled: AtomicBool,
@@ -102,6 +103,7 @@ impl Session {
             muted_until_us: AtomicU64::new(0),
             appending: tokio::sync::Mutex::default(),
             runtime: OnceLock::new(),
+            longest_stall: OnceLock::new(),
             dismissal: CancellationToken::new(),
             handed_out: OnceLock::new(),
             enrolled: AtomicBool::new(false),
@@ -152,6 +154,15 @@ impl Session {
 
     pub(super) fn runtime(&self) -> Option<&Handle> {
         self.runtime.get()
+    }
+
+    /// From now on, the node closes the connection if the client takes no byte of an answer for so long.
+    pub fn limit_stalls(&self, longest: Duration) {
+        self.longest_stall.get_or_init(|| longest);
+    }
+
+    pub(super) fn longest_stall(&self) -> Option<Duration> {
+        self.longest_stall.get().copied()
     }
 
     /// The node closes the connection as soon as the requests that have begun have their answers.

@@ -2,18 +2,23 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use common::ids::*;
 use futures::future::BoxFuture;
 use protocol::ErrorCode;
 use protocol::fetch::ANY_REPLICA_READER;
 use tokio::sync::Mutex;
+use tokio::time::{Instant, sleep};
 
 use super::leader_endpoint::{EndpointError, FollowerIdentity, LeaderEndpoint};
 use super::manager::FetcherContext;
 use super::session::{PartitionRequest, SessionRequest};
+use crate::log::READ_PATIENCE;
 use crate::replica::fetch::SessionMetadata;
 use crate::replica::repair::donor::{Donation, Donor};
+
+const ASK_AGAIN: Duration = Duration::from_millis(50);
 
 pub(super) struct ReplicaDonor {
     pub(super) context: Arc<FetcherContext>,
@@ -69,10 +74,21 @@ impl ReplicaDonor {
 impl Donor for ReplicaDonor {
     fn read(&self, from: Offset, max_bytes: usize) -> BoxFuture<'_, Result<Donation, String>> {
         Box::pin(async move {
-            self.fetch(from, max_bytes).await.map_err(|error| match error {
-                EndpointError::Refused(code) => format!("{} at offset {from}", code.name()),
-                error => error.to_string(),
-            })
+            let until = Instant::now() + READ_PATIENCE;
+            loop {
+                let donation = self.fetch(from, max_bytes).await.map_err(|error| match error {
+                    EndpointError::Refused(code) => format!("{} at offset {from}", code.name()),
+                    error => error.to_string(),
+                })?;
+                // Below the donor's end, an empty answer only says that the donor waits for its remote tier.
+                if !donation.records.is_empty() || from >= donation.end || donation.missed.is_some() {
+                    return Ok(donation);
+                }
+                if Instant::now() >= until {
+                    return Err(format!("no records at offset {from}. The object store may be unavailable"));
+                }
+                sleep(ASK_AGAIN).await;
+            }
         })
     }
 }

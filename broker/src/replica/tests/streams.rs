@@ -103,6 +103,7 @@ async fn only_a_user_who_may_confirm_reads_unconfirmed_records() {
             min_bytes: 1,
             max_bytes: 1 << 20,
             max_wait: Duration::ZERO,
+            remote_wait: Duration::ZERO,
             request_bytes: 0,
             stream_spacing: Some(Duration::ZERO),
         };

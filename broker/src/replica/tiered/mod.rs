@@ -25,6 +25,8 @@ pub use summary::{TierSummary, without_details};
 pub struct TierSettings {
     /// `remote.storage.enable` without `remote.log.copy.disable`. Eviction needs it too.
     pub uploads: bool,
+    /// `remote.storage.enable` alone.
+    pub is_enabled: bool,
     pub deadline_ms: i64,
     pub local_retention: Retention,
 }
@@ -68,7 +70,14 @@ impl Partition {
     /// Tells the log `inner.tier`. It is due again after the log was emptied or replaced.
     pub(super) fn tell_tier(&self, inner: &mut Inner) {
         let Some(tier) = inner.tier.clone().filter(|_| !inner.offline) else { return };
-        let told = tell_log(&mut inner.log.write(), &tier);
+        let remote = self.tiering().reader.as_ref().map(|reader| reader.log(self.id, &tier));
+        let told = {
+            let mut log = inner.log.write();
+            if remote.is_some() {
+                log.set_remote(remote);
+            }
+            tell_log(&mut log, &tier)
+        };
         match told {
             Ok(false) => self.notify_changed(),
             Ok(true) => {

@@ -289,7 +289,6 @@ impl Keeper {
                 .await
             {
                 Err(ReadFailure::OffsetNotAvailable) => changed.await,
-                Err(ReadFailure::NotNow(not_now)) => not_now.passed().await,
                 // If no record is young enough, the group begins with the next record.
                 listed => return Ok(listed?.map_or(end, |found| found.offset)),
             }

@@ -1,0 +1,72 @@
+//! A remote read, and then its result. Dropping an entry ends the read, and wakes those who wait for it.
+
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::task::JoinHandle;
+use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::lease::{Lease, Pressure, Use};
+use crate::log::{NotNow, RemoteError};
+
+/// From the first reader that was told. An operator may put a lost object back.
+const DAMAGE_BELIEVED_MS: u64 = 2_000;
+
+pub(super) struct Entry<T> {
+    work: Work<T>,
+    pub lease: Lease,
+    /// Of `Reader::entries`.
+    pub place: OwnedSemaphorePermit,
+}
+
+enum Work<T> {
+    Running { over: NotNow, _wakes: DropGuard, _task: AbortOnDropHandle<()> },
+    Done(T),
+    Damaged(String),
+}
+
+impl<T> Entry<T> {
+    pub fn running(task: JoinHandle<()>, lease: Lease, place: OwnedSemaphorePermit) -> Entry<T> {
+        let token = CancellationToken::new();
+        let over = NotNow::until(token.clone());
+        let work = Work::Running { over, _wakes: token.drop_guard(), _task: AbortOnDropHandle::new(task) };
+        Entry { work, lease, place }
+    }
+
+    pub fn is_running(&self) -> bool {
+        matches!(self.work, Work::Running { .. })
+    }
+
+    /// The error names the damage.
+    pub fn finish(&mut self, result: Result<T, String>, now_ms: u64) {
+        self.work = result.map_or_else(Work::Damaged, Work::Done);
+        self.lease.renew(now_ms);
+    }
+
+    pub fn value(&self) -> Option<&T> {
+        if let Work::Done(value) = &self.work { Some(value) } else { None }
+    }
+
+    /// Notes that a reader has asked.
+    pub fn ask(&mut self, now_ms: u64) -> Result<&T, RemoteError> {
+        match &self.work {
+            Work::Running { over, .. } => {
+                self.lease.owe(now_ms);
+                Err(RemoteError::NotNow(over.clone()))
+            }
+            Work::Done(value) => {
+                self.lease.give(Use::PartlyTaken, now_ms);
+                Ok(value)
+            }
+            Work::Damaged(why) => {
+                self.lease.give(Use::PartlyTaken, now_ms);
+                Err(RemoteError::Damaged(why.clone()))
+            }
+        }
+    }
+
+    pub fn has_ended(&self, pressure: Pressure, now_ms: u64) -> bool {
+        let is_doubted = |told_ms: u64| now_ms.saturating_sub(told_ms) >= DAMAGE_BELIEVED_MS;
+        self.lease.has_ended(pressure, now_ms)
+            || (matches!(self.work, Work::Damaged(_)) && self.lease.first_given_ms().is_some_and(is_doubted))
+    }
+}

@@ -1,0 +1,101 @@
+//! The task that reads one piece: some blocks of one object.
+
+use std::sync::{Arc, Weak};
+
+use common::ids::{Offset, TopicIdPartition};
+use common::metadata::tier::PartitionTier;
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::aborts::Scan;
+use super::batches::Batches;
+use super::history::{Unread, bytes_of};
+use super::partition::PartitionReader;
+use super::{PIECE_BYTES, Reader};
+use crate::tier::format::Block;
+use crate::tier::memory::Reservation;
+
+pub(super) struct Loaded {
+    pub end: Offset,
+    pub batches: Batches,
+    /// From the piece's own trailer. Most readers of committed data need no more.
+    pub aborts: Scan,
+}
+
+pub(super) struct Load {
+    pub reader: Arc<Reader>,
+    pub log: Weak<PartitionReader>,
+    pub id: TopicIdPartition,
+    pub tier: Arc<PartitionTier>,
+    pub from: Offset,
+    /// Of `Reader::loads_ahead`. Such a load tries once, and does not wait for memory.
+    pub turn_ahead: Option<OwnedSemaphorePermit>,
+}
+
+impl Load {
+    pub async fn run(self) {
+        let result = match self.turn_ahead.is_some() {
+            true => self.read().await.map_err(|unread| self.reader.believed(unread)),
+            false => self.reader.repeated(self.id, || self.read()).await,
+        };
+        if let Err(unread) = &result {
+            self.reader.report(self.id, unread);
+        }
+        if let Some(log) = self.log.upgrade() {
+            log.loaded(self.from, result);
+        }
+    }
+
+    async fn read(&self) -> Result<Loaded, Unread> {
+        let history = self.reader.history(&self.tier);
+        let served = history.served(self.from).await?;
+        // So the trailers of small objects are read at the same time.
+        if served.object.size_bytes <= PIECE_BYTES / 4 {
+            self.plan(served.offsets.end, served.object.size_bytes);
+        }
+        let trailer = history.trailer(&served).await?;
+        let all = trailer.blocks_for(served.offsets.clone(), u64::MAX);
+        let mut blocks = first_blocks(all, self.reader.piece_bytes()).to_vec();
+        let end_of = |blocks: &[Block]| {
+            blocks.last().map_or(served.offsets.end, |last| last.offsets.end.min(served.offsets.end))
+        };
+        let mut aborts = Scan::new(self.from, end_of(&blocks));
+        aborts.add(&trailer, served.offsets.end, self.tier.log_start);
+        drop(trailer);
+        self.plan(end_of(&blocks), bytes_of(&blocks));
+        loop {
+            let memory = self.reserve(bytes_of(&blocks)).await?;
+            match history.read_into(&served, &blocks, memory).await {
+                // The blocks before a damaged block are still served.
+                Err(Unread::Damaged { offsets, .. }) if offsets.start > self.from => {
+                    blocks.retain(|block| block.offsets.end <= offsets.start);
+                }
+                read => {
+                    let (bytes, end) = (read?, end_of(&blocks));
+                    let batches = Batches::of(&bytes, end).map_err(|error| served.damaged(error))?;
+                    return Ok(Loaded { end, batches, aborts });
+                }
+            }
+        }
+    }
+
+    fn plan(&self, end: Offset, bytes: u64) {
+        if let Some(log) = self.log.upgrade() {
+            log.planned(self.from, end, bytes);
+        }
+    }
+
+    async fn reserve(&self, bytes: u64) -> Result<Reservation, Unread> {
+        let memory = self.reader.objects.read_memory();
+        if self.turn_ahead.is_none() {
+            return Ok(memory.reserve(bytes).await);
+        }
+        let spare = self.reader.has_room_ahead(bytes).then(|| memory.try_reserve(bytes)).flatten();
+        spare.ok_or_else(|| Unread::NotNow("no memory is spare".to_owned()))
+    }
+}
+
+/// As many blocks as it takes to come near `bytes`. So blocks that are not full cause no further requests.
+fn first_blocks(blocks: &[Block], bytes: u64) -> &[Block] {
+    let start = blocks.first().map_or(0, |first| first.positions.start);
+    &blocks[..blocks.partition_point(|block| block.positions.start - start < bytes - bytes / 32)]
+}

@@ -1,0 +1,215 @@
+//! Reads of evicted offsets (ADR 108). A log asks under its lock, so each answer comes from memory. What is not there
+//! is read by a task on the tier's runtime, and waits for its reader.
+//!
+//! - `history`: what the objects of one log say. Each call is one try.
+//! - `partition`: the `RemoteLog` of one partition, with its pieces and its read-ahead.
+//! - `load` reads one piece, and `batches` finds an offset in it.
+//! - `aborts`: which trailers a reader of committed data needs.
+//! - `entry` and `lease`: a read and its result, and how long they stay.
+
+mod aborts;
+mod batches;
+mod entry;
+pub mod history;
+mod lease;
+mod load;
+mod partition;
+
+use std::collections::HashMap;
+use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use common::ids::{Offset, TopicIdPartition};
+use common::metadata::tier::{PartitionTier, Run};
+use common::process::clock::{Clock, SystemClock};
+use common::process::task::spawn_on;
+use parking_lot::Mutex;
+use tokio::sync::{Semaphore, broadcast};
+use tracing::warn;
+
+use self::history::{History, Unread};
+use self::lease::Pressure;
+use self::partition::PartitionReader;
+use super::objects::Objects;
+use crate::log::RemoteLog;
+
+/// Of one request for batches.
+const PIECE_BYTES: u64 = 4 << 20;
+/// Reads and results of all partitions. A further reader gets "not now" until one of them has ended.
+const MOST_ENTRIES: usize = 16_384;
+/// Half of the store's turns stay free for the pieces that somebody waits for.
+const MOST_LOADS_AHEAD: usize = 48;
+const TIDY_EVERY: Duration = Duration::from_millis(50);
+const WARN_EVERY_MS: u64 = 60_000;
+const UNHEARD_DAMAGE: usize = 256;
+
+/// A read has met a lost or damaged object. It is told again as long as somebody asks for these offsets.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Damage {
+    pub id: TopicIdPartition,
+    pub run: Run,
+    pub offsets: Range<Offset>,
+    pub reason: String,
+}
+
+/// One for each broker.
+pub struct Reader {
+    objects: Arc<Objects>,
+    is_right_bucket: Box<dyn Fn() -> bool + Send + Sync>,
+    logs: Mutex<HashMap<TopicIdPartition, Weak<PartitionReader>>>,
+    busy: Mutex<Busy>,
+    entries: Arc<Semaphore>,
+    loads_ahead: Arc<Semaphore>,
+    damage: broadcast::Sender<Damage>,
+    next_warning_ms: AtomicU64,
+    clock: SystemClock,
+}
+
+/// The partitions that have entries. Without them, no task runs.
+#[derive(Default)]
+struct Busy {
+    logs: Vec<Weak<PartitionReader>>,
+    is_tidied: bool,
+}
+
+impl Reader {
+    /// Another bucket lacks all objects. So a reader hears of damage only while `is_right_bucket`.
+    pub fn new(
+        objects: Arc<Objects>,
+        is_right_bucket: impl Fn() -> bool + Send + Sync + 'static,
+    ) -> Arc<Reader> {
+        Arc::new(Reader {
+            objects,
+            is_right_bucket: Box::new(is_right_bucket),
+            logs: Mutex::default(),
+            busy: Mutex::default(),
+            entries: Arc::new(Semaphore::new(MOST_ENTRIES)),
+            loads_ahead: Arc::new(Semaphore::new(MOST_LOADS_AHEAD)),
+            damage: broadcast::channel(UNHEARD_DAMAGE).0,
+            next_warning_ms: AtomicU64::new(0),
+            clock: SystemClock::new(),
+        })
+    }
+
+    /// For `Log::set_remote`, at each change of the tier. After a cut or a mend the result starts empty, and all that
+    /// was read before goes with the earlier result.
+    pub fn log(self: &Arc<Self>, id: TopicIdPartition, tier: &Arc<PartitionTier>) -> Arc<dyn RemoteLog> {
+        let mut logs = self.logs.lock();
+        if let Some(known) = logs.get(&id).and_then(Weak::upgrade)
+            && known.follow(tier)
+        {
+            return known;
+        }
+        if logs.len() == logs.capacity() {
+            logs.retain(|_, log| log.strong_count() > 0);
+        }
+        let log = PartitionReader::new(self.clone(), id, tier.clone());
+        logs.insert(id, Arc::downgrade(&log));
+        log
+    }
+
+    pub fn damage(&self) -> broadcast::Receiver<Damage> {
+        self.damage.subscribe()
+    }
+
+    fn history<'a>(&'a self, tier: &'a PartitionTier) -> History<'a> {
+        History { objects: &self.objects, tier }
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.clock.monotonic_ms()
+    }
+
+    /// In a long queue for memory, each reader gets one block. It takes that block at once, and so frees the memory.
+    fn piece_bytes(&self) -> u64 {
+        let memory = self.objects.read_memory();
+        let is_crowded = memory.waiting() as u64 * PIECE_BYTES >= memory.capacity_bytes();
+        if is_crowded { 1 } else { PIECE_BYTES.min(memory.capacity_bytes() / 4) }
+    }
+
+    /// Read-ahead leaves a quarter of the memory to new readers.
+    fn has_room_ahead(&self, bytes: u64) -> bool {
+        let memory = self.objects.read_memory();
+        !memory.is_wanted() && memory.used_bytes() + bytes <= memory.capacity_bytes() / 4 * 3
+    }
+
+    fn pressure(&self) -> Pressure {
+        let memory = self.objects.read_memory();
+        if self.entries.available_permits() == 0 {
+            Pressure::NoEntries
+        } else if memory.is_wanted() {
+            Pressure::NoMemory
+        } else if memory.used_bytes() > memory.capacity_bytes() / 2 {
+            Pressure::HalfFull
+        } else {
+            Pressure::None
+        }
+    }
+
+    /// Tries until the result is a value or damage. Its entry ends the task if nobody asks any more.
+    async fn repeated<T, F>(&self, id: TopicIdPartition, mut read: impl FnMut() -> F) -> Result<T, Unread>
+    where
+        F: Future<Output = Result<T, Unread>>,
+    {
+        let mut pauses = self.objects.store().pauses();
+        loop {
+            match read().await.map_err(|unread| self.believed(unread)) {
+                Err(Unread::NotNow(why)) => self.warn_of_outage(id, &why),
+                result => return result,
+            }
+            tokio::time::sleep(pauses.after_failure()).await;
+        }
+    }
+
+    fn believed(&self, unread: Unread) -> Unread {
+        match unread {
+            Unread::Damaged { reason, .. } if !(self.is_right_bucket)() => Unread::NotNow(format!(
+                "{reason}, but this broker has not confirmed that the bucket is the cluster's"
+            )),
+            unread => unread,
+        }
+    }
+
+    fn warn_of_outage(&self, id: TopicIdPartition, why: &str) {
+        let now_ms = self.now_ms();
+        let is_due = |due_ms: u64| (due_ms <= now_ms).then_some(now_ms + WARN_EVERY_MS);
+        if self.next_warning_ms.fetch_update(Relaxed, Relaxed, is_due).is_ok() {
+            warn!(partition = %id, "readers wait for the object store: {why}");
+        }
+    }
+
+    fn report(&self, id: TopicIdPartition, unread: &Unread) {
+        if let Unread::Damaged { run, offsets, reason } = unread.clone() {
+            warn!(partition = %id, ?offsets, "a read from the object store has failed: {reason}");
+            let _ = self.damage.send(Damage { id, run, offsets, reason });
+        }
+    }
+
+    /// The partition has got its first entry.
+    fn watch(self: &Arc<Self>, log: Weak<PartitionReader>) {
+        let mut busy = self.busy.lock();
+        busy.logs.push(log);
+        if !std::mem::replace(&mut busy.is_tidied, true) {
+            spawn_on(self.objects.store().runtime(), "tidying of remote reads", self.clone().tidy());
+        }
+    }
+
+    async fn tidy(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(TIDY_EVERY).await;
+            let mut logs = std::mem::take(&mut self.busy.lock().logs);
+            // The partitions take turns in being the first to give up memory.
+            let first = usize::from(!logs.is_empty());
+            logs.rotate_left(first);
+            logs.retain(|log| log.upgrade().is_some_and(|log| log.tidy()));
+            let mut busy = self.busy.lock();
+            busy.logs.append(&mut logs);
+            if busy.logs.is_empty() {
+                busy.is_tidied = false;
+                return;
+            }
+        }
+    }
+}
