@@ -56,6 +56,7 @@ use self::serving::{StatusPages, serve_listeners, serve_metrics};
 use crate::api::BrokerContext;
 use crate::api::mirror::resume::count_overdue_pauses;
 use crate::api::moving::Moving;
+use crate::api::remote::keeper;
 use crate::coordinator::ProducerIds;
 use crate::coordinator::share_states::ShareStates;
 use crate::group::GroupCoordinator;
@@ -330,6 +331,7 @@ impl BrokerServer {
             auto_creation: Default::default(),
             old_metadata: Default::default(),
             moving: Moving::new(&config, &storage.cluster_id),
+            points: Default::default(),
             topic_bytes: config.metrics_topic_bytes.then(Default::default),
         });
         metrics::register(&metrics, &config, &context);
@@ -346,6 +348,7 @@ impl BrokerServer {
         listeners
             .spawn("source-fences", source_fence::run(mirrors, to_controller, listeners.shutdown_token()));
         listeners.spawn("overdue-pauses", count_overdue_pauses(context.clone(), listeners.shutdown_token()));
+        listeners.spawn("restore-points", keeper::run(context.clone(), listeners.shutdown_token()));
         let health = HealthWatch {
             mirroring: mirroring.clone(),
             channel: channel.clone(),

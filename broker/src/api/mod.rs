@@ -30,6 +30,7 @@ pub mod offset_for_leader_epoch;
 pub mod old_metadata;
 pub mod produce;
 mod produce_limits;
+pub mod remote;
 pub mod share;
 pub mod topic_bytes;
 pub mod topic_names;
@@ -79,6 +80,7 @@ pub struct BrokerContext {
     pub auto_creation: InFlight,
     pub old_metadata: old_metadata::OldMetadata,
     pub moving: Moving,
+    pub points: remote::Points,
     /// `None`: this broker does not count bytes by topic.
     pub topic_bytes: Option<topic_bytes::TopicBytes>,
 }
@@ -228,6 +230,11 @@ async fn answer(call: &Call, broker: &BrokerContext, request: Request) -> Option
         | R::TxnOffsetCommit(_)
         | R::DescribeTransactions(_)
         | R::ListTransactions(_) => return Box::pin(transaction::answer(call, broker, request)).await,
+        R::DescribeRestorePoints(_)
+        | R::RestoreTopic(_)
+        | R::RestoreGroups(_)
+        | R::AdoptOwner(_)
+        | R::AssistRestore(_) => return Box::pin(remote::answer(call, broker, request)).await,
         R::OffsetForLeaderEpoch(request) => {
             offset_for_leader_epoch::handle(call, broker, request).await.into()
         }

@@ -118,6 +118,7 @@ pub fn broker(id: BrokerId, cluster_id: &str, replicas: &Arc<ReplicaManager>) ->
         auto_creation: Default::default(),
         old_metadata: Default::default(),
         moving: Default::default(),
+        points: Default::default(),
         topic_bytes: None,
     }
 }

@@ -12,6 +12,7 @@
 //! - `pending.rs`: offsets of open transactions.
 //! - `mirrored/`: offsets that a mirror writes, and offsets of partitions that were cut.
 //! - `log_starts.rs`: what a consumer is told of a copied offset below the log start.
+//! - `saved.rs`: offsets for restore points.
 //! - `share/`: the members of share groups.
 //! - `service.rs`: runs these operations at the coordinator of a group.
 
@@ -30,6 +31,7 @@ mod offsets;
 mod pending;
 mod rebalance;
 mod routing;
+mod saved;
 mod service;
 mod shard;
 pub mod share;

@@ -6,6 +6,7 @@
 //! - `objects`: uploads and reads of a log's objects, within the broker's memory and rates.
 //! - `reader`: reads of evicted offsets, for all readers of a log.
 //! - `proposer` and `ownership`: what a broker asks the controller, and whether the bucket is this cluster's.
+//! - `points`: restore points, and the sweep.
 
 pub mod base_note;
 mod flights;
@@ -18,6 +19,7 @@ pub mod objects;
 pub mod owner_object;
 pub mod ownership;
 pub mod paths;
+pub mod points;
 pub mod proposer;
 pub mod reader;
 pub mod serving;

@@ -28,18 +28,22 @@ const SHORTEST_ROUND: Duration = Duration::from_millis(500);
 const METADATA_PATIENCE: Duration = Duration::from_secs(1);
 /// As many as a controller has HTTP connections. The asker of a further request gets no answer.
 const MOST_REQUESTS: usize = 256;
-/// They change neither metadata nor records.
+/// They delete no record. Only the restores and the adoption change anything, and they may arrive twice (ADR 109).
 const PASSED_ON: &[ApiKey] = &[
+    ApiKey::AdoptOwner,
     ApiKey::CheckMirrorSource,
     ApiKey::ConsumerGroupDescribe,
     ApiKey::DescribeGroups,
     ApiKey::DescribeMirrors,
+    ApiKey::DescribeRestorePoints,
     ApiKey::DescribeShareGroupOffsets,
     ApiKey::ListGroups,
     ApiKey::ListOffsets,
     ApiKey::ListSourceTopics,
     ApiKey::Metadata,
     ApiKey::OffsetFetch,
+    ApiKey::RestoreGroups,
+    ApiKey::RestoreTopic,
     ApiKey::ShareGroupDescribe,
     ApiKey::VerifyMirror,
 ];

@@ -1,0 +1,95 @@
+//! AssistRestore: what only a group's coordinator or a partition's leader knows.
+
+use std::time::Duration;
+
+use common::ids::{BrokerId, MetadataOffset};
+use common::metadata::MetadataImage;
+use common::service::Call;
+use common::words::refusal;
+use futures::future::join_all;
+use protocol::restore::{AssistRestoreRequest, AssistRestoreResponse};
+use protocol::{ErrorCode, Response};
+
+use super::{METADATA_PATIENCE, Refusal};
+use crate::api::BrokerContext;
+use crate::log::SharedLog;
+use crate::tier::points::format::SavedGroup;
+
+/// Their commits share the batches of the coordinators' logs.
+const GROUPS_AT_ONCE: usize = 128;
+
+/// Also for this broker itself.
+pub(super) async fn ask(
+    broker: &BrokerContext,
+    id: BrokerId,
+    request: AssistRestoreRequest,
+    patience: Duration,
+) -> Result<AssistRestoreResponse, String> {
+    match broker.peers.call(id, request.into(), patience).await? {
+        Response::AssistRestore(answer) if answer.error_code == 0 => Ok(answer),
+        Response::AssistRestore(answer) => {
+            Err(refusal(&format!("broker {id}"), answer.error_code, answer.error_message.as_deref()))
+        }
+        _ => Err(format!("broker {id} has answered another request")),
+    }
+}
+
+pub(super) async fn handle(
+    call: &Call,
+    broker: &BrokerContext,
+    request: &AssistRestoreRequest,
+) -> Result<AssistRestoreResponse, Refusal> {
+    if !call.session.is_meant_for_this_node() {
+        let why = "only the brokers of this cluster may send this request";
+        return Err(Refusal::new(ErrorCode::RebootstrapRequired, why));
+    }
+    if !broker.metadata.wait_for(MetadataOffset(request.metadata_offset), METADATA_PATIENCE).await {
+        return Err(Refusal::new(ErrorCode::RequestTimedOut, "its metadata is behind"));
+    }
+    let results = commit(broker, &request.commit, request.validate_only).await?;
+    let mut response = AssistRestoreResponse { results, ..Default::default() };
+    if let Some(asked) = &request.read {
+        let page = broker.groups.saved_page(asked.partition_index, asked.after.clone()).await;
+        let page = page.map_err(|code| Refusal::new(code, code.message()))?;
+        response.metadata_offset = page.metadata_offset.0;
+        (response.groups, response.continues_after) = (page.groups.into(), page.continues_after);
+    }
+    if request.counts_incomplete {
+        let (image, logs) = (broker.metadata.image(), broker.replicas.log_manager().logs());
+        response.incomplete_partitions =
+            logs.iter().filter(|log| is_incomplete(broker, &image, log)).count() as i32;
+    }
+    Ok(response)
+}
+
+async fn commit(broker: &BrokerContext, mut bytes: &[u8], validate_only: bool) -> Result<Vec<i16>, Refusal> {
+    let mut results = Vec::new();
+    while !bytes.is_empty() {
+        let mut groups = Vec::new();
+        while !bytes.is_empty() && groups.len() < GROUPS_AT_ONCE {
+            let group = SavedGroup::take(&mut bytes);
+            groups.push(
+                group.map_err(|_| Refusal::new(ErrorCode::InvalidRequest, "the groups are unreadable"))?,
+            );
+        }
+        let asked: Vec<_> = groups.iter().map(|group| broker.groups.restore(group, validate_only)).collect();
+        let answers = join_all(asked).await;
+        results.extend(answers.into_iter().map(|answer| answer.err().unwrap_or(ErrorCode::None).code()));
+    }
+    Ok(results)
+}
+
+/// After a recovery the metadata can lack commits on which the leader has evicted, or the whole tier.
+fn is_incomplete(broker: &BrokerContext, image: &MetadataImage, log: &SharedLog) -> bool {
+    let leader = image.partition(log.id()).and_then(|partition| partition.registration.leader);
+    if leader != Some(broker.replicas.broker_id()) {
+        return false;
+    }
+    let (has_evicted, local_start) = {
+        let log = log.read();
+        (log.has_evicted(), log.local_start_offset())
+    };
+    let Some(tier) = image.tier(log.id()) else { return has_evicted };
+    (has_evicted && local_start > tier.remote_end)
+        || broker.replicas.partition(log.id()).is_none_or(|replica| replica.damage().is_some())
+}

@@ -1,0 +1,33 @@
+//! DescribeRestorePoints.
+
+use common::metadata::tier::Owner;
+use protocol::restore::{DescribeRestorePointsRequest, DescribeRestorePointsResponse, DescribedOwner};
+
+use super::{Refusal, objects};
+use crate::api::BrokerContext;
+use crate::tier::points::reading::describe_listed;
+
+fn described(owner: &Owner, is_present: bool, adopted_ms: Option<i64>) -> DescribedOwner {
+    let cluster_id = owner.cluster_id.to_string().into();
+    DescribedOwner { cluster_id, id: owner.id.0, is_present, adopted_ms: adopted_ms.unwrap_or(-1) }
+}
+
+pub(super) async fn handle(
+    broker: &BrokerContext,
+    request: &DescribeRestorePointsRequest,
+) -> Result<DescribeRestorePointsResponse, Refusal> {
+    let image = broker.metadata.image();
+    let mut response = DescribeRestorePointsResponse {
+        window_ms: broker.config.current().tiering.restore_window_ms,
+        ..Default::default()
+    };
+    response
+        .owners
+        .extend(image.tiers.earlier_owners.iter().map(|it| described(&it.owner, false, it.adopted_ms)));
+    response.owners.extend(image.tiers.owner.as_ref().map(|owner| described(owner, true, None)));
+    if !image.tiers.points.is_empty() {
+        let objects = objects(broker)?;
+        response.points = describe_listed(objects.store(), &image, request.topic.as_deref()).await?;
+    }
+    Ok(response)
+}

@@ -1,0 +1,267 @@
+//! The unfenced broker with the lowest id writes the restore points and sweeps. If two brokers do so for a while, no
+//! harm comes of it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use common::ids::{BrokerId, MetadataOffset, RunId};
+use common::metadata::MetadataImage;
+use common::metadata::tier::{EarlierOwner, NewPoint, TierProposal};
+use common::names::OFFSETS_TOPIC;
+use common::process::clock::{Clock, SystemClock};
+use futures::future::join_all;
+use protocol::ErrorCode;
+use protocol::restore::{AssistRestoreRequest, GroupPage};
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
+use tracing::{debug, info, warn};
+
+use super::assist_restore::ask;
+use super::{METADATA_PATIENCE, Points, Refusal, objects, propose};
+use crate::api::BrokerContext;
+use crate::metadata::lifecycle::is_unfenced;
+use crate::tier::points::format::{self, MOST_SECTION_BYTES, PointName, Summary, TieredTopic};
+use crate::tier::points::needs_of;
+use crate::tier::points::sweeping::{self, Deleted};
+
+const PARTITIONS_AT_ONCE: usize = 16;
+const COORDINATOR_PATIENCE: Duration = Duration::from_secs(5);
+/// The PUT may wait behind uploads.
+const POINT_PATIENCE: Duration = Duration::from_secs(300);
+/// After a failure. The pause doubles up to the usual interval.
+const FIRST_POINT_PAUSE: Duration = Duration::from_secs(1);
+const FIRST_SWEEP_PAUSE: Duration = Duration::from_secs(60);
+
+/// For the status and the metrics.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PointFacts {
+    /// Since this broker has listed a point, or has taken the job.
+    pub point_age: Duration,
+    pub point_trouble: Option<String>,
+    pub sweep_trouble: Option<String>,
+    /// Since this broker has taken the job.
+    pub swept_objects: u64,
+    pub swept_bytes: u64,
+}
+
+pub(super) struct Job {
+    point_at: Instant,
+    facts: PointFacts,
+}
+
+impl Points {
+    /// `None`: this broker does not have the job, or nothing is left to save or to sweep.
+    pub fn facts(&self) -> Option<PointFacts> {
+        self.job
+            .lock()
+            .as_ref()
+            .map(|job| PointFacts { point_age: job.point_at.elapsed(), ..job.facts.clone() })
+    }
+
+    fn note(&self, change: impl FnOnce(&mut Job)) {
+        if let Some(job) = self.job.lock().as_mut() {
+            change(job);
+        }
+    }
+}
+
+/// While the metadata stays so and has no range, no new object needs a point or a sweep.
+#[derive(PartialEq)]
+struct Rest {
+    last_run: Option<RunId>,
+    earlier_owners: imbl::Vector<EarlierOwner>,
+}
+
+impl Rest {
+    fn of(image: &MetadataImage) -> Rest {
+        Rest { last_run: image.tiers.last_run, earlier_owners: image.tiers.earlier_owners.clone() }
+    }
+
+    fn holds(&self, image: &MetadataImage) -> bool {
+        *self == Rest::of(image) && !image.tiers.partitions.values().any(|tier| tier.has_ranges())
+    }
+}
+
+fn has_job(broker: &BrokerContext, image: &MetadataImage, rest: Option<&Rest>) -> bool {
+    let me = broker.replicas.broker_id();
+    image.tiers.confirmed_owner().is_some()
+        && is_unfenced(image, me, broker.controller.broker_epoch())
+        && image.brokers.iter().all(|(id, other)| *id >= me || other.fenced)
+        && !rest.is_some_and(|rest| rest.holds(image))
+}
+
+async fn await_job(broker: &BrokerContext, rest: Option<&Rest>, is_wanted: bool) {
+    let mut images = broker.metadata.watch();
+    // The cache lives as long as the broker.
+    let _ = images.wait_for(|image| has_job(broker, image, rest) == is_wanted).await;
+}
+
+pub async fn run(broker: Arc<BrokerContext>, shutdown: CancellationToken) {
+    shutdown.run_until_cancelled(keep(&broker)).await;
+}
+
+async fn keep(broker: &BrokerContext) {
+    let mut rest = None;
+    loop {
+        await_job(broker, rest.as_ref(), true).await;
+        *broker.points.job.lock() = Some(Job { point_at: Instant::now(), facts: PointFacts::default() });
+        rest = tokio::select! {
+            () = await_job(broker, None, false) => None,
+            () = Box::pin(keep_writing(broker)) => None,
+            rest = Box::pin(keep_sweeping(broker)) => Some(rest),
+        };
+        *broker.points.job.lock() = None;
+    }
+}
+
+fn tell(known: &mut Option<String>, trouble: Option<String>, what: &str) {
+    if let Some(why) = trouble.as_ref().filter(|_| trouble != *known) {
+        warn!("{what}: {why}");
+    }
+    *known = trouble;
+}
+
+async fn keep_writing(broker: &BrokerContext) {
+    let interval = Duration::from_millis(broker.config.current().tiering.restore_interval_ms);
+    let mut pause = FIRST_POINT_PAUSE.min(interval);
+    loop {
+        let trouble = match timeout(POINT_PATIENCE, write_point(broker)).await {
+            Ok(written) => written.err().map(|refusal| refusal.why),
+            Err(_) => Some("the object store is too slow".to_owned()),
+        };
+        let is_written = trouble.is_none();
+        broker.points.note(|job| {
+            if is_written {
+                job.point_at = Instant::now();
+            }
+            tell(&mut job.facts.point_trouble, trouble, "cannot write a restore point");
+        });
+        sleep(if is_written { interval } else { pause }).await;
+        pause = if is_written { FIRST_POINT_PAUSE } else { pause.saturating_mul(2) }.min(interval);
+    }
+}
+
+/// Ends when nothing is left to sweep.
+async fn keep_sweeping(broker: &BrokerContext) -> Rest {
+    let tiering = broker.config.current().tiering.clone();
+    let interval = Duration::from_millis(tiering.sweep_interval_ms);
+    let mut pause = FIRST_SWEEP_PAUSE.min(interval);
+    // Brokers that restart often must still sweep.
+    sleep(interval.min(Duration::from_millis(tiering.restore_interval_ms))).await;
+    loop {
+        let (before, mut deleted) = (broker.metadata.image(), Deleted::default());
+        let swept = sweep(broker, &before, &mut deleted).await;
+        if deleted.objects > 0 {
+            info!(objects = deleted.objects, bytes = deleted.bytes, "the sweep has deleted objects");
+        }
+        broker.points.note(|job| {
+            job.facts.swept_objects += deleted.objects;
+            job.facts.swept_bytes = job.facts.swept_bytes.saturating_add(deleted.bytes);
+            tell(&mut job.facts.sweep_trouble, swept.clone().err(), "the sweep has stopped");
+        });
+        // The metadata can have runs that no point has yet.
+        if swept == Ok(true) && needs_of(&before).is_empty() {
+            return Rest::of(&before);
+        }
+        drop(before);
+        sleep(if swept.is_ok() { interval } else { pause }).await;
+        pause = if swept.is_ok() { FIRST_SWEEP_PAUSE } else { pause.saturating_mul(2) }.min(interval);
+    }
+}
+
+async fn sweep(broker: &BrokerContext, image: &MetadataImage, deleted: &mut Deleted) -> Result<bool, String> {
+    broker.replicas.tiering().ownership.check(image).map_err(|problem| problem.to_string())?;
+    let objects = objects(broker).map_err(|refusal| refusal.why)?;
+    let Some(owner) = image.tiers.confirmed_owner() else { return Ok(false) };
+    sweeping::sweep(objects.store(), &broker.metadata, owner, deleted)
+        .await
+        .map_err(|error| error.to_string())
+}
+
+/// The groups come first. So no offset lies in records that a later cut has put in the place of the snapshot's.
+async fn write_point(broker: &BrokerContext) -> Result<(), Refusal> {
+    let before = broker.metadata.image();
+    broker.replicas.tiering().ownership.check(&before)?;
+    let objects = objects(broker)?;
+    let Gathered { pages, silent, metadata_offset } = gather(broker, &before).await;
+    let outdated = |why: &str| Refusal::new(ErrorCode::InvalidUpdateVersion, why);
+    if !broker.metadata.wait_for(metadata_offset, METADATA_PATIENCE).await {
+        return Err(outdated("this broker's metadata is behind that of the group coordinators"));
+    }
+    let image = broker.metadata.image();
+    let point = NewPoint::of(&image, broker.config.current().tiering.restore_window_ms);
+    let owner = image.tiers.owner.clone().filter(|owner| before.tiers.owner.as_ref() == Some(owner));
+    let (point, owner) = point.zip(owner).ok_or_else(|| outdated("the cluster has a new owner"))?;
+    let name = PointName { owner, offset: image.offset, term: image.term };
+    let (key, written_ms, groups_read_at) = (name.key(), SystemClock::new().now_ms(), before.offset);
+    let encoding = spawn_blocking(move || {
+        let summary = Summary { written_ms, groups_read_at, silent, topics: TieredTopic::all(&image) };
+        format::encode(&name, &image, &summary, pages)
+    });
+    let parts = encoding.await.map_err(|error| Refusal::new(ErrorCode::UnknownServerError, error))?;
+    let parts = parts.map_err(|error| Refusal::new(ErrorCode::PolicyViolation, error))?;
+    objects.store().put(&key, parts).await?;
+    propose(broker, TierProposal::ListPoint { point }).await
+}
+
+struct Gathered {
+    pages: Vec<Bytes>,
+    silent: Vec<(i32, BrokerId)>,
+    /// The newest that a coordinator knew.
+    metadata_offset: MetadataOffset,
+}
+
+async fn gather(broker: &BrokerContext, image: &MetadataImage) -> Gathered {
+    let mut gathered = Gathered { pages: Vec::new(), silent: Vec::new(), metadata_offset: image.offset };
+    let Some(topic) = image.topic(OFFSETS_TOPIC) else { return gathered };
+    let leaders: Vec<(i32, Option<BrokerId>)> =
+        (0..).zip(topic.partitions.iter().map(|partition| partition.registration.leader)).collect();
+    let mut bytes = 0;
+    for leaders in leaders.chunks(PARTITIONS_AT_ONCE) {
+        let asked: Vec<_> = leaders
+            .iter()
+            .map(|(index, leader)| read_groups(broker, *leader, *index, image.offset))
+            .collect();
+        let answers = join_all(asked).await;
+        for ((index, leader), answer) in leaders.iter().zip(answers) {
+            match answer.filter(|(pages, _)| bytes + size_bytes(pages) <= MOST_SECTION_BYTES) {
+                Some((pages, metadata_offset)) => {
+                    bytes += size_bytes(&pages);
+                    gathered.pages.extend(pages);
+                    gathered.metadata_offset = gathered.metadata_offset.max(metadata_offset);
+                }
+                None => gathered.silent.push((*index, leader.unwrap_or(BrokerId(-1)))),
+            }
+        }
+    }
+    gathered
+}
+
+fn size_bytes(pages: &[Bytes]) -> usize {
+    pages.iter().map(Bytes::len).sum()
+}
+
+/// All groups of one partition of `__consumer_offsets`, and the metadata that their coordinator knew.
+async fn read_groups(
+    broker: &BrokerContext,
+    leader: Option<BrokerId>,
+    partition_index: i32,
+    metadata_offset: MetadataOffset,
+) -> Option<(Vec<Bytes>, MetadataOffset)> {
+    let (leader, mut pages, mut after) = (leader?, Vec::<Bytes>::new(), None);
+    while size_bytes(&pages) <= MOST_SECTION_BYTES {
+        let read = Some(GroupPage { partition_index, after });
+        let request = AssistRestoreRequest { metadata_offset: metadata_offset.0, read, ..Default::default() };
+        let answer = ask(broker, leader, request, COORDINATOR_PATIENCE).await;
+        let answer =
+            answer.inspect_err(|why| debug!(partition_index, "no groups for a restore point: {why}")).ok()?;
+        pages.push(answer.groups);
+        after = answer.continues_after;
+        if after.is_none() {
+            return Some((pages, MetadataOffset(answer.metadata_offset)));
+        }
+    }
+    None
+}

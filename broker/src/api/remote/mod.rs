@@ -1,0 +1,164 @@
+//! Restore points, restores and adoption (ADR 109). Any broker answers the operator, and `keeper` is the work of one.
+
+mod adopt_owner;
+mod assist_restore;
+mod describe_restore_points;
+pub mod keeper;
+mod restore_groups;
+mod restore_topic;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::ids::MetadataOffset;
+use common::metadata::MetadataImage;
+use common::metadata::tier::TierProposal;
+use common::service::Call;
+use common::words::duration;
+use parking_lot::Mutex;
+use protocol::outcome::refuse;
+use protocol::{ErrorCode, Request, Response};
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+pub use self::keeper::PointFacts;
+use super::BrokerContext;
+use crate::tier::objects::{ObjectError, Objects};
+use crate::tier::ownership::OwnerProblem;
+use crate::tier::points::format::PointName;
+use crate::tier::points::reading::ReadError;
+use crate::tier::store::StoreError;
+
+/// Each may hold a metadata snapshot and all groups of a point.
+const REQUESTS_AT_ONCE: usize = 2;
+const CONTROLLER_PATIENCE: Duration = Duration::from_secs(10);
+const METADATA_PATIENCE: Duration = Duration::from_secs(5);
+/// Of the message that carries a proposal to the controller.
+const MOST_PROPOSAL_BYTES: usize = 4_000_000;
+
+pub struct Points {
+    turns: Semaphore,
+    job: Mutex<Option<keeper::Job>>,
+}
+
+impl Default for Points {
+    fn default() -> Points {
+        Points { turns: Semaphore::new(REQUESTS_AT_ONCE), job: Mutex::new(None) }
+    }
+}
+
+struct Refusal {
+    code: ErrorCode,
+    why: String,
+}
+
+impl Refusal {
+    fn new(code: ErrorCode, why: impl ToString) -> Refusal {
+        Refusal { code, why: why.to_string() }
+    }
+}
+
+impl From<StoreError> for Refusal {
+    fn from(error: StoreError) -> Refusal {
+        Refusal::new(ErrorCode::KafkaStorageError, error)
+    }
+}
+
+impl From<OwnerProblem> for Refusal {
+    fn from(problem: OwnerProblem) -> Refusal {
+        Refusal::new(ErrorCode::KafkaStorageError, problem)
+    }
+}
+
+impl From<ReadError> for Refusal {
+    fn from(error: ReadError) -> Refusal {
+        match error {
+            ReadError::Store(error) => error.into(),
+            other => Refusal::new(ErrorCode::InvalidRecord, format!("{other}. Choose another point")),
+        }
+    }
+}
+
+impl From<ObjectError> for Refusal {
+    fn from(error: ObjectError) -> Refusal {
+        match error {
+            ObjectError::Damaged { .. } => Refusal::new(
+                ErrorCode::InvalidRecord,
+                format!("{error}. Choose a point whose partitions end in other objects"),
+            ),
+            other => Refusal::new(ErrorCode::KafkaStorageError, other),
+        }
+    }
+}
+
+pub(super) async fn answer(call: &Call, broker: &BrokerContext, request: Request) -> Option<Response> {
+    let answered = match &request {
+        Request::DescribeRestorePoints(asked) => {
+            in_turn(broker, asked.timeout_ms, describe_restore_points::handle(broker, asked)).await
+        }
+        Request::RestoreTopic(asked) => {
+            in_turn(broker, asked.timeout_ms, restore_topic::handle(broker, asked)).await
+        }
+        Request::RestoreGroups(asked) => {
+            in_turn(broker, asked.timeout_ms, restore_groups::handle(broker, asked)).await
+        }
+        Request::AdoptOwner(asked) => {
+            in_turn(broker, asked.timeout_ms, adopt_owner::handle(broker, asked)).await
+        }
+        Request::AssistRestore(asked) => {
+            assist_restore::handle(call, broker, asked).await.map(Response::from)
+        }
+        _ => return None,
+    };
+    match answered {
+        Ok(response) => Some(response),
+        Err(Refusal { code, why }) => refuse(&request, call.version(), code, Some(&why)),
+    }
+}
+
+fn time_limit(timeout_ms: i32) -> Duration {
+    Duration::from_millis(timeout_ms.clamp(1_000, 3_600_000) as u64)
+}
+
+async fn in_turn<T: Into<Response>>(
+    broker: &BrokerContext,
+    timeout_ms: i32,
+    work: impl Future<Output = Result<T, Refusal>>,
+) -> Result<Response, Refusal> {
+    let (limit, work) = (time_limit(timeout_ms), Box::pin(work));
+    let working = async {
+        let _turn = broker.points.turns.acquire().await;
+        work.await.map(Into::<Response>::into)
+    };
+    timeout(limit, working).await.unwrap_or_else(|_| {
+        let why =
+            format!("the broker has not finished within {}. The object store may be slow", duration(limit));
+        Err(Refusal::new(ErrorCode::RequestTimedOut, why))
+    })
+}
+
+fn objects(broker: &BrokerContext) -> Result<Arc<Objects>, Refusal> {
+    broker.replicas.tiering().objects.clone().ok_or_else(|| OwnerProblem::NoStore.into())
+}
+
+/// Only the objects of a listed point are safe from the sweep.
+fn listed(image: &MetadataImage, point: i64) -> Result<PointName, Refusal> {
+    image.tiers.point(MetadataOffset(point)).map(PointName::from).ok_or_else(|| {
+        let why = format!("the cluster has no restore point {point}. It may have left the restore window");
+        Refusal::new(ErrorCode::ResourceNotFound, why)
+    })
+}
+
+/// Afterwards this broker's metadata shows the result, unless it is far behind.
+async fn propose(broker: &BrokerContext, proposal: TierProposal) -> Result<(), Refusal> {
+    if proposal.to_bytes().len() > MOST_PROPOSAL_BYTES {
+        let why = format!("the ranges of the topic need more than {MOST_PROPOSAL_BYTES} bytes of metadata");
+        return Err(Refusal::new(ErrorCode::PolicyViolation, why));
+    }
+    let proposals = [proposal];
+    let answer = broker.controller.propose_tier(&proposals, CONTROLLER_PATIENCE).await.map_err(|error| {
+        Refusal::new(ErrorCode::RequestTimedOut, format!("the active controller has not answered: {error}"))
+    })?;
+    broker.metadata.wait_for(answer.offset, METADATA_PATIENCE).await;
+    answer.results.into_iter().try_for_each(|result| result.map_err(|it| Refusal::new(it.code, it.message)))
+}

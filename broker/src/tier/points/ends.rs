@@ -1,0 +1,177 @@
+//! Where a restored partition ends, and what the bucket has below that end.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use common::ids::{Offset, ProducerId};
+use common::metadata::tier::{Mark, PartitionTier, RemoteRange, RestoredPartition, Run};
+use protocol::record_batch::{BatchHeader, batches};
+use tokio::time::Instant;
+
+use crate::log::BatchMark;
+use crate::tier::format::{Block, Trailer};
+use crate::tier::marks::mark_of;
+use crate::tier::objects::{ObjectError, Objects};
+use crate::tier::paths::run_folder;
+use crate::tier::serving::RemoteObject;
+
+/// Of one read while transactions are counted.
+const PIECE_BYTES: u64 = 4 << 20;
+
+#[derive(Debug)]
+pub struct Survey {
+    pub size_bytes: u64,
+    /// No object has these offsets.
+    pub missing: Vec<RemoteRange>,
+    /// The producers whose transactions are open at the end. `None`: not counted.
+    pub open: Option<Vec<ProducerId>>,
+}
+
+struct Opened {
+    run: Run,
+    object: RemoteObject,
+    trailer: Arc<Trailer>,
+}
+
+impl Opened {
+    async fn new(objects: &Objects, run: &Run, object: RemoteObject) -> Result<Opened, ObjectError> {
+        let trailer = objects.trailer(run, object).await?;
+        Ok(Opened { run: run.clone(), object, trailer })
+    }
+
+    async fn read(&self, objects: &Objects, blocks: &[Block]) -> Result<Bytes, ObjectError> {
+        let bytes: u64 = blocks.iter().map(|block| block.positions.end - block.positions.start).sum();
+        let memory = objects.read_memory().reserve(bytes).await;
+        objects.read_blocks(&self.run, &self.object.name, blocks, memory).await
+    }
+}
+
+/// Of the batches that end within these offsets.
+fn headers(bytes: &[u8], offsets: Range<Offset>) -> Vec<BatchHeader> {
+    let all = batches(bytes).map_while(Result::ok).map(|batch| batch.header);
+    all.filter(|header| offsets.contains(&Offset(header.last_offset()))).collect()
+}
+
+/// Ends the partition before its first batch that reaches `before_ms`. It also ends before missing last objects,
+/// because a replica needs the last object to begin its log. Reads no batch for the count after `count_until`.
+pub async fn survey(
+    objects: &Objects,
+    partition: &mut RestoredPartition,
+    before_ms: Option<i64>,
+    count_until: Instant,
+) -> Result<Survey, ObjectError> {
+    let mut survey = Survey { size_bytes: 0, missing: Vec::new(), open: Some(Vec::new()) };
+    let Some(tier) = partition.tier.clone() else { return Ok(survey) };
+    let mut wanted_end = tier.remote_end;
+    for range in &tier.ranges {
+        let gaps = objects.gaps(&range.run, range.from..range.end).await.map_err(ObjectError::NotNow)?;
+        for gap in gaps {
+            survey.missing.push(RemoteRange { run: range.run.clone(), from: gap.start, end: gap.end });
+        }
+        if let Some(before_ms) = before_ms
+            && let Some(offset) = first_reaching(objects, range, before_ms).await?
+        {
+            wanted_end = offset;
+            break;
+        }
+    }
+    survey.missing.retain(|gap| gap.from < wanted_end);
+    let Some((end, mark, last)) = last_batch(objects, &tier, &survey.missing, wanted_end).await? else {
+        partition.end_after(None);
+        return Ok(survey);
+    };
+    if end < tier.remote_end {
+        partition.end_after(Some(mark));
+    }
+    for range in tier.ranges_within(tier.log_start, end) {
+        let bytes = objects.size_bytes(&range.run, range.from..range.end).await;
+        survey.size_bytes = survey.size_bytes.saturating_add(bytes.map_err(ObjectError::NotNow)?);
+    }
+    survey.open = open_at(objects, &last, end, count_until).await;
+    Ok(survey)
+}
+
+/// Where the first batch of the range begins that reaches this time. Skips missing objects.
+async fn first_reaching(
+    objects: &Objects,
+    range: &RemoteRange,
+    time_ms: i64,
+) -> Result<Option<Offset>, ObjectError> {
+    let mut from = range.from;
+    loop {
+        let piece = objects.first_reaching(&range.run, from..range.end, time_ms).await;
+        let Some(piece) = piece.map_err(ObjectError::NotNow)? else { return Ok(None) };
+        from = piece.offsets.end;
+        let Some(object) = piece.object else { continue };
+        let opened = Opened::new(objects, &range.run, object).await?;
+        for block in opened.trailer.blocks_for(piece.offsets.clone(), u64::MAX) {
+            if block.newest_timestamp_ms < time_ms {
+                continue;
+            }
+            let bytes = opened.read(objects, std::slice::from_ref(block)).await?;
+            let headers = headers(&bytes, piece.offsets.clone());
+            if let Some(header) = headers.iter().find(|header| header.max_timestamp >= time_ms) {
+                return Ok(Some(Offset(header.base_offset)));
+            }
+        }
+    }
+}
+
+/// The last batch below `end` that the bucket has. The offset lies behind that batch, in the given object.
+async fn last_batch(
+    objects: &Objects,
+    tier: &PartitionTier,
+    missing: &[RemoteRange],
+    mut end: Offset,
+) -> Result<Option<(Offset, Mark, Opened)>, ObjectError> {
+    while let Some(range) = tier.range_at(end.plus(-1)) {
+        let last = end.plus(-1);
+        if let Some(gap) = missing.iter().find(|gap| (gap.from..gap.end).contains(&last)) {
+            end = gap.from;
+            continue;
+        }
+        let piece = objects.piece_at(&range.run, last..range.end).await.map_err(ObjectError::NotNow)?;
+        let Some(object) = piece.and_then(|piece| piece.object) else {
+            let (key, reason) = (run_folder(&range.run), "the bucket no longer has it");
+            return Err(ObjectError::Damaged { key, offsets: last..end, reason });
+        };
+        let opened = Opened::new(objects, &range.run, object).await?;
+        if let Some(mark) = tier.mark.filter(|_| end == tier.remote_end) {
+            return Ok(Some((end, mark, opened)));
+        }
+        let blocks = opened.trailer.blocks_for(last..end, 0).to_vec();
+        let bytes = opened.read(objects, &blocks).await?;
+        if let Some(mark) = headers(&bytes, range.from..end).last().map(|last| mark_of(BatchMark::from(last)))
+        {
+            return Ok(Some((end, mark, opened)));
+        }
+        // The offsets of a copy can have holes.
+        end = blocks.first().map_or(range.from, |block| block.offsets.start.max(range.from));
+    }
+    Ok(None)
+}
+
+async fn open_at(objects: &Objects, last: &Opened, end: Offset, until: Instant) -> Option<Vec<ProducerId>> {
+    let trailer = &*last.trailer;
+    if end >= trailer.offsets.end {
+        return Some(trailer.after.open_transactions().iter().map(|(_, producer)| *producer).collect());
+    }
+    let has_markers = !trailer.aborted.is_empty()
+        || trailer.after.state().ok()?.active().iter().any(|producer| producer.coordinator_epoch >= 0);
+    if !has_markers {
+        let open = trailer.after.open_transactions().iter().filter(|(first, _)| *first < end);
+        return Some(open.map(|(_, producer)| *producer).collect());
+    }
+    let (mut state, mut at) = (trailer.before.state().ok()?, trailer.offsets.start);
+    while at < end {
+        if Instant::now() >= until {
+            return None;
+        }
+        let blocks = trailer.blocks_for(at..end, PIECE_BYTES);
+        at = blocks.last()?.offsets.end.min(end);
+        let bytes = last.read(objects, blocks).await.ok()?;
+        state.replay(&bytes, at).ok()?;
+    }
+    Some(state.open_transactions().map(|(_, producer)| producer).collect())
+}

@@ -1,0 +1,260 @@
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use common::ids::*;
+use common::metadata::MetadataImage;
+use common::metadata::image::{PartitionImage, TopicImage};
+use common::metadata::record::{Cut, CutKind, LeaderRecoveryState, PartitionRegistration};
+use common::metadata::tier::{Mark, OpenRun, Owner, PartitionTier, RemoteRange, Run};
+use uuid::Uuid;
+
+use super::format::*;
+use super::history::History;
+use super::offsets::{Targets, Unfit};
+use super::sweep::{Sweep, is_foreign, needs_of};
+use crate::tier::paths::{ObjectName, Place};
+
+const ORDERS: TopicId = TopicId(Uuid::from_u128(7));
+const RESTORED: TopicId = TopicId(Uuid::from_u128(8));
+const EPOCH: LeaderEpoch = LeaderEpoch(4);
+
+fn owner(id: u128) -> Owner {
+    Owner { cluster_id: "c".into(), id: OwnerId(Uuid::from_u128(id)) }
+}
+
+fn point(of: u128, offset: i64) -> PointName {
+    PointName { owner: owner(of), offset: MetadataOffset(offset), term: Term(3) }
+}
+
+fn run(of: u128, number: i64) -> Run {
+    Run { owner: owner(of), number: RunId(number), term: Term(3) }
+}
+
+fn range(number: i64, offsets: Range<i64>) -> RemoteRange {
+    RemoteRange { run: run(1, number), from: Offset(offsets.start), end: Offset(offsets.end) }
+}
+
+fn summary(topic: Option<(TopicId, i64, i64)>) -> Summary {
+    let topics = topic.map(|(id, start, end)| TieredTopic {
+        name: "orders".to_owned(),
+        id,
+        partitions: Vec::from_iter(Some(Offset(start)..Offset(end))),
+    });
+    let (groups_read_at, silent) = (MetadataOffset(8), vec![(4, BrokerId(2))]);
+    Summary { written_ms: 1_000, groups_read_at, silent, topics: Vec::from_iter(topics) }
+}
+
+fn group(offset: i64) -> SavedGroup {
+    let saved = SavedOffset {
+        id: TopicIdPartition::new(ORDERS, 0),
+        offset: Offset(offset),
+        metadata: "m".to_owned(),
+    };
+    SavedGroup { id: "g".to_owned(), offsets: vec![saved] }
+}
+
+/// Each run with the end of its range.
+fn tier(log_start: i64, runs: &[(i64, i64)]) -> PartitionTier {
+    let mut tier = PartitionTier::empty(Offset(log_start));
+    for (number, end) in runs {
+        let last = Offset(end - 1);
+        let mark = Mark { base_offset: last, last_offset: last, leader_epoch: EPOCH, crc: 0 };
+        tier.append(&run(1, *number), Offset(*end), mark);
+    }
+    tier
+}
+
+/// With one topic of one partition.
+fn image(id: TopicId, tier: PartitionTier, cuts: Vec<Cut>) -> MetadataImage {
+    let registration = PartitionRegistration {
+        replicas: Vec::new(),
+        directories: Vec::new(),
+        isr: Vec::new(),
+        elr: Vec::new(),
+        last_known_elr: Vec::new(),
+        adding_replicas: Vec::new(),
+        removing_replicas: Vec::new(),
+        leader: None,
+        leader_epoch: EPOCH,
+        partition_epoch: PartitionEpoch(0),
+        leader_recovery_state: LeaderRecoveryState::Recovered,
+    };
+    let mut partition = PartitionImage { registration, mirror: Default::default() };
+    partition.mirror.cuts = cuts;
+    let partitions = imbl::Vector::unit(Arc::new(partition));
+    let topic =
+        TopicImage { id, name: "orders".into(), created_at: MetadataOffset(1), partitions, mirror: None };
+    let mut image = MetadataImage::default();
+    image.topics.by_name.insert(topic.name.clone(), id);
+    image.topics.by_id.insert(id, Arc::new(topic));
+    image.tiers.partitions.insert(TopicIdPartition::new(id, 0), Arc::new(tier));
+    image
+}
+
+fn sections_of(bytes: &[u8]) -> Result<Vec<&[u8]>, PointError> {
+    let (header, mut sections) = (Header::parse(bytes)?, Vec::new());
+    for section in [Section::Summary, Section::Lists, Section::Needs, Section::Snapshot, Section::Groups] {
+        let positions = header.positions(section);
+        let content = &bytes[positions.start as usize..positions.end as usize];
+        header.check(section, content)?;
+        sections.push(content);
+    }
+    Ok(sections)
+}
+
+/// Another encoder has made the golden file. Buckets hold such bytes, so it must never change.
+#[test]
+fn the_bytes_of_a_point_are_fixed_and_no_bit_can_change_unseen() {
+    let digits = Vec::from_iter(include_str!("golden-v1.hex").chars().filter_map(|digit| digit.to_digit(16)));
+    let golden = Vec::from_iter(digits.chunks(2).map(|pair| (pair[0] * 16 + pair[1]) as u8));
+    let (summary, needs, mut groups) = (summary(Some((ORDERS, 5, 500))), vec![range(71, 5..500)], Vec::new());
+    let lists = Lists { last_run: Some(RunId(71)), adopted: vec![owner(2)], points: vec![point(1, 6)] };
+    group(450).put(&mut groups);
+    let sections = [summary.encode(), lists.encode(), encode_needs(&needs), b"snapshot".to_vec(), groups];
+    let parts = assemble(&point(1, 9), sections.map(|section| vec![Bytes::from(section)])).unwrap();
+    assert_eq!(parts.concat(), golden);
+
+    let (header, mut read) = (Header::parse(&golden).unwrap(), sections_of(&golden).unwrap());
+    assert!(header.is_of(&point(1, 9)) && !header.is_of(&point(2, 9)) && !header.is_of(&point(1, 8)));
+    assert_eq!((Summary::parse(read[0]), Lists::parse(read[1])), (Ok(summary), Ok(lists)));
+    assert_eq!((parse_needs(read[2]), SavedGroup::take(&mut read[4])), (Ok(needs), Ok(group(450))));
+    assert!(read[4].is_empty());
+    for bit in 0..golden.len() * 8 {
+        let mut damaged = golden.clone();
+        damaged[bit / 8] ^= 1 << (bit % 8);
+        assert!(matches!(sections_of(&damaged), Err(PointError::Damaged(_))), "bit {bit}");
+    }
+
+    let mut newer = golden[..HEADER_BYTES - 4].to_vec();
+    newer[5] = 2;
+    newer.extend(crc_fast::crc32_iscsi(&newer).to_be_bytes());
+    assert_eq!(Header::parse(&newer), Err(PointError::Newer(2)));
+}
+
+#[test]
+fn a_point_needs_its_ranges_and_the_runs_of_the_present_leader_epoch() {
+    let open = |number, leader_epoch| Some(OpenRun { run: run(1, number), leader_epoch });
+    let needs = |epoch| {
+        let tier =
+            PartitionTier { open_run: open(71, epoch), mend_run: open(72, epoch), ..tier(100, &[(70, 200)]) };
+        needs_of(&image(ORDERS, tier, Vec::new()))
+    };
+    assert_eq!(needs(EPOCH), [range(70, 100..200), range(71, 100..i64::MAX), range(72, 0..i64::MAX)]);
+    assert_eq!(needs(LeaderEpoch(3)), [range(70, 100..200)]);
+}
+
+#[test]
+fn the_sweep_deletes_only_what_no_kept_point_needs_and_what_is_older_than_all_of_them() {
+    let kept = [point(1, 50), point(1, 60)];
+    let lists = Lists { last_run: Some(RunId(45)), adopted: vec![owner(2)], points: vec![point(1, 40)] };
+    let mut sweep = Sweep::new(&owner(1), &kept, lists.clone()).unwrap();
+    sweep.needed.add(vec![range(44, 100..200), RemoteRange { run: run(2, 99), ..range(0, 0..10) }]);
+    sweep.needed.add(vec![range(44, 300..400), range(44, 150..250)]);
+    for (of, number, first, end, is_deleted) in [
+        (1, 44, 0, 100, true),
+        (1, 44, 0, 101, false),
+        (1, 44, 249, 260, false),
+        (1, 44, 250, 300, true),
+        (1, 44, 400, 500, true),
+        (1, 45, 100, 200, true),
+        (1, 46, 100, 200, false),
+        (2, 99, 0, 10, false),
+        (2, 99, 10, 20, true),
+        (3, 1, 0, 10, false),
+    ] {
+        let name = ObjectName {
+            first: Offset(first),
+            end: Offset(end),
+            epoch: EPOCH,
+            newest_timestamp_ms: 0,
+            crc: 0,
+        };
+        assert_eq!(
+            sweep.deletes(&owner(of), &Place::Log(run(of, number), name)),
+            is_deleted,
+            "{of} {number} {first}"
+        );
+    }
+    for (of, offset, is_deleted) in
+        [(1, 40, true), (1, 50, false), (1, 55, false), (2, 70, true), (3, 1, false)]
+    {
+        let place = Place::Point(MetadataOffset(offset), Term(3));
+        assert_eq!(sweep.deletes(&owner(of), &place), is_deleted, "{of} {offset}");
+    }
+    assert!(!sweep.deletes(&owner(2), &Place::Owner));
+
+    assert!(Sweep::new(&owner(3), &kept, lists.clone()).is_none(), "a new owner");
+    assert!(
+        Sweep::new(&owner(1), &kept, Lists { points: Vec::new(), ..lists }).is_none(),
+        "the first window"
+    );
+}
+
+#[test]
+fn a_point_from_the_future_or_of_another_term_is_foreign() {
+    let mut image = MetadataImage::default();
+    image.skip_offsets(90, Term(3_000_000_007));
+    let found = [(90, 3_000_000_007), (91, 3_000_000_007), (90, 3_000_000_008)]
+        .map(|(offset, term)| is_foreign(&image, MetadataOffset(offset), Term(term)));
+    assert_eq!(found, [false, true, true]);
+}
+
+#[test]
+fn the_last_point_before_the_largest_deletion_is_suggested() {
+    let told = |now: Option<&MetadataImage>| {
+        let mut history = History::new(Some("orders"), 5);
+        history.push(&point(1, 1), summary(None));
+        history.push(&point(1, 2), summary(Some((ORDERS, 0, 400))));
+        history.push(&point(1, 3), summary(Some((ORDERS, 10, 500))));
+        history.push_unreadable(&point(1, 4), 0, "lost".to_owned());
+        history.push(&point(1, 5), summary(Some((ORDERS, 490, 1_000))));
+        let topics = history.finish(now).into_iter().filter_map(|point| point.topic);
+        Vec::from_iter(topics.map(|topic| (topic.deleted_afterwards, topic.is_suggested)))
+    };
+    assert_eq!(told(None), [(10, false), (480, true), (-1, false)]);
+    let cut = image(ORDERS, tier(490, &[(70, 900)]), Vec::new());
+    assert_eq!(told(Some(&cut)), [(10, false), (480, true), (100, false)]);
+    let created_anew = image(RESTORED, tier(490, &[(71, 1_000)]), Vec::new());
+    assert_eq!(told(Some(&created_anew)), [(10, false), (480, false), (510, true)]);
+}
+
+#[test]
+fn a_restored_offset_stays_within_the_records_that_the_topic_shares_with_the_point() {
+    let placed = |cuts: Vec<Cut>, id: TopicId, present: PartitionTier, offset: i64| {
+        let (snapshot, now) =
+            (image(ORDERS, tier(100, &[(70, 200), (71, 500)]), cuts), image(id, present, Vec::new()));
+        let (saved, topic): (&TopicImage, &TopicImage) =
+            (snapshot.topic("orders").unwrap(), now.topic("orders").unwrap());
+        let mut targets = Targets::default();
+        targets.add((&snapshot, saved), MetadataOffset(8), (&now, topic)).map(|()| {
+            let (group, _) = targets.place(&group(offset)).unwrap();
+            assert_eq!((group.offsets[0].id.topic_id, group.offsets[0].metadata.as_str()), (id, "m"));
+            group.offsets[0].offset.0
+        })
+    };
+    for (id, present, offset, expected) in [
+        (ORDERS, tier(100, &[(70, 200), (71, 900)]), 450, Ok(450)),
+        (ORDERS, tier(100, &[(70, 200), (71, 900)]), 700, Ok(500)),
+        (ORDERS, tier(470, &[(71, 900)]), 450, Ok(470)),
+        // A cut, or `--before`, and then new records.
+        (ORDERS, tier(100, &[(70, 200), (71, 300), (80, 900)]), 450, Ok(300)),
+        (RESTORED, tier(100, &[(70, 150), (80, 900)]), 450, Ok(150)),
+        (ORDERS, tier(500, &[(71, 900)]), 450, Err(Unfit::Unrelated)),
+        (RESTORED, tier(0, &[(80, 900)]), 450, Err(Unfit::Unrelated)),
+    ] {
+        assert_eq!(placed(Vec::new(), id, present.clone(), offset), expected, "{present:?}");
+    }
+    let cut = |id| Cut {
+        id: CutId(id),
+        kind: CutKind::Preparing,
+        association: None,
+        offset: Offset(200),
+        leader_epoch: EPOCH,
+        broker_id: BrokerId(1),
+        directory: DirectoryId::ZERO,
+        log_end: None,
+    };
+    let whole = || tier(100, &[(70, 200), (71, 500)]);
+    assert_eq!([8, 9].map(|id| placed(vec![cut(id)], RESTORED, whole(), 450)), [Ok(450), Ok(200)]);
+}
