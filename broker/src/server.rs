@@ -82,9 +82,9 @@ use crate::replica::salvage::FollowerSalvage;
 use crate::replica::{ReplicaManager, ReplicaManagerConfig};
 use crate::share::delivery::{ShareDelivery, Surroundings};
 use crate::share::state::ShareCoordinator;
-use crate::tier::Tiering;
 use crate::tier::objects::{Objects, Rates};
 use crate::tier::store::{OpenError, Store, Unusable};
+use crate::tier::{Tiering, upkeep_interval};
 use crate::transaction::TransactionCoordinator;
 use common::client::{Dialer, Security, Timeouts};
 
@@ -253,7 +253,8 @@ impl BrokerServer {
         let loader = MetadataLoader {
             broker_id: config.node_id,
             channel: channel.clone(),
-            store: MetadataStore::new(&storage.first_directory),
+            store: MetadataStore::new(&storage.first_directory)
+                .for_evictions(replicas.tiering().synced.clone(), upkeep_interval(&config)),
             publisher: Arc::new(publisher),
             registered: registered_receiver,
             caught_up: caught_up_sender,

@@ -54,6 +54,14 @@ impl Faults {
         self.put("disk", "full")
     }
 
+    /// The broker takes its disks to be this full, whatever the machine's disk is. They still accept writes.
+    pub fn set_disk_fill(&self, percent: u8) -> Result<()> {
+        fs::create_dir_all(&self.directory)?;
+        let (fill, written) = (self.file("disk", "fill"), self.file("disk", "written"));
+        fs::write(&written, percent.to_string())?;
+        fs::rename(&written, &fill).with_context(|| fill.display().to_string())
+    }
+
     pub fn free_disk(&self) -> Result<()> {
         let full = self.file("disk", "full");
         fs::remove_file(&full).with_context(|| full.display().to_string())

@@ -191,6 +191,15 @@ pub(crate) fn has_less_free(path: &Path, bytes: u64) -> bool {
     fault::is_disk_full() || rustix::fs::statvfs(path).is_ok_and(is_less)
 }
 
+/// As `df` tells it: blocks that are reserved for others count neither as used nor as free.
+pub(crate) fn fill_percent(path: &Path) -> Option<u8> {
+    fault::disk_fill_percent().or_else(|| {
+        let disk = rustix::fs::statvfs(path).ok()?;
+        let used = u128::from(disk.f_blocks.saturating_sub(disk.f_bfree));
+        u8::try_from((used * 100).checked_div(used + u128::from(disk.f_bavail))?).ok()
+    })
+}
+
 pub(crate) fn create_directory(path: &Path) -> Result<(), LogError> {
     before(Step::Create, path)
         .and_then(|()| fs::create_dir(path))

@@ -45,6 +45,8 @@ pub struct Log {
     /// By base offset, never empty.
     pub(super) segments: Vec<Segment>,
     pub(super) log_start: i64,
+    /// The log start at the opening, if nothing but the first segment has told it.
+    pub(super) guessed_start: Option<i64>,
     /// The segments below this offset are gone on purpose, because the remote tier has their batches. 0 in most logs.
     pub(super) evicted_end: i64,
     /// The last batch below `evicted_end`, if that is known.
@@ -124,6 +126,11 @@ impl Log {
     /// The first offset of the whole log, wherever its batch is stored.
     pub fn log_start_offset(&self) -> Offset {
         Offset(self.log_start)
+    }
+
+    /// Older segments may have been evicted or lost, and not deleted: the files that would tell are gone.
+    pub fn has_guessed_start(&self) -> bool {
+        self.guessed_start == Some(self.log_start)
     }
 
     /// The first offset that this disk serves.

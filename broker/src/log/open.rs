@@ -138,6 +138,8 @@ impl Log {
             config,
             segments,
             log_start,
+            guessed_start: (manifest.is_none() && evicted_end == 0 && log_start > state.log_start_offset.0)
+                .then_some(log_start),
             evicted_end,
             evicted_mark: base.as_ref().and_then(|base| base.mark),
             tier: None,

@@ -30,7 +30,7 @@ use tracing::{debug, info, warn};
 use super::controller_channel::ControllerChannel;
 use super::controllers::Controller;
 use super::publisher::MetadataPublisher;
-use super::store::MetadataStore;
+use super::store::{Learned, MetadataStore};
 
 /// Far above any cluster's image; a bound, so that a broken peer cannot fill the memory.
 const MAX_SNAPSHOT_BYTES: usize = 1 << 30;
@@ -101,7 +101,7 @@ struct Progress {
     /// The controller of the newest subscription knows what this broker has.
     accepted: bool,
     snapshot: BytesMut,
-    to_store: watch::Sender<Arc<MetadataImage>>,
+    to_store: watch::Sender<Learned>,
 }
 
 impl MetadataLoader {
@@ -109,7 +109,8 @@ impl MetadataLoader {
     pub async fn run(mut self, shutdown: CancellationToken) -> Result<(), LoaderError> {
         let store = self.store.clone();
         let image = Arc::new(spawn_blocking(move || store.load()).await?);
-        let (to_store, images) = watch::channel(image.clone());
+        let (to_store, images) =
+            watch::channel(Learned { image: image.clone(), commits_after: image.offset });
         let keeping = self.store.clone().keep(image.offset, images);
         let following = async move {
             let mut progress =
@@ -268,7 +269,14 @@ impl MetadataLoader {
             let image = replay(&progress.image, &response.batches, &mut delta)?;
             progress.image = Arc::new(image);
         }
-        progress.to_store.send_replace(progress.image.clone());
+        let has_more_than_commits =
+            delta.everything || has(&response, |record| !matches!(record, MetadataRecord::RemoteEnd { .. }));
+        progress.to_store.send_modify(|learned| {
+            learned.image = progress.image.clone();
+            if has_more_than_commits {
+                learned.commits_after = learned.image.offset;
+            }
+        });
         if !delta.is_empty() || progress.published.as_ref().is_some_and(|p| p.offset != progress.image.offset)
         {
             self.publish(progress, delta).await.map_err(Ended::Fatal)?;

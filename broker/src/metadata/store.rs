@@ -9,10 +9,11 @@ use std::time::Duration;
 
 use common::ids::MetadataOffset;
 use common::metadata::{MetadataImage, first_release, snapshot};
+use common::process::fault;
 use thiserror::Error;
 use tokio::sync::watch;
 use tokio::task::{JoinError, spawn_blocking};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 use tracing::{info, warn};
 
 const FILE_NAME: &str = "metadata.snapshot";
@@ -30,15 +31,53 @@ pub struct StoreError {
     pub source: io::Error,
 }
 
+/// What the loader has replayed.
+#[derive(Clone, Debug)]
+pub struct Learned {
+    pub image: Arc<MetadataImage>,
+    /// The batches behind this offset have only commits of uploads.
+    pub commits_after: MetadataOffset,
+}
+
+/// The image that the file is known to hold after a power cut. Replicas evict only what this image knows of.
+#[derive(Debug, Default)]
+pub struct SyncedImage {
+    image: watch::Sender<Arc<MetadataImage>>,
+    is_urgent: watch::Sender<bool>,
+}
+
+impl SyncedImage {
+    /// Empty until this process has written the file.
+    pub fn image(&self) -> Arc<MetadataImage> {
+        self.image.borrow().clone()
+    }
+
+    pub fn watch(&self) -> watch::Receiver<Arc<MetadataImage>> {
+        self.image.subscribe()
+    }
+
+    /// While a disk fills up, commits are written as soon as other changes.
+    pub fn set_urgent(&self, is_urgent: bool) {
+        self.is_urgent.send_if_modified(|known| std::mem::replace(known, is_urgent) != is_urgent);
+    }
+}
+
 /// One file in the first log directory; the offset and term stand in its head.
 #[derive(Clone, Debug)]
 pub struct MetadataStore {
     path: PathBuf,
+    synced: Arc<SyncedImage>,
+    /// Commits of uploads never end, so they alone rewrite the file at most this often.
+    commit_interval: Duration,
 }
 
 impl MetadataStore {
     pub fn new(directory: &Path) -> MetadataStore {
-        MetadataStore { path: directory.join(FILE_NAME) }
+        MetadataStore { path: directory.join(FILE_NAME), synced: Arc::default(), commit_interval: DELAY }
+    }
+
+    pub fn for_evictions(self, synced: Arc<SyncedImage>, commit_interval: Duration) -> MetadataStore {
+        MetadataStore { synced, commit_interval, ..self }
     }
 
     pub fn path(&self) -> &Path {
@@ -83,19 +122,27 @@ impl MetadataStore {
     pub async fn keep(
         self,
         mut saved: MetadataOffset,
-        mut images: watch::Receiver<Arc<MetadataImage>>,
+        mut images: watch::Receiver<Learned>,
     ) -> Result<(), JoinError> {
-        let mut delay = DELAY;
+        let (mut delay, mut saved_at) = (DELAY, Instant::now());
+        let mut urgency = self.synced.is_urgent.subscribe();
         while images.changed().await.is_ok() {
+            tokio::select! {
+                _ = images.wait_for(|learned| learned.commits_after > saved) => {}
+                _ = urgency.wait_for(|is_urgent| *is_urgent) => {}
+                () = sleep_until(saved_at + self.commit_interval.saturating_sub(delay)) => {}
+            }
             let is_last = timeout(delay, async { while images.changed().await.is_ok() {} }).await.is_ok();
-            let image = images.borrow_and_update().clone();
+            let image = images.borrow_and_update().image.clone();
             let (store, offset, began) = (self.clone(), image.offset, Instant::now());
             if offset == saved {
                 continue;
             }
-            match spawn_blocking(move || store.save(&image)).await? {
-                Ok(()) => {
-                    saved = offset;
+            fault::point("metadata.snapshot.save", offset).await;
+            match spawn_blocking(move || store.save(&image).map(|()| image)).await? {
+                Ok(image) => {
+                    self.synced.image.send_replace(image);
+                    (saved, saved_at) = (offset, Instant::now());
                     delay = (began.elapsed() * DELAY_FOR_EACH_WRITE).clamp(DELAY, LONGEST_DELAY);
                 }
                 Err(error) => {
@@ -130,6 +177,31 @@ impl MetadataStore {
 mod tests {
     use super::*;
     use common::ids::Term;
+
+    #[tokio::test]
+    async fn commits_alone_wait_for_their_interval_unless_a_disk_fills_up() {
+        let directory = tempfile::tempdir().expect("directory");
+        let synced = Arc::<SyncedImage>::default();
+        let store =
+            MetadataStore::new(directory.path()).for_evictions(synced.clone(), Duration::from_secs(3_600));
+        let learned = |offset, commits_after| Learned {
+            image: Arc::new(MetadataImage { offset: MetadataOffset(offset), ..MetadataImage::default() }),
+            commits_after: MetadataOffset(commits_after),
+        };
+        let (sender, images) = watch::channel(learned(0, 0));
+        let loading = async move {
+            let mut written = synced.watch();
+            sender.send_replace(learned(1, 1));
+            written.changed().await.expect("another change is written soon");
+            sender.send_replace(learned(2, 1));
+            assert!(timeout(DELAY * 2, written.changed()).await.is_err());
+            synced.set_urgent(true);
+            written.changed().await.expect("the commit is written");
+            assert_eq!(synced.image().offset, MetadataOffset(2));
+        };
+        let both = async { tokio::join!(store.keep(MetadataOffset(0), images), loading) };
+        timeout(Duration::from_secs(60), both).await.expect("in time").0.expect("kept");
+    }
 
     #[test]
     fn what_was_learned_survives_and_damage_does_not_matter() {

@@ -77,6 +77,9 @@ pub enum MirrorAppendError {
     /// Not the leader, not under this epoch, or no mirror any more: the image will tell.
     #[error("leadership is moving")]
     NotLeader,
+    /// Of a tiered log. The leader has asked the controller, and the caller tries again.
+    #[error("the new log start is not committed yet")]
+    StartUncommitted,
     #[error("a batch of epoch {batch} is above the leader epoch {own}")]
     EpochAboveOwn { batch: LeaderEpoch, own: LeaderEpoch },
     #[error("{0}")]

@@ -71,6 +71,7 @@ impl From<ReplicaMirrorError> for MirrorAppendError {
             ReplicaMirrorError::EpochAboveOwn { batch, own } => {
                 MirrorAppendError::EpochAboveOwn { batch, own }
             }
+            ReplicaMirrorError::StartUncommitted => MirrorAppendError::StartUncommitted,
             ReplicaMirrorError::OutOfOrder(error) => MirrorAppendError::OutOfOrder(error.to_string()),
             ReplicaMirrorError::Corrupt(error) => MirrorAppendError::Corrupt(error.to_string()),
             ReplicaMirrorError::Storage(error) => MirrorAppendError::Storage(error.to_string()),

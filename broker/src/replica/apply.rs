@@ -76,6 +76,8 @@ impl ReplicaManager {
         // After the cuts, because the end of a hold frees what a cut would take. Before the roles, so that a new leader
         // knows its hold before its high watermark moves.
         touched.iter().for_each(|partition| partition.take_hold(after));
+        let tiered = delta.tiers.iter().filter_map(|id| self.partition(*id));
+        tiered.chain(touched).for_each(|partition| self.tend_tier(&partition, after));
         self.report_directories(&hosted);
         self.take_roles(hosted);
     }
@@ -107,6 +109,7 @@ impl ReplicaManager {
             let partition = self.partitions.write().remove(&replica.id);
             if let Some(partition) = partition {
                 partition.apply(&mut partition.lock(), ReplicaEvent::Removed);
+                partition.lock().tiered.end_task();
                 partitions.push(partition);
             }
             self.context.due.forget(replica.id);
@@ -470,6 +473,8 @@ impl ReplicaManager {
                 }
                 let event = ReplicaEvent::SettingsChanged(self.replica_settings(&resolved));
                 partition.apply(&mut inner, event);
+                drop(inner);
+                self.tend_tier(&partition, image);
             }
         }
     }

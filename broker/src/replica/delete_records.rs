@@ -68,7 +68,9 @@ impl Partition {
     pub fn delete_records(&self, before: Offset) -> Result<Offset, DeleteRecordsFailure> {
         let mut inner = self.lock();
         let target = self.deletable(&inner, before)?.end;
-        if inner.log.write().increase_log_start_offset(target) {
+        if inner.log.read().is_tiered() {
+            inner.want_log_start(target);
+        } else if inner.log.write().increase_log_start_offset(target) {
             let log_start_offset = inner.log.read().log_start_offset();
             self.apply(&mut inner, ReplicaEvent::LogStartRaised { log_start_offset });
             // Followers are told in their next answer, which goes out now.
@@ -93,6 +95,10 @@ impl Partition {
         let inner = self.lock();
         Partition::check_leader(&inner, None)?;
         let own = inner.log.read().log_start_offset();
+        // Each replica takes a committed start from the metadata.
+        if inner.tier.is_some() {
+            return Ok(Some(own));
+        }
         let is_alive = |follower| self.context.is_alive(self.id, follower);
         Ok(inner.state.leader().map_or(Some(own), |leader| leader.low_watermark(own, is_alive)))
     }

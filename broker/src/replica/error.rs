@@ -209,6 +209,9 @@ pub enum MirrorAppendError {
     EpochAboveOwn { batch: LeaderEpoch, own: LeaderEpoch },
     #[error("the topic is writable here")]
     NotMirroring,
+    /// Of a tiered log. The leader has asked the controller, and the caller tries again.
+    #[error("the new log start is not committed yet")]
+    StartUncommitted,
     #[error("{0}")]
     OutOfOrder(AppendError),
     #[error("{0}")]

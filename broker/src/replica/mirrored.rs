@@ -111,6 +111,12 @@ impl Partition {
     pub fn restart_log_at(&self, under: LeaderEpoch, offset: Offset) -> Result<(), MirrorAppendError> {
         let mut inner = self.lock();
         self.check_may_delete(&inner, under)?;
+        let start = inner.log.read().log_start_offset();
+        let committed = inner.tier.as_ref().map_or(start, |tier| tier.log_start.max(start));
+        if committed < offset && inner.log.read().is_tiered() {
+            inner.want_log_start(offset);
+            return Err(MirrorAppendError::StartUncommitted);
+        }
         let restarted = inner.log.write().truncate_fully_and_start_at(offset);
         if let Err(error) = restarted {
             if error.is_exhausted() {
@@ -130,7 +136,9 @@ impl Partition {
         self.check_may_delete(&inner, under)?;
         let followed = inner.repair.followed_start(offset, inner.log.read().log_start_offset());
         let target = followed.min(inner.state.high_watermark());
-        if inner.log.write().increase_log_start_offset(target) {
+        if inner.log.read().is_tiered() {
+            inner.want_log_start(target);
+        } else if inner.log.write().increase_log_start_offset(target) {
             self.visible_change(&mut inner);
         }
         Ok(())

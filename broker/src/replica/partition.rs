@@ -420,6 +420,7 @@ impl Partition {
 
     pub(super) fn go_offline(&self, inner: &mut Inner) {
         inner.offline = true;
+        inner.tiered.end_task();
         self.apply(inner, ReplicaEvent::Removed);
         self.visible_change(inner);
     }

@@ -3,6 +3,7 @@
 
 mod attempt;
 pub mod donor;
+mod first_upload;
 pub mod start_points;
 mod stuck_followers;
 mod task;
@@ -347,7 +348,9 @@ impl Partition {
             mending: Mending::Committed,
             // A refill would give a tiered log another start or another history than its objects.
             older: older.filter(|older| !older.is_empty() && !has_expired && !log.is_tiered()),
-            is_stale: !log.has_ranges() && inner.missed_cleaning(&log).is_some_and(|missed| missed.is_stale),
+            is_stale: !log.has_ranges()
+                && !inner.tiered.has_proposed_run()
+                && inner.missed_cleaning(&log).is_some_and(|missed| missed.is_stale),
         }
     }
 }

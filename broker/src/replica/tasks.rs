@@ -26,6 +26,7 @@ impl ReplicaManager {
         });
         self.move_replicas();
         self.repair_replicas();
+        self.evict_segments();
         self.every("log-retention", config.retention_check_interval, true, |manager| {
             let runs_retention =
                 |id| manager.partition(id).is_some_and(|partition| partition.runs_retention());
@@ -121,10 +122,13 @@ impl ReplicaManager {
         }
     }
 
-    /// Retention raised log starts behind the partitions' backs.
+    /// Retention raised log starts behind the partitions' backs. The leader of a tiered log has yet to commit its start.
     fn notice_log_starts(&self) {
         for partition in self.partitions() {
             let mut inner = partition.lock();
+            if inner.log.read().is_tiered() {
+                inner.tiered.ask_for_retention();
+            }
             let log_start_offset = inner.log.read().log_start_offset();
             partition.apply(&mut inner, ReplicaEvent::LogStartRaised { log_start_offset });
             // Followers and copies delete only what they are told, also where the partition is idle.

@@ -5,13 +5,17 @@ use std::time::Duration;
 
 use common::config::BrokerConfig;
 use common::process::task::TaskGroup;
+use tokio::sync::Semaphore;
 
 use super::objects::Objects;
 use super::ownership::{OwnerCheck, Ownership};
 use super::proposer::Proposer;
 use super::reader::Reader;
+use crate::metadata::store::SyncedImage;
 use crate::metadata::{ControllerChannel, MetadataCache};
 
+const DISK_TURNS: usize = 8;
+const LISTING_TURNS: usize = 16;
 const SHORTEST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 
@@ -24,6 +28,11 @@ pub struct Tiering {
     pub ownership: Ownership,
     /// `remote.log.object.bytes`, or less if the memory for uploads is smaller.
     pub object_bytes: u64,
+    pub synced: Arc<SyncedImage>,
+    /// For the reads and flushes of uploads.
+    pub disk_turns: Arc<Semaphore>,
+    /// For the leaders' listings, so that the readers' calls do not wait behind thousands of them.
+    pub listing_turns: Semaphore,
 }
 
 impl Tiering {
@@ -39,6 +48,9 @@ impl Tiering {
             proposer: Proposer::new(applied),
             ownership,
             object_bytes: object_bytes.min(memory_bytes),
+            synced: Arc::default(),
+            disk_turns: Arc::new(Semaphore::new(DISK_TURNS)),
+            listing_turns: Semaphore::new(LISTING_TURNS),
         }
     }
 

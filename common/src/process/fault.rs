@@ -9,12 +9,12 @@
 //!   `kill -9`: it flushes, closes and answers nothing.
 //!
 //! `clock.skew` holds milliseconds by which this process' wall clock goes wrong. While `disk.full` is there, all log
-//! directories of a broker are full.
+//! directories of a broker are full. `disk.fill` holds the percentage to which they seem filled.
 //!
 //! A point costs one look at the file system while the directory is not there.
 
 #[cfg(debug_assertions)]
-pub use placed::{clock_skew_ms, is_disk_full, point, point_blocking};
+pub use placed::{clock_skew_ms, disk_fill_percent, is_disk_full, point, point_blocking};
 
 /// In a release build: nothing.
 #[cfg(not(debug_assertions))]
@@ -28,6 +28,13 @@ pub fn point(_name: &str, _key: impl std::fmt::Display) -> std::future::Ready<()
 #[inline(always)]
 pub fn clock_skew_ms() -> i64 {
     0
+}
+
+/// In a release build: none.
+#[cfg(not(debug_assertions))]
+#[inline(always)]
+pub fn disk_fill_percent() -> Option<u8> {
+    None
 }
 
 /// In a release build: never.
@@ -94,6 +101,10 @@ mod placed {
         let Some(directory) = directory() else { return 0 };
         let skew = fs::read_to_string(directory.join("clock.skew")).ok();
         skew.and_then(|skew| skew.trim().parse().ok()).unwrap_or(0)
+    }
+
+    pub fn disk_fill_percent() -> Option<u8> {
+        fs::read_to_string(directory()?.join("disk.fill")).ok()?.trim().parse().ok()
     }
 
     pub fn is_disk_full() -> bool {

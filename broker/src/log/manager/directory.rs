@@ -22,6 +22,7 @@ const NEW_LOG_TIME: Duration = Duration::from_secs(3_600);
 
 /// With less room, a disk counts as full: it cannot take one batch of the default size.
 const LEAST_ROOM_BYTES: usize = 1 << 20;
+const FILL_BELIEVED: Duration = Duration::from_millis(900);
 const ROOM_PROBE: &str = "room.probe";
 
 /// Called once for each directory that failed, from whichever thread saw it.
@@ -34,6 +35,7 @@ pub struct LogDirectory {
     online: AtomicBool,
     /// A write has found no space, and nobody has tried since whether there is some.
     has_run_out: AtomicBool,
+    fill: Mutex<Option<(Instant, Option<u8>)>>,
     pub(in crate::log) logs: AtomicUsize,
     /// When the new logs were placed here, the oldest first.
     placed: Mutex<VecDeque<Instant>>,
@@ -71,6 +73,7 @@ impl LogDirectory {
             id,
             online: AtomicBool::new(true),
             has_run_out: AtomicBool::new(false),
+            fill: Mutex::default(),
             logs: AtomicUsize::new(0),
             placed: Mutex::default(),
             cuts: Mutex::new(cuts),
@@ -122,6 +125,17 @@ impl LogDirectory {
         } else if error.is_out_of_space() {
             self.has_run_out.store(true, Ordering::Release);
         }
+    }
+
+    /// How full its disk is. Asks the file system about once a second. `None`: unknown.
+    pub fn fill_percent(&self) -> Option<u8> {
+        let known = *self.fill.lock();
+        if let Some((_, percent)) = known.filter(|(at, _)| at.elapsed() < FILL_BELIEVED) {
+            return percent;
+        }
+        let percent = disk::fill_percent(&self.path);
+        *self.fill.lock() = Some((Instant::now(), percent));
+        percent
     }
 
     /// Blocks on the disk. The free space does not show a quota, so after a refused write a small file is tried.

@@ -370,7 +370,7 @@ impl FetchSlot {
     fn stop_for(&self, error: MirrorAppendError, from: Offset) -> FetchStop {
         let failed = |kind, why: String| FetchStop::Failed(FailureReason::new(kind, why));
         match error {
-            MirrorAppendError::NotLeader => FetchStop::NotLeader,
+            MirrorAppendError::NotLeader | MirrorAppendError::StartUncommitted => FetchStop::NotLeader,
             MirrorAppendError::EpochAboveOwn { batch, .. } => FetchStop::EpochAboveOwn { batch },
             // Something else moved the log's end meanwhile: the source is not to blame.
             MirrorAppendError::OutOfOrder(_) if self.start_offset() != from => FetchStop::NotLeader,

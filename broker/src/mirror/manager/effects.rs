@@ -154,19 +154,7 @@ impl ManagerTask {
                 });
             }
             MirrorEffect::RestartLogAt { token, leader_epoch, offset } => {
-                let restarted = match self.deps.partition(id) {
-                    Some(partition) => partition.restart_log_at(leader_epoch, offset),
-                    None => Err(MirrorAppendError::NotLeader),
-                };
-                let result = restarted.map_err(|error| match error {
-                    // Most often the epoch was raised and the image with it is still under way.
-                    MirrorAppendError::NotLeader => FetchStop::NotLeader,
-                    error => FetchStop::Failed(FailureReason::new(
-                        FailureKind::LocalStorage,
-                        format!("restart at {offset}: {error}"),
-                    )),
-                });
-                self.send(id, MirrorEvent::LogRestarted { token, result });
+                self.restart_log(id, token, leader_epoch, offset);
             }
             MirrorEffect::StartFetcher { token, source, leader_epoch, source_compacts, source_starts } => {
                 self.start_fetcher(id, token, &source, leader_epoch, source_compacts, source_starts);
@@ -300,6 +288,35 @@ impl ManagerTask {
                 self.send(id, event);
             }
             None => self.watch(id, token, reached),
+        }
+    }
+
+    /// A tiered log waits for the commit of its new start.
+    fn restart_log(&mut self, id: TopicIdPartition, token: Token, leader_epoch: LeaderEpoch, offset: Offset) {
+        let event = move |restarted: Result<(), MirrorAppendError>| {
+            let result = match restarted {
+                Ok(()) => Ok(()),
+                Err(MirrorAppendError::StartUncommitted) => return None,
+                // Most often the epoch was raised and the image with it is still under way.
+                Err(MirrorAppendError::NotLeader) => Err(FetchStop::NotLeader),
+                Err(error) => Err(FetchStop::Failed(FailureReason::new(
+                    FailureKind::LocalStorage,
+                    format!("restart at {offset}: {error}"),
+                ))),
+            };
+            Some(MirrorEvent::LogRestarted { token, result })
+        };
+        let partition = self.deps.partition(id).ok_or(MirrorAppendError::NotLeader);
+        match event(partition.and_then(|partition| partition.restart_log_at(leader_epoch, offset))) {
+            Some(event) => {
+                self.replace_watcher(id, None);
+                self.send(id, event);
+            }
+            None => self.watch(id, token, move |partition, _| {
+                // The watch may outlive its question, and must not empty a log that has gone on.
+                let has_gone_on = partition.status().log_end_offset >= offset;
+                event(if has_gone_on { Ok(()) } else { partition.restart_log_at(leader_epoch, offset) })
+            }),
         }
     }
 

@@ -71,6 +71,11 @@ impl Partition {
         if !settings.uploads && !tier.is_some_and(|tier| tier.has_ranges()) {
             return None;
         }
+        let since_ms = inner.tiered.arrivals.since_ms(tier.map_or(Offset::ZERO, |tier| tier.remote_end));
+        let lag_ms = since_ms.map_or(0, |since_ms| self.context.steady_ms() - since_ms);
+        let leader = inner.tiered.leading.as_ref().and_then(|leading| {
+            Some(UploadFacts { remote_bytes: leading.remote_bytes, lag_ms, ..leading.facts.clone()? })
+        });
         let log = inner.log.read();
         Some(TierFacts {
             uploads: settings.uploads,
@@ -79,7 +84,7 @@ impl Partition {
             local_start: log.local_start_offset(),
             remote_end: tier.map_or(log.log_start_offset(), |tier| tier.remote_end),
             local_bytes: log.size_bytes(),
-            leader: inner.tiered.facts.clone().filter(|_| inner.state.is_leader()),
+            leader,
         })
     }
 }

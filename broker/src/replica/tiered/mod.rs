@@ -1,14 +1,30 @@
 //! A replica of a tiered log. The metadata tells it the tier, its leader uploads, and each replica evicts.
+//!
+//! - `lead`: the leader's task. It runs `uploader`, `starts` and `survey` side by side.
+//! - `sight`, `object` and `plan`: what the uploader sees, the steps that it takes, and its decisions.
+//! - `eviction`: the broker's task for all replicas.
+//! - `gap`: uploads that a recovery has forgotten.
 
+mod eviction;
 mod facts;
+mod gap;
+mod lead;
+mod object;
+mod plan;
+mod sight;
+mod starts;
 mod summary;
+mod survey;
+mod uploader;
 
 use std::sync::Arc;
 
-use common::ids::{LeaderEpoch, TopicIdPartition};
+use common::ids::{LeaderEpoch, Offset, TopicIdPartition};
 use common::metadata::tier::{PartitionTier, TierChange, TierProposal};
 use common::metadata::{MetadataDelta, MetadataImage};
 
+use self::lead::Leading;
+use self::plan::Arrivals;
 use super::manager::ReplicaManager;
 use super::partition::{Inner, Partition};
 use super::state::ReplicaEvent;
@@ -18,6 +34,7 @@ use crate::tier::marks::batch_mark;
 use crate::tier::proposer::ProposalError;
 
 pub use facts::{Stall, TierFacts, UploadFacts};
+pub use gap::Gap;
 pub use summary::{TierSummary, without_details};
 
 /// What a topic's configs say about its tier.
@@ -34,17 +51,40 @@ pub struct TierSettings {
 #[derive(Default)]
 pub(super) struct Tiered {
     pub(super) settings: TierSettings,
-    /// As the leader has last seen them.
-    facts: Option<UploadFacts>,
+    leading: Option<Leading>,
+    /// They outlast a leader epoch, because a mirror may raise that often.
+    arrivals: Arrivals,
+}
+
+impl Tiered {
+    /// The replica was removed, or is offline.
+    pub(super) fn end_task(&mut self) {
+        self.leading = None;
+    }
+
+    /// From then on the run's objects fix the leader's history.
+    pub(super) fn has_proposed_run(&self) -> bool {
+        self.leading.as_ref().is_some_and(|leading| leading.has_proposed_run)
+    }
+
+    pub(super) fn ask_for_retention(&mut self) {
+        if let Some(leading) = &mut self.leading {
+            leading.is_retention_due = true;
+            leading.wake();
+        }
+    }
+}
+
+/// The start up to which this replica has deleted, if the metadata does not have it. The replica keeps that start,
+/// because it may not know the transactions that began below it. If it leads, it commits that start.
+pub(super) fn own_start(log: &Log, tier: &PartitionTier) -> Option<Offset> {
+    let own = log.log_start_offset();
+    (own > tier.log_start.max(tier.older_end) && !log.has_guessed_start()).then_some(own)
 }
 
 /// Gives the log the metadata's tier. Returns whether its log start has moved.
-///
-/// A replica that has deleted up to a higher start keeps that start, because it may not know the transactions that
-/// began below it. If it leads, it commits that start.
 pub(super) fn tell_log(log: &mut Log, tier: &PartitionTier) -> Result<bool, LogError> {
-    let own = log.log_start_offset();
-    let log_start = if own > tier.log_start.max(tier.older_end) { own } else { tier.log_start };
+    let log_start = own_start(log, tier).unwrap_or(tier.log_start);
     log.set_tier(Some(Tier { log_start, remote_end: tier.remote_end, mark: tier.mark.map(batch_mark) }))
 }
 

@@ -12,7 +12,7 @@ pub struct Pauses {
 }
 
 impl Pauses {
-    pub(super) fn up_to(longest: Duration) -> Pauses {
+    pub fn up_to(longest: Duration) -> Pauses {
         Pauses { next: FIRST, longest }
     }
 

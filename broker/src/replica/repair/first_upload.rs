@@ -1,0 +1,28 @@
+//! The first upload fixes the log start and the history for all replicas. So it waits until they are the right ones.
+
+use common::ids::BrokerId;
+
+use crate::replica::partition::{Inner, Partition};
+
+impl Partition {
+    /// For a leader without ranges. `awaits_source`: a copy still waits for its source's log start.
+    pub(in crate::replica) fn awaits_refill(&self, inner: &Inner, awaits_source: bool) -> bool {
+        let lacks = self.lacks(inner, self.context.steady_ms());
+        let (log, repair) = (inner.log.read(), &inner.repair);
+        if lacks.is_stale || log.is_tiered() {
+            return lacks.is_stale;
+        }
+        let start = log.log_start_offset();
+        let lags = |member: &BrokerId| {
+            let theirs = inner.state.leader().and_then(|leader| leader.follower_log_start_offset(*member));
+            repair.lowered_from.is_some_and(|before| start < before && theirs >= Some(before))
+        };
+        // A follower offers its older records in a fetch.
+        let has_asked_all = inner.state.leads_with_its_isr()
+            && !(inner.mirroring && awaits_source && self.upstream_start(inner).is_none());
+        repair.is_running
+            || lacks.older.is_some()
+            || inner.state.isr().iter().any(lags)
+            || (start.0 > 0 && !has_asked_all)
+    }
+}

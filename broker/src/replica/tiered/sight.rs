@@ -1,0 +1,78 @@
+//! What the uploader sees of its partition at one moment.
+
+use std::sync::Arc;
+
+use common::ids::Offset;
+use common::metadata::tier::PartitionTier;
+
+use super::TierSettings;
+use super::facts::Stall;
+use super::lead::Lead;
+use super::object::Failure;
+use super::plan::Conditions;
+use crate::log::{Log, SharedLog, UploadSource};
+
+pub(super) struct Sight {
+    pub settings: TierSettings,
+    /// An empty one at the log start, if the metadata has none.
+    pub tier: Arc<PartitionTier>,
+    pub obstacle: Option<Stall>,
+    /// From the remote end to the last stable offset. `None`: unknown.
+    pub lag_bytes: Option<u64>,
+    log: Arc<SharedLog>,
+}
+
+impl Sight {
+    /// Of the batches that the next objects can take. `None`: unknown.
+    pub fn waiting_bytes(&self, from: Offset) -> Result<Option<u64>, Stall> {
+        match UploadSource::begin(&self.log, from).map_err(Failure::from) {
+            Ok(source) => Ok(bytes_between(&self.log.read(), from, source.offsets().end)),
+            Err(Failure::Changed) => Ok(Some(0)),
+            Err(Failure::Stalled(stall)) => Err(stall),
+        }
+    }
+}
+
+/// Reads two headers, as a Fetch does.
+fn bytes_between(log: &Log, from: Offset, end: Offset) -> Option<u64> {
+    if end <= from {
+        return Some(0);
+    }
+    if from < log.local_start_offset() {
+        return None;
+    }
+    Some(log.bytes_from(from).ok()?.saturating_sub(log.bytes_from(end).ok()?))
+}
+
+impl Lead {
+    /// `None`: the replica does not serve as the leader.
+    pub(super) fn sight(&self, now_ms: i64) -> Option<Sight> {
+        let image = self.partition.context.image.load_full();
+        let owner = self.tiering().ownership.check(&image);
+        let (mut sight, stable_end) = self.if_serving(|inner| {
+            let (log, settings) = (inner.log.read(), inner.tiered.settings);
+            let log_start = log.log_start_offset();
+            let tier = inner.tier.clone().unwrap_or_else(|| Arc::new(PartitionTier::empty(log_start)));
+            let conditions = Conditions {
+                uploads: settings.uploads,
+                owner,
+                has_ranges: tier.has_ranges(),
+                compacts: log.config().compact,
+                cleaned_below: image.tiers.cleaned_below.get(&self.partition.id).copied(),
+                compacted_end: log.compacted_end(),
+                log_start,
+                local_start: log.local_start_offset(),
+                remote_end: tier.remote_end,
+            };
+            let (obstacle, stable_end) =
+                (conditions.obstacle(), log.last_stable_offset(inner.state.high_watermark()));
+            (Sight { settings, tier, obstacle, lag_bytes: None, log: inner.log.clone() }, stable_end)
+        })?;
+        let from = sight.tier.remote_end;
+        let lag_bytes = bytes_between(&sight.log.read(), from, stable_end);
+        sight.lag_bytes = lag_bytes;
+        let end = if lag_bytes == Some(0) || !sight.settings.uploads { from } else { stable_end };
+        self.if_serving(|inner| inner.tiered.arrivals.note(from, end, sight.settings.deadline_ms, now_ms))?;
+        Some(sight)
+    }
+}

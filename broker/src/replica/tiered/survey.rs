@@ -1,0 +1,198 @@
+//! What a leader learns from the bucket about its ranges: their size, their age for retention, and their epochs.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::ids::Offset;
+use common::metadata::tier::PartitionTier;
+use tokio::time::sleep;
+use tracing::{debug, error};
+
+use super::facts::Stall;
+use super::gap::Gap;
+use super::lead::Lead;
+use super::object::on_disk;
+use super::plan::date_by_successors;
+use crate::log::{Retention, SharedLog, Stretch};
+use crate::tier::objects::{ObjectError, Objects};
+use crate::tier::store::StoreError;
+
+/// One pass of retention passes at most so many objects.
+const MOST_EXPIRED: usize = 10_000;
+/// Thousands of partitions may wait for the store, so they ask seldom.
+const LEAST_PAUSE: Duration = Duration::from_secs(1);
+
+#[derive(Default)]
+struct Surveyed {
+    /// With the size of its ranges.
+    tier: Option<(Arc<PartitionTier>, u64)>,
+    /// The remote end at which a gap cannot be closed.
+    open_gap: Option<Offset>,
+    /// The log start from which the log has got the epochs.
+    epochs_from: Option<Offset>,
+}
+
+impl Lead {
+    pub(super) async fn survey(&self) {
+        let (mut news, mut owner) = (self.news.subscribe(), self.tiering().ownership.watch());
+        let (mut surveyed, mut pauses) = (Surveyed::default(), Lead::pauses());
+        loop {
+            news.mark_unchanged();
+            owner.mark_unchanged();
+            match Box::pin(self.survey_once(&mut surveyed)).await {
+                Ok(()) => pauses.reset(),
+                Err(why) => {
+                    debug!(partition = %self.partition, %why, "cannot survey the ranges now");
+                    self.update(|leading| leading.remote_bytes = None);
+                    if !matches!(why, Stall::Owner(_)) {
+                        sleep(LEAST_PAUSE + pauses.after_failure()).await;
+                        continue;
+                    }
+                }
+            }
+            tokio::select! {
+                _ = news.changed() => {}
+                _ = owner.changed() => {}
+            }
+        }
+    }
+
+    async fn survey_once(&self, surveyed: &mut Surveyed) -> Result<(), Stall> {
+        let (tier, log, is_retention_due) = self
+            .when_serving(|inner| {
+                let empty = || Arc::new(PartitionTier::empty(inner.log.read().log_start_offset()));
+                let is_retention_due = inner.tiered.leading.as_ref().is_some_and(|it| it.is_retention_due);
+                (inner.tier.clone().unwrap_or_else(empty), inner.log.clone(), is_retention_due)
+            })
+            .await;
+        let has_gap = log.read().local_start_offset() > tier.remote_end;
+        if has_gap && surveyed.open_gap != Some(tier.remote_end) {
+            if self.partition.close_gap(self.epoch).await? == Gap::Closed {
+                return Ok(());
+            }
+            error!(partition = %self.partition, remote_end = %tier.remote_end,
+                "the metadata has forgotten uploads, and this replica cannot tell where their objects are");
+            surveyed.open_gap = Some(tier.remote_end);
+        }
+        let objects = if tier.has_ranges() { Some(self.partition.own_objects()?) } else { None };
+        let _turn = match objects {
+            Some(_) => Some(self.tiering().listing_turns.acquire().await),
+            None => None,
+        };
+        let remote_bytes = match (&surveyed.tier, objects) {
+            (Some((known, bytes)), _) if *known == tier => *bytes,
+            (_, Some(objects)) => size_of_ranges(objects, &tier).await.map_err(Stall::Store)?,
+            (_, None) => 0,
+        };
+        surveyed.tier = Some((tier.clone(), remote_bytes));
+        self.update(|leading| leading.remote_bytes = Some(remote_bytes));
+        if let Some(objects) = objects.filter(|_| surveyed.epochs_from != Some(tier.log_start)) {
+            self.take_older_epochs(objects, &tier, &log).await?;
+            surveyed.epochs_from = Some(tier.log_start);
+        }
+        if is_retention_due {
+            self.update(|leading| leading.is_retention_due = false);
+            self.apply_retention(objects, &tier, log, remote_bytes).await?;
+        }
+        Ok(())
+    }
+
+    async fn apply_retention(
+        &self,
+        objects: Option<&Objects>,
+        tier: &PartitionTier,
+        log: Arc<SharedLog>,
+        remote_bytes: u64,
+    ) -> Result<(), Stall> {
+        let retention = Retention::of(log.read().config());
+        let local_bytes = log.read().size_bytes();
+        if retention == Retention::default() || !self.partition.runs_retention() {
+            return Ok(());
+        }
+        let now_ms = self.partition.context.clock.now_ms();
+        // The disk shares bytes with the bucket, so this may go on for too long. The log then counts each byte once.
+        let may_go = |newest_ms: i64, newer_remote_bytes: u64| {
+            newest_ms < 0 || !retention.keeps(newest_ms, newer_remote_bytes + local_bytes, now_ms)
+        };
+        let stretches = match objects {
+            Some(objects) => {
+                oldest_objects(objects, tier, remote_bytes, may_go).await.map_err(Stall::Store)?
+            }
+            None => Vec::new(),
+        };
+        let find = move || log.read().retention_start(&stretches, log.high_watermark(), now_ms);
+        let start =
+            on_disk(self.tiering(), find).await?.map_err(|error| Stall::Unreadable(error.to_string()))?;
+        self.if_serving(|inner| {
+            // A mend may have added older records, which nobody has judged yet.
+            if inner.tier.as_ref().is_none_or(|now| now.log_start >= tier.log_start) {
+                inner.want_log_start(start);
+            }
+        });
+        Ok(())
+    }
+
+    /// A mend has lowered the log start, and only the objects know the epochs of the older records.
+    async fn take_older_epochs(
+        &self,
+        objects: &Objects,
+        tier: &PartitionTier,
+        log: &Arc<SharedLog>,
+    ) -> Result<(), Stall> {
+        let last_unknown = || {
+            let log = log.read();
+            let known_from =
+                log.newest_epochs(usize::MAX).first().map_or(tier.remote_end, |(_, start)| *start);
+            log.lacks_older_epochs().then(|| known_from.min(tier.remote_end).plus(-1))
+        };
+        let mut tried = None;
+        while let Some(offset) = last_unknown().filter(|offset| tried.replace(*offset) != Some(*offset)) {
+            let Some(range) = tier.range_at(offset) else { break };
+            let piece = objects.piece_at(&range.run, offset..range.end).await.map_err(Stall::Store)?;
+            let Some(object) = piece.and_then(|piece| piece.object) else { break };
+            let trailer = match objects.trailer(&range.run, object).await {
+                Ok(trailer) => trailer,
+                Err(ObjectError::NotNow(error)) => return Err(Stall::Store(error)),
+                Err(_) => break,
+            };
+            let log = log.clone();
+            let take = move || {
+                let taken = log.write().take_older_epochs(&trailer.leader_epochs);
+                log.reporting(taken)
+            };
+            on_disk(self.tiering(), take).await?.map_err(|error| Stall::Unreadable(error.to_string()))?;
+        }
+        Ok(())
+    }
+}
+
+async fn size_of_ranges(objects: &Objects, tier: &PartitionTier) -> Result<u64, StoreError> {
+    let mut bytes = 0_u64;
+    for range in &tier.ranges {
+        bytes = bytes.saturating_add(objects.size_bytes(&range.run, range.from..range.end).await?);
+    }
+    Ok(bytes)
+}
+
+/// From the log start to the first object that may not go. One further stretch stands for all newer objects.
+async fn oldest_objects(
+    objects: &Objects,
+    tier: &PartitionTier,
+    mut newer_bytes: u64,
+    may_go: impl Fn(i64, u64) -> bool,
+) -> Result<Vec<Stretch>, StoreError> {
+    let (mut stretches, mut at) = (Vec::new(), tier.log_start);
+    while let Some(range) = tier.range_at(at) {
+        let Some(piece) = objects.piece_at(&range.run, at..range.end).await? else { break };
+        let newest_ms = piece.object.map_or(-1, |object| object.name.newest_timestamp_ms);
+        (at, newer_bytes) = (piece.offsets.end, newer_bytes.saturating_sub(piece.size_bytes()));
+        stretches.push(Stretch { end: at, size_bytes: piece.size_bytes(), newest_ms });
+        if !may_go(newest_ms, newer_bytes) || stretches.len() == MOST_EXPIRED {
+            break;
+        }
+    }
+    date_by_successors(&mut stretches);
+    let rest = Stretch { end: tier.remote_end, size_bytes: newer_bytes, newest_ms: i64::MAX };
+    stretches.extend((at < tier.remote_end).then_some(rest));
+    Ok(stretches)
+}
