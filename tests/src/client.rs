@@ -2,7 +2,7 @@
 //! where its name says so, and hands out what a test wants to see.
 
 use std::collections::{BTreeMap, HashMap};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::Bytes;
@@ -11,6 +11,7 @@ use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicCo
 use protocol::messages::describe_producers_request::TopicRequest;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;
 use protocol::messages::metadata_request::MetadataRequestTopic;
 use protocol::messages::metadata_response::MetadataResponseTopic;
 use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -26,6 +27,10 @@ use crate::eventually::eventually;
 
 /// ListOffsets' timestamp of the end.
 pub const LATEST: i64 = -1;
+/// The same of the first offset on the leader's disk.
+pub const EARLIEST_LOCAL: i64 = -4;
+/// How long `fetch_all` waits for one answer from the object store.
+const COLD_READ: Duration = Duration::from_secs(30);
 /// The last versions that name topics instead of numbering them.
 const PRODUCE_BY_NAME: i16 = 12;
 const FETCH_BY_NAME: i16 = 12;
@@ -403,6 +408,47 @@ impl Client {
         }
     }
 
+    /// Below the local start, an empty answer only says that the object store has not answered yet.
+    async fn fetch_until_warm(&mut self, topic: &str, partition: i32, offset: i64, committed: bool) -> Result<Fetched> {
+        let deadline = Instant::now() + COLD_READ;
+        loop {
+            let fetched = self.fetch(topic, partition, offset, committed).await?;
+            let end = if committed { fetched.last_stable_offset } else { fetched.high_watermark };
+            if !fetched.records.is_empty() || offset >= end {
+                return Ok(fetched);
+            }
+            let local_start = self.list_offset(topic, partition, EARLIEST_LOCAL, 0).await;
+            if !local_start.is_ok_and(|start| offset < start.offset) {
+                return Ok(fetched);
+            }
+            ensure!(Instant::now() < deadline, "{topic}-{partition} does not read offset {offset} from its store");
+        }
+    }
+
+    /// The leader's answer to ListOffsets, also with an error. `timeout_ms` limits a search in the object store.
+    pub async fn list_offset(
+        &mut self,
+        topic: &str,
+        partition: i32,
+        timestamp: i64,
+        timeout_ms: i32,
+    ) -> Result<ListOffsetsPartitionResponse> {
+        let asked = ListOffsetsPartition::default().with_partition_index(partition).with_timestamp(timestamp);
+        let topics =
+            vec![ListOffsetsTopic::default().with_name(topic_name(topic)).with_partitions(vec![asked])];
+        let request = ListOffsetsRequest::default()
+            .with_replica_id((-1).into())
+            .with_timeout_ms(timeout_ms)
+            .with_topics(topics);
+        let leader = self.leader(topic, partition).await?;
+        match self.call_at(&leader, Request::ListOffsets(request), i16::MAX).await? {
+            Response::ListOffsets(response) => {
+                response.topics.into_iter().flat_map(|topic| topic.partitions).next().context("an empty answer")
+            }
+            other => bail!("ListOffsets answered with {other:?}"),
+        }
+    }
+
     /// The answers to all fetches from `offset` up to `end`: one fetch reads only one segment, and a log begins a new
     /// segment after a cut. Without `end`, the first answer tells the end, and an empty answer is no error.
     pub async fn fetch_all(
@@ -415,7 +461,7 @@ impl Client {
     ) -> Result<Vec<Fetched>> {
         let (mut answers, mut until) = (Vec::new(), end.unwrap_or(i64::MAX));
         while offset < until {
-            let fetched = self.fetch(topic, partition, offset, committed).await?;
+            let fetched = self.fetch_until_warm(topic, partition, offset, committed).await?;
             let code = fetched.error_code;
             ensure!(code == 0, "fetch of {topic}-{partition} at {offset}: {}", error_name(code));
             if end.is_none() {

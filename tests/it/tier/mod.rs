@@ -1,5 +1,6 @@
 //! Tiered logs, with the store of the test process.
 
+mod reading;
 mod uploading;
 
 use anyhow::{Context, Result, ensure};

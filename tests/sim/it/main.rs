@@ -2,4 +2,5 @@
 
 mod fuzzing;
 mod object_store;
+mod remote_reads;
 mod simulation;

@@ -19,20 +19,20 @@ use kagami_tests::minio::Minio;
 use kagami_tests::s3::{Call, Fault, Rule, S3};
 use protocol::record_batch::BatchBuilder;
 
-const PATIENT: (&str, &str) = ("remote.log.store.timeout.ms", "60000");
+pub const PATIENT: (&str, &str) = ("remote.log.store.timeout.ms", "60000");
 
-fn open(lines: Vec<(String, String)>, changes: &[(&str, &str)]) -> Result<Store> {
+pub fn open(lines: Vec<(String, String)>, changes: &[(&str, &str)]) -> Result<Store> {
     let mut file = Properties::parse("node.id=1\nlog.dirs=unused\ncontroller.quorum.voters=9@127.0.0.1:1")?;
     file.overlay(Properties::from_iter(lines));
     file.overlay(Properties::from_iter(changes.iter().copied()));
     Ok(Store::open(&BrokerConfig::from_properties(&file)?.0.remote_store.context("a store")?)?)
 }
 
-fn objects(store: Store) -> Objects {
+pub fn objects(store: Store) -> Objects {
     Objects::new(store, || Rates { copy: i64::MAX, fetch: i64::MAX })
 }
 
-fn run() -> Run {
+pub fn run() -> Run {
     Run { owner: Owner { cluster_id: "cluster".into(), id: OwnerId::ZERO }, number: RunId(7), term: Term(1) }
 }
 

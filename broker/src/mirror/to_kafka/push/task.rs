@@ -363,22 +363,11 @@ impl Task {
             max_bytes: kept.read_bytes.unwrap_or(usize::MAX).min(most_bytes).min(self.turn().await),
             min_one_batch: true,
         };
-        let unreadable = |why: String| Reason::new(ReasonCode::LocalStorage, why);
-        let found = patiently(|| partition.read(&request)).await.map_err(|failure| match failure {
-            ReadFailure::Storage(_) | ReadFailure::RemoteDamage(_) | ReadFailure::NotNow(_) => {
-                unreadable(failure.to_string())
-            }
-            _ => not_led(),
-        })?;
-        read.stable_end = found.last_stable_offset.0;
-        read.log_end = read.log_end.max(read.stable_end);
-        let Some(slice) = found.records else {
-            // A copy tells nothing while it doubts its transactions. Else the cleaner has left nothing.
-            if status.writable && read.stable_end > from {
-                (read.end, read.cleaned) = (read.stable_end, Some(read.stable_end - 1));
-            }
-            return Ok(read);
-        };
+        let found = patiently(|| partition.read(&request)).await.map(|found| {
+            let aborted = found.aborted.unwrap_or_default();
+            (found.last_stable_offset, found.records.map(|slice| (slice, aborted)))
+        });
+        let Some((slice, aborted)) = note_found(&mut read, found, status.writable)? else { return Ok(read) };
         if let Some(rate) = fetchers.rate_of(&self.topic, self.key.partition) {
             rate.lock().fetched(slice.length, self.shared.deps.clock.monotonic_ms());
         }
@@ -387,7 +376,7 @@ impl Task {
         let bytes = BytesMut::from(slice.read().map_err(|error| unreadable(error.to_string()))?);
         // A cut may have changed the file while this task waited for memory.
         self.status_as_leader(&partition)?;
-        let held = Held::of(bytes, from, &found.aborted.unwrap_or_default(), room_bytes, self.terms.padding)
+        let held = Held::of(bytes, from, &aborted, room_bytes, self.terms.padding)
             .map_err(unreadable)?;
         kept.read_bytes = match held.cut_after_bytes {
             Some(bytes) => Some(bytes.max(LEAST_WINDOW_BYTES)),
@@ -429,6 +418,30 @@ impl Task {
             let _ = timeout(self.until_tick(PACE_MS), self.draining.changed()).await;
         }
     }
+}
+
+/// `found` has the last stable offset, and the records from `read.end` on. Only a read that has succeeded shows a gap.
+pub(super) fn note_found<T>(
+    read: &mut LocalRead,
+    found: Result<(Offset, Option<T>), ReadFailure>,
+    is_writable: bool,
+) -> Result<Option<T>, Reason> {
+    let (stable_end, records) = found.map_err(|failure| match failure {
+        ReadFailure::Storage(_) | ReadFailure::RemoteDamage(_) | ReadFailure::NotNow(_) => {
+            unreadable(failure.to_string())
+        }
+        _ => not_led(),
+    })?;
+    (read.stable_end, read.log_end) = (stable_end.0, read.log_end.max(stable_end.0));
+    // A copy tells nothing while it doubts its transactions. Else the cleaner has left nothing.
+    if records.is_none() && is_writable && read.stable_end > read.end {
+        (read.end, read.cleaned) = (read.stable_end, Some(read.stable_end - 1));
+    }
+    Ok(records)
+}
+
+fn unreadable(why: String) -> Reason {
+    Reason::new(ReasonCode::LocalStorage, why)
 }
 
 async fn records_above(partition: Option<Arc<Partition>>, offset: i64) {

@@ -18,8 +18,9 @@ use super::requests::{Done, Job, Load, Row, Target, Want};
 use super::scan::Scan;
 use super::writers::Writers;
 use super::*;
-use crate::log::AbortedTransaction;
+use crate::log::{AbortedTransaction, NotNow};
 use crate::mirror::source::reader::{Reach, Read};
+use crate::replica::ReadFailure;
 
 const PRODUCER: i64 = 77;
 const TERMS: Terms = Terms { push_id: 5, producer_id: PRODUCER, leader_epoch: LeaderEpoch(2), padding: true };
@@ -202,6 +203,20 @@ fn a_window_whose_record_was_cleaned_needs_a_new_epoch_and_the_right_to_pad() {
     let answers = vec![Err(ErrorCode::ClusterAuthorizationFailed)];
     let action = push.step(Event::Sent { answers, high_watermark: -1 }, 0);
     assert!(matches!(action, Action::Store(write) if write.record.failure.is_some()));
+}
+
+#[test]
+fn records_that_cannot_be_read_now_are_not_padded() {
+    let after = |found: Result<(Offset, Option<()>), ReadFailure>| {
+        let mut local = LocalRead { end: 10, ..read(&[], 17) };
+        let noted = super::task::note_found(&mut local, found, true);
+        recovered(stored(0)).step(noted.map_or_else(Event::Trouble, |_| Event::Read(local)), 0)
+    };
+    let of_gap = after(Ok((Offset(17), None)));
+    assert!(matches!(&of_gap, Action::Send(steps) if matches!(steps[..], [Step::Pads { .. }])), "{of_gap:?}");
+    for failure in [ReadFailure::NotNow(NotNow::default()), ReadFailure::RemoteDamage(String::new())] {
+        assert!(matches!(after(Err(failure)), Action::Wait(_)));
+    }
 }
 
 #[test]
