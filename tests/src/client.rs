@@ -409,7 +409,13 @@ impl Client {
     }
 
     /// Below the local start, an empty answer only says that the object store has not answered yet.
-    async fn fetch_until_warm(&mut self, topic: &str, partition: i32, offset: i64, committed: bool) -> Result<Fetched> {
+    async fn fetch_until_warm(
+        &mut self,
+        topic: &str,
+        partition: i32,
+        offset: i64,
+        committed: bool,
+    ) -> Result<Fetched> {
         let deadline = Instant::now() + COLD_READ;
         loop {
             let fetched = self.fetch(topic, partition, offset, committed).await?;
@@ -421,7 +427,10 @@ impl Client {
             if !local_start.is_ok_and(|start| offset < start.offset) {
                 return Ok(fetched);
             }
-            ensure!(Instant::now() < deadline, "{topic}-{partition} does not read offset {offset} from its store");
+            ensure!(
+                Instant::now() < deadline,
+                "{topic}-{partition} does not read offset {offset} from its store"
+            );
         }
     }
 
@@ -442,9 +451,12 @@ impl Client {
             .with_topics(topics);
         let leader = self.leader(topic, partition).await?;
         match self.call_at(&leader, Request::ListOffsets(request), i16::MAX).await? {
-            Response::ListOffsets(response) => {
-                response.topics.into_iter().flat_map(|topic| topic.partitions).next().context("an empty answer")
-            }
+            Response::ListOffsets(response) => response
+                .topics
+                .into_iter()
+                .flat_map(|topic| topic.partitions)
+                .next()
+                .context("an empty answer"),
             other => bail!("ListOffsets answered with {other:?}"),
         }
     }

@@ -79,7 +79,9 @@ fn span(offsets: Range<i64>) -> Range<Offset> {
 /// Each batch has one record, and its offset as its time.
 fn plain(offsets: Range<i64>, value_bytes: usize) -> Vec<Bytes> {
     let value = vec![7; value_bytes];
-    offsets.map(|offset| BatchBuilder::new().base_offset(offset).record(offset, None, Some(&value)).build()).collect()
+    offsets
+        .map(|offset| BatchBuilder::new().base_offset(offset).record(offset, None, Some(&value)).build())
+        .collect()
 }
 
 async fn settled<T>(mut ask: impl FnMut() -> Result<T, RemoteError>) -> Result<T> {

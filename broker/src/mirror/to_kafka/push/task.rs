@@ -376,8 +376,7 @@ impl Task {
         let bytes = BytesMut::from(slice.read().map_err(|error| unreadable(error.to_string()))?);
         // A cut may have changed the file while this task waited for memory.
         self.status_as_leader(&partition)?;
-        let held = Held::of(bytes, from, &aborted, room_bytes, self.terms.padding)
-            .map_err(unreadable)?;
+        let held = Held::of(bytes, from, &aborted, room_bytes, self.terms.padding).map_err(unreadable)?;
         kept.read_bytes = match held.cut_after_bytes {
             Some(bytes) => Some(bytes.max(LEAST_WINDOW_BYTES)),
             None => kept.read_bytes.map(|bytes| bytes.saturating_mul(2)),
