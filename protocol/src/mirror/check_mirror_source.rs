@@ -103,5 +103,7 @@ structure! {
         1 => remote_bytes: i64,
         /// 0: not known.
         2 => largest_partition_bytes: i64,
+        /// The room that a partition needs on a disk here if the copy is tiered. 0: it would not upload.
+        3 => tiered_partition_bytes: i64,
     }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::config::TopicConfig;
 use common::config::mirror::synchronous::SyncSettings;
 use common::config::mirror::topics::replication_factor;
 use common::config::mirror::validate_mirror_configs;
@@ -12,6 +13,7 @@ use common::ids::TopicId;
 use common::metadata::image::ConfigMap;
 use common::metadata::record::ConfigResourceType;
 use common::metadata::synchronous::SyncMode;
+use common::metadata::tier::TIER_LEVEL;
 use common::mirror::access::{offers_scram, users};
 use common::mirror::reason::{Reason, ReasonCode};
 use common::mirror::stand_in::STAND_IN_LEVEL;
@@ -35,10 +37,11 @@ use super::{source_code, text};
 use crate::api::BrokerContext;
 use crate::coordinator::search;
 use crate::log::Disk;
+use crate::metadata::topic_config_sources;
 use crate::mirror::metadata_sync::acls::uncopied::{not_checked, source_has_acls};
 use crate::mirror::metadata_sync::{coverage, findings, topics};
 use crate::mirror::source::access::{self, ClusterOperations, Standby};
-use crate::mirror::source::{SourceClient, SourceMetadata, SourceSettings, start_survey, survey};
+use crate::mirror::source::{SourceClient, SourceMetadata, SourceSettings, policy, start_survey, survey};
 use crate::mirror::state::{FailureKind, SourceFailure};
 use crate::mirror::subsystem::Mirroring;
 use crate::mirror::synchronous::holder;
@@ -99,7 +102,7 @@ async fn check(
         (sync.mode != SyncMode::Off).then(|| mirrors.trial_client(mirror, &call.image, settings.clone()));
     let names_users = call.sees(Resource::Cluster);
     let wanted = if request.with_survey {
-        Some(Wanted::of(&request.patterns, filters, names_users).await?)
+        Some(Wanted { tiered_bytes: tiered_partition_bytes(call, broker), ..Wanted::of(&request.patterns, filters, names_users).await? })
     } else {
         None
     };
@@ -157,6 +160,16 @@ async fn check(
     Ok(response)
 }
 
+/// Local retention, the object that is being uploaded, and the next one. A limit by time needs no room, because it
+/// yields when the disk fills up. `None`: this broker uploads nothing.
+fn tiered_partition_bytes(call: &Call, broker: &BrokerContext) -> Option<i64> {
+    let (config, tiering) = (broker.config.current(), broker.replicas.tiering());
+    tiering.objects.as_ref().filter(|_| call.image.metadata_level() >= TIER_LEVEL)?;
+    let sources = topic_config_sources(&call.image, broker.mirroring.broker, &config.properties, "");
+    let retained = TopicConfig::resolve(&sources).local_retention_bytes.max(0);
+    Some(retained.saturating_add_unsigned(2 * tiering.object_bytes))
+}
+
 pub(super) async fn take_turn() -> Result<SemaphorePermit<'static>, Refusal> {
     let turn = timeout(PATIENCE, TURNS.acquire()).await.ok().and_then(Result::ok);
     turn.ok_or_else(|| (ErrorCode::RequestTimedOut, "this broker checks other sources; try again".to_owned()))
@@ -195,6 +208,8 @@ struct Wanted {
     filters: Option<ConfigMap>,
     /// The client may learn which users this cluster has.
     names_users: bool,
+    /// What a partition of a tiered copy needs on a disk.
+    tiered_bytes: Option<i64>,
 }
 
 impl Wanted {
@@ -212,6 +227,7 @@ impl Wanted {
             names,
             filters,
             names_users,
+            tiered_bytes: None,
         })
     }
 
@@ -264,7 +280,7 @@ async fn survey_topics(
     let (image, mirror) = (mirroring.cache.image(), client.mirror.clone());
     let of_acls =
         wanted.filters.as_ref().and_then(|filters| mirroring.manager.mirrors().acl_obstacle(filters));
-    let (given, known) = (wanted.filters.clone(), image.clone());
+    let (given, known, tiered_bytes) = (wanted.filters.clone(), image.clone(), wanted.tiered_bytes);
     let standby = given
         .clone()
         .filter(|_| wanted.names_users)
@@ -279,6 +295,14 @@ async fn survey_topics(
     let counting =
         start_survey::count_from_start(client, &known, given.as_ref(), &listing, &mut survey.topics);
     gaps.extend(timeout(PATIENCE / 4, Box::pin(counting)).await.ok().flatten());
+    if let Some(bytes) = tiered_bytes {
+        // A compacted topic makes no first upload.
+        let asking = Box::pin(policy::uncompacted(client, &names));
+        let uncompacted = timeout(PATIENCE / 4, asking).await.unwrap_or_default();
+        for topic in survey.topics.iter_mut().filter(|topic| uncompacted.contains(topic.name.as_str())) {
+            topic.tiered_partition_bytes = bytes;
+        }
+    }
     if of_acls.is_some() {
         match timeout(PATIENCE / 4, source_has_acls(client)).await {
             Ok(Ok(has_acls)) => gaps.extend(of_acls.filter(|_| has_acls)),

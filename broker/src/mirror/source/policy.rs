@@ -1,5 +1,6 @@
 //! How both sides of a topic clean their logs, brokers' defaults included.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use protocol::messages::describe_configs_response::DescribeConfigsResult;
@@ -37,6 +38,19 @@ pub async fn of_source(client: &SourceClient, topic: &Arc<str>) -> CleaningPolic
     };
     let mut results = answer.results.iter();
     results.find(|result| result.resource_name.as_str() == &**topic).and_then(of_answer).unwrap_or_default()
+}
+
+/// Those of `topics` of which the source tells that it does not compact them.
+pub async fn uncompacted(client: &SourceClient, topics: &[Arc<str>]) -> HashSet<String> {
+    let mut request = configs::request(topics);
+    for resource in &mut request.resources {
+        resource.configuration_keys = Some(vec!["cleanup.policy".into()]);
+    }
+    let Ok((Response::DescribeConfigs(answer), _)) = client.call(Request::DescribeConfigs(request)).await else {
+        return HashSet::new();
+    };
+    let found = answer.results.iter().filter(|result| of_answer(result).is_some_and(|told| !told.compacts));
+    found.map(|result| result.resource_name.to_string()).collect()
 }
 
 /// `None`: the source has refused to tell.

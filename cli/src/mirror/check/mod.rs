@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use common::config::mirror::topics::{EXCLUDE, INCLUDE};
+use common::config::tiering::REMOTE_STORAGE_ENABLE;
 use common::mirror::source_check::{self as judge, Facts, Grade, Row};
 use common::security::is_secret_key;
 use common::security::sealing::SealError;
@@ -161,7 +162,8 @@ pub async fn check_source(
         let excluded = configs.get(EXCLUDE).or(stored.as_ref()).map_or("", String::as_str);
         judge::leave_out(survey, excluded, &|| true).map_err(unusable)?;
     }
-    let replicas = replication_factor(session, survey.as_ref()).await;
+    let (replicas, tiers_new_topics) = new_topic(session, survey.as_ref()).await.unzip();
+    let tiers_new_topics = tiers_new_topics.unwrap_or(false);
     let others = brokers.into_iter().filter(|broker| broker.node_id.0 != first.broker_id);
     let others =
         others.map(|broker| (broker.node_id.0, format!("{}:{}", broker.host, broker.port))).collect();
@@ -170,7 +172,7 @@ pub async fn check_source(
     let has_same_login = (!first.nodes.is_empty()).then_some(first.has_same_login);
     answers.insert(first.broker_id, Ok(first));
     let is_own_source = answers.values().flatten().any(|answer| answer.is_own_cluster);
-    let facts = Facts { answers, survey, replicas, has_patterns: !patterns.is_empty() };
+    let facts = Facts { answers, survey, replicas, tiers_new_topics, has_patterns: !patterns.is_empty() };
     // A broker that hangs must not use up the time of the change that follows.
     session.renew();
     let (rows, remedies) = (facts.rows(), facts.remedies());
@@ -238,12 +240,15 @@ fn unusable(error: PatternError) -> Failure {
     Failure::usage(format!("--topic: {error}"))
 }
 
-/// The replicas of a new topic. Only the active controller knows its default.
-async fn replication_factor(session: &mut Session, survey: Option<&SourceSurvey>) -> Option<i16> {
+/// The replicas of a new topic, and whether it is tiered. Only the active controller knows its defaults.
+async fn new_topic(session: &mut Session, survey: Option<&SourceSurvey>) -> Option<(i16, bool)> {
     let name = survey?.topics.iter().find(|topic| judge::is_new(topic))?.name.clone();
     let topic = CreatableTopic::default().with_name(name).with_num_partitions(1).with_replication_factor(-1);
     let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_validate_only(true);
     let result = session.call(request).await.ok()?.topics.pop()?;
+    let mut configs = result.configs.iter().flatten();
+    let is_tiered = configs
+        .any(|config| config.name.as_str() == REMOTE_STORAGE_ENABLE && config.value.as_deref() == Some("true"));
     (result.error_code == ErrorCode::None.code() && result.replication_factor > 0)
-        .then_some(result.replication_factor.max(survey?.replication_factor))
+        .then_some((result.replication_factor.max(survey?.replication_factor), is_tiered))
 }

@@ -26,11 +26,17 @@ fn healthy() -> Facts {
         ..Default::default()
     };
     let answers = BTreeMap::from([(1, Ok(answer.clone())), (2, Ok(answer))]);
-    Facts { answers, survey: Some(survey), replicas: Some(2), has_patterns: true }
+    Facts { answers, survey: Some(survey), replicas: Some(2), tiers_new_topics: false, has_patterns: true }
 }
 
 fn survey(facts: &mut Facts) -> &mut SourceSurvey {
     facts.survey.as_mut().unwrap()
+}
+
+fn large_topic(facts: &mut Facts, tiers_new_topics: bool, tiered_partition_bytes: i64) {
+    facts.tiers_new_topics = tiers_new_topics;
+    let topic = &mut survey(facts).topics[0];
+    (topic.size_bytes, topic.tiered_partition_bytes) = (10_000, tiered_partition_bytes);
 }
 
 fn second(facts: &mut Facts) -> &mut CheckMirrorSourceResponse {
@@ -65,6 +71,10 @@ fn each_fault_shows_in_its_own_row_and_unknown_is_never_ok() {
             "disk warn",
             "in remote storage",
         ),
+        (|f| large_topic(f, true, 100), "", ""),
+        (|f| large_topic(f, true, 200), "disk warn", "tiering leaves"),
+        (|f| large_topic(f, true, 0), "disk FAILED", "too little"),
+        (|f| large_topic(f, false, 100), "disk FAILED", "too little"),
         (|f| survey(f).topics[0].size_bytes = -1, "disk unknown", "size"),
         (|f| f.replicas = None, "disk unknown", "replicas"),
         (|f| survey(f).topics[0].ahead_ms = 60_000, "clock warn", "1 min ahead"),

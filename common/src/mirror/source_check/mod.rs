@@ -107,6 +107,8 @@ pub struct Facts {
     pub answers: BTreeMap<i32, Result<CheckMirrorSourceResponse, String>>,
     pub survey: Option<SourceSurvey>,
     pub replicas: Option<i16>,
+    /// The controller's `log.remote.storage.enable`.
+    pub tiers_new_topics: bool,
     pub has_patterns: bool,
 }
 
@@ -220,9 +222,15 @@ impl Facts {
         let Some(replicas) = self.replicas else {
             return (Grade::Unknown, format!("{size}; the controller does not tell the number of replicas"));
         };
+        let tiered = |topic: &SurveyedTopic| space::local_part(topic).filter(|_| self.tiers_new_topics);
+        let local = Vec::from_iter(absent.iter().map(|&topic| tiered(topic).unwrap_or_else(|| topic.clone())));
+        let local_bytes: f64 = local.iter().map(|topic| topic.size_bytes as f64).sum();
+        if local_bytes < bytes {
+            size += &format!(" (tiering leaves {} of that on the disks)", words::bytes(local_bytes as u64));
+        }
         let brokers: Option<Vec<_>> =
             self.answers.iter().map(|(id, answer)| Some((*id, answer.as_ref().ok()?))).collect();
-        match brokers.and_then(|brokers| space::judge(&absent, replicas, &brokers)) {
+        match brokers.and_then(|brokers| space::judge(&Vec::from_iter(&local), replicas, &brokers)) {
             Some((grade, detail)) => (grade, format!("{size} and {}; {detail}", count(replicas, "replica"))),
             None => (Grade::Unknown, format!("{size}; a broker here does not tell its free space")),
         }

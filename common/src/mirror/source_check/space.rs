@@ -42,6 +42,16 @@ impl Partitions {
     }
 }
 
+/// What the disks keep of a tiered copy. `None`: the copy would not upload.
+pub(super) fn local_part(topic: &SurveyedTopic) -> Option<SurveyedTopic> {
+    let most = Some(topic.tiered_partition_bytes).filter(|most| *most > 0)?;
+    Some(SurveyedTopic {
+        size_bytes: topic.size_bytes.min(most.saturating_mul(topic.partitions.max(1).into())),
+        largest_partition_bytes: topic.largest_partition_bytes.min(most),
+        ..topic.clone()
+    })
+}
+
 /// `None`: the broker does not tell the size of each disk.
 fn disks_of(told: &CheckMirrorSourceResponse) -> Option<Vec<BrokerDisk>> {
     // An older broker tells only the sum.

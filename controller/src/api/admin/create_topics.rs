@@ -127,8 +127,9 @@ fn effective_configs(
     image: &MetadataImage,
     topic: &NewTopic,
 ) -> Vec<CreatableTopicConfigs> {
-    let own: ConfigMap =
+    let mut own: ConfigMap =
         topic.configs.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect();
+    crate::control::tier::configs::complete(image, &context.settings, &topic.name, &mut own);
     let sources = TopicConfigSources {
         topic: Some(&own),
         broker: None,
