@@ -46,6 +46,8 @@ pub trait LocalPartition: Send + Sync {
     fn fetched_under_epoch(&self, epoch: LeaderEpoch) -> bool;
     /// The storage error, while the replica waits for room to apply a cut.
     fn no_room(&self) -> Option<String>;
+    /// Whether its disk is nearly full, and will get room by uploads and evictions alone.
+    fn awaits_eviction(&self) -> bool;
     fn log_range(&self) -> LogRange;
     /// Headers of at most `most` batches, from the one that holds `from` on, or from the next one.
     fn marks(&self, from: Offset, most: usize) -> Result<Vec<BatchMark>, LocalReadError>;

@@ -81,6 +81,8 @@ struct Known {
     reachable_ms: i64,
     /// Since when the source has offered records that have not come. `None`: the copy has all that is offered.
     waiting_since_ms: Option<i64>,
+    /// The fetcher does not ask for the partition until its disk has room.
+    awaits_eviction: bool,
     /// The next change rings it.
     alarm: Option<(TopicIdPartition, Alarms)>,
 }
@@ -123,6 +125,7 @@ pub struct LagReading {
     pub quiet_since_ms: i64,
     /// The source answers and offers more, but nothing arrives. It does not offer records of an open transaction.
     pub is_stalled: bool,
+    pub awaits_eviction: bool,
     pub complete_ms: Option<i64>,
 }
 
@@ -202,6 +205,7 @@ impl Known {
 
     fn silence(&self, now_ms: i64) -> Option<Silence> {
         let overdue_ms = match (&self.follows, &self.fetcher) {
+            _ if self.awaits_eviction => NOTHING_ASKED,
             (Some(contact), _) => contact.overdue_ms.load(Ordering::Acquire),
             // It waits for its turn, or for memory.
             (None, Some(contact)) if !contact.is_asked() => NOTHING_ASKED,
@@ -240,6 +244,7 @@ impl Lag {
             overdue_ms: now_ms + PATIENCE_MS,
             reachable_ms: i64::MIN,
             waiting_since_ms: None,
+            awaits_eviction: false,
             alarm: None,
         };
         Lag { known: Mutex::new(known), fetched_bytes: AtomicU64::new(0) }
@@ -257,7 +262,7 @@ impl Lag {
         let mut known = self.change();
         if step >= known.step {
             known.settle();
-            (known.step, known.fetcher) = (step, Some(contact.clone()));
+            (known.step, known.fetcher, known.awaits_eviction) = (step, Some(contact.clone()), false);
         }
     }
 
@@ -266,6 +271,17 @@ impl Lag {
         if let Some(mut known) = self.current(step) {
             known.settle();
             known.fetcher = None;
+            known.awaits_eviction = false;
+        }
+    }
+
+    /// A pause for the disk begins or ends. Meanwhile the answers of the connection say nothing of the partition, and
+    /// the source is not to blame for its silence.
+    pub fn set_awaits_eviction(&self, step: u32, awaits: bool, now_ms: i64) {
+        if let Some(mut known) = self.current(step) {
+            known.settle();
+            (known.awaits_eviction, known.overdue_ms) = (awaits, now_ms + PATIENCE_MS);
+            known.waiting_since_ms = known.waiting_since_ms.map(|_| now_ms);
         }
     }
 
@@ -275,7 +291,7 @@ impl Lag {
             known.settle();
             known.told_ms = now_ms;
             (known.source, known.stable) = (Some(high_watermark), Some(last_stable));
-            known.follows = known.fetcher.clone();
+            known.follows = known.fetcher.clone().filter(|_| !known.awaits_eviction);
             let sent_ms = known.fetcher.as_ref().map(|contact| contact.sent_ms.load(Ordering::Acquire));
             known.vouched_ms = sent_ms.unwrap_or(known.vouched_ms);
             known.is_unrecorded = true;
@@ -376,7 +392,8 @@ impl Lag {
         let (silence, is_fresh) = (known.silence(now_ms), known.is_fresh(now_ms));
         let has_waited = known.waiting_since_ms.is_some_and(|since_ms| now_ms - since_ms > STALLED_MS);
         LagReading {
-            is_stalled: has_waited && silence.is_none() && is_fresh,
+            is_stalled: has_waited && silence.is_none() && is_fresh && !known.awaits_eviction,
+            awaits_eviction: known.awaits_eviction,
             source: known.source.or(known.first_seen),
             stable: known.stable,
             destination: known.destination,

@@ -126,6 +126,10 @@ impl LocalPartition for Partition {
         Partition::no_room(self)
     }
 
+    fn awaits_eviction(&self) -> bool {
+        Partition::awaits_eviction(self)
+    }
+
     fn log_range(&self) -> LogRange {
         Partition::log_range(self)
     }

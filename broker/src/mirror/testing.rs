@@ -451,6 +451,10 @@ impl LocalPartition for FakePartition {
         None
     }
 
+    fn awaits_eviction(&self) -> bool {
+        false
+    }
+
     fn set_source(&self, _: MirrorSource) {}
 
     fn note_source_start(&self, _: Offset) -> bool {

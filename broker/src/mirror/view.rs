@@ -38,6 +38,7 @@ pub struct Seen {
     pub lag: Option<i64>,
     pub silence: Option<Silence>,
     pub is_stalled: bool,
+    pub awaits_eviction: bool,
     pub reason: String,
     /// The age of the source's last answer; `None`: it never answered.
     pub answered_ms_ago: Option<i64>,
@@ -77,10 +78,12 @@ impl ViewEntry {
             let (words, seconds) = (ReasonCode::Stalled.text(), STALLED_MS / 1_000);
             format!("{words}: the source has more records, and none has arrived for {seconds} s")
         };
+        let awaits_eviction = copies && reading.awaits_eviction;
         let reasons = [
             is_stalled.then(stall),
+            awaits_eviction.then(|| ReasonCode::AwaitsEviction.text().to_owned()),
             self.paused.then(|| ReasonCode::Paused.text().to_owned()),
-            copies.then(|| hindrance(&reading, now)).flatten(),
+            (copies && !awaits_eviction).then(|| hindrance(&reading, now)).flatten(),
             Some(self.report.reason.clone()).filter(|reason| !reason.is_empty()),
         ];
         Seen {
@@ -89,6 +92,7 @@ impl ViewEntry {
             lag: reading.lag().filter(|_| copies),
             silence: reading.silence.filter(|_| copies),
             is_stalled,
+            awaits_eviction,
             reason: reasons.into_iter().flatten().collect::<Vec<_>>().join(SEPARATOR),
             answered_ms_ago: reading.answered_ms.map(ago),
             complete_ms_ago: reading.complete_ms.map(ago),

@@ -15,7 +15,7 @@ use super::expiry::Expiry;
 use super::reason::{BOOTSTRAP, Reason, ReasonCode, codes_of};
 use crate::config::mirror::topics::{has_active_patterns, stopped_patterns};
 use crate::config::mirror::{GROUPS_WAIT_EXCLUDE, MirrorGroups, acls};
-use crate::ids::BrokerId;
+use crate::ids::{BrokerId, TopicIdPartition};
 use crate::metadata::MetadataImage;
 use crate::metadata::image::TopicImage;
 use crate::metadata::record::ConfigResourceType;
@@ -82,6 +82,7 @@ pub fn of_partition(partition: &PartitionDetail, is_paused: bool) -> Option<Reas
         () if !is(MirrorState::Mirroring) || partition.leader_id.0 < 0 => NotKnown,
         () if is_paused => Paused,
         () if partition.source_silent => SourceSilent,
+        () if codes_of(partition).contains(&AwaitsEviction) => AwaitsEviction,
         () if partition.lag < 0 => told_or(NotKnown),
         () if codes_of(partition).contains(&Stalled) => Stalled,
         () if partition.complete_ms_ago < 0 => CatchingUp,
@@ -127,6 +128,7 @@ fn of_mirror(facts: &Facts<'_>) -> Vec<Reason> {
     }
     if facts.coordinator.is_none_or(|coordinator| coordinator == facts.broker) {
         reasons.extend(image.topics.by_id.values().filter_map(|topic| never_cleaned(image, name, topic)));
+        reasons.extend(image.topics.by_id.values().filter_map(|topic| not_compacted(image, name, topic)));
         if let Some(expiry) = Expiry::of(image, name) {
             reasons.extend(expiry.orphans().filter_map(|topic| expiry.warning(topic)));
         }
@@ -146,6 +148,15 @@ fn never_cleaned(image: &MetadataImage, mirror: &str, topic: &TopicImage) -> Opt
             topic.name
         ))
     })
+}
+
+/// A copy takes the policy of its source, but a log with ranges is never cleaned.
+fn not_compacted(image: &MetadataImage, mirror: &str, topic: &TopicImage) -> Option<Reason> {
+    topic.mirror.as_ref().filter(|of| *of.mirror == *mirror)?;
+    let policy = image.config(ConfigResourceType::Topic, &topic.name)?.get("cleanup.policy")?;
+    let mut ids = (0..).take(topic.partitions.len()).map(|index| TopicIdPartition::new(topic.id, index));
+    let keeps_all = policy.contains("compact") && ids.any(|id| image.tier(id).is_some_and(|it| it.has_ranges()));
+    keeps_all.then(|| Reason::new(ReasonCode::NotCompacted, "").of_topic(topic.name.clone()))
 }
 
 /// The sentences name no group and no topic, because the client may lack the right to see them.

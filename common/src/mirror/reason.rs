@@ -86,6 +86,7 @@ reason_codes! {
     CatchingUp "catching_up" Lags "the copy has not caught up yet",
     Behind "behind" Lags "the copy is more than a minute behind",
     Stalled "stalled" Fails "the copy makes no progress",
+    AwaitsEviction "awaits_eviction" Fails "the copy waits for room on a disk",
 
     // Of operations.
     Refused "refused" Fails "the cluster refuses",
@@ -165,6 +166,7 @@ reason_codes! {
     OlderRecordsKept "older_records_kept" Warns "this cluster keeps older records that the source no longer has",
     DeletedRecordsKept "deleted_records_kept" Warns "this cluster still has records that a client has deleted at the source",
     StaleCompaction "stale_compaction" Fails "the copy may hold keys that the source has deleted",
+    NotCompacted "not_compacted" Warns "a tiered topic keeps all records, although its policy is compact",
     NeedsConsent "needs_consent" Fails "the next step would delete records, and waits for your consent",
     SourceNotReady "source_not_ready" Fails "the source is itself a copy, and that copy is not ready",
     WrongDirection "wrong_direction" Fails "this cluster took over last",

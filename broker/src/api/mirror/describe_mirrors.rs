@@ -325,6 +325,7 @@ fn led(
         detail.state = text(entry.report.state.name());
         detail.reason = (!seen.reason.is_empty()).then(|| text(seen.reason));
         let code = entry.report.reason_code.or(seen.is_stalled.then_some(ReasonCode::Stalled));
+        let code = code.or(seen.awaits_eviction.then_some(ReasonCode::AwaitsEviction));
         detail.reason_codes = code.map(|code| {
             let codes = entry.paused.then_some(ReasonCode::Paused).into_iter().chain([code]);
             codes.map(|code| code.name().into()).collect()

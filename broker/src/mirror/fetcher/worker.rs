@@ -6,6 +6,7 @@
 //! state machine, which asks the source and starts it again where it belongs.
 
 mod asking;
+mod full_disk;
 mod receiving;
 mod streaming;
 mod taking;
@@ -114,6 +115,8 @@ struct Fetching {
     misses: u32,
     /// Not asked for before then.
     resume_at: Option<Instant>,
+    /// Not asked for until its disk has room. `resume_at` is then the time of the next look.
+    awaits_eviction: bool,
     /// In a row.
     refusals: u32,
     /// An answer had a batch of a newer epoch than the fetch, and was dropped.
@@ -230,6 +233,7 @@ impl Worker {
             last_stable: Offset::ZERO,
             misses: 0,
             resume_at: None,
+            awaits_eviction: false,
             refusals: 0,
             was_doubted: false,
         };
@@ -321,6 +325,7 @@ impl Worker {
             if partitions.is_empty() {
                 return Ok(());
             }
+            self.mind_disks(partitions);
             let now = Instant::now();
             let all_rest = partitions.values().all(|fetching| fetching.resume_at.is_some_and(|at| at > now));
             if all_rest && line.stream.as_ref().is_none_or(Stream::is_drained) {

@@ -11,6 +11,7 @@ mod gap;
 mod lead;
 mod object;
 mod plan;
+mod pressure;
 mod sight;
 mod starts;
 mod summary;

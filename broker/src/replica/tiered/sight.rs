@@ -34,7 +34,7 @@ impl Sight {
 }
 
 /// Reads two headers, as a Fetch does.
-fn bytes_between(log: &Log, from: Offset, end: Offset) -> Option<u64> {
+pub(super) fn bytes_between(log: &Log, from: Offset, end: Offset) -> Option<u64> {
     if end <= from {
         return Some(0);
     }

@@ -34,7 +34,7 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
         SourceDiffers => [
             "the source log differs from the copy",
             "After a failover, consumers would read other records than at the source.",
-            "wait while this cluster copies the log again. If the partition is FAILED, follow the runbook.",
+            "do what the details say, or wait for the new copy. If the partition is FAILED, follow the runbook.",
         ],
         SourceReplaced => [
             "the source has deleted a topic, and has created a new one with the same name",
@@ -183,6 +183,11 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
             "The copy falls behind, and a failover would lose the newer records.",
             "check the source's brokers, and its remote storage if it uses tiered storage.",
         ],
+        AwaitsEviction => [
+            "the mirror has paused tiered partitions, because their leader's disk is at least 85 % full",
+            "The copy falls behind until the broker has uploaded their records and removed them from its disk.",
+            "if this lasts for more than a few minutes, check the object store, and what else fills the disk.",
+        ],
 
         KafkaRightMissing => [code.text(), "", "grant the permission at Kafka."],
         GroupHasMembers => [
@@ -249,7 +254,7 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
         LogDamaged => [
             code.text(),
             "Consumers cannot read these records from this replica.",
-            "check the broker's disk. The replica copies the records again if another replica or the source has them.",
+            "check the disk or the bucket. The records are copied again if another replica or the source has them.",
         ],
         StartsAboveSource => [
             code.text(),
@@ -274,6 +279,11 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
             code.text(),
             "After a failover, these keys would come back.",
             "wait while this cluster copies the log again, or remove the obstacle named above.",
+        ],
+        NotCompacted => [
+            code.text(),
+            "Consumers get each key's latest value, but the log grows, and deleted values stay in the bucket.",
+            "to compact the copy, delete it in this cluster, and add the topic to the mirror again.",
         ],
         NeedsConsent => [
             code.text(),

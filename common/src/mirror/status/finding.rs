@@ -211,7 +211,7 @@ impl Finding {
             (Preparing | CatchingUp, Some(code)) => code == GroupOffsetsAwaited,
             (GroupHeldBack, Some(code)) => code == GroupOffsetsDiffer,
             (RemoteUnreachable, Some(code)) => matches!(code, UploadBehind | RestorePointOld),
-            (Stalled, Some(code)) => matches!(code, Behind | CatchingUp),
+            (Stalled | AwaitsEviction, Some(code)) => matches!(code, Behind | CatchingUp),
             _ => false,
         }
     }

@@ -80,7 +80,7 @@ impl Worker {
         let now = Instant::now();
         self.touched.retain(|id| {
             let Some(fetching) = partitions.get_mut(id) else { return false };
-            fetching.resume_at.take_if(|at| *at <= now);
+            fetching.resume_at.take_if(|at| *at <= now && !fetching.awaits_eviction);
             // A partition that begins again needs an answer, or its source looks silent. So it leaves the session first.
             let begins_again = fetching.asked.is_none() && session.holds_at(*id, fetching.next);
             if fetching.resume_at.is_some() || begins_again {
