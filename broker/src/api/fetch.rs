@@ -84,6 +84,15 @@ pub async fn handle(call: &Call, broker: &BrokerContext, request: FetchRequest, 
     if is_follower && call.header.client_id.as_deref().is_some_and(|id| id.ends_with(COPY_FOLLOWER_SUFFIX)) {
         call.session.move_to(replicas.copy_runtime());
     }
+    if params.is_refill {
+        // A replica asks for uploaded offsets only if the bucket cannot give them (ADR 110).
+        for wanted in &partitions {
+            if let Ok(partition) = replicas.resolve(&wanted.key) {
+                partition
+                    .suspect_remote(wanted.fetch_offset..Offset(wanted.fetch_offset.0.saturating_add(1)));
+            }
+        }
+    }
     let _noted = if is_follower { None } else { note_fetch(call, broker, session, &partitions) };
     let quotas = &broker.node.quotas;
     if let Some(allowance) = quotas.fetch_allowance(call).filter(|_| !params.is_refill) {

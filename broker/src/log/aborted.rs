@@ -16,13 +16,15 @@ impl Log {
         from: Offset,
         upper: Offset,
     ) -> Result<Vec<AbortedTransaction>, ReadError> {
-        let Some(evicted) = self.evicted_from(from) else { return Ok(self.aborted_on_disk(from, upper)?) };
+        // A missing range takes its markers along.
+        let evicted =
+            self.evicted_from(from).or_else(|| self.uploaded_around_hole(from, |hole| hole.end > from.0));
+        let Some(evicted) = evicted else { return Ok(self.aborted_on_disk(from, upper)?) };
         // If older records were added below this log, only the objects know where their transactions begin.
         let markers_below = self.tier.map_or(evicted.end, |tier| tier.remote_end.max(evicted.end));
         let mut aborted = self.remote()?.aborted(evicted.start..upper, markers_below)?;
         if !aborted.is_complete {
-            let on_disk = self.aborted_on_disk(from, upper)?.into_iter();
-            aborted.found.extend(on_disk.filter(|later| later.last_offset >= markers_below));
+            aborted.found.extend(self.aborted_on_disk(markers_below, upper)?);
         }
         Ok(aborted.found)
     }

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use common::ids::{CutId, LeaderEpoch, MetadataOffset, Offset, ProducerId, TopicId};
 use parking_lot::Mutex;
@@ -91,6 +91,8 @@ pub struct Log {
     /// These two have locks because readers find damage too.
     pub(super) manifest: Mutex<WrittenManifest>,
     pub(super) missing: Mutex<Vec<Range<i64>>>,
+    pub(super) remote_losses: Vec<Range<i64>>,
+    pub(super) is_listing_due: AtomicBool,
     /// Offsets before a missing range, with transactions whose markers may have been in that range.
     pub(super) undecided: Vec<Range<i64>>,
     /// `None`: the log stands alone.

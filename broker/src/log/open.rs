@@ -168,6 +168,8 @@ impl Log {
             recovery: None,
             manifest: Mutex::new(manifest.map(WrittenManifest::found).unwrap_or_default()),
             missing: Mutex::default(),
+            remote_losses: manifest.map(|manifest| manifest.remote_losses.clone()).unwrap_or_default(),
+            is_listing_due: false.into(),
             undecided: Vec::new(),
             findings: None,
             lost_end,

@@ -92,6 +92,24 @@ impl Log {
         upper: Offset,
         min_one_batch: bool,
     ) -> Result<Option<LogSlice>, ReadError> {
+        let read = self.read_noting_damage(from, max_bytes, upper, min_one_batch);
+        // Only after the read, which may have found the damage.
+        match self.uploaded_around_hole(from, |hole| hole.contains(&from.0)) {
+            Some(uploaded) => match self.read_evicted(uploaded, max_bytes, upper, min_one_batch)? {
+                Evicted::Read(slice) => Ok(slice),
+                Evicted::Gap => read,
+            },
+            None => read,
+        }
+    }
+
+    fn read_noting_damage(
+        &self,
+        from: Offset,
+        max_bytes: usize,
+        upper: Offset,
+        min_one_batch: bool,
+    ) -> Result<Option<LogSlice>, ReadError> {
         let read = self.read_stopping_at(&self.missing_ranges(), from, max_bytes, upper, min_one_batch);
         if let Err(ReadError::Storage(error)) = &read {
             self.report_unreadable(from.0, error);
@@ -110,7 +128,7 @@ impl Log {
         if from.0 < self.local_start() {
             return Err(self.out_of_range(from));
         }
-        self.read(from, max_bytes, upper, true)
+        self.read_noting_damage(from, max_bytes, upper, true)
     }
 
     fn out_of_range(&self, offset: Offset) -> ReadError {

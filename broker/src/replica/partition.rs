@@ -343,7 +343,7 @@ impl Partition {
         let waits = !inner.offline && *inner.state.role() == (Role::Follower { leader: None });
         let log = inner.log.read();
         // What stands behind a hole does not make it longer.
-        let log_end = log.hole().map_or(log.log_end_offset(), |hole| hole.min(log.log_end_offset()));
+        let log_end = log.first_lost_range().map_or(log.log_end_offset(), |hole| hole.start);
         let last_epoch = (log_end > log.log_start_offset()).then(|| log.epoch_at(Offset(log_end.0 - 1)));
         let batch_epoch = last_epoch.flatten().unwrap_or(LeaderEpoch::UNKNOWN);
         waits.then(|| ReplicaLogEnd {

@@ -3,10 +3,13 @@
 
 mod attempt;
 pub mod donor;
+mod examining;
 mod first_upload;
+mod mend;
 pub mod start_points;
 mod stuck_followers;
 mod task;
+mod tiered;
 mod undone_start;
 
 use std::ops::Range;
@@ -24,6 +27,9 @@ use donor::Donor;
 
 /// After so many failed attempts in a row, nobody waits for a refill.
 const AWAITED_ATTEMPTS: u32 = 3;
+
+const COPY_ANEW: &str = "and no new copy starts, because it would not match the records in the bucket. Delete the topic \
+    in this cluster, and add it to the mirror again";
 
 /// The source of a mirror partition that this broker leads.
 pub struct MirrorSource {
@@ -51,6 +57,7 @@ pub(super) struct Repair {
     pub(super) empty_leader: Option<(LeaderEpoch, Offset)>,
     /// The log start before the last refill lowered it. Followers that start there still have to copy.
     lowered_from: Option<Offset>,
+    examiner: examining::Examiner,
     is_running: bool,
     failure: Option<Failure>,
 }
@@ -82,6 +89,8 @@ struct Lacks {
     older: Option<Range<Offset>>,
     mending: Mending,
     is_stale: bool,
+    /// This leader knows of offsets that the bucket has lost.
+    has_remote_losses: bool,
 }
 
 impl Repair {
@@ -249,6 +258,8 @@ impl Partition {
         };
         let missed = inner.missed_cleaning(&inner.log.read());
         if let Some(missed) = missed.filter(|missed| missed.is_stale) {
+            let has_ranges = inner.log.read().has_ranges();
+            let progress = || if has_ranges { COPY_ANEW.to_owned() } else { progress() };
             if missed.is_verified {
                 let detail = format!("`kagami mirror verify` has found that, {}", progress());
                 return Some(Reason::new(ReasonCode::SourceDiffers, detail));
@@ -308,13 +319,16 @@ impl Partition {
         let inner = self.lock();
         let log = inner.log.read();
         let offsets = |range: Range<Offset>| format!("offsets {} to {}", range.start, range.end.plus(-1));
-        if let Some(missing) = log.first_missing_range() {
-            let why = inner
-                .repair
-                .failure
-                .as_ref()
-                .map(|failure| format!(", and cannot copy them again: {}", failure.why));
-            return Some(format!("lacks {}{}", offsets(missing), why.unwrap_or_default()));
+        let failure = inner.repair.failure.as_ref();
+        let why = || failure.map(|failure| format!(", and cannot copy them again: {}", failure.why));
+        if let Some(missing) = log.first_lost_range() {
+            return Some(format!("lacks {}{}", offsets(missing), why().unwrap_or_default()));
+        }
+        if let Some(lost) = log.remote_losses().into_iter().next() {
+            let acceptance = (failure.is_some() && inner.writable)
+                .then(|| format!(". To accept the loss, delete the records before offset {}", lost.end));
+            let (why, acceptance) = (why().unwrap_or_default(), acceptance.unwrap_or_default());
+            return Some(format!("lacks {} in the bucket{why}{acceptance}", offsets(lost)));
         }
         let lost = offsets(log.lost_end()?);
         Some(format!("has lost {lost}. To accept that, remove `lost-records` in the partition's folder"))
@@ -342,12 +356,19 @@ impl Partition {
         let log = inner.log.read();
         let has_expired = matches!(inner.repair.older, Older::Expired { retention, until_ms }
             if steady_ms < until_ms && retention == Retention::of(log.config()));
-        let older = self.donor_start(inner, &log).map(|start| start..log.log_start_offset());
+        // Only the leader of a copy lowers the metadata's log start. The other replicas find its records in the bucket.
+        let lowest = match &inner.tier {
+            Some(tier) if inner.repair.source.is_none() && tier.has_ranges() => log.log_start_offset(),
+            Some(tier) if inner.repair.source.is_none() => tier.log_start,
+            _ => Offset::ZERO,
+        };
+        let older = self.donor_start(inner, &log).map(|start| start.max(lowest)..log.log_start_offset());
         Lacks {
             missing: log.first_missing_range(),
             mending: Mending::Committed,
-            // A refill would give a tiered log another start or another history than its objects.
-            older: older.filter(|older| !older.is_empty() && !has_expired && !log.is_tiered()),
+            older: older.filter(|older| !older.is_empty() && !has_expired),
+            has_remote_losses: inner.state.is_serving() && !log.remote_losses().is_empty(),
+            // A refill would give a tiered log another history than its objects.
             is_stale: !log.has_ranges()
                 && !inner.tiered.has_proposed_run()
                 && inner.missed_cleaning(&log).is_some_and(|missed| missed.is_stale),

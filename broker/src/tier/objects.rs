@@ -162,6 +162,11 @@ impl Objects {
         Ok(trailer)
     }
 
+    /// The next call of `trailer` reads the object.
+    pub fn forget_trailer(&self, run: &Run, object: RemoteObject) {
+        self.trailers.lock().remove(&(run.clone(), object));
+    }
+
     /// One request for blocks that follow each other, as `Trailer::blocks_for` gives them. Checks their CRCs. `memory`
     /// is from `read_memory`, and stays reserved while any slice of the result lives.
     pub async fn read_blocks(

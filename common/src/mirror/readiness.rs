@@ -155,7 +155,8 @@ fn not_compacted(image: &MetadataImage, mirror: &str, topic: &TopicImage) -> Opt
     topic.mirror.as_ref().filter(|of| *of.mirror == *mirror)?;
     let policy = image.config(ConfigResourceType::Topic, &topic.name)?.get("cleanup.policy")?;
     let mut ids = (0..).take(topic.partitions.len()).map(|index| TopicIdPartition::new(topic.id, index));
-    let keeps_all = policy.contains("compact") && ids.any(|id| image.tier(id).is_some_and(|it| it.has_ranges()));
+    let keeps_all =
+        policy.contains("compact") && ids.any(|id| image.tier(id).is_some_and(|it| it.has_ranges()));
     keeps_all.then(|| Reason::new(ReasonCode::NotCompacted, "").of_topic(topic.name.clone()))
 }
 

@@ -92,7 +92,8 @@ async fn check(
     let default = client.context.settings.default_replication_factor;
     let replicas = survey.as_ref().map(|survey| survey.replication_factor.max(default));
     let tiers_new_topics = client.context.settings.tier_new_topics;
-    let facts = Facts { answers, survey, replicas, tiers_new_topics, has_patterns: !request.patterns.is_empty() };
+    let facts =
+        Facts { answers, survey, replicas, tiers_new_topics, has_patterns: !request.patterns.is_empty() };
     Ok(SourceCheck::of(&facts.rows(), facts.remedies()))
 }
 

@@ -1,5 +1,6 @@
 //! Tiered logs, with the store of the test process.
 
+mod mending;
 mod reading;
 mod uploading;
 

@@ -102,7 +102,10 @@ async fn check(
         (sync.mode != SyncMode::Off).then(|| mirrors.trial_client(mirror, &call.image, settings.clone()));
     let names_users = call.sees(Resource::Cluster);
     let wanted = if request.with_survey {
-        Some(Wanted { tiered_bytes: tiered_partition_bytes(call, broker), ..Wanted::of(&request.patterns, filters, names_users).await? })
+        Some(Wanted {
+            tiered_bytes: tiered_partition_bytes(call, broker),
+            ..Wanted::of(&request.patterns, filters, names_users).await?
+        })
     } else {
         None
     };

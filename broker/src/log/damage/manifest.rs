@@ -36,6 +36,7 @@ pub(in crate::log) struct Manifest {
     /// By base offset.
     pub segments: Vec<ListedSegment>,
     pub missing: Vec<Range<i64>>,
+    pub remote_losses: Vec<Range<i64>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,6 +99,7 @@ impl Manifest {
                 aborted_checksum: aborted.parse().ok()?,
             }),
             ["missing", start, end] => self.missing.push(offset(start)?..offset(end)?),
+            ["remote-loss", start, end] => self.remote_losses.push(offset(start)?..offset(end)?),
             // The CRC is right, so a later release wrote the line.
             _ => {}
         }
@@ -137,6 +139,9 @@ impl Manifest {
         }
         for Range { start, end } in &self.missing {
             let _ = writeln!(text, "missing {start} {end}");
+        }
+        for Range { start, end } in &self.remote_losses {
+            let _ = writeln!(text, "remote-loss {start} {end}");
         }
         with_crc(&text)
     }

@@ -187,6 +187,7 @@ impl Log {
             epochs_crc: epochs_crc(&self.epochs, self.log_start..epochs_end),
             segments: segments.collect(),
             missing: self.missing_ranges(),
+            remote_losses: self.remote_losses().iter().map(|lost| lost.start.0..lost.end.0).collect(),
         }
     }
 }

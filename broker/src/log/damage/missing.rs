@@ -18,7 +18,7 @@ pub(in crate::log) fn overlap(one: &Range<i64>, other: &Range<i64>) -> bool {
 }
 
 /// Keeps `ranges` ascending and apart. Returns whether they have changed.
-fn insert(ranges: &mut Vec<Range<i64>>, mut new: Range<i64>) -> bool {
+pub(super) fn insert(ranges: &mut Vec<Range<i64>>, mut new: Range<i64>) -> bool {
     if new.is_empty() || ranges.iter().any(|known| known.start <= new.start && new.end <= known.end) {
         return false;
     }
@@ -41,6 +41,25 @@ impl Log {
     /// The lowest offsets at or above the local start that this log has lost, or cannot read.
     pub fn first_missing_range(&self) -> Option<Range<Offset>> {
         self.missing_ranges().first().map(|range| Offset(range.start)..Offset(range.end))
+    }
+
+    /// As `first_missing_range`, without the offsets that the remote tier has.
+    pub fn first_lost_range(&self) -> Option<Range<Offset>> {
+        let uploaded = self.tier.map_or(0, |tier| tier.remote_end.0);
+        let lost = self.missing_ranges().into_iter().find(|range| range.end > uploaded)?;
+        Some(Offset(lost.start.max(uploaded))..Offset(lost.end))
+    }
+
+    /// The offsets from `from` to the remote end, if a reader meets a missing range among them.
+    pub(in crate::log) fn uploaded_around_hole(
+        &self,
+        from: Offset,
+        is_met: impl Fn(&Range<i64>) -> bool,
+    ) -> Option<Range<Offset>> {
+        let end = self.tier?.remote_end.min(self.log_end_offset());
+        let is_inside = (self.local_start_offset()..end).contains(&from);
+        (is_inside && self.missing_ranges().iter().any(|hole| hole.start < end.0 && is_met(hole)))
+            .then_some(from..end)
     }
 
     /// Where the first missing range begins.

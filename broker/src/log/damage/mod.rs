@@ -14,4 +14,5 @@ pub(super) mod missed_markers;
 pub(super) mod missing;
 pub(super) mod recovery;
 pub mod refill;
+pub(super) mod remote_losses;
 pub(super) mod scrub;

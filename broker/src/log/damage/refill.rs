@@ -23,6 +23,7 @@ use crate::log::manager::partition_metadata::PartitionMetadata;
 use crate::log::manager::startup::aside_name;
 use crate::log::manager::take_over::OldFolder;
 use crate::log::shared_log::SharedLog;
+use crate::log::tiered::base::LocalBase;
 use crate::log::truncation::marks::BatchMark;
 use crate::log::truncation::room::{Promise, Reserve};
 use crate::log::truncation::tail::TailError;
@@ -150,10 +151,26 @@ impl Log {
 
 impl Refill {
     pub fn begin(old: &Arc<SharedLog>, plan: RefillPlan, now_ms: i64) -> Result<Refill, RefillError> {
+        Refill::begin_at(old, plan, None, now_ms)
+    }
+
+    /// With a `base`, the new log leaves the batches below it to the remote tier.
+    pub fn begin_at(
+        old: &Arc<SharedLog>,
+        plan: RefillPlan,
+        base: Option<LocalBase>,
+        now_ms: i64,
+    ) -> Result<Refill, RefillError> {
         let (config, truncations, size_bytes, base) = {
             let log = old.read();
-            let base = log.has_evicted().then(|| log.local_base()).transpose()?;
-            (log.config().clone(), log.truncations(), log.size_bytes(), base)
+            let rest_bytes = base.as_ref().and_then(|base| log.bytes_on_disk_from(base.local_start()).ok());
+            let own_base = (base.is_none() && log.has_evicted()).then(|| log.local_base()).transpose()?;
+            (
+                log.config().clone(),
+                log.truncations(),
+                rest_bytes.unwrap_or(log.size_bytes()),
+                base.or(own_base),
+            )
         };
         let (id, directory, topic_record) = (old.id(), old.directory(), old.topic_record());
         // A donor's offsets are not trusted, and the sum of all promises must not overflow.
@@ -319,7 +336,7 @@ impl Refill {
         missed: Option<MissedCleaning>,
     ) -> Result<Arc<SharedLog>, RefillError> {
         logs.replace(&self.old, &self.new, self.old_folder, |new, old| {
-            if old.is_tiered() {
+            if old.has_ranges() {
                 new.follow_start(old.log_start_offset())?;
             } else {
                 new.raise_log_start(start);

@@ -48,6 +48,7 @@ impl Scrub {
             return Some(bytes);
         }
         if !self.open_next_segment(&log) {
+            log.read().ask_for_listing();
             self.logs.pop();
             self.left = None;
         }

@@ -76,6 +76,7 @@ impl Log {
         self.log_end = old.log_end;
         self.gap_start = old.gap_start;
         self.difference = old.difference;
+        self.remote_losses.clone_from(&old.remote_losses);
         self.config = old.config.clone();
         (self.tier, self.remote) = (old.tier, old.remote.clone());
         self.note_mirror_cut(Offset(old.mirror_cut.load(Ordering::Relaxed)));

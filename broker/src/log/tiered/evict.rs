@@ -47,6 +47,13 @@ impl Log {
         let proven = eviction.below.min(eviction.mark.end_offset()).min(tier.remote_end);
         // The state of the producers is unknown behind a missing range.
         let limit = proven.min(high_watermark).min(self.hole().unwrap_or(proven)).0;
+        // This disk may be the only donor for what the bucket has lost.
+        let needed = self
+            .remote_losses()
+            .into_iter()
+            .map(|lost| lost.start.0)
+            .find(|lost| *lost >= self.local_start());
+        let limit = limit.min(needed.unwrap_or(limit));
         // Replicas are cleaned differently, so the objects may hold a value whose tombstone this log has lost.
         if limit <= self.local_start() || self.was_compacted() {
             return Ok(0);

@@ -46,7 +46,8 @@ pub async fn uncompacted(client: &SourceClient, topics: &[Arc<str>]) -> HashSet<
     for resource in &mut request.resources {
         resource.configuration_keys = Some(vec!["cleanup.policy".into()]);
     }
-    let Ok((Response::DescribeConfigs(answer), _)) = client.call(Request::DescribeConfigs(request)).await else {
+    let Ok((Response::DescribeConfigs(answer), _)) = client.call(Request::DescribeConfigs(request)).await
+    else {
         return HashSet::new();
     };
     let found = answer.results.iter().filter(|result| of_answer(result).is_some_and(|told| !told.compacts));

@@ -13,7 +13,7 @@ use tracing::{error, info};
 use super::donor::{Donation, Donor};
 use super::{Lacks, Older};
 use crate::log::refill::{Mending, MissedCleaning, Refill, RefillError, RefillPlan, RefillStep, STEP_BYTES};
-use crate::log::{Retention, SharedLog};
+use crate::log::{Retention, SharedLog, patiently_blocking};
 use crate::replica::error::WaitFailure;
 use crate::replica::fetcher::fetch_state::epoch_above;
 use crate::replica::partition::Inner;
@@ -46,7 +46,18 @@ impl Attempt<'_> {
             (log.log_start_offset(), log.config().compact || log.was_compacted() || self.lacks.is_stale)
         };
         let Some(plan) = self.plan(old_start, compacts)? else { return Ok(()) };
-        let mut refill = Refill::begin(self.log, plan, self.now_ms())?;
+        let refill = Refill::begin(self.log, plan, self.now_ms())?;
+        self.complete(refill, plan, old_start, compacts)?;
+        self.commit_lower_start()
+    }
+
+    pub(super) fn complete(
+        &self,
+        mut refill: Refill,
+        plan: RefillPlan,
+        old_start: Offset,
+        compacts: bool,
+    ) -> Result<(), RefillError> {
         info!(partition = %self.partition, donor = %self.donor, lacks = ?self.lacks, "copies missing records again");
         // The donor's cleaner drops a record for a newer record. The newer record must be here before the swap.
         let mut relied_on = plan.donated_end;
@@ -109,10 +120,17 @@ impl Attempt<'_> {
     }
 
     /// The offset from which the retention here keeps the donor's older records. `older.end`: it keeps none.
-    fn first_kept(&self, older: Range<Offset>) -> Result<Offset, RefillError> {
-        let (retention, size_bytes) = {
+    pub(super) fn first_kept(&self, older: Range<Offset>) -> Result<Offset, RefillError> {
+        let (retention, has_evicted, local_bytes) = {
             let log = self.log.read();
-            (Retention::of(log.config()), log.size_bytes())
+            (Retention::of(log.config()), log.has_evicted(), log.size_bytes())
+        };
+        let size_bytes = match has_evicted {
+            true => {
+                patiently_blocking(&|| self.stop.is_cancelled(), || self.log.read().bytes_from(Offset::ZERO))
+                    .map_err(|error| RefillError::Donor(error.to_string()))?
+            }
+            false => local_bytes,
         };
         let keeps = |offset| {
             let header = BatchHeader::parse(&self.read(offset, 1)?.records);
@@ -190,17 +208,27 @@ impl Attempt<'_> {
         Ok(true)
     }
 
-    fn check_current(&self, inner: &Inner) -> Result<(), RefillError> {
+    pub(super) fn check_current(&self, inner: &Inner) -> Result<(), RefillError> {
         let is_current = !self.stop.is_cancelled()
             && inner.state.leader_epoch() == self.under
             && self.partition.settled_leader(inner).is_some()
             && Arc::ptr_eq(&inner.log, self.log)
+            && !(self.lacks.is_stale && self.log.read().has_ranges())
             && self.manager.log_manager.future(self.partition.id()).is_none();
         if is_current { Ok(()) } else { Err(RefillError::Changed) }
     }
 
-    fn read(&self, from: Offset, max_bytes: usize) -> Result<Donation, RefillError> {
-        let donation = self.wait_for(self.donor.read(from, max_bytes))?.map_err(RefillError::Donor)?;
+    pub(super) fn read(&self, from: Offset, max_bytes: usize) -> Result<Donation, RefillError> {
+        self.read_from(self.donor, from, max_bytes)
+    }
+
+    pub(super) fn read_from(
+        &self,
+        donor: &dyn Donor,
+        from: Offset,
+        max_bytes: usize,
+    ) -> Result<Donation, RefillError> {
+        let donation = self.wait_for(donor.read(from, max_bytes))?.map_err(RefillError::Donor)?;
         let stays_stale = !self.lacks.is_stale && self.missed.is_some_and(|missed| missed.is_stale);
         if donation.missed.is_some_and(|missed| missed.is_stale) && !stays_stale {
             return Err(RefillError::Donor("that log has to be copied anew first".to_owned()));
@@ -209,23 +237,23 @@ impl Attempt<'_> {
         epoch_above(&donation.records, self.under).map_or(Ok(donation), |_| Err(RefillError::Changed))
     }
 
-    fn throttle(&self, bytes: usize) -> Result<(), RefillError> {
+    pub(super) fn throttle(&self, bytes: usize) -> Result<(), RefillError> {
         let context = &self.manager.context;
         context.move_throttle.lock().record(bytes, context.clock.monotonic_ms());
         let wait_ms = || context.move_throttle.lock().wait_ms(context.clock.monotonic_ms());
         std::iter::from_fn(wait_ms).try_for_each(|ms| self.sleep(Duration::from_millis(ms).min(WAIT)))
     }
 
-    fn sleep(&self, time: Duration) -> Result<(), RefillError> {
+    pub(super) fn sleep(&self, time: Duration) -> Result<(), RefillError> {
         std::thread::sleep(time);
         self.check_current(&self.partition.lock())
     }
 
-    fn wait_for<T>(&self, work: impl Future<Output = T>) -> Result<T, RefillError> {
+    pub(super) fn wait_for<T>(&self, work: impl Future<Output = T>) -> Result<T, RefillError> {
         self.manager.copy_runtime().block_on(self.stop.run_until_cancelled(work)).ok_or(RefillError::Changed)
     }
 
-    fn now_ms(&self) -> i64 {
+    pub(super) fn now_ms(&self) -> i64 {
         self.manager.context.clock.now_ms()
     }
 }

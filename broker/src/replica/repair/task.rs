@@ -20,6 +20,8 @@ use crate::replica::{Partition, ReplicaManager};
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 const AT_ONCE: usize = 4;
+/// They have their own turns, so that a store that hangs holds up no refill.
+const EXAMINATIONS_AT_ONCE: usize = 16;
 const LONGEST_PAUSE_MS: i64 = 30_000;
 /// An attempt that fails late has copied much. The pause is at least so many times as long as the attempt.
 const PAUSE_FACTOR: i64 = 2;
@@ -28,6 +30,8 @@ impl ReplicaManager {
     pub(in crate::replica) fn repair_replicas(self: &Arc<Self>) {
         let (manager, token) = (Arc::downgrade(self), self.tasks.shutdown_token());
         let turns = Arc::new(Semaphore::new(AT_ONCE));
+        let examinations = Arc::new(Semaphore::new(EXAMINATIONS_AT_ONCE));
+        self.hear_readers();
         self.tasks.spawn("replica-repairs", async move {
             while token.run_until_cancelled(tokio::time::sleep(LOOK_EVERY)).await.is_some() {
                 let Some(manager) = manager.upgrade() else { return };
@@ -39,6 +43,11 @@ impl ReplicaManager {
                         if token.run_until_cancelled(checking).await.is_none() {
                             return;
                         }
+                    }
+                    let due = partition.lock_for_job().claim_examination(steady_ms);
+                    if let Some(due) = due {
+                        let examining = manager.clone().examine(partition.clone(), due, examinations.clone());
+                        manager.tasks.spawn("replica-examination", examining);
                     }
                     if manager.claim_for_repair(&partition, steady_ms) {
                         manager
@@ -66,13 +75,14 @@ impl ReplicaManager {
         // A follower waits for an answer of its leader, which shows that the logs do not diverge.
         let is_settled = inner.state.is_serving() || partition.upstream_start(&inner).is_some();
         let (is_whole, epoch) = (lacks == Lacks::default(), inner.state.leader_epoch());
+        let awaits_examination = inner.awaits_examination();
         let repair = &mut inner.repair;
         repair.failure.take_if(|failure| is_whole || failure.under != epoch);
         let pauses = repair.failure.as_ref().is_some_and(|failure| steady_ms < failure.retry_at_ms);
         let is_due = is_settled && !is_whole && !pauses && !repair.is_running;
         repair.is_running |= is_due;
         let lapses = matches!(repair.older, Older::Expired { until_ms, .. } if steady_ms < until_ms);
-        let may_rest = is_whole && !lapses && repair.behind.is_empty();
+        let may_rest = is_whole && !lapses && repair.behind.is_empty() && !awaits_examination;
         let log_end = inner.state.log_end_offset();
         if may_rest && inner.state.leader().is_none_or(|leader| leader.are_followers_at(log_end)) {
             partition.let_rest(&mut inner, Job::Repair);
@@ -90,7 +100,7 @@ impl ReplicaManager {
         let Some(_turn) = stop.run_until_cancelled(turns.acquire()).await else { return };
         let (under, began_ms) = (partition.status().leader_epoch, self.context.steady_ms());
         let repaired = partition.clone();
-        let result = spawn_blocking(move || self.try_donors(&repaired, &stop)).await;
+        let result = spawn_blocking(move || self.repair_both_tiers(&repaired, &stop)).await;
         let now_ms = partition.context.steady_ms();
         let repair = &mut partition.lock().repair;
         repair.is_running = false;
@@ -105,14 +115,34 @@ impl ReplicaManager {
         }
     }
 
+    /// The bucket comes first, because the disk may be its donor.
+    fn repair_both_tiers(&self, partition: &Partition, stop: &CancellationToken) -> Result<(), String> {
+        let mended = self.mend_bucket(partition, stop);
+        self.try_donors(partition, stop).and(mended)
+    }
+
     fn try_donors(&self, partition: &Partition, stop: &CancellationToken) -> Result<(), String> {
         let inner = partition.lock();
         let (log, under) = (inner.log.clone(), inner.state.leader_epoch());
         let missed = inner.missed_cleaning(&log.read());
-        let lacks = partition.lacks(&inner, self.context.steady_ms());
+        let mut lacks =
+            Lacks { has_remote_losses: false, ..partition.lacks(&inner, self.context.steady_ms()) };
+        lacks.older.take_if(|_| log.read().has_ranges());
+        if lacks == Lacks::default() {
+            return Ok(());
+        }
+        let hole = Lacks { missing: lacks.missing.clone(), ..Lacks::default() };
         let donors = self.donors(partition, &inner, lacks);
         drop(inner);
         let mut failures = Vec::new();
+        let donor = &NoDonor;
+        match (Attempt { manager: self, partition, log: &log, under, missed, lacks: hole, donor, stop })
+            .leave_to_bucket()
+        {
+            Ok(true) => return Ok(()),
+            Ok(false) => {}
+            Err(error) => failures.push(format!("from the bucket: {error}")),
+        }
         for (donor, lacks) in donors {
             let donor = &*donor;
             match (Attempt { manager: self, partition, log: &log, under, missed, lacks, donor, stop }).run() {

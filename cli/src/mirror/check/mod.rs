@@ -247,8 +247,9 @@ async fn new_topic(session: &mut Session, survey: Option<&SourceSurvey>) -> Opti
     let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_validate_only(true);
     let result = session.call(request).await.ok()?.topics.pop()?;
     let mut configs = result.configs.iter().flatten();
-    let is_tiered = configs
-        .any(|config| config.name.as_str() == REMOTE_STORAGE_ENABLE && config.value.as_deref() == Some("true"));
+    let is_tiered = configs.any(|config| {
+        config.name.as_str() == REMOTE_STORAGE_ENABLE && config.value.as_deref() == Some("true")
+    });
     (result.error_code == ErrorCode::None.code() && result.replication_factor > 0)
         .then_some((result.replication_factor.max(survey?.replication_factor), is_tiered))
 }

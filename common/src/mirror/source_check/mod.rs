@@ -223,7 +223,8 @@ impl Facts {
             return (Grade::Unknown, format!("{size}; the controller does not tell the number of replicas"));
         };
         let tiered = |topic: &SurveyedTopic| space::local_part(topic).filter(|_| self.tiers_new_topics);
-        let local = Vec::from_iter(absent.iter().map(|&topic| tiered(topic).unwrap_or_else(|| topic.clone())));
+        let local =
+            Vec::from_iter(absent.iter().map(|&topic| tiered(topic).unwrap_or_else(|| topic.clone())));
         let local_bytes: f64 = local.iter().map(|topic| topic.size_bytes as f64).sum();
         if local_bytes < bytes {
             size += &format!(" (tiering leaves {} of that on the disks)", words::bytes(local_bytes as u64));

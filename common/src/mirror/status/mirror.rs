@@ -79,8 +79,12 @@ impl Kind {
             _ if *like.state == *PUSHING => Kind::Pushing,
             _ if like.push.is_some() && *like.state == *MirrorState::Failed.name() => Kind::PushFailed,
             None if like.writable => Kind::Writable,
-            Some(ReasonCode::Stalled | ReasonCode::AwaitsEviction) if like.complete_ms_ago < 0 => Kind::FirstCopy,
-            None | Some(ReasonCode::Behind | ReasonCode::Stalled | ReasonCode::AwaitsEviction) => Kind::Copying,
+            Some(ReasonCode::Stalled | ReasonCode::AwaitsEviction) if like.complete_ms_ago < 0 => {
+                Kind::FirstCopy
+            }
+            None | Some(ReasonCode::Behind | ReasonCode::Stalled | ReasonCode::AwaitsEviction) => {
+                Kind::Copying
+            }
             Some(ReasonCode::FailingOver) => Kind::Stopping,
             Some(_) if *like.state == *MirrorState::Failed.name() => Kind::Failed,
             Some(ReasonCode::Preparing) => Kind::Preparing,

@@ -1,0 +1,189 @@
+//! A leader uploads lost or older offsets into a second run, and one commit puts that run in their place (ADR 110). It
+//! runs on a thread that may block.
+
+mod run;
+mod supply;
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use common::ids::*;
+use common::metadata::tier::{MendCommit, PartitionTier, TierChange};
+use common::process::fault;
+use tracing::info;
+
+use self::run::{MendRun, Uploaded};
+use self::supply::Supply;
+use super::Older;
+use super::attempt::Attempt;
+use super::donor::Donor;
+use crate::log::ProducerState;
+use crate::log::refill::RefillError;
+use crate::tier::objects::Objects;
+use crate::tier::reader::history::History;
+
+/// Retention can move the log start during each commit.
+const COMMITS: usize = 3;
+const WAIT: Duration = Duration::from_millis(200);
+
+pub(super) struct Mend<'a> {
+    /// Its donor is the source, if `has_source`.
+    pub attempt: Attempt<'a>,
+    pub has_source: bool,
+    pub replicas: Vec<Arc<dyn Donor>>,
+    pub objects: &'a Objects,
+}
+
+fn failure(why: impl ToString) -> RefillError {
+    RefillError::Donor(why.to_string())
+}
+
+impl Mend<'_> {
+    /// A stretch without a donor does not keep the later ones from their mend.
+    pub(super) fn replace_losses(&self) -> Result<(), RefillError> {
+        let mut result = Ok(());
+        for offsets in self.lost_objects()? {
+            result = result.and(self.replace(offsets));
+        }
+        result
+    }
+
+    /// The offsets of the objects with a loss, with neighbours joined. The rest of an object cannot stay, because the
+    /// producer state inside an object comes from all its earlier blocks.
+    fn lost_objects(&self) -> Result<Vec<Range<Offset>>, RefillError> {
+        let (tier, losses) = (self.tier()?, self.attempt.log.read().remote_losses());
+        let around = |offset: Offset| -> Result<Range<Offset>, RefillError> {
+            let range = tier.range_at(offset).ok_or(RefillError::Changed)?;
+            let piece = self.attempt.wait_for(self.objects.piece_at(&range.run, offset..range.end))?;
+            let object = piece.map_err(failure)?.and_then(|piece| piece.object);
+            let offsets = object.map_or(offset..offset.plus(1), |object| object.name.offsets());
+            Ok(offsets.start.max(range.from)..offsets.end.min(range.end))
+        };
+        let mut stretches: Vec<Range<Offset>> = Vec::new();
+        for lost in losses {
+            let (start, end) = (around(lost.start)?.start, around(lost.end.plus(-1))?.end);
+            match stretches.last_mut().filter(|last| start <= last.end) {
+                Some(last) => last.end = last.end.max(end),
+                None => stretches.push(start..end),
+            }
+        }
+        Ok(stretches)
+    }
+
+    fn replace(&self, offsets: Range<Offset>) -> Result<(), RefillError> {
+        let (tier, partition) = (self.tier()?, self.attempt.partition);
+        let (from, end) = (offsets.start.max(tier.log_start), offsets.end);
+        if from >= end {
+            return Ok(());
+        }
+        // The local log does not know the transactions of older records that a mend has added.
+        let producers = match from == tier.log_start {
+            true => ProducerState::at(from),
+            false => {
+                let history = History { objects: self.objects, tier: &tier };
+                self.attempt.wait_for(history.producers_at(from))?.map_err(failure)?
+            }
+        };
+        let (mut run, mut supply) = (MendRun::new(self, producers), Supply::of_all(self, end));
+        while run.end() < end {
+            run.push(supply.next(run.end()..end)?)?;
+        }
+        self.commit(&run.finish()?, |log_start| Some(from.max(log_start)))?;
+        let mut inner = partition.lock();
+        let mut losses = inner.log.read().remote_losses();
+        losses.retain(|lost| lost.start < offsets.start || end < lost.end);
+        partition.set_remote_losses(&mut inner, &losses);
+        info!(%partition, %from, %end, "has uploaded lost records again");
+        Ok(())
+    }
+
+    pub(super) fn add_older_records(&self, older: Range<Offset>) -> Result<(), RefillError> {
+        let (partition, old_start) = (self.attempt.partition, older.end);
+        if !self.has_source {
+            return Err(failure("the source has another history than the bucket"));
+        }
+        let from = self.attempt.first_kept(older)?;
+        if from >= old_start {
+            return Ok(());
+        }
+        let (tier, settings) = (self.tier()?, partition.lock().tiered.settings);
+        if tier.older_end > tier.log_start && self.attempt.log.read().lacks_older_epochs() {
+            return Err(failure(
+                "the leader has yet to read the epochs of the records that it has added before",
+            ));
+        }
+        if !settings.uploads {
+            return Err(failure(
+                "older records would go into the bucket, but the topic's configs allow no uploads",
+            ));
+        }
+        let mut source = Supply::of_source(self, old_start);
+        let seam = source.check_neighbour()?.base_offset.min(old_start);
+        let mut run = MendRun::new(self, ProducerState::at(from));
+        while run.end() < seam {
+            run.push(source.next(run.end()..seam)?)?;
+        }
+        // The later trailers lack the aborts of transactions that began below the old start.
+        let (mut own, mut progressed) = (Supply::of_own_log(self), Instant::now());
+        let patience = Duration::from_millis(settings.deadline_ms.unsigned_abs()).saturating_mul(2);
+        while run.end() < old_start || run.first_open_offset().is_some_and(|first| first < old_start) {
+            let remote_end = self.tier()?.remote_end;
+            if run.end() < remote_end {
+                run.push(own.next(run.end().max(old_start)..remote_end)?)?;
+                progressed = Instant::now();
+                continue;
+            }
+            if progressed.elapsed() > patience.max(Duration::from_secs(30)) {
+                return Err(failure(
+                    "a transaction of the older records has not ended in the uploaded records",
+                ));
+            }
+            // The uploads need this memory.
+            run.flush()?;
+            self.attempt.sleep(WAIT)?;
+        }
+        // What was deleted meanwhile stays deleted.
+        self.commit(&run.finish()?, |log_start| (log_start == old_start).then_some(from))?;
+        partition.lock().repair.older = Older::Unseen;
+        info!(%partition, log_start = %from, "has added older records to the bucket");
+        Ok(())
+    }
+
+    /// `from_at`: where the run shall begin, given the log start.
+    fn commit(
+        &self,
+        uploaded: &Uploaded,
+        from_at: impl Fn(Offset) -> Option<Offset>,
+    ) -> Result<(), RefillError> {
+        let Uploaded { run, end, mark } = uploaded;
+        fault::point_blocking("tier.mend.commit", self.attempt.partition.id());
+        let mut result = Ok(());
+        for _ in 0..COMMITS {
+            let log_start = self.tier()?.log_start;
+            let from = from_at(log_start).ok_or(RefillError::Changed)?;
+            if from >= *end {
+                return Ok(());
+            }
+            let mend = MendCommit { run: run.number, log_start, from, end: *end, mark: *mark };
+            result = self.propose(TierChange::Mend { mend });
+            // A call that was repeated is refused, although its first try has passed.
+            if self.tier()?.ranges.iter().any(|range| range.run == *run) {
+                return Ok(());
+            }
+        }
+        result
+    }
+
+    fn propose(&self, change: TierChange) -> Result<(), RefillError> {
+        let proposing = self.attempt.partition.propose_tier(self.attempt.under, change);
+        self.attempt.wait_for(proposing)?.map_err(failure)
+    }
+
+    /// Fails if this replica no longer leads under the attempt's epoch.
+    fn tier(&self) -> Result<Arc<PartitionTier>, RefillError> {
+        let inner = self.attempt.partition.lock();
+        self.attempt.check_current(&inner)?;
+        inner.tier.clone().ok_or(RefillError::Changed)
+    }
+}
