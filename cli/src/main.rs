@@ -52,6 +52,7 @@ mod mirror;
 mod output;
 mod quorum;
 mod quota;
+mod remote;
 mod runbook;
 mod session;
 mod site;
@@ -148,20 +149,27 @@ enum Command {
     #[command(subcommand)]
     #[command(after_help = examples!("kagami quota list --cluster berlin", "kagami quota set --help"))]
     Quota(quota::QuotaCommand),
-    /// Create, describe and delete topics.
+    /// Create, describe, delete and restore topics.
     #[command(subcommand)]
     #[command(after_help = examples!(
         "kagami topic list --cluster berlin",
         "kagami topic describe --cluster berlin",
     ))]
     Topic(topic::TopicCommand),
-    /// Show the groups of this cluster beside those of a mirror's source.
+    /// Show the groups of this cluster beside those of a mirror's source, and restore their offsets.
     #[command(subcommand)]
     #[command(after_help = examples!(
         "kagami group list --cluster berlin",
         "kagami group describe billing --cluster berlin",
     ))]
     Group(group::GroupCommand),
+    /// Show the restore points in the object store, and adopt the objects of an earlier owner.
+    #[command(subcommand)]
+    #[command(after_help = examples!(
+        "kagami remote points --cluster berlin --topic orders",
+        "kagami remote adopt --help",
+    ))]
+    Remote(remote::RemoteCommand),
     /// Print the script with which a shell completes this command.
     Completion(manual::CompletionArguments),
     /// Write the man pages.
@@ -253,6 +261,7 @@ fn run(command: Command) -> Result<(), Failure> {
             Command::Quota(command) => Box::pin(quota::run(command)).await,
             Command::Topic(command) => topic::run(command).await,
             Command::Group(command) => Box::pin(group::run(command)).await,
+            Command::Remote(command) => Box::pin(remote::run(command)).await,
             Command::Completion(arguments) => manual::completion(&arguments),
             Command::Manual(arguments) => manual::pages(&arguments),
             #[cfg(feature = "embedded")]

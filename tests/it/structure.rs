@@ -114,6 +114,7 @@ const CRATES: &[(&str, &[&str])] = &[
 const EMBEDDED: &[&str] = &[
     "cli/src/embedded.rs",
     "cli/src/quorum/recover.rs",
+    "cli/src/remote/bucket.rs",
     "cli/src/storage/restore.rs",
     "cli/src/storage/separate.rs",
     "cli/src/topic/dump.rs",

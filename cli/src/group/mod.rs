@@ -19,6 +19,7 @@ use crate::admin::metadata::all_topics;
 use crate::failure::Failure;
 use crate::mirror::choice::{MirrorChoice, list_mirrors};
 use crate::output;
+use crate::remote::restore_groups;
 use crate::session::Session;
 use crate::site::Site;
 use crate::status::known_source;
@@ -54,6 +55,8 @@ pub enum GroupCommand {
         #[command(flatten)]
         sides: Sides,
     },
+    /// Commit the group offsets that a restore point has saved. Groups that have members are skipped.
+    Restore(restore_groups::Arguments),
 }
 
 #[derive(Args)]
@@ -197,6 +200,7 @@ impl Sides {
 pub async fn run(command: GroupCommand) -> Result<(), Failure> {
     match command {
         GroupCommand::List { sides, not_arrived } => list(&sides.survey(None).await?, not_arrived),
+        GroupCommand::Restore(arguments) => restore_groups::run(arguments).await,
         GroupCommand::Describe { group, group_flag, sides } => {
             let group = group.or(group_flag).ok_or_else(|| Failure::usage("give the id of a group"))?;
             describe(&sides.survey(Some(&group)).await?, &group)

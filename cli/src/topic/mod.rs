@@ -1,4 +1,4 @@
-//! `kagami topic`: create, list, describe, delete.
+//! `kagami topic`: create, list, describe, delete, restore.
 
 mod configs;
 mod contents;
@@ -22,6 +22,7 @@ use self::contents::Contents;
 use crate::admin::metadata::metadata;
 use crate::failure::Failure;
 use crate::output;
+use crate::remote::restore_topic;
 use crate::session::Session;
 use crate::target::{AnyTarget, ServerTarget};
 use crate::terminal::Consent;
@@ -91,6 +92,8 @@ pub enum TopicCommand {
         #[command(flatten)]
         consent: Consent,
     },
+    /// Bring deleted records back as a new topic, from a restore point. Nothing is copied, and the offsets stay.
+    Restore(restore_topic::Arguments),
 }
 
 pub async fn run(command: TopicCommand) -> Result<(), Failure> {
@@ -103,6 +106,7 @@ pub async fn run(command: TopicCommand) -> Result<(), Failure> {
         #[cfg(feature = "embedded")]
         TopicCommand::Dump(arguments) => dump::run(&arguments),
         TopicCommand::Delete { target, topic, consent } => delete(target, topic, consent).await,
+        TopicCommand::Restore(arguments) => Box::pin(restore_topic::run(arguments)).await,
     }
 }
 

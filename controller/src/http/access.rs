@@ -42,6 +42,7 @@ fn check_nothing_is_ignored(request: &Request) -> Result<(), &'static str> {
         ["", "v1", "operations", _] | ["", "v1", "mirrors", _, "groups" | "source-topics"] => {
             method.is_safe()
         }
+        ["", "v1", "remote", "points"] => method.is_safe(),
         ["", "v1", "mirrors", _] => method == Method::DELETE,
         _ => false,
     };

@@ -7,8 +7,8 @@ use utoipa::openapi::{Ref, RefOr, Schema};
 use utoipa::{OpenApi, PartialSchema, ToSchema};
 
 use super::{
-    checks, groups, history, mirrors, operations, partitions, pause, reports, roles, status, synchronous,
-    verify,
+    checks, groups, history, mirrors, operations, partitions, pause, reports, restores, roles, status,
+    synchronous, verify,
 };
 
 const SCHEMAS: &str = "#/components/schemas/";
@@ -19,6 +19,7 @@ macro_rules! schema_files {
 
 /// With each file that these files refer to.
 const OF_THE_COMMAND: &[(&str, &str)] = schema_files!(
+    "remote-points.json" "restored-topic.json" "restored-groups.json" "adoption.json" "offset-spans.json"
     "checks.json" "group-describe.json" "group-list.json" "group-side.json" "mirror-describe.json" "mirror-verify.json"
     "sync.json" "mirror-history.json" "failover-report.json" "names.json" "possibly-torn.json"
     "roles.json" "bootstrap-listeners.json" "tier.json");
@@ -48,11 +49,15 @@ json_of_the_command! {
     OneGroup "group-describe.json",
     PartitionRows "mirror-describe.json",
     VerifiedRows "mirror-verify.json",
+    RestorePoints "remote-points.json",
+    RestoredTopic "restored-topic.json",
+    RestoredGroups "restored-groups.json",
+    Adoption "adoption.json",
 }
 
 #[derive(OpenApi)]
 #[openapi(
-    info(title = "Kagami", description = "The mirrors of one cluster, and their operations."),
+    info(title = "Kagami", description = "The mirrors of one cluster, their operations, and its restore points."),
     paths(
         status::get_status,
         history::get_history,
@@ -74,6 +79,10 @@ json_of_the_command! {
         operations::cancel_operation,
         synchronous::unsync,
         roles::unfence,
+        restores::list_points,
+        restores::restore_topic,
+        restores::restore_groups,
+        restores::adopt_owner,
         get_openapi,
     ),
     security((), ("basic" = []), ("bearer" = []))

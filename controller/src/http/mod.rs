@@ -18,6 +18,7 @@ mod operations;
 mod partitions;
 mod pause;
 mod reports;
+mod restores;
 mod roles;
 mod status;
 mod synchronous;
@@ -74,6 +75,10 @@ pub fn router(context: Arc<ApiContext>, listener: AdminListener) -> Router {
         .route("/v1/operations/{id}", get(operations::get_operation).delete(operations::cancel_operation))
         .route("/v1/holds/{name}/unsync", post(synchronous::unsync))
         .route("/v1/roles/{name}/unfence", post(roles::unfence))
+        .route("/v1/remote/points", get(restores::list_points))
+        .route("/v1/remote/owners/{id}/adopt", post(restores::adopt_owner))
+        .route("/v1/topics/{name}/restore", post(restores::restore_topic))
+        .route("/v1/groups/restore", post(restores::restore_groups))
         .route("/v1/openapi.json", get(document::get_openapi))
         .layer(middleware::from_fn(body::read))
         .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))

@@ -75,13 +75,14 @@ async fn each_route_needs_its_right_at_each_controller_and_no_secret_comes_back(
                 "put" => settings.clone(),
                 "post" if path.ends_with("unsync") || path.ends_with("unfence") => json!({"force": true}),
                 "post" if path.ends_with("operations") => json!({"kind": "failover"}),
+                "post" if path.ends_with("restore") => json!({"point": 1, "as": "other"}),
                 "post" => json!({}),
                 _ => Null,
             };
             routes.push((format!("{} {path}", method.to_uppercase()), body));
         }
     }
-    assert_eq!(routes.len(), 21);
+    assert_eq!(routes.len(), 25);
     for controller in secured.cluster.controllers() {
         let stranger = over_tls(&secured, controller);
         for (line, body) in &routes {

@@ -1,0 +1,137 @@
+//! `kagami topic restore`.
+
+use clap::Args;
+use common::config::mirror::start::since_epoch_ms;
+use common::restore::topic_value;
+use protocol::ErrorCode;
+use protocol::restore::{RestoreTopicRequest, RestoreTopicResponse};
+use serde_json::json;
+use uuid::Uuid;
+
+use super::{advised, offsets, partitions, points_command, time, timeout_ms};
+use crate::failure::Failure;
+use crate::session::Session;
+use crate::target::ServerTarget;
+use crate::terminal::Consent;
+use crate::words::{bytes, count, flag, total};
+use crate::{dry_run, output};
+
+#[derive(Args)]
+#[command(after_help = examples!(
+    "kagami topic restore --cluster berlin --topic orders --as orders-old --point 5120 --dry-run",
+    "kagami topic restore --cluster berlin --topic orders --as orders-old --before 2026-01-31T09:00:00Z",
+))]
+pub struct Arguments {
+    #[command(flatten)]
+    target: ServerTarget,
+    /// The topic as the restore point has it.
+    #[arg(long)]
+    topic: String,
+    /// The name of the new topic. It may be the old name if that topic is deleted.
+    #[arg(long = "as", value_name = "NAME")]
+    new_name: String,
+    /// The restore point, from `kagami remote points`. For a deleted topic, the default is the newest point that has
+    /// the topic.
+    #[arg(long, value_name = "ID", value_parser = clap::value_parser!(i64).range(0..))]
+    point: Option<i64>,
+    /// End each partition before its first batch that reaches this time, such as 2026-01-31T09:00:00Z.
+    #[arg(long, value_name = "TIME")]
+    before: Option<String>,
+    #[command(flatten)]
+    consent: Consent,
+}
+
+pub async fn run(
+    Arguments { target, topic, new_name, point, before, consent }: Arguments,
+) -> Result<(), Failure> {
+    let wrong_time = || Failure::usage("--before: give a time with its zone, such as 2026-01-31T09:00:00Z");
+    let before_ms = before.map(|before| since_epoch_ms(&before).ok_or_else(wrong_time)).transpose()?;
+    let mut session = target.session()?;
+    let mut request = RestoreTopicRequest {
+        topic: topic.clone().into(),
+        new_name: new_name.clone().into(),
+        new_topic_id: Uuid::new_v4(),
+        point: point.unwrap_or(-1),
+        before_ms: before_ms.unwrap_or(-1),
+        validate_only: true,
+        timeout_ms: 0,
+    };
+    let preview = ask(&mut session, &request).await?;
+    show(&request, &preview, session.site().name());
+    output::fields(json!({ "restore": topic_value(&request, &preview) }));
+    if consent.dry_run {
+        return dry_run::done(&format!("Topic {new_name} would be created."), json!({}));
+    }
+    consent
+        .ask(&mut session, ("the new topic's name", &new_name), (), async |_: &mut Session, ()| Ok(()))
+        .await?;
+
+    session.renew();
+    (request.point, request.validate_only) = (preview.point, false);
+    let mut told = ask(&mut session, &request).await.map_err(session.open_end())?;
+    // Only a preview reads batches to count them.
+    if told.partitions == preview.partitions {
+        told.open_transactions = told.open_transactions.max(preview.open_transactions);
+    } else {
+        show(&request, &told, session.site().name());
+    }
+    let line = format!("Restored {topic} as {new_name}. Consumers can read it now.");
+    output::done(&line, json!({ "restore": topic_value(&request, &told) }))?;
+    let (flags, topic, new_name) = (session.site().flags(), flag("--topic", &topic), flag("--as", &new_name));
+    let next =
+        output::next(format!("kagami group restore {flags} --point {} {topic} {new_name}", told.point));
+    println!("To let groups continue there at their saved offsets, run: {next}");
+    Ok(())
+}
+
+async fn ask(session: &mut Session, request: &RestoreTopicRequest) -> Result<RestoreTopicResponse, Failure> {
+    let timeout_ms = timeout_ms(session);
+    let told = session.call(RestoreTopicRequest { timeout_ms, ..request.clone() }).await?;
+    let topic = request.topic.as_str();
+    let checked = Failure::check(&format!("topic {topic}"), told.error_code, told.error_message.as_deref());
+    checked.map_err(|refusal| match ErrorCode::from_peer(told.error_code) {
+        ErrorCode::InvalidRequest | ErrorCode::ResourceNotFound | ErrorCode::InvalidRecord => {
+            advised(refusal, "To find the point", points_command(session, Some(topic)))
+        }
+        _ => refusal,
+    })?;
+    Ok(told)
+}
+
+fn show(request: &RestoreTopicRequest, told: &RestoreTopicResponse, cluster: &str) {
+    let (topic, new_name) = (request.topic.as_str(), request.new_name.as_str());
+    println!(
+        "The restore creates the topic {new_name} at {cluster}, from point {} of {}.",
+        told.point,
+        time(told.time_ms)
+    );
+    println!("It copies nothing, and the records keep the offsets that they had in {topic}.\n");
+    let all = total(told.partitions.iter().map(|span| span.end.saturating_sub(span.start)));
+    let (in_partitions, size) =
+        (count(told.partitions.len(), "partition"), bytes(told.size_bytes.unsigned_abs()));
+    println!("  Records        {} in {in_partitions}, about {size}", count(all, "offset"));
+    println!("  By partition   {}", partitions(&told.partitions));
+    let transactions = match told.open_transactions {
+        ..0 => "not counted. Those that are open at the end of a partition will be aborted there".to_owned(),
+        0 => "none is open at the end of a partition".to_owned(),
+        open => {
+            format!("{} open at the end of a partition will be aborted there", count(open, "transaction"))
+        }
+    };
+    println!("  Transactions   {transactions}");
+    println!("  Retention      unlimited, until you set retention.ms or delete the topic");
+    if told.missing.is_empty() {
+        println!("  Missing        nothing");
+    }
+    for missing in &told.missing {
+        let (index, folder) = (missing.partition_index, missing.folder.as_str());
+        println!(
+            "  Missing        offsets {} of partition {index}: no object in {folder}",
+            offsets(&missing.offsets)
+        );
+    }
+    if told.more_missing > 0 {
+        println!("  Missing        {}", count(told.more_missing, "further range"));
+    }
+    println!();
+}
