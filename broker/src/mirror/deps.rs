@@ -48,6 +48,8 @@ pub trait LocalPartition: Send + Sync {
     fn no_room(&self) -> Option<String>;
     /// Whether its disk is nearly full, and will get room by uploads and evictions alone.
     fn awaits_eviction(&self) -> bool;
+    /// Why this broker does not lead yet, although the image says so. Its log tells nothing meanwhile.
+    fn withheld(&self) -> Option<String>;
     fn log_range(&self) -> LogRange;
     /// Headers of at most `most` batches, from the one that holds `from` on, or from the next one.
     fn marks(&self, from: Offset, most: usize) -> Result<Vec<BatchMark>, LocalReadError>;

@@ -130,6 +130,10 @@ impl LocalPartition for Partition {
         Partition::awaits_eviction(self)
     }
 
+    fn withheld(&self) -> Option<String> {
+        Partition::withheld(self)
+    }
+
     fn log_range(&self) -> LogRange {
         Partition::log_range(self)
     }

@@ -10,6 +10,7 @@ mod failovers;
 mod first_contact;
 mod hearing;
 mod leaders;
+mod marking;
 mod mirrors;
 mod planning;
 mod proposals;
@@ -93,6 +94,7 @@ pub struct MirrorManagerConfig {
 /// queue is bounded by the number of led partitions.
 pub(super) enum Message {
     Event(TopicIdPartition, MirrorEvent),
+    MarkedCut(Box<marking::WantedCut>),
     SourceChain(TopicIdPartition, Association, WriterChain),
     /// The source of a mirror told its cluster id, which is not recorded yet.
     FirstContact {
@@ -400,6 +402,7 @@ impl ManagerTask {
     fn take_message(&mut self, message: Message) {
         match message {
             Message::Event(id, event) => self.event(id, event),
+            Message::MarkedCut(marked) => self.take_marked_cut(*marked),
             Message::SourceChain(id, association, chain) => {
                 if let Some(entry) = self.machines.get_mut(&id) {
                     entry.source_chain = entry.source_chain.take().filter(|(known, _)| *known > association);

@@ -303,6 +303,7 @@ impl MirrorPartition {
                 self.replicas_aligned(log_end, at, out);
             }
             (MirrorEvent::NoRoom { why, .. }, Phase::Doing(action)) => self.await_room(action, &why, at, out),
+            (MirrorEvent::AwaitsStore { why, .. }, Phase::Doing(action)) => self.pause(action, why, at, out),
             (MirrorEvent::SourceChecked { result, .. }, Phase::Doing(Action::CheckSource)) => {
                 self.source_checked(result, at, out);
             }

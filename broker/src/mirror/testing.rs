@@ -424,6 +424,10 @@ impl LocalPartition for FakePartition {
         None
     }
 
+    fn withheld(&self) -> Option<String> {
+        None
+    }
+
     fn log_range(&self) -> LogRange {
         let state = self.state.lock();
         LogRange {

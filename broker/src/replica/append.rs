@@ -67,6 +67,7 @@ impl Partition {
         if append.origin.is_client() {
             self.check_not_blocked(inner)?;
         }
+        self.write_lost_markers(inner)?;
         let leader_epoch = inner.state.leader_epoch();
         if let Some(step) = &append.step {
             inner.permits.check(step, inner.log.read().producer(step.producer().id), leader_epoch)?;

@@ -15,6 +15,7 @@ use common::metadata::{LocalChanges, MetadataDelta, MetadataImage};
 use common::process::fault;
 use tracing::{error, info, warn};
 
+use super::attaching::truncation_for_cut;
 use super::cut::{self, LossPart};
 use super::manager::{ReplicaManager, TopicSettings};
 use super::partition::Partition;
@@ -175,6 +176,8 @@ impl ReplicaManager {
                     error!(topic = %replica.topic.name, partition = replica.id.partition, %error, "no log for this replica");
                     if error.is_exhausted() {
                         self.host_later(replica.id);
+                    } else if self.log_manager.lost_base(replica.id).is_some() {
+                        self.context.attaches.want(replica.id);
                     }
                     None
                 }
@@ -315,6 +318,7 @@ impl ReplicaManager {
                         info!(%partition, %offset, cut = %plan.note, %log_end_offset, "applies a cut");
                     }
                     let cut = compares_for.is_none().then_some(plan.note);
+                    let offset = inner.tier.as_ref().map_or(offset, |tier| truncation_for_cut(tier, offset));
                     truncate.push(((partition, saved), PendingCut { log: inner.log.clone(), offset, cut }));
                 }
                 None if compares_for.is_some() => {
@@ -352,6 +356,7 @@ impl ReplicaManager {
                 Ok(()) => {
                     let log_end_offset = inner.log.read().log_end_offset();
                     partition.apply(&mut inner, ReplicaEvent::Truncated { log_end_offset });
+                    partition.tell_tier(&mut inner);
                 }
                 Err(error) => {
                     partition.fail_storage(&mut inner, &error);
@@ -370,7 +375,7 @@ impl ReplicaManager {
         let now_ms = self.context.steady_ms();
         let mut to_fetch = Vec::new();
         let mut leaderless = Vec::new();
-        let mut led = Vec::new();
+        let (mut led, mut withheld) = (Vec::new(), Vec::new());
         let mut followers = BTreeSet::new();
         for (replica, partition) in hosted {
             let registration = &replica.partition.registration;
@@ -396,6 +401,10 @@ impl ReplicaManager {
                 inner.log.write().trust_cuts();
             }
             inner.log.read().note_mirror_cut(cut::newest_offset(&replica.partition.mirror.cuts));
+            if partition.withholds(&mut inner, &assignment) {
+                withheld.push(replica.id);
+                continue;
+            }
             let effects = partition.apply(&mut inner, ReplicaEvent::Assigned { assignment, now_ms });
             partition.abort_copied_transactions(&mut inner);
             drop(inner);
@@ -417,7 +426,7 @@ impl ReplicaManager {
         if !leaderless.is_empty() {
             self.context.deps.report_log_ends(leaderless);
         }
-        self.fetchers.remove(led);
+        self.fetchers.remove(led.iter().copied().chain(withheld));
         self.fetchers.assign(to_fetch);
         self.nudge_later(followers);
     }

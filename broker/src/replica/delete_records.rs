@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use common::ids::*;
+use common::metadata::tier::TierChange;
 use protocol::ErrorCode;
 
 use super::error::PartitionError;
@@ -44,6 +45,12 @@ impl Partition {
     }
 
     fn deletable(&self, inner: &Inner, before: Offset) -> Result<Range<Offset>, DeleteRecordsFailure> {
+        if let Some((_, tier)) = inner.blocked_by_lost_object() {
+            // No replica can attach, so even a copy has no other way to a leader.
+            let target = if before == HIGH_WATERMARK { tier.remote_end } else { before };
+            let is_uploaded = (Offset::ZERO..=tier.remote_end).contains(&target);
+            return is_uploaded.then_some(tier.log_start..target).ok_or(DeleteRecordsFailure::OutOfRange);
+        }
         Partition::check_leader(inner, None)?;
         let log_start = inner.log.read().log_start_offset();
         let is_only_here = |end: Offset| (Offset::ZERO..=end).contains(&before);
@@ -68,7 +75,9 @@ impl Partition {
     pub fn delete_records(&self, before: Offset) -> Result<Offset, DeleteRecordsFailure> {
         let mut inner = self.lock();
         let target = self.deletable(&inner, before)?.end;
-        if inner.log.read().is_tiered() {
+        if let Some((leader_epoch, _)) = inner.blocked_by_lost_object() {
+            drop(self.propose_tier(leader_epoch, TierChange::MoveLogStart { log_start: target }));
+        } else if inner.log.read().is_tiered() {
             inner.want_log_start(target);
         } else if inner.log.write().increase_log_start_offset(target) {
             let log_start_offset = inner.log.read().log_start_offset();
@@ -93,6 +102,9 @@ impl Partition {
     /// The lowest log start over the replicas that are alive; `None`: not known yet.
     pub fn low_watermark(&self) -> Result<Option<Offset>, PartitionError> {
         let inner = self.lock();
+        if let Some(tier) = inner.tier.as_ref().filter(|_| inner.withheld_epoch().is_some()) {
+            return Ok(Some(tier.log_start));
+        }
         Partition::check_leader(&inner, None)?;
         let own = inner.log.read().log_start_offset();
         // Each replica takes a committed start from the metadata.

@@ -139,6 +139,9 @@ pub enum ReadFailure {
     Partition(#[from] PartitionError),
     #[error("offset {offset} is outside of {log_start_offset}..={log_end_offset}")]
     OutOfRange { offset: Offset, log_start_offset: Offset, log_end_offset: Offset },
+    /// Only a follower gets it.
+    #[error("the offset is below the leader's local start")]
+    Evicted,
     /// A leader that does not know yet how far the followers are (KIP-320's OFFSET_NOT_AVAILABLE).
     #[error("the high watermark is not known yet")]
     OffsetNotAvailable,
@@ -160,6 +163,7 @@ impl ReadFailure {
         match self {
             ReadFailure::Partition(error) => error.code(),
             ReadFailure::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
+            ReadFailure::Evicted => ErrorCode::OffsetMovedToTieredStorage,
             ReadFailure::Denied => ErrorCode::TopicAuthorizationFailed,
             ReadFailure::OverBudget => ErrorCode::PolicyViolation,
             ReadFailure::OffsetNotAvailable => ErrorCode::OffsetNotAvailable,

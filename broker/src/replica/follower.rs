@@ -60,6 +60,10 @@ impl Partition {
             FollowerAction::Append => self.append_fetched(&mut inner, answer, records),
             FollowerAction::Truncate(diverging) => self.truncate_diverged(&mut inner, diverging, &local),
             FollowerAction::RestartAt(offset) => self.restart(&mut inner, offset),
+            FollowerAction::Attach => {
+                self.context.attaches.want(self.id);
+                Ok(Progress::Pause)
+            }
             FollowerAction::Pause => {
                 debug!(partition = %self, error = answer.error.name(), "fetch refused");
                 Ok(Progress::Pause)
@@ -195,7 +199,13 @@ impl Partition {
     fn restart(&self, inner: &mut Inner, offset: Offset) -> Result<Progress, LogError> {
         info!(partition = %self, log_end_offset = %inner.state.log_end_offset(), %offset,
             "the leader's log starts elsewhere: drops all, starts there");
-        let restarted = inner.log.cut(|log| log.truncate_fully_and_start_at(offset));
+        let restarted = inner.log.cut(|log| {
+            if log.tier().is_none() && log.has_evicted() {
+                // A recovery has forgotten the tier, so no commit will move the log start.
+                log.truncate_to(log.log_start_offset())?;
+            }
+            log.truncate_fully_and_start_at(offset)
+        });
         // What runs out there is space for the new files, after the old ones went.
         if restarted.as_ref().err().is_none_or(LogError::is_exhausted) {
             self.apply(inner, ReplicaEvent::Restarted { offset });

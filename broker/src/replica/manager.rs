@@ -18,6 +18,7 @@ use tokio::time::Instant;
 
 use super::alter_partition::{IsrQueue, isr_outcome};
 use super::append::{Append, Replicated, Written};
+use super::attaching::Attaches;
 use super::deps::{IsrProposalItem, ReplicaDeps};
 use super::due::Due;
 use super::error::{AppendFailure, PartitionError, WaitFailure};
@@ -116,6 +117,7 @@ pub(super) struct Context {
     pub(super) move_throttle: Mutex<Throttle>,
     pub(super) copy_waits: Histogram,
     pub(super) due: Due,
+    pub(super) attaches: Attaches,
     pub(super) changes_of_copies: AtomicI64,
     /// Fetch sessions of followers, to be woken when one should ask again.
     followers: Mutex<HashMap<BrokerId, Vec<Weak<FetchWatch>>>>,
@@ -307,6 +309,7 @@ impl ReplicaManager {
             // From 1 ms to 33 s.
             copy_waits: Histogram::new(exponential_buckets(0.001, 2.0, 16)),
             due: Due::default(),
+            attaches: Attaches::default(),
             changes_of_copies: AtomicI64::new(0),
             followers: Mutex::new(HashMap::new()),
         });

@@ -4,6 +4,7 @@
 pub mod alter_partition;
 mod append;
 mod apply;
+mod attaching;
 pub mod commit_parts;
 pub mod comparing;
 pub mod comparison;

@@ -16,6 +16,7 @@ use tokio::sync::futures::Notified;
 use tracing::{debug, error, info, warn};
 
 use super::append::replicated_result;
+use super::attaching::Takeover;
 use super::due::Marks;
 use super::error::{PartitionError, WaitFailure};
 use super::manager::Context;
@@ -102,6 +103,7 @@ pub(super) struct Inner {
     /// As the newest applied image has it.
     pub(super) tier: Option<Arc<PartitionTier>>,
     pub(super) tiered: Tiered,
+    pub(super) takeover: Takeover,
     /// As it was after the last pass of retention.
     pub(super) noticed_log_start: Offset,
     /// The log has lost records, or replaces a log that others counted on. The replica has not been in sync since.
@@ -146,6 +148,7 @@ impl Partition {
             repair,
             tier: None,
             tiered: Tiered::default(),
+            takeover: Takeover::default(),
             noticed_log_start: start,
             replaces_lost_log,
         };
@@ -346,7 +349,7 @@ impl Partition {
         let log_end = log.first_lost_range().map_or(log.log_end_offset(), |hole| hole.start);
         let last_epoch = (log_end > log.log_start_offset()).then(|| log.epoch_at(Offset(log_end.0 - 1)));
         let batch_epoch = last_epoch.flatten().unwrap_or(LeaderEpoch::UNKNOWN);
-        waits.then(|| ReplicaLogEnd {
+        let report = waits.then(|| ReplicaLogEnd {
             id: self.id,
             leader_epoch: inner.state.leader_epoch(),
             batch_epoch,
@@ -354,7 +357,9 @@ impl Partition {
             log_end,
             epochs: log.newest_epochs(EPOCHS_TOLD).to_vec(),
             is_new: inner.replaces_lost_log,
-        })
+        })?;
+        drop(log);
+        Some(inner.as_after_attach(report))
     }
 
     /// The replica is in sync again. From now on, an empty log means an empty partition.
@@ -409,6 +414,9 @@ impl Partition {
     /// A disk error ends the service of this replica and of its directory, because the state on disk is unknown. If
     /// only a resource ran out, the log is whole, and the broker only refuses the request.
     pub(super) fn fail_storage(&self, inner: &mut Inner, error: &LogError) {
+        if let LogError::MustAttach { .. } = error {
+            return self.context.attaches.want(self.id);
+        }
         inner.log.directory().report(error);
         if error.is_exhausted() {
             warn!(partition = %self, %error, "refused");

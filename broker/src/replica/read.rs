@@ -174,6 +174,9 @@ impl Partition {
         };
         let log = inner.log.read();
         if let Reader::Follower { log_start_offset, .. } = request.reader {
+            if request.fetch_offset < log.local_start_offset() {
+                return Err(ReadFailure::Evicted);
+            }
             result.log_start_offset = inner.start_for_follower(&log, log_start_offset);
         }
         // A full answer only checks the offset, and touches no file.

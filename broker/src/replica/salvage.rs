@@ -38,7 +38,7 @@ impl FollowerSalvage {
     }
 
     /// If the future is dropped, the copying ends.
-    async fn save(self, tail: Tail) -> Result<CutDetail, String> {
+    pub(super) async fn save(self, tail: Tail) -> Result<CutDetail, String> {
         let FollowerSalvage { directory, turns } = self;
         let turn = turns.acquire_owned().await;
         let stop = CancellationToken::new();

@@ -27,7 +27,7 @@ pub struct ReplicaSettings {
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Role {
-    /// Not assigned yet, or removed.
+    /// Not assigned yet, withheld, or removed.
     None,
     /// A cut is being applied; `led`: it was the leader before.
     Suspended {
@@ -180,14 +180,15 @@ impl ReplicaState {
         match event {
             ReplicaEvent::Assigned { assignment, now_ms } => self.assigned(assignment, now_ms),
             ReplicaEvent::Suspended => self.suspended(),
-            ReplicaEvent::Removed => self.removed(),
+            ReplicaEvent::Removed | ReplicaEvent::Withheld => self.removed(),
+            ReplicaEvent::Uploaded { remote_end } => self.committed_below(remote_end),
             ReplicaEvent::Appended { log_end_offset, now_ms } => self.appended(log_end_offset, now_ms),
             ReplicaEvent::Replicated { log_end_offset, leader_high_watermark } => {
                 self.replicated(log_end_offset, leader_high_watermark)
             }
             ReplicaEvent::Truncated { log_end_offset } => self.truncated(log_end_offset),
             ReplicaEvent::Restarted { offset } => self.restarted(offset),
-            ReplicaEvent::LogStartRaised { log_start_offset } => self.log_start_raised(log_start_offset),
+            ReplicaEvent::LogStartRaised { log_start_offset } => self.committed_below(log_start_offset),
             ReplicaEvent::FollowerFetched(fetch) => self.follower_fetched(fetch),
             ReplicaEvent::IsrAnswered { leader_epoch, partition_epoch, outcome, now_ms } => {
                 self.isr_answered(leader_epoch, partition_epoch, outcome, now_ms)
@@ -322,9 +323,9 @@ impl ReplicaState {
         }
     }
 
-    fn log_start_raised(&mut self, log_start_offset: Offset) -> Vec<ReplicaEffect> {
+    fn committed_below(&mut self, offset: Offset) -> Vec<ReplicaEffect> {
         let mut effects = Vec::new();
-        self.raise_high_watermark(log_start_offset.min(self.log_end_offset), &mut effects);
+        self.raise_high_watermark(offset.min(self.log_end_offset), &mut effects);
         effects
     }
 

@@ -27,6 +27,7 @@ impl ReplicaManager {
         self.move_replicas();
         self.repair_replicas();
         self.evict_segments();
+        self.attach_replicas();
         self.every("log-retention", config.retention_check_interval, true, |manager| {
             let runs_retention =
                 |id| manager.partition(id).is_some_and(|partition| partition.runs_retention());

@@ -58,22 +58,14 @@ impl Partition {
     /// rules.md#copied-transactions-end. Log and image tell what is owed, so any leader may call this at any time.
     /// `false`: a marker could not be written.
     pub(super) fn abort_copied_transactions(&self, inner: &mut Inner) -> bool {
+        if let Err(error) = self.write_lost_markers(inner) {
+            warn!(partition = %self, %error, "cannot end a transaction whose marker was lost yet");
+            return false;
+        }
         if !inner.writable || !inner.state.is_serving() || !inner.state.has_enough_in_sync() {
             return true;
         }
-        let image = self.context.image.load();
-        let Some(partition) = image.partition(self.id).filter(|it| !it.mirror.cuts.is_empty()) else {
-            return true;
-        };
-        let owed = {
-            let log = inner.log.read();
-            let settled = image.settlements.topics.get(&self.id.topic_id);
-            let stop = newest_stop(&partition.mirror.cuts).and_then(|stop| stop.association);
-            let settled = settled.filter(|settled| Some(settled.association) == stop);
-            let commits = settled.and_then(|settled| settled.commits.get(&self.id.partition));
-            let commits = commits.map_or(&[][..], Vec::as_slice);
-            owed_markers(&partition.mirror.cuts, log.producer_state(), commits, |offset| log.epoch_at(offset))
-        };
+        let owed = self.owed_by_failover(inner, &self.context.image.load());
         for marker in owed {
             let (producer_id, marker_offset) = (marker.producer.id.0, inner.state.log_end_offset());
             if let Err(error) = self.append_marker(inner, marker) {
@@ -91,11 +83,33 @@ impl Partition {
         true
     }
 
+    pub(super) fn owed_by_failover(&self, inner: &Inner, image: &MetadataImage) -> Vec<Marker> {
+        let Some(partition) = image.partition(self.id).filter(|it| !it.mirror.cuts.is_empty()) else {
+            return Vec::new();
+        };
+        let log = inner.log.read();
+        let settled = image.settlements.topics.get(&self.id.topic_id);
+        let stop = newest_stop(&partition.mirror.cuts).and_then(|stop| stop.association);
+        let settled = settled.filter(|settled| Some(settled.association) == stop);
+        let commits = settled.and_then(|settled| settled.commits.get(&self.id.partition));
+        let commits = commits.map_or(&[][..], Vec::as_slice);
+        owed_markers(&partition.mirror.cuts, log.producer_state(), commits, |offset| log.epoch_at(offset))
+    }
+
     fn append_marker(&self, inner: &mut Inner, marker: Marker) -> Result<(), AppendFailure> {
+        self.append_marker_with(inner, marker, true)
+    }
+
+    pub(super) fn append_marker_with(
+        &self,
+        inner: &mut Inner,
+        marker: Marker,
+        all_in_sync: bool,
+    ) -> Result<(), AppendFailure> {
         let step = TransactionStep::End(marker);
         let origin = AppendOrigin::Coordinator;
         let append = Append {
-            all_in_sync: true,
+            all_in_sync,
             origin,
             expected_leader_epoch: None,
             step: Some(step),

@@ -1,5 +1,7 @@
 //! Tiered logs, with the store of the test process.
 
+mod cuts;
+mod elections;
 mod mending;
 mod reading;
 mod uploading;

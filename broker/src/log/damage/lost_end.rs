@@ -61,6 +61,13 @@ impl Log {
         self.note_lost_end(lost)
     }
 
+    /// The remote tier has the records below `end`. If nothing tells how much was lost, later records may be gone too.
+    pub fn forget_lost_below(&self, end: Offset) {
+        if self.lost_end.as_ref().is_some_and(|lost| *lost != AT_LEAST_ONE && lost.end <= end.0) {
+            self.forget_lost_end();
+        }
+    }
+
     /// The replica has all that its leader has, or a cut would have removed the records anyway.
     pub fn forget_lost_end(&self) {
         if self.lost_end.is_some()

@@ -4,6 +4,7 @@
 pub(super) mod checkpoints;
 pub(super) mod directory;
 pub(super) mod future;
+mod lost_base;
 pub(super) mod partition_metadata;
 pub(super) mod placement;
 pub(super) mod startup;

@@ -176,10 +176,10 @@ pub(in crate::log) fn all_logs_have_manifests(directory: &Path) -> bool {
     })
 }
 
-struct Candidate {
-    path: PathBuf,
-    name: TopicPartition,
-    metadata: PartitionMetadata,
+pub(super) struct Candidate {
+    pub path: PathBuf,
+    pub name: TopicPartition,
+    pub metadata: PartitionMetadata,
 }
 
 fn open_directory(
@@ -303,7 +303,7 @@ fn open_directory(
 }
 
 /// Whether the log lacks what was on disk. The marker must come before the checkpoints forget the former end.
-fn mark_if_shortened(
+pub(super) fn mark_if_shortened(
     candidate: &Candidate,
     log: &Log,
     checkpoints: &Checkpoints,
@@ -433,7 +433,7 @@ fn open_all(
     results.into_inner()
 }
 
-fn open_one(
+pub(super) fn open_one(
     candidate: &Candidate,
     directory: &Arc<LogDirectory>,
     config: &Arc<LogConfig>,

@@ -248,11 +248,24 @@ fn retention_counts_each_byte_once() {
 }
 
 #[test]
-fn a_truncation_below_the_local_start_is_refused() {
-    let (mut test, ..) = evicted();
-    assert!(matches!(test.log.truncate_to(Offset(25)), Err(LogError::MustAttach { .. })));
-    assert_eq!((test.log.log_end_offset(), test.log.is_offline()), (END, false));
+fn the_batch_before_a_cut_is_found_in_either_tier() {
+    let (mut test, bucket, _) = evicted();
+    assert!(matches!(test.log.mark_below(Offset(25)), Err(ReadError::NotNow(_))));
+    let end_of = |log: &Log, end| log.mark_below(Offset(end)).unwrap().map(|mark| mark.end_offset().0);
+    assert_eq!([28, 31, 43].map(|end| end_of(&test.log, end)), [Some(28), Some(31), Some(41)]);
+    test.log.set_remote(Some(bucket));
+    assert_eq!([0, 25, 27].map(|end| end_of(&test.log, end)), [None, Some(25), Some(25)]);
+}
 
+#[test]
+fn a_truncation_below_the_local_start_empties_the_log() {
+    let (mut test, bucket, _) = evicted();
+    test.log.truncate_to(Offset(25)).unwrap();
+    test.crash();
+    assert_eq!((test.log.log_start_offset(), test.log.log_end_offset()), (Offset(0), Offset(0)));
+    assert_eq!(test.log.standing(Offset(25), Some(bucket.mark_before(25))).unwrap(), Standing::EndsBelow);
+
+    let (mut test, ..) = evicted();
     test.log.truncate_to(Offset(28)).unwrap();
     test.crash();
     assert_eq!(

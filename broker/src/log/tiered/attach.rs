@@ -6,8 +6,6 @@
 use std::fs;
 use std::path::Path;
 
-use common::ids::Offset;
-
 use super::base::{LOCAL_START, LocalBase};
 use crate::log::checkpoint::Durability;
 use crate::log::cleaner::forget_compacted_end;
@@ -22,11 +20,6 @@ use crate::log::segment::{LOG, OFFSET_INDEX, TIME_INDEX, TRANSACTION_INDEX, segm
 const ATTACHING: &str = "attaching";
 
 impl Log {
-    /// Whether `truncate_to(target)` is refused, because it would leave offsets of which this disk knows no state.
-    pub fn must_attach_for(&self, target: Offset) -> bool {
-        self.log_start < target.0 && target.0 < self.evicted_end
-    }
-
     /// The log ends at the base's local start afterwards, which may lie below or above its present offsets. The caller
     /// has saved the records that only this replica has. Blocks for several syncs. Call it through `SharedLog::cut`.
     pub fn attach(&mut self, base: &LocalBase) -> Result<(), LogError> {

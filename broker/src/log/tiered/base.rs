@@ -52,7 +52,7 @@ impl LocalBase {
         }
     }
 
-    pub(super) fn write(&self, path: &Path) -> Result<(), LogError> {
+    pub(in crate::log) fn write(&self, path: &Path) -> Result<(), LogError> {
         replace_file(path, self.encode().as_bytes(), Durability::Power)
     }
 
@@ -160,7 +160,8 @@ impl Log {
         self.stored_base()?.map(|stored| stored.producers).ok_or_else(|| {
             let reason = format!(
                 "no file tells the state of the producers at offset {}, below which the records are in the object \
-                 store. If this replica stays offline, stop the broker and move this folder out of the log directory",
+                 store. The broker reads that state from the store. If this replica stays offline although the store \
+                 works, stop the broker and move this folder out of the log directory",
                 self.evicted_end
             );
             LogError::corrupt(&self.directory, reason)

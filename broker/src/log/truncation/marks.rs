@@ -3,6 +3,7 @@
 use common::ids::{LeaderEpoch, Offset};
 use protocol::record_batch::{BatchError, BatchHeader, batches};
 
+use super::agreement::MARKS_AT_ONCE;
 use crate::log::error::{LogError, ReadError};
 use crate::log::log::Log;
 use crate::log::segment::scanner::LOOKUP_BYTES;
@@ -117,7 +118,30 @@ impl Log {
         Ok(self.marks_on_disk(from, most)?)
     }
 
-    /// The same from the local start on. Only headers are read.
+    /// The last batch that ends at or below `end`. `None`: no batch lies between the log start and `end`.
+    pub fn mark_below(&self, end: Offset) -> Result<Option<BatchMark>, ReadError> {
+        let known = self.evicted_mark.filter(|mark| mark.end_offset() == end && end.0 > self.log_start);
+        if known.is_some() {
+            return Ok(known);
+        }
+        // The source's cleaner may have left a gap before `end`.
+        let mut step = 1_i64;
+        loop {
+            let from = Offset(end.0.saturating_sub(step).max(self.log_start));
+            let (mut next, mut last) = (from, None);
+            while next < end {
+                let marks = self.marks_from(next, MARKS_AT_ONCE)?;
+                let Some(found) = marks.into_iter().rfind(|mark| mark.last_offset < end) else { break };
+                (next, last) = (found.end_offset(), Some(found));
+            }
+            if last.is_some() || from.0 == self.log_start {
+                return Ok(last);
+            }
+            step = step.saturating_mul(2);
+        }
+    }
+
+    /// As `marks_from`, from the local start on. Only headers are read.
     pub(in crate::log) fn marks_on_disk(
         &self,
         from: Offset,

@@ -47,18 +47,16 @@ pub(in crate::log) fn complete_restart(
 
 impl Log {
     /// Removes every batch that holds an offset at or above `target`. At or below the log start nothing
-    /// is left, and the log starts at `target`; nothing is left either below what was compacted. Returns
-    /// whether anything was cut. Between the log start and the local start the answer is `LogError::MustAttach`.
+    /// is left, and the log starts at `target`; nothing is left either below what was compacted, or below the
+    /// local start. Returns whether anything was cut.
     pub fn truncate_to(&mut self, target: Offset) -> Result<bool, LogError> {
         self.check_online()?;
         if target.0 >= self.log_end {
             return Ok(false);
         }
-        if self.must_attach_for(target) {
-            return Err(self.must_attach(target));
-        }
-        if target.0 <= self.log_start {
-            self.truncate_fully_and_start_at(target)?;
+        // This disk knows no state of the producers at an evicted offset. The empty log attaches later.
+        if target.0 <= self.log_start || target.0 < self.evicted_end {
+            self.truncate_fully_and_start_at(target.min(self.log_start_offset()))?;
             return Ok(true);
         }
         if target.0 < self.compacted_end {
@@ -125,13 +123,9 @@ impl Log {
     pub fn truncate_fully_and_start_at(&mut self, start: Offset) -> Result<(), LogError> {
         let highest = self.log_start.max(self.tier.map_or(0, |tier| tier.log_start.0));
         if self.is_tiered() && start.0 > highest {
-            return Err(self.must_attach(start));
+            return Err(LogError::MustAttach { path: self.directory.to_path_buf(), offset: start });
         }
         self.start_anew(start)
-    }
-
-    fn must_attach(&self, offset: Offset) -> LogError {
-        LogError::MustAttach { path: self.directory.to_path_buf(), offset }
     }
 
     pub(in crate::log) fn start_anew(&mut self, start: Offset) -> Result<(), LogError> {

@@ -22,6 +22,7 @@ use crate::mirror::state::{
 };
 
 use super::conditions::{high_watermark_at_end, replicas_aligned};
+use super::marking::WantedCut;
 use super::proposals::{self, Proposal};
 use super::starts::{self, StartQuestions};
 use super::{ManagerTask, Message};
@@ -108,13 +109,7 @@ impl ManagerTask {
                     source_cut_id: source_cut_id.map_or(0, |id| id.0),
                     ..proposals::cut(id, kind, association, offset, leader_epoch, highest_batch_epoch)
                 };
-                self.batches.proposals.push(Proposal::Cut(id, token, cut));
-                let told = self.machines.get(&id).and_then(|entry| entry.source_chain.as_ref());
-                if let (CutKind::Preparing, Some((told_for, chain))) = (kind, told) {
-                    self.batches
-                        .source_chains
-                        .insert(id.topic_id, writer_epochs::proposal(id.topic_id, *told_for, chain));
-                }
+                self.propose_cut(WantedCut { id, token, kind, cut });
             }
             MirrorEffect::ProposeRaise { token, leader_epoch, minimum } => {
                 let raise = propose_mirror_request::Raise {
@@ -167,6 +162,16 @@ impl ManagerTask {
             MirrorEffect::Ignore { event, why } => {
                 tracing::debug!(partition = %id, event, why, "mirror event ignored");
             }
+        }
+    }
+
+    pub(super) fn queue_cut(&mut self, WantedCut { id, token, kind, cut }: WantedCut) {
+        self.batches.proposals.push(Proposal::Cut(id, token, cut));
+        let told = self.machines.get(&id).and_then(|entry| entry.source_chain.as_ref());
+        if let (CutKind::Preparing, Some((told_for, chain))) = (kind, told) {
+            self.batches
+                .source_chains
+                .insert(id.topic_id, writer_epochs::proposal(id.topic_id, *told_for, chain));
         }
     }
 
@@ -228,6 +233,9 @@ impl ManagerTask {
         let (topic, mirror) = (facts.topic.clone(), facts.mirror.clone());
         let could_not_ask = |why: &str| SourceFailure::CouldNotAsk(why.to_owned());
         let partition = self.deps.partition(id);
+        if let Some(why) = partition.as_ref().and_then(|partition| partition.withheld()) {
+            return self.send(id, MirrorEvent::AwaitsStore { token, why });
+        }
         let failure = match (self.mirrors.asker(&mirror, &self.image), partition) {
             (Some(asker), Some(partition)) => {
                 let kind = kind(&*partition, facts);
@@ -254,7 +262,7 @@ impl ManagerTask {
         let Some(facts) = entry.machine.as_ref().map(|machine| machine.facts()) else { return };
         let client = self.mirrors.start_client(&facts.mirror, &self.image);
         match (client, self.deps.replicas.partition(id)) {
-            (Some(client), Some(partition)) => {
+            (Some(client), Some(partition)) if partition.withheld().is_none() => {
                 partition.set_start_points(facts.start.offset(), source_starts);
                 let (topic, lag) = (facts.topic.clone(), entry.lag.clone());
                 let fetchers = &self.fetchers;
@@ -334,7 +342,8 @@ impl ManagerTask {
                 if let Some(partition) = deps.partition(id) {
                     let changed = partition.changed();
                     let no_room = || partition.no_room().map(|why| MirrorEvent::NoRoom { token, why });
-                    if let Some(event) = reached(&*partition, token).or_else(no_room) {
+                    let withheld = || partition.withheld().map(|why| MirrorEvent::AwaitsStore { token, why });
+                    if let Some(event) = reached(&*partition, token).or_else(no_room).or_else(withheld) {
                         let _ = messages.send(Message::Event(id, event));
                         return;
                     }

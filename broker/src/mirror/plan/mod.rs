@@ -240,6 +240,11 @@ impl Plan {
                         .insert(index, unknown(index, ErrorCode::KafkaStorageError, why));
                     continue;
                 };
+                if let Some(why) = local.withheld() {
+                    let unknown = unknown(index, ErrorCode::LeaderNotAvailable, why);
+                    found.entry(topic.id).or_default().insert(index, unknown);
+                    continue;
+                }
                 let log = local.log_range();
                 if facts.preparing_cut.is_some()
                     || (log.log_end <= Offset::ZERO && !self.request.include_cuts)

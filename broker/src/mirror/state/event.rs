@@ -223,6 +223,11 @@ pub enum MirrorEvent {
         token: Token,
         why: String,
     },
+    /// What the machine waits for needs the object store first. `why` is the whole reason.
+    AwaitsStore {
+        token: Token,
+        why: String,
+    },
     LogRestarted {
         token: Token,
         result: Result<(), FetchStop>,
@@ -260,6 +265,7 @@ impl MirrorEvent {
             MirrorEvent::HighWatermarkAtEnd { .. } => "HighWatermarkAtEnd",
             MirrorEvent::ReplicasAligned { .. } => "ReplicasAligned",
             MirrorEvent::NoRoom { .. } => "NoRoom",
+            MirrorEvent::AwaitsStore { .. } => "AwaitsStore",
             MirrorEvent::LogRestarted { .. } => "LogRestarted",
             MirrorEvent::FetchSucceeded { .. } => "FetchSucceeded",
             MirrorEvent::FetchStopped { .. } => "FetchStopped",
@@ -288,6 +294,7 @@ impl MirrorEvent {
             | MirrorEvent::HighWatermarkAtEnd { token, .. }
             | MirrorEvent::ReplicasAligned { token, .. }
             | MirrorEvent::NoRoom { token, .. }
+            | MirrorEvent::AwaitsStore { token, .. }
             | MirrorEvent::LogRestarted { token, .. }
             | MirrorEvent::FetchSucceeded { token }
             | MirrorEvent::FetchStopped { token, .. } => Some(*token),

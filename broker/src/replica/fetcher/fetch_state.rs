@@ -36,6 +36,8 @@ pub enum FollowerAction {
     Truncate(DivergingEpoch),
     /// Nothing here is at the leader any more: drop all, start at its log start.
     RestartAt(Offset),
+    /// The leader has evicted what comes next: begin behind the bucket's records.
+    Attach,
     /// Fetch again after a pause.
     Pause,
 }
@@ -47,6 +49,7 @@ pub fn action(answer: &LeaderAnswer, local: &LocalLog) -> FollowerAction {
             None => FollowerAction::Append,
         },
         ErrorCode::OffsetOutOfRange => out_of_range(answer, local),
+        ErrorCode::OffsetMovedToTieredStorage => FollowerAction::Attach,
         // NOT_LEADER, FENCED and UNKNOWN epochs, unknown topic: one of the two has not seen the newest
         // metadata yet, which changes leader or epoch here and with it this fetch.
         _ => FollowerAction::Pause,
@@ -134,6 +137,7 @@ mod tests {
             (answer(ErrorCode::OffsetOutOfRange, 20), log, Pause),
             (answer(ErrorCode::OffsetOutOfRange, -1), log, Pause),
             (answer(ErrorCode::OffsetOutOfRange, 20), local(50, 50, 50), RestartAt(Offset(20))),
+            (answer(ErrorCode::OffsetMovedToTieredStorage, 0), log, Attach),
             (answer(ErrorCode::FencedLeaderEpoch, 0), log, Pause),
             (answer(ErrorCode::UnknownLeaderEpoch, 0), log, Pause),
             (answer(ErrorCode::NotLeaderOrFollower, 0), log, Pause),

@@ -29,6 +29,12 @@ pub enum ReplicaEvent {
     Suspended,
     /// The replica is gone from here, or its directory failed.
     Removed,
+    /// The image makes this replica the leader, but its log is not in line with the tier. It has no role until then.
+    Withheld,
+    /// The log continues the bucket's history, and only committed records are uploaded.
+    Uploaded {
+        remote_end: Offset,
+    },
     /// The leader appended, from a client or from a mirror's source.
     Appended {
         log_end_offset: Offset,

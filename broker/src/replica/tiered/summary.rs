@@ -73,6 +73,8 @@ impl ReplicaManager {
     pub fn tier_summary(&self, replicas: impl IntoIterator<Item = Arc<Partition>>) -> TierSummary {
         let (mut summary, mut parts, mut longest) = (TierSummary::default(), Vec::new(), BTreeMap::new());
         let mut refusal = None;
+        let replicas = Vec::from_iter(replicas);
+        summary.reasons.extend(self.attach_finding(&replicas));
         for replica in replicas {
             let Some(facts) = replica.tier_facts() else { continue };
             let leads = replica.status().is_leader();

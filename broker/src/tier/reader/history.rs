@@ -229,7 +229,7 @@ impl History<'_> {
         self.objects.trailer(&served.run, served.object).await.map_err(|error| served.unread(error))
     }
 
-    async fn read(&self, served: &Served, blocks: &[Block]) -> Result<Bytes, Unread> {
+    pub(super) async fn read(&self, served: &Served, blocks: &[Block]) -> Result<Bytes, Unread> {
         let memory = self.objects.read_memory().reserve(bytes_of(blocks)).await;
         self.read_into(served, blocks, memory).await
     }

@@ -1,13 +1,14 @@
 //! Reads of evicted offsets (ADR 108). A log asks under its lock, so each answer comes from memory. What is not there
 //! is read by a task on the tier's runtime, and waits for its reader.
 //!
-//! - `history`: what the objects of one log say. Each call is one try.
+//! - `history`: what the objects of one log say. Each call is one try. `base`: what a replica needs to attach.
 //! - `partition`: the `RemoteLog` of one partition, with its pieces and its read-ahead.
 //! - `load` reads one piece, and `batches` finds an offset in it.
 //! - `aborts`: which trailers a reader of committed data needs.
 //! - `entry` and `lease`: a read and its result, and how long they stay.
 
 mod aborts;
+mod base;
 mod batches;
 mod entry;
 pub mod history;

@@ -277,7 +277,7 @@ impl World {
                     self.replica_event(node, partition, ReplicaEvent::Restarted { offset });
                     false
                 }
-                FollowerAction::Pause => true,
+                FollowerAction::Attach | FollowerAction::Pause => true,
             };
             self.touched(node, partition);
             if pauses && current {

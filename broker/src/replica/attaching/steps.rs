@@ -1,0 +1,240 @@
+//! What a replica needs of the store or of the controller. No lock is held meanwhile, so each step checks at its end
+//! that the replica is still as it was.
+
+use std::sync::Arc;
+
+use common::ids::*;
+use common::metadata::MetadataDelta;
+use common::metadata::tier::{PartitionTier, TierChange};
+use tokio::task::spawn_blocking;
+use tracing::{info, warn};
+
+use super::decisions::Need;
+use crate::log::{
+    AgreementSearch, LocalBase, LogError, LogRange, MARKS_AT_ONCE, SearchStep, SharedLog, Tail,
+};
+use crate::replica::manager::ReplicaManager;
+use crate::replica::partition::{Inner, Partition};
+use crate::replica::state::{ReplicaEvent, Role};
+use crate::replica::tiered::Gap;
+use crate::tier::ownership::OwnerProblem;
+use crate::tier::reader::history::{History, Unread};
+
+struct Step {
+    need: Need,
+    /// Each cut raises it.
+    epoch: LeaderEpoch,
+    tier: Arc<PartitionTier>,
+    log: Arc<SharedLog>,
+    log_end: Offset,
+}
+
+fn not_now(why: impl ToString) -> Unread {
+    Unread::NotNow(why.to_string())
+}
+
+impl ReplicaManager {
+    pub(super) async fn attach_step(self: &Arc<Self>, id: TopicIdPartition) -> Result<(), String> {
+        let Some(partition) = self.partition(id) else {
+            return self.open_refused_log(id).await.map_err(|unread| self.believed(unread).to_string());
+        };
+        if let Some(step) = partition.next_step() {
+            let done = self.take_step(&partition, step).await.map_err(|unread| self.believed(unread));
+            partition.lock().takeover.lacks_object = matches!(done, Err(Unread::Damaged { .. }));
+            done.map_err(|unread| unread.to_string())?;
+        }
+        let is_withheld = partition.lock().withheld_epoch().is_some();
+        if !is_withheld {
+            return Ok(());
+        }
+        let assign = move |manager: &ReplicaManager| manager.apply_again(id, || Ok(()));
+        self.on_disk(assign).await.map_err(|unread| unread.to_string())
+    }
+
+    /// A broker with a wrong bucket misses every object.
+    fn believed(&self, unread: Unread) -> Unread {
+        match (unread, self.tiering().ownership.check(&self.image())) {
+            (Unread::Damaged { .. }, Err(problem)) => not_now(problem),
+            (unread, _) => unread,
+        }
+    }
+
+    fn history_of<'a>(&'a self, tier: &'a PartitionTier) -> Result<History<'a>, Unread> {
+        let objects = self.tiering().objects.as_deref().ok_or_else(|| not_now(OwnerProblem::NoStore))?;
+        Ok(History { objects, tier })
+    }
+
+    async fn take_step(self: &Arc<Self>, partition: &Arc<Partition>, step: Step) -> Result<(), Unread> {
+        match step.need {
+            Need::CommitStart(log_start) => partition
+                .propose_tier(step.epoch, TierChange::MoveLogStart { log_start })
+                .await
+                .map_err(not_now),
+            Need::CloseGap => match partition.close_gap(step.epoch).await.map_err(not_now)? {
+                Gap::Closed => Ok(()),
+                Gap::Differs => self.save_and_attach(partition, step).await,
+                Gap::Stays => {
+                    partition.lock().takeover.gap_stays = Some(step.epoch);
+                    Ok(())
+                }
+            },
+            Need::Attach => self.save_and_attach(partition, step).await,
+            Need::ReadOpenTransactions => {
+                let producers = self.history_of(&step.tier)?.producers_at(step.tier.remote_end).await?;
+                let open = Vec::from_iter(producers.open_transactions().map(|(_, id)| id));
+                partition.lock().takeover.open_in_bucket = step.tier.mark.map(|mark| (mark, open));
+                Ok(())
+            }
+        }
+    }
+
+    /// Without ranges the log only begins anew, and needs no store.
+    async fn save_and_attach(self: &Arc<Self>, partition: &Arc<Partition>, step: Step) -> Result<(), Unread> {
+        let mut base = None;
+        if step.tier.has_ranges() {
+            let history = self.history_of(&step.tier)?;
+            base = Some(history.base_at(step.tier.remote_end).await?);
+            let differs_from = first_difference(history, &step.log).await?;
+            partition.save_differing(Tail::on_disk_behind(&step.log, differs_from)).await;
+        }
+        let partition = partition.clone();
+        let attach = move |manager: &ReplicaManager| {
+            partition.attach(&step, base.as_ref())?;
+            manager.log_manager.checkpoint_lowered_recovery_points()
+        };
+        self.on_disk(attach).await
+    }
+
+    async fn open_refused_log(self: &Arc<Self>, id: TopicIdPartition) -> Result<(), Unread> {
+        let Some(local_start) = self.log_manager.lost_base(id) else { return Ok(()) };
+        let tier = self.image().tier(id).cloned();
+        let tier = tier.ok_or_else(|| not_now("the metadata names no object of the partition"))?;
+        let base = self.history_of(&tier)?.base_at(local_start).await?;
+        let open = move |manager: &ReplicaManager| {
+            let now_ms = manager.context.clock.now_ms();
+            manager.apply_again(id, || manager.log_manager.open_with_base(id, &base, now_ms))
+        };
+        self.on_disk(open).await
+    }
+
+    /// Gives the replica its role, if it may have it now. No metadata is applied between `first` and that.
+    fn apply_again(
+        &self,
+        id: TopicIdPartition,
+        first: impl FnOnce() -> Result<(), LogError>,
+    ) -> Result<(), LogError> {
+        let _applying = self.applying.lock();
+        first()?;
+        let (image, delta) =
+            (self.image(), MetadataDelta { partitions: [id].into(), ..MetadataDelta::default() });
+        self.apply_changes(&image, &delta, &image);
+        Ok(())
+    }
+
+    async fn on_disk(
+        self: &Arc<Self>,
+        work: impl FnOnce(&ReplicaManager) -> Result<(), LogError> + Send + 'static,
+    ) -> Result<(), Unread> {
+        let _turn = self.context.attaches.disk_turns.acquire().await;
+        let manager = self.clone();
+        // A broker that stops is about to close its logs.
+        let work =
+            move || if manager.tasks.shutdown_token().is_cancelled() { Ok(()) } else { work(&manager) };
+        spawn_blocking(work).await.map_err(not_now)?.map_err(not_now)
+    }
+}
+
+/// From where on the disk has records that the bucket lacks. If either is damaged, all on the disk may differ.
+async fn first_difference(history: History<'_>, log: &SharedLog) -> Result<Offset, Unread> {
+    let here = {
+        let log = log.read();
+        let (log_start, log_end) = (log.local_start_offset(), log.log_end_offset());
+        LogRange { log_start, log_end, compacted_end: log.compacted_end() }
+    };
+    let (log_start, log_end) = (history.tier.log_start, history.tier.remote_end);
+    let mut search = AgreementSearch::new(here, LogRange { log_start, log_end, compacted_end: Offset::ZERO });
+    loop {
+        let from = match search.next_step() {
+            SearchStep::Found(agreement) => return Ok(agreement.end),
+            SearchStep::Read { from } => from,
+        };
+        let own = log.read().marks_from(from, MARKS_AT_ONCE).ok();
+        match (own, history.marks_from(from).await) {
+            (_, Err(unread @ Unread::NotNow(_))) => return Err(unread),
+            (Some(own), Ok(uploaded)) => search.compare(&own, &uploaded),
+            _ => return Ok(here.log_start),
+        }
+    }
+}
+
+/// `None`: the replica serves, compares its log, or is being cut.
+fn attaching_epoch(inner: &Inner) -> Option<LeaderEpoch> {
+    let follows = matches!(inner.state.role(), Role::Follower { .. }) && inner.compares_for.is_none();
+    inner.withheld_epoch().or(follows.then_some(inner.state.leader_epoch()))
+}
+
+impl Partition {
+    fn next_step(&self) -> Option<Step> {
+        let inner = self.lock();
+        let (epoch, tier) = (attaching_epoch(&inner)?, inner.tier_to_meet()?);
+        let log_end = inner.state.log_end_offset();
+        let need = match inner.withheld_epoch() {
+            // The next assignment meets the same error, and acts on it.
+            Some(_) => self.leader_need(&inner, &tier, epoch).ok()??,
+            None => (log_end < tier.remote_end).then_some(Need::Attach)?,
+        };
+        Some(Step { need, epoch, tier, log: inner.log.clone(), log_end })
+    }
+
+    /// As before a follower's truncation, a full disk does not keep the replica out of service.
+    async fn save_differing(&self, tail: Tail) {
+        if !tail.goes() {
+            return;
+        }
+        let (from, offsets) = (tail.uncounted().first_offset, tail.uncounted().offsets);
+        match self.context.config.salvage.clone().save(tail).await {
+            Ok(detail) => {
+                warn!(partition = %self, from, records = detail.records, file = detail.file.as_deref(),
+                "the object store has other records than this log: saved the records of this log")
+            }
+            Err(why) => warn!(partition = %self, from, offsets, %why,
+                "the object store has other records than this log: cannot save the records of this log"),
+        }
+    }
+
+    /// Blocks.
+    fn attach(&self, step: &Step, base: Option<&LocalBase>) -> Result<(), LogError> {
+        let mut inner = self.lock();
+        let is_unchanged =
+            attaching_epoch(&inner) == Some(step.epoch) && inner.state.log_end_offset() == step.log_end;
+        // The log of a removed replica is offline.
+        if !is_unchanged || inner.log.read().is_offline() {
+            return Ok(());
+        }
+        let remote_end = step.tier.remote_end;
+        info!(partition = %self, log_end_offset = %step.log_end, %remote_end,
+            "begins an empty local log behind the records in the object store");
+        let attached = inner.log.cut(|log| match base {
+            Some(base) => log.attach(base),
+            None => log.truncate_fully_and_start_at(remote_end),
+        });
+        let offset = inner.log.read().log_end_offset();
+        if attached.is_ok() || offset != step.log_end {
+            self.apply(&mut inner, ReplicaEvent::Restarted { offset });
+        }
+        match &attached {
+            Ok(()) => {
+                inner.log.read().forget_lost_below(remote_end);
+                self.tell_tier(&mut inner);
+            }
+            Err(error) => {
+                self.fail_storage(&mut inner, error);
+                // Half an attach ends the log even if only room was lacking.
+                if inner.log.read().is_offline() {
+                    self.go_offline(&mut inner);
+                }
+            }
+        }
+        attached
+    }
+}

@@ -1,0 +1,169 @@
+//! A new leader has no role until its log is in line with the tier. So it neither serves nor proposes a LOSS.
+
+use std::sync::Arc;
+
+use common::ids::*;
+use common::metadata::tier::{Mark, PartitionTier};
+use common::mirror::reason::{Reason, ReasonCode};
+use tracing::info;
+
+use super::decisions::{Need, OwnLog, attached_log_end, doubts_transactions, leader_need};
+use crate::log::LogError;
+use crate::replica::ReplicaLogEnd;
+use crate::replica::manager::ReplicaManager;
+use crate::replica::partition::{Inner, Partition};
+use crate::replica::state::{Assignment, ReplicaEvent, Role};
+use crate::replica::tiered::own_start;
+use crate::tier::marks::batch_mark;
+
+#[derive(Default)]
+pub(in crate::replica) struct Takeover {
+    /// The epoch under which the image makes this replica the leader.
+    withheld: Option<LeaderEpoch>,
+    pub(super) gap_stays: Option<LeaderEpoch>,
+    /// The transactions that are open behind this batch, as its object tells.
+    pub(super) open_in_bucket: Option<(Mark, Vec<ProducerId>)>,
+    pub(super) may_lack_markers: bool,
+    /// The last step has failed because the marked object is lost or damaged.
+    pub(super) lacks_object: bool,
+}
+
+impl Takeover {
+    /// `None`: not read for the present mark.
+    pub(super) fn open_at(&self, tier: &PartitionTier) -> Option<&[ProducerId]> {
+        let known = self.open_in_bucket.as_ref().filter(|(mark, _)| tier.mark == Some(*mark));
+        known.map(|(_, open)| open.as_slice())
+    }
+}
+
+impl Inner {
+    /// The leader epoch that waits. A suspended replica is about to get another one.
+    pub(in crate::replica) fn withheld_epoch(&self) -> Option<LeaderEpoch> {
+        self.takeover.withheld.filter(|_| !self.offline && *self.state.role() == Role::None)
+    }
+
+    /// The leader's epoch and the tier, if only a log start at the remote end can give the partition a leader.
+    pub(in crate::replica) fn blocked_by_lost_object(&self) -> Option<(LeaderEpoch, &PartitionTier)> {
+        self.withheld_epoch().filter(|_| self.takeover.lacks_object).zip(self.tier.as_deref())
+    }
+
+    /// A recovery can forget the whole tier of a log that has evicted. `None`: an ordinary log.
+    pub(super) fn tier_to_meet(&self) -> Option<Arc<PartitionTier>> {
+        self.tier.clone().or_else(|| {
+            let log = self.log.read();
+            log.has_evicted().then(|| Arc::new(PartitionTier::empty(log.log_start_offset())))
+        })
+    }
+
+    fn own_log(&self, tier: &PartitionTier) -> Result<OwnLog, LogError> {
+        let log = self.log.read();
+        Ok(OwnLog {
+            own_start: own_start(&log, tier),
+            local_start: log.local_start_offset(),
+            log_end: log.log_end_offset(),
+            standing: log.standing(tier.remote_end, tier.mark.map(batch_mark))?,
+        })
+    }
+
+    pub(in crate::replica) fn as_after_attach(&self, own: ReplicaLogEnd) -> ReplicaLogEnd {
+        let attaches = |tier: &&PartitionTier| {
+            self.own_log(tier).is_ok_and(|log| leader_need(tier, log, false) == Some(Need::Attach))
+        };
+        match self.tier.as_deref().filter(attaches) {
+            Some(tier) => attached_log_end(tier, own),
+            None => own,
+        }
+    }
+}
+
+impl Partition {
+    /// After the cuts of the same image. `true`: the replica must not take this assignment yet.
+    pub(in crate::replica) fn withholds(&self, inner: &mut Inner, assignment: &Assignment) -> bool {
+        let (epoch, before) = (assignment.leader_epoch, inner.takeover.withheld.take());
+        inner.takeover.lacks_object &= before == Some(epoch);
+        let leads_already = inner.state.is_leader() && inner.state.leader_epoch() == epoch;
+        if assignment.leader != Some(self.context.local) || leads_already {
+            return false;
+        }
+        let Some(tier) = inner.tier_to_meet() else { return false };
+        match self.leader_need(inner, &tier, epoch) {
+            Ok(None) => {
+                inner.takeover.may_lack_markers = true;
+                self.apply(inner, ReplicaEvent::Uploaded { remote_end: tier.remote_end });
+                return false;
+            }
+            Ok(Some(need)) if before != Some(epoch) => {
+                info!(partition = %self, leader_epoch = %epoch, ?need, remote_end = %tier.remote_end,
+                    "leads only when its log is in line with the object store");
+            }
+            Ok(Some(_)) => {}
+            Err(error) => self.fail_storage(inner, &error),
+        }
+        inner.takeover.withheld = Some(epoch);
+        self.apply(inner, ReplicaEvent::Withheld);
+        self.context.attaches.want(self.id);
+        true
+    }
+
+    pub(super) fn leader_need(
+        &self,
+        inner: &Inner,
+        tier: &PartitionTier,
+        epoch: LeaderEpoch,
+    ) -> Result<Option<Need>, LogError> {
+        let need = leader_need(tier, inner.own_log(tier)?, inner.takeover.gap_stays == Some(epoch));
+        if need.is_some() || !inner.writable || inner.takeover.open_at(tier).is_some() {
+            return Ok(need);
+        }
+        let owed = self.owed_by_failover(inner, &self.context.image.load());
+        let doubts = doubts_transactions(tier, inner.log.read().producer_state(), &owed);
+        Ok(doubts.then_some(Need::ReadOpenTransactions))
+    }
+
+    /// Why this broker does not lead yet, although the image says so.
+    pub fn withheld(&self) -> Option<String> {
+        self.lock_for_job().withheld_epoch()?;
+        let why = self.context.attaches.trouble(self.id).map(|why| format!(": {why}")).unwrap_or_default();
+        Some(format!("the leader has to bring its log in line with the object store first{why}"))
+    }
+
+    /// `None`: the replica has not waited in vain.
+    fn attach_trouble(&self) -> Option<(Trouble, String)> {
+        let why = self.context.attaches.trouble(self.id)?;
+        let inner = self.lock_for_job();
+        let (trouble, role) = match (inner.blocked_by_lost_object(), inner.withheld_epoch()) {
+            (Some((_, tier)), _) => (Trouble::LostObject(tier.remote_end), "lead"),
+            (None, Some(_)) => (Trouble::Leader, "lead"),
+            (None, None) => (Trouble::Follower, "follow"),
+        };
+        Some((trouble, format!("{self} cannot {role} until its log is in line with the object store: {why}")))
+    }
+}
+
+/// The worst comes first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Trouble {
+    /// With the remote end.
+    LostObject(Offset),
+    Leader,
+    Follower,
+}
+
+impl ReplicaManager {
+    /// One finding for all of these replicas that wait in vain.
+    pub(in crate::replica) fn attach_finding(&self, replicas: &[Arc<Partition>]) -> Option<Reason> {
+        let troubles = Vec::from_iter(replicas.iter().filter_map(|replica| replica.attach_trouble()));
+        let (trouble, text) = troubles.iter().min()?;
+        let others = match troubles.len() - 1 {
+            0 => String::new(),
+            others => format!(" (and {others} more of this kind)"),
+        };
+        let Trouble::LostObject(end) = trouble else {
+            return Some(self.remote_unreachable(&format!("{text}{others}")));
+        };
+        let detail = format!(
+            "{text}. Put the object back, or delete the records below offset {end} with kafka-delete-records.sh{others}"
+        );
+        Some(Reason::new(ReasonCode::LogDamaged, detail))
+    }
+}

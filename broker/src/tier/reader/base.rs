@@ -1,0 +1,52 @@
+//! What a replica needs of the objects to begin its local log behind them.
+
+use common::ids::Offset;
+use protocol::record_batch::batches;
+
+use super::history::{History, Unread};
+use crate::log::{BatchMark, LocalBase, ProducerState};
+use crate::tier::base_note;
+use crate::tier::marks::batch_mark;
+
+impl History<'_> {
+    /// The log as it is at `end`, where a batch ends. At or below the log start it has nothing.
+    pub async fn base_at(&self, end: Offset) -> Result<LocalBase, Unread> {
+        let (log_start, note) = (self.tier.log_start.min(end), base_note::encode(self.tier, end));
+        if end == log_start {
+            return Ok(LocalBase {
+                log_start,
+                producers: ProducerState::at(end),
+                epochs: Vec::new(),
+                mark: None,
+                note,
+            });
+        }
+        let producers = self.producers_at(end).await?;
+        let served = self.served(end.plus(-1)).await?;
+        let trailer = self.trailer(&served).await?;
+        let epochs = Vec::from_iter(trailer.leader_epochs.iter().copied().filter(|(_, start)| *start < end));
+        let mark = match self.tier.mark.filter(|_| end == self.tier.remote_end) {
+            Some(mark) => Some(batch_mark(mark)),
+            None => self.marks_from(end.plus(-1)).await?.into_iter().find(|mark| mark.last_offset < end),
+        };
+        Ok(LocalBase { log_start, producers, epochs, mark, note })
+    }
+
+    /// As `Log::marks_from`, up to the end of one block. Only an empty list says that no batch follows.
+    pub async fn marks_from(&self, from: Offset) -> Result<Vec<BatchMark>, Unread> {
+        let mut next = from.max(self.tier.log_start);
+        while next < self.tier.remote_end {
+            let served = self.served(next).await?;
+            let trailer = self.trailer(&served).await?;
+            let blocks = trailer.blocks_for(served.offsets.clone(), 0);
+            let bytes = self.read(&served, blocks).await?;
+            let marks = batches(&bytes).map_while(Result::ok).map(|batch| BatchMark::from(&batch.header));
+            let marks = Vec::from_iter(marks.filter(|mark| served.offsets.contains(&mark.last_offset)));
+            if !marks.is_empty() {
+                return Ok(marks);
+            }
+            next = blocks.last().map_or(served.offsets.end, |last| last.offsets.end.min(served.offsets.end));
+        }
+        Ok(Vec::new())
+    }
+}
