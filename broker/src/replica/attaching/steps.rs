@@ -41,7 +41,8 @@ impl ReplicaManager {
         if let Some(step) = partition.next_step() {
             let done = self.take_step(&partition, step).await.map_err(|unread| self.believed(unread));
             partition.lock().takeover.lacks_object = matches!(done, Err(Unread::Damaged { .. }));
-            done.map_err(|unread| unread.to_string())?;
+            done.inspect_err(|unread| partition.suspect_unread(unread))
+                .map_err(|unread| unread.to_string())?;
         }
         let is_withheld = partition.lock().withheld_epoch().is_some();
         if !is_withheld {

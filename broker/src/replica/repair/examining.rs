@@ -15,6 +15,7 @@ use tracing::{debug, error, info, warn};
 use crate::replica::partition::Inner;
 use crate::replica::{Partition, ReplicaManager};
 use crate::tier::examination::{Loss, examine};
+use crate::tier::reader::history::Unread;
 
 /// A reader that insists reports again.
 const MOST_SUSPECTS: usize = 64;
@@ -95,6 +96,12 @@ impl Partition {
     /// A reader or another replica could not get these offsets from the bucket.
     pub fn suspect_remote(&self, offsets: Range<Offset>) {
         self.lock().suspect(offsets);
+    }
+
+    pub(in crate::replica) fn suspect_unread(&self, unread: &Unread) {
+        if let Unread::Damaged { offsets, .. } = unread {
+            self.suspect_remote(offsets.clone());
+        }
     }
 
     /// Returns whether the findings have changed.

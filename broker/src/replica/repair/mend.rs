@@ -82,7 +82,7 @@ impl Mend<'_> {
             true => ProducerState::at(from),
             false => {
                 let history = History { objects: self.objects, tier: &tier };
-                self.attempt.wait_for(history.producers_at(from))?.map_err(failure)?
+                self.attempt.read_history(history.producers_at(from))?
             }
         };
         let (mut run, mut supply) = (MendRun::new(self, producers), Supply::of_all(self, end));

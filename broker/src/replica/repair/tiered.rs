@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use common::ids::{LeaderEpoch, Offset};
-use common::metadata::tier::{PartitionTier, TierChange};
+use common::metadata::tier::TierChange;
 use tokio::sync::broadcast::error::RecvError;
 use tokio_util::sync::CancellationToken;
 
@@ -14,10 +13,8 @@ use super::mend::Mend;
 use crate::log::refill::{Mending, Refill, RefillError, RefillPlan};
 use crate::log::{LocalBase, Standing};
 use crate::replica::{Partition, ReplicaManager};
-use crate::tier::base_note;
 use crate::tier::marks::batch_mark;
-use crate::tier::objects::{ObjectError, Objects};
-use crate::tier::reader::history::History;
+use crate::tier::reader::history::{History, Unread};
 
 impl ReplicaManager {
     pub(super) fn hear_readers(self: &Arc<Self>) {
@@ -95,16 +92,10 @@ impl Attempt<'_> {
             }
             log.log_start_offset()
         };
-        let unread = |error: &dyn ToString| RefillError::Donor(error.to_string());
-        self.manager.tiering().ownership.check(&self.manager.image()).map_err(|problem| unread(&problem))?;
+        let checked = self.manager.tiering().ownership.check(&self.manager.image());
+        checked.map_err(|problem| RefillError::Donor(problem.to_string()))?;
         let history = History { objects, tier: &tier };
-        let base = LocalBase {
-            log_start,
-            producers: self.wait_for(history.producers_at(end))?.map_err(|error| unread(&error))?,
-            epochs: self.wait_for(epochs_before(objects, &tier, end))?.map_err(|error| unread(&error))?,
-            mark,
-            note: base_note::encode(&tier, end),
-        };
+        let base = LocalBase { log_start, ..self.read_history(history.base_at(end))? };
         let plan = RefillPlan {
             start: log_start,
             donated_end: log_start,
@@ -113,6 +104,16 @@ impl Attempt<'_> {
         };
         let refill = Refill::begin_at(self.log, plan, Some(base), self.now_ms())?;
         self.complete(refill, plan, log_start, false).map(|()| true)
+    }
+
+    pub(super) fn read_history<T>(
+        &self,
+        read: impl Future<Output = Result<T, Unread>>,
+    ) -> Result<T, RefillError> {
+        self.wait_for(read)?.map_err(|unread| {
+            self.partition.suspect_unread(&unread);
+            RefillError::Donor(unread.to_string())
+        })
     }
 
     /// After a refill of a log that has a tier, but no range. The metadata has the last word on its log start.
@@ -129,17 +130,4 @@ impl Attempt<'_> {
         self.partition.tell_tier(&mut self.partition.lock());
         result.map_err(|error| RefillError::Donor(error.to_string()))
     }
-}
-
-/// As the trailer of the object with the last offset below `end` has them. Empty if there is no such object.
-async fn epochs_before(
-    objects: &Objects,
-    tier: &PartitionTier,
-    end: Offset,
-) -> Result<Vec<(LeaderEpoch, Offset)>, ObjectError> {
-    let last = end.plus(-1);
-    let Some(range) = tier.range_at(last) else { return Ok(Vec::new()) };
-    let piece = objects.piece_at(&range.run, last..range.end).await.map_err(ObjectError::NotNow)?;
-    let Some(object) = piece.and_then(|piece| piece.object) else { return Ok(Vec::new()) };
-    Ok(objects.trailer(&range.run, object).await?.leader_epochs.clone())
 }
