@@ -2,7 +2,9 @@
 
 mod cuts;
 mod elections;
+mod log_starts;
 mod mending;
+mod ownership;
 mod reading;
 mod uploading;
 
@@ -11,8 +13,9 @@ use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::eventually::eventually;
 use kagami_tests::s3::S3;
 use kagami_tests::segments;
+use kagami_tests::transactional::read_committed;
 
-use crate::support::{LIMIT, Side, batch};
+use crate::support::{LIMIT, Side, TOPIC_RESOURCE, batch};
 
 pub const TOPIC: &str = "orders";
 /// A topic whose replicas evict all that the bucket has.
@@ -73,4 +76,25 @@ pub async fn fill_and_evict(
         await_eviction(side, broker, topic, end).await?;
     }
     Ok(values)
+}
+
+pub async fn configure(side: &mut Side, topic: &str, key: &str, value: &str) -> Result<()> {
+    let (code, message) = side.set_config(TOPIC_RESOURCE, topic, key, value).await?;
+    ensure!(code == protocol::ErrorCode::None, "{key}: {message:?}");
+    Ok(())
+}
+
+/// What a consumer with `read_committed` gets of partition 0. Waits until no transaction is open there.
+pub async fn committed_from(side: &mut Side, topic: &str, mut offset: i64) -> Result<Vec<String>> {
+    let (end, deadline) = (side.end(topic, 0).await?, std::time::Instant::now() + LIMIT);
+    let mut values = Vec::new();
+    loop {
+        let read = read_committed(&mut side.client, topic, 0, offset).await?;
+        values.extend(read.values.into_iter().map(|(_, value)| value));
+        offset = read.next_offset;
+        if read.is_at_end && offset >= end {
+            return Ok(values);
+        }
+        ensure!(std::time::Instant::now() < deadline, "{topic} gives no records at offset {offset}");
+    }
 }

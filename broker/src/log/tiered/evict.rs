@@ -1,6 +1,7 @@
 //! To evict is to delete segments whose batches the remote tier has. The log start stays.
 
 use common::ids::Offset;
+use common::process::fault;
 
 use super::standing::Standing;
 use crate::log::error::LogError;
@@ -77,6 +78,7 @@ impl Log {
         let base = self.base_at(start, last, eviction.note.to_vec())?;
         let stored = self.store_base(&base);
         self.failing(stored)?;
+        fault::point_blocking("log.evict.remove", start);
         let removed = self.write_manifest_before_removal(0..count).and_then(|()| self.remove_first(count));
         // The base says that these segments are gone. A start removes what is left of them.
         self.failed |= removed.is_err();

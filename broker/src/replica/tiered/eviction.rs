@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use common::ids::{DirectoryId, TopicIdPartition};
 use common::metadata::MetadataImage;
-use common::process::fault;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tracing::{debug, error, warn};
@@ -94,7 +93,6 @@ impl Evictor {
 impl Partition {
     /// Blocks. `None`: the replica or the snapshot has yet to catch up.
     fn evict(&self, synced: &MetadataImage, full: &BTreeSet<DirectoryId>) -> Option<()> {
-        fault::point_blocking("tier.evict", self.id);
         // The lock keeps cuts away.
         let mut inner = self.lock_for_job();
         let (applied, settings) = (self.context.image.load_full(), inner.tiered.settings);
