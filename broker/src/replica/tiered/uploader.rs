@@ -147,6 +147,9 @@ impl Uploader {
         if run != self.run.as_ref() {
             self.give_up_objects();
             self.run = run.cloned();
+        } else if run.is_none() {
+            // Older records may have lowered the remote end.
+            self.chain = Chain::new();
         }
         for Stored { object, mark, .. } in self.chain.follow(sight.tier.remote_end) {
             // The log start may have passed the object instead.
