@@ -136,23 +136,20 @@ impl ReplicaManager {
         &self.context.config.tiering
     }
 
-    /// Before the cuts and the configs of the same change. Returns the replicas whose tier has changed.
-    pub(super) fn tell_tiers(&self, delta: &MetadataDelta, image: &MetadataImage) -> Vec<Arc<Partition>> {
+    /// Before the cuts and the configs of the same change.
+    pub(super) fn tell_tiers(&self, delta: &MetadataDelta, image: &MetadataImage) {
         let ids: Vec<TopicIdPartition> = match delta.everything {
             true => image.tiers.partitions.keys().copied().collect(),
             // A new replica's partition is among the latter.
             false => delta.tiers.union(&delta.partitions).copied().collect(),
         };
-        let tell = |id: TopicIdPartition| {
-            let (tier, partition) = (image.tier(id)?, self.partition(id)?);
+        for id in ids {
+            let Some(tier) = image.tier(id) else { continue };
+            let Some(partition) = self.partition(id) else { continue };
             let mut inner = partition.lock();
-            if inner.tier.replace(tier.clone()).is_some_and(|before| before == *tier) {
-                return None;
+            if inner.tier.replace(tier.clone()).is_none_or(|before| before != *tier) {
+                partition.tell_tier(&mut inner);
             }
-            partition.tell_tier(&mut inner);
-            drop(inner);
-            Some(partition)
-        };
-        ids.into_iter().filter_map(tell).collect()
+        }
     }
 }
