@@ -6,6 +6,7 @@ mod log_starts;
 mod mending;
 mod ownership;
 mod reading;
+mod status;
 mod uploading;
 
 use anyhow::{Context, Result, ensure};
