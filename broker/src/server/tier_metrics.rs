@@ -22,6 +22,21 @@ pub fn write(page: &mut Page<'_>, broker: &BrokerContext, image: &MetadataImage)
     let objects = broker.replicas.tiering().objects.as_deref().filter(|_| summary.is_some());
     requests(page, objects);
     memory(page, objects);
+    let job = broker.points.facts();
+    for (name, help, count) in [
+        (
+            "remote_swept_objects",
+            "Objects that the sweep has deleted. Absent unless it runs here",
+            job.as_ref().map(|it| it.swept_objects),
+        ),
+        (
+            "remote_swept_bytes",
+            "Bytes that the sweep has deleted. Absent unless it runs here",
+            job.as_ref().map(|it| it.swept_bytes),
+        ),
+    ] {
+        page.counter(name, help).set(count.map(|count| count as f64));
+    }
 }
 
 fn logs(page: &mut Page<'_>, summary: Option<&TierSummary>) {

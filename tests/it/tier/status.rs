@@ -91,20 +91,27 @@ fn restart_with(side: &mut Side, changes: &[(&str, &str)]) -> Result<()> {
 async fn a_healthy_tier_shows_its_sizes(stage: &mut Stage) -> Result<()> {
     stage.berlin.client.create_topic(TOPIC, 1, 1, &[]).await?;
     fill(&mut stage.berlin, TOPIC, "a", 2).await?;
-    await_status(stage, "no tier", |status| status["healthy"] == true && status.get("tier").is_none()).await?;
+    await_status(stage, "no tier", |status| status["healthy"] == true && status.get("tier").is_none())
+        .await?;
     let describe = format!("topic describe --cluster berlin --topic {TOPIC}");
     ensure!(!stage.sites.kagami(&describe).await?.contains("Remote"));
     ensure!(!scrape(stage).await?.contains("\nkagami_remote_"));
 
     tier(&mut stage.berlin, TOPIC).await?;
     let remote_bytes = await_uploads(stage, 1).await?["tier"]["remote_bytes"].clone();
-    stage.sites.run_until(STATUS, |outcome| outcome.output.contains("upload lag none · newest restore")).await?;
+    stage
+        .sites
+        .run_until(STATUS, |outcome| outcome.output.contains("upload lag none · newest restore"))
+        .await?;
     let (_, topics) = stage.sites.json(&describe).await?;
     json_schema::check("topic describe", &topics);
     ensure!(topics[0]["partitions"][0]["tier"]["remote_bytes"] == remote_bytes, "{topics}");
     ensure!(topics[0]["tier"]["local_retention_ms"] == 3_600_000, "{topics}");
     let page = stage.sites.kagami(&describe).await?;
-    ensure!(page.contains("Tiered: yes  local.retention.ms: 3600000") && page.contains("UploadLag: none"), "{page}");
+    ensure!(
+        page.contains("Tiered: yes  local.retention.ms: 3600000") && page.contains("UploadLag: none"),
+        "{page}"
+    );
     await_sample(stage, "kagami_remote_log_size_bytes", |bytes| Some(bytes) == remote_bytes.as_f64()).await?;
     await_sample(stage, "kagami_remote_copy_bytes_total", |bytes| bytes > 20_000.0).await
 }

@@ -1,20 +1,28 @@
 //! What DescribeMirrors tells of tiered logs: the broker's part of the status, and the figures of single partitions.
 
+use std::time::Duration;
+
 use common::config::TopicConfig;
 use common::config::tiering::REMOTE_STORAGE_ENABLE;
 use common::ids::{BrokerId, TopicIdPartition};
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::metadata::record::ConfigResourceType;
-use common::mirror::reason::Reason;
+use common::mirror::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
 use common::security::acl::{Operation, Resource};
 use common::service::Call;
+use common::words::{duration, flag};
 use protocol::StrBytes;
 use protocol::mirror::tier::{DescribedTier, TieredPartition, TieredTopic};
 
 use crate::api::BrokerContext;
+use crate::api::remote::PointFacts;
 use crate::metadata::topic_config_sources;
 use crate::replica::tiered::{TierSummary, without_details};
+use crate::tier::points::due_for_adoption;
+
+/// After so many intervals without a restore point, the status warns.
+const MISSED_POINTS: u32 = 3;
 
 /// The tiered partitions of the whole cluster, and this broker's part. `None`: there is nothing to tell.
 pub fn survey(broker: &BrokerContext, image: &MetadataImage) -> Option<(usize, TierSummary)> {
@@ -31,8 +39,34 @@ pub fn survey(broker: &BrokerContext, image: &MetadataImage) -> Option<(usize, T
     if partitions == 0 && replicas.tiering().objects.is_none() {
         return None;
     }
-    let summary = replicas.tier_summary(replicas.partitions());
+    let mut summary = replicas.tier_summary(replicas.partitions());
+    if let Some(facts) = broker.points.facts() {
+        add_points_and_sweep(broker, &facts, &mut summary.reasons);
+    }
+    summary.reasons.extend(due_for_adoption(image).into_iter().map(|owner| {
+        let detail = format!("the objects of the earlier owner {owner} stay until you adopt that owner");
+        let owner = flag("--owner", &owner.to_string());
+        Reason::new(ReasonCode::SweepStopped, detail)
+            .mended_by(format!("kagami remote adopt {CLUSTER_FLAGS} {owner} --dry-run"))
+    }));
     Some((partitions, summary))
+}
+
+/// At the one broker that has this job.
+fn add_points_and_sweep(broker: &BrokerContext, facts: &PointFacts, reasons: &mut Vec<Reason>) {
+    let refusals = facts.point_error.iter().chain(&facts.sweep_error).filter(|error| error.needs_operator());
+    reasons.extend(refusals.map(|error| broker.replicas.remote_unreachable(&error.to_string())));
+    let interval = Duration::from_millis(broker.config.current().tiering.restore_interval_ms);
+    if facts.point_age > interval.saturating_mul(MISSED_POINTS) {
+        let why = facts.point_trouble.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
+        let detail =
+            format!("broker {} has written none for {}{why}", broker.node.id, duration(facts.point_age));
+        reasons.push(Reason::new(ReasonCode::RestorePointOld, detail));
+    }
+    // Otherwise it would name the same cause again.
+    if reasons.iter().all(|reason| reason.code != ReasonCode::RemoteUnreachable) {
+        reasons.extend(facts.sweep_trouble.as_deref().map(|why| Reason::new(ReasonCode::SweepStopped, why)));
+    }
 }
 
 pub fn described(call: &Call, broker: &BrokerContext, image: &MetadataImage) -> Option<Box<DescribedTier>> {

@@ -24,7 +24,8 @@ use crate::api::BrokerContext;
 use crate::metadata::lifecycle::is_unfenced;
 use crate::tier::points::format::{self, MOST_SECTION_BYTES, PointName, Summary, TieredTopic};
 use crate::tier::points::needs_of;
-use crate::tier::points::sweeping::{self, Deleted};
+use crate::tier::points::sweeping::{self, Deleted, SweepError};
+use crate::tier::store::StoreError;
 
 const PARTITIONS_AT_ONCE: usize = 16;
 const COORDINATOR_PATIENCE: Duration = Duration::from_secs(5);
@@ -41,6 +42,9 @@ pub struct PointFacts {
     pub point_age: Duration,
     pub point_trouble: Option<String>,
     pub sweep_trouble: Option<String>,
+    /// What the store has answered to the last point and to the last sweep, if that was an error.
+    pub point_error: Option<StoreError>,
+    pub sweep_error: Option<StoreError>,
     /// Since this broker has taken the job.
     pub swept_objects: u64,
     pub swept_bytes: u64,
@@ -175,9 +179,10 @@ async fn sweep(broker: &BrokerContext, image: &MetadataImage, deleted: &mut Dele
     broker.replicas.tiering().ownership.check(image).map_err(|problem| problem.to_string())?;
     let objects = objects(broker).map_err(|refusal| refusal.why)?;
     let Some(owner) = image.tiers.confirmed_owner() else { return Ok(false) };
-    sweeping::sweep(objects.store(), &broker.metadata, owner, deleted)
-        .await
-        .map_err(|error| error.to_string())
+    let swept = sweeping::sweep(objects.store(), &broker.metadata, owner, deleted).await;
+    let error = if let Err(SweepError::Store(error)) = &swept { Some(error.clone()) } else { None };
+    broker.points.note(|job| job.facts.sweep_error = error);
+    swept.map_err(|error| error.to_string())
 }
 
 /// The groups come first. So no offset lies in records that a later cut has put in the place of the snapshot's.
@@ -202,7 +207,9 @@ async fn write_point(broker: &BrokerContext) -> Result<(), Refusal> {
     });
     let parts = encoding.await.map_err(|error| Refusal::new(ErrorCode::UnknownServerError, error))?;
     let parts = parts.map_err(|error| Refusal::new(ErrorCode::PolicyViolation, error))?;
-    objects.store().put(&key, parts).await?;
+    let stored = objects.store().put(&key, parts).await;
+    broker.points.note(|job| job.facts.point_error = stored.clone().err());
+    stored?;
     propose(broker, TierProposal::ListPoint { point }).await
 }
 

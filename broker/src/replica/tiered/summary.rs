@@ -42,7 +42,9 @@ fn of_leader(facts: &TierFacts) -> Figures {
         return known;
     }
     let lag_bytes = leader.and_then(|leader| leader.lag_bytes).map(signed);
-    Figures { lag_bytes, lag_ms: leader.map(|leader| leader.lag_ms), ..known }
+    // A leader that cannot measure what waits does not know that nothing waits.
+    let lag_ms = leader.map(|leader| leader.lag_ms).filter(|lag_ms| *lag_ms > 0 || lag_bytes.is_some());
+    Figures { lag_bytes, lag_ms, ..known }
 }
 
 /// Whether the problem may end although nobody acts.
