@@ -26,6 +26,7 @@ mod quorum_store;
 mod record_batch;
 mod request;
 mod response;
+mod restore_point;
 mod share_records;
 mod tier_proposal;
 mod tls_store;
@@ -67,5 +68,6 @@ pub const TARGETS: &[TargetEntry] = &[
     TargetEntry { name: "acls", make: || Box::new(acls::PeerAcls) },
     TargetEntry { name: "object-trailer", make: || Box::new(object_store::Trailers) },
     TargetEntry { name: "object-texts", make: || Box::new(object_store::Texts) },
+    TargetEntry { name: "restore-point", make: || Box::new(restore_point::RestorePoints) },
     TargetEntry { name: "quorum-store", make: || Box::new(quorum_store::QuorumStore::new()) },
 ];

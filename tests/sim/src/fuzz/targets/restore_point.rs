@@ -1,0 +1,70 @@
+//! The header and the sections of a restore point. The target `metadata` has its snapshot.
+
+use broker::tier::points::format::*;
+use bytes::Bytes;
+use common::ids::{BrokerId, MetadataOffset, Offset, OwnerId, RunId, Term, TopicId, TopicIdPartition};
+use common::metadata::tier::{Owner, RemoteRange, Run};
+
+use crate::fuzz::{Target, Trail, bound};
+use crate::simulation::random::Random;
+
+pub struct RestorePoints;
+
+impl Target for RestorePoints {
+    fn seeds(&self) -> Vec<Vec<u8>> {
+        let owner = Owner { cluster_id: "c".into(), id: OwnerId::ZERO };
+        let name = PointName { owner: owner.clone(), offset: MetadataOffset(9), term: Term(3) };
+        let partitions = vec![Offset(5)..Offset(500), Offset(0)..Offset(0)];
+        let summary = Summary {
+            written_ms: 1_000,
+            groups_read_at: MetadataOffset(8),
+            silent: vec![(4, BrokerId(2))],
+            topics: vec![TieredTopic { name: "orders".to_owned(), id: TopicId::ZERO, partitions }],
+        };
+        let lists = Lists { last_run: Some(RunId(71)), adopted: vec![owner.clone()], points: vec![name.clone()] };
+        let run = Run { owner, number: RunId(71), term: Term(3) };
+        let needs = encode_needs(&[RemoteRange { run, from: Offset(5), end: Offset(500) }]);
+        let id = TopicIdPartition::new(TopicId::ZERO, 0);
+        let offsets = vec![SavedOffset { id, offset: Offset(450), metadata: "m".to_owned() }];
+        let mut groups = Vec::new();
+        SavedGroup { id: "g".to_owned(), offsets }.put(&mut groups);
+        let sections = [summary.encode(), lists.encode(), needs, b"snapshot".to_vec(), groups];
+        let parts = assemble(&name, sections.map(|section| vec![Bytes::from(section)])).expect("a small point");
+        parts.iter().map(|part| part.to_vec()).collect()
+    }
+
+    fn repair(&self, input: &mut Vec<u8>, random: &mut Random) {
+        if input.len() >= HEADER_BYTES && input.starts_with(b"KGMP") && random.chance(900) {
+            let crc = crc_fast::crc32_iscsi(&input[..HEADER_BYTES - 4]);
+            input[HEADER_BYTES - 4..HEADER_BYTES].copy_from_slice(&crc.to_be_bytes());
+        }
+    }
+
+    fn bound_bytes(&self, input: &[u8]) -> usize {
+        bound(64 << 10, 64, input)
+    }
+
+    fn run(&mut self, input: &[u8]) -> Trail {
+        let mut trail = Trail::default();
+        if let Some(header) = trail.result(Header::parse(input)) {
+            trail.accept();
+            assert!(header.positions(Section::Groups).end <= (HEADER_BYTES + 5 * MOST_SECTION_BYTES) as u64);
+        }
+        let encodings = [
+            trail.result(Summary::parse(input)).map(|summary| summary.encode()),
+            trail.result(Lists::parse(input)).map(|lists| lists.encode()),
+            trail.result(parse_needs(input)).map(|needs| encode_needs(&needs)),
+        ];
+        for bytes in encodings.into_iter().flatten() {
+            trail.accept();
+            assert_eq!(bytes, input, "each section has one encoding");
+        }
+        let (mut rest, mut bytes) = (input, Vec::new());
+        while let Ok(group) = SavedGroup::take(&mut rest) {
+            trail.accept();
+            group.put(&mut bytes);
+        }
+        assert!(input.starts_with(&bytes), "each group has one encoding");
+        trail
+    }
+}
