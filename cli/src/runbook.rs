@@ -25,6 +25,7 @@ const RUNBOOKS: &[(&str, &str)] = runbooks![
     "certificate-expired",
     "node-down",
     "quorum-lost",
+    "records-deleted",
     "disk-full",
     "upgrade",
 ];

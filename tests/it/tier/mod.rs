@@ -6,6 +6,7 @@ mod log_starts;
 mod mending;
 mod ownership;
 mod reading;
+mod restoring;
 mod status;
 mod uploading;
 

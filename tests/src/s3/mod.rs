@@ -274,6 +274,13 @@ impl S3 {
         Ok(object.with_context(|| format!("the bucket has no {key}"))?.bytes)
     }
 
+    /// The objects whose keys contain `part` were stored so long ago.
+    pub fn age(&self, part: &str, age: Duration) {
+        for (_, object) in self.state.lock().objects.iter_mut().filter(|(key, _)| key.contains(part)) {
+            object.modified = SystemTime::now() - age;
+        }
+    }
+
     pub fn flip_bit(&self, key: &str, position: usize) -> Result<()> {
         let mut bytes = self.object(key).with_context(|| format!("the bucket has no {key}"))?.to_vec();
         *bytes.get_mut(position).with_context(|| format!("{key} has no byte {position}"))? ^= 1;

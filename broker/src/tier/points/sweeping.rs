@@ -23,8 +23,8 @@ pub enum SweepError {
     Point(ReadError),
     #[error(
         "the restore point {0} has another metadata history. Either a clone of this cluster uses the bucket, or this \
-         cluster's disks were put back to an older state. Stop the clone, and give this cluster a new owner with \
-         `kagami quorum recover`"
+         cluster's disks were put back to an older state. Stop the clone. Then give this cluster a new owner by a \
+         restore of its controllers: see \"The sweep\" in docs/run/restore.md"
     )]
     OtherHistory(String),
     #[error(

@@ -7,6 +7,7 @@ mod steps;
 use anyhow::{Context, Result, bail, ensure};
 use kagami_tests::cluster::{ClusterSpec, binary};
 use kagami_tests::eventually::eventually;
+use kagami_tests::s3::S3;
 use kagami_tests::sites::{BERLIN, PARIS, salvage_directory};
 use kagami_tests::status::STATUS;
 use kagami_tests::{http, json_schema, process};
@@ -29,12 +30,14 @@ struct Operator {
     site: &'static str,
     node: i32,
     expected_code: i32,
+    /// The restore point that the operator has found.
+    point: i64,
 }
 
 impl Operator {
     async fn start(berlin: ClusterSpec) -> Result<Operator> {
         let stage = Stage::start(ClusterSpec::new(1, 1), berlin).await?;
-        Ok(Operator { stage, site: BERLIN, node: 1, expected_code: 0 })
+        Ok(Operator { stage, site: BERLIN, node: 1, expected_code: 0, point: -1 })
     }
 
     async fn with_mirror(berlin: ClusterSpec) -> Result<Operator> {
@@ -87,6 +90,7 @@ impl Operator {
 
     fn localized(&mut self, line: &str) -> String {
         let (site, node, own) = (self.site, self.node, self.stage.sites.directory().to_owned());
+        let line = line.replace("POINT_ID", &self.point.to_string());
         let cluster = &self.side(site).cluster;
         let line = line.replace("--for 15m", "--for 1s").replace("berlin-1.example.org", cluster.host());
         let paths = [
@@ -181,6 +185,13 @@ async fn the_runbook_finishes_a_failover_with_one_of_three_brokers() -> Result<(
         operator.stage.berlin.client.await_isr(topic, 3, LIMIT).await?;
     }
     operator.follow("failover-waits").await
+}
+
+#[tokio::test]
+async fn the_runbook_brings_back_records_that_the_source_has_deleted() -> Result<()> {
+    let s3 = S3::start()?;
+    let berlin = s3.tiering(ClusterSpec::new(1, 1)).with("log.remote.storage.enable", "true");
+    Operator::with_mirror(berlin).await?.follow("records-deleted").await
 }
 
 #[tokio::test]

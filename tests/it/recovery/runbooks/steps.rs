@@ -10,12 +10,14 @@ use common::security::node_name::NodeName;
 use kagami_tests::client::text;
 use kagami_tests::eventually::eventually;
 use kagami_tests::proxy::Link;
-use kagami_tests::sites::{BERLIN, PARIS};
+use kagami_tests::sites::{BERLIN, PARIS, Sites};
 use kagami_tests::status::STATUS;
+use kagami_tests::transactional::read_to_end;
 use protocol::ErrorCode;
 use protocol::messages::UpdateFeaturesRequest;
 use protocol::messages::update_features_request::FeatureUpdateKey;
 use protocol::outcome::first_error;
+use serde_json::Value;
 
 use super::{Operator, TOPIC};
 use crate::recovery::restore::{copy_snapshot, lose_controller};
@@ -125,10 +127,29 @@ impl Operator {
                 await_advice(sites, STATUS, "runbook disk-full").await?;
             }
             ["the", "broker's", "certificate", "has", "expired"] => expire(&mut self.stage).await?,
+            ["paris", "deletes", "its", "records"] => {
+                await_point(sites, |topic| topic["offsets"] == 10).await?;
+                paris.delete_records(TOPIC, 0, 10).await?;
+                self.point = await_point(sites, |topic| topic["suggested"] == true).await?;
+            }
+            ["the", "records", "are", "back"] => {
+                let records = read_to_end(&mut berlin.client, "orders-restored", 0).await?;
+                assert_eq!(records, Vec::from_iter((0_i64..).zip(values("first", 10))));
+            }
             _ => bail!("no such step"),
         }
         Ok(())
     }
+}
+
+/// The id of a restore point of berlin whose topic is as wanted.
+async fn await_point(sites: &Sites, is_wanted: impl Fn(&Value) -> bool) -> Result<i64> {
+    eventually("the restore point", LIMIT, || async {
+        let (_, told) = sites.json("remote points --cluster berlin --topic orders").await?;
+        let found = told["points"].as_array().into_iter().flatten().find(|point| is_wanted(&point["topic"]));
+        Ok(found.and_then(|point| point["point"].as_i64()))
+    })
+    .await
 }
 
 /// Berlin starts again with TLS on the quorum's channel, and the controller refuses the broker's certificate.

@@ -21,7 +21,8 @@ impl Target for RestorePoints {
             silent: vec![(4, BrokerId(2))],
             topics: vec![TieredTopic { name: "orders".to_owned(), id: TopicId::ZERO, partitions }],
         };
-        let lists = Lists { last_run: Some(RunId(71)), adopted: vec![owner.clone()], points: vec![name.clone()] };
+        let lists =
+            Lists { last_run: Some(RunId(71)), adopted: vec![owner.clone()], points: vec![name.clone()] };
         let run = Run { owner, number: RunId(71), term: Term(3) };
         let needs = encode_needs(&[RemoteRange { run, from: Offset(5), end: Offset(500) }]);
         let id = TopicIdPartition::new(TopicId::ZERO, 0);
@@ -29,7 +30,8 @@ impl Target for RestorePoints {
         let mut groups = Vec::new();
         SavedGroup { id: "g".to_owned(), offsets }.put(&mut groups);
         let sections = [summary.encode(), lists.encode(), needs, b"snapshot".to_vec(), groups];
-        let parts = assemble(&name, sections.map(|section| vec![Bytes::from(section)])).expect("a small point");
+        let parts =
+            assemble(&name, sections.map(|section| vec![Bytes::from(section)])).expect("a small point");
         parts.iter().map(|part| part.to_vec()).collect()
     }
 
