@@ -9,7 +9,6 @@
 #   KAGAMI_BIN     where the programs are (default: target/release of this tree)
 #   KAGAMI_PROPS   further lines for every node's properties; the last line of a key wins
 #   KAGAMI_BROKER_PROPS   the same, for brokers only
-#   KAGAMI_ONE_SESSION    if set, the nodes stay in the caller's session (bench/steady.sh says why)
 set -euo pipefail
 here=$(cd -- "$(dirname -- "${BASH_SOURCE[0]}")" && pwd -P)
 bin=${KAGAMI_BIN:-$here/../target/release}
@@ -18,10 +17,9 @@ die() { echo "cluster.sh: $*" >&2; exit 1; }
 verb=$1; mkdir -p "$2"; dir=$(cd -- "$2" && pwd -P)
 
 start_node() {
-  local node=$dir/$1 program=kagami-broker detach=setsid
-  [ -z "${KAGAMI_ONE_SESSION:-}" ] || detach=
+  local node=$dir/$1 program=kagami-broker
   case $1 in controller-*) program=kagami-controller;; esac
-  ( cd "$node" && exec $detach "$bin/$program" --config node.properties >>server.log 2>&1 </dev/null ) &
+  ( cd "$node" && exec setsid "$bin/$program" --config node.properties >>server.log 2>&1 </dev/null ) &
   echo $! >"$node/pid"
 }
 stop_node() { # SIGNAL NODE

@@ -19,7 +19,7 @@ import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
 /**
- * The producers of scripts/bench/dr.sh. Each line of input gets a line that begins with "ok". Times are microseconds of
+ * The producers of scripts/bench/dr.py. Each line of input gets a line that begins with "ok". Times are microseconds of
  * Unix time.
  *
  * <pre>

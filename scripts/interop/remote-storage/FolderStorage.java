@@ -16,8 +16,9 @@ import org.apache.kafka.server.log.remote.storage.RemoteStorageException;
 import org.apache.kafka.server.log.remote.storage.RemoteStorageManager;
 
 /**
- * Remote storage in a folder. Keys, after rsm.config.: folder, bytes.per.second (shared by all readers), and delay.ms
- * (before each read). While the folder has a file TOPIC.slow, each read of that topic waits a second longer.
+ * Remote storage in a folder. Keys, after rsm.config.: folder, bytes.per.second (shared by all readers, unless
+ * rate.for.each.read is true), and delay.ms (before each read). While the folder has a file TOPIC.slow, each read of
+ * that topic waits a second longer.
  */
 public class FolderStorage implements RemoteStorageManager {
     private static final String LOG = "LOG";
@@ -26,13 +27,15 @@ public class FolderStorage implements RemoteStorageManager {
     private Path folder;
     private long bytesPerSecond;
     private long delayMs;
-    private long busyUntilNanos = System.nanoTime();
+    private boolean isRateForEachRead;
+    private final Line shared = new Line();
 
     @Override
     public void configure(Map<String, ?> configs) {
         folder = Path.of(configs.get("folder").toString());
         bytesPerSecond = Long.parseLong(configs.get("bytes.per.second").toString());
         delayMs = Long.parseLong(configs.get("delay.ms").toString());
+        isRateForEachRead = "true".equals(String.valueOf(configs.get("rate.for.each.read")));
     }
 
     private Path file(RemoteLogSegmentMetadata segment, Object part) {
@@ -71,11 +74,12 @@ public class FolderStorage implements RemoteStorageManager {
         try {
             InputStream in = Files.newInputStream(file(segment, LOG));
             in.skipNBytes(start);
+            Line line = isRateForEachRead ? new Line() : shared;
             return new FilterInputStream(in) {
                 @Override
                 public int read(byte[] buffer, int offset, int length) throws IOException {
                     int count = super.read(buffer, offset, length);
-                    waitUntil(book(Math.max(count, 0)));
+                    waitUntil(line.book(Math.max(count, 0)));
                     return count;
                 }
             };
@@ -91,10 +95,14 @@ public class FolderStorage implements RemoteStorageManager {
         return fetchLogSegment(segment, start);
     }
 
-    /** Returns when these bytes have passed. */
-    private synchronized long book(int bytes) {
-        busyUntilNanos = Math.max(busyUntilNanos, System.nanoTime()) + bytes * 1_000_000_000L / bytesPerSecond;
-        return busyUntilNanos;
+    private class Line {
+        private long busyUntilNanos = System.nanoTime();
+
+        /** Returns when these bytes have passed. */
+        synchronized long book(int bytes) {
+            busyUntilNanos = Math.max(busyUntilNanos, System.nanoTime()) + bytes * 1_000_000_000L / bytesPerSecond;
+            return busyUntilNanos;
+        }
     }
 
     private static void waitUntil(long nanos) {

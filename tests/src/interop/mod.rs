@@ -160,7 +160,7 @@ pub fn slow_scenarios() -> Vec<Scenario> {
         "rolling-upgrade", 900, Whole, upgrade::case_39_two_clusters_are_upgraded_under_load, "two clusters that mirror each other leave the previous version; scripts/upgrade.sh runs this";
         "released-verbs", 600, Shared, released_verbs::each_verb_of_the_last_release_works, "the previous version's command and metadata level with these daemons; scripts/upgrade.sh runs this";
         "switchover-pause", 400, Whole, switchover::case_22_the_pause_is_below_a_second, "six switchovers between three brokers each, under 2,000 records/s";
-        "clients-times", 400, Whole, matrix::times, "how soon every client works after a failover and a switchover; scripts/bench/clients.sh runs this";
+        "clients-times", 400, Whole, matrix::times, "how soon every client works after a failover and a switchover; scripts/bench/run.py runs this";
         "clients-defaults", 400, Whole, matrix::times_with_default_settings, "the same with the clients' default settings";
         "status-times", 400, Whole, console::cases_04_05_07_12_15_24_26_36_commands_are_in_time, "how fast and how exact a pattern, a drill, a failover, a fence and `kagami status` are";
         "console-times", 420, Whole, console::cases_32_35_the_console_is_in_time, "the scenario `console` with limits of time";
