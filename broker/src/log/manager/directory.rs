@@ -22,7 +22,8 @@ const NEW_LOG_TIME: Duration = Duration::from_secs(3_600);
 
 /// With less room, a disk counts as full: it cannot take one batch of the default size.
 const LEAST_ROOM_BYTES: usize = 1 << 20;
-const FILL_BELIEVED: Duration = Duration::from_millis(900);
+/// Short, because a mirror goes on writing for so long to a disk that has become too full.
+const FILL_BELIEVED: Duration = Duration::from_millis(10);
 const ROOM_PROBE: &str = "room.probe";
 
 /// Called once for each directory that failed, from whichever thread saw it.
@@ -127,7 +128,7 @@ impl LogDirectory {
         }
     }
 
-    /// How full its disk is. Asks the file system about once a second. `None`: unknown.
+    /// How full its disk is. Asks the file system at most 100 times a second. `None`: unknown.
     pub fn fill_percent(&self) -> Option<u8> {
         let known = *self.fill.lock();
         if let Some((_, percent)) = known.filter(|(at, _)| at.elapsed() < FILL_BELIEVED) {
