@@ -29,6 +29,8 @@ use crate::eventually::eventually;
 pub const LATEST: i64 = -1;
 /// The same of the first offset on the leader's disk.
 pub const EARLIEST_LOCAL: i64 = -4;
+/// The same of the first offset that the object store lacks.
+pub const EARLIEST_PENDING_UPLOAD: i64 = -6;
 /// How long `fetch_all` waits for one answer from the object store.
 const COLD_READ: Duration = Duration::from_secs(30);
 /// The last versions that name topics instead of numbering them.
@@ -459,6 +461,24 @@ impl Client {
                 .context("an empty answer"),
             other => bail!("ListOffsets answered with {other:?}"),
         }
+    }
+
+    /// Until ListOffsets gives at least this offset for a timestamp, such as `EARLIEST_LOCAL`.
+    pub async fn await_offset(
+        &self,
+        topic: &str,
+        partition: i32,
+        timestamp: i64,
+        least: i64,
+        within: Duration,
+    ) -> Result<()> {
+        let what = format!("ListOffsets {timestamp} of {topic}-{partition} reaches offset {least}");
+        eventually(&what, within, || async {
+            let told = self.another().list_offset(topic, partition, timestamp, TIMEOUT_MS).await?;
+            ensure!(told.error_code == 0 && told.offset >= least, "{told:?}");
+            Ok(Some(()))
+        })
+        .await
     }
 
     /// The answers to all fetches from `offset` up to `end`: one fetch reads only one segment, and a log begins a new

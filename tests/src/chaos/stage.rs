@@ -2,10 +2,6 @@
 //! filled, signals to its processes.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::Write as _;
-use std::path::PathBuf;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -17,60 +13,15 @@ use crate::cluster::{Cluster, ClusterSpec, LinkKind};
 use crate::eventually::eventually;
 use crate::interop::mirroring::{active_controller, http_get};
 use crate::proxy::{Link, Proxy};
+use crate::small_disk::SmallDisk;
 
 use super::copy::Copy;
 use super::fault::{Action, Fault, Node, Nodes};
 use super::load::{PARTITIONS, TOPIC};
 
-const DISK: &str = "size=192m";
+const DISK_BYTES: usize = 192 << 20;
 const READY_LIMIT: Duration = Duration::from_secs(40);
 const RETRY: Duration = Duration::from_millis(20);
-
-/// A small file system of its own, where this user may mount one.
-struct SmallDisk {
-    path: PathBuf,
-}
-
-impl SmallDisk {
-    fn mount(path: PathBuf) -> Option<SmallDisk> {
-        fs::create_dir_all(&path).ok()?;
-        let mut mount = Command::new("mount");
-        let output = mount.args(["-t", "tmpfs", "-o", DISK, "tmpfs"]).arg(&path).output().ok()?;
-        output.status.success().then_some(SmallDisk { path })
-    }
-
-    fn ballast(&self) -> PathBuf {
-        self.path.join("ballast")
-    }
-
-    /// Until not a byte more goes on it.
-    fn fill(&self) -> Result<()> {
-        let mut file = File::create(self.ballast())?;
-        let mut size = 1 << 20;
-        let zeros = vec![0; size];
-        while size > 0 {
-            match file.write(&zeros[..size]) {
-                Ok(written) if written > 0 => {}
-                _ => size /= 2,
-            }
-        }
-        Ok(())
-    }
-
-    fn empty(&self) -> Result<()> {
-        match fs::remove_file(self.ballast()) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error.into()),
-            _ => Ok(()),
-        }
-    }
-}
-
-impl Drop for SmallDisk {
-    fn drop(&mut self) {
-        // Lazily: a daemon that is just being reaped must not keep the mount for ever.
-        let _ = Command::new("umount").arg("-l").arg(&self.path).status();
-    }
-}
 
 pub struct Stage {
     // Dropped in this order: processes before their disks.
@@ -95,7 +46,9 @@ impl Stage {
         spec.linked = true;
         let mut disks = BTreeMap::new();
         for broker in (1..=brokers).filter(|_| small_disks) {
-            if let Some(disk) = SmallDisk::mount(directory.path().join(format!("broker-{broker}"))) {
+            if let Some(disk) =
+                SmallDisk::mount(directory.path().join(format!("broker-{broker}")), DISK_BYTES)
+            {
                 spec.data.insert(broker, disk.path.join("data"));
                 disks.insert(broker, disk);
             }

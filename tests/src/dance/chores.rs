@@ -22,6 +22,7 @@ impl Dance {
                 self.floor.create_topic(topic, 1).await?;
                 let mut partition = Partition::new(place, topic, 0);
                 partition.old_end = self.load.write_old(production, partition, OLD_AGE_MS).await?;
+                self.floor.await_old_objects(&partition).await?;
                 self.add_partition(partition);
             }
             Chore::NewPartition => {

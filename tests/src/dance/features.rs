@@ -80,6 +80,8 @@ pub struct Features {
     pub interface: Interface,
     /// A group has stopped within the history, and never reads again.
     pub resting_group: bool,
+    /// Both sites keep their topics in one bucket, and only the newest records on their disks.
+    pub tiered: bool,
 }
 
 impl Features {
@@ -99,6 +101,7 @@ impl Features {
             own_retention: random.chance(500),
             interface: if random.chance(500) { Interface::Http } else { Interface::Command },
             resting_group: random.chance(667),
+            tiered: Random::new(seed.rotate_left(56)).chance(500) && !choice.kafka,
         };
         if !choice.old_site {
             return drawn;
@@ -108,6 +111,7 @@ impl Features {
             start_point: StartPoint::Earliest,
             own_retention: false,
             interface: Interface::Command,
+            tiered: false,
             ..drawn
         }
     }
@@ -125,6 +129,7 @@ impl Features {
             with(self.bootstrap_listeners, "bootstrap listeners"),
             format!("interface {:?}", self.interface),
             with(self.resting_group, "a resting group"),
+            with(self.tiered, "tiered topics"),
         ];
         words.extend(self.old_site.then(|| "the last release at paris".to_owned()));
         words.extend(self.kafka.is_some_and(|it| it.quotas).then(|| "quotas".to_owned()));

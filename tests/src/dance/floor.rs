@@ -9,6 +9,7 @@ use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use super::LIMIT;
+use super::bucket::with_tiering;
 use super::check::Site;
 use super::defaults::Defaults;
 use super::features::{Features, Interface, START_AGE_MS, StartPoint};
@@ -24,6 +25,7 @@ use crate::interop::mirroring::active_controller;
 use crate::interop::note;
 use crate::process::{Outcome, last_lines};
 use crate::proxy::Link;
+use crate::s3::S3;
 use crate::sites::{BERLIN, PARIS, Running, Sites};
 use crate::{bootstrap_listeners, ports};
 
@@ -35,6 +37,8 @@ pub struct Floor {
     /// `None`: that site is Apache Kafka.
     pub clusters: [Option<Cluster>; 2],
     kafka: Option<Kafka>,
+    /// Of both sites, if their topics are tiered.
+    pub store: Option<S3>,
     pub operator: Operator,
     pub features: Features,
     /// Production.
@@ -59,7 +63,7 @@ enum Attempt {
     Http(Script, JoinHandle<Result<Option<String>>>),
 }
 
-fn spec_of_kagami(features: Features) -> ClusterSpec {
+fn spec_of_kagami(features: Features, store: Option<&S3>) -> ClusterSpec {
     let host = ports::cluster_host();
     let spec = if features.small {
         ClusterSpec::new(1, 1)
@@ -67,6 +71,7 @@ fn spec_of_kagami(features: Features) -> ClusterSpec {
         // A frozen broker must lose its session.
         ClusterSpec::new(3, REPLICAS).with("broker.session.timeout.ms", "1500")
     };
+    let spec = store.into_iter().fold(spec, with_tiering);
     ClusterSpec { linked_quorum: true, ..spec }
         .at(&host)
         .with("admin.listener", &format!("{host}:8{{id}}"))
@@ -87,15 +92,17 @@ impl Floor {
     pub async fn start(features: Features, defaults: [Defaults; 2]) -> Result<Floor> {
         note(&format!("the brokers of {NAMES:?} have {defaults:?}"));
         let (mut sites, mut kafka, mut paris) = (Sites::without_clusters()?, None, None);
+        let store = features.tiered.then(S3::start).transpose()?;
         if let Some(features) = features.kafka {
             kafka =
                 Some(Kafka::start(&mut sites, features, defaults[0].set_in(ClusterSpec::new(0, 1))).await?);
         } else {
             let programs = features.old_site.then(crate::interop::old_programs).transpose()?;
-            let spec = ClusterSpec { programs, ..spec_of_kagami(features) };
+            let spec = ClusterSpec { programs, ..spec_of_kagami(features, store.as_ref()) };
             paris = Some(sites.format(PARIS, BERLIN, defaults[0].set_in(spec)).await?);
         }
-        let berlin = sites.format(BERLIN, PARIS, defaults[1].set_in(spec_of_kagami(features))).await?;
+        let berlin =
+            sites.format(BERLIN, PARIS, defaults[1].set_in(spec_of_kagami(features, store.as_ref()))).await?;
         if let Some(paris) = paris.as_ref().filter(|_| features.bootstrap_listeners) {
             [paris, &berlin].into_iter().try_for_each(|it| bootstrap_listeners::add(it, Some(paris)))?;
         }
@@ -118,6 +125,7 @@ impl Floor {
             sites,
             clusters,
             kafka,
+            store,
             operator,
             features,
             source: 0,
@@ -233,6 +241,9 @@ impl Floor {
             Some(round) => Some((round, self.victim(round).await?)),
             None => None,
         };
+        // The outage of a failover outlasts all its attempts. Other verbs may need the store.
+        let outage = round.filter(|it| it.outage.is_some() && !matches!(verb, Verb::Failover { .. }));
+        outage.into_iter().for_each(|round| self.begin_outage(round));
         let script = self.operator.script(verb, self.source);
         let mut attempt = match script.filter(|_| self.features.interface == Interface::Http) {
             Some(script) => Attempt::Http(script.clone(), tokio::spawn(script.run())),
@@ -248,9 +259,15 @@ impl Floor {
             self.cause(round, victim, &mut attempt).await?;
             self.set_store_slow(false)?;
         }
+        if let Some(round) = outage {
+            // Sometimes longer than a broker waits for an answer.
+            sleep((5 * round.lasts).saturating_sub(began.elapsed())).await;
+            self.end_outage();
+        }
         let may_be_killed = round.is_some_and(|round| round.trouble == Trouble::KillCommand);
         let Some(why) = attempt.finish(may_be_killed).await? else {
-            self.took.extend(trouble.is_none().then(|| (discriminant(&verb), began.elapsed())));
+            let was_calm = trouble.is_none() && outage.is_none();
+            self.took.extend(was_calm.then(|| (discriminant(&verb), began.elapsed())));
             return Ok(true);
         };
         note(&format!("  {verb:?} is given again after {why}"));

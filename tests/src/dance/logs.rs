@@ -103,6 +103,17 @@ pub async fn start(client: &mut Client, topic: &str, index: i32) -> Result<i64> 
 /// Reads from `from` on, or from the log start if that is higher. Kafka answers without records if a quota applies or
 /// its remote store is slow, so the reader asks again from where it was.
 pub async fn read(site: &Client, topic: &str, index: i32, from: i64) -> Result<Log> {
+    read_at(site, None, topic, index, from).await
+}
+
+/// The same at the replica with this address, in place of the leader.
+pub async fn read_at(
+    site: &Client,
+    replica: Option<&str>,
+    topic: &str,
+    index: i32,
+    from: i64,
+) -> Result<Log> {
     let bounds = || async {
         let mut client = site.another();
         let offsets =
@@ -114,6 +125,9 @@ pub async fn read(site: &Client, topic: &str, index: i32, from: i64) -> Result<L
     let mut log = Log { start: first, end, batches: BTreeMap::new() };
     let (mut offset, began) = (from.max(first), Instant::now());
     while offset < end {
+        if let Some(address) = replica {
+            client.assume_leader(topic, index, address);
+        }
         let why = match client.fetch(topic, index, offset, false).await {
             Ok(fetched) if fetched.error_code == 0 => {
                 let before = offset;

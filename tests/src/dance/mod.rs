@@ -1,6 +1,7 @@
 //! The long dance: an operator moves production between two sites, while clients write at both sites, groups read,
 //! processes are killed and the link is cut. docs/development/testing.md lists what is drawn, and what is checked.
 
+mod bucket;
 mod calm;
 mod census;
 mod check;
@@ -106,8 +107,9 @@ impl Dance {
             }
             let (now, source) = (self.load.now(), NAMES[self.floor.source]);
             let chore = round.chore.map(|chore| format!("{chore:?}, ")).unwrap_or_default();
+            let outage = round.outage.map(|fault| format!(", store {fault:?}")).unwrap_or_default();
             note(&format!(
-                "round {rounds} at {now:.1?}, source {source}: {chore}{:?}{}, {:?}",
+                "round {rounds} at {now:.1?}, source {source}: {chore}{:?}{}, {:?}{outage}",
                 round.figure,
                 round.variant(),
                 round.trouble
@@ -147,6 +149,9 @@ impl Dance {
         let pause = if features.kafka.is_some() || features.small { 10 * PAUSE } else { PAUSE };
         for partition in self.floor.partitions.iter_mut().filter(|partition| partition.place != IDLE) {
             partition.old_end = self.load.write_old(0, *partition, OLD_AGE_MS).await?;
+        }
+        for partition in self.floor.partitions.iter().filter(|partition| partition.place != IDLE) {
+            self.floor.await_old_objects(partition).await?;
             self.load.add_writers(*partition, pause);
         }
         self.load.add_transactions(self.floor.partitions[TRANSACTIONAL], pause, seed);
@@ -167,7 +172,7 @@ impl Dance {
         self.check_sites().await?;
         let (committed, mut acknowledged) = (self.load.committed(), self.load.acknowledged());
         ensure!(!committed.is_empty(), "no transaction was committed");
-        let findings = format!(
+        let mut findings = format!(
             "{} commits and {} records acknowledged, {} records read by a group, {} ready copies complete",
             committed.len(),
             acknowledged.len(),
@@ -184,6 +189,9 @@ impl Dance {
         }
         if self.floor.features.mode == Mode::Strict {
             self.journal.hidden = self.floor.hidden(committed).await?;
+        }
+        if self.floor.features.tiered {
+            findings += &format!(", {}", self.floor.check_bucket().await?);
         }
         let verdict = check::judge(&self.journal, &self.floor.remains().await?)?;
         ensure_none(&verdict.violations)?;
@@ -209,6 +217,10 @@ impl Dance {
         match round.figure {
             Figure::Failback(disaster) => {
                 let offsets = self.fail_over(disaster, round, first).await?;
+                // Only then does the old source take further writes.
+                if self.floor.features.mode == Mode::Asynchronous && !round.fences_source {
+                    self.floor.await_eviction(source, &offsets).await?;
+                }
                 self.floor.order(Verb::Failback, second).await?;
                 // A strict source has acknowledged nothing that the failback cuts.
                 self.became_copy(
@@ -218,6 +230,7 @@ impl Dance {
             }
             Figure::Undo(disaster) => {
                 let offsets = self.fail_over(disaster, round, first).await?;
+                self.floor.await_eviction(copy, &offsets).await?;
                 self.floor.order(Verb::Undo, second).await?;
                 self.became_copy(copy, &offsets);
             }
@@ -264,6 +277,7 @@ impl Dance {
             Figure::LoseAnswers => self.lose_answers(round).await?,
             Figure::GoHome => self.go_home(round).await?,
         }
+        self.floor.release_late_objects();
         // Before the sites have recovered from the trouble.
         if !self.floor.is_pushing() && self.floor.ensure_ready().await.is_ok() {
             self.floor.check_ready_copy().await?;
@@ -297,8 +311,10 @@ impl Dance {
         let undecided = self.floor.read(copy, &readable).await?;
         self.expect_writes_at_copy();
         let failover = Verb::Failover { fences_source: round.fences_source };
+        self.floor.begin_outage(round);
         self.floor.order(failover, trouble).await?;
         self.load.await_writes(copy).await?;
+        self.floor.end_outage();
         self.floor.await_take_over().await?;
         let offsets = self.floor.last_mirrored_offsets(copy).await?;
         self.journal.note_failover(copy, &readable, &undecided, &offsets);

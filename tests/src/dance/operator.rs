@@ -117,9 +117,14 @@ impl Operator {
     }
 
     pub async fn status(&self, site: Site) -> Result<Value> {
-        let (code, status) = ask(&self.apis, site, "GET /v1/status", "").await?;
-        ensure!(code == 200, "GET /v1/status: {code} {status}");
-        Ok(status)
+        self.call(site, "GET /v1/status", "").await
+    }
+
+    /// A request that must succeed.
+    pub async fn call(&self, site: Site, line: &str, body: &str) -> Result<Value> {
+        let (code, answer) = ask(&self.apis, site, line, body).await?;
+        ensure!(code == 200, "{line}: {code} {answer}");
+        Ok(answer)
     }
 
     fn keys_at(&self, site: Site) -> impl Iterator<Item = (&str, &str)> {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::features::{Features, Mode};
 use crate::proxy::Link;
 use crate::random::Random;
+use crate::s3::Fault;
 
 /// What the operator does in a round. Each round ends with one source and one copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,6 +83,8 @@ pub struct Round {
     pub fences_source: bool,
     /// A topic that fits the patterns appears at the source, during the switchover or while the link is down.
     pub creates_topic: bool,
+    /// How the object store fails: during the whole failover, and for a while during another order with trouble.
+    pub outage: Option<Fault>,
 }
 
 impl Round {
@@ -135,17 +138,21 @@ const CHORES: [Chore; 5] = [
     Chore::ShortenRetention,
 ];
 
+const OUTAGES: [Option<Fault>; 5] =
+    [None, Some(Fault::Hang), Some(Fault::Fail(503, "SlowDown")), Some(Fault::CutAnswer), Some(Fault::Hold)];
+
 /// Each new partition gets writers, so a long dance must stop growing.
 const MOST_NEW_PARTITIONS: usize = 8;
 const MOST_LATE_TOPICS: usize = 30;
 
 /// Draws without putting back. So between Kagami clusters the first ten rounds have every figure, every disaster and
-/// every trouble, and the first five rounds have every chore, as far as the features allow them.
+/// every trouble, and the first five rounds have every chore and every outage, as far as the features allow them.
 pub fn rounds(seed: u64, features: Features) -> impl Iterator<Item = Round> {
     let (mut random, mut for_chores) = (Random::new(seed), Random::new(seed.rotate_left(16)));
     let (mut figures, mut troubles, mut chores) = (Figures::default(), Vec::new(), Vec::new());
     let (mut for_variants, mut fences, mut topics) =
         (Random::new(seed.rotate_left(24)), Vec::new(), Vec::new());
+    let (mut for_outages, mut outages) = (Random::new(seed.rotate_left(8)), Vec::new());
     let (mut new_partitions, mut late_topics) = (0, 0);
     std::iter::repeat_with(move || {
         let random = &mut random;
@@ -176,6 +183,7 @@ pub fn rounds(seed: u64, features: Features) -> impl Iterator<Item = Round> {
             fences_source: fences_source && !features.old_site,
             creates_topic: creates_topic && !features.old_site,
             chore: chore.filter(|_| !features.old_site),
+            outage: draw(&mut for_outages, &mut outages, &OUTAGES).filter(|_| features.tiered),
             figure,
             trouble: draw(random, &mut troubles, &TROUBLES),
             meets_second: random.chance(500),
@@ -264,6 +272,8 @@ mod tests {
             let figure = text.split([' ', '(']).next().unwrap();
             names.extend(round.fences_source.then(|| format!("{figure} with a fence")));
             names.extend(round.creates_topic.then(|| format!("{figure} with a late topic")));
+            names.extend(round.outage.map(|fault| format!("a store with {fault:?}")));
+            names.extend(features.tiered.then(|| format!("a restore, {:?}", features.interface)));
             let lacks_link = round.creates_topic && round.figure.disaster().is_some();
             names.extend(lacks_link.then(|| format!("a topic without a link, {:?}", features.mode)));
             let is_lost = round.figure.disaster() == Some(Disaster::SiteLost);
@@ -293,6 +303,17 @@ mod tests {
         let choices = [false, true].map(|kafka| Choice { small: kafka, kafka, ..Choice::default() });
         let possible = (0..100).flat_map(|seed| choices.map(|choice| drawn(seed, choice, 20))).flatten();
         assert_eq!(BTreeSet::from_iter(possible.filter(|name| !covered.contains(name))), BTreeSet::new());
+    }
+
+    #[test]
+    fn tiered_topics_add_outages_and_change_nothing_else_in_a_round() {
+        for seed in 0..100 {
+            let drawn = Features::draw(seed, Choice::default());
+            let [with, without] = [true, false]
+                .map(|tiered| Vec::from_iter(rounds(seed, Features { tiered, ..drawn }).take(10)));
+            assert!(OUTAGES.iter().all(|outage| with[..5].iter().any(|round| round.outage == *outage)));
+            assert_eq!(Vec::from_iter(with.into_iter().map(|it| Round { outage: None, ..it })), without);
+        }
     }
 
     #[test]

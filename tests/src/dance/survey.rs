@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use common::process::clock::{Clock as _, SystemClock};
+use futures::future::try_join_all;
 use protocol::mirror::describe_mirrors::DescribeMirrorsRequest;
 use protocol::record_batch::batches;
 use serde_json::Value;
@@ -16,7 +17,7 @@ use super::features::Mode;
 use super::floor::{Floor, NAMES, nodes};
 use super::logs::{self, Partition, TRANSACTIONAL};
 use super::{LIMIT, readiness};
-use crate::client::text;
+use crate::client::{Client, text};
 use crate::cluster::Cluster;
 use crate::eventually::eventually;
 use crate::interop::note;
@@ -222,8 +223,7 @@ impl Floor {
     pub async fn remains(&self) -> Result<Vec<Remains>> {
         let began = Instant::now();
         loop {
-            let all: Vec<Remains> =
-                self.partitions.iter().map(|it| self.remains_of(it)).collect::<Result<_>>()?;
+            let all = try_join_all(self.partitions.iter().map(|it| self.remains_of(it))).await?;
             let are_equal = |remains: &Remains| remains.replicas.windows(2).all(|pair| pair[0] == pair[1]);
             if all.iter().all(are_equal) || began.elapsed() > LIMIT / 3 {
                 return Ok(all);
@@ -232,17 +232,14 @@ impl Floor {
         }
     }
 
-    fn remains_of(&self, partition: &Partition) -> Result<Remains> {
+    async fn remains_of(&self, partition: &Partition) -> Result<Remains> {
         let mut remains = Remains::default();
         for (site, cluster) in self.kagamis() {
             for id in cluster.brokers() {
-                let data = cluster.data_directory(id);
-                let mut log =
-                    segments::read(&segments::partition_directory(&data, partition.topic, partition.index))?;
-                let whole = batches(&log).map_while(Result::ok);
-                let older = whole.take_while(|batch| batch.header.base_offset < partition.shared_from);
-                let older_bytes: usize = older.map(|batch| batch.bytes.len()).sum();
-                remains.replicas.push(log.split_off(older_bytes));
+                remains.replicas.push(match self.features.tiered {
+                    true => served_by(cluster, id, partition).await?,
+                    false => on_disk_of(cluster, id, partition)?,
+                });
             }
             remains.salvage[site] = salvage_of(cluster, partition)?;
         }
@@ -261,6 +258,23 @@ impl Floor {
             }
         }
     }
+}
+
+fn on_disk_of(cluster: &Cluster, broker: i32, partition: &Partition) -> Result<Vec<u8>> {
+    let data = cluster.data_directory(broker);
+    let mut log = segments::read(&segments::partition_directory(&data, partition.topic, partition.index))?;
+    let whole = batches(&log).map_while(Result::ok);
+    let older = whole.take_while(|batch| batch.header.base_offset < partition.shared_from);
+    let older_bytes: usize = older.map(|batch| batch.bytes.len()).sum();
+    Ok(log.split_off(older_bytes))
+}
+
+/// What this replica reads from the bucket and from its disk.
+async fn served_by(cluster: &Cluster, broker: i32, partition: &Partition) -> Result<Vec<u8>> {
+    let Partition { topic, index, shared_from, .. } = *partition;
+    let (site, replica) = (Client::new(&cluster.bootstrap()), cluster.broker_address(broker));
+    let log = logs::read_at(&site, Some(&replica), topic, index, shared_from).await?;
+    Ok(Vec::from_iter(log.batches.range(shared_from..).map(|(_, batch)| &batch[..])).concat())
 }
 
 fn salvage_of(cluster: &Cluster, partition: &Partition) -> Result<Vec<u8>> {
