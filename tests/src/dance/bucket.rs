@@ -58,8 +58,8 @@ impl Floor {
         self.client(BERLIN).await_offset(topic, index, EARLIEST_PENDING_UPLOAD, old_end, LIMIT).await
     }
 
-    /// Until a plain and the transactional partition have evicted the record at their offset. A cut there then goes into
-    /// the bucket.
+    /// Until a plain and the transactional partition have evicted the record at their offset. A cut there then goes
+    /// into the bucket.
     pub async fn await_eviction(&self, site: Site, offsets: &[i64]) -> Result<()> {
         for place in [0, TRANSACTIONAL].into_iter().filter(|_| self.features.tiered) {
             let Partition { topic, index, .. } = self.partitions[place];

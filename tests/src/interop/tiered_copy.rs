@@ -92,7 +92,8 @@ fn spec_of_copy(s3: &S3, disk: Option<&SmallDisk>) -> ClusterSpec {
     spec
 }
 
-/// Returns times to search for, before the transactions and within them. None finds a marker, which only Kafka would name.
+/// Returns times to search for, before and within the transactions. None of them leads to a marker, because the
+/// search of Kagami skips markers.
 async fn fill(mut client: Client, partition: i32) -> Result<Vec<i64>> {
     await_leader(&client, TOPIC, partition).await?;
     let names = ["aborts", "commits"].map(|habit| format!("{habit}-{partition}"));
