@@ -39,6 +39,10 @@ impl Scan {
         self.markers.end
     }
 
+    pub fn memory_bytes(&self) -> usize {
+        self.borders.capacity() * size_of::<Offset>() + self.aborted.capacity() * size_of::<AbortedTransaction>()
+    }
+
     /// The trailer's object serves the offsets from the scan's end up to `end`.
     pub fn add(&mut self, trailer: &Trailer, end: Offset, log_start: Offset) {
         let served = self.markers.end..end;

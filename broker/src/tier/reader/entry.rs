@@ -10,12 +10,15 @@ use crate::log::{NotNow, RemoteError};
 
 /// From the first reader that was told. An operator may put a lost object back.
 const DAMAGE_BELIEVED_MS: u64 = 2_000;
+/// What one place of `Reader::entries` stands for. Batches have their own budget.
+const PLACE_BYTES: usize = 2 << 10;
 
 pub(super) struct Entry<T> {
     work: Work<T>,
     pub lease: Lease,
     /// Of `Reader::entries`.
     pub place: OwnedSemaphorePermit,
+    further_places: Vec<OwnedSemaphorePermit>,
 }
 
 enum Work<T> {
@@ -29,7 +32,15 @@ impl<T> Entry<T> {
         let token = CancellationToken::new();
         let over = NotNow::until(token.clone());
         let work = Work::Running { over, _wakes: token.drop_guard(), _task: AbortOnDropHandle::new(task) };
-        Entry { work, lease, place }
+        Entry { work, lease, place, further_places: Vec::new() }
+    }
+
+    /// The bytes that the entry holds besides batches. They exist already, so it takes only places that are free.
+    pub fn weigh(&mut self, bytes: usize) {
+        self.further_places.clear();
+        let places = self.place.semaphore();
+        let taken = (0..bytes / PLACE_BYTES).map_while(|_| places.clone().try_acquire_owned().ok());
+        self.further_places.extend(taken);
     }
 
     pub fn is_running(&self) -> bool {
@@ -68,5 +79,29 @@ impl<T> Entry<T> {
         let is_doubted = |told_ms: u64| now_ms.saturating_sub(told_ms) >= DAMAGE_BELIEVED_MS;
         self.lease.has_ended(pressure, now_ms)
             || (matches!(self.work, Work::Damaged(_)) && self.lease.first_given_ms().is_some_and(is_doubted))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use common::process::task::spawn_on;
+    use tokio::runtime::Handle;
+    use tokio::sync::Semaphore;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_large_result_takes_the_places_of_other_reads_until_it_leaves() {
+        let places = Arc::new(Semaphore::new(10));
+        let (task, lease) = (spawn_on(&Handle::current(), "read", async {}), Lease::new(Use::Owed, 0, 0));
+        let mut entry = Entry::<()>::running(task, lease, places.clone().try_acquire_owned().unwrap());
+        for (bytes, free) in [(100, 9), (1 << 30, 0), (3 * PLACE_BYTES, 6)] {
+            entry.weigh(bytes);
+            assert_eq!(places.available_permits(), free, "{bytes}");
+        }
+        drop(entry);
+        assert_eq!(places.available_permits(), 10);
     }
 }

@@ -50,7 +50,7 @@ impl Load {
         let served = history.served(self.from).await?;
         // So the trailers of small objects are read at the same time.
         if served.object.size_bytes <= PIECE_BYTES / 4 {
-            self.plan(served.offsets.end, served.object.size_bytes);
+            self.plan(served.offsets.end, served.object.size_bytes, 0);
         }
         let trailer = history.trailer(&served).await?;
         let all = trailer.blocks_for(served.offsets.clone(), u64::MAX);
@@ -61,7 +61,7 @@ impl Load {
         let mut aborts = Scan::new(self.from, end_of(&blocks));
         aborts.add(&trailer, served.offsets.end, self.tier.log_start);
         drop(trailer);
-        self.plan(end_of(&blocks), bytes_of(&blocks));
+        self.plan(end_of(&blocks), bytes_of(&blocks), aborts.memory_bytes());
         loop {
             let memory = self.reserve(bytes_of(&blocks)).await?;
             match history.read_into(&served, &blocks, memory).await {
@@ -78,9 +78,9 @@ impl Load {
         }
     }
 
-    fn plan(&self, end: Offset, bytes: u64) {
+    fn plan(&self, end: Offset, bytes: u64, abort_bytes: usize) {
         if let Some(log) = self.log.upgrade() {
-            log.planned(self.from, end, bytes);
+            log.planned(self.from, end, bytes, abort_bytes);
         }
     }
 

@@ -38,7 +38,8 @@ use crate::log::RemoteLog;
 
 /// Of one request for batches.
 const PIECE_BYTES: u64 = 4 << 20;
-/// Reads and results of all partitions. A further reader gets "not now" until one of them has ended.
+/// Places for the reads and results of all partitions. A large result takes several places. While none is free, a
+/// further reader gets "not now", and results leave early.
 const MOST_ENTRIES: usize = 16_384;
 /// Half of the store's turns stay free for the pieces that somebody waits for.
 const MOST_LOADS_AHEAD: usize = 48;

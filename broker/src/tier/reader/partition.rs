@@ -19,7 +19,7 @@ use super::history::Unread;
 use super::lease::{FIRST_PATIENCE_MS, LONGEST_PATIENCE_MS, Lease, Pressure, Use};
 use super::load::{Load, Loaded};
 use super::{PIECE_BYTES, Reader};
-use crate::log::{NotNow, ProducerState, RemoteAborted, RemoteError, RemoteLog};
+use crate::log::{NotNow, ProducerEntry, ProducerState, RemoteAborted, RemoteError, RemoteLog};
 
 const FIRST_DEPTH: usize = 2;
 /// Only small objects reach it.
@@ -29,6 +29,30 @@ const MOST_AHEAD_BYTES: u64 = 8 * PIECE_BYTES;
 const NEIGHBOURS: usize = 16;
 
 type Answers<K, T> = BTreeMap<K, Entry<T>>;
+
+/// The memory of an answer.
+trait Weight {
+    fn heap_bytes(&self) -> usize {
+        0
+    }
+}
+
+impl Weight for u64 {}
+impl Weight for Option<i64> {}
+impl Weight for Option<Offset> {}
+
+impl Weight for Arc<Scan> {
+    fn heap_bytes(&self) -> usize {
+        self.memory_bytes()
+    }
+}
+
+impl Weight for ProducerState {
+    /// A hash table can be half empty.
+    fn heap_bytes(&self) -> usize {
+        2 * self.entries().len() * size_of::<ProducerEntry>()
+    }
+}
 
 pub(super) struct PartitionReader {
     id: TopicIdPartition,
@@ -140,12 +164,13 @@ impl PartitionReader {
     }
 
     /// The load of this piece knows where it will end.
-    pub fn planned(&self, start: Offset, end: Offset, bytes: u64) {
+    pub fn planned(&self, start: Offset, end: Offset, bytes: u64, abort_bytes: usize) {
         let state = &mut *self.state.lock();
         let Some(piece) = state.pieces.get_mut(&start).filter(|piece| piece.entry.is_running()) else {
             return;
         };
         (piece.end, piece.bytes) = (Some(end), bytes);
+        piece.entry.weigh(abort_bytes);
         if let Some(ahead) = piece.ahead.take() {
             self.read_ahead(state, start, ahead);
         }
@@ -251,7 +276,7 @@ impl PartitionReader {
     ) -> Result<T, RemoteError>
     where
         K: Copy + Ord + Send + Sync + 'static,
-        T: Clone + Send + 'static,
+        T: Weight + Clone + Send + 'static,
         F: Future<Output = Result<T, Unread>> + Send + 'static,
     {
         let now_ms = self.reader.now_ms();
@@ -270,6 +295,7 @@ impl PartitionReader {
             let Some(log) = log.upgrade() else { return };
             let mut state = log.state.lock();
             if let Some(entry) = answers(&mut state).get_mut(&question) {
+                entry.weigh(result.as_ref().map_or(0, Weight::heap_bytes));
                 entry.finish(result, reader.now_ms());
             }
         });
