@@ -1,13 +1,16 @@
 //! Readers of evicted records.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
-use kagami_tests::client::{EARLIEST_LOCAL, error_name};
+use anyhow::{Context, Result, bail, ensure};
+use kagami_tests::client::{EARLIEST_LOCAL, error_name, topic_name};
 use kagami_tests::s3::{Fault, Rule, S3};
 use kagami_tests::transactional::{Producer, Version, read_to_end};
-use protocol::ErrorCode;
+use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
+use protocol::messages::{FetchRequest, OffsetForLeaderEpochRequest};
 use protocol::record_batch::{BatchBuilder, batches};
+use protocol::{ErrorCode, Request, Response};
 
 use super::*;
 use crate::share_delivery::member::{Member, move_to};
@@ -123,6 +126,73 @@ async fn writes_and_a_failover_go_on_while_the_store_hangs_and_no_consumer_is_re
     s3.heal();
     let read = read_to_end(&mut here.client, TOPIC, 0).await?;
     assert!(read.iter().map(|(_, value)| value).eq(&written));
+    Ok(())
+}
+
+/// One Fetch for partition 0 of each topic, from the given offsets. Returns the values of each.
+async fn fetch_both(side: &mut Side, broker: i32, asked: [(&str, usize); 2]) -> Result<[Vec<String>; 2]> {
+    let topics = asked.map(|(topic, offset)| {
+        let partition =
+            FetchPartition::default().with_fetch_offset(offset as i64).with_partition_max_bytes(1 << 20);
+        FetchTopic::default().with_topic(topic_name(topic)).with_partitions(vec![partition])
+    });
+    let request =
+        FetchRequest::default().with_min_bytes(1).with_max_bytes(1 << 20).with_topics(topics.into());
+    let address = side.cluster.broker_address(broker);
+    let Response::Fetch(answer) = side.client.call_at(&address, Request::Fetch(request), 12).await? else {
+        bail!("another answer than Fetch");
+    };
+    let values = |name: &str| -> Result<Vec<String>> {
+        let topic = answer.responses.iter().find(|topic| topic.topic == topic_name(name));
+        let partition = topic.and_then(|topic| topic.partitions.first()).context("a partition")?;
+        ensure!(partition.error_code == 0, "{name}: {}", error_name(partition.error_code));
+        values_of(partition.records.as_deref().unwrap_or_default())
+    };
+    Ok([values(asked[0].0)?, values(asked[1].0)?])
+}
+
+#[tokio::test]
+async fn a_follower_serves_hot_and_cold_partitions_in_one_fetch_and_evicted_epochs_stay_known() -> Result<()>
+{
+    const HOT: &str = "hot";
+    let s3 = S3::start()?;
+    // Longer than the client waits.
+    let mut side = Side::start(spec(&s3, 2).with("remote.fetch.max.wait.ms", "600000")).await?;
+    side.client.create_topic(TOPIC, 1, 2, EVICTING).await?;
+    let mut written = fill(&mut side, TOPIC, "old", 2).await?;
+    side.await_isr_of(TOPIC, 0, &[1, 2]).await?;
+    let first = side.leader(TOPIC, 0).await?;
+    let old_epoch = side.partition(TOPIC, 0).await?.leader_epoch;
+    side.stop(first)?;
+    side.await_led_by(TOPIC, 0, 3 - first).await?;
+    side.restart(first)?;
+    side.await_isr_of(TOPIC, 0, &[1, 2]).await?;
+    written.extend(fill_and_evict(&mut side, TOPIC, "new", 2).await?);
+    side.client.create_topic(HOT, 1, 2, &[]).await?;
+    let hot = fill(&mut side, HOT, "hot", 1).await?;
+
+    s3.inject(Rule::of(Fault::Hang));
+    let epoch =
+        OffsetForLeaderPartition::default().with_current_leader_epoch(-1).with_leader_epoch(old_epoch);
+    let topic = OffsetForLeaderTopic::default().with_topic(topic_name(TOPIC)).with_partitions(vec![epoch]);
+    let request = OffsetForLeaderEpochRequest::default().with_topics(vec![topic]);
+    let leader = side.client.leader(TOPIC, 0).await?;
+    let answer = side.client.connection(&leader).await?.ask(request).await?;
+    let end = &answer.topics[0].partitions[0];
+    assert_eq!((end.error_code, end.leader_epoch, end.end_offset), (0, old_epoch, 20));
+
+    let follower = side.follower(TOPIC, 0).await?;
+    assert!(fetch_both(&mut side, follower, [(TOPIC, 0), (HOT, 0)]).await? == [Vec::new(), hot.clone()]);
+    s3.heal();
+    let (mut read, deadline) = (Vec::new(), Instant::now() + LIMIT);
+    while read.len() < written.len() {
+        ensure!(Instant::now() < deadline, "the follower gives no records at offset {}", read.len());
+        let [cold, local] = fetch_both(&mut side, follower, [(TOPIC, read.len()), (HOT, 0)]).await?;
+        assert!(local == hot);
+        read.extend(cold);
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    assert!(read == written);
     Ok(())
 }
 

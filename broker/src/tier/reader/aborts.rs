@@ -40,7 +40,8 @@ impl Scan {
     }
 
     pub fn memory_bytes(&self) -> usize {
-        self.borders.capacity() * size_of::<Offset>() + self.aborted.capacity() * size_of::<AbortedTransaction>()
+        self.borders.capacity() * size_of::<Offset>()
+            + self.aborted.capacity() * size_of::<AbortedTransaction>()
     }
 
     /// The trailer's object serves the offsets from the scan's end up to `end`.
