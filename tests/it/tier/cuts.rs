@@ -9,15 +9,15 @@ use kagami_tests::sites::salvage_directory;
 use kagami_tests::transactional::{Producer, Version, read_to_end};
 use protocol::ErrorCode;
 use serde_json::json;
+use uuid::Uuid;
 
-use super::{EVICTING, TOPIC, await_eviction, fill, spec};
+use super::{EVICTING, TOPIC, await_eviction, configure, fill, spec};
 use crate::recovery::Stage;
-use crate::support::{MIRROR, Pair, Side, TOPIC_RESOURCE, Wanted, batch, values, values_of};
+use crate::support::{MIRROR, Pair, Side, Wanted, batch, values, values_of};
 
 async fn turn_tiering_on(side: &mut Side) -> Result<()> {
     for (key, value) in EVICTING {
-        let (code, message) = side.set_config(TOPIC_RESOURCE, TOPIC, key, value).await?;
-        ensure!(code == ErrorCode::None, "{key}: {message:?}");
+        configure(side, TOPIC, key, value).await?;
     }
     Ok(())
 }
@@ -66,7 +66,7 @@ async fn a_failback_cuts_a_commit_inside_an_evicted_object() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_copy_with_an_empty_local_log_resumes_and_fails_over_without_the_store() -> Result<()> {
+async fn a_copy_resumes_and_fails_over_without_the_store_but_a_cut_into_the_bucket_waits() -> Result<()> {
     let s3 = S3::start()?;
     let mut pair = Pair::start(ClusterSpec::new(1, 1), spec(&s3, 1)).await?;
     pair.source.client.create_topic(TOPIC, 1, 1, &[]).await?;
@@ -83,5 +83,31 @@ async fn a_copy_with_an_empty_local_log_resumes_and_fails_over_without_the_store
     pair.here.remove(MIRROR, TOPIC).await?;
     pair.here.await_partitions(MIRROR, TOPIC, 1, Wanted::Writable).await?;
     assert_eq!(pair.here.write(TOPIC, 0, batch(&["own"])).await?, 21);
+
+    // The cut is allowed already when the store fails. After its restart the broker has no object in memory.
+    s3.heal();
+    await_eviction(&pair.here, 1, TOPIC, 22).await?;
+    let faults = pair.here.faults(1);
+    faults.hold("mirror.salvage.write")?;
+    let (code, why) = pair.here.try_add_allowing(MIRROR, TOPIC, Uuid::nil(), (false, true)).await?;
+    ensure!(code == ErrorCode::None, "{why}");
+    pair.here.await_partitions(MIRROR, TOPIC, 1, Wanted::State("PREPARING")).await?;
+    s3.inject(Rule::of(Fault::Fail(503, "SlowDown")).keys_with("/logs/"));
+    pair.here.kill(1)?;
+    faults.release("mirror.salvage.write")?;
+    pair.here.restart(1)?;
+    pair.here
+        .await_described(MIRROR, "the cut waits for the store", |all| {
+            all.iter().any(|it| it.reason.as_ref().is_some_and(|why| why.contains("cannot read them")))
+        })
+        .await?;
+    assert_eq!(pair.here.end(TOPIC, 0).await?, 22);
+
+    s3.heal();
+    pair.here.await_end(TOPIC, 0, 21).await?;
+    let saved = salvage::batches(&pair.here.cluster.data_directory(1).join("salvage"), TOPIC, 0)?;
+    assert_eq!(values_of(&saved)?, ["own"]);
+    pair.source.write(TOPIC, 0, batch(&["later"])).await?;
+    assert_eq!(pair.caught_up(TOPIC, 0).await?, 22);
     Ok(())
 }

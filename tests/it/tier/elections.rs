@@ -10,7 +10,8 @@ use kagami_tests::s3::{Call, Fault, Rule, S3};
 use kagami_tests::transactional::{Producer, Version, read_to_end};
 use kagami_tests::{salvage, segments};
 
-use super::{EVICTING, TOPIC, await_eviction, fill, first_segment, spec};
+use super::restoring::{await_point, kagami};
+use super::{EVICTING, TOPIC, await_eviction, committed_from, fill, first_segment, spec};
 use crate::support::{LIMIT, Side, batch, values, values_of};
 
 const WAITS: &str = "cannot lead until its log is in line with the object store";
@@ -74,12 +75,18 @@ async fn empty_and_outdated_replicas_follow_and_lead_from_the_remote_end() -> Re
     history.extend(fill(&mut side, TOPIC, "new", 2).await?);
     await_eviction(&side, second, TOPIC, 220).await?;
 
-    // The first leader wins again, with other records than the bucket.
+    // The first leader wins again, with other records than the bucket. It keeps them until it can save them.
     side.kill(second)?;
+    let salvage_directory = side.cluster.data_directory(first).join("salvage");
+    let in_the_way = salvage_directory.join(format!("{TOPIC}-0"));
+    fs::create_dir_all(&salvage_directory)?;
+    fs::write(&in_the_way, "no folder")?;
     side.restart(first)?;
     side.await_led_by(TOPIC, 0, first).await?;
+    await_status(&side, first, "from offset 200 on, and the broker cannot save its own").await?;
+    fs::remove_file(in_the_way)?;
     ensure!(committed(&mut side).await? == history);
-    let saved = salvage::batches(&side.cluster.data_directory(first).join("salvage"), TOPIC, 0)?;
+    let saved = salvage::batches(&salvage_directory, TOPIC, 0)?;
     ensure!(values_of(&saved)? == lost);
     Ok(())
 }
@@ -109,6 +116,12 @@ async fn the_late_upload_of_a_frozen_leader_replaces_no_record() -> Result<()> {
     side.resume(frozen)?;
     side.await_isr_of(TOPIC, 0, &[frozen, other]).await?;
     ensure!(committed(&mut side).await? == new);
+    let point = await_point(&side, TOPIC, |point| point["topic"]["offsets"] == 20).await?;
+    let restore = format!("topic restore --topic {TOPIC} --as restored --point {}", point["point"]);
+    let (code, restored) = kagami(&side, &restore).await?;
+    ensure!(code == 0, "{restored}");
+    ensure!(committed_from(&mut side, "restored", 0).await? == new);
+
     side.stop(other)?;
     side.heed(frozen);
     side.await_led_by(TOPIC, 0, frozen).await?;

@@ -24,7 +24,7 @@ const SHORT_WINDOW: [(&str, &str); 2] =
     [("remote.log.restore.window.ms", "1000"), ("remote.log.restore.interval.ms", "100")];
 
 /// The exit code and the JSON of a verb of two words.
-async fn kagami(side: &Side, line: &str) -> Result<(i32, Value)> {
+pub(super) async fn kagami(side: &Side, line: &str) -> Result<(i32, Value)> {
     let bootstrap = side.bootstrap();
     let words = Vec::from_iter(line.split(' ').chain(["--bootstrap-server", bootstrap.as_str(), "--json"]));
     let (code, output, errors) = side.run_kagami(&words).await?;
@@ -34,7 +34,11 @@ async fn kagami(side: &Side, line: &str) -> Result<(i32, Value)> {
 }
 
 /// Waits until the list has a point that is as wanted, and gives the newest such point.
-async fn await_point(side: &Side, topic: &str, is_wanted: impl Fn(&Value) -> bool) -> Result<Value> {
+pub(super) async fn await_point(
+    side: &Side,
+    topic: &str,
+    is_wanted: impl Fn(&Value) -> bool,
+) -> Result<Value> {
     eventually("the restore point", LIMIT, || async {
         let (_, told) = kagami(side, &format!("remote points --topic {topic}")).await?;
         let found = told["points"].as_array().into_iter().flatten().rfind(|point| is_wanted(point));

@@ -96,7 +96,7 @@ impl ReplicaManager {
             let history = self.history_of(&step.tier)?;
             base = Some(history.base_at(step.tier.remote_end).await?);
             let differs_from = first_difference(history, &step.log).await?;
-            partition.save_differing(Tail::on_disk_behind(&step.log, differs_from)).await;
+            partition.save_differing(Tail::on_disk_behind(&step.log, differs_from)).await?;
         }
         let partition = partition.clone();
         let attach = move |manager: &ReplicaManager| {
@@ -187,20 +187,29 @@ impl Partition {
         Some(Step { need, epoch, tier, log: inner.log.clone(), log_end })
     }
 
-    /// As before a follower's truncation, a full disk does not keep the replica out of service.
-    async fn save_differing(&self, tail: Tail) {
+    /// A leader waits for the file, as before a cut. A follower goes on without one, as before its other truncations.
+    async fn save_differing(&self, tail: Tail) -> Result<(), Unread> {
         if !tail.goes() {
-            return;
+            return Ok(());
         }
         let (from, offsets) = (tail.uncounted().first_offset, tail.uncounted().offsets);
-        match self.context.config.salvage.clone().save(tail).await {
+        let saved = self.context.config.salvage.clone().save(tail).await;
+        let follows = matches!(self.lock().state.role(), Role::Follower { .. });
+        match saved {
             Ok(detail) => {
                 warn!(partition = %self, from, records = detail.records, file = detail.file.as_deref(),
                 "the object store has other records than this log: saved the records of this log")
             }
-            Err(why) => warn!(partition = %self, from, offsets, %why,
+            Err(why) if follows => warn!(partition = %self, from, offsets, %why,
                 "the object store has other records than this log: cannot save the records of this log"),
+            Err(why) => {
+                return Err(not_now(format!(
+                    "the object store has other records from offset {from} on, and the broker cannot save its own: \
+                     {why}. Nothing is deleted, and the broker tries again. Make room in mirror.salvage.dir"
+                )));
+            }
         }
+        Ok(())
     }
 
     /// Blocks.
