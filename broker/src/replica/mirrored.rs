@@ -16,7 +16,7 @@ use crate::log::{AppendError, AppendInfo, BatchMark, LogConfig, LogError, LogRan
 impl Partition {
     /// The configuration of its log, and whether that was ever compacted.
     pub fn cleaning(&self) -> (Arc<LogConfig>, bool) {
-        let inner = self.lock();
+        let inner = self.lock_for_job();
         let log = inner.log.read();
         (log.config().clone(), log.was_compacted())
     }

@@ -174,7 +174,7 @@ impl Partition {
         inner
     }
 
-    /// The periodic jobs must not keep each other busy.
+    /// Wakes no job. The jobs must not keep each other busy, and neither must a status or a metrics scrape.
     pub(super) fn lock_for_job(&self) -> MutexGuard<'_, Inner> {
         self.inner.lock()
     }

@@ -306,7 +306,7 @@ impl Partition {
 
     /// Size and distance from the high watermark to the log end, for DescribeLogDirs.
     pub fn size_and_lag(&self) -> (u64, i64) {
-        let inner = self.lock();
+        let inner = self.lock_for_job();
         let size = inner.log.read().size_bytes();
         let lag = inner.state.log_end_offset().0 - inner.state.high_watermark().0;
         (size, if inner.state.is_leader() { 0 } else { lag.max(0) })

@@ -250,7 +250,7 @@ impl Partition {
 
     /// How the records of this led mirror partition differ from the source's, apart from lag and damage.
     pub fn difference_from_source(&self) -> Option<Reason> {
-        let inner = self.lock();
+        let inner = self.lock_for_job();
         let (repair, start) = (&inner.repair, inner.log.read().log_start_offset());
         let progress = || match &repair.failure {
             Some(failure) => format!("the leader cannot copy the records again: {}", failure.why),
@@ -316,7 +316,7 @@ impl Partition {
 
     /// What this replica has lost, for the operator.
     pub fn damage(&self) -> Option<String> {
-        let inner = self.lock();
+        let inner = self.lock_for_job();
         let log = inner.log.read();
         let offsets = |range: Range<Offset>| format!("offsets {} to {}", range.start, range.end.plus(-1));
         let failure = inner.repair.failure.as_ref();

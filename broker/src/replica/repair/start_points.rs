@@ -89,7 +89,7 @@ impl super::Repair {
 impl Partition {
     /// The log still begins at the former start point, and no answer of the source has shown what it lacks now.
     pub fn has_yet_to_follow(&self, start: StartPoint) -> bool {
-        let inner = self.lock();
+        let inner = self.lock_for_job();
         let StartPoints { own, source_log_start, .. } = inner.repair.starts;
         start.replaced > Offset::ZERO
             && inner.log.read().log_start_offset() == start.replaced
@@ -98,7 +98,7 @@ impl Partition {
 
     /// With the log start here.
     pub fn waiting_deletion(&self) -> Option<(Offset, WaitingDeletion)> {
-        let inner = self.lock();
+        let inner = self.lock_for_job();
         let log_start = inner.log.read().log_start_offset();
         inner.repair.starts.waiting_deletion(log_start).map(|deletion| (log_start, deletion))
     }

@@ -35,7 +35,9 @@ async fn idle_replicas_rest_until_they_are_written_or_damaged() {
     let log = partition.shared_log();
     await_rest(replicas).await;
     assert_eq!(replicas.take_changed().len(), 50);
-    assert!(replicas.take_changed().is_empty());
+    assert_eq!((partition.damage(), partition.size_and_lag()), (None, (0, 0)));
+    assert!(partition.difference_from_source().is_none());
+    assert!(replicas.take_changed().is_empty(), "a status wakes nothing");
 
     cluster.produce_all(1, 3).await;
     assert_eq!(replicas.take_changed(), [id(0)]);
