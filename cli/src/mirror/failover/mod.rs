@@ -417,16 +417,23 @@ async fn finish(
     progress: OnProgress<'_>,
 ) -> Result<FailedOver, Failure> {
     let confirmed = await_end_of_large_operation(session, command.note().id, before.partitions).await;
+    let mut has_waited = false;
+    let mut waits = |standing: &Standing| {
+        has_waited = true;
+        progress(standing);
+    };
     let (standing, partitions) =
-        watch(session, mirror, &before.topics, before.wanted(), FAILOVER_CUTS, progress).await?;
+        watch(session, mirror, &before.topics, before.wanted(), FAILOVER_CUTS, &mut waits).await?;
     let seen_ms = SystemClock::new().now_ms();
     if !partitions.is_empty() {
         before.cuts = Cuts::of(&partitions);
     }
-    // The partitions were writable when their leaders confirmed it, however long the look at them has taken.
+    // The partitions were writable when their leaders confirmed it, however long the look at them has taken. That
+    // holds only if the first look agrees: nobody confirms for a partition without a leader.
     let confirmed = confirmed.filter(|confirmed| {
         let is_covered = |one: &DescribedPartition| one.writable || confirmed.topics.contains(&one.topic);
-        standing.left.is_empty()
+        !has_waited
+            && standing.left.is_empty()
             && standing.partitions <= before.partitions
             && before.look.partitions.iter().all(is_covered)
     });
