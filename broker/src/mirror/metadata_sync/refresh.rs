@@ -336,6 +336,7 @@ impl Refresh {
     ) -> bool {
         let (mut has_configs, settings) = (true, self.client.settings());
         let new_topic = LocalTopic { own: &ConfigMap::new(), defaults };
+        let mut unapplied = None;
         for chunk in plan.creates.chunks(CHUNK) {
             let names: Vec<Arc<str>> = chunk.iter().map(|(name, ..)| name.clone()).collect();
             // Created with its configs, or later: never with the wrong ones.
@@ -371,8 +372,11 @@ impl Refresh {
                 continue;
             }
             let request = ProposeMirrorRequest { creates, ..Default::default() };
-            self.propose("new topics", &created, request, remarks).await;
+            let committed = self.commit("new topics", &created, request, remarks).await;
+            // The next chunk is prepared and committed while this broker makes the logs of this one.
+            self.await_applied(std::mem::replace(&mut unapplied, committed)).await;
         }
+        self.await_applied(unapplied).await;
         if !plan.grows.is_empty() {
             let grows = plan.grows.iter().map(|(_, topic_id, partitions)| wire::Grow {
                 mirror: self.mirror.to_string(),
@@ -540,7 +544,6 @@ impl Refresh {
         }
     }
 
-    /// One bad item never blocks the rest: each has a result of its own, in the order of `topics`.
     /// The controller's answer comes before its records do, so this waits for them.
     async fn propose(
         &self,
@@ -549,6 +552,24 @@ impl Refresh {
         request: ProposeMirrorRequest,
         remarks: &mut Remarks,
     ) {
+        let committed = self.commit(what, topics, request, remarks).await;
+        self.await_applied(committed).await;
+    }
+
+    async fn await_applied(&self, committed: Option<MetadataOffset>) {
+        if let Some(offset) = committed {
+            self.metadata.wait_for(offset, APPLY_TIMEOUT).await;
+        }
+    }
+
+    /// One bad item never blocks the rest: each has a result of its own, in the order of `topics`.
+    async fn commit(
+        &self,
+        what: &str,
+        topics: &[Arc<str>],
+        request: ProposeMirrorRequest,
+        remarks: &mut Remarks,
+    ) -> Option<MetadataOffset> {
         match self.controller.propose(request).await {
             Ok(answer) if answer.error_code == 0 => {
                 for (index, result) in answer.results.iter().enumerate() {
@@ -567,13 +588,14 @@ impl Refresh {
                         warn!(mirror = %self.mirror, what, topic, remark = why, "mirror change is incomplete");
                     }
                 }
-                self.metadata.wait_for(MetadataOffset(answer.metadata_offset), APPLY_TIMEOUT).await;
+                return Some(MetadataOffset(answer.metadata_offset));
             }
             Ok(answer) => {
                 warn!(mirror = %self.mirror, what, code = answer.error_code, "mirror change is refused")
             }
             Err(why) => warn!(mirror = %self.mirror, what, why, "mirror change is not committed"),
         }
+        None
     }
 }
 
