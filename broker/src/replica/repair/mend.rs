@@ -127,7 +127,8 @@ impl Mend<'_> {
         // The later trailers lack the aborts of transactions that began below the old start.
         let (mut own, mut progressed) = (Supply::of_own_log(self), Instant::now());
         let patience = Duration::from_millis(settings.deadline_ms.unsigned_abs()).saturating_mul(2);
-        while run.end() < old_start || run.first_open_offset().is_some_and(|first| first < old_start) {
+        // Only an end above the old start tells the replicas to give that start up.
+        while run.end() <= old_start || run.first_open_offset().is_some_and(|first| first < old_start) {
             let remote_end = self.tier()?.remote_end;
             if run.end() < remote_end {
                 run.push(own.next(run.end().max(old_start)..remote_end)?)?;

@@ -80,7 +80,9 @@ impl Tiered {
 /// because it may not know the transactions that began below it. If it leads, it commits that start.
 pub(super) fn own_start(log: &Log, tier: &PartitionTier) -> Option<Offset> {
     let own = log.log_start_offset();
-    (own > tier.log_start.max(tier.older_end) && !log.has_guessed_start()).then_some(own)
+    // A mend of older records ends above the log start that it undoes.
+    let is_undone = own < tier.older_end.min(tier.remote_end);
+    (own > tier.log_start && !is_undone && !log.has_guessed_start()).then_some(own)
 }
 
 /// Gives the log the metadata's tier. Returns whether its log start has moved.

@@ -222,13 +222,13 @@ impl Led<'_> {
         if old.log_start != log_start {
             return outdated(format!("the log start is {}, not {log_start}", old.log_start));
         }
-        if end > old.remote_end || end < log_start || end <= from {
-            return invalid(format!("a mend must end between {log_start} and {}", old.remote_end));
+        // A replica would take an unchanged start at the end of older records for a deletion of its own.
+        if end > old.remote_end || end <= log_start || end <= from {
+            return invalid(format!("a mend must end above {log_start}, and at most at {}", old.remote_end));
         }
         check_mark(mark, end)?;
-        self.check_first_upload(old)?;
         let mut tier = PartitionTier { mend_run: None, ..old.clone() };
-        if end == old.remote_end && *tier.mark.get_or_insert(mark) != mark {
+        if end == old.remote_end && old.mark != Some(mark) {
             return invalid("the mend ends with another batch than the marked one");
         }
         if from < log_start {

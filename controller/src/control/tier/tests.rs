@@ -415,6 +415,7 @@ fn a_mend_replaces_offsets_and_only_a_copy_gets_older_ones() {
     assert_eq!(site.mend(100, 50, 110), Err(InvalidRequest), "no copy");
     let association = Some(site.make_copy());
     assert_eq!(site.mend(100, 50, 90), Err(InvalidRequest), "a hole");
+    assert_eq!(site.mend(100, 50, 100), Err(InvalidRequest), "replicas would keep the old start");
     assert_eq!(site.mend(90, 50, 110), Err(InvalidUpdateVersion), "the log start has moved");
     site.mend(100, 50, 110).unwrap();
     site.open().expect("a late repetition, with the old log start");
