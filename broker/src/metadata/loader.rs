@@ -269,11 +269,13 @@ impl MetadataLoader {
             let image = replay(&progress.image, &response.batches, &mut delta)?;
             progress.image = Arc::new(image);
         }
-        let has_more_than_commits =
-            delta.everything || has(&response, |record| !matches!(record, MetadataRecord::RemoteEnd { .. }));
+        let has_more_than_commits = match delta.tiers.is_empty() {
+            true => !response.batches.is_empty(),
+            false => has(&response, |record| !matches!(record, MetadataRecord::RemoteEnd { .. })),
+        };
         progress.to_store.send_modify(|learned| {
             learned.image = progress.image.clone();
-            if has_more_than_commits {
+            if delta.everything || has_more_than_commits {
                 learned.commits_after = learned.image.offset;
             }
         });
