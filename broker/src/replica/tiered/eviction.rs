@@ -30,7 +30,7 @@ struct Evictor {
     seen: Arc<MetadataImage>,
     full: BTreeSet<DirectoryId>,
     next_pass_ms: Option<i64>,
-    /// These replicas were behind the snapshot.
+    /// These replicas have to try again.
     waiting: BTreeSet<TopicIdPartition>,
 }
 
@@ -91,7 +91,7 @@ impl Evictor {
 }
 
 impl Partition {
-    /// Blocks. `None`: the replica or the snapshot has yet to catch up.
+    /// Blocks. `None`: the replica or the snapshot has yet to catch up, or the disk has no room for the log's base.
     fn evict(&self, synced: &MetadataImage, full: &BTreeSet<DirectoryId>) -> Option<()> {
         // The lock keeps cuts away.
         let mut inner = self.lock_for_job();
@@ -126,6 +126,10 @@ impl Partition {
                 debug!(partition = %self, segments, %local_start, "evicted");
             }
             Err(error) if has_failed => self.fail_storage(&mut inner, &error),
+            Err(error) if error.is_exhausted() => {
+                debug!(partition = %self, %error, "cannot evict yet");
+                return None;
+            }
             Err(error) => warn!(partition = %self, %error, "cannot evict"),
         }
         Some(())
