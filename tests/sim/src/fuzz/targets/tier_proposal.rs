@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use broker::tier::base_note;
 use common::ids::*;
 use common::metadata::features::{METADATA_FEATURE, METADATA_LEVEL};
 use common::metadata::tier::*;
@@ -102,6 +103,8 @@ impl Target for TierProposals {
     fn seeds(&self) -> Vec<Vec<u8>> {
         let (log_start, from, end) = (Offset(10), Offset(50), Offset(60));
         let mend = MendCommit { run: RunId(6), log_start, from: Offset(20), end: Offset(30), mark: mark(30) };
+        let ranges = vec![RemoteRange { run: run(owner(3), 4), from, end }];
+        let note = RemoteRange::list_to_bytes(ranges.clone());
         let changes = [
             TierChange::OpenRun { log_start },
             TierChange::Commit { run: RunId(5), from, end, mark: mark(60) },
@@ -109,10 +112,7 @@ impl Target for TierProposals {
             TierChange::LowerLogStart { old_log_start: log_start, log_start: Offset::ZERO },
             TierChange::OpenMend,
             TierChange::Mend { mend },
-            TierChange::Extend {
-                ranges: vec![RemoteRange { run: run(owner(3), 4), from, end }],
-                mark: mark(60),
-            },
+            TierChange::Extend { ranges, mark: mark(60) },
             TierChange::CleanedBelow { log_end: end },
         ];
         let (id, leader_epoch, adopter) = (TopicIdPartition::new(ORDERS, 0), LeaderEpoch(2), owner(2).id);
@@ -135,7 +135,7 @@ impl Target for TierProposals {
                 validate_only: false,
             },
         ]);
-        seeds.iter().map(TierProposal::to_bytes).chain([mark(50).to_bytes()]).collect()
+        seeds.iter().map(TierProposal::to_bytes).chain([mark(50).to_bytes(), note]).collect()
     }
 
     fn bound_bytes(&self, input: &[u8]) -> usize {
@@ -148,6 +148,11 @@ impl Target for TierProposals {
         if let Some(mark) = Mark::from_bytes(input) {
             trail.accept();
             assert_eq!(Mark::from_bytes(&mark.to_bytes()), Some(mark));
+        }
+        if let Some(ranges) = RemoteRange::list_from_bytes(input) {
+            trail.accept();
+            trail.note(u16::from(base_note::ranges(input, Offset(50), Offset(60)).is_some()));
+            assert_eq!(RemoteRange::list_from_bytes(&RemoteRange::list_to_bytes(ranges.clone())), Some(ranges));
         }
         let Some(proposal) = TierProposal::from_bytes(input) else { return trail };
         trail.accept();
