@@ -1,50 +1,17 @@
 //! A node answers only when its answer is true.
 
-use std::fs::{self, File};
-use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
-use std::process::Command;
+use std::fs;
 
 use anyhow::{Result, ensure};
 use kagami_tests::cluster::ClusterSpec;
 
 use super::fixture::{nodes, start};
-use crate::structure::root;
-use crate::support::Side;
-
-/// Takes away the names and the ends of files that no sync has covered.
-fn cut_power(folder: &Path, syncs: &str) -> Result<()> {
-    let noted = |path: &Path| -> Result<Vec<&str>> {
-        let inode = format!("{} ", fs::metadata(path)?.ino());
-        Ok(syncs.lines().filter_map(|line| line.strip_prefix(inode.as_str())).collect())
-    };
-    let names = noted(folder)?;
-    for entry in fs::read_dir(folder)? {
-        let path = entry?.path();
-        match (names.iter().any(|name| path.ends_with(name)), path.is_dir()) {
-            (false, true) => fs::remove_dir_all(path)?,
-            (false, false) => fs::remove_file(path)?,
-            (true, true) => cut_power(&path, syncs)?,
-            (true, false) => {
-                let synced: u64 = noted(&path)?.last().map_or(Ok(0), |bytes| bytes.parse())?;
-                File::options().write(true).open(&path)?.set_len(synced.min(fs::metadata(&path)?.len()))?;
-            }
-        }
-    }
-    Ok(())
-}
+use crate::support::{Power, Side};
 
 #[tokio::test]
 async fn the_quorum_survives_a_power_cut_of_all_nodes_after_large_changes() -> Result<()> {
     const TOPICS: usize = 24;
-    let scratch = tempfile::tempdir()?;
-    let (library, syncs) = (scratch.path().join("note_syncs.so"), scratch.path().join("syncs"));
-    let mut compile = Command::new("cc");
-    compile.args(["-shared", "-fPIC", "-o"]).arg(&library).arg(root().join("tests/it/releases/note_syncs.c"));
-    ensure!(compile.status()?.success(), "{compile:?}");
-    let spec = ClusterSpec::new(3, 1)
-        .with_environment("LD_PRELOAD", &library.to_string_lossy())
-        .with_environment("KAGAMI_SYNCS", &syncs.to_string_lossy());
+    let (power, spec) = Power::watch(ClusterSpec::new(3, 1))?;
     let mut side = Side::start(spec).await?;
     // Each entry is small, but a page of such entries is above 128 KiB.
     let large = (0..4_000).map(|partition| format!("{partition}:1")).collect::<Vec<_>>().join(",");
@@ -57,7 +24,7 @@ async fn the_quorum_survives_a_power_cut_of_all_nodes_after_large_changes() -> R
     for node in side.cluster.controllers() {
         let quorum = side.cluster.data_directory(node).join("quorum");
         blobs += fs::read_dir(quorum.join("store/blobs"))?.count();
-        cut_power(&quorum, &fs::read_to_string(&syncs)?)?;
+        power.cut(&quorum)?;
     }
     ensure!(blobs > 0, "no page was large enough for a blob");
     start(&mut side).await?;

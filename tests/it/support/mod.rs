@@ -4,6 +4,7 @@
 mod admin;
 mod faults;
 mod mirror;
+mod power;
 mod reassignment;
 mod records;
 mod side;
@@ -13,6 +14,7 @@ mod writer;
 use std::time::Duration;
 
 pub use mirror::{MIRROR, Pair, Partition, Wanted};
+pub use power::Power;
 pub use records::{batch, compressed, keyed, now_ms, records_of, values, values_of};
 pub use side::{MIRROR_RESOURCE, Side, TOPIC_RESOURCE};
 pub use writer::Writer;

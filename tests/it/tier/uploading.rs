@@ -3,19 +3,20 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use kagami_tests::client::Client;
 use kagami_tests::eventually::eventually;
 use kagami_tests::s3::{Call, Fault, Rule, S3};
 use kagami_tests::segments;
 use kagami_tests::transactional::{Producer, Version};
 use protocol::ErrorCode;
+use protocol::record_batch::BatchBuilder;
 
 use super::{
     EVICTING, TOPIC, await_eviction, committed_from, configure, fill, fill_and_evict, first_segment, spec,
     tiered_side,
 };
-use crate::support::{LIMIT, Side, TOPIC_RESOURCE, keyed, values};
+use crate::support::{LIMIT, Power, Side, TOPIC_RESOURCE, keyed, now_ms, values};
 
 const SNAPSHOT: &str = "metadata.snapshot.save";
 
@@ -86,7 +87,9 @@ async fn a_crash_at_any_step_loses_nothing_and_shows_no_aborted_record() -> Resu
 
         if let Some(step) = step {
             faults.crash(step)?;
-            faults.release(GATE)?;
+            if step != GATE {
+                faults.release(GATE)?;
+            }
             faults.crashed(step).await?;
             side.cluster.await_exit(1).await?;
         } else {
@@ -107,6 +110,36 @@ async fn a_crash_at_any_step_loses_nothing_and_shows_no_aborted_record() -> Resu
     faults.release(GATE)?;
     expected.extend(fill_and_evict(&mut side, TOPIC, "last", 1).await?);
     ensure!(committed_from(&mut side, TOPIC, 0).await? == expected);
+    Ok(())
+}
+
+/// The marker lies in the active segment, above the remote end. Only the upload has a reason to flush it.
+#[tokio::test]
+async fn a_power_cut_does_not_take_the_commit_marker_of_uploaded_records() -> Result<()> {
+    let s3 = S3::start()?;
+    let (power, noting) = Power::watch(spec(&s3, 1))?;
+    let mut side = Side::start(noting).await?;
+    side.client.create_topic(TOPIC, 1, 1, &[EVICTING, &[("segment.ms", "1")][..]].concat()).await?;
+    let (bootstrap, began_ms, committed) = (side.bootstrap(), now_ms(), values("committed", 2));
+    let producer = |name: &'static str| Producer::start(Client::new(&bootstrap), name, Version::Two, 600_000);
+    let (mut committing, mut open) = (producer("committing").await?, producer("open").await?);
+    committing.send(TOPIC, 0, &committed).await?;
+    // A later timestamp begins a new segment, and an earlier one does not.
+    tokio::time::sleep(Duration::from_millis(5)).await;
+    let stable_end = open.append(TOPIC, 0, &values("open", 2)).await?;
+    committing.end(true).await?;
+    committing.await_state("CompleteCommit").await?;
+    await_eviction(&side, 1, TOPIC, stable_end).await?;
+    let unflushed = BatchBuilder::new().record(began_ms, None, Some("unflushed".as_bytes()));
+    side.write(TOPIC, 0, unflushed.build()).await?;
+
+    side.kill(1)?;
+    let directory = segments::partition_directory(&side.cluster.data_directory(1), TOPIC, 0);
+    power.cut(&segments::files(&directory, "log")?.pop().context("no segment")?)?;
+    std::fs::remove_file(directory.join("log-manifest"))?;
+    side.restart(1)?;
+    producer("open").await?;
+    assert_eq!(committed_from(&mut side, TOPIC, 0).await?, committed);
     Ok(())
 }
 

@@ -152,7 +152,10 @@ impl Target for TierProposals {
         if let Some(ranges) = RemoteRange::list_from_bytes(input) {
             trail.accept();
             trail.note(u16::from(base_note::ranges(input, Offset(50), Offset(60)).is_some()));
-            assert_eq!(RemoteRange::list_from_bytes(&RemoteRange::list_to_bytes(ranges.clone())), Some(ranges));
+            assert_eq!(
+                RemoteRange::list_from_bytes(&RemoteRange::list_to_bytes(ranges.clone())),
+                Some(ranges)
+            );
         }
         let Some(proposal) = TierProposal::from_bytes(input) else { return trail };
         trail.accept();
