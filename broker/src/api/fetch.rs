@@ -39,6 +39,7 @@ use crate::log::{LogSlice, SlicePlace};
 use crate::replica::error::{PartitionError, ReadFailure};
 use crate::replica::fetch::{FetchAnswer, FetchParams, SessionMetadata};
 use crate::replica::fetch_session::{FetchPartition, FetchReader, FetchedPartition, PartitionKey};
+use crate::replica::fetcher::full_disk::named_awaiting;
 use crate::replica::read::{Isolation, ReadResult};
 
 const FIRST_VERSION_WITH_SESSION: i16 = 7;
@@ -70,6 +71,9 @@ pub async fn handle(call: &Call, broker: &BrokerContext, request: FetchRequest, 
     } else {
         SessionMetadata::NONE
     };
+    if let FetchReader::Follower { broker_id, .. } = params.reader {
+        pause_copies_for(call, broker, broker_id, &request);
+    }
     let (partitions, forgotten) = asked(request, version);
     let is_follower = matches!(params.reader, FetchReader::Follower { .. });
     if is_follower && !call.may(Operation::ClusterAction, Resource::Cluster) {
@@ -119,6 +123,18 @@ pub async fn handle(call: &Call, broker: &BrokerContext, request: FetchRequest, 
     }
     let is_streamed = asks_for_stream && answer.session_id != 0;
     respond(call, broker, answer, is_follower, is_streamed)
+}
+
+fn pause_copies_for(call: &Call, broker: &BrokerContext, follower: BrokerId, request: &FetchRequest) {
+    let ids = named_awaiting(request);
+    if !ids.is_empty()
+        && call.session.is_meant_for_this_node()
+        && call.may_quietly(Operation::ClusterAction, Resource::Cluster)
+    {
+        for partition in ids.into_iter().filter_map(|id| broker.replicas.partition(id)) {
+            partition.pause_for_follower(follower);
+        }
+    }
 }
 
 /// For a client that poses as a follower, and for a broker that has lost its right. That broker gives up its session,

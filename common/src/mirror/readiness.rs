@@ -72,6 +72,7 @@ pub fn of_partition(partition: &PartitionDetail, is_paused: bool) -> Option<Reas
     use ReasonCode::*;
     let is = |state: MirrorState| *partition.state == *state.name();
     let told_or = |other| codes_of(partition).into_iter().find(|code| *code != Paused).unwrap_or(other);
+    let keeps_up = partition.lag >= 0 && (0..=BEHIND_MS).contains(&partition.complete_ms_ago);
     Some(match () {
         () if partition.writable || expires(partition) => return None,
         // A leader that cannot record STOPPING still shows the state before.
@@ -82,7 +83,8 @@ pub fn of_partition(partition: &PartitionDetail, is_paused: bool) -> Option<Reas
         () if !is(MirrorState::Mirroring) || partition.leader_id.0 < 0 => NotKnown,
         () if is_paused => Paused,
         () if partition.source_silent => SourceSilent,
-        () if codes_of(partition).contains(&AwaitsEviction) => AwaitsEviction,
+        // Short pauses are how a copy passes through a small disk.
+        () if !keeps_up && codes_of(partition).contains(&AwaitsEviction) => AwaitsEviction,
         () if partition.lag < 0 => told_or(NotKnown),
         () if codes_of(partition).contains(&Stalled) => Stalled,
         () if partition.complete_ms_ago < 0 => CatchingUp,

@@ -86,7 +86,7 @@ reason_codes! {
     CatchingUp "catching_up" Lags "the copy has not caught up yet",
     Behind "behind" Lags "the copy is more than a minute behind",
     Stalled "stalled" Fails "the copy makes no progress",
-    AwaitsEviction "awaits_eviction" Fails "the copy waits for room on a disk",
+    AwaitsEviction "awaits_eviction" Lags "the copy waits for room on a disk",
 
     // Of operations.
     Refused "refused" Fails "the cluster refuses",

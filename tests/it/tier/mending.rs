@@ -8,13 +8,19 @@ use common::mirror::reason::ReasonCode;
 use common::process::clock::utc;
 use kagami_tests::client::Client;
 use kagami_tests::s3::{Call, Fault, Rule};
+use kagami_tests::sites::BERLIN;
+use kagami_tests::status::await_sync;
 use kagami_tests::transactional::{Producer, Version, read_to_end};
 use protocol::ErrorCode;
 use protocol::record_batch::BatchBuilder;
 
 use super::*;
+use crate::recovery::Stage;
 use crate::start_point::holds;
 use crate::support::{MIRROR, MIRROR_RESOURCE, Pair, TOPIC_RESOURCE, keyed, now_ms, records_of, values};
+
+/// ListOffsets: the last offset whose upload is committed.
+const LATEST_TIERED: i64 = -5;
 
 /// A source without a tier, and its topic.
 async fn pair(s3: &S3, configs: &[(&str, &str)]) -> Result<Pair> {
@@ -54,6 +60,13 @@ fn objects(s3: &S3) -> Vec<(String, Range<i64>)> {
 
 async fn await_object(s3: &S3, fits: impl Fn(&Range<i64>) -> bool) -> Result<()> {
     eventually("the object", LIMIT, || async { Ok(objects(s3).iter().any(|(_, it)| fits(it)).then_some(())) })
+        .await
+}
+
+/// Waits for two further requests, so the broker has judged the answer to the first.
+async fn await_requests(s3: &S3, call: Call, key_part: &str) -> Result<()> {
+    let enough = s3.requests(call, key_part) + 2;
+    eventually("two requests", LIMIT, || async { Ok((s3.requests(call, key_part) >= enough).then_some(())) })
         .await
 }
 
@@ -148,6 +161,28 @@ async fn an_ordinary_topic_reports_lost_objects_until_their_records_are_deleted(
     await_reason(&side, ReasonCode::LogDamaged, None).await
 }
 
+/// The scrub lists the objects of broker 1 all the time.
+async fn a_failing_store_and_another_bucket_are_no_damage(side: &Side, s3: &S3) -> Result<()> {
+    s3.inject(Rule::of(Fault::Fail(503, "SlowDown")).keys_with("/logs/"));
+    await_requests(s3, Call::List, "/logs/").await?;
+    s3.heal();
+
+    let mut taken = Vec::new();
+    for key in [s3.keys("/owner"), s3.keys("/logs/")].concat() {
+        taken.push((s3.delete(&key)?, key));
+    }
+    await_reason(side, ReasonCode::RemoteUnreachable, Some("has no object")).await?;
+    await_requests(s3, Call::Get, "/owner").await?;
+    await_reason(side, ReasonCode::LogDamaged, None).await?;
+    for (bytes, key) in taken.into_iter().rev() {
+        s3.put(&key, bytes);
+    }
+    await_reason(side, ReasonCode::RemoteUnreachable, None).await?;
+    let findings = side.lines(1, &["the bucket lacks records"]);
+    ensure!(findings.is_empty(), "{findings:?}");
+    Ok(())
+}
+
 #[tokio::test]
 async fn the_disk_and_the_bucket_repair_each_other() -> Result<()> {
     let s3 = S3::start()?;
@@ -156,6 +191,8 @@ async fn the_disk_and_the_bucket_repair_each_other() -> Result<()> {
     side.client.create_topic(TOPIC, 1, 1, &[("remote.storage.enable", "true")]).await?;
     let written = fill(&mut side, TOPIC, "old", 20).await?;
     await_object(&s3, |offsets| offsets.end == 200).await?;
+    side.client.await_offset(TOPIC, 0, LATEST_TIERED, 199, LIMIT).await?;
+    a_failing_store_and_another_bucket_are_no_damage(&side, &s3).await?;
     s3.delete(&objects(&s3)[0].0)?;
     await_object(&s3, |offsets| offsets.start == 0).await?;
     await_reason(&side, ReasonCode::LogDamaged, None).await?;
@@ -218,19 +255,45 @@ async fn a_tiered_copy_keeps_each_tombstone_while_its_source_gains_and_loses_com
     await_reason(&pair.here, ReasonCode::StaleCompaction, None).await
 }
 
-#[tokio::test]
-async fn a_copy_pauses_at_a_nearly_full_disk_until_its_records_are_evicted() -> Result<()> {
-    let s3 = S3::start()?;
-    let mut pair = pair(&s3, &[]).await?;
-    let mut written = fill(&mut pair.source, TOPIC, "first", 1).await?;
-    pair.here.faults(1).set_disk_fill(90)?;
-    copy_and_evict(&mut pair).await?;
+fn refuse_uploads(s3: &S3) {
     s3.inject(Rule::of(Fault::Fail(503, "SlowDown")).call(Call::Put).keys_with("/logs/"));
+}
+
+/// Lets the store refuse uploads, and writes at the source until the copy pauses.
+async fn write_until_paused(pair: &mut Pair, s3: &S3, written: &mut Vec<String>) -> Result<()> {
+    refuse_uploads(s3);
     let (deadline, cause) = (Instant::now() + LIMIT, ReasonCode::AwaitsEviction.text());
     while !pair.here.partitions(MIRROR).await?.iter().any(|it| it.reason.as_deref() == Some(cause)) {
         ensure!(Instant::now() < deadline, "the copy does not pause");
         written.extend(fill(&mut pair.source, TOPIC, "before", 1).await?);
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_copy_pauses_at_a_nearly_full_disk_of_any_replica_until_its_records_are_evicted() -> Result<()> {
+    let s3 = S3::start()?;
+    let mut pair = Pair::start(ClusterSpec::new(1, 1), spec(&s3, 2)).await?;
+    pair.source.client.create_topic(TOPIC, 1, 1, &[]).await?;
+    let mut written = fill(&mut pair.source, TOPIC, "first", 1).await?;
+    copy_and_evict(&mut pair).await?;
+    pair.here.await_isr_of(TOPIC, 0, &[1, 2]).await?;
+    let (leader, follower) = (pair.here.leader(TOPIC, 0).await?, pair.here.follower(TOPIC, 0).await?);
+
+    pair.here.faults(leader).set_disk_fill(10)?;
+    pair.here.faults(follower).set_disk_fill(90)?;
+    write_until_paused(&mut pair, &s3, &mut written).await?;
+    s3.heal();
+    written.extend(fill(&mut pair.source, TOPIC, "between", 1).await?);
+    let end = pair.caught_up(TOPIC, 0).await?;
+    await_eviction(&pair.here, leader, TOPIC, end).await?;
+
+    pair.here.faults(follower).set_disk_fill(10)?;
+    pair.here.faults(leader).set_disk_fill(90)?;
+    // This batch arrives only when the pause for the follower is over.
+    written.extend(fill(&mut pair.source, TOPIC, "next", 1).await?);
+    pair.caught_up(TOPIC, 0).await?;
+    write_until_paused(&mut pair, &s3, &mut written).await?;
     let paused_below = written.len() as i64;
     written.extend(fill(&mut pair.source, TOPIC, "during", 10).await?);
     await_reason(&pair.here, ReasonCode::AwaitsEviction, Some(TOPIC)).await?;
@@ -240,4 +303,23 @@ async fn a_copy_pauses_at_a_nearly_full_disk_until_its_records_are_evicted() -> 
     pair.caught_up(TOPIC, 0).await?;
     assert_eq!(committed(&mut pair.here).await?, written);
     await_reason(&pair.here, ReasonCode::AwaitsEviction, None).await
+}
+
+#[tokio::test]
+async fn a_nearly_full_disk_pauses_no_synchronous_topic() -> Result<()> {
+    let s3 = S3::start()?;
+    let mut stage = Stage::start(ClusterSpec::new(1, 1), spec(&s3, 1)).await?;
+    stage.mirror(&[(TOPIC, 1)]).await?;
+    stage.sites.kagami("mirror alter --cluster berlin --mirror dr --config mirror.sync.mode=strict").await?;
+    await_sync(&stage.sites, BERLIN, "in_sync").await?;
+    stage.berlin.faults(1).set_disk_fill(90)?;
+    refuse_uploads(&s3);
+    configure(&mut stage.berlin, TOPIC, "remote.storage.enable", "true").await?;
+    fill(&mut stage.paris, TOPIC, "first", 1).await?;
+    await_requests(&s3, Call::Put, "/logs/").await?;
+
+    // Three objects, and the source acknowledges each batch only when the copy has it.
+    fill(&mut stage.paris, TOPIC, "more", 20).await?;
+    assert_eq!(stage.caught_up(TOPIC, 0).await?, 210);
+    Ok(())
 }

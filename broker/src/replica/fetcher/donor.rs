@@ -56,7 +56,7 @@ impl ReplicaDonor {
         };
         let SessionMetadata { session_id, session_epoch } = SessionMetadata::NONE;
         let partitions = vec![(self.id, wanted)];
-        let request = SessionRequest { session_id, session_epoch, partitions, forgotten: Vec::new() };
+        let request = SessionRequest { session_id, session_epoch, partitions, ..SessionRequest::default() };
         let found = endpoint.fetch(identity, &request).await?.partitions.pop();
         *kept = Some(endpoint);
         let found = found.ok_or(EndpointError::UnexpectedResponse)?;

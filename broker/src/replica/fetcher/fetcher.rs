@@ -91,6 +91,7 @@ pub(super) struct Fetcher {
     failures: u32,
     /// The same for all partitions of one answer. So the partitions that pause together come back in one request.
     jitter: u64,
+    pub(super) disks_seen_at: Instant,
 }
 
 impl Fetcher {
@@ -113,6 +114,7 @@ impl Fetcher {
             endpoint: None,
             failures: 0,
             jitter: fastrand::u64(..),
+            disks_seen_at: Instant::now(),
         }
     }
 
@@ -260,7 +262,10 @@ impl Fetcher {
             i32::try_from(wait.as_millis()).unwrap_or(i32::MAX).max(1)
         });
         self.endpoint().await?;
-        let request = self.session.next_request();
+        let mut request = self.session.next_request();
+        if self.is_copy {
+            request.awaiting_eviction = self.awaiting_eviction();
+        }
         for (id, position) in &request.partitions {
             if let Some(followed) = self.followed.get_mut(id) {
                 followed.asked = Some((position.leader_epoch, position.fetch_offset));

@@ -15,6 +15,7 @@ use protocol::replica::{
 use protocol::{ApiKey, ErrorCode, Request, Response};
 
 use super::fetch_state::{DivergingEpoch, LeaderAnswer};
+use super::full_disk::name_awaiting;
 use super::session::SessionRequest;
 use crate::log::Difference;
 use crate::log::refill::MissedCleaning;
@@ -266,7 +267,7 @@ pub fn encode_request(identity: FollowerIdentity, session: &SessionRequest) -> F
             ),
         }
     }
-    FetchRequest::default()
+    name_awaiting(FetchRequest::default(), &session.awaiting_eviction)
         .with_replica_state(
             ReplicaState::default()
                 .with_replica_id(WireBrokerId(identity.broker_id.0))
@@ -319,6 +320,7 @@ fn error_code(code: i16) -> ErrorCode {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::replica::fetcher::full_disk::named_awaiting;
     use crate::replica::fetcher::session::PartitionRequest;
 
     #[test]
@@ -337,6 +339,7 @@ mod tests {
                 .map(|(n, partition)| (TopicIdPartition::new(topic(n), partition), wanted))
                 .to_vec(),
             forgotten: vec![TopicIdPartition::new(topic(3), 4)],
+            awaiting_eviction: vec![TopicIdPartition::new(topic(1), 1), TopicIdPartition::new(topic(2), 0)],
         };
         let identity = FollowerIdentity {
             broker_id: BrokerId(2),
@@ -353,5 +356,6 @@ mod tests {
         assert_eq!(request.forgotten_topics_data[0].partitions, [4]);
         assert_eq!((request.session_id, request.session_epoch), (5, 2));
         assert_eq!(request.replica_state.replica_epoch, 40);
+        assert_eq!(named_awaiting(&request), session.awaiting_eviction);
     }
 }

@@ -22,6 +22,8 @@ pub struct SessionRequest {
     pub session_epoch: i32,
     pub partitions: Vec<(TopicIdPartition, PartitionRequest)>,
     pub forgotten: Vec<TopicIdPartition>,
+    /// No part of the session. See `full_disk`.
+    pub awaiting_eviction: Vec<TopicIdPartition>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,7 +90,7 @@ impl LeaderSession {
                     session_id: close,
                     session_epoch: INITIAL_EPOCH,
                     partitions: self.wanted.iter().map(|(id, request)| (*id, *request)).collect(),
-                    forgotten: Vec::new(),
+                    ..SessionRequest::default()
                 }
             }
             Phase::Incremental { id, epoch } => {
@@ -160,6 +162,7 @@ mod tests {
             session_epoch: epoch,
             partitions: sent.iter().map(|(partition, offset)| (self::id(*partition), at(*offset))).collect(),
             forgotten: forgotten.iter().map(|partition| self::id(*partition)).collect(),
+            awaiting_eviction: Vec::new(),
         }
     }
 

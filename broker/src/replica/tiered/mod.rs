@@ -36,6 +36,7 @@ use crate::tier::proposer::ProposalError;
 
 pub use facts::{Stall, TierFacts, UploadFacts};
 pub use gap::Gap;
+pub use pressure::PAUSE_PERCENT;
 pub use summary::{TierSummary, without_details};
 
 /// What a topic's configs say about its tier.
@@ -55,6 +56,7 @@ pub(super) struct Tiered {
     leading: Option<Leading>,
     /// They outlast a leader epoch, because a mirror may raise that often.
     arrivals: Arrivals,
+    follower_awaits_until_ms: Option<i64>,
 }
 
 impl Tiered {

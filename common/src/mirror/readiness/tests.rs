@@ -14,8 +14,12 @@ fn a_partition_is_ready_only_while_it_is_known_to_keep_up() {
         reason: Some(reason.into()),
         ..copying()
     };
+    let pausing = || PartitionDetail { reason_codes: Some(vec!["awaits_eviction".into()]), ..copying() };
     for (partition, code) in [
         (copying(), None),
+        (pausing(), None),
+        (PartitionDetail { complete_ms_ago: -1, ..pausing() }, Some(AwaitsEviction)),
+        (PartitionDetail { lag: -1, ..pausing() }, Some(AwaitsEviction)),
         (PartitionDetail { writable: true, lag: -1, ..copying() }, None),
         (PartitionDetail { lag: -1, ..copying() }, Some(NotKnown)),
         (PartitionDetail { leader_id: (-1).into(), ..copying() }, Some(NotKnown)),

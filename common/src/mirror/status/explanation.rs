@@ -184,7 +184,7 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
             "check the source's brokers, and its remote storage if it uses tiered storage.",
         ],
         AwaitsEviction => [
-            "the mirror has paused tiered partitions, because their leader's disk is at least 85 % full",
+            "the mirror has paused tiered partitions, because a replica's disk is at least 85 % full",
             "The copy falls behind until the broker has uploaded their records and removed them from its disk.",
             "if this lasts for more than a few minutes, check the object store, and what else fills the disk.",
         ],
