@@ -153,11 +153,7 @@ async fn a_hanging_store_stops_no_failover(stage: &mut Stage, s3: &S3) -> Result
 #[tokio::test]
 async fn the_status_shows_the_tier_and_names_what_is_wrong_with_the_store() -> Result<()> {
     let s3 = S3::start()?;
-    // With a short window, each sweep has old restore points to delete.
-    let berlin = s3
-        .tiering(http_api::spec(1))
-        .with("remote.log.store.timeout.ms", "1000")
-        .with("remote.log.restore.window.ms", "2000");
+    let berlin = s3.tiering(http_api::spec(1)).with("remote.log.store.timeout.ms", "1000");
     let mut stage = Stage::start(ClusterSpec::new(1, 1), berlin).await?;
     Box::pin(a_healthy_tier_shows_its_sizes(&mut stage)).await?;
     Box::pin(each_cause_is_named(&mut stage, &s3)).await?;

@@ -25,7 +25,8 @@ impl Fetcher {
         self.disks_seen_at = Instant::now();
         // Without any room this broker may be unable to evict. It then leaves the ISR, and the copy goes on.
         let mut directories = self.context.log_manager.directories().iter();
-        if !directories.any(|it| it.is_online() && it.fill_percent() >= Some(PAUSE_PERCENT) && !it.is_full()) {
+        if !directories.any(|it| it.is_online() && it.fill_percent() >= Some(PAUSE_PERCENT) && !it.is_full())
+        {
             return Vec::new();
         }
         let awaiting = self.followed.iter().filter(|(_, followed)| followed.partition.awaits_eviction());
@@ -46,7 +47,8 @@ pub(super) fn name_awaiting(request: FetchRequest, ids: &[TopicIdPartition]) -> 
 }
 
 pub fn named_awaiting(request: &FetchRequest) -> Vec<TopicIdPartition> {
-    let mut rest = request.unknown_tagged_fields.get(&AWAITS_EVICTION_TAG).map_or(&[][..], |field| &field[..]);
+    let mut rest =
+        request.unknown_tagged_fields.get(&AWAITS_EVICTION_TAG).map_or(&[][..], |field| &field[..]);
     let mut ids = Vec::new();
     while ids.len() < MOST_PARTITIONS
         && let Some((topic, behind)) = rest.split_first_chunk::<16>()

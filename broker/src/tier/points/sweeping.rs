@@ -10,7 +10,7 @@ use super::reading::{self, AT_ONCE, ReadError, next_page};
 use super::sweep::{Sweep, is_foreign};
 use crate::metadata::MetadataCache;
 use crate::tier::owner_object::OwnerObject;
-use crate::tier::paths::{Place, owner_folder, owner_key, place_of, points_folder};
+use crate::tier::paths::{PROBES, Place, owner_folder, owner_key, place_of, points_folder};
 use crate::tier::store::{Store, StoreError};
 
 #[derive(Debug, Error)]
@@ -57,6 +57,8 @@ pub async fn sweep(
     owner: &Owner,
     deleted: &mut Deleted,
 ) -> Result<bool, SweepError> {
+    // No object has this key. A missing permission shows now, and not days later when the first object is due.
+    store.delete(&[format!("{PROBES}sweep")]).await?;
     check_history(store, metadata, owner).await?;
     let image = metadata.image();
     let Some(newest) = image.tiers.points.back().map(PointName::from) else { return Ok(false) };
