@@ -121,8 +121,10 @@ pub(crate) const fn needs(api: Api) -> Option<&'static [Need]> {
         | Api::DescribeLogDirs
         | Api::ListPartitionReassignments
         | Api::DescribeUserScramCredentials
-        | Api::DescribeRestorePoints
         | Api::DescribeQuorum => &[Whole(Describe, Cluster)],
+        Api::DescribeRestorePoints => {
+            &[Whole(Describe, Cluster), Handler("if it names a topic: DESCRIBE on the topic (whole)")]
+        }
         Api::CreateAcls
         | Api::DeleteAcls
         | Api::AlterReplicaLogDirs

@@ -123,6 +123,10 @@ fn cluster() -> Vec<Row> {
         row(AS_BROKER, |_| UpdateRaftVoterRequest::default().with_voter_id(NO_NODE)),
         row(AS_BROKER, |_| DescribeBatchesRequest::default()),
         row(SEE, |_| restore::DescribeRestorePointsRequest::default()),
+        row(&[(Describe, Cluster), (Describe, Topic(ORDERS))], |_| restore::DescribeRestorePointsRequest {
+            topic: Some(ORDERS.into()),
+            ..Default::default()
+        }),
         row(CHANGE, |_| restore::RestoreTopicRequest::default()),
         row(CHANGE, |_| restore::RestoreGroupsRequest::default()),
         row(CHANGE, |_| restore::AdoptOwnerRequest::default()),

@@ -1,7 +1,9 @@
 //! DescribeRestorePoints.
 
 use common::metadata::tier::Owner;
+use common::service::Call;
 use protocol::restore::{DescribeRestorePointsRequest, DescribeRestorePointsResponse, DescribedOwner};
+use protocol::rights::{Kind, Verb};
 
 use super::{Refusal, objects};
 use crate::api::BrokerContext;
@@ -13,9 +15,13 @@ fn described(owner: &Owner, is_present: bool, adopted_ms: Option<i64>) -> Descri
 }
 
 pub(super) async fn handle(
+    call: &Call,
     broker: &BrokerContext,
     request: &DescribeRestorePointsRequest,
 ) -> Result<DescribeRestorePointsResponse, Refusal> {
+    if let Some(topic) = request.topic.as_deref() {
+        call.require(Verb::Describe, Kind::Topic, topic).map_err(|denied| Refusal::new(denied.code(), denied))?;
+    }
     let image = broker.metadata.image();
     let mut response = DescribeRestorePointsResponse {
         window_ms: broker.config.current().tiering.restore_window_ms,

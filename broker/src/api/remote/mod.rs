@@ -94,7 +94,7 @@ impl From<ObjectError> for Refusal {
 pub(super) async fn answer(call: &Call, broker: &BrokerContext, request: Request) -> Option<Response> {
     let answered = match &request {
         Request::DescribeRestorePoints(asked) => {
-            in_turn(broker, asked.timeout_ms, describe_restore_points::handle(broker, asked)).await
+            in_turn(broker, asked.timeout_ms, describe_restore_points::handle(call, broker, asked)).await
         }
         Request::RestoreTopic(asked) => {
             in_turn(broker, asked.timeout_ms, restore_topic::handle(broker, asked)).await
