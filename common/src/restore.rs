@@ -50,11 +50,17 @@ pub fn points_value(told: &DescribeRestorePointsResponse) -> Value {
     })
 }
 
+/// A replica needs the last object to begin its log. So a restored partition ends before missing last objects.
+pub fn shortens_partition(told: &RestoreTopicResponse, missing: &MissingOffsets) -> bool {
+    let partition = usize::try_from(missing.partition_index).ok().and_then(|index| told.partitions.get(index));
+    partition.is_some_and(|restored| restored.end <= missing.offsets.start)
+}
+
 pub fn topic_value(asked: &RestoreTopicRequest, told: &RestoreTopicResponse) -> Value {
     let missing = told.missing.iter().map(|missing| {
         json!({
             "partition": missing.partition_index, "start": missing.offsets.start, "end": missing.offsets.end,
-            "folder": missing.folder.as_str(),
+            "folder": missing.folder.as_str(), "shortens_partition": shortens_partition(told, missing),
         })
     });
     json!({

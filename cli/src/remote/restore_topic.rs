@@ -2,7 +2,7 @@
 
 use clap::Args;
 use common::config::mirror::start::since_epoch_ms;
-use common::restore::topic_value;
+use common::restore::{shortens_partition, topic_value};
 use protocol::ErrorCode;
 use protocol::restore::{RestoreTopicRequest, RestoreTopicResponse};
 use serde_json::json;
@@ -129,6 +129,12 @@ fn show(request: &RestoreTopicRequest, told: &RestoreTopicResponse, cluster: &st
             "  Missing        offsets {} of partition {index}: no object in {folder}",
             offsets(&missing.offsets)
         );
+        let result = if shortens_partition(told, missing) {
+            "The restored partition ends before them, and new records will get these offsets."
+        } else {
+            "Consumers get CORRUPT_MESSAGE there."
+        };
+        println!("                 {result}");
     }
     if told.more_missing > 0 {
         println!("  Missing        {}", count(told.more_missing, "further range"));

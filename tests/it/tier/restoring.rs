@@ -15,7 +15,7 @@ use protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use protocol::messages::{GroupId, JoinGroupRequest};
 use serde_json::{Value, json};
 
-use super::{EVICTING, TOPIC, fill_and_evict, spec};
+use super::{EVICTING, TOPIC, fill_and_evict, spec, tiered_side};
 use crate::http_api::{self, Api};
 use crate::recovery::{DR, Stage};
 use crate::support::{LIMIT, Side, TOPIC_RESOURCE, Wanted, batch, now_ms, slots, values, values_of};
@@ -256,6 +256,27 @@ async fn records_that_the_source_has_deleted_come_back_and_outlive_the_original(
     start(berlin, &[1]).await?;
     await_window(&s3, "/points/").await?;
     assert_eq!(committed_values(berlin, "orders-restored").await?, all);
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_preview_says_that_a_partition_ends_before_its_missing_last_objects() -> Result<()> {
+    let s3 = S3::start()?;
+    let mut side = tiered_side(&s3, 1).await?;
+    let first = fill_and_evict(&mut side, TOPIC, "first", 8).await?;
+    let last = new_objects(&s3, &mut side, "last").await?;
+    await_point(&side, TOPIC, |point| point["topic"]["offsets"] == 160).await?;
+    side.delete_topic(TOPIC).await?;
+    last.iter().try_for_each(|key| s3.delete(key).map(drop))?;
+
+    let line = "topic restore --topic orders --as orders";
+    let preview = format!("{line} --dry-run --bootstrap-server {}", side.bootstrap());
+    let preview = side.kagami(&Vec::from_iter(preview.split(' '))).await?;
+    ensure!(preview.contains("The restored partition ends before them"), "{preview}");
+    let (code, told) = kagami(&side, line).await?;
+    let missing = &told["restore"]["missing"][0];
+    ensure!(code == 0 && missing["start"] == 80 && missing["shortens_partition"] == true, "{told}");
+    assert_eq!(committed_values(&mut side, TOPIC).await?, first);
     Ok(())
 }
 

@@ -122,12 +122,14 @@ fn report(restore: &TopicRestore, surveys: Vec<Survey>) -> RestoreTopicResponse 
         ..Default::default()
     };
     let (mut producers, mut is_counted) = (BTreeSet::new(), true);
-    for (partition_index, Survey { size_bytes, missing, open }) in (0..).zip(surveys) {
+    for (partition_index, Survey { size_bytes, missing, open }) in (0_i32..).zip(surveys) {
         response.size_bytes = response.size_bytes.saturating_add_unsigned(size_bytes);
         is_counted &= open.is_some();
         producers.extend(open.unwrap_or_default());
+        let end = response.partitions[partition_index as usize].end;
         for gap in missing {
-            if response.missing.len() == MOST_NAMED {
+            // Nothing else tells that a partition ends early.
+            if response.missing.len() >= MOST_NAMED && gap.from.0 < end {
                 response.more_missing += 1;
                 continue;
             }
