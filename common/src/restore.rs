@@ -52,7 +52,8 @@ pub fn points_value(told: &DescribeRestorePointsResponse) -> Value {
 
 /// A replica needs the last object to begin its log. So a restored partition ends before missing last objects.
 pub fn shortens_partition(told: &RestoreTopicResponse, missing: &MissingOffsets) -> bool {
-    let partition = usize::try_from(missing.partition_index).ok().and_then(|index| told.partitions.get(index));
+    let partition =
+        usize::try_from(missing.partition_index).ok().and_then(|index| told.partitions.get(index));
     partition.is_some_and(|restored| restored.end <= missing.offsets.start)
 }
 

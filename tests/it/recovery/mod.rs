@@ -10,7 +10,7 @@ mod mistakes;
 mod monitoring;
 mod moving_clients;
 mod operations;
-mod restore;
+pub mod restore;
 mod roles;
 mod runbooks;
 mod setup;

@@ -21,15 +21,21 @@ pub fn lose_controller(side: &mut Side, node: i32) -> Result<()> {
     Ok(fs::remove_dir_all(side.cluster.data_directory(node))?)
 }
 
-/// Waits until a running broker of berlin has written all that it knows. Copies that file to `broker-ID.snapshot`.
-pub async fn copy_snapshot(stage: &Stage, broker: i32) -> Result<()> {
-    let cluster = &stage.berlin.cluster;
-    let bytes = eventually("the broker writes its metadata", LIMIT, || async {
+/// Waits until a running broker has written all that it knows, and gives that file.
+pub async fn await_snapshot(side: &Side, broker: i32) -> Result<Vec<u8>> {
+    let cluster = &side.cluster;
+    eventually("the broker writes its metadata", LIMIT, || async {
         let bytes = fs::read(cluster.data_directory(broker).join("metadata.snapshot"))?;
         let known = http::get(&cluster.metrics_address(broker), "/metadata").await?.body;
         Ok((snapshot::read(&bytes)?.describe_position() == known).then_some(bytes))
-    });
-    Ok(fs::write(stage.sites.directory().join(format!("broker-{broker}.snapshot")), bytes.await?)?)
+    })
+    .await
+}
+
+/// Copies the file of a running broker of berlin to `broker-ID.snapshot`.
+pub async fn copy_snapshot(stage: &Stage, broker: i32) -> Result<()> {
+    let bytes = await_snapshot(&stage.berlin, broker).await?;
+    Ok(fs::write(stage.sites.directory().join(format!("broker-{broker}.snapshot")), bytes)?)
 }
 
 /// Berlin has the role and the generation of its first failover.

@@ -15,8 +15,9 @@ use protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use protocol::messages::{GroupId, JoinGroupRequest};
 use serde_json::{Value, json};
 
-use super::{EVICTING, TOPIC, fill_and_evict, spec, tiered_side};
+use super::{EVICTING, TOPIC, committed_from, fill_and_evict, spec, tiered_side};
 use crate::http_api::{self, Api};
+use crate::recovery::restore::{await_snapshot, lose_controller};
 use crate::recovery::{DR, Stage};
 use crate::support::{LIMIT, Side, TOPIC_RESOURCE, Wanted, batch, now_ms, slots, values, values_of};
 
@@ -269,14 +270,14 @@ async fn the_preview_says_that_a_partition_ends_before_its_missing_last_objects(
     side.delete_topic(TOPIC).await?;
     last.iter().try_for_each(|key| s3.delete(key).map(drop))?;
 
-    let line = "topic restore --topic orders --as orders";
+    let line = "topic restore --topic orders --as back";
     let preview = format!("{line} --dry-run --bootstrap-server {}", side.bootstrap());
     let preview = side.kagami(&Vec::from_iter(preview.split(' '))).await?;
     ensure!(preview.contains("The restored partition ends before them"), "{preview}");
     let (code, told) = kagami(&side, line).await?;
     let missing = &told["restore"]["missing"][0];
     ensure!(code == 0 && missing["start"] == 80 && missing["shortens_partition"] == true, "{told}");
-    assert_eq!(committed_values(&mut side, TOPIC).await?, first);
+    assert_eq!(committed_values(&mut side, "back").await?, first);
     Ok(())
 }
 
@@ -354,5 +355,44 @@ async fn no_clone_and_no_restored_quorum_deletes_an_object_of_the_living_cluster
     ensure!(code == 0 && again["adoption"]["changed"] == false, "{again}");
     await_gone(&s3, &objects).await?;
     assert_eq!(values_of(&rehearsal.consume("own", 0).await?)?, own);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_sweep_that_has_met_another_history_goes_on_after_a_restore_and_an_adoption() -> Result<()> {
+    let s3 = S3::start()?;
+    let short = SHORT_WINDOW.iter().fold(spec(&s3, 1), |spec, (key, value)| spec.with(key, value));
+    let mut side = Side::start(short).await?;
+    side.client.create_topic(TOPIC, 1, 1, EVICTING).await?;
+    let deleted = new_objects(&s3, &mut side, "deleted").await?;
+    let kept = fill_and_evict(&mut side, TOPIC, "kept", 8).await?;
+    let point = await_point(&side, TOPIC, |_| true).await?;
+    let owner = point["owner"].as_str().context("no owner")?;
+    let points = format!("{}/{owner}/points/", side.cluster.cluster_id());
+    // Disks that were put back have forgotten such a point.
+    s3.put(&format!("{points}{:020}-1", i64::MAX), "forgotten");
+    await_log(&side, "another metadata history").await?;
+    side.delete_records(TOPIC, 0, 80).await?;
+
+    // The steps of docs/run/restore.md, beside the running broker.
+    let files = tempfile::tempdir()?;
+    let [backup, of_broker] = ["backup", "broker"].map(|name| files.path().join(name).display().to_string());
+    side.kagami(&["quorum", "backup", "--bootstrap-server", &side.bootstrap(), "--to", &backup]).await?;
+    lose_controller(&mut side, 101)?;
+    fs::write(&of_broker, await_snapshot(&side, 1).await?)?;
+    let config = side.cluster.properties(101).display();
+    let line = format!("storage format --config {config} --restore {backup} --broker 1={of_broker}");
+    side.kagami(&Vec::from_iter(line.split(' '))).await?;
+    ensure!(are_there(&s3, &deleted), "the sweep has not stopped");
+    side.restart(101)?;
+    eventually("the adoption passes", LIMIT, || async {
+        s3.age(&points, Duration::from_secs(3_700));
+        let (code, told) = kagami(&side, &format!("remote adopt --owner {owner} --yes")).await?;
+        ensure!(code == 0, "{told}");
+        Ok(Some(()))
+    })
+    .await?;
+    await_gone(&s3, &deleted).await?;
+    assert_eq!(committed_from(&mut side, TOPIC, 80).await?, kept);
     Ok(())
 }

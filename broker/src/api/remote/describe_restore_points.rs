@@ -20,7 +20,8 @@ pub(super) async fn handle(
     request: &DescribeRestorePointsRequest,
 ) -> Result<DescribeRestorePointsResponse, Refusal> {
     if let Some(topic) = request.topic.as_deref() {
-        call.require(Verb::Describe, Kind::Topic, topic).map_err(|denied| Refusal::new(denied.code(), denied))?;
+        call.require(Verb::Describe, Kind::Topic, topic)
+            .map_err(|denied| Refusal::new(denied.code(), denied))?;
     }
     let image = broker.metadata.image();
     let mut response = DescribeRestorePointsResponse {

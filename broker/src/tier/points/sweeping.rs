@@ -23,8 +23,9 @@ pub enum SweepError {
     Point(ReadError),
     #[error(
         "the restore point {0} has another metadata history. Either a clone of this cluster uses the bucket, or this \
-         cluster's disks were put back to an older state. Stop the clone. Then give this cluster a new owner by a \
-         restore of its controllers: see \"The sweep\" in docs/run/restore.md"
+         cluster's disks were put back to an older state. Stop the clone. Then restore this cluster's controllers from \
+         a fresh backup, and adopt the earlier owner. \"Give the cluster a new owner\" in docs/run/restore.md has the \
+         steps"
     )]
     OtherHistory(String),
     #[error(
