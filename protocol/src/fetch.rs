@@ -28,6 +28,7 @@ pub const ANY_REPLICA_READER: i32 = -2;
 /// Our own tagged fields of a partition, far above Kafka's tags. They travel in `unknown_tagged_fields`.
 pub const MISSED_CLEANING_TAG: u16 = 10_000;
 pub const DIFFERENCE_TAG: u16 = 10_001;
+const READ_FROM_TAG: u16 = 10_002;
 /// In a request, with the spacing in milliseconds as a uint8: the session continues where this answer ends. In the
 /// response, without a value: the broker has done so (ADR 111).
 pub const STREAM_TAG: u16 = 201;
@@ -52,6 +53,17 @@ pub fn mark_streamed(response: &mut FetchResponse) {
 
 pub fn is_streamed(response: &FetchResponse) -> bool {
     response.unknown_tagged_fields.contains_key(&i32::from(STREAM_TAG))
+}
+
+/// The request of a stream need not name an offset. So the answer tells from where the partition was read.
+pub fn tell_read_from(partition: &mut PartitionData, offset: i64) {
+    let field = Bytes::copy_from_slice(&offset.to_be_bytes());
+    partition.unknown_tagged_fields.insert(READ_FROM_TAG.into(), field);
+}
+
+pub fn read_from(partition: &PartitionData) -> Option<i64> {
+    let field = partition.unknown_tagged_fields.get(&i32::from(READ_FROM_TAG))?;
+    Some(i64::from_be_bytes(*field.first_chunk()?))
 }
 
 /// The records of one partition, which the caller sends itself.
@@ -182,7 +194,7 @@ fn write_partition_tags(writer: &mut Writer<'_>, partition: &PartitionData) -> R
     let diverging = partition.diverging_epoch != EpochEndOffset::default();
     let leader = partition.current_leader != LeaderIdAndEpoch::default();
     let snapshot = partition.snapshot_id != SnapshotId::default();
-    let own = [MISSED_CLEANING_TAG, DIFFERENCE_TAG]
+    let own = [MISSED_CLEANING_TAG, DIFFERENCE_TAG, READ_FROM_TAG]
         .map(|tag| Some((tag, partition.unknown_tagged_fields.get(&tag.into())?)));
     let present = [diverging, leader, snapshot].into_iter().chain(own.map(|field| field.is_some()));
     writer.unsigned_varint(present.map(u32::from).sum());
@@ -336,6 +348,10 @@ fn read_partition(reader: &mut Reader<'_>) -> Result<PartitionData, DecodeError>
             2 => {
                 partition.snapshot_id.end_offset = content.i64()?;
                 partition.snapshot_id.epoch = content.i32()?;
+            }
+            _ if tag == u32::from(READ_FROM_TAG) => {
+                tell_read_from(&mut partition, content.i64()?);
+                return Ok(true);
             }
             _ if tag == u32::from(DIFFERENCE_TAG) => {
                 let field = [content.i64()?, content.i64()?].into_iter().flat_map(i64::to_be_bytes).collect();

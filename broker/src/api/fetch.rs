@@ -19,7 +19,8 @@ use common::security::acl::{Operation, Resource};
 use common::service::{Answer, Call};
 use protocol::ErrorCode;
 use protocol::fetch::{
-    ANY_REPLICA_READER, Piece, RecordsPlaceholder, encode_fetch_response_frame, mark_streamed, stream_spacing,
+    ANY_REPLICA_READER, Piece, RecordsPlaceholder, encode_fetch_response_frame, mark_streamed,
+    stream_spacing, tell_read_from,
 };
 use protocol::messages::fetch_response::{
     AbortedTransaction, EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
@@ -377,6 +378,9 @@ fn found(partition: i32, read: ReadResult) -> (PartitionData, Option<LogSlice>) 
     }
     if let Some(difference) = read.difference {
         difference.tell_in(&mut data);
+    }
+    if let Some(offset) = read.streamed_from {
+        tell_read_from(&mut data, offset.0);
     }
     if let Some(diverging) = read.diverging {
         data.diverging_epoch =

@@ -103,6 +103,15 @@ impl Log {
         }
     }
 
+    /// The offset behind the last batch of a slice that was just read. The slice's own end may lie behind a gap.
+    pub fn batches_end(&self, slice: &LogSlice) -> Option<Offset> {
+        let Some(position) = slice.position() else { return Some(slice.end_offset) };
+        let index = self.segment_for(slice.first_offset.0);
+        let first = self.holding(index, slice.first_offset.0).ok()??;
+        let last = self.beginning_by(index, (position + slice.length as u64).checked_sub(1)?, first).ok()?;
+        Some(Offset(last.last_offset.checked_add(1)?))
+    }
+
     fn read_noting_damage(
         &self,
         from: Offset,

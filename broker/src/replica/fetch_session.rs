@@ -286,8 +286,9 @@ impl FetchSet {
             max_bytes: max_bytes.min(known.wanted.max_bytes),
             min_one_batch,
         };
+        let is_streamed = params.stream_spacing.is_some();
         let mut result = match &known.partition {
-            Some(partition) => partition.read_for_fetch(&request),
+            Some(partition) => partition.read_for_fetch(&request, is_streamed),
             None => Err(PartitionError::UnknownTopicOrPartition.into()),
         };
         if let Err(ReadFailure::Partition(_)) = result {
@@ -297,7 +298,7 @@ impl FetchSet {
                 if is_new && self.registered {
                     found.watch(&self.watch, slot, self.interest, None);
                 }
-                let read = found.read_for_fetch(&request);
+                let read = found.read_for_fetch(&request, is_streamed);
                 known.partition = Some(found);
                 read
             });

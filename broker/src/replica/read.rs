@@ -72,6 +72,8 @@ pub struct ReadResult {
     /// Told with records from below its offset. A verified difference is told at any offset.
     pub missed: Option<MissedCleaning>,
     pub difference: Option<Difference>,
+    /// Only in a stream: the offset that was read from. The records then end right behind their last batch.
+    pub streamed_from: Option<Offset>,
     /// Nothing was read because of a throttle: worth another look after so many milliseconds.
     pub throttled_ms: Option<u64>,
     /// Records wait, but the answer has no room for their first batch.
@@ -98,7 +100,7 @@ impl Partition {
     /// asks the leader (as Kafka does it). A follower's fetch tells the state how far it is, before it is answered:
     /// so the answer carries the high watermark that this very fetch may have moved.
     pub fn read(&self, request: &ReadRequest<'_>) -> Result<ReadResult, ReadFailure> {
-        let mut result = self.read_for_fetch(request)?;
+        let mut result = self.read_for_fetch(request, false)?;
         match result.not_now.take() {
             Some(not_now) => Err(ReadFailure::NotNow(not_now)),
             None => Ok(result),
@@ -106,9 +108,16 @@ impl Partition {
     }
 
     /// Kafka's protocol says "not now" with an answer that has the partition's offsets, no error and no records.
-    pub(super) fn read_for_fetch(&self, request: &ReadRequest<'_>) -> Result<ReadResult, ReadFailure> {
+    pub(super) fn read_for_fetch(
+        &self,
+        request: &ReadRequest<'_>,
+        is_streamed: bool,
+    ) -> Result<ReadResult, ReadFailure> {
         let mut inner = self.lock();
-        let result = self.read_locked(&mut inner, request);
+        let streamed_from = is_streamed.then_some(request.fetch_offset);
+        let result = self
+            .read_locked(&mut inner, request, is_streamed)
+            .map(|read| ReadResult { streamed_from, ..read });
         result.inspect_err(|failure| self.read_failed(&inner.log, failure))
     }
 
@@ -140,7 +149,12 @@ impl Partition {
         }
     }
 
-    fn read_locked(&self, inner: &mut Inner, request: &ReadRequest<'_>) -> Result<ReadResult, ReadFailure> {
+    fn read_locked(
+        &self,
+        inner: &mut Inner,
+        request: &ReadRequest<'_>,
+        is_streamed: bool,
+    ) -> Result<ReadResult, ReadFailure> {
         match request.from {
             ReadFrom::Leader => Partition::check_leader(inner, request.leader_epoch)?,
             ReadFrom::Nearest { rack } => {
@@ -188,6 +202,10 @@ impl Partition {
         match read_records(&log, request, until, &mut result) {
             Err(ReadError::NotNow(not_now)) => return Ok(ReadResult { not_now: Some(not_now), ..result }),
             other => other?,
+        }
+        if is_streamed && let Some(records) = &mut result.records {
+            // The stream goes on where the copy would ask. If that is not known, the copy notices, and does ask.
+            records.end_offset = log.batches_end(records).unwrap_or(records.end_offset);
         }
         let may_share_fault = inner.mirroring || matches!(request.reader, Reader::Follower { .. });
         result.missed = inner.missed_cleaning(&log).filter(|missed| {
@@ -371,6 +389,7 @@ fn position(inner: &Inner, request: &ReadRequest<'_>) -> ReadResult {
         preferred_read_replica: None,
         missed: None,
         difference: log.difference(),
+        streamed_from: None,
         throttled_ms: None,
         lacks_room: false,
         not_now: None,

@@ -99,6 +99,7 @@ async fn cases_40_41_a_corrupt_batch_and_a_tiered_offset_fail_only_their_partiti
 #[tokio::test]
 async fn a_source_streams_and_a_dropped_answer_leaves_no_gap() -> Result<()> {
     static ANSWERS: AtomicUsize = AtomicUsize::new(0);
+    static EMPTIED: AtomicUsize = AtomicUsize::new(0);
     let (mut pair, relay) = relayed(ClusterSpec::new(1, 1), 1).await?;
     // The first answer with records, and then each third, loses the end of its last batch.
     relay.script().change_partition = Some(|partition| {
@@ -116,6 +117,21 @@ async fn a_source_streams_and_a_dropped_answer_leaves_no_gap() -> Result<()> {
         Ok((relay.script().requests_ahead > 0).then_some(()))
     })
     .await?;
+    pair.caught_up("orders", 0).await?;
+
+    // An answer loses all its records, and nothing in that answer shows it.
+    relay.script().change_partition = Some(|partition| {
+        if partition.records.take().is_some_and(|records| !records.is_empty()) {
+            EMPTIED.fetch_add(1, Ordering::Relaxed);
+        }
+    });
+    pair.source.write("orders", 0, batch(&["lost on the way"])).await?;
+    eventually("an emptied answer", LIMIT, || async {
+        Ok((EMPTIED.load(Ordering::Relaxed) > 0).then_some(()))
+    })
+    .await?;
+    relay.script().change_partition = None;
+    pair.source.write("orders", 0, batch(&["behind it"])).await?;
     pair.caught_up("orders", 0).await?;
     pair.equal_to_source("orders", 0).await.map(drop)
 }

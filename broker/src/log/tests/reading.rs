@@ -27,6 +27,17 @@ fn a_reader_that_goes_on_at_the_end_of_a_slice_meets_a_hole() {
 }
 
 #[test]
+fn the_batches_of_a_slice_end_before_the_gap_that_follows_them() {
+    let mut test = TestLog::new(LogConfig { segment_bytes: 1 << 20, ..config() });
+    let before_gap = [copied(0, 0, 2), copied(2, 0, 2)].concat();
+    test.log.append_as_follower(&[&before_gap[..], &copied(10, 0, 2)[..]].concat(), NOW).unwrap();
+    for (max_bytes, expected) in [(1, (2, 2)), (before_gap.len() + 1, (10, 4)), (1 << 20, (12, 12))] {
+        let slice = test.log.read(Offset(0), max_bytes, Offset(12), true).unwrap().unwrap();
+        assert_eq!((slice.end_offset.0, test.log.batches_end(&slice).unwrap().0), expected);
+    }
+}
+
+#[test]
 fn reads_give_whole_batches_within_the_bounds() {
     let mut test = TestLog::new(LogConfig { segment_bytes: 1 << 20, ..config() });
     test.fill(10); // three records each

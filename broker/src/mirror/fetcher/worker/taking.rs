@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use common::ids::*;
+use protocol::fetch::read_from;
 use protocol::messages::FetchResponse;
 use tokio::time::Instant;
 use tracing::warn;
@@ -75,6 +76,13 @@ impl Worker {
                 }
                 self.touched.insert(id);
                 if is_streamed && !(fetching.cursor.hears(number) && fetching.slot.is_open()) {
+                    continue;
+                }
+                // rules.md#stream-continues. The records alone do not show this, because a cleaner leaves gaps too.
+                if is_streamed && answer.error_code == 0 && read_from(&answer) != Some(fetching.next.0) {
+                    warn!(mirror = %self.client.mirror, partition = %id, source = self.address, next = %fetching.next, "the stream does not continue the copy, asking again");
+                    fetching.begin_again();
+                    fetching.slot.refused();
                     continue;
                 }
                 fetching.high_watermark = (answer.error_code == 0).then_some(Offset(answer.high_watermark));
