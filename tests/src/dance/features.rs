@@ -111,6 +111,7 @@ impl Features {
             start_point: StartPoint::Earliest,
             own_retention: false,
             interface: Interface::Command,
+            resting_group: false,
             tiered: false,
             ..drawn
         }

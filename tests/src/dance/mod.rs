@@ -71,6 +71,10 @@ pub async fn run(seed: u64, until: Until, choice: Choice) -> Result<String> {
     let floor = Box::pin(Floor::start(features, Defaults::of_sites(seed))).await?;
     let mut groups = vec![Group::new("billing", Habit::Joins), Group::new("search", Habit::Assigns)];
     groups.extend(features.resting_group.then(|| Group::new("audit", Habit::Rests)));
+    if features.old_site {
+        // That release can hold the offsets of a group back for five minutes after a restart or a switchover.
+        groups.clear();
+    }
     let mut dance = Dance {
         load: Load::new([0, 1].map(|site| floor.client(site).bootstrap())),
         floor,
@@ -176,7 +180,7 @@ impl Dance {
             "{} commits and {} records acknowledged, {} records read by a group, {} ready copies complete",
             committed.len(),
             acknowledged.len(),
-            self.groups[0].read.len(),
+            self.groups.first().map_or(0, |group| group.read.len()),
             self.floor.checked_verdicts,
         );
         // The census has judged the older records, which not all replicas have.
