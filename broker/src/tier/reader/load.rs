@@ -94,8 +94,29 @@ impl Load {
     }
 }
 
-/// As many blocks as it takes to come near `bytes`. So blocks that are not full cause no further requests.
+/// As many blocks as it takes to come near `bytes`. So blocks that are not full cause no further requests. Nor
+/// does a short rest of the object.
 fn first_blocks(blocks: &[Block], bytes: u64) -> &[Block] {
     let start = blocks.first().map_or(0, |first| first.positions.start);
-    &blocks[..blocks.partition_point(|block| block.positions.start - start < bytes - bytes / 32)]
+    let count = blocks.partition_point(|block| block.positions.start - start < bytes - bytes / 32);
+    if bytes_of(&blocks[count..]) <= bytes / 4 { blocks } else { &blocks[..count] }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_short_rest_of_an_object_costs_no_request_of_its_own() {
+        let block = |number: u64| Block {
+            offsets: Offset(number as i64)..Offset(number as i64 + 1),
+            positions: number * 1_040_000..(number + 1) * 1_040_000,
+            newest_timestamp_ms: 0,
+            crc: 0,
+        };
+        let blocks = Vec::from_iter((0..6).map(block));
+        assert_eq!(first_blocks(&blocks, PIECE_BYTES).len(), 4);
+        assert_eq!(first_blocks(&blocks[1..], PIECE_BYTES).len(), 5);
+        assert_eq!(first_blocks(&blocks[4..], 1).len(), 1, "a reader in a long queue gets one block");
+    }
 }
