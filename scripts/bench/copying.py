@@ -23,10 +23,16 @@ def copy_bare(stage: Stage, source: Site, round_trip_ms: int) -> dict[str, float
     return {"MB/s": copied["MB_s"]}
 
 
+def warm_memory(stage: Stage, source: Site) -> None:
+    """A virtual machine is slow with pages that it has not used lately. So each copy follows a deletion at once."""
+    copy_bare(stage, source, 0)
+
+
 def copy_by_mirror(stage: Stage, source: Site, address: str, links: dict[str, int]) -> dict[str, float | None]:
     total = source.log_bytes(TOPIC)
     with Site(stage, source.build, "berlin", 2) as copy:
         copy.kagami(f"mirror create --source {address}")
+        warm_memory(stage, source)
         with ThreadPoolExecutor() as pool:
             adding = pool.submit(copy.kagami, f"mirror add --topic {TOPIC}")
             while_running(adding, "the first record", lambda: copy.log_bytes(TOPIC), 0.005)
@@ -55,8 +61,7 @@ def copy(stage: Stage, partitions: int, round_trip_ms: int) -> None:
             else:
                 sources.append((source, source.bootstrap, {}))
         os.sync()
-        # A virtual machine is slow when it uses a page of memory for the first time.
-        copy_bare(stage, sources[0][0], 0)
+        warm_memory(stage, sources[0][0])
         for _ in range(stage.runs):
             stage.record(case, BARE_COPY, copy_bare(stage, sources[0][0], round_trip_ms))
             for source, address, links in sources:

@@ -52,9 +52,9 @@ class Part:
 
 GROUPS = {
     "limits": [
-        Part("copy-distant", 35, 3, "One partition over a distant link, beside a bare copy",
+        Part("copy-distant", 45, 3, "One partition over a distant link, beside a bare copy",
              partial(copying.copy, partitions=1, round_trip_ms=100), "0.8 of the bare copy", "in turn"),
-        Part("copy-loopback", 35, 3, "Eight partitions on loopback, beside a bare copy",
+        Part("copy-loopback", 45, 3, "Eight partitions on loopback, beside a bare copy",
              partial(copying.copy, partitions=8, round_trip_ms=0), "0.85 of the bare copy", "in turn"),
         Part("strict-write", 25, 1, "The wait of a strict write", synchronous.strict_write,
              "1.15 round trips more, and 1.5 at p99", "in turn"),
@@ -69,7 +69,7 @@ GROUPS = {
     "tiering": [
         Part("tier-read", 80, 1, "Cold reads from a slow store, beside Kafka", tiering.cold_read,
              "3 times Kafka's rate for 1 partition, and 1.5 times for 50", "one"),
-        Part("tier-minio", 45, 1, "Upload and cold read on MinIO, beside curl", tiering.on_minio,
+        Part("tier-minio", 50, 1, "Upload and cold read on MinIO, beside curl", tiering.on_minio,
              "0.7 of curl's rates, and at most 20 PUT and 300 GET requests for each GiB", "one"),
         Part("tier-produce", 50, 3, "Producers while the store hangs", tiering.produce_while_hanging,
              "at most 1.2 times the p99 without tiering", "one"),
@@ -83,7 +83,7 @@ GROUPS = {
              partial(scripted.first_copy, compression="none")),
         Part("first-copy-zstd", 220, 3, "The same with zstd", partial(scripted.first_copy, compression="zstd")),
         Part("lag", 65, 1, "The lag of a copy of Kafka", scripted.lag, shows_peer=False),
-        Part("distance", 35, 3, "Eight partitions over a distant link",
+        Part("distance", 45, 3, "Eight partitions over a distant link",
              partial(copying.copy, partitions=8, round_trip_ms=100), builds="in turn"),
         Part("idle", 55, 1, "10,000 idle partitions", dr.idle),
         Part("failover", 35, 3, "Failovers of 1 and 1,000 partitions, with one of three brokers dead", dr.failover),

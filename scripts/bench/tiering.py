@@ -1,5 +1,6 @@
 """Object storage: Kagami on MinIO, beside Kafka with the tests' folder plug-in, and beside curl."""
 import contextlib
+import hashlib
 import os
 import selectors
 import signal
@@ -43,9 +44,9 @@ class Minio:
         self.url = f"http://127.0.0.1:{self.port}/{BUCKET}"
         self.curl("--retry", 60, "--retry-delay", 1, "--retry-all-errors", "--request", "PUT", self.url)
 
-    def curl(self, *words: object) -> None:
+    def curl(self, *words: object, body_hash: str = "UNSIGNED-PAYLOAD") -> None:
         run("curl", "--silent", "--show-error", "--fail", "--noproxy", "*", "--aws-sigv4", "aws:amz:us-east-1:s3",
-            "--user", f"{USER}:{SECRET}", "--header", "x-amz-content-sha256:UNSIGNED-PAYLOAD", *words)
+            "--user", f"{USER}:{SECRET}", "--header", f"x-amz-content-sha256:{body_hash}", *words)
 
     def counted(self) -> dict[str, float]:
         """MinIO leaves out what is 0."""
@@ -165,13 +166,17 @@ def cold_read(stage: Stage) -> None:
 
 def transfer_by_curl(stage: Stage, store: Minio, folder: str, size: int) -> None:
     file = stage.work / "object"
-    file.write_bytes(os.urandom(size // stage.sized(16, CURLS)))
+    file.write_bytes(body := os.urandom(size // stage.sized(16, CURLS)))
     os.sync()
     shares = [[f"{store.url}/{folder}/{curl}-{number}" for number in range(stage.sized(16 // CURLS, 1))]
               for curl in range(CURLS)]
 
     def transfer(flag: str, path: object, urls: list[str]) -> None:
         store.curl(*(word for url in urls for word in (flag, path, url)))
+
+    def upload_signed(urls: list[str]) -> None:
+        for url in urls:
+            store.curl("--upload-file", file, f"{url}-signed", body_hash=hashlib.sha256(body).hexdigest())
     with ThreadPoolExecutor(CURLS) as pool:
         before = store.counted()
         uploads = [pool.submit(transfer, "--upload-file", file, urls) for urls in shares]
@@ -181,6 +186,12 @@ def transfer_by_curl(stage: Stage, store: Minio, folder: str, size: int) -> None
         began = time.monotonic()
         list(pool.map(lambda urls: transfer("--output", os.devnull, urls), shares))
         stage.record("cold read", f"{CURLS} curl", {"MB/s": size / (time.monotonic() - began) / 1e6})
+        os.sync()
+        before = store.counted()
+        uploads = [pool.submit(upload_signed, urls) for urls in shares]
+        stage.record("upload", f"{CURLS} curl with SHA-256", {"MB/s": store.upload_rate(before, size)})
+        for upload in uploads:
+            upload.result()
 
 
 def record_transfer(stage: Stage, case: str, rate: float, size: int, meter: Any, requests: dict[str, float]) -> None:
