@@ -136,8 +136,10 @@ pub(crate) fn read_file(path: &Path) -> Result<Option<Vec<u8>>, LogError> {
 }
 
 pub(crate) fn set_length(file: &File, path: &Path, bytes: u64) -> Result<(), LogError> {
+    // If a file was cut to nothing, ext4 writes it to the disk as soon as it is closed, even if it was empty before.
+    let is_done = bytes == 0 && file.metadata().is_ok_and(|found| found.len() == 0);
     before(Step::SetLength, path)
-        .and_then(|()| file.set_len(bytes))
+        .and_then(|()| if is_done { Ok(()) } else { file.set_len(bytes) })
         .map_err(|error| LogError::io("truncate", path, error))
 }
 

@@ -35,11 +35,17 @@ use super::truncation::truncate::{RESTARTING, complete_restart};
 /// Extensions of files that an interrupted cleaning or deletion left behind.
 const LEFT_BEHIND: [&str; 2] = ["tmp", "deleted"];
 
+#[derive(Default)]
 struct Found {
     segments: BTreeSet<i64>,
     snapshots: BTreeSet<i64>,
     /// The log was being emptied, and begins here.
     restarted: Option<i64>,
+}
+
+/// Each look for a file is a system call, and thousands of logs are made at once.
+fn unless_new<T: Default>(is_new: bool, read: impl FnOnce() -> Result<T, LogError>) -> Result<T, LogError> {
+    if is_new { Ok(T::default()) } else { read() }
 }
 
 impl Log {
@@ -52,25 +58,37 @@ impl Log {
         state: OpenState,
         now_ms: i64,
     ) -> Result<Log, LogError> {
+        Log::take_up(directory, topic_id, config, state, now_ms, false)
+    }
+
+    /// `is_new`: the caller has just made `directory`, and it holds only the files that name its topic.
+    pub(super) fn take_up(
+        directory: &Path,
+        topic_id: TopicId,
+        config: Arc<LogConfig>,
+        state: OpenState,
+        now_ms: i64,
+        is_new: bool,
+    ) -> Result<Log, LogError> {
         let directory: Arc<Path> = Arc::from(directory);
-        let state = match complete_interrupted_attach(&directory)? {
+        let state = match unless_new(is_new, || complete_interrupted_attach(&directory))? {
             Some(base) => OpenState { recovery_point: base.local_start(), ..state },
             None => state,
         };
-        let mut found = look_through(&directory)?;
+        let mut found = unless_new(is_new, || look_through(&directory))?;
         let state = match found.restarted.map(Offset) {
             // What the checkpoints say is of before.
             Some(start) => OpenState { recovery_point: start, log_start_offset: start, ..state },
             None => state,
         };
-        let manifest = Manifest::read(&directory)?;
+        let manifest = unless_new(is_new, || Manifest::read(&directory))?;
         let manifest = manifest.as_ref();
-        let base = LocalBase::read(&directory.join(LOCAL_START))?;
+        let base = unless_new(is_new, || LocalBase::read(&directory.join(LOCAL_START)))?;
         let stored_end = base.as_ref().map_or(0, |base| base.local_start().0);
         let evicted_end = stored_end.max(manifest.map_or(0, |manifest| manifest.evicted_end));
         let base = base.filter(|_| evicted_end > 0 && stored_end == evicted_end);
         remove_evicted(&directory, &mut found, evicted_end)?;
-        let noted_compacted_end = match read_compacted_end(&directory) {
+        let noted_compacted_end = match unless_new(is_new, || read_compacted_end(&directory)) {
             Err(LogError::Corrupt { .. }) if manifest.is_some() => 0,
             other => other?,
         };
@@ -105,7 +123,7 @@ impl Log {
             segments.push(Segment::new(directory.clone(), start.0, now_ms));
         }
         let first = segments[0].base_offset();
-        let (mut epochs, mut epochs_damaged) = match EpochCache::load(&directory) {
+        let (mut epochs, mut epochs_damaged) = match unless_new(is_new, || EpochCache::load(&directory)) {
             Err(error @ LogError::Corrupt { .. }) => {
                 tracing::warn!(%error, "leader epochs are taken from the batches");
                 (EpochCache::default(), true)
@@ -129,8 +147,9 @@ impl Log {
             tracing::warn!(log = %directory.display(), "the leader epochs have changed: taken from the batches");
             (epochs, epochs_damaged) = (EpochCache::default(), true);
         }
-        let lost_end = lost_end::read(&directory)?;
-        let cleaning_note = Mutex::new(StoredNote::read(&directory));
+        let lost_end = unless_new(is_new, || lost_end::read(&directory))?;
+        let cleaning_note =
+            Mutex::new(if is_new { StoredNote::Absent } else { StoredNote::read(&directory) });
         let mut log = Log {
             directory,
             topic_id,
@@ -377,7 +396,7 @@ fn has_other_indexes(segment: &Segment, manifest: &Manifest) -> bool {
 
 /// Finds segments and snapshots, and removes what no log needs.
 fn look_through(directory: &Path) -> Result<Found, LogError> {
-    let mut found = Found { segments: BTreeSet::new(), snapshots: BTreeSet::new(), restarted: None };
+    let mut found = Found::default();
     let mut indexes = Vec::new();
     let (mut all, mut restarting) = (Vec::new(), None);
     let (mut cleaned, mut swaps) = (Vec::new(), Vec::new());

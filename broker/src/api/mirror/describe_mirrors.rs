@@ -170,6 +170,7 @@ fn describe(
     described.skipped_topics = mirroring.manager.mirrors().skipped_topics(name);
     let (now, expiry) = (mirroring.manager.now(), Expiry::of(image, name));
     let hindrances = Hindrances::of(image);
+    let source_trouble = mirroring.manager.source_trouble(name).map(text);
     for topic_id in image.topics.by_name.values() {
         let Some(topic) = image.topic_by_id(*topic_id) else { continue };
         let is_pushed = image.pushes.get(topic_id).is_some_and(|push| *push.mirror == *name);
@@ -184,7 +185,7 @@ fn describe(
                     let entry = mirroring.manager.view().get(id);
                     let mut detail = led(topic, index, partition, entry.as_ref(), leader, now);
                     if detail.reason.is_none() && asks_source(&detail) {
-                        detail.reason = mirroring.manager.source_trouble(name).map(text);
+                        detail.reason.clone_from(&source_trouble);
                     }
                     if let Some(why) =
                         settling.as_ref().filter(|_| *detail.state == *MirrorState::Stopped.name())

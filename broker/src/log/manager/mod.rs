@@ -228,6 +228,8 @@ impl LogManager {
                 .iter()
                 .find(|directory| directory.id() == id && directory.is_online())
                 .cloned(),
+            // Without a choice, the free space does not matter.
+            _ if self.directories.len() == 1 => self.place(&|_| None),
             // Never assigned, or to a disk that was replaced while every other is there.
             _ => self.place(&Volume::of),
         };
@@ -269,7 +271,7 @@ impl LogManager {
             };
             // A replica that was here under the same id has applied cuts; this one has not.
             directory.cuts.lock().forget(id)?;
-            Log::open(&path, id.topic_id, config, state, now_ms)
+            Log::take_up(&path, id.topic_id, config, state, now_ms, !is_counted_on)
         })();
         // Half made, it would only be set aside at the next attempt.
         let mut log = made.inspect_err(|_| drop(fs::remove_dir_all(&path)))?;

@@ -35,8 +35,7 @@ impl PartitionMetadata {
         texts.try_for_each(|(path, text)| replace_file(&path, text.as_bytes(), Durability::Process))
     }
 
-    /// For a directory that was just made, so no old file has to survive a crash. A replacement would empty its
-    /// temporary file first, and ext4 writes such a file to the disk as soon as it is closed.
+    /// For a directory that was just made, so no old file has to survive a crash.
     pub fn write_first(&self, log_directory: &Path) -> Result<(), LogError> {
         let mut texts = self.texts(log_directory).into_iter();
         texts.try_for_each(|(path, text)| disk::write_at(&disk::create(&path)?, || &path, text.as_bytes(), 0))

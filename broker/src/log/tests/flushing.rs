@@ -99,6 +99,16 @@ fn a_kill_after_a_cut_does_not_cancel_the_flush() {
 }
 
 #[test]
+fn a_new_log_looks_for_no_file() {
+    let directory = directory();
+    let manager = open_one(directory.path());
+    let faults = Faults::watch(directory.path());
+    faults.fail_reads(true);
+    let log = manager.create(placement(1, 0), NOW).unwrap();
+    assert_eq!(log.read().log_end_offset(), Offset::ZERO);
+}
+
+#[test]
 fn new_logs_take_few_steps_and_their_first_cut_waits_only_for_its_note() {
     let directory = directory();
     let manager = open_one(directory.path());
