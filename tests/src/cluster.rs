@@ -58,6 +58,8 @@ pub struct ClusterSpec {
     pub programs: Option<PathBuf>,
     /// The nodes keep the product's own time-outs and intervals.
     pub default_times: bool,
+    /// The fill in percent that the tier of each broker sees at first. `None`: that of the real disk.
+    pub disk_fill: Option<u8>,
 }
 
 /// What goes over a link.
@@ -96,6 +98,7 @@ impl ClusterSpec {
             format_arguments: Vec::new(),
             programs: None,
             default_times: false,
+            disk_fill: None,
         }
     }
 
@@ -300,6 +303,9 @@ impl Cluster {
         self.format_storage(&properties, kind)?;
         let log = path.join("server.log");
         let faults = Faults::new(&path);
+        if let Some(percent) = self.spec.disk_fill.filter(|_| kind == NodeKind::Broker) {
+            faults.set_disk_fill(percent)?;
+        }
         self.nodes.insert(id, Node { kind, properties, log, faults, child: None });
         Ok(())
     }

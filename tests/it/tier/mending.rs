@@ -187,7 +187,6 @@ async fn a_failing_store_and_another_bucket_are_no_damage(side: &Side, s3: &S3) 
 async fn the_disk_and_the_bucket_repair_each_other() -> Result<()> {
     let s3 = S3::start()?;
     let mut side = Side::start(spec(&s3, 1).with("log.scrub.interval.ms", "200")).await?;
-    side.faults(1).set_disk_fill(10)?;
     side.client.create_topic(TOPIC, 1, 1, &[("remote.storage.enable", "true")]).await?;
     let written = fill(&mut side, TOPIC, "old", 20).await?;
     await_object(&s3, |offsets| offsets.end == 200).await?;

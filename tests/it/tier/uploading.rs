@@ -19,6 +19,8 @@ use super::{
 use crate::support::{LIMIT, Power, Side, TOPIC_RESOURCE, keyed, now_ms, values};
 
 const SNAPSHOT: &str = "metadata.snapshot.save";
+/// ListOffsets: the last offset whose upload is committed.
+const LATEST_TIERED: i64 = -5;
 
 #[tokio::test]
 async fn several_objects_are_under_way_and_an_eviction_waits_for_the_synced_snapshot() -> Result<()> {
@@ -146,6 +148,46 @@ async fn a_power_cut_does_not_take_the_commit_marker_of_uploaded_records() -> Re
 /// The other topics have had as much time to upload and evict as this one.
 async fn let_time_pass(side: &mut Side) -> Result<()> {
     fill_and_evict(side, "clock", "tick", 1).await.map(drop)
+}
+
+#[tokio::test]
+async fn a_disk_with_room_evicts_only_what_exceeds_the_local_retention() -> Result<()> {
+    let s3 = S3::start()?;
+    let mut side = Side::start(spec(&s3, 1)).await?;
+    let (topics, mut written) = (["kept", "aged", "sized"], Vec::new());
+    side.client.create_topic("clock", 1, 1, EVICTING).await?;
+    for topic in topics {
+        let configs = [("remote.storage.enable", "true"), ("segment.ms", "1")];
+        side.client.create_topic(topic, 1, 1, &configs).await?;
+    }
+    configure(&mut side, "aged", "local.retention.ms", "3600000").await?;
+    configure(&mut side, "sized", "local.retention.bytes", "1000000").await?;
+    for topic in topics {
+        written.clear();
+        for prefix in ["first", "second", "third"] {
+            written.extend(fill(&mut side, topic, prefix, 1).await?);
+            // A later timestamp begins a new segment.
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    }
+    for topic in topics {
+        side.client.await_offset(topic, 0, LATEST_TIERED, 29, LIMIT).await?;
+    }
+    let_time_pass(&mut side).await?;
+    for topic in topics {
+        assert_eq!(first_segment(&side, 1, topic)?, 0, "{topic}");
+    }
+
+    // A segment has about 10 KB, so this size needs the last two.
+    configure(&mut side, "sized", "local.retention.bytes", "15000").await?;
+    configure(&mut side, "aged", "local.retention.ms", "1").await?;
+    await_eviction(&side, 1, "sized", 10).await?;
+    await_eviction(&side, 1, "aged", 30).await?;
+    for (topic, first) in [("kept", 0), ("aged", 30), ("sized", 10)] {
+        assert_eq!(first_segment(&side, 1, topic)?, first, "{topic}");
+        ensure!(committed_from(&mut side, topic, 0).await? == written, "{topic}");
+    }
+    Ok(())
 }
 
 #[tokio::test]

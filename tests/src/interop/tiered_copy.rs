@@ -88,7 +88,11 @@ fn spec_of_copy(s3: &S3, disk: Option<&SmallDisk>) -> ClusterSpec {
         .with("remote.log.object.bytes", OBJECT_BYTES)
         .with("log.local.retention.bytes", "0")
         .with("remote.log.sweep.interval.ms", "10000");
-    spec.data.extend(disk.map(|disk| (1, disk.path.join("data"))));
+    if let Some(disk) = disk {
+        spec.data.insert(1, disk.path.join("data"));
+        // The copy must pause because this disk really fills up.
+        spec.disk_fill = None;
+    }
     spec
 }
 

@@ -310,5 +310,7 @@ pub(crate) fn store_properties(endpoint: &str) -> Vec<(String, String)> {
 
 pub(crate) fn with_tiering(mut spec: ClusterSpec, store: Vec<(String, String)>) -> ClusterSpec {
     spec.properties.extend(store);
+    // On a machine with a nearly full disk, the brokers would evict everything and pause their mirrors.
+    spec.disk_fill = Some(0);
     TIERING.iter().fold(spec, |spec, (key, value)| spec.with(key, value))
 }
