@@ -4,7 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use kagami_tests::client::text;
+use kagami_tests::client::{text, topic_name};
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::eventually::eventually;
 use kagami_tests::group_offset::GroupOffset;
@@ -12,7 +12,9 @@ use kagami_tests::json_schema;
 use kagami_tests::s3::{Call, Fault, Rule, S3};
 use kagami_tests::transactional::{Producer, Version, read_to_end};
 use protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use protocol::messages::{GroupId, JoinGroupRequest};
+use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
+use protocol::messages::{GroupId, JoinGroupRequest, OffsetCommitRequest, OffsetFetchRequest};
 use serde_json::{Value, json};
 
 use super::{EVICTING, TOPIC, committed_from, fill_and_evict, spec, tiered_side};
@@ -257,6 +259,39 @@ async fn records_that_the_source_has_deleted_come_back_and_outlive_the_original(
     start(berlin, &[1]).await?;
     await_window(&s3, "/points/").await?;
     assert_eq!(committed_values(berlin, "orders-restored").await?, all);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_restored_group_reads_a_partition_without_a_saved_offset_from_its_start() -> Result<()> {
+    let s3 = S3::start()?;
+    let mut side = Side::start(spec(&s3, 1)).await?;
+    side.client.create_topic(TOPIC, 2, 1, EVICTING).await?;
+    let (here, billing) = (side.bootstrap(), GroupOffset { group: "billing", topic: TOPIC });
+    fill_and_evict(&mut side, TOPIC, "first", 8).await?;
+    billing.commit(&here, 30, -1).await?;
+    // The newest point, and the one after it, may have asked the coordinator before the commit.
+    let mut point = -1;
+    for _ in 0..3 {
+        let is_next = |next: &Value| next["point"].as_i64() > Some(point) && next["topic"]["offsets"] == 80;
+        let next = await_point(&side, TOPIC, is_next).await?;
+        point = next["point"].as_i64().context("no id")?;
+    }
+
+    side.write(TOPIC, 1, batch(&values("second", 5))).await?;
+    let partition = OffsetCommitRequestPartition::default().with_partition_index(1).with_committed_offset(5);
+    let topic = OffsetCommitRequestTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![partition]);
+    let commit = OffsetCommitRequest::default().with_group_id(GroupId(text("billing"))).with_topics(vec![topic]);
+    billing.ask(&here, commit).await?;
+    billing.commit(&here, 80, -1).await?;
+
+    let (code, told) = kagami(&side, &format!("group restore --point {point} --topic orders")).await?;
+    ensure!(code == 0 && told["restore"]["groups"][0]["partitions"] == 2, "{told}");
+    assert_eq!(billing.read(&here).await?, (30, -1));
+    let topic = OffsetFetchRequestTopic::default().with_name(topic_name(TOPIC)).with_partition_indexes(vec![1]);
+    let fetch = OffsetFetchRequest::default().with_group_id(GroupId(text("billing"))).with_topics(Some(vec![topic]));
+    let fetched = billing.ask(&here, fetch).await?;
+    assert_eq!(fetched.topics[0].partitions[0].committed_offset, 0);
     Ok(())
 }
 

@@ -1,7 +1,7 @@
 //! PURE: where the saved offsets of groups belong in a topic that exists now. A group may repeat records, and must skip
 //! none. So an offset stays within the records that the topic shares with the point.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use common::ids::*;
 use common::metadata::MetadataImage;
@@ -27,9 +27,13 @@ struct Target {
     highest: Offset,
 }
 
-/// By the partitions of the point.
 #[derive(Debug, Default)]
-pub struct Targets(BTreeMap<TopicIdPartition, Target>);
+pub struct Targets {
+    /// By the partitions of the point.
+    partitions: BTreeMap<TopicIdPartition, Target>,
+    /// By the topics of the point: where each partition starts now, also one that was added since.
+    starts: BTreeMap<TopicId, Vec<(TopicIdPartition, Offset)>>,
+}
 
 /// A cut closes a run. So two logs that take an offset from one run have the same records up to that offset.
 fn shared_end(saved: &PartitionTier, present: &PartitionTier) -> Option<Offset> {
@@ -77,7 +81,14 @@ impl Targets {
         if !is_related {
             return Err(Unfit::Unrelated);
         }
-        self.0.extend(targets);
+        self.partitions.extend(targets);
+        let mut starts = Vec::new();
+        for index in (0..).take(topic.partitions.len()).filter(|index| topic.is_writable(*index)) {
+            let id = TopicIdPartition::new(topic.id, index);
+            // If a log without a tier starts later, the consumer resets, as it would have without an offset.
+            starts.push((id, image.tier(id).map_or(Offset::ZERO, |tier| tier.log_start)));
+        }
+        self.starts.insert(saved.id, starts);
         Ok(())
     }
 
@@ -86,13 +97,26 @@ impl Targets {
         let mut report = RestoredGroup { id: group.id.clone().into(), ..Default::default() };
         let mut offsets = Vec::new();
         for saved in &group.offsets {
-            let Some(target) = self.0.get(&saved.id) else { continue };
+            let Some(target) = self.partitions.get(&saved.id) else { continue };
             let offset = saved.offset.clamp(target.lowest, target.highest);
             report.partitions += 1;
             report.lowered += i32::from(offset < saved.offset);
             report.raised += i32::from(offset > saved.offset);
             offsets.push(SavedOffset { id: target.id, offset, metadata: saved.metadata.clone() });
         }
+        // The group had read nothing in the other partitions of its topics, so a present offset would skip records.
+        let known: BTreeSet<TopicIdPartition> = group.offsets.iter().map(|saved| saved.id).collect();
+        let topics: BTreeSet<TopicId> = known.iter().map(|id| id.topic_id).collect();
+        for topic_id in topics {
+            for &(id, offset) in self.starts.get(&topic_id).into_iter().flatten() {
+                if !known.contains(&TopicIdPartition::new(topic_id, id.partition)) {
+                    report.partitions += 1;
+                    offsets.push(SavedOffset { id, offset, metadata: String::new() });
+                }
+            }
+        }
+        // A commit names each topic once.
+        offsets.sort_by_key(|saved| saved.id);
         (report.partitions > 0).then(|| (SavedGroup { id: group.id.clone(), offsets }, report))
     }
 }
