@@ -45,7 +45,7 @@ fn offsets(span: &Span) -> String {
 }
 
 fn partitions(spans: &[Span]) -> String {
-    words::some_of(spans.iter().enumerate().map(|(index, span)| format!("{index}: {}", offsets(span))))
+    words::some_of(spans.iter().enumerate().map(|(index, span)| format!("{index} ({})", offsets(span))))
 }
 
 /// The protocol has -1 for groups without a coordinator.

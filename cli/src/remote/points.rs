@@ -131,7 +131,8 @@ fn advise(told: &DescribeRestorePointsResponse, name: &str, session: Option<&Ses
         );
         if let Some(session) = session {
             let until = time(point.time_ms.saturating_add(told.window_ms));
-            println!("It stays until about {until}. To bring its records back as a new topic, run:");
+            println!("If the topic itself was deleted, --as may be its old name.");
+            println!("The point stays until about {until}. To bring its records back as a new topic, run:");
             println!("  {}", restore_command(session, name, point.id));
         }
     }

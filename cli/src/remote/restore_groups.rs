@@ -134,7 +134,9 @@ fn show(request: &RestoreGroupsRequest, told: &RestoreGroupsResponse) {
         println!("Raised: the group's next records are deleted, so it continues at the start of the log.");
     }
     if told.restored_groups > 0 {
-        println!("If the point lacks a group's offset for a partition of its topics, the group reads it from the start.");
+        println!(
+            "If the point lacks a group's offset for a partition of its topics, the group reads it from the start."
+        );
     }
     if !told.skipped_topics.is_empty() {
         let names = some_of(told.skipped_topics.iter().map(|name| name.as_str()));

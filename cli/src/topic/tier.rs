@@ -45,7 +45,7 @@ impl Tier {
             None => "Tiered: no broker has told the sizes".to_owned(),
             Some(false) => "Tiered: uploads are off, and the records in the bucket stay readable".to_owned(),
             Some(true) => format!(
-                "Tiered: yes  local.retention.ms: {}  local.retention.bytes: {}",
+                "Tiered: yes  local.retention.ms: {}  local.retention.bytes: {}  (disks keep this much, until 80 % full)",
                 limit(self.local_retention_ms),
                 limit(self.local_retention_bytes)
             ),

@@ -14,7 +14,7 @@ use super::restoring::{await_point, kagami};
 use super::{EVICTING, TOPIC, await_eviction, committed_from, fill, first_segment, spec};
 use crate::support::{LIMIT, Side, batch, values, values_of};
 
-const WAITS: &str = "cannot lead until its log is in line with the object store";
+const WAITS: &str = "cannot lead until it has checked its log against the object store";
 
 async fn unclean_side(s3: &S3, brokers: i32) -> Result<Side> {
     Side::start(spec(s3, brokers).with("unclean.leader.election.enable", "true")).await

@@ -280,16 +280,20 @@ async fn a_restored_group_reads_a_partition_without_a_saved_offset_from_its_star
 
     side.write(TOPIC, 1, batch(&values("second", 5))).await?;
     let partition = OffsetCommitRequestPartition::default().with_partition_index(1).with_committed_offset(5);
-    let topic = OffsetCommitRequestTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![partition]);
-    let commit = OffsetCommitRequest::default().with_group_id(GroupId(text("billing"))).with_topics(vec![topic]);
+    let topic =
+        OffsetCommitRequestTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![partition]);
+    let commit =
+        OffsetCommitRequest::default().with_group_id(GroupId(text("billing"))).with_topics(vec![topic]);
     billing.ask(&here, commit).await?;
     billing.commit(&here, 80, -1).await?;
 
     let (code, told) = kagami(&side, &format!("group restore --point {point} --topic orders")).await?;
     ensure!(code == 0 && told["restore"]["groups"][0]["partitions"] == 2, "{told}");
     assert_eq!(billing.read(&here).await?, (30, -1));
-    let topic = OffsetFetchRequestTopic::default().with_name(topic_name(TOPIC)).with_partition_indexes(vec![1]);
-    let fetch = OffsetFetchRequest::default().with_group_id(GroupId(text("billing"))).with_topics(Some(vec![topic]));
+    let topic =
+        OffsetFetchRequestTopic::default().with_name(topic_name(TOPIC)).with_partition_indexes(vec![1]);
+    let fetch =
+        OffsetFetchRequest::default().with_group_id(GroupId(text("billing"))).with_topics(Some(vec![topic]));
     let fetched = billing.ask(&here, fetch).await?;
     assert_eq!(fetched.topics[0].partitions[0].committed_offset, 0);
     Ok(())

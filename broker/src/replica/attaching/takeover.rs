@@ -136,7 +136,10 @@ impl Partition {
             (None, Some(_)) => (Trouble::Leader, "lead"),
             (None, None) => (Trouble::Follower, "follow"),
         };
-        Some((trouble, format!("{self} cannot {role} until its log is in line with the object store: {why}")))
+        Some((
+            trouble,
+            format!("{self} cannot {role} until it has checked its log against the object store: {why}"),
+        ))
     }
 }
 

@@ -67,7 +67,10 @@ pub enum StoreError {
         "the object store refuses this machine's time. Synchronise the clocks of the broker and of the store"
     )]
     Clock,
-    #[error("TLS with the object store failed: {0}. For a private CA, set {TRUSTSTORE}")]
+    #[error(
+        "TLS with the object store failed: {0}. If the store has no TLS, write http:// in {ENDPOINT}. \
+         For a private CA, set {TRUSTSTORE}"
+    )]
     Tls(String),
     #[error("the object store gave an unexpected answer: {0}. Check that {ENDPOINT} names an S3 server")]
     Unexpected(String),

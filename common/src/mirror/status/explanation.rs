@@ -471,7 +471,8 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
         GroupOffsetsDiffer => [
             code.text(),
             "After a failover, consumers may not continue where they stopped.",
-            "if that is not intended, change the setting named above, or stop these groups in this cluster.",
+            "if groups have their own offsets, stop their consumers in this cluster. The mirror's description lists \
+             them as left alone. If a setting is named above, change it unless it is intended.",
         ],
         NoAuthorizer => [
             code.text(),

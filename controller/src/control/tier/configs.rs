@@ -80,8 +80,8 @@ pub fn check_change(
     }
     if begins && !settings.remote_storage_system_enable {
         let why = format!(
-            "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log \
-             storage. Set {SYSTEM_ENABLE}=true on all controllers and brokers."
+            "Tiered Storage functionality is disabled in the active controller. Topic cannot be configured with \
+             remote log storage. Set {SYSTEM_ENABLE}=true on all controllers and brokers."
         );
         return refuse(ErrorCode::InvalidConfig, why);
     }
