@@ -18,7 +18,7 @@ use super::state::FailureReason;
 use crate::log::refill::MissedCleaning;
 use crate::log::{BatchMark, LogRange, MayPass, NotNow, Unended};
 use crate::replica::repair::MirrorSource;
-use common::client::{NodeIdentity, Security};
+use common::client::{LargeAnswers, NodeIdentity, Security};
 
 /// What a led partition's log looks like at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -169,13 +169,15 @@ pub trait SourceConnection: Send + Sync {
         version: i16,
         timeout: Duration,
     ) -> BoxFuture<'a, Result<Response, SourceCallError>>;
+    /// Fetch answers may then exceed `max_response_bytes`. A connection without that limit has nothing to do.
+    fn allow_large(&mut self, _large: Arc<LargeAnswers>) {}
     /// False while the next `send` has to wait for all answers.
     fn may_send(&self) -> bool {
         true
     }
     /// For a stream: the request does not wait for earlier answers. No `call` may come before each has its answer.
     fn send(&mut self, _request: Request, _version: i16) -> BoxFuture<'_, Result<(), SourceCallError>> {
-        Box::pin(async { Err(SourceCallError("the connection carries no stream".to_owned())) })
+        Box::pin(async { Err(SourceCallError::no_answer("the connection carries no stream".to_owned())) })
     }
     /// The answer to the oldest request of `send`, without a time limit. The source may hold it back for `_wait`.
     fn receive(
@@ -183,7 +185,7 @@ pub trait SourceConnection: Send + Sync {
         _room_bytes: usize,
         _wait: Duration,
     ) -> BoxFuture<'_, Result<Response, SourceCallError>> {
-        Box::pin(async { Err(SourceCallError("the connection carries no stream".to_owned())) })
+        Box::pin(async { Err(SourceCallError::no_answer("the connection carries no stream".to_owned())) })
     }
     /// The node acts on the requests in their order. A real connection does not wait for an answer in between.
     fn call_all(
@@ -218,4 +220,22 @@ pub trait SourceConnection: Send + Sync {
 /// The connection is of no use any more after any of these.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[error("{0}")]
-pub struct SourceCallError(pub String);
+pub struct SourceCallError(pub String, pub CallFault);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CallFault {
+    NoAnswer,
+    /// The source has answered, and this broker refuses the answer.
+    TooLarge {
+        bytes: i64,
+        allowed: usize,
+    },
+    /// The source has answered with something that is no answer to the request.
+    Unreadable,
+}
+
+impl SourceCallError {
+    pub fn no_answer(why: String) -> SourceCallError {
+        SourceCallError(why, CallFault::NoAnswer)
+    }
+}

@@ -19,11 +19,11 @@ use crate::log::{BatchMark, LogRange, Unended};
 use crate::metadata::ControllerChannel;
 use crate::replica::repair::MirrorSource;
 use crate::replica::{MirrorAppendError as ReplicaMirrorError, Partition, ReadFailure};
-use common::client::{ClientError, Connection, Dialer, Reach, Timeouts};
+use common::client::{ClientError, Connection, Dialer, LargeAnswers, Reach, Timeouts};
 use common::security::reach::SourceAccess;
 
 use super::deps::{
-    Appended, ConnectFailure, ConnectSettings, LocalPartition, LocalReadError, LocalStatus,
+    Appended, CallFault, ConnectFailure, ConnectSettings, LocalPartition, LocalReadError, LocalStatus,
     MirrorAppendError, SourceCallError, SourceConnection, SourceConnector,
 };
 use super::state::{FailureKind, FailureReason};
@@ -244,7 +244,24 @@ fn connect_failure(address: &str, error: &ClientError, is_known: bool) -> Connec
     }
 }
 
+fn call_error(error: ClientError) -> SourceCallError {
+    let fault = match &error {
+        ClientError::ResponseSize { claimed, allowed, .. } if *claimed > *allowed as i64 => {
+            CallFault::TooLarge { bytes: *claimed, allowed: *allowed }
+        }
+        ClientError::ResponseSize { .. } | ClientError::Decode { .. } | ClientError::Correlation { .. } => {
+            CallFault::Unreadable
+        }
+        _ => CallFault::NoAnswer,
+    };
+    SourceCallError(error.to_string(), fault)
+}
+
 impl SourceConnection for Connection {
+    fn allow_large(&mut self, large: Arc<LargeAnswers>) {
+        Connection::allow_large(self, large);
+    }
+
     fn version_of(&self, key: ApiKey) -> Option<i16> {
         Connection::version_of(self, key)
     }
@@ -266,11 +283,7 @@ impl SourceConnection for Connection {
     }
 
     fn send(&mut self, request: Request, version: i16) -> BoxFuture<'_, Result<(), SourceCallError>> {
-        Box::pin(async move {
-            Connection::send(self, &request, version)
-                .await
-                .map_err(|error| SourceCallError(error.to_string()))
-        })
+        Box::pin(async move { Connection::send(self, &request, version).await.map_err(call_error) })
     }
 
     fn receive(
@@ -278,9 +291,7 @@ impl SourceConnection for Connection {
         room_bytes: usize,
         _: Duration,
     ) -> BoxFuture<'_, Result<Response, SourceCallError>> {
-        Box::pin(async move {
-            Connection::receive(self, room_bytes).await.map_err(|error| SourceCallError(error.to_string()))
-        })
+        Box::pin(async move { Connection::receive(self, room_bytes).await.map_err(call_error) })
     }
 
     fn call_all(
@@ -290,7 +301,7 @@ impl SourceConnection for Connection {
     ) -> BoxFuture<'_, Result<Vec<Response>, SourceCallError>> {
         Box::pin(async move {
             let answers = Connection::call_all(self, requests, timeout).await;
-            answers.map_err(|error| SourceCallError(error.to_string()))
+            answers.map_err(call_error)
         })
     }
 
@@ -302,7 +313,7 @@ impl SourceConnection for Connection {
     ) -> BoxFuture<'_, Result<(), SourceCallError>> {
         Box::pin(async move {
             let ended = Connection::call_each(self, requests, answers, timeout).await;
-            ended.map_err(|error| SourceCallError(error.to_string()))
+            ended.map_err(call_error)
         })
     }
 
@@ -313,10 +324,6 @@ impl SourceConnection for Connection {
         timeout: Duration,
     ) -> BoxFuture<'a, Result<Response, SourceCallError>> {
         super::abilities::fit(&mut request, Connection::version_of(self, ApiKey::Metadata).unwrap_or(0));
-        Box::pin(async move {
-            self.call_within(request, version, timeout)
-                .await
-                .map_err(|error| SourceCallError(error.to_string()))
-        })
+        Box::pin(async move { self.call_within(request, version, timeout).await.map_err(call_error) })
     }
 }

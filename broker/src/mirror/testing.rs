@@ -306,7 +306,7 @@ impl SourceConnection for FakeSource {
                 Request::OffsetForLeaderEpoch(request) if !self.state.lock().epoch_starts.is_empty() => {
                     Ok(Response::OffsetForLeaderEpoch(self.state.lock().epoch_end(&request)))
                 }
-                other => Err(SourceCallError(format!("{} is not scripted", other.key().name()))),
+                other => Err(SourceCallError::no_answer(format!("{} is not scripted", other.key().name()))),
             }
         })
     }

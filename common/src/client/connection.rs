@@ -5,6 +5,7 @@
 //! a claimed length is bounded before anything is allocated, and memory grows only as bytes arrive.
 
 mod ahead;
+mod large;
 mod pipeline;
 
 use std::io;
@@ -28,6 +29,7 @@ use super::negotiation::PeerVersions;
 use crate::network::Stream;
 use crate::security::tls;
 use crate::security::tls::Certificate;
+pub use large::LargeAnswers;
 
 /// First growth step of a response buffer.
 const READ_STEP_BYTES: usize = 64 * 1024;
@@ -42,6 +44,7 @@ pub struct Connection {
     pub(super) software: &'static str,
     request_timeout: Duration,
     max_response_bytes: usize,
+    large: Option<Arc<LargeAnswers>>,
     keep_buffer: bool,
     pub(super) versions: PeerVersions,
     /// The node said that it is the node that the connection is meant for.
@@ -69,6 +72,7 @@ impl Connection {
             software: dialer.software,
             request_timeout: dialer.timeouts.request,
             max_response_bytes: dialer.max_response_bytes,
+            large: None,
             keep_buffer: dialer.keep_buffer,
             versions: PeerVersions::default(),
             proved: false,
@@ -82,6 +86,11 @@ impl Connection {
             round_trip: Duration::MAX,
             received_bytes: Arc::default(),
         }
+    }
+
+    /// From now on, the answer to a Fetch of `call` or `send` may exceed the dialer's limit.
+    pub fn allow_large(&mut self, large: Arc<LargeAnswers>) {
+        self.large = Some(large);
     }
 
     /// The address it was opened with.
@@ -261,7 +270,8 @@ impl Connection {
         self.stream.read_exact(&mut length).await.map_err(|source| self.failed(api, source))?;
         self.round_trip = self.round_trip.min(sent.elapsed());
         let claimed = i32::from_be_bytes(length);
-        let allowed = self.max_response_bytes;
+        let large = self.large.as_deref().filter(|_| api == ApiKey::Fetch.name());
+        let allowed = large.map_or(self.max_response_bytes, |large| large.most_bytes);
         let length = usize::try_from(claimed).ok().filter(|length| (4..=allowed).contains(length));
         let Some(length) = length else {
             return Err(ClientError::ResponseSize {
@@ -271,6 +281,10 @@ impl Connection {
                 allowed,
             });
         };
+        let is_large = length > self.max_response_bytes;
+        if let Some(large) = large.filter(|_| is_large) {
+            Box::pin(large.await_turn()).await;
+        }
         let mut body = std::mem::take(&mut self.buffer);
         // Of a kept buffer this finds the room again that an earlier answer had, if its bytes are let go.
         body.reserve(length.min(READ_STEP_BYTES));
@@ -289,7 +303,7 @@ impl Connection {
         }
         let answer = body.split().freeze();
         // A buffer that was needed once, for much more than now, is not kept for ever.
-        if self.keep_buffer && body.capacity() <= KEPT_SHARE * length.max(READ_STEP_BYTES) {
+        if self.keep_buffer && !is_large && body.capacity() <= KEPT_SHARE * length.max(READ_STEP_BYTES) {
             self.buffer = body;
         }
         Ok(answer)

@@ -22,7 +22,7 @@ mod token;
 
 pub use aws::MachineIdentity;
 pub use cluster::{CallError, Changed, Cluster, NodeKind, QUICK, Reasons};
-pub use connection::Connection;
+pub use connection::{Connection, LargeAnswers};
 pub use current::find_current;
 pub use dialer::{Dialer, Timeouts, open as open_socket};
 pub use error::ClientError;

@@ -62,6 +62,8 @@ reason_codes! {
     BatchEpochAboveSource "batch_epoch_above_source" Fails "batch epoch is above the source's",
     /// An epoch so far above ours that it can only be damage.
     EpochJump "epoch_jump" Fails "epoch jump",
+    /// The answer to a fetch is too large, or cannot be read.
+    AnswerRefused "answer_refused" Fails "an answer of the source cannot be used",
     TieredStorage "tiered_storage" Fails "offset moved to tiered storage",
     /// The local log refused the append.
     LocalStorage "local_storage" Fails "local log",

@@ -5,7 +5,7 @@ use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::segments;
 use protocol::record_batch::{BatchBuilder, Compression, RecordHeader};
 
-use crate::support::{Pair, compressed, now_ms};
+use crate::support::{Pair, batch, compressed, now_ms};
 
 const RECORDS: usize = 10_000;
 const RECORDS_PER_BATCH: usize = 125;
@@ -29,6 +29,24 @@ async fn case_05_the_mirror_holds_the_sources_bytes() -> Result<()> {
     let there = pair.source.consume("orders", 0).await?;
     ensure!(there == pair.here.consume("orders", 0).await?, "a consumer reads other bytes here");
     ensure!(there == bytes, "a consumer reads other bytes than the log holds");
+    Ok(())
+}
+
+#[tokio::test]
+async fn batches_larger_than_the_memory_for_fetches_are_copied() -> Result<()> {
+    let here = ClusterSpec::new(1, 1).with("mirror.fetch.memory.bytes", "1048576");
+    let mut pair = Pair::start(ClusterSpec::new(1, 1), here).await?;
+    pair.source.client.create_topic("orders", 1, 1, &[("max.message.bytes", "9000000")]).await?;
+    let large = ["x".repeat(3 << 20)];
+    // The first batch comes in a plain fetch, and the others in the stream.
+    pair.source.write("orders", 0, batch(&large)).await?;
+    pair.mirror("orders", 1).await?;
+    pair.here.await_end("orders", 0, 1).await?;
+    for _ in 0..2 {
+        pair.source.write("orders", 0, batch(&large)).await?;
+    }
+    pair.here.await_end("orders", 0, 3).await?;
+    pair.equal_to_source("orders", 0).await?;
     Ok(())
 }
 

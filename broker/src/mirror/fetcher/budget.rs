@@ -3,10 +3,13 @@
 //! The fetchers share half of the budget in equal parts, and each fetcher waits for its part. The other half goes to
 //! fetchers that could use more, and no fetcher waits for that half. So if a source hangs while its fetchers hold much
 //! memory, other sources go on. A push to Kafka takes only from that second half, so it holds up no fetcher.
+//!
+//! A batch can be larger than the whole budget. The broker holds one such answer at a time, besides the budget.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use common::client::LargeAnswers;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Permits are counted in KiB.
@@ -15,11 +18,16 @@ const UNIT_BYTES: usize = 1024;
 const LEAST_ANSWER_BYTES: usize = 64 * 1024;
 /// What one answer for synchronous partitions may take beyond a budget that is used up.
 const OVERDRAFT_BYTES: usize = 1 << 20;
+/// Besides the records: headers of an answer with many partitions.
+const ANSWER_OVERHEAD_BYTES: usize = 1 << 20;
+/// Even a small budget takes such a batch. Kafka's default `socket.request.max.bytes` lets no larger one in.
+const LARGE_BATCH_BYTES: usize = 128 << 20;
 
 pub struct FetchBudget {
     total_bytes: usize,
     shared: Arc<Semaphore>,
     spare: Arc<Semaphore>,
+    large_turns: Arc<Semaphore>,
     fetchers: AtomicUsize,
 }
 
@@ -38,11 +46,23 @@ impl FetchBudget {
     pub fn new(total_bytes: usize) -> FetchBudget {
         let total_bytes = total_bytes.max(4 * LEAST_ANSWER_BYTES);
         let half = || Arc::new(Semaphore::new(total_bytes / 2 / UNIT_BYTES));
-        FetchBudget { total_bytes, shared: half(), spare: half(), fetchers: AtomicUsize::new(0) }
+        let large_turns = Arc::new(Semaphore::new(1));
+        FetchBudget { total_bytes, shared: half(), spare: half(), large_turns, fetchers: AtomicUsize::new(0) }
     }
 
     pub fn total_bytes(&self) -> usize {
         self.total_bytes
+    }
+
+    /// A longer answer has to wait for its turn.
+    pub fn usual_answer_bytes(&self) -> usize {
+        self.total_bytes.saturating_add(ANSWER_OVERHEAD_BYTES)
+    }
+
+    /// For one connection.
+    pub fn large_answers(&self) -> Arc<LargeAnswers> {
+        let most_bytes = self.usual_answer_bytes().max(LARGE_BATCH_BYTES + ANSWER_OVERHEAD_BYTES);
+        Arc::new(LargeAnswers::new(most_bytes, self.large_turns.clone()))
     }
 
     pub fn joined(&self) {

@@ -19,6 +19,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use common::client::LargeAnswers;
 use common::ids::*;
 use common::process::clock::Clock;
 use common::process::fault;
@@ -29,7 +30,7 @@ use protocol::fetch::is_streamed;
 use protocol::messages::{FetchRequest, FetchResponse};
 use protocol::{ErrorCode, Request};
 use tokio::runtime::Handle;
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{debug, error};
 
@@ -52,8 +53,6 @@ use super::throttle::SharedRate;
 use receiving::LONGEST_ANSWER;
 use streaming::{Stream, leave_thread};
 
-/// Besides the records: headers of an answer with many partitions.
-const ANSWER_OVERHEAD_BYTES: usize = 1024 * 1024;
 /// The fetcher asks again after this time at the latest. If the source still mutes the connection, the question waits.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 /// A longer throttle time must not hide a source that has died meanwhile.
@@ -126,6 +125,7 @@ struct Fetching {
 /// What a fetcher knows of its connection.
 struct Line<'a> {
     connection: &'a mut dyn SourceConnection,
+    large: Arc<LargeAnswers>,
     version: i16,
     session: SourceSession,
     size: FetchSize,
@@ -151,10 +151,14 @@ struct Arrived {
     /// For so long a quota of the source mutes the connection.
     throttle: Duration,
     room: Reserved,
+    turn: Turn,
 }
 
+/// Only an answer that is larger than the whole budget has one.
+type Turn = Option<OwnedSemaphorePermit>;
+
 impl Arrived {
-    fn new(number: u64, sent_at: Instant, response: &FetchResponse, room: Reserved) -> Arrived {
+    fn new(number: u64, sent_at: Instant, response: &FetchResponse, room: Reserved, turn: Turn) -> Arrived {
         let throttle_ms = response.throttle_time_ms.clamp(0, LONGEST_THROTTLE_MS).unsigned_abs();
         Arrived {
             number,
@@ -162,6 +166,7 @@ impl Arrived {
             at: Instant::now(),
             throttle: Duration::from_millis(throttle_ms.into()),
             room,
+            turn,
         }
     }
 }
@@ -172,6 +177,7 @@ type Parts = Vec<(Arc<FetchSlot>, Offset, Bytes)>;
 struct Delivery {
     parts: Parts,
     _room: Reserved,
+    _turn: Turn,
 }
 
 #[derive(Default)]
@@ -251,12 +257,14 @@ impl Worker {
         &mut self,
         partitions: &mut HashMap<TopicIdPartition, Fetching>,
     ) -> Result<(), SourceFailure> {
-        let largest = self.budget.total_bytes() + ANSWER_OVERHEAD_BYTES;
+        let largest = self.budget.usual_answer_bytes();
         self.contact.asked(self.clock.steady_ms(), 0);
         let mut connection = match self.is_synchronous {
             true => self.client.open_watched(&self.address, &self.client_id, largest).await?,
             false => self.client.open(&self.address, &self.client_id, largest).await?.connection,
         };
+        let large = self.budget.large_answers();
+        connection.allow_large(large.clone());
         let Some(version) = connection.version_of(ApiKey::Fetch) else {
             return Err(SourceFailure::CouldNotAsk("no common version of Fetch".to_owned()));
         };
@@ -295,6 +303,7 @@ impl Worker {
             && self.rate.is_none();
         let line = Line {
             connection: &mut *connection,
+            large,
             version,
             session: SourceSession::default(),
             size: FetchSize::default(),
@@ -364,7 +373,7 @@ impl Worker {
         let sent_at = Instant::now();
         self.contact.asked(self.clock.steady_ms(), i64::from(request.max_wait_ms));
         let answer = line.connection.call(Request::Fetch(request), line.version, LONGEST_ANSWER);
-        let response = self.receive(answer, &received, patience).await?;
+        let (response, turn) = self.receive(answer, &received, &line.large, patience).await?;
         if !self.keeps_session(line, &response).await? {
             return Ok(());
         }
@@ -373,7 +382,7 @@ impl Worker {
             let credit = Credit::new(line.connection.round_trip(), self.is_synchronous);
             line.stream = Some(Stream::new(credit, sent_at));
         }
-        let arrived = Arrived::new(number, sent_at, &response, room);
+        let arrived = Arrived::new(number, sent_at, &response, room, turn);
         self.take_answer(line, response, arrived, partitions, deliver).await
     }
 
@@ -417,8 +426,12 @@ impl Worker {
         let partition_max = usize::try_from(self.client.settings().fetch_max_bytes).unwrap_or(LEAST_RESPONSE);
         line.size.answered(answer, partition_max);
         if taken.parts.is_empty() {
-            drop(arrived.room);
-        } else if deliver.send(Delivery { parts: taken.parts, _room: arrived.room }).await.is_err() {
+            drop((arrived.room, arrived.turn));
+        } else if deliver
+            .send(Delivery { parts: taken.parts, _room: arrived.room, _turn: arrived.turn })
+            .await
+            .is_err()
+        {
             return Err(SourceFailure::CouldNotAsk("the appender is gone".to_owned()));
         }
         if bytes >= TRICKLE_BYTES {

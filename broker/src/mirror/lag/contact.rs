@@ -42,10 +42,20 @@ impl Contact {
     /// nothing off.
     pub fn asked(&self, now_ms: i64, wait_ms: i64) {
         self.sent_ms.store(now_ms, Ordering::Release);
+        self.awaits_source(now_ms, wait_ms);
+    }
+
+    /// As `asked`, for a wait that vouches for nothing.
+    pub fn awaits_source(&self, now_ms: i64, wait_ms: i64) {
         let overdue_ms = now_ms + wait_ms + PATIENCE_MS;
         let (set, read) = (Ordering::AcqRel, Ordering::Acquire);
         // Fails where an earlier question is not answered yet.
         let _ = self.overdue_ms.compare_exchange(NOTHING_ASKED, overdue_ms, set, read);
+    }
+
+    /// The next step is up to this broker, so a delay is not the source's fault.
+    pub fn awaits_nothing(&self) {
+        self.overdue_ms.store(NOTHING_ASKED, Ordering::Release);
     }
 
     /// The answer is still arriving, so the source is not silent.

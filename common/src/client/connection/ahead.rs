@@ -11,7 +11,7 @@ use protocol::{ApiKey, Request, Response};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::time::Instant;
 
-use super::{Connection, READ_STEP_BYTES};
+use super::{Connection, LargeAnswers, READ_STEP_BYTES};
 use crate::client::error::ClientError;
 
 /// A request may wait at the node behind others. It must have its turn while the login still holds.
@@ -94,7 +94,9 @@ impl Connection {
         };
         // Until the whole answer is here; a dropped future leaves it set.
         self.broken = true;
-        let (api, allowed) = (key.name(), self.max_response_bytes);
+        let (api, usual) = (key.name(), self.max_response_bytes);
+        let large = self.large.as_deref().filter(|_| key == ApiKey::Fetch);
+        let allowed = large.map_or(usual, |large| large.most_bytes);
         let read = {
             let Ahead { unsent, buffers, .. } = ahead;
             let (mut reader, mut writer) = tokio::io::split(&mut self.stream);
@@ -106,7 +108,7 @@ impl Connection {
             tokio::select! {
                 biased;
                 Err(error) = write => Err(Fault::Io(error)),
-                read = read_frame(&mut reader, buffers, allowed, room_bytes, &self.received_bytes) => read,
+                read = read_frame(&mut reader, buffers, usual, large, room_bytes, &self.received_bytes) => read,
             }
         };
         let body = read.map_err(|fault| match fault {
@@ -129,13 +131,18 @@ impl Connection {
 async fn read_frame(
     reader: &mut (impl AsyncRead + Unpin),
     buffers: &mut Buffers,
-    allowed: usize,
+    usual_bytes: usize,
+    large: Option<&LargeAnswers>,
     room_bytes: usize,
     received_bytes: &AtomicUsize,
 ) -> Result<Bytes, Fault> {
     let claimed = reader.read_i32().await.map_err(Fault::Io)?;
+    let allowed = large.map_or(usual_bytes, |large| large.most_bytes);
     let length = usize::try_from(claimed).ok().filter(|length| (4..=allowed).contains(length));
     let length = length.ok_or(Fault::Length(claimed))?;
+    if let Some(large) = large.filter(|_| length > usual_bytes) {
+        large.await_turn().await;
+    }
     let mut body = match length < READ_STEP_BYTES {
         true => BytesMut::with_capacity(length),
         false => buffers.take(length.min(room_bytes.max(READ_STEP_BYTES))),
@@ -150,16 +157,46 @@ async fn read_frame(
             bytes => _ = received_bytes.fetch_add(bytes, Ordering::Relaxed),
         }
     }
-    Ok(buffers.split_answer(body))
+    // A buffer that was kept would outlast the turn.
+    Ok(if length > usual_bytes { body.freeze() } else { buffers.split_answer(body) })
 }
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use tokio::sync::Semaphore;
+
     use super::*;
+
+    async fn read_beyond_100(large: &LargeAnswers, length: usize) -> Option<usize> {
+        let frame = [(length as i32).to_be_bytes().to_vec(), vec![7; length]].concat();
+        let (mut reader, mut buffers, received) = (&frame[..], Buffers::default(), AtomicUsize::new(0));
+        let read = read_frame(&mut reader, &mut buffers, 100, Some(large), 0, &received).await;
+        assert!(buffers.0.is_empty(), "the buffer is not kept");
+        read.ok().map(|answer| answer.len())
+    }
+
+    #[tokio::test]
+    async fn answers_beyond_the_usual_limit_are_read_one_at_a_time_up_to_their_own_limit() {
+        let (turns, most) = (Arc::new(Semaphore::new(1)), 2 * READ_STEP_BYTES);
+        let (first, second) = (LargeAnswers::new(most, turns.clone()), LargeAnswers::new(most, turns));
+        assert_eq!(read_beyond_100(&first, most + 1).await, None);
+        assert_eq!(read_beyond_100(&first, most).await, Some(most));
+        let turn = first.take_turn();
+        assert_eq!(read_beyond_100(&second, 100).await, Some(100), "a usual answer needs no turn");
+        let mut waiting = Box::pin(read_beyond_100(&second, 101));
+        assert!(tokio::time::timeout(Duration::from_millis(10), &mut waiting).await.is_err());
+        assert!(second.is_waiting());
+        drop(turn);
+        assert_eq!(waiting.await, Some(101));
+        assert!(!second.is_waiting());
+    }
 
     async fn read(buffers: &mut Buffers, length: usize, room_bytes: usize) -> Bytes {
         let frame = [&(length as i32).to_be_bytes()[..], &vec![7; length], b"the next frame"].concat();
-        let read = read_frame(&mut &frame[..], buffers, 1 << 20, room_bytes, &AtomicUsize::new(0)).await;
+        let read =
+            read_frame(&mut &frame[..], buffers, 1 << 20, None, room_bytes, &AtomicUsize::new(0)).await;
         let Ok(answer) = read else { panic!("no frame of {length} bytes") };
         assert!(answer.len() == length && answer.iter().all(|byte| *byte == 7));
         answer

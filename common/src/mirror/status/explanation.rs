@@ -75,6 +75,11 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
             NOT_COPYING,
             "check the partition's log at the source, or move its leader there to another replica.",
         ],
+        AnswerRefused => [
+            "the source has sent an answer that is too large or cannot be read",
+            NOT_COPYING,
+            "if it is too large, raise mirror.fetch.memory.bytes. Otherwise check the source's broker and any proxy.",
+        ],
         OldMessageFormat => [
             "the source has records in a message format from before Kafka 0.11",
             "No mirror can copy these records, and the partitions stop at them.",

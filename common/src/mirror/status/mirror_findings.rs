@@ -234,7 +234,8 @@ impl MirrorStatus {
         }
         for (error, brokers) in by_error {
             let noun = if brokers.len() == 1 { "broker" } else { "brokers" };
-            finding = finding.detail(format!("{noun} {} of this cluster: {error}", some_of(brokers)));
+            finding =
+                finding.detail(format!("asked by {noun} {} of this cluster: {error}", some_of(brokers)));
         }
         let groups = self.remarkable().into_iter().filter(|group| group.kind == Kind::Silent);
         finding = groups.fold(finding, |finding, group| finding.detail(group.line(self.at_ms)));

@@ -216,7 +216,7 @@ async fn counterexample_20_a_fetcher_finds_another_cluster() {
 #[tokio::test]
 async fn a_lost_connection_hands_the_partition_back() {
     let mut fixture = Fixture::new(FakeSource::new(log()));
-    fixture.source.script(|_, _| Err(SourceCallError("connection reset".to_owned())));
+    fixture.source.script(|_, _| Err(SourceCallError::no_answer("connection reset".to_owned())));
     fixture.start();
     assert_eq!(fixture.stopped().await, FetchStop::SourceMoved { epoch: None });
     fixture.source.state.lock().refuse_connections = true;

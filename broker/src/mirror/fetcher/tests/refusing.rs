@@ -6,6 +6,21 @@ use protocol::messages::FetchResponse;
 use protocol::{ErrorCode, Response};
 
 use super::*;
+use crate::mirror::deps::{CallFault, SourceCallError};
+
+#[tokio::test]
+async fn an_answer_that_the_copy_refuses_is_not_taken_for_a_silent_source() {
+    let too_large = CallFault::TooLarge { bytes: 900, allowed: 800 };
+    for (fault, words) in [(too_large, "900 bytes, and the limit is 800"), (CallFault::Unreadable, "garbled")]
+    {
+        let mut fixture = Fixture::new(FakeSource::new(log()));
+        fixture.source.script(move |_, _| Err(SourceCallError("garbled".to_owned(), fault)));
+        fixture.start();
+        let FetchStop::Failed(reason) = fixture.stopped().await else { panic!("{fault:?} is no failure") };
+        assert_eq!(reason.kind, FailureKind::AnswerRefused);
+        assert!(reason.detail.contains(words), "{reason}");
+    }
+}
 
 #[tokio::test]
 async fn a_source_that_refuses_every_session_is_not_asked_without_a_pause() {

@@ -106,6 +106,10 @@ impl Worker {
             line.session.sent_ahead();
             fault::point("mirror.fetch", &self.client.mirror).await;
             let (sent_at, sent_ms) = (Instant::now(), self.clock.steady_ms());
+            // `send` then renews the authentication if that is due, and waits for the source.
+            if stream.is_drained() {
+                self.contact.awaits_source(sent_ms, 0);
+            }
             stream.under_way.push_back(Grant {
                 number,
                 bytes,
@@ -115,6 +119,7 @@ impl Worker {
             });
             stream.granted_bytes += bytes;
             line.connection.send(Request::Fetch(request), line.version).await.map_err(broken)?;
+            self.contact.awaits_nothing();
         }
         Ok(())
     }
@@ -139,18 +144,20 @@ impl Worker {
         self.contact.asked(grant.sent_ms, queued_ms + i64::from(grant.max_wait_ms));
         let (received, patience) = (line.connection.received_bytes(), self.patience(line));
         let answer = line.connection.receive(grant.bytes, millis(grant.max_wait_ms));
-        let response = self.receive(answer, &received, patience).await?;
+        let (response, turn) = self.receive(answer, &received, &line.large, patience).await?;
         if !self.keeps_session(line, &response).await? {
+            drop((response, turn));
             // The requests behind it name the same session.
             for _ in line.stream.take().map(|stream| stream.under_way).unwrap_or_default() {
-                self.receive(line.connection.receive(0, Duration::ZERO), &received, patience).await?;
+                let answer = line.connection.receive(0, Duration::ZERO);
+                drop(self.receive(answer, &received, &line.large, patience).await?);
             }
             return Ok(true);
         }
         if !protocol::fetch::is_streamed(&response) {
             return Err(SourceFailure::CouldNotAsk("Fetch: it has left the stream".to_owned()));
         }
-        let arrived = Arrived::new(grant.number, grant.sent_at, &response, room);
+        let arrived = Arrived::new(grant.number, grant.sent_at, &response, room, turn);
         self.take_answer(line, response, arrived, partitions, deliver).await?;
         Ok(true)
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use common::client::LargeAnswers;
 use futures::future::{BoxFuture, join};
 use parking_lot::Mutex;
 use protocol::api::ApiKey;
@@ -122,7 +123,7 @@ impl Watch {
         let (address, client_id) = &self.key;
         info!(mirror = %self.client.mirror, source = %address, %client_id,
             "replacing a connection that gets no answer while a new connection does");
-        SourceCallError(format!("the connection to {address} gets no answer, and is replaced"))
+        SourceCallError::no_answer(format!("the connection to {address} gets no answer, and is replaced"))
     }
 
     /// Until the answer is overdue, and a new connection has worked since then.
@@ -169,6 +170,10 @@ impl SourceConnection for Watched {
             _ => Duration::ZERO,
         };
         Box::pin(self.watch.over(self.connection.call(request, version, timeout), wait))
+    }
+
+    fn allow_large(&mut self, large: Arc<LargeAnswers>) {
+        self.connection.allow_large(large);
     }
 
     fn may_send(&self) -> bool {
