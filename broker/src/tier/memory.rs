@@ -8,6 +8,32 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// A semaphore gives at most `u32::MAX` permits at once.
 const PERMIT_BYTES: u64 = 1 << 10;
+/// A reader without an entry cannot queue for memory. So even a small budget has entries for thousands of readers.
+const LEAST_ENTRY_BYTES: u64 = 8 << 20;
+
+/// How `remote.log.memory.bytes` is divided.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Shares {
+    pub upload_bytes: u64,
+    pub read_bytes: u64,
+    pub listing_bytes: u64,
+    pub trailer_bytes: u64,
+    /// For the reader's entries: its tasks, scans and answers.
+    pub entry_bytes: u64,
+}
+
+impl Shares {
+    pub fn of(memory_bytes: u64) -> Shares {
+        let unit = memory_bytes / 32;
+        Shares {
+            upload_bytes: 16 * unit,
+            read_bytes: 12 * unit,
+            listing_bytes: 2 * unit,
+            trailer_bytes: unit,
+            entry_bytes: unit.max(LEAST_ENTRY_BYTES),
+        }
+    }
+}
 
 /// Serves its callers in their order.
 #[derive(Debug)]
@@ -76,9 +102,14 @@ impl Drop for Waiting<'_> {
 
 impl Reservation {
     pub fn shrink_to(&mut self, bytes: u64) {
+        drop(self.split_beyond(bytes));
+    }
+
+    /// Keeps so many bytes, and gives the rest.
+    pub fn split_beyond(&mut self, bytes: u64) -> Option<Reservation> {
         let kept = usize::try_from(bytes.div_ceil(PERMIT_BYTES)).unwrap_or(usize::MAX);
         let surplus = self.0.num_permits().saturating_sub(kept);
-        drop(self.0.split(surplus));
+        self.0.split(surplus).map(Reservation)
     }
 
     /// The memory stays reserved until the last slice of the result is dropped.
@@ -106,6 +137,14 @@ mod tests {
     use futures::FutureExt;
 
     use super::*;
+
+    #[test]
+    fn the_shares_stay_within_the_setting_from_256_mib_on() {
+        for (setting, most) in [(256 << 20, 256 << 20), (512 << 20, 512 << 20), (1 << 20, 9 << 20)] {
+            let Shares { upload_bytes, read_bytes, listing_bytes, trailer_bytes, entry_bytes } = Shares::of(setting);
+            assert!(upload_bytes + read_bytes + listing_bytes + trailer_bytes + entry_bytes <= most, "{setting}");
+        }
+    }
 
     #[test]
     fn memory_returns_with_the_last_slice_of_its_bytes() {

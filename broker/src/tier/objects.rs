@@ -13,12 +13,13 @@ use common::process::clock::{Clock, SystemClock};
 use futures::FutureExt;
 use parking_lot::Mutex;
 use thiserror::Error;
+use tokio::sync::Semaphore;
 
 use super::flights::Flights;
 use super::format::{Block, BuiltObject, Trailer, TrailerError};
 use super::listings::{Listed, Listings, RunIndex, Stretch};
 use super::lru::Lru;
-use super::memory::{Budget, Reservation};
+use super::memory::{Budget, Reservation, Shares};
 use super::paths::{ObjectName, key_before, object_key, run_folder};
 use super::serving::{Piece, RemoteObject};
 use super::store::{Entry, Store, StoreError};
@@ -30,6 +31,8 @@ const TAIL_BYTES: u64 = 128 << 10;
 const GAP_BELIEVED_MS: u64 = 30_000;
 /// Of one listing. Only objects that overlap make it longer than a page or two.
 const MOST_LISTED: usize = 20_000;
+/// As many as the store reads at once.
+const MOST_SCANNED_TRAILERS: usize = 96;
 
 /// Bytes a second.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,26 +97,28 @@ pub struct Objects {
     trailer_flights: Flights<TrailerKey, Result<Arc<Trailer>, ObjectError>>,
     /// One long trailer at a time. Its reader may hold memory of the budget, and so cannot wait for more.
     long_trailer: Arc<tokio::sync::Mutex<()>>,
+    /// A turn for each trailer that a scan holds while it waits for others, since the cache may have dropped it.
+    pub(super) scan_turns: Semaphore,
     clock: SystemClock,
 }
 
 impl Objects {
     /// `rates` gives the values that are in force.
     pub fn new(store: Store, rates: impl Fn() -> Rates + Send + Sync + 'static) -> Objects {
-        let half = store.config().memory_bytes / 2;
-        let cache_bytes = half / 8;
+        let shares = Shares::of(store.config().memory_bytes);
         Objects {
             store,
-            upload_memory: Budget::new(half),
-            read_memory: Budget::new(half - 2 * cache_bytes),
+            upload_memory: Budget::new(shares.upload_bytes),
+            read_memory: Budget::new(shares.read_bytes),
             rates: Box::new(rates),
             copy_throttle: Throttle::default(),
             fetch_throttle: Throttle::default(),
-            listings: Mutex::new(Listings::new(cache_bytes as usize)),
-            trailers: Mutex::new(Lru::new(cache_bytes as usize)),
+            listings: Mutex::new(Listings::new(shares.listing_bytes as usize)),
+            trailers: Mutex::new(Lru::new(shares.trailer_bytes as usize)),
             listing_flights: Flights::new(),
             trailer_flights: Flights::new(),
             long_trailer: Arc::default(),
+            scan_turns: Semaphore::new(MOST_SCANNED_TRAILERS),
             clock: SystemClock::new(),
         }
     }

@@ -155,6 +155,26 @@ fn transaction(marker_at: i64, committed: bool) -> Vec<Bytes> {
 }
 
 #[tokio::test]
+async fn the_aborts_of_a_piece_count_in_the_memory_for_reads() -> Result<()> {
+    let all = Vec::from_iter((0..2_000_i64).map(|offset| {
+        let batch = BatchBuilder::new().base_offset(offset).producer(1, 0, 0);
+        match offset % 2 {
+            0 => batch.transactional().record(0, None, None).build(),
+            _ => batch.end_txn_marker(0, EndTxnMarker { committed: false, coordinator_epoch: 1 }).build(),
+        }
+    }));
+    let bucket = Bucket::start(512 << 20)?;
+    bucket.put(1, &all, 0, 2_000)?;
+    let log = bucket.log(0, &[(1, 2_000)]);
+    let read = settled(|| log.batches(span(0..2_000), FETCH_BYTES)).await?.context("batches")?;
+    // An abort has four numbers.
+    assert!(bucket.objects.read_memory().used_bytes() >= read.len() as u64 + 1_000 * 32);
+    assert_eq!(settled(|| log.aborted(span(0..2_000), Offset(2_000))).await?.found.len(), 1_000);
+    drop((read, log));
+    bucket.await_free_memory().await
+}
+
+#[tokio::test]
 async fn aborts_come_from_later_objects_and_never_from_beyond_a_range() -> Result<()> {
     let (bucket, all) = (Bucket::start(512 << 20)?, transaction(79, false));
     let keys = bucket.put(1, &all, 0, 2)?;

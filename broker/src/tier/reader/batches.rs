@@ -13,6 +13,11 @@ pub(super) struct Batches {
 }
 
 impl Batches {
+    /// The most that the index of so many bytes takes. Its vector can be half empty.
+    pub fn index_bytes(bytes: u64) -> u64 {
+        bytes / INDEX_INTERVAL_BYTES as u64 * 2 * size_of::<(Offset, usize)>() as u64
+    }
+
     /// Leaves out the batches that reach `end`: a cut has shortened their object.
     pub fn of(bytes: &Bytes, end: Offset) -> Result<Batches, BatchError> {
         let (mut index, mut length, mut due_position) = (Vec::new(), 0, INDEX_INTERVAL_BYTES);

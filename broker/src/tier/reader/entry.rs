@@ -5,13 +5,12 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::AbortOnDropHandle;
 
+use super::PLACE_BYTES;
 use super::lease::{Lease, Pressure, Use};
 use crate::log::{NotNow, RemoteError};
 
 /// From the first reader that was told. An operator may put a lost object back.
 const DAMAGE_BELIEVED_MS: u64 = 2_000;
-/// What one place of `Reader::entries` stands for. Batches have their own budget.
-const PLACE_BYTES: usize = 2 << 10;
 
 pub(super) struct Entry<T> {
     work: Work<T>,
@@ -35,7 +34,7 @@ impl<T> Entry<T> {
         Entry { work, lease, place, further_places: Vec::new() }
     }
 
-    /// The bytes that the entry holds besides batches. They exist already, so it takes only places that are free.
+    /// The bytes of an answer. They exist already, so it takes only places that are free.
     pub fn weigh(&mut self, bytes: usize) {
         self.further_places.clear();
         let places = self.place.semaphore();

@@ -206,6 +206,7 @@ impl History<'_> {
             next = served.offsets.end;
             row.push(served);
         }
+        let _turns = self.objects.scan_turns.acquire_many(row.len() as u32).await;
         let reads = Vec::from_iter(row.iter().map(|served| self.trailer(served)));
         let trailers = join_all(reads).await;
         for (served, trailer) in row.iter().zip(trailers) {

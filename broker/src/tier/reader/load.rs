@@ -10,8 +10,8 @@ use super::aborts::Scan;
 use super::batches::Batches;
 use super::history::{Unread, bytes_of};
 use super::partition::PartitionReader;
-use super::{PIECE_BYTES, Reader};
-use crate::tier::format::Block;
+use super::{PIECE_BYTES, PLACE_BYTES, Reader};
+use crate::tier::format::{Block, Trailer};
 use crate::tier::memory::Reservation;
 
 pub(super) struct Loaded {
@@ -19,6 +19,8 @@ pub(super) struct Loaded {
     pub batches: Batches,
     /// From the piece's own trailer. Most readers of committed data need no more.
     pub aborts: Scan,
+    /// For the aborts and the index. The batches hold their own share.
+    _memory: Option<Reservation>,
 }
 
 pub(super) struct Load {
@@ -50,7 +52,7 @@ impl Load {
         let served = history.served(self.from).await?;
         // So the trailers of small objects are read at the same time.
         if served.object.size_bytes <= PIECE_BYTES / 4 {
-            self.plan(served.offsets.end, served.object.size_bytes, 0);
+            self.plan(served.offsets.end, served.object.size_bytes);
         }
         let trailer = history.trailer(&served).await?;
         let all = trailer.blocks_for(served.offsets.clone(), u64::MAX);
@@ -58,12 +60,22 @@ impl Load {
         let end_of = |blocks: &[Block]| {
             blocks.last().map_or(served.offsets.end, |last| last.offsets.end.min(served.offsets.end))
         };
-        let mut aborts = Scan::new(self.from, end_of(&blocks));
-        aborts.add(&trailer, served.offsets.end, self.tier.log_start);
+        let upper = end_of(&blocks);
+        let aborts_in = |trailer: &Trailer| {
+            let mut aborts = Scan::new(self.from, upper);
+            aborts.add(trailer, served.offsets.end, self.tier.log_start);
+            aborts
+        };
+        let aborts = aborts_in(&trailer);
         drop(trailer);
-        self.plan(end_of(&blocks), bytes_of(&blocks), aborts.memory_bytes());
+        let abort_bytes = aborts.memory_bytes();
+        // Thousands of loads can wait for memory. So a list that outgrows the entry's place is made again afterwards.
+        let few_aborts = (abort_bytes <= PLACE_BYTES / 2).then_some(aborts);
+        self.plan(upper, bytes_of(&blocks));
         loop {
-            let memory = self.reserve(bytes_of(&blocks)).await?;
+            let batch_bytes = bytes_of(&blocks);
+            let mut memory = self.reserve(batch_bytes + Batches::index_bytes(batch_bytes) + abort_bytes as u64).await?;
+            let rest = memory.split_beyond(batch_bytes);
             match history.read_into(&served, &blocks, memory).await {
                 // The blocks before a damaged block are still served.
                 Err(Unread::Damaged { offsets, .. }) if offsets.start > self.from => {
@@ -72,15 +84,22 @@ impl Load {
                 read => {
                     let (bytes, end) = (read?, end_of(&blocks));
                     let batches = Batches::of(&bytes, end).map_err(|error| served.damaged(error))?;
-                    return Ok(Loaded { end, batches, aborts });
+                    let aborts = match few_aborts {
+                        Some(aborts) => aborts,
+                        None => {
+                            let trailer = history.trailer(&served).await?;
+                            aborts_in(&trailer)
+                        }
+                    };
+                    return Ok(Loaded { end, batches, aborts, _memory: rest });
                 }
             }
         }
     }
 
-    fn plan(&self, end: Offset, bytes: u64, abort_bytes: usize) {
+    fn plan(&self, end: Offset, bytes: u64) {
         if let Some(log) = self.log.upgrade() {
-            log.planned(self.from, end, bytes, abort_bytes);
+            log.planned(self.from, end, bytes);
         }
     }
 

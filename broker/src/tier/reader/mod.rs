@@ -33,14 +33,16 @@ use tracing::warn;
 use self::history::{History, Unread};
 use self::lease::Pressure;
 use self::partition::PartitionReader;
+use super::memory::Shares;
 use super::objects::Objects;
 use crate::log::RemoteLog;
 
 /// Of one request for batches.
 const PIECE_BYTES: u64 = 4 << 20;
-/// Places for the reads and results of all partitions. A large result takes several places. While none is free, a
-/// further reader gets "not now", and results leave early.
-const MOST_ENTRIES: usize = 16_384;
+/// What one place of `Reader::entries` stands for.
+const PLACE_BYTES: usize = 2 << 10;
+/// More places would only make the tidying slow.
+const MOST_PLACES: u64 = 1 << 16;
 /// Half of the store's turns stay free for the pieces that somebody waits for.
 const MOST_LOADS_AHEAD: usize = 48;
 const TIDY_EVERY: Duration = Duration::from_millis(50);
@@ -62,6 +64,8 @@ pub struct Reader {
     is_right_bucket: Box<dyn Fn() -> bool + Send + Sync>,
     logs: Mutex<HashMap<TopicIdPartition, Weak<PartitionReader>>>,
     busy: Mutex<Busy>,
+    /// Places for the reads and results of all partitions. A large result takes several places. While none is free, a
+    /// further reader gets "not now", and results leave early.
     entries: Arc<Semaphore>,
     loads_ahead: Arc<Semaphore>,
     damage: broadcast::Sender<Damage>,
@@ -82,12 +86,13 @@ impl Reader {
         objects: Arc<Objects>,
         is_right_bucket: impl Fn() -> bool + Send + Sync + 'static,
     ) -> Arc<Reader> {
+        let places = Shares::of(objects.store().config().memory_bytes).entry_bytes / PLACE_BYTES as u64;
         Arc::new(Reader {
             objects,
             is_right_bucket: Box::new(is_right_bucket),
             logs: Mutex::default(),
             busy: Mutex::default(),
-            entries: Arc::new(Semaphore::new(MOST_ENTRIES)),
+            entries: Arc::new(Semaphore::new(places.min(MOST_PLACES) as usize)),
             loads_ahead: Arc::new(Semaphore::new(MOST_LOADS_AHEAD)),
             damage: broadcast::channel(UNHEARD_DAMAGE).0,
             next_warning_ms: AtomicU64::new(0),

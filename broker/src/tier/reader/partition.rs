@@ -164,13 +164,12 @@ impl PartitionReader {
     }
 
     /// The load of this piece knows where it will end.
-    pub fn planned(&self, start: Offset, end: Offset, bytes: u64, abort_bytes: usize) {
+    pub fn planned(&self, start: Offset, end: Offset, bytes: u64) {
         let state = &mut *self.state.lock();
         let Some(piece) = state.pieces.get_mut(&start).filter(|piece| piece.entry.is_running()) else {
             return;
         };
         (piece.end, piece.bytes) = (Some(end), bytes);
-        piece.entry.weigh(abort_bytes);
         if let Some(ahead) = piece.ahead.take() {
             self.read_ahead(state, start, ahead);
         }
