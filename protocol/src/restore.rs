@@ -122,8 +122,15 @@ structure! {
         groups: Vec<RestoredGroup>,
         /// The point has offsets for these topics, but they are deleted, read-only, or without the point's records.
         skipped_topics: Vec<StrBytes>,
+        /// The point has offsets for these partitions, but nothing of them was ever uploaded.
+        skipped_partitions: Vec<SkippedPartitions>,
         /// As in `DescribedPoint`.
         silent_coordinators: Vec<i32>,
+    }
+
+    pub struct SkippedPartitions {
+        topic: StrBytes,
+        partitions: Vec<i32>,
     }
 
     pub struct RestoredGroup {

@@ -142,6 +142,14 @@ fn show(request: &RestoreGroupsRequest, told: &RestoreGroupsResponse) {
         let names = some_of(told.skipped_topics.iter().map(|name| name.as_str()));
         println!("Skipped topics that are deleted, read-only, or hold none of the point's records: {names}.");
     }
+    if !told.skipped_partitions.is_empty() {
+        println!("Skipped partitions of which nothing was ever uploaded. Groups keep their present offsets there:");
+        for skipped in &told.skipped_partitions {
+            let indexes = Vec::from_iter(skipped.partitions.iter().map(i32::to_string));
+            println!("  {}: {}", skipped.topic.as_str(), indexes.join(", "));
+        }
+        println!("To move these offsets, use kafka-consumer-groups.sh --reset-offsets.");
+    }
     if !told.silent_coordinators.is_empty() {
         eprintln!("warning: the point {}. Try an earlier point for them", silent(&told.silent_coordinators));
     }

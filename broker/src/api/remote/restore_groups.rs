@@ -9,7 +9,7 @@ use common::metadata::MetadataImage;
 use common::restore::has_members;
 use futures::future::join_all;
 use protocol::ErrorCode;
-use protocol::restore::{AssistRestoreRequest, RestoreGroupsRequest, RestoreGroupsResponse, RestoredGroup};
+use protocol::restore::{AssistRestoreRequest, RestoreGroupsRequest, RestoreGroupsResponse, RestoredGroup, SkippedPartitions};
 use tracing::{info, warn};
 
 use super::assist_restore::ask;
@@ -37,6 +37,8 @@ struct Plan {
     batches: BTreeMap<Option<BrokerId>, Vec<Batch>>,
     /// The topics for which the point has offsets.
     topics: BTreeSet<TopicId>,
+    /// The partitions whose saved offsets are not committed.
+    without_upload: BTreeMap<TopicId, BTreeSet<i32>>,
 }
 
 pub(super) async fn handle(
@@ -54,7 +56,7 @@ pub(super) async fn handle(
     let groups = point.section(Section::Groups).await?;
     let image = broker.metadata.image();
     let (targets, unfit) = targets(request, &summary, &snapshot, &image)?;
-    let Plan { batches, topics } =
+    let Plan { batches, topics, without_upload } =
         plan(broker, &image, &targets, &groups).map_err(|error| point.unreadable(error))?;
     drop((snapshot, groups));
 
@@ -73,6 +75,10 @@ pub(super) async fn handle(
         info!(point = request.point, restored, skipped, failed, "restored the offsets of groups");
     }
     let skipped_topics = summary.topics.iter().filter(|it| unfit.contains(&it.id) && topics.contains(&it.id));
+    let skipped_partitions = summary.topics.iter().filter_map(|topic| {
+        let partitions = without_upload.get(&topic.id)?.iter().copied().collect();
+        Some(SkippedPartitions { topic: topic.name.clone().into(), partitions })
+    });
     Ok(RestoreGroupsResponse {
         time_ms: summary.written_ms,
         restored_groups: restored as i32,
@@ -80,6 +86,7 @@ pub(super) async fn handle(
         failed_groups: failed as i32,
         groups,
         skipped_topics: skipped_topics.map(|topic| topic.name.clone().into()).collect(),
+        skipped_partitions: skipped_partitions.collect(),
         silent_coordinators: summary.silent_coordinators(),
         ..Default::default()
     })
@@ -134,6 +141,9 @@ fn plan(
     while !groups.is_empty() {
         let saved = SavedGroup::take(&mut groups)?;
         plan.topics.extend(saved.offsets.iter().map(|offset| offset.id.topic_id));
+        for id in targets.skipped(&saved) {
+            plan.without_upload.entry(id.topic_id).or_default().insert(id.partition);
+        }
         let Some((group, report)) = targets.place(&saved) else { continue };
         let batches = plan.batches.entry(broker.groups.coordinator_of(image, &group.id)).or_default();
         let has_room =

@@ -33,6 +33,8 @@ pub struct Targets {
     partitions: BTreeMap<TopicIdPartition, Target>,
     /// By the topics of the point: where each partition starts now, also one that was added since.
     starts: BTreeMap<TopicId, Vec<(TopicIdPartition, Offset)>>,
+    /// Partitions of the point whose groups keep their present offsets.
+    skipped: BTreeSet<TopicIdPartition>,
 }
 
 /// A cut closes a run. So two logs that take an offset from one run have the same records up to that offset.
@@ -59,7 +61,7 @@ impl Targets {
         groups_read_at: MetadataOffset,
         (image, topic): (&MetadataImage, &TopicImage),
     ) -> Result<(), Unfit> {
-        let (mut targets, mut is_related) = (Vec::new(), false);
+        let (mut targets, mut skipped, mut is_related) = (Vec::new(), Vec::new(), false);
         for (index, partition) in (0..).zip(&saved.partitions).take(topic.partitions.len()) {
             if !topic.is_writable(index) {
                 return Err(Unfit::ReadOnly);
@@ -68,7 +70,10 @@ impl Targets {
             let lowest = match image.tier(id) {
                 Some(tier) => tier.log_start,
                 // Only its replicas know where this log starts.
-                None if id == old => continue,
+                None if id == old => {
+                    skipped.push(old);
+                    continue;
+                }
                 None => Offset::ZERO,
             };
             let shared = snapshot.tier(old).zip(image.tier(id)).and_then(|(old, new)| shared_end(old, new));
@@ -82,6 +87,7 @@ impl Targets {
             return Err(Unfit::Unrelated);
         }
         self.partitions.extend(targets);
+        self.skipped.extend(skipped);
         let mut starts = Vec::new();
         for index in (0..).take(topic.partitions.len()).filter(|index| topic.is_writable(*index)) {
             let id = TopicIdPartition::new(topic.id, index);
@@ -90,6 +96,11 @@ impl Targets {
         }
         self.starts.insert(saved.id, starts);
         Ok(())
+    }
+
+    /// The partitions without an upload for which this group has a saved offset.
+    pub fn skipped(&self, group: &SavedGroup) -> Vec<TopicIdPartition> {
+        group.offsets.iter().map(|saved| saved.id).filter(|id| self.skipped.contains(id)).collect()
     }
 
     /// The offsets to commit, and their report. `None`: the group has no offset for these topics.

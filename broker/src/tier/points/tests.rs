@@ -258,3 +258,20 @@ fn a_restored_offset_stays_within_the_records_that_the_topic_shares_with_the_poi
     let whole = || tier(100, &[(70, 200), (71, 500)]);
     assert_eq!([8, 9].map(|id| placed(vec![cut(id)], RESTORED, whole(), 450)), [Ok(450), Ok(200)]);
 }
+
+#[test]
+fn a_partition_with_a_saved_offset_and_no_upload_is_named() {
+    let mut now = image(ORDERS, tier(0, &[(71, 500)]), Vec::new());
+    let mut topic = TopicImage::clone(now.topic("orders").unwrap());
+    let first = topic.partitions[0].clone();
+    topic.partitions.push_back(first);
+    now.topics.by_id.insert(ORDERS, Arc::new(topic.clone()));
+    let mut targets = Targets::default();
+    targets.add((&now, &topic), MetadataOffset(8), (&now, &topic)).unwrap();
+
+    let (mut saved, second) = (group(450), TopicIdPartition::new(ORDERS, 1));
+    assert!(targets.skipped(&saved).is_empty());
+    saved.offsets.push(SavedOffset { id: second, offset: Offset(3), metadata: String::new() });
+    assert_eq!(targets.skipped(&saved), [second]);
+    assert_eq!(targets.place(&saved).unwrap().0, group(450));
+}
