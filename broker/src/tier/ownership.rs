@@ -22,6 +22,8 @@ use crate::metadata::MetadataCache;
 
 /// Of one check. Its calls may wait behind others.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
+/// For a broker that starts. The controller answers no proposal while the broker is fenced.
+const START_PATIENCE: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum OwnerProblem {
@@ -119,11 +121,12 @@ impl Ownership {
         }
         let Some(store) = store else { return self.set(Err(OwnerProblem::NoStore)) };
         self.set(Err(OwnerProblem::Unchecked));
-        let mut pauses = store.pauses();
+        let (mut pauses, began) = (store.pauses(), Instant::now());
         loop {
             let checked = timeout(CHECK_TIMEOUT, self.look(store, proposer)).await;
             let late = || StoreError::Unavailable("the owner was not read in time".to_owned()).into();
             let checked = checked.unwrap_or_else(|_| Err(late()));
+            let checked = checked.map_err(|problem| unless_starting(problem, began.elapsed()));
             let valid = checked.clone().ok();
             self.set(checked);
             let Some(owner) = valid else {
@@ -189,5 +192,27 @@ impl Ownership {
             }
             is_news
         });
+    }
+}
+
+/// `Unchecked` stops uploads too, but is no reason for a warning.
+fn unless_starting(problem: OwnerProblem, age: Duration) -> OwnerProblem {
+    match problem {
+        OwnerProblem::Controller(ProposalError::Unanswered(_)) if age < START_PATIENCE => OwnerProblem::Unchecked,
+        problem => problem,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_controller_that_does_not_answer_is_a_problem_only_after_the_start() {
+        let fenced = OwnerProblem::Controller(ProposalError::Unanswered("broker 1 is fenced".to_owned()));
+        assert_eq!(unless_starting(fenced.clone(), Duration::ZERO), OwnerProblem::Unchecked);
+        assert_eq!(unless_starting(fenced.clone(), START_PATIENCE), fenced);
+        let missing = OwnerProblem::Missing("owner".to_owned());
+        assert_eq!(unless_starting(missing.clone(), Duration::ZERO), missing);
     }
 }

@@ -14,6 +14,8 @@ use crate::words::{count, duration_ms, flag, number};
 
 /// A row shows the offsets of each partition only for so many.
 const PARTITIONS_IN_A_ROW: usize = 4;
+/// The id and the time come first in a row, and differ for each point.
+const OWN_CELLS: usize = 2;
 
 #[derive(Args)]
 #[command(after_help = examples!(
@@ -72,8 +74,13 @@ fn show(
         None => headings.extend(["tiered topics", "note"]),
     }
     let rows = told.points.iter().map(|point| row(point, topic.is_some(), session.is_none()));
-    output::print_table(&headings, rows.collect());
+    let rows = folded(&Vec::from_iter(rows));
+    let is_folded = rows.len() < told.points.len();
+    output::print_table(&headings, rows);
     println!();
+    if is_folded {
+        println!("Points with equal rows can have different group offsets. To list all points, add -o json.");
+    }
     match (topic, session) {
         (Some(topic), _) => advise(told, topic, session),
         (None, Some(session)) => show_adoptions(told, session),
@@ -105,6 +112,22 @@ fn row(point: &DescribedPoint, has_topic: bool, with_owner: bool) -> Vec<String>
     notes.extend((!point.silent_coordinators.is_empty()).then(|| silent(&point.silent_coordinators)));
     cells.push(notes.join("; "));
     cells
+}
+
+/// Keeps the first and the last of equal rows.
+fn folded(rows: &[Vec<String>]) -> Vec<Vec<String>> {
+    let mut kept = Vec::new();
+    for equal in rows.chunk_by(|a, b| a[OWN_CELLS..] == b[OWN_CELLS..]) {
+        match equal {
+            [first, between @ .., last] if between.len() > 1 => {
+                let mut gap = vec!["...".to_owned(), count(between.len(), "equal row")];
+                gap.resize(first.len(), String::new());
+                kept.extend([first.clone(), gap, last.clone()]);
+            }
+            _ => kept.extend_from_slice(equal),
+        }
+    }
+    kept
 }
 
 fn advise(told: &DescribeRestorePointsResponse, name: &str, session: Option<&Session>) {
@@ -152,5 +175,18 @@ fn show_adoptions(told: &DescribeRestorePointsResponse, session: &Session) {
             "The sweep does not cover the objects of the earlier owner {id}. To see what it would delete, run:"
         );
         println!("  kagami remote adopt {} {} --dry-run", session.site().flags(), flag("--owner", &id));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn equal_rows_are_folded_between_their_first_and_their_last() {
+        let row = |(id, offsets): (usize, char)| vec![id.to_string(), format!("t{id}"), offsets.to_string()];
+        let rows = Vec::from_iter("aaaaabaaa".chars().enumerate().map(row));
+        let shown = Vec::from_iter(folded(&rows).iter().map(|cells| cells.join(" ")));
+        assert_eq!(shown, ["0 t0 a", "... 3 equal rows ", "4 t4 a", "5 t5 b", "6 t6 a", "7 t7 a", "8 t8 a"]);
     }
 }

@@ -20,6 +20,7 @@ use protocol::mirror::describe_mirrors::{
 };
 use protocol::mirror::push_state::{DescribedPush, PUSHING};
 use protocol::mirror::roles::{DescribedRole, DescribedSite};
+use protocol::mirror::tier::DescribedTier;
 
 use super::page;
 use crate::Cli;
@@ -217,6 +218,17 @@ fn lost_redundancy_is_one_finding_and_leaves_the_cluster_ready() {
     });
     assert_eq!((status.findings().len(), status.is_healthy(), status.is_ready()), (1, false, true));
     assert!(page::text(&status).contains("1 partition under-replicated: orders-0"));
+}
+
+#[test]
+fn the_disks_are_not_blamed_for_a_small_isr_while_the_store_is_unreachable() {
+    let status = status(vec![copying()], |report| {
+        let reasons = vec![Reason::new(ReasonCode::RemoteUnreachable, "broker 1: no answer").described()];
+        report.nodes[0].tier = Some(Box::new(DescribedTier { reasons, ..Default::default() }));
+        report.partitions.as_mut().unwrap().small_isr.push("orders-0".into());
+    });
+    let found = status.findings().into_iter().find(|found| found.code == "under_replicated").unwrap();
+    assert!(found.advice.contains("object store") && !found.advice.contains("disks"), "{}", found.advice);
 }
 
 #[test]

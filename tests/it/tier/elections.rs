@@ -84,6 +84,7 @@ async fn empty_and_outdated_replicas_follow_and_lead_from_the_remote_end() -> Re
     side.restart(first)?;
     side.await_led_by(TOPIC, 0, first).await?;
     await_status(&side, first, "from offset 200 on, and the broker cannot save its own").await?;
+    await_status(&side, first, "leader_impaired").await?;
     fs::remove_file(in_the_way)?;
     ensure!(committed(&mut side).await? == history);
     let saved = salvage::batches(&salvage_directory, TOPIC, 0)?;

@@ -99,7 +99,7 @@ pub fn given_up() -> (ErrorCode, String) {
 /// The code for what went wrong with a source; the message says the rest.
 pub fn source_code(failure: &SourceFailure) -> ErrorCode {
     match failure {
-        SourceFailure::CouldNotAsk(_) => ErrorCode::NetworkException,
+        SourceFailure::CouldNotAsk(_) | SourceFailure::OwnLog(_) => ErrorCode::NetworkException,
         SourceFailure::Failed(reason) => match reason.kind {
             ReasonCode::OwnCluster | ReasonCode::OtherSourceCluster => ErrorCode::InconsistentClusterId,
             ReasonCode::TopicIdMismatch => ErrorCode::InconsistentTopicId,

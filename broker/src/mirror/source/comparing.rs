@@ -115,13 +115,7 @@ impl Compared<'_> {
 
     async fn local_marks(&self, from: Offset) -> Result<Vec<BatchMark>, SourceFailure> {
         let marks = patiently(|| self.local.marks(from, MARKS_AT_ONCE)).await;
-        marks.map_err(|error| match error {
-            LocalReadError::NotNow(why) => SourceFailure::CouldNotAsk(format!("the comparison waits: {why}")),
-            error => SourceFailure::CouldNotAsk(format!(
-                "this broker cannot read its own log for the comparison ({error}). If the log is damaged, make \
-                 another replica the leader"
-            )),
-        })
+        marks.map_err(unreadable)
     }
 
     async fn has_same_epoch(&self, offset: Offset) -> Result<bool, SourceFailure> {
@@ -174,6 +168,16 @@ impl Compared<'_> {
     }
 }
 
+fn unreadable(error: LocalReadError) -> SourceFailure {
+    SourceFailure::OwnLog(match error {
+        LocalReadError::NotNow(why) => format!("the comparison with the source waits: {why}"),
+        error => format!(
+            "this broker cannot read its own log for the comparison ({error}). If the log is damaged, make another \
+             replica the leader"
+        ),
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
@@ -213,6 +217,12 @@ mod tests {
             let Logs { client, at, local, .. } = self;
             Compared { client, address: "source:9092", at, topic_id: topic_id(), local: &**local }
         }
+    }
+
+    #[test]
+    fn a_comparison_that_waits_for_the_store_does_not_blame_the_source() {
+        let told = unreadable(LocalReadError::NotNow(Default::default())).to_string();
+        assert!(told.contains("object store") && !told.contains("could not ask"), "{told}");
     }
 
     /// A source of any kind: it knows nothing of the question.

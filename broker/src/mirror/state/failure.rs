@@ -58,6 +58,8 @@ pub enum SourceFailure {
     /// Could not ask: connection, timeout, authorization, no leader. Never read as an answer
     /// (rules.md#could-not-ask); asked again after a pause, the state stays.
     CouldNotAsk(String),
+    /// This broker cannot read its own side of a comparison. It is asked again like `CouldNotAsk`.
+    OwnLog(String),
     /// The answer itself is the fault.
     Failed(FailureReason),
 }
@@ -73,6 +75,7 @@ impl fmt::Display for SourceFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             SourceFailure::CouldNotAsk(why) => write!(f, "could not ask the source: {why}"),
+            SourceFailure::OwnLog(why) => f.write_str(why),
             SourceFailure::Failed(reason) => reason.fmt(f),
         }
     }

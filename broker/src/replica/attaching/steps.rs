@@ -6,10 +6,12 @@ use std::sync::Arc;
 use common::ids::*;
 use common::metadata::MetadataDelta;
 use common::metadata::tier::{PartitionTier, TierChange};
+use thiserror::Error;
 use tokio::task::spawn_blocking;
 use tracing::{info, warn};
 
 use super::decisions::Need;
+use super::takeover::Obstacle;
 use crate::log::{
     AgreementSearch, LocalBase, LogError, LogRange, MARKS_AT_ONCE, SearchStep, SharedLog, Tail,
 };
@@ -29,6 +31,17 @@ struct Step {
     log_end: Offset,
 }
 
+#[derive(Debug, Error)]
+enum StepError {
+    #[error(transparent)]
+    Unread(#[from] Unread),
+    #[error(
+        "the object store has other records from offset {first_offset} on, and the broker cannot save its own: {why}. \
+         Nothing is deleted, and the broker tries again. Make room in mirror.salvage.dir"
+    )]
+    Unsaved { first_offset: i64, why: String },
+}
+
 fn not_now(why: impl ToString) -> Unread {
     Unread::NotNow(why.to_string())
 }
@@ -39,10 +52,19 @@ impl ReplicaManager {
             return self.open_refused_log(id).await.map_err(|unread| self.believed(unread).to_string());
         };
         if let Some(step) = partition.next_step() {
-            let done = self.take_step(&partition, step).await.map_err(|unread| self.believed(unread));
-            partition.lock().takeover.lacks_object = matches!(done, Err(Unread::Damaged { .. }));
-            done.inspect_err(|unread| partition.suspect_unread(unread))
-                .map_err(|unread| unread.to_string())?;
+            let done = self.take_step(&partition, step).await.map_err(|error| match error {
+                StepError::Unread(unread) => StepError::Unread(self.believed(unread)),
+                unsaved => unsaved,
+            });
+            partition.lock().takeover.obstacle = match &done {
+                Err(StepError::Unread(Unread::Damaged { .. })) => Some(Obstacle::LostObject),
+                Err(StepError::Unsaved { .. }) => Some(Obstacle::Salvage),
+                _ => None,
+            };
+            if let Err(StepError::Unread(unread)) = &done {
+                partition.suspect_unread(unread);
+            }
+            done.map_err(|error| error.to_string())?;
         }
         let is_withheld = partition.lock().withheld_epoch().is_some();
         if !is_withheld {
@@ -65,12 +87,12 @@ impl ReplicaManager {
         Ok(History { objects, tier })
     }
 
-    async fn take_step(self: &Arc<Self>, partition: &Arc<Partition>, step: Step) -> Result<(), Unread> {
+    async fn take_step(self: &Arc<Self>, partition: &Arc<Partition>, step: Step) -> Result<(), StepError> {
         match step.need {
             Need::CommitStart(log_start) => partition
                 .propose_tier(step.epoch, TierChange::MoveLogStart { log_start })
                 .await
-                .map_err(not_now),
+                .map_err(|error| StepError::Unread(not_now(error))),
             Need::CloseGap => match partition.close_gap(step.epoch).await.map_err(not_now)? {
                 Gap::Closed => Ok(()),
                 Gap::Differs => self.save_and_attach(partition, step).await,
@@ -90,7 +112,7 @@ impl ReplicaManager {
     }
 
     /// Without ranges the log only begins anew, and needs no store.
-    async fn save_and_attach(self: &Arc<Self>, partition: &Arc<Partition>, step: Step) -> Result<(), Unread> {
+    async fn save_and_attach(self: &Arc<Self>, partition: &Arc<Partition>, step: Step) -> Result<(), StepError> {
         let mut base = None;
         if step.tier.has_ranges() {
             let history = self.history_of(&step.tier)?;
@@ -103,7 +125,7 @@ impl ReplicaManager {
             partition.attach(&step, base.as_ref())?;
             manager.log_manager.checkpoint_lowered_recovery_points()
         };
-        self.on_disk(attach).await
+        self.on_disk(attach).await.map_err(StepError::Unread)
     }
 
     async fn open_refused_log(self: &Arc<Self>, id: TopicIdPartition) -> Result<(), Unread> {
@@ -188,7 +210,7 @@ impl Partition {
     }
 
     /// A leader waits for the file, as before a cut. A follower goes on without one, as before its other truncations.
-    async fn save_differing(&self, tail: Tail) -> Result<(), Unread> {
+    async fn save_differing(&self, tail: Tail) -> Result<(), StepError> {
         if !tail.goes() {
             return Ok(());
         }
@@ -202,12 +224,7 @@ impl Partition {
             }
             Err(why) if follows => warn!(partition = %self, from, offsets, %why,
                 "the object store has other records than this log: cannot save the records of this log"),
-            Err(why) => {
-                return Err(not_now(format!(
-                    "the object store has other records from offset {from} on, and the broker cannot save its own: \
-                     {why}. Nothing is deleted, and the broker tries again. Make room in mirror.salvage.dir"
-                )));
-            }
+            Err(why) => return Err(StepError::Unsaved { first_offset: from, why: why.to_string() }),
         }
         Ok(())
     }

@@ -24,8 +24,16 @@ pub(in crate::replica) struct Takeover {
     /// The transactions that are open behind this batch, as its object tells.
     pub(super) open_in_bucket: Option<(Mark, Vec<ProducerId>)>,
     pub(super) may_lack_markers: bool,
-    /// The last step has failed because the marked object is lost or damaged.
-    pub(super) lacks_object: bool,
+    /// Why the last step has failed, if waiting for the store does not help.
+    pub(super) obstacle: Option<Obstacle>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Obstacle {
+    /// The marked object is lost or damaged.
+    LostObject,
+    /// The leader cannot save the records that differ from the bucket's.
+    Salvage,
 }
 
 impl Takeover {
@@ -44,7 +52,8 @@ impl Inner {
 
     /// The leader's epoch and the tier, if only a log start at the remote end can give the partition a leader.
     pub(in crate::replica) fn blocked_by_lost_object(&self) -> Option<(LeaderEpoch, &PartitionTier)> {
-        self.withheld_epoch().filter(|_| self.takeover.lacks_object).zip(self.tier.as_deref())
+        let lacks_object = self.takeover.obstacle == Some(Obstacle::LostObject);
+        self.withheld_epoch().filter(|_| lacks_object).zip(self.tier.as_deref())
     }
 
     /// A recovery can forget the whole tier of a log that has evicted. `None`: an ordinary log.
@@ -80,7 +89,7 @@ impl Partition {
     /// After the cuts of the same image. `true`: the replica must not take this assignment yet.
     pub(in crate::replica) fn withholds(&self, inner: &mut Inner, assignment: &Assignment) -> bool {
         let (epoch, before) = (assignment.leader_epoch, inner.takeover.withheld.take());
-        inner.takeover.lacks_object &= before == Some(epoch);
+        inner.takeover.obstacle = inner.takeover.obstacle.filter(|_| before == Some(epoch));
         let leads_already = inner.state.is_leader() && inner.state.leader_epoch() == epoch;
         if assignment.leader != Some(self.context.local) || leads_already {
             return false;
@@ -133,6 +142,9 @@ impl Partition {
         let inner = self.lock_for_job();
         let (trouble, role) = match (inner.blocked_by_lost_object(), inner.withheld_epoch()) {
             (Some((_, tier)), _) => (Trouble::LostObject(tier.remote_end), "lead"),
+            (None, Some(_)) if inner.takeover.obstacle == Some(Obstacle::Salvage) => {
+                return Some((Trouble::Salvage, format!("{self} cannot lead: {why}")));
+            }
             (None, Some(_)) => (Trouble::Leader, "lead"),
             (None, None) => (Trouble::Follower, "follow"),
         };
@@ -148,25 +160,34 @@ impl Partition {
 enum Trouble {
     /// With the remote end.
     LostObject(Offset),
+    Salvage,
     Leader,
     Follower,
 }
 
 impl ReplicaManager {
-    /// One finding for all of these replicas that wait in vain.
-    pub(in crate::replica) fn attach_finding(&self, replicas: &[Arc<Partition>]) -> Option<Reason> {
-        let troubles = Vec::from_iter(replicas.iter().filter_map(|replica| replica.attach_trouble()));
+    /// Of the replicas that wait in vain: one finding for all that wait for the store, and one for the others.
+    pub(in crate::replica) fn attach_findings(&self, replicas: &[Arc<Partition>]) -> Vec<Reason> {
+        let troubles = replicas.iter().filter_map(|replica| replica.attach_trouble());
+        let (of_salvage, of_store): (Vec<_>, Vec<_>) = troubles.partition(|(trouble, _)| *trouble == Trouble::Salvage);
+        self.worst_of(&of_store).into_iter().chain(self.worst_of(&of_salvage)).collect()
+    }
+
+    fn worst_of(&self, troubles: &[(Trouble, String)]) -> Option<Reason> {
         let (trouble, text) = troubles.iter().min()?;
         let others = match troubles.len() - 1 {
             0 => String::new(),
             others => format!(" (and {others} more of this kind)"),
         };
-        let Trouble::LostObject(end) = trouble else {
-            return Some(self.remote_unreachable(&format!("{text}{others}")));
-        };
-        let detail = format!(
-            "{text}. Put the object back, or delete the records below offset {end} with kafka-delete-records.sh{others}"
-        );
-        Some(Reason::new(ReasonCode::LogDamaged, detail))
+        Some(match trouble {
+            Trouble::LostObject(end) => {
+                let fix = format!("delete the records below offset {end} with kafka-delete-records.sh");
+                Reason::new(ReasonCode::LogDamaged, format!("{text}. Put the object back, or {fix}{others}"))
+            }
+            Trouble::Salvage => {
+                Reason::new(ReasonCode::LeaderImpaired, format!("broker {}: {text}{others}", self.broker_id().0))
+            }
+            Trouble::Leader | Trouble::Follower => self.remote_unreachable(&format!("{text}{others}")),
+        })
     }
 }

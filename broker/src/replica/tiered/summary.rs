@@ -76,7 +76,7 @@ impl ReplicaManager {
         let (mut summary, mut parts, mut longest) = (TierSummary::default(), Vec::new(), BTreeMap::new());
         let mut refusal = None;
         let replicas = Vec::from_iter(replicas);
-        summary.reasons.extend(self.attach_finding(&replicas));
+        summary.reasons.extend(self.attach_findings(&replicas));
         for replica in replicas {
             let Some(facts) = replica.tier_facts() else { continue };
             let leads = replica.status().is_leader();

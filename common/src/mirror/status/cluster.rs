@@ -272,6 +272,11 @@ fn of_partitions(report: &ClusterReport, found: &mut Vec<Finding>) {
         finding.code == "unregistered_broker"
             || (finding.code == "node_down" && down.is_some_and(|node| finding.nodes.contains(&node.id)))
     };
+    let fix = if found.iter().any(|finding| finding.is(ReasonCode::RemoteUnreachable)) {
+        "first let the brokers use the object store again. A follower of a tiered topic may need it to catch up."
+    } else {
+        "wait if a broker has just started. Otherwise check the disks and the network of the followers."
+    };
     match found.iter().position(is_cause) {
         Some(place) => found[place] = found[place].clone().detail(detail).of_topics(topics(names)),
         None => found.push(
@@ -279,7 +284,7 @@ fn of_partitions(report: &ClusterReport, found: &mut Vec<Finding>) {
                 .detail(detail)
                 .of_topics(topics(names))
                 .so("These partitions survive fewer broker failures, and can refuse writes with acks=all.")
-                .fix("wait if a broker has just started. Otherwise check the disks and the network of the followers."),
+                .fix(fix),
         ),
     }
 }
