@@ -34,7 +34,7 @@ impl Fetcher {
     }
 }
 
-pub(super) fn name_awaiting(request: FetchRequest, ids: &[TopicIdPartition]) -> FetchRequest {
+pub fn name_awaiting(request: FetchRequest, ids: &[TopicIdPartition]) -> FetchRequest {
     if ids.is_empty() {
         return request;
     }

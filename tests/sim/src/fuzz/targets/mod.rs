@@ -5,6 +5,7 @@ mod acls;
 mod batch_samples;
 mod checkpoint;
 mod copied_offsets;
+mod fetch_tags;
 mod group_records;
 mod http_headers;
 mod index;

@@ -20,6 +20,7 @@ use protocol::{
 
 use super::batch_samples;
 use super::copied_offsets;
+use super::fetch_tags;
 use super::message_samples::{bodies, spoken, versions, words};
 use super::metadata_samples;
 use crate::fuzz::{Target, Trail, bound};
@@ -121,6 +122,7 @@ impl Target for Requests {
         }
         seeds.extend(produce_requests());
         seeds.extend(copied_offsets::requests());
+        seeds.extend(fetch_tags::requests());
         seeds
     }
 
@@ -177,6 +179,7 @@ impl Target for Requests {
         }
         let Some(request) = trail.result(decode_request(key, version, body)) else { return trail };
         copied_offsets::read_request(&request, &mut trail);
+        fetch_tags::read_request(&request, &mut trail);
         trail.accept();
         trail.size(input.len());
         // As a broker sends it on.
