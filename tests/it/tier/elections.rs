@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use kagami_tests::eventually::eventually;
@@ -11,7 +10,7 @@ use kagami_tests::transactional::{Producer, Version, read_to_end};
 use kagami_tests::{salvage, segments};
 
 use super::restoring::{await_point, kagami};
-use super::{EVICTING, TOPIC, await_eviction, committed_from, fill, first_segment, spec};
+use super::{EVICTING, TOPIC, await_eviction, await_segment_age, committed_from, fill, first_segment, spec};
 use crate::support::{LIMIT, Side, batch, values, values_of};
 
 const WAITS: &str = "cannot lead until it has checked its log against the object store";
@@ -141,7 +140,7 @@ async fn the_only_replica_outlives_lost_markers_lost_files_and_a_lost_object() -
     let mut second = Producer::start(side.client.another(), "second", Version::One, 600_000).await?;
     first.send(TOPIC, 0, &values("torn", 3)).await?;
     // The next record begins a segment.
-    tokio::time::sleep(Duration::from_millis(10)).await;
+    await_segment_age().await?;
     second.send(TOPIC, 0, &values("open", 1)).await?;
     first.end(true).await?;
     first.await_state("CompleteCommit").await?;

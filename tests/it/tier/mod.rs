@@ -17,7 +17,7 @@ use kagami_tests::s3::S3;
 use kagami_tests::segments;
 use kagami_tests::transactional::read_committed;
 
-use crate::support::{LIMIT, Side, TOPIC_RESOURCE, batch};
+use crate::support::{LIMIT, Side, TOPIC_RESOURCE, batch, now_ms};
 
 pub const TOPIC: &str = "orders";
 /// A topic whose replicas evict all that the bucket has.
@@ -45,6 +45,12 @@ pub async fn fill(side: &mut Side, topic: &str, prefix: &str, batches: usize) ->
         side.write(topic, 0, batch(values)).await?;
     }
     Ok(values)
+}
+
+/// Waits until the timestamp of the next record begins a new segment in a topic with `segment.ms=1`.
+pub async fn await_segment_age() -> Result<()> {
+    let due_ms = now_ms() + 2;
+    eventually("a later timestamp", LIMIT, || async { Ok((now_ms() > due_ms).then_some(())) }).await
 }
 
 /// Where the first segment of this replica of partition 0 begins.

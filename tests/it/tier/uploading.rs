@@ -1,7 +1,6 @@
 //! Uploads and evictions: what they wait for, and what a crash at each of their steps leaves.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use kagami_tests::client::Client;
@@ -13,7 +12,7 @@ use protocol::ErrorCode;
 use protocol::record_batch::BatchBuilder;
 
 use super::{
-    EVICTING, TOPIC, await_eviction, committed_from, configure, fill, fill_and_evict, first_segment, spec,
+    EVICTING, TOPIC, await_eviction, await_segment_age, committed_from, configure, fill, fill_and_evict, first_segment, spec,
     tiered_side,
 };
 use crate::support::{LIMIT, Power, Side, TOPIC_RESOURCE, keyed, now_ms, values};
@@ -82,7 +81,7 @@ async fn a_crash_at_any_step_loses_nothing_and_shows_no_aborted_record() -> Resu
         expected.extend(committed);
         aborting.send(TOPIC, 0, &values("aborted", 2)).await?;
         // A later timestamp begins a new segment.
-        tokio::time::sleep(Duration::from_millis(5)).await;
+        await_segment_age().await?;
         let stable_end = open.append(TOPIC, 0, &values("open", 2)).await?;
         committing.end(true).await?;
         aborting.end(false).await?;
@@ -127,7 +126,7 @@ async fn a_power_cut_does_not_take_the_commit_marker_of_uploaded_records() -> Re
     let (mut committing, mut open) = (producer("committing").await?, producer("open").await?);
     committing.send(TOPIC, 0, &committed).await?;
     // A later timestamp begins a new segment, and an earlier one does not.
-    tokio::time::sleep(Duration::from_millis(5)).await;
+    await_segment_age().await?;
     let stable_end = open.append(TOPIC, 0, &values("open", 2)).await?;
     committing.end(true).await?;
     committing.await_state("CompleteCommit").await?;
@@ -167,7 +166,7 @@ async fn a_disk_with_room_evicts_only_what_exceeds_the_local_retention() -> Resu
         for prefix in ["first", "second", "third"] {
             written.extend(fill(&mut side, topic, prefix, 1).await?);
             // A later timestamp begins a new segment.
-            tokio::time::sleep(Duration::from_millis(5)).await;
+            await_segment_age().await?;
         }
     }
     for topic in topics {
