@@ -89,9 +89,10 @@ pub fn groups_value(point: i64, told: &RestoreGroupsResponse) -> Value {
             "lowered": group.lowered, "raised": group.raised,
         })
     });
-    let skipped_partitions = told.skipped_partitions.iter().map(|skipped| {
-        json!({ "topic": skipped.topic.as_str(), "partitions": skipped.partitions })
-    });
+    let skipped_partitions = told
+        .skipped_partitions
+        .iter()
+        .map(|skipped| json!({ "topic": skipped.topic.as_str(), "partitions": skipped.partitions }));
     json!({
         "point": point, "time": rfc3339(told.time_ms), "restored": told.restored_groups,
         "skipped": told.skipped_groups, "failed": told.failed_groups, "groups": Value::from_iter(groups),

@@ -557,6 +557,30 @@ tests:
         alertname: KagamiRemoteUnreachable
         exp_alerts: []
 
+  - name: KagamiLeaderCannotSalvage fires if one broker reports it
+    interval: 1m
+    input_series:
+      - series: kagami_remote_finding{cluster="berlin",code="leader_impaired",instance="a"}
+        values: 0 1x4
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: KagamiLeaderCannotSalvage
+        exp_alerts:
+          - exp_labels: {severity: page, cluster: berlin}
+            exp_annotations:
+              summary: A tiered partition of berlin is down until its leader can write a salvage file.
+              next: kagami status --cluster berlin
+              runbook: not-ready
+  - name: KagamiLeaderCannotSalvage is quiet while the finding is new
+    interval: 1m
+    input_series:
+      - series: kagami_remote_finding{cluster="berlin",code="leader_impaired",instance="a"}
+        values: 0x2 1
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: KagamiLeaderCannotSalvage
+        exp_alerts: []
+
   - name: KagamiUploadBehind fires if one broker reports it
     interval: 1m
     input_series:

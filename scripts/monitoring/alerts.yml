@@ -238,6 +238,15 @@ groups:
           next: kagami status --cluster {{ $labels.cluster }}
           runbook: not-ready
 
+      - alert: KagamiLeaderCannotSalvage
+        expr: max by (cluster) (kagami_remote_finding{code="leader_impaired"}) == 1
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: A tiered partition of {{ $labels.cluster }} is down until its leader can write a salvage file.
+          next: kagami status --cluster {{ $labels.cluster }}
+          runbook: not-ready
+
       - alert: KagamiUploadBehind
         expr: max by (cluster) (kagami_remote_finding{code="upload_behind"}) == 1
         for: 10m

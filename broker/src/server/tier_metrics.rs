@@ -69,7 +69,7 @@ fn logs(page: &mut Page<'_>, summary: Option<&TierSummary>) {
     }
     let mut samples =
         page.gauge("remote_finding", "1 while this broker reports this finding of the tier, else 0");
-    for code in ReasonCode::OF_THE_TIER {
+    for code in ReasonCode::OF_THE_TIER.into_iter().chain([ReasonCode::LeaderImpaired]) {
         let is_found = summary.map(|summary| summary.reasons.iter().any(|reason| reason.code == code));
         samples.add(&[("code", code.name())], is_found.map(f64::from));
     }

@@ -141,8 +141,12 @@ mod tests {
     #[test]
     fn the_shares_stay_within_the_setting_from_256_mib_on() {
         for (setting, most) in [(256 << 20, 256 << 20), (512 << 20, 512 << 20), (1 << 20, 9 << 20)] {
-            let Shares { upload_bytes, read_bytes, listing_bytes, trailer_bytes, entry_bytes } = Shares::of(setting);
-            assert!(upload_bytes + read_bytes + listing_bytes + trailer_bytes + entry_bytes <= most, "{setting}");
+            let Shares { upload_bytes, read_bytes, listing_bytes, trailer_bytes, entry_bytes } =
+                Shares::of(setting);
+            assert!(
+                upload_bytes + read_bytes + listing_bytes + trailer_bytes + entry_bytes <= most,
+                "{setting}"
+            );
         }
     }
 

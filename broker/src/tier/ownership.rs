@@ -198,7 +198,9 @@ impl Ownership {
 /// `Unchecked` stops uploads too, but is no reason for a warning.
 fn unless_starting(problem: OwnerProblem, age: Duration) -> OwnerProblem {
     match problem {
-        OwnerProblem::Controller(ProposalError::Unanswered(_)) if age < START_PATIENCE => OwnerProblem::Unchecked,
+        OwnerProblem::Controller(ProposalError::Unanswered(_)) if age < START_PATIENCE => {
+            OwnerProblem::Unchecked
+        }
         problem => problem,
     }
 }

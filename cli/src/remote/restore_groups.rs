@@ -143,7 +143,9 @@ fn show(request: &RestoreGroupsRequest, told: &RestoreGroupsResponse) {
         println!("Skipped topics that are deleted, read-only, or hold none of the point's records: {names}.");
     }
     if !told.skipped_partitions.is_empty() {
-        println!("Skipped partitions of which nothing was ever uploaded. Groups keep their present offsets there:");
+        println!(
+            "Skipped partitions of which nothing was ever uploaded. Groups keep their present offsets there:"
+        );
         for skipped in &told.skipped_partitions {
             let indexes = Vec::from_iter(skipped.partitions.iter().map(i32::to_string));
             println!("  {}: {}", skipped.topic.as_str(), indexes.join(", "));

@@ -12,8 +12,8 @@ use protocol::ErrorCode;
 use protocol::record_batch::BatchBuilder;
 
 use super::{
-    EVICTING, TOPIC, await_eviction, await_segment_age, committed_from, configure, fill, fill_and_evict, first_segment, spec,
-    tiered_side,
+    EVICTING, TOPIC, await_eviction, await_segment_age, committed_from, configure, fill, fill_and_evict,
+    first_segment, spec, tiered_side,
 };
 use crate::support::{LIMIT, Power, Side, TOPIC_RESOURCE, keyed, now_ms, values};
 

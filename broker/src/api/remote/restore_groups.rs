@@ -9,7 +9,9 @@ use common::metadata::MetadataImage;
 use common::restore::has_members;
 use futures::future::join_all;
 use protocol::ErrorCode;
-use protocol::restore::{AssistRestoreRequest, RestoreGroupsRequest, RestoreGroupsResponse, RestoredGroup, SkippedPartitions};
+use protocol::restore::{
+    AssistRestoreRequest, RestoreGroupsRequest, RestoreGroupsResponse, RestoredGroup, SkippedPartitions,
+};
 use tracing::{info, warn};
 
 use super::assist_restore::ask;

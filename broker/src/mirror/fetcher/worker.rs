@@ -215,7 +215,9 @@ impl Worker {
             self.take_added(&mut partitions);
             for (_, fetching) in partitions.drain() {
                 let stop = match &why {
-                    SourceFailure::CouldNotAsk(_) | SourceFailure::OwnLog(_) => FetchStop::SourceMoved { epoch: None },
+                    SourceFailure::CouldNotAsk(_) | SourceFailure::OwnLog(_) => {
+                        FetchStop::SourceMoved { epoch: None }
+                    }
                     SourceFailure::Failed(reason) => FetchStop::Failed(reason.clone()),
                 };
                 fetching.slot.stop(stop);

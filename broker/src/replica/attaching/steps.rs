@@ -112,7 +112,11 @@ impl ReplicaManager {
     }
 
     /// Without ranges the log only begins anew, and needs no store.
-    async fn save_and_attach(self: &Arc<Self>, partition: &Arc<Partition>, step: Step) -> Result<(), StepError> {
+    async fn save_and_attach(
+        self: &Arc<Self>,
+        partition: &Arc<Partition>,
+        step: Step,
+    ) -> Result<(), StepError> {
         let mut base = None;
         if step.tier.has_ranges() {
             let history = self.history_of(&step.tier)?;
@@ -224,7 +228,7 @@ impl Partition {
             }
             Err(why) if follows => warn!(partition = %self, from, offsets, %why,
                 "the object store has other records than this log: cannot save the records of this log"),
-            Err(why) => return Err(StepError::Unsaved { first_offset: from, why: why.to_string() }),
+            Err(why) => return Err(StepError::Unsaved { first_offset: from, why }),
         }
         Ok(())
     }

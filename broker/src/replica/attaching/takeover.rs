@@ -169,7 +169,8 @@ impl ReplicaManager {
     /// Of the replicas that wait in vain: one finding for all that wait for the store, and one for the others.
     pub(in crate::replica) fn attach_findings(&self, replicas: &[Arc<Partition>]) -> Vec<Reason> {
         let troubles = replicas.iter().filter_map(|replica| replica.attach_trouble());
-        let (of_salvage, of_store): (Vec<_>, Vec<_>) = troubles.partition(|(trouble, _)| *trouble == Trouble::Salvage);
+        let (of_salvage, of_store): (Vec<_>, Vec<_>) =
+            troubles.partition(|(trouble, _)| *trouble == Trouble::Salvage);
         self.worst_of(&of_store).into_iter().chain(self.worst_of(&of_salvage)).collect()
     }
 
@@ -184,9 +185,10 @@ impl ReplicaManager {
                 let fix = format!("delete the records below offset {end} with kafka-delete-records.sh");
                 Reason::new(ReasonCode::LogDamaged, format!("{text}. Put the object back, or {fix}{others}"))
             }
-            Trouble::Salvage => {
-                Reason::new(ReasonCode::LeaderImpaired, format!("broker {}: {text}{others}", self.broker_id().0))
-            }
+            Trouble::Salvage => Reason::new(
+                ReasonCode::LeaderImpaired,
+                format!("broker {}: {text}{others}", self.broker_id().0),
+            ),
             Trouble::Leader | Trouble::Follower => self.remote_unreachable(&format!("{text}{others}")),
         })
     }

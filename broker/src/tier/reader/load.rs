@@ -74,7 +74,8 @@ impl Load {
         self.plan(upper, bytes_of(&blocks));
         loop {
             let batch_bytes = bytes_of(&blocks);
-            let mut memory = self.reserve(batch_bytes + Batches::index_bytes(batch_bytes) + abort_bytes as u64).await?;
+            let mut memory =
+                self.reserve(batch_bytes + Batches::index_bytes(batch_bytes) + abort_bytes as u64).await?;
             let rest = memory.split_beyond(batch_bytes);
             match history.read_into(&served, &blocks, memory).await {
                 // The blocks before a damaged block are still served.
