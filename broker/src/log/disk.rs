@@ -186,19 +186,36 @@ pub(crate) fn remove(path: &Path) -> Result<(), LogError> {
     }
 }
 
-/// `false` also if the file system does not tell its size.
-pub(crate) fn has_less_free(path: &Path, bytes: u64) -> bool {
-    let is_less =
-        |disk: rustix::fs::StatVfs| disk.f_blocks > 0 && disk.f_bavail.saturating_mul(disk.f_frsize) < bytes;
-    fault::is_disk_full() || rustix::fs::statvfs(path).is_ok_and(is_less)
+/// As `df` tells it: blocks that are reserved for others count neither as used nor as free.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Space {
+    pub used_bytes: u64,
+    pub free_bytes: u64,
 }
 
-/// As `df` tells it: blocks that are reserved for others count neither as used nor as free.
+impl Space {
+    /// `None`: the file system does not tell its size.
+    pub fn of(path: &Path) -> Option<Space> {
+        let disk = rustix::fs::statvfs(path).ok().filter(|disk| disk.f_blocks > 0)?;
+        let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
+        let used_bytes = bytes(disk.f_blocks.saturating_sub(disk.f_bfree));
+        Some(Space { used_bytes, free_bytes: bytes(disk.f_bavail) })
+    }
+
+    pub fn size_bytes(self) -> u64 {
+        self.used_bytes.saturating_add(self.free_bytes)
+    }
+}
+
+/// `false` also if the file system does not tell its size.
+pub(crate) fn has_less_free(path: &Path, bytes: impl FnOnce(Space) -> u64) -> bool {
+    fault::is_disk_full() || Space::of(path).is_some_and(|space| space.free_bytes < bytes(space))
+}
+
 pub(crate) fn fill_percent(path: &Path) -> Option<u8> {
     fault::disk_fill_percent().or_else(|| {
-        let disk = rustix::fs::statvfs(path).ok()?;
-        let used = u128::from(disk.f_blocks.saturating_sub(disk.f_bfree));
-        u8::try_from((used * 100).checked_div(used + u128::from(disk.f_bavail))?).ok()
+        let space = Space::of(path)?;
+        u8::try_from((u128::from(space.used_bytes) * 100).checked_div(u128::from(space.size_bytes()))?).ok()
     })
 }
 

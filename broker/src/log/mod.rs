@@ -69,6 +69,7 @@ pub use log::{Log, OpenState};
 pub use manager::directory::{LogDirectory, LogDirectoryFailure};
 pub use manager::future::{CopyStep, MoveError, is_movable};
 pub use manager::placement::Disk;
+pub use manager::reserve::RoomFor;
 pub use manager::{FoundLog, LogManager, LogManagerConfig, LogPlacement, PendingCut};
 pub use not_now::{MayPass, NotNow, READ_PATIENCE, patiently, patiently_blocking};
 pub use producer_state::{

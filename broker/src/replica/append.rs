@@ -12,7 +12,7 @@ use super::permits::TransactionStep;
 use super::purgatory::{ProduceWait, WaitKey};
 use super::resuming::{FirstBatch, Reach, first_batch};
 use super::state::{ReplicaEvent, ReplicaState, Role};
-use crate::log::{AppendError, AppendInfo, AppendOrigin, LeaderAppend};
+use crate::log::{AppendError, AppendInfo, AppendOrigin, LeaderAppend, RoomFor};
 
 /// How a produce or a coordinator appends.
 #[derive(Clone, Copy, Debug)]
@@ -84,7 +84,9 @@ impl Partition {
             now_ms: self.context.clock.now_ms(),
             relaxed: self.context.config.relaxed_validation,
         };
-        let appended = inner.log.write().append_as_leader(records, options);
+        let purpose = if origin.is_client() { RoomFor::NewRecords } else { RoomFor::ClusterWork };
+        let room = inner.log.directory().check_room(records.len(), purpose).map_err(AppendError::Storage);
+        let appended = room.and_then(|()| inner.log.write().append_as_leader(records, options));
         let info = appended.map_err(|error| self.append_failed(inner, error))?;
         if !info.duplicate {
             if let Some(step) = &append.step {

@@ -7,7 +7,7 @@ use tracing::{debug, info, warn};
 
 use super::partition::{Inner, Partition};
 use super::state::{ReplicaEvent, Role};
-use crate::log::{AppendError, LogError, Unended};
+use crate::log::{AppendError, LogError, RoomFor, Unended};
 use crate::replica::fetcher::fetch_state::{
     DivergingEpoch, FollowerAction, LeaderAnswer, LocalLog, action, epoch_above, truncation_offset,
 };
@@ -132,9 +132,18 @@ impl Partition {
         self.watch_for_cleaning(inner, answer.high_watermark, records)?;
         let mut progress = Progress::Continue;
         if !records.is_empty() {
-            let appended = inner.log.write().append_as_follower(records, self.context.clock.now_ms());
+            let room = inner.log.directory().check_room(records.len(), RoomFor::ClusterWork);
+            let appended = room
+                .map_err(AppendError::Storage)
+                .and_then(|()| inner.log.write().append_as_follower(records, self.context.clock.now_ms()));
             match appended {
                 Ok(_) => {}
+                // The eviction that makes room needs the leader's high watermark.
+                Err(AppendError::Storage(error)) if error.is_out_of_space() && inner.tier.is_some() => {
+                    self.fail_storage(inner, &error);
+                    self.attach_for_room(inner);
+                    progress = Progress::Pause;
+                }
                 Err(AppendError::Storage(error)) => return Err(error),
                 Err(error) => {
                     warn!(partition = %self, %error, "cannot append what the leader sent");

@@ -11,7 +11,7 @@ use super::error::{MirrorAppendError, PartitionError};
 use super::fetcher::fetch_state::epoch_above;
 use super::partition::{Inner, Partition};
 use super::state::ReplicaEvent;
-use crate::log::{AppendError, AppendInfo, BatchMark, LogConfig, LogError, LogRange, ReadError, SharedLog};
+use crate::log::{RoomFor, AppendError, AppendInfo, BatchMark, LogConfig, LogError, LogRange, ReadError, SharedLog};
 
 impl Partition {
     /// The configuration of its log, and whether that was ever compacted.
@@ -77,7 +77,10 @@ impl Partition {
             return Err(MirrorAppendError::EpochAboveOwn { batch, own: under });
         }
         let now_ms = self.context.clock.now_ms();
-        let appended = inner.log.write().append_as_follower(records, now_ms);
+        let room = inner.log.directory().check_room(records.len(), RoomFor::NewRecords);
+        let appended = room
+            .map_err(AppendError::Storage)
+            .and_then(|()| inner.log.write().append_as_follower(records, now_ms));
         match appended {
             Ok(info) => {
                 self.appended(&mut inner);

@@ -2,6 +2,7 @@
 
 mod cuts;
 mod elections;
+mod full_disks;
 mod log_starts;
 mod mending;
 mod ownership;

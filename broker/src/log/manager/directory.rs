@@ -1,6 +1,7 @@
 //! One of `log.dirs`.
 
 use std::collections::VecDeque;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -10,10 +11,11 @@ use common::ids::{DirectoryId, TopicIdPartition};
 use parking_lot::Mutex;
 
 use super::checkpoints::Checkpoints;
+use super::reserve::{Reserve, RoomFor};
 use super::startup::all_logs_have_manifests;
 use crate::log::checkpoint::{Durability, replace_file};
 use crate::log::damage::findings::Findings;
-use crate::log::disk;
+use crate::log::disk::{self, Space};
 use crate::log::error::LogError;
 use crate::log::truncation::cut_checkpoint::{CUT_CHECKPOINT, CutCheckpoint};
 
@@ -37,6 +39,7 @@ pub struct LogDirectory {
     /// A write has found no space, and nobody has tried since whether there is some.
     has_run_out: AtomicBool,
     fill: Mutex<Option<(Instant, Option<u8>)>>,
+    reserve: Reserve,
     pub(in crate::log) logs: AtomicUsize,
     /// When the new logs were placed here, the oldest first.
     placed: Mutex<VecDeque<Instant>>,
@@ -75,6 +78,7 @@ impl LogDirectory {
             online: AtomicBool::new(true),
             has_run_out: AtomicBool::new(false),
             fill: Mutex::default(),
+            reserve: Reserve::default(),
             logs: AtomicUsize::new(0),
             placed: Mutex::default(),
             cuts: Mutex::new(cuts),
@@ -139,9 +143,23 @@ impl LogDirectory {
         percent
     }
 
+    /// From now on `check_room` leaves room for commits and evictions.
+    pub fn keep_reserve(&self) {
+        self.reserve.keep();
+    }
+
+    /// Before an append. The error is that of a full disk.
+    pub fn check_room(&self, bytes: usize, purpose: RoomFor) -> Result<(), LogError> {
+        if self.reserve.admits(bytes, purpose, || Space::of(&self.path)) {
+            return Ok(());
+        }
+        let why = "the disk is full, apart from the room that tiered topics need to evict";
+        Err(LogError::io("write", &self.path, io::Error::new(io::ErrorKind::StorageFull, why)))
+    }
+
     /// Blocks on the disk. The free space does not show a quota, so after a refused write a small file is tried.
     pub fn is_full(&self) -> bool {
-        if disk::has_less_free(&self.path, LEAST_ROOM_BYTES as u64) {
+        if disk::has_less_free(&self.path, |space| self.reserve.bytes(space) + LEAST_ROOM_BYTES as u64) {
             return true;
         }
         if !self.has_run_out.swap(false, Ordering::AcqRel) {

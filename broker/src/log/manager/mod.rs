@@ -7,6 +7,7 @@ pub(super) mod future;
 mod lost_base;
 pub(super) mod partition_metadata;
 pub(super) mod placement;
+pub(super) mod reserve;
 pub(super) mod startup;
 pub(super) mod take_over;
 pub(super) mod upkeep;

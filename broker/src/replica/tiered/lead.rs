@@ -90,6 +90,8 @@ impl ReplicaManager {
         let mut inner = partition.lock();
         if inner.tiered.settings.uploads {
             self.tiering().ownership.want();
+            // All of them, because replicas move, and the first one has the metadata snapshot.
+            self.log_manager.directories().iter().for_each(|directory| directory.keep_reserve());
         }
         let registration = image.partition(partition.id).map(|known| &known.registration);
         let led = registration.filter(|it| it.leader == Some(self.broker_id()) && !inner.offline);

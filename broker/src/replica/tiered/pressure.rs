@@ -1,10 +1,10 @@
-//! When a mirror has to wait for room on a disk (ADR 110).
+//! When a mirror has to wait for room on a disk (ADR 110), and how a follower without room gets some (ADR 106).
 
 use common::ids::BrokerId;
 
 use super::facts::Stall;
 use super::sight::bytes_between;
-use crate::replica::partition::Partition;
+use crate::replica::partition::{Inner, Partition};
 
 /// Above the fill at which eviction ignores the local retention.
 pub const PAUSE_PERCENT: u8 = 85;
@@ -12,6 +12,17 @@ pub const PAUSE_PERCENT: u8 = 85;
 const FOLLOWER_BELIEVED_MS: i64 = 2_000;
 
 impl Partition {
+    /// A follower that ends below the remote end lacks the marked batch. So it cannot evict, and without room it cannot
+    /// copy that batch either.
+    pub(in crate::replica) fn attach_for_room(&self, inner: &Inner) {
+        let is_passed = inner.tier.as_ref().is_some_and(|tier| inner.state.log_end_offset() < tier.remote_end);
+        // This disk may be the only donor for what the bucket has lost.
+        let may_be_donor = !inner.log.read().remote_losses().is_empty();
+        if is_passed && inner.tiered.settings.uploads && !may_be_donor {
+            self.context.attaches.want(self.id);
+        }
+    }
+
     /// The follower's `awaits_eviction` is true. Outside the ISR, its metadata may never show the uploads.
     pub fn pause_for_follower(&self, follower: BrokerId) {
         let mut inner = self.lock_for_job();
