@@ -168,8 +168,10 @@ impl Mend<'_> {
             }
             let mend = MendCommit { run: run.number, log_start, from, end: *end, mark: *mark };
             result = self.propose(TierChange::Mend { mend });
-            // A call that was repeated is refused, although its first try has passed.
-            if self.tier()?.ranges.iter().any(|range| range.run == *run) {
+            // A call that was repeated is refused, although its first try has passed. And a lower log start comes with
+            // a new leader epoch.
+            let tier = self.attempt.partition.tier();
+            if tier.is_some_and(|tier| tier.ranges.iter().any(|range| range.run == *run)) {
                 return Ok(());
             }
         }

@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use common::ids::*;
 use common::metadata::image::TopicImage;
-use common::metadata::record::{CutKind, LeaderRecoveryState};
+use common::metadata::record::{CutKind, LeaderRecoveryState, PartitionChange};
 use common::metadata::tier::{Mark, MendCommit, OpenRun, PartitionTier, RemoteRange, Run, TierChange};
 use common::metadata::{MetadataImage, MetadataRecord};
 use protocol::error_code::ErrorCode;
 
 use super::{Decided, configs, outdated};
+use crate::control::mirror::cut::raised_epoch;
 use crate::control::partition::led_partition;
 use crate::control::result::{ControlError, refuse};
 use crate::control::settings::ControlSettings;
@@ -112,7 +113,16 @@ impl Led<'_> {
         if !tier.is_consistent() {
             return invalid("the ranges would not reach from the log start to the remote end");
         }
-        Ok(vec![record(self.id, tier)])
+        let lowers_start = self.image.tier(self.id).is_some_and(|old| tier.log_start < old.log_start);
+        let mut records = vec![record(self.id, tier)];
+        if lowers_start {
+            // A request to raise the start may still be on its way, and would delete the older records again.
+            let leader_epoch = Some(raised_epoch(self.leader_epoch, 0)?);
+            let change = PartitionChange { leader_epoch, ..PartitionChange::default() };
+            let TopicIdPartition { topic_id, partition } = self.id;
+            records.push(MetadataRecord::PartitionChange { topic_id, partition, change });
+        }
+        Ok(records)
     }
 
     /// One batch can open many runs, so the batch's offset is only the lowest number.
@@ -151,7 +161,6 @@ impl Led<'_> {
         check_offset(log_start)?;
         let known = self.image.tier(self.id);
         if known.is_some_and(|tier| tier.run_of(self.leader_epoch).is_some()) {
-            // A late repetition must not undo a mend that has lowered the log start since.
             return Ok(Vec::new());
         }
         if !configs::in_force(self.image, self.settings, &self.topic.name).uploads() {

@@ -355,6 +355,27 @@ fn the_log_start_rises_and_takes_the_remote_end_along() {
 }
 
 #[test]
+fn no_late_request_undoes_a_lowered_log_start() {
+    for has_ranges in [true, false] {
+        let mut site = if has_ranges { Site::uploaded() } else { Site::tiered() };
+        site.make_copy();
+        let (leader_epoch, log_start) = (site.epoch(), Offset(150));
+        site.move_start(150).unwrap();
+        if has_ranges {
+            site.mend(150, 100, 160).unwrap();
+        } else {
+            site.change(TierChange::LowerLogStart { old_log_start: log_start, log_start: Offset(100) }).unwrap();
+        }
+        for change in [TierChange::MoveLogStart { log_start }, TierChange::OpenRun { log_start }] {
+            let late = TierProposal::Partition { id: id(0), leader_epoch, change };
+            assert_eq!(site.send(late), Err(FencedLeaderEpoch));
+        }
+        assert_eq!(site.tier().log_start, Offset(100));
+        site.move_start(150).expect("a new request");
+    }
+}
+
+#[test]
 fn a_cut_closes_the_runs_and_shortens_the_ranges() {
     // The cut's offset -> the log start, the remote end, and the end of the marked batch
     for (offset, start, end, marked) in [
@@ -418,7 +439,6 @@ fn a_mend_replaces_offsets_and_only_a_copy_gets_older_ones() {
     assert_eq!(site.mend(100, 50, 100), Err(InvalidRequest), "replicas would keep the old start");
     assert_eq!(site.mend(90, 50, 110), Err(InvalidUpdateVersion), "the log start has moved");
     site.mend(100, 50, 110).unwrap();
-    site.open().expect("a late repetition, with the old log start");
     assert_eq!(site.spans()[..2], [(50, 110), (110, 200)]);
     assert_eq!((site.tier().older_end, site.tier().mark), (Offset(110), Some(mark(600))));
     site.cut(CutKind::Preparing, association, 80, Some(mark(80))).unwrap();
