@@ -118,9 +118,11 @@ async fn a_healthy_tier_shows_its_sizes(stage: &mut Stage) -> Result<()> {
 
 async fn each_cause_is_named(stage: &mut Stage, s3: &S3) -> Result<()> {
     s3.inject(Rule::of(Fault::Fail(503, "SlowDown")).call(Call::Put));
-    fill(&mut stage.berlin, TOPIC, "b", 1).await?;
-    await_finding(stage, "upload_behind", "SlowDown").await?;
     await_finding(stage, "restore_point_old", "SlowDown").await?;
+    fill(&mut stage.berlin, TOPIC, "b", 1).await?;
+    await_sample(stage, r#"kagami_remote_finding{code="upload_behind"}"#, |value| value == 1.0).await?;
+    // The store still serves `owner`.
+    await_finding(stage, UNREACHABLE, "SlowDown").await?;
     for (call, permission) in [(Call::Put, "s3:PutObject"), (Call::Delete, "s3:DeleteObject")] {
         s3.heal();
         s3.inject(Rule::of(Fault::Deny).call(call));

@@ -61,6 +61,8 @@ pub struct UploadFacts {
     /// They fill an object.
     pub has_full_object: bool,
     pub stall: Option<Stall>,
+    /// Since then each PUT has failed, by the steady clock.
+    pub puts_fail_since_ms: Option<i64>,
 }
 
 impl Partition {

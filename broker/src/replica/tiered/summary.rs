@@ -83,8 +83,10 @@ impl ReplicaManager {
             summary.led += usize::from(leads);
             parts.push(if leads { of_leader(&facts) } else { only_local(facts.local_bytes) });
             let Some(leader) = facts.leader else { continue };
+            // A store that serves `owner` but takes no object lets the disks fill up, and then a copy pauses.
+            let has_lasted = |since_ms: i64| self.context.steady_ms() - since_ms >= self.patience().as_millis() as i64;
             if let Some(Stall::Store(error)) = &leader.stall
-                && error.needs_operator()
+                && (error.needs_operator() || leader.puts_fail_since_ms.is_some_and(has_lasted))
             {
                 refusal = Some(error.to_string());
             }
@@ -111,12 +113,14 @@ impl ReplicaManager {
 
     /// A wrong setting counts at once, so that the first status after the set-up names it.
     fn owner_problem(&self) -> Option<String> {
-        let tiering = self.tiering();
-        let status = tiering.ownership.status();
+        let status = self.tiering().ownership.status();
         let OwnerCheck::Invalid(problem) = &status.check else { return None };
-        let timeout = tiering.objects.as_ref().map_or(PATIENCE, |objects| objects.store().config().timeout);
-        let has_lasted = status.since.elapsed() >= PATIENCE.min(timeout * PATIENT_TIMEOUTS);
-        (has_lasted || !is_passing(problem)).then(|| problem.to_string())
+        (status.since.elapsed() >= self.patience() || !is_passing(problem)).then(|| problem.to_string())
+    }
+
+    fn patience(&self) -> Duration {
+        let objects = self.tiering().objects.as_ref();
+        PATIENCE.min(objects.map_or(PATIENCE, |objects| objects.store().config().timeout) * PATIENT_TIMEOUTS)
     }
 }
 

@@ -61,7 +61,8 @@ pub(super) struct Uploader {
     asking: Step<()>,
     read_retry: Retry,
     ask_retry: Retry,
-    put_error: Option<StoreError>,
+    /// The newest error, and since when no PUT has worked.
+    put_error: Option<(StoreError, i64)>,
     logged: Option<Stall>,
 }
 
@@ -110,7 +111,7 @@ impl Uploader {
             };
             tokio::select! {
                 read = finished(&mut self.reading) => self.on_read(read, context.steady_ms()),
-                Some((object, result)) = self.puts.next() => self.on_put(object, result),
+                Some((object, result)) = self.puts.next() => self.on_put(object, result, context.steady_ms()),
                 asked = finished(&mut self.asking) => self.on_answer(asked, context.steady_ms()),
                 _ = news.changed() => {}
                 _ = owner.changed() => {}
@@ -194,7 +195,8 @@ impl Uploader {
         if sight.lag_bytes == Some(0) {
             (self.read_retry.stall, self.ask_retry.stall) = (None, None);
         }
-        let failed = self.put_error.clone().map(Stall::Store).or_else(|| self.ask_retry.stall.clone());
+        let refused = self.put_error.clone().map(|(error, _)| Stall::Store(error));
+        let failed = refused.or_else(|| self.ask_retry.stall.clone());
         let alarms = [due_ms, Some(self.read_retry.at_ms), Some(self.ask_retry.at_ms)].into_iter().flatten();
         (
             unreadable.or(failed).or_else(|| self.read_retry.stall.clone()),
@@ -254,9 +256,10 @@ impl Uploader {
         }
     }
 
-    fn on_put(&mut self, mut object: Object, result: Result<(), StoreError>) {
-        self.put_error = result.err();
-        if let Some(error) = &self.put_error {
+    fn on_put(&mut self, mut object: Object, result: Result<(), StoreError>, now_ms: i64) {
+        let since_ms = self.put_error.as_ref().map_or(now_ms, |(_, since_ms)| *since_ms);
+        self.put_error = result.err().map(|error| (error, since_ms));
+        if let Some((error, _)) = &self.put_error {
             self.lead.tiering().ownership.note_store_error(error);
             // The same bytes under the same name, because the failed request may still arrive.
             let pause = object.pauses.after_failure();
@@ -294,8 +297,13 @@ impl Uploader {
         let will_upload =
             !matches!(stall, Some(Stall::TurnedOff | Stall::Compacted | Stall::WasCompacted(_)));
         let has_full_object = will_upload && sight.lag_bytes >= Some(self.lead.tiering().object_bytes);
-        let facts =
-            UploadFacts { lag_bytes: sight.lag_bytes, has_full_object, stall, ..UploadFacts::default() };
+        let facts = UploadFacts {
+            lag_bytes: sight.lag_bytes,
+            has_full_object,
+            stall,
+            puts_fail_since_ms: self.put_error.as_ref().map(|(_, since_ms)| *since_ms),
+            ..UploadFacts::default()
+        };
         self.lead.update(|leading| leading.facts = Some(facts));
     }
 }
