@@ -139,7 +139,9 @@ impl Partition {
             match appended {
                 Ok(_) => {}
                 // The eviction that makes room needs the leader's high watermark.
-                Err(AppendError::Storage(error)) if error.is_out_of_space() && inner.tier.is_some() => {
+                Err(AppendError::Storage(error))
+                    if inner.tier.is_some() && error.is_exhausted() && error.is_out_of_space() =>
+                {
                     self.fail_storage(inner, &error);
                     self.attach_for_room(inner);
                     progress = Progress::Pause;

@@ -11,7 +11,9 @@ use super::error::{MirrorAppendError, PartitionError};
 use super::fetcher::fetch_state::epoch_above;
 use super::partition::{Inner, Partition};
 use super::state::ReplicaEvent;
-use crate::log::{RoomFor, AppendError, AppendInfo, BatchMark, LogConfig, LogError, LogRange, ReadError, SharedLog};
+use crate::log::{
+    AppendError, AppendInfo, BatchMark, LogConfig, LogError, LogRange, ReadError, RoomFor, SharedLog,
+};
 
 impl Partition {
     /// The configuration of its log, and whether that was ever compacted.

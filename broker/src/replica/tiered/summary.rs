@@ -84,7 +84,8 @@ impl ReplicaManager {
             parts.push(if leads { of_leader(&facts) } else { only_local(facts.local_bytes) });
             let Some(leader) = facts.leader else { continue };
             // A store that serves `owner` but takes no object lets the disks fill up, and then a copy pauses.
-            let has_lasted = |since_ms: i64| self.context.steady_ms() - since_ms >= self.patience().as_millis() as i64;
+            let has_lasted =
+                |since_ms: i64| self.context.steady_ms() - since_ms >= self.patience().as_millis() as i64;
             if let Some(Stall::Store(error)) = &leader.stall
                 && (error.needs_operator() || leader.puts_fail_since_ms.is_some_and(has_lasted))
             {

@@ -197,7 +197,10 @@ pub(super) fn holds_copies(image: &MetadataImage, mirror: &TopicMirror, partitio
 }
 
 /// Above the current epoch and at least `minimum`.
-pub(in crate::control) fn raised_epoch(current: LeaderEpoch, minimum: i32) -> Result<LeaderEpoch, ControlError> {
+pub(in crate::control) fn raised_epoch(
+    current: LeaderEpoch,
+    minimum: i32,
+) -> Result<LeaderEpoch, ControlError> {
     let raised = current.0.saturating_add(1).max(minimum);
     if raised.saturating_sub(current.0) > MAX_EPOCH_JUMP || raised == i32::MAX {
         return refuse(

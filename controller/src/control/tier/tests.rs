@@ -364,7 +364,8 @@ fn no_late_request_undoes_a_lowered_log_start() {
         if has_ranges {
             site.mend(150, 100, 160).unwrap();
         } else {
-            site.change(TierChange::LowerLogStart { old_log_start: log_start, log_start: Offset(100) }).unwrap();
+            site.change(TierChange::LowerLogStart { old_log_start: log_start, log_start: Offset(100) })
+                .unwrap();
         }
         for change in [TierChange::MoveLogStart { log_start }, TierChange::OpenRun { log_start }] {
             let late = TierProposal::Partition { id: id(0), leader_epoch, change };
