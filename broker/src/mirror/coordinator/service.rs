@@ -84,23 +84,50 @@ impl MirrorStateService {
         &self,
         keys: Vec<StateKey>,
     ) -> Vec<Result<Result<Option<StateRecord>, String>, CoordinatorError>> {
-        let reads = keys.into_iter().map(|key| async move {
-            self.run_for(&key.clone(), move |shard, _| shard.read(&key).map(|record| record.cloned())).await
+        let mut results = vec![Err(CoordinatorError::NotCoordinator); keys.len()];
+        // One operation for each shard. With a future for each key, a task that has used up its turn would poll all
+        // that are left, in each turn.
+        let shards = self.by_shard(keys, StateKey::coordinator_key);
+        let reading = shards.into_iter().map(|(partition, (indexes, keys))| async move {
+            let read = self.run(partition, move |shard, _| {
+                keys.iter().map(|key| shard.read(key).map(|record| record.cloned())).collect::<Vec<_>>()
+            });
+            (indexes, read.await)
         });
-        join_all(reads).await
+        for (indexes, read) in join_all(reading).await {
+            match read {
+                Ok(records) => {
+                    for (index, record) in indexes.into_iter().zip(records) {
+                        results[index] = Ok(record);
+                    }
+                }
+                Err(error) => {
+                    for index in indexes {
+                        results[index] = Err(error.clone());
+                    }
+                }
+            }
+        }
+        results
+    }
+
+    /// The items of each coordinator partition, with their places in `items`. Empty while the topic is not known.
+    fn by_shard<T>(&self, items: Vec<T>, key_of: impl Fn(&T) -> String) -> BTreeMap<i32, (Vec<usize>, Vec<T>)> {
+        let image = self.metadata.image();
+        let mut shards: BTreeMap<i32, (Vec<usize>, Vec<T>)> = BTreeMap::new();
+        for (index, item) in items.into_iter().enumerate() {
+            if let Some(partition) = self.locator.partition(&image, &key_of(&item)) {
+                let (indexes, of_shard) = shards.entry(partition).or_default();
+                indexes.push(index);
+                of_shard.push(item);
+            }
+        }
+        shards
     }
 
     pub async fn write_here(&self, writes: Vec<StateWrite>) -> Vec<Written> {
-        let (image, mut results) =
-            (self.metadata.image(), vec![Err(CoordinatorError::NotCoordinator); writes.len()]);
-        let mut shards: BTreeMap<i32, (Vec<usize>, Vec<StateWrite>)> = BTreeMap::new();
-        for (index, write) in writes.into_iter().enumerate() {
-            if let Some(partition) = self.locator.partition(&image, &write.key.coordinator_key()) {
-                let (indexes, of_shard) = shards.entry(partition).or_default();
-                indexes.push(index);
-                of_shard.push(write);
-            }
-        }
+        let mut results = vec![Err(CoordinatorError::NotCoordinator); writes.len()];
+        let shards = self.by_shard(writes, |write| write.key.coordinator_key());
         let writing = shards.into_iter().map(|(partition, (indexes, writes))| async move {
             (indexes, self.write_to_shard(partition, writes).await)
         });
