@@ -61,6 +61,8 @@ pub use mirrors::Mirrors;
 pub use planning::{Planned, Positions};
 use stalled::watch_stalled;
 
+const MESSAGES_IN_A_TURN: usize = 1_024;
+
 #[derive(Clone, Debug)]
 pub struct MirrorManagerConfig {
     pub bootstrap_listeners: Vec<common::config::bootstrap::BootstrapListener>,
@@ -362,7 +364,7 @@ impl ManagerTask {
             tokio::select! {
                 () = self.stop.cancelled() => break,
                 () = self.wake.notified() => self.take_metadata(),
-                count = self.queue.recv_many(&mut waiting, 1_024) => {
+                count = self.queue.recv_many(&mut waiting, MESSAGES_IN_A_TURN) => {
                     if count == 0 {
                         break;
                     }

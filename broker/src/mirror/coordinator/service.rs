@@ -112,7 +112,11 @@ impl MirrorStateService {
     }
 
     /// The items of each coordinator partition, with their places in `items`. Empty while the topic is not known.
-    fn by_shard<T>(&self, items: Vec<T>, key_of: impl Fn(&T) -> String) -> BTreeMap<i32, (Vec<usize>, Vec<T>)> {
+    fn by_shard<T>(
+        &self,
+        items: Vec<T>,
+        key_of: impl Fn(&T) -> String,
+    ) -> BTreeMap<i32, (Vec<usize>, Vec<T>)> {
         let image = self.metadata.image();
         let mut shards: BTreeMap<i32, (Vec<usize>, Vec<T>)> = BTreeMap::new();
         for (index, item) in items.into_iter().enumerate() {

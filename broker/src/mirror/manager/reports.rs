@@ -16,7 +16,7 @@ use crate::mirror::view::{Now, Seen, ViewEntry};
 
 use super::hearing::{SilentSources, beside_fetch};
 use super::proposals::topic_bytes;
-use super::{ManagerTask, Message};
+use super::{MESSAGES_IN_A_TURN, ManagerTask, Message};
 
 const LAG_INTERVAL: Duration = Duration::from_secs(1);
 /// A new active controller knows nothing. So in every so many rounds a report goes out, even an empty one, and its
@@ -27,6 +27,8 @@ const EVERYTHING_EVERY: u32 = 30;
 /// After a large report the next one waits, so the states that a failover passes in the meantime cost no report.
 const REST_FOR_A_PARTITION: Duration = Duration::from_micros(200);
 const PARTITIONS_WITHOUT_REST: usize = 100;
+/// How long a round that is due may wait for the manager's backlog.
+const LONGEST_DELAY: Duration = Duration::from_secs(2);
 
 pub struct Reports {
     changed: BTreeSet<TopicIdPartition>,
@@ -134,6 +136,11 @@ impl Reports {
         }
     }
 
+    /// The waiting messages would outdate a report at once, and their partitions would wait while it is made.
+    fn gives_way(&self, waiting_messages: usize, now: Instant) -> bool {
+        waiting_messages > MESSAGES_IN_A_TURN && now < self.next + LONGEST_DELAY
+    }
+
     fn may_send(&self) -> bool {
         (self.asks_term || !self.changed.is_empty())
             && !self.under_way
@@ -178,12 +185,14 @@ impl ManagerTask {
                 continue;
             };
             entry.lag.set_alarm(id, &self.reports.awake);
-            let seen = self.seen(id, &entry, now);
+            // The log end only decides whether a report is due.
+            let is_report_due = self.reports.changed.contains(&id);
+            let seen = if is_report_due { entry.seen(now) } else { self.seen(id, &entry, now) };
             let machine = self.machines.get(&id).and_then(|entry| entry.machine.as_ref());
             let hearing = machine.and_then(|machine| beside_fetch(machine, &seen, &entry.lag, now));
             hearings.extend(hearing.map(|event| (id, event)));
             is_any_silent |= seen.silence == Some(Silence::Source);
-            if self.reports.told.get(&id) != Some(&Told::of(&seen)) {
+            if !is_report_due && self.reports.told.get(&id) != Some(&Told::of(&seen)) {
                 self.reports.changed.insert(id);
             }
             self.reports.let_rest(id, entry.rest(&seen, now));
@@ -194,6 +203,9 @@ impl ManagerTask {
 
     pub(super) fn flush_reports(&mut self) {
         let now = Instant::now();
+        if self.reports.gives_way(self.queue.len(), now) {
+            return;
+        }
         if now >= self.reports.next {
             self.reports.next = now + LAG_INTERVAL;
             self.look_at_changes();
@@ -312,6 +324,14 @@ mod tests {
             sent
         };
         assert_eq!([100, 6_000].map(reports_of_four_states), [4, 2]);
+    }
+
+    #[test]
+    fn reports_give_way_only_to_a_backlog_and_only_for_a_limited_time() {
+        let reports = Reports::default();
+        assert!(!reports.gives_way(MESSAGES_IN_A_TURN, reports.next));
+        assert!(reports.gives_way(MESSAGES_IN_A_TURN + 1, reports.next));
+        assert!(!reports.gives_way(usize::MAX, reports.next + LONGEST_DELAY));
     }
 
     /// Has told of three partitions.
