@@ -17,6 +17,7 @@ use super::event::Event;
 use super::gather::{self, Asking, Gathering};
 use super::queue::Queue;
 use super::requests::{Done, Job, Row, Target, Want};
+use super::starts::Starts;
 use crate::mirror::deps::SourceConnection;
 use crate::mirror::source::client::unexpected;
 use crate::mirror::source::reader::Transport;
@@ -61,6 +62,7 @@ impl Transport for Route {
 
 pub struct Kafka {
     pub client: Arc<SourceClient>,
+    pub starts: Starts,
     broker: BrokerId,
     runtime: Handle,
     leaders: Asking<Partition, SourceLeader>,
@@ -80,7 +82,7 @@ impl Kafka {
     pub fn new(client: Arc<SourceClient>, broker: BrokerId, runtime: Handle) -> Kafka {
         let (leaders, questions) = gather::channel();
         spawn_on(&runtime, "mirror-push-leaders", tell_leaders(client.clone(), questions));
-        Kafka { client, broker, runtime, leaders, lines: Mutex::default() }
+        Kafka { client, starts: Starts::default(), broker, runtime, leaders, lines: Mutex::default() }
     }
 
     pub async fn leader_of(&self, topic: Arc<str>, id: TopicIdPartition) -> Result<SourceLeader, Reason> {

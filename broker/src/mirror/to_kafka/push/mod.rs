@@ -1,8 +1,8 @@
 //! The leaders here push their records to an unmodified Apache Kafka (ADR 71).
 //!
 //! `machine` decides for one partition, with `window`, `scan` and `map`. `task` carries its actions out: `held` has the
-//! batches, and a `line` sends the `requests` of the partitions in its `queue` together. `pushers` runs the tasks that
-//! the image wants.
+//! batches, and a `line` sends the `requests` of the partitions in its `queue` together. `starts` lets them begin
+//! together. `pushers` runs the tasks that the image wants.
 
 mod event;
 mod fetches;
@@ -15,6 +15,7 @@ mod pushers;
 mod queue;
 mod requests;
 mod scan;
+mod starts;
 mod task;
 #[cfg(test)]
 mod tests;

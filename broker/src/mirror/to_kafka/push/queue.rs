@@ -14,8 +14,6 @@ use super::requests::{Done, Job};
 
 /// The requests of a row are in memory together.
 const PADS_IN_A_ROW: i64 = 65_536;
-/// A partition that has had so many small steps is worth waiting for.
-const BUSY_STEPS: usize = 8;
 
 pub struct Queue {
     jobs: Gathering<Job, Done>,
@@ -60,7 +58,7 @@ impl Queue {
             self.busy.remove(&partition_of(&job));
             self.waiting.push((job, reply));
         }
-        let busy = self.waiting.iter().filter(|(job, _)| job.small_steps() >= BUSY_STEPS);
+        let busy = self.waiting.iter().filter(|(job, _)| job.want.is_busy());
         self.busy = busy.map(|(job, _)| partition_of(job)).collect();
     }
 }

@@ -23,6 +23,7 @@ const REQUEST_BYTES: usize = 2 << 20;
 const PADS_IN_A_REQUEST: i64 = 1_024;
 /// For a smaller batch, Kafka's time goes to the request and not to the bytes.
 const SMALL_BATCH_BYTES: usize = 16 << 10;
+const BUSY_STEPS: usize = 8;
 const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
 const CONSUMER: i32 = -1;
@@ -68,13 +69,15 @@ impl Job {
         let Want::Send(loads) = &self.want else { return 0 };
         loads.iter().map(|load| if let Load::Pads { count, .. } = load { *count } else { 0 }).sum()
     }
+}
 
-    /// The steps that cost Kafka next to nothing if they share a request with those of another partition.
-    pub fn small_steps(&self) -> usize {
-        let Want::Send(loads) = &self.want else { return 0 };
+impl Want {
+    /// It has many steps that cost Kafka next to nothing if they share a request with those of another partition.
+    pub fn is_busy(&self) -> bool {
+        let Want::Send(loads) = self else { return false };
         let is_large =
             |load: &Load| matches!(load, Load::Batch { bytes, .. } if bytes.len() >= SMALL_BATCH_BYTES);
-        loads.iter().filter(|load| !is_large(load)).count()
+        loads.iter().filter(|load| !is_large(load)).count() >= BUSY_STEPS
     }
 }
 

@@ -22,6 +22,7 @@ use super::line::{Kafka, Route};
 use super::machine::Push;
 use super::pushers::{Shared, Standing};
 use super::requests::{Load, Target, Want};
+use super::starts::Start;
 use super::writers::Writers;
 use crate::log::patiently;
 use crate::mirror::coordinator::StateKey;
@@ -62,6 +63,8 @@ pub(super) struct Task {
 /// What lasts from one action to the next.
 #[derive(Default)]
 struct Kept {
+    /// Until Kafka has confirmed something, or there is trouble.
+    start: Option<Start>,
     route: Option<Route>,
     shrinking: Shrinking,
     held: Option<(Held, OwnedSemaphorePermit)>,
@@ -79,8 +82,8 @@ fn not_led() -> Reason {
 
 impl Task {
     pub async fn run(mut self) {
-        let (mut machine, mut kept) = (Push::new(self.terms), Kept::default());
-        let mut action = Action::Load;
+        let (mut machine, mut action) = (Push::new(self.terms), Action::Load);
+        let mut kept = Kept { start: Some(self.kafka.starts.begin()), ..Kept::default() };
         while action != Action::Stop {
             if !matches!(action, Action::Store(_) | Action::Send(_)) {
                 kept.held = None;
@@ -88,6 +91,10 @@ impl Task {
             let event = self.act(action, &mut kept).await.unwrap_or_else(Event::Trouble);
             action = machine.step(event, self.shared.deps.clock.now_ms());
             self.show(&machine, &kept);
+            // `send` ends the start of a partition that goes on with its window.
+            if machine.trouble().is_some() || (machine.is_confirmed() && !matches!(action, Action::Send(_))) {
+                kept.start = None;
+            }
         }
         if let Some(reason) = self.standing.lock().failure() {
             warn!(event = "mirror.push", mirror = %self.key.mirror, partition = self.name(), %reason, "push failed");
@@ -142,6 +149,10 @@ impl Task {
 
     fn name(&self) -> String {
         format!("{}-{}", self.topic, self.key.partition)
+    }
+
+    fn is_confirmed(&self) -> bool {
+        self.standing.lock().is_confirmed
     }
 
     fn show(&self, machine: &Push, kept: &Kept) {
@@ -305,8 +316,12 @@ impl Task {
         if !loads.is_empty() {
             fault::point("mirror.push.send", self.name()).await;
         }
+        let (want, is_confirmed) = (Want::Send(loads), self.is_confirmed());
+        if let Some(start) = kept.start.take_if(|_| is_confirmed) {
+            self.kafka.starts.end(start, &want).await;
+        }
         let is_draining = *self.draining.borrow();
-        let event = self.ask(Want::Send(loads), kept).await?;
+        let event = self.ask(want, kept).await?;
         kept.checked_in_drain = is_draining;
         if let Event::Sent { answers, .. } = &event {
             for ((counter, amount), _) in

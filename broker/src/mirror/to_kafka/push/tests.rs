@@ -1,9 +1,11 @@
 use std::collections::VecDeque;
+use std::pin::pin;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use common::ids::*;
 use common::mirror::reason::ReasonCode;
+use futures::FutureExt;
 use futures::future::join_all;
 use protocol::messages::fetch_response::PartitionData;
 use protocol::mirror::push_state::{PushRecord, Run, StoredPush, Stretch, Window, translate};
@@ -16,6 +18,7 @@ use super::held::Held;
 use super::queue::Queue;
 use super::requests::{Done, Job, Load, Row, Target, Want};
 use super::scan::Scan;
+use super::starts::Starts;
 use super::writers::Writers;
 use super::*;
 use crate::log::{AbortedTransaction, NotNow};
@@ -415,4 +418,25 @@ async fn partitions_with_small_transactions_share_each_request_although_they_sto
 async fn a_row_does_not_wait_for_a_quiet_partition_and_not_for_ever_for_a_busy_one() {
     assert_eq!(requests_for_pads(&[&[100, 100, 0], &[1]], Duration::from_secs(3_600)).await, 200);
     assert_eq!(requests_for_pads(&[&[100, 100, 0], &[100]], Duration::from_millis(10)).await, 200);
+}
+
+#[tokio::test]
+async fn a_first_window_of_small_transactions_waits_until_the_other_partitions_have_started() {
+    let (starts, busy) = (Starts::default(), job_of_transactions(0, 100).want);
+    let [first, quiet, troubled, last] = [(); 4].map(|()| starts.begin());
+    let mut first = pin!(starts.end(first, &busy));
+    assert!(first.as_mut().now_or_never().is_none());
+    let short = job_of_transactions(1, 1).want;
+    assert!(starts.end(quiet, &short).now_or_never().is_some(), "a short window holds nobody up");
+    drop(troubled);
+    assert!(first.as_mut().now_or_never().is_none(), "one partition is still starting");
+    assert!(starts.end(last, &busy).now_or_never().is_some());
+    assert!(first.now_or_never().is_some());
+}
+
+#[tokio::test]
+async fn a_first_window_does_not_wait_for_ever_for_a_partition_that_does_not_start() {
+    let (starts, busy) = (Starts::default(), job_of_transactions(0, 100).want);
+    let _repairing = starts.begin();
+    assert!(tokio::time::timeout(Duration::from_secs(60), starts.end(starts.begin(), &busy)).await.is_ok());
 }
