@@ -48,6 +48,8 @@ pub trait LocalPartition: Send + Sync {
     fn no_room(&self) -> Option<String>;
     /// Whether its disk is nearly full, and will get room by uploads and evictions alone.
     fn awaits_eviction(&self) -> bool;
+    /// Whether an append of so many bytes would leave the reserve of its disk alone. True if the disk has no reserve.
+    fn has_room_for(&self, bytes: usize) -> bool;
     /// Why this broker does not lead yet, although the image says so. Its log tells nothing meanwhile.
     fn withheld(&self) -> Option<String>;
     fn log_range(&self) -> LogRange;

@@ -126,6 +126,10 @@ impl LocalPartition for Partition {
         Partition::no_room(self)
     }
 
+    fn has_room_for(&self, bytes: usize) -> bool {
+        Partition::has_room_for(self, bytes)
+    }
+
     fn awaits_eviction(&self) -> bool {
         Partition::awaits_eviction(self)
     }

@@ -319,6 +319,7 @@ pub struct LocalState {
     pub log_end: i64,
     pub leader_epoch: i32,
     pub appends: usize,
+    pub is_disk_full: bool,
     pub compacts: bool,
     pub compacted_end: i64,
     /// `None`: at the log's end.
@@ -371,6 +372,9 @@ impl LocalPartition for FakePartition {
         let mut state = self.state.lock();
         if under.0 != state.leader_epoch {
             return Err(MirrorAppendError::NotLeader);
+        }
+        if state.is_disk_full {
+            return Err(MirrorAppendError::Storage("the disk is full".to_owned()));
         }
         let mut end = state.log_end;
         for batch in batches(records) {
@@ -453,6 +457,10 @@ impl LocalPartition for FakePartition {
 
     fn delete_retention_ms(&self) -> Option<i64> {
         None
+    }
+
+    fn has_room_for(&self, _: usize) -> bool {
+        !self.state.lock().is_disk_full
     }
 
     fn awaits_eviction(&self) -> bool {

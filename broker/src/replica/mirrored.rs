@@ -92,6 +92,12 @@ impl Partition {
         }
     }
 
+    /// Whether `append_mirrored` would leave the reserve of the disk alone.
+    pub fn has_room_for(&self, bytes: usize) -> bool {
+        let log = self.lock_for_job().log.clone();
+        log.directory().check_room(bytes, RoomFor::NewRecords).is_ok()
+    }
+
     fn mirror_append_failed(&self, inner: &mut Inner, error: AppendError) -> MirrorAppendError {
         match error {
             AppendError::Storage(error) => {

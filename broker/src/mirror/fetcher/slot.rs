@@ -269,6 +269,12 @@ impl FetchSlot {
         drop(guard);
     }
 
+    /// The size of the first append of these records, if the disk has no room for it.
+    pub(super) fn lacks_room_for(&self, records: &[u8]) -> Option<usize> {
+        let bytes = piece_bytes(records, LOCKED_BYTES);
+        (bytes > 0 && !self.partition.has_room_for(bytes)).then_some(bytes)
+    }
+
     /// Appends whole batches that begin at `from`. Nothing is done once the slot is closed.
     pub fn append(&self, mut from: Offset, records: &Bytes) {
         let mut rest = records.clone();

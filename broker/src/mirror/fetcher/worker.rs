@@ -116,6 +116,8 @@ struct Fetching {
     resume_at: Option<Instant>,
     /// Not asked for until its disk has room. `resume_at` is then the time of the next look.
     awaits_eviction: bool,
+    /// An answer was dropped, because the disk had no room for so many bytes.
+    unfitting_bytes: Option<usize>,
     /// In a row.
     refusals: u32,
     /// An answer had a batch of a newer epoch than the fetch, and was dropped.
@@ -242,6 +244,7 @@ impl Worker {
             misses: 0,
             resume_at: None,
             awaits_eviction: false,
+            unfitting_bytes: None,
             refusals: 0,
             was_doubted: false,
         };

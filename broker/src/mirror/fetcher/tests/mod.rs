@@ -6,6 +6,7 @@ mod backlog;
 mod copying;
 mod far_source;
 mod frames;
+mod full_disk;
 mod refusing;
 
 use std::sync::Arc;

@@ -1,4 +1,5 @@
 //! A fetcher pauses a tiered partition while its disk is nearly full, so that a copy passes through small disks.
+//! It pauses any partition, also a synchronous one, whose next records do not fit beside the reserve of the disk.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -13,10 +14,6 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 impl Worker {
     /// A partition is touched after each of its answers, and for as long as it waits.
     pub(super) fn mind_disks(&self, partitions: &mut HashMap<TopicIdPartition, Fetching>) {
-        // A pause would stop the producers at the source.
-        if self.is_synchronous {
-            return;
-        }
         let now = Instant::now();
         for id in &self.touched {
             let Some(fetching) = partitions.get_mut(id) else { continue };
@@ -24,7 +21,10 @@ impl Worker {
             if fetching.resume_at.is_some_and(|at| at > now) || !fetching.slot.is_fetching() {
                 continue;
             }
-            let awaits = fetching.slot.log().awaits_eviction();
+            let log = fetching.slot.log();
+            fetching.unfitting_bytes = fetching.unfitting_bytes.filter(|bytes| !log.has_room_for(*bytes));
+            // A synchronous partition goes on for as long as it can, because a pause stops the producers at the source.
+            let awaits = fetching.unfitting_bytes.is_some() || (!self.is_synchronous && log.awaits_eviction());
             if awaits {
                 fetching.resume_at = Some(now + LOOK_EVERY);
             }

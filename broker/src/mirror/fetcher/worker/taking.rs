@@ -112,6 +112,14 @@ impl Worker {
                                 }
                             },
                         };
+                        // A refused append would fail the partition, and each failure is written to the same full disk.
+                        fetching.unfitting_bytes = fetching.slot.lacks_room_for(&records);
+                        let fits = fetching.unfitting_bytes.is_none();
+                        let (records, next) = if fits { (records, next) } else { (Bytes::new(), from) };
+                        if !fits {
+                            takes_all = false;
+                            fetching.begin_again();
+                        }
                         if let Some(told) = MissedCleaning::told_in(&answer) {
                             fetching.slot.note_missed_cleaning(told);
                         }
