@@ -4,12 +4,13 @@
 //! nothing awaits in between. Lock order: this lock, then the log's, then watches, waits and the queue
 //! of ISR proposals.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, LazyLock};
 
 use common::ids::*;
 use common::metadata::fences::FenceStage;
 use common::metadata::tier::PartitionTier;
+use common::process::telemetry::LineLimit;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
@@ -28,6 +29,9 @@ use super::state::*;
 use super::tiered::Tiered;
 use super::{IsrProposalItem, LossCut, ReplicaLogEnd};
 use crate::log::{AppendError, LogError, SharedLog};
+
+/// Clients repeat a write that a full disk has refused, often without a pause.
+static REFUSAL_LINES: LazyLock<LineLimit> = LazyLock::new(LineLimit::default);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PartitionRole {
@@ -419,7 +423,9 @@ impl Partition {
         }
         inner.log.directory().report(error);
         if error.is_exhausted() {
-            warn!(partition = %self, %error, "refused");
+            if let Some(left_out) = REFUSAL_LINES.pass() {
+                warn!(partition = %self, %error, left_out, "refused");
+            }
             return;
         }
         error!(partition = %self, %error, "log failed");
