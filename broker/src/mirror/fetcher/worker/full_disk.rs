@@ -24,7 +24,8 @@ impl Worker {
             let log = fetching.slot.log();
             fetching.unfitting_bytes = fetching.unfitting_bytes.filter(|bytes| !log.has_room_for(*bytes));
             // A synchronous partition goes on for as long as it can, because a pause stops the producers at the source.
-            let awaits = fetching.unfitting_bytes.is_some() || (!self.is_synchronous && log.awaits_eviction());
+            let awaits =
+                fetching.unfitting_bytes.is_some() || (!self.is_synchronous && log.awaits_eviction());
             if awaits {
                 fetching.resume_at = Some(now + LOOK_EVERY);
             }
