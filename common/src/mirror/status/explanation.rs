@@ -189,8 +189,8 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
             "check the source's brokers, and its remote storage if it uses tiered storage.",
         ],
         AwaitsEviction => [
-            "the mirror has paused tiered partitions, because a replica's disk is at least 85 % full",
-            "The copy falls behind until the broker has uploaded their records and removed them from its disk.",
+            "the mirror has paused partitions, because a replica's disk is at least 85 % full",
+            "The copy falls behind until the broker has uploaded tiered records and removed them from its disk.",
             "if this lasts for more than a few minutes, check the object store, and what else fills the disk.",
         ],
 
@@ -558,7 +558,8 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
         DiskFull => [
             code.text(),
             "The broker refuses writes to the partitions on this disk, and mirrors cannot copy to them.",
-            "add disk space, or shorten the retention of large topics.",
+            "add disk space, or shorten the retention of large topics. With tiered topics, first check the object \
+             store.",
         ],
         FenceDue => [
             code.text(),
@@ -618,8 +619,8 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
         ],
         RemoteUnreachable => [
             code.text(),
-            "Producers and failovers go on. But consumers may not get the records that only the bucket has, and the \
-             disks or the bucket can grow.",
+            "Producers and failovers go on while the disks have room. But consumers may not get the records that only \
+             the bucket has, and the disks or the bucket can grow.",
             "remove the cause named above. `kagami-broker --config FILE --check` tries a broker's settings.",
         ],
         UploadBehind => [
