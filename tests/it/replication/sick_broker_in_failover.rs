@@ -17,7 +17,10 @@ const TOPIC: &str = "orders";
 
 /// Also gives the leader of the copy. The source is gone.
 async fn standby(session_ms: &str) -> Result<(Linked, i32)> {
-    let spec = ClusterSpec::new(1, 3).with("broker.session.timeout.ms", session_ms);
+    // With a short lag time, the sick broker could lose its partitions and leave the ISR before its lease ends.
+    let spec = ClusterSpec::new(1, 3)
+        .with("broker.session.timeout.ms", session_ms)
+        .with("replica.lag.time.max.ms", "120000");
     let mut linked = Linked::start_as(spec).await?;
     let mut source = Side::launch(ClusterSpec::new(1, 1))?;
     source.await_start().await?;
