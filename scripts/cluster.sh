@@ -54,7 +54,7 @@ up)
   fi
   while read -r n; do start_node "$n"; done <"$dir/nodes"
   bootstrap=$(cat "$dir/bootstrap")
-  python3 "$here/kafka/kprobe.py" wait "${bootstrap%%,*}" --brokers "$(cat "$dir/n_brokers")" --timeout 30 >/dev/null || die "not ready; see $dir/*/server.log"
+  python3 "$here/kafka/kprobe.py" wait "${bootstrap%%,*}" --brokers "$(cat "$dir/n_brokers")" --timeout 120 >/dev/null || die "not ready; see $dir/*/server.log"
   echo "$bootstrap" ;;
 down)
   while read -r n; do case $n in broker-*) stop_node TERM "$n" & ;; esac; done <"$dir/nodes"; wait
