@@ -21,9 +21,6 @@ use crate::metadata::topic_config_sources;
 use crate::replica::tiered::{TierSummary, without_details};
 use crate::tier::points::due_for_adoption;
 
-/// After so many intervals without a restore point, the status warns.
-const MISSED_POINTS: u32 = 3;
-
 /// The tiered partitions of the whole cluster, and this broker's part. `None`: there is nothing to tell.
 pub fn survey(broker: &BrokerContext, image: &MetadataImage) -> Option<(usize, TierSummary)> {
     let replicas = &broker.replicas;
@@ -57,7 +54,7 @@ fn add_points_and_sweep(broker: &BrokerContext, facts: &PointFacts, reasons: &mu
     let refusals = facts.point_error.iter().chain(&facts.sweep_error).filter(|error| error.needs_operator());
     reasons.extend(refusals.map(|error| broker.replicas.remote_unreachable(&error.to_string())));
     let interval = Duration::from_millis(broker.config.current().tiering.restore_interval_ms);
-    if facts.point_age > interval.saturating_mul(MISSED_POINTS) {
+    if facts.is_point_overdue(interval) {
         let why = facts.point_trouble.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
         let detail =
             format!("broker {} has written none for {}{why}", broker.node.id, duration(facts.point_age));

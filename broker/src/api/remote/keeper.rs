@@ -34,12 +34,17 @@ const POINT_PATIENCE: Duration = Duration::from_secs(300);
 /// After a failure. The pause doubles up to the usual interval.
 const FIRST_POINT_PAUSE: Duration = Duration::from_secs(1);
 const FIRST_SWEEP_PAUSE: Duration = Duration::from_secs(60);
+/// After so many intervals without a restore point, the status warns.
+const MISSED_POINTS: u32 = 3;
+/// A broker that takes the job does not know how long the points have failed before.
+const FIRST_POINT_PATIENCE: Duration = Duration::from_secs(60);
 
 /// For the status and the metrics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PointFacts {
     /// Since this broker has listed a point, or has taken the job.
     pub point_age: Duration,
+    pub has_listed_point: bool,
     pub point_trouble: Option<String>,
     pub sweep_trouble: Option<String>,
     /// What the store has answered to the last point and to the last sweep, if that was an error.
@@ -48,6 +53,14 @@ pub struct PointFacts {
     /// Since this broker has taken the job.
     pub swept_objects: u64,
     pub swept_bytes: u64,
+}
+
+impl PointFacts {
+    pub fn is_point_overdue(&self, interval: Duration) -> bool {
+        let fails_from_start = !self.has_listed_point && self.point_trouble.is_some();
+        self.point_age > interval.saturating_mul(MISSED_POINTS)
+            || (fails_from_start && self.point_age > FIRST_POINT_PATIENCE)
+    }
 }
 
 pub(super) struct Job {
@@ -138,7 +151,7 @@ async fn keep_writing(broker: &BrokerContext) {
         let is_written = trouble.is_none();
         broker.points.note(|job| {
             if is_written {
-                job.point_at = Instant::now();
+                (job.point_at, job.facts.has_listed_point) = (Instant::now(), true);
             }
             tell(&mut job.facts.point_trouble, trouble, "cannot write a restore point");
         });
@@ -271,4 +284,20 @@ async fn read_groups(
         }
     }
     None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_restart_hides_failing_restore_points_only_for_a_minute() {
+        let is_overdue = |has_listed_point, seconds| {
+            let (point_age, point_trouble) = (Duration::from_secs(seconds), Some("SlowDown".to_owned()));
+            let facts = PointFacts { point_age, has_listed_point, point_trouble, ..PointFacts::default() };
+            facts.is_point_overdue(Duration::from_secs(300))
+        };
+        assert_eq!([60, 61].map(|seconds| is_overdue(false, seconds)), [false, true]);
+        assert_eq!([900, 901].map(|seconds| is_overdue(true, seconds)), [false, true]);
+    }
 }
