@@ -98,9 +98,9 @@ GROUPS = {
     ],
     "scenarios": [
         Part("clients", 55, 1, "How soon running clients work again", scripted.clients, needs_scenarios=True),
-        Part("returning-kafka", 120, 1, "How long a fenced Kafka accepts writes", scripted.returning_kafka,
+        Part("returning-kafka", 60, 1, "How long a fenced Kafka accepts writes", scripted.returning_kafka,
              needs_scenarios=True),
-        Part("sick-nodes", 400, 1, "A failover with a sick node", scripted.sick_nodes, builds="one",
+        Part("sick-nodes", 150, 1, "A failover with a sick node", scripted.sick_nodes, builds="one",
              needs_scenarios=True),
     ],
 }
