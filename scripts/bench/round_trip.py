@@ -117,7 +117,7 @@ def push_transactions(stage: Stage) -> None:
             writer = stack.enter_context(background(bench.rkperf(), *load.split()))
             time.sleep(stage.sized(10, 2))
             paris.kagami(FAILBACK)
-            figures = watch_push(paris, berlin, stage.sized(240, 8))
+            figures = watch_push(paris, berlin, stage.sized(90, 8))
             assert writer.poll() is None, "the writer has ended"
             stage.record(f"8 partitions, replication factor {paris.brokers}, 100 ms", stage.build.name, figures)
 

@@ -63,7 +63,7 @@ GROUPS = {
         Part("partitions-50000", 150, 1, "50,000 partitions on one broker",
              partial(dr.many_partitions, count=50_000, brokers=1, idle_seconds=30),
              "adding in 10 s, an idle copy with 5 % of a core, and a failover in 3 s"),
-        Part("push-transactions", 120, 1, "The push of small transactions to a distant Kafka",
+        Part("push-transactions", 80, 1, "The push of small transactions to a distant Kafka",
              round_trip.push_transactions, "it catches up with 50 transactions a second"),
     ],
     "tiering": [
