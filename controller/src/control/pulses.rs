@@ -7,10 +7,10 @@
 use std::collections::BTreeMap;
 
 use common::config::pulses::{PULSE_TIMEOUT_MS, PULSES_LEVEL, PulseTimes};
-use common::ids::BrokerId;
+use common::ids::{BrokerId, MetadataOffset};
 use common::metadata::MetadataImage;
 use common::metadata::features::METADATA_FEATURE;
-use common::metadata::operations::Step;
+use common::metadata::operations::{State, Step};
 
 /// A leader that has not heard of a majority for so long stops answering, so that brokers and clients look for another
 /// one. Far above what a busy machine takes for a heartbeat.
@@ -35,11 +35,21 @@ struct Trace {
     last_ms: u64,
     /// The newest pulse has come then, and has said that an answer was lost.
     complained_ms: Option<u64>,
+    /// The metadata offset at the last pulse.
+    last_offset: MetadataOffset,
+    /// The same at the pulse before it. The broker has had a whole interval to load that metadata.
+    known_offset: MetadataOffset,
 }
 
-/// Whether an operation waits until the leaders have made their partitions writable.
-fn is_failing_over(image: &MetadataImage) -> bool {
-    image.operations.running().any(|operation| operation.progress.step == Step::Releasing)
+/// Whether a broker that has fallen silent can keep partitions from taking writes. An operation is done when the last
+/// release is committed, but a leader takes writes only after it has heard of that release.
+fn holds_up_failover(image: &MetadataImage, trace: &Trace) -> bool {
+    let mut releasing = image.operations.iter().filter(|one| one.progress.step == Step::Releasing);
+    releasing.any(|one| match one.progress.state {
+        State::Running => true,
+        State::Done => !one.validate_only && one.revision > trace.known_offset.0,
+        _ => false,
+    })
 }
 
 impl Pulses {
@@ -54,14 +64,20 @@ impl Pulses {
         if !image.brokers.contains_key(&broker) {
             return;
         }
-        let new = Trace { steady_since_ms: now_ms, last_ms: now_ms, complained_ms: None };
+        let new = Trace {
+            steady_since_ms: now_ms,
+            last_ms: now_ms,
+            complained_ms: None,
+            last_offset: image.offset,
+            known_offset: self.brokers.get(&broker).map_or(image.offset, |trace| trace.last_offset),
+        };
         let trace = self.brokers.entry(broker).or_insert(new);
         if !follows_answer {
             trace.complained_ms = Some(now_ms);
         } else if now_ms.saturating_sub(trace.last_ms) > 3 * self.times.interval_ms {
             *trace = new;
         } else {
-            (trace.last_ms, trace.complained_ms) = (now_ms, None);
+            *trace = Trace { steady_since_ms: trace.steady_since_ms, ..new };
         }
     }
 
@@ -90,12 +106,9 @@ impl Pulses {
         })
     }
 
-    /// The brokers that a running failover fences before their sessions lapse (rules.md#failover-waits-for-a-lease).
+    /// The brokers that a failover fences before their sessions lapse (rules.md#failover-waits-for-a-lease).
     pub fn given_up(&self, image: &MetadataImage, active_since_ms: u64, now_ms: u64) -> Vec<BrokerId> {
-        if !is_failing_over(image) {
-            return Vec::new();
-        }
-        let (mut silent, mut steady) = (Vec::new(), 0);
+        let (mut silent, mut steady, mut is_held_up) = (Vec::new(), 0, false);
         for (id, broker) in image.brokers.iter().filter(|(_, broker)| !broker.fenced) {
             let Some(trace) = self.brokers.get(id) else { continue };
             let keeps_lease =
@@ -104,13 +117,14 @@ impl Pulses {
             let renewed_ms = trace.last_ms.max(active_since_ms + QUORUM_PATIENCE_MS);
             if keeps_lease && now_ms > renewed_ms + self.times.lease_ms {
                 silent.push(*id);
+                is_held_up |= holds_up_failover(image, trace);
             } else if self.is_recent(trace.last_ms, now_ms) && !self.is_recent(trace.steady_since_ms, now_ms)
             {
                 steady += 1;
             }
         }
-        // Otherwise this controller may be the sick node, or may just have woken up.
-        if silent.is_empty() || steady < silent.len() {
+        // With few steady brokers, this controller may be the sick node, or may just have woken up.
+        if !is_held_up || steady < silent.len() {
             return Vec::new();
         }
         without_last_in_sync(image, &silent)
@@ -176,6 +190,23 @@ mod tests {
         assert_eq!(given_up(&image, &[1, 2], 0, 13_001), ids(&[3]));
         assert_eq!(given_up(&image, &[1, 2], 11_000, 17_000), vec![], "the last controller's lease");
         assert_eq!(given_up(&image, &[1, 2], 11_000, 17_001), ids(&[3]));
+    }
+
+    #[test]
+    fn an_ended_failover_gives_up_only_a_broker_that_may_not_have_heard_of_its_end() {
+        let before = with_brokers(&[1, 2, 3]);
+        let progress = Progress { step: Step::Releasing, state: State::Done, ..Progress::default() };
+        let revision = before.offset.next().0;
+        let operation = MirrorOperation { kind: Kind::Failover, progress, revision, ..Default::default() };
+        let mut after = before.clone();
+        replay(&mut after, vec![MetadataRecord::MirrorOperation { operation: Arc::new(operation) }]);
+        for (later_pulses, expected) in [(0, ids(&[3])), (1, ids(&[3])), (2, vec![])] {
+            let mut pulses = pulses_until(&before, &[1, 2], 15_000);
+            for number in 1..=later_pulses {
+                pulses.note(&after, BrokerId(3), true, CUT_MS + 500 * number);
+            }
+            assert_eq!(pulses.given_up(&after, 0, 15_000), expected, "{later_pulses} pulses after the end");
+        }
     }
 
     #[test]

@@ -54,6 +54,26 @@ async fn a_failover_does_not_wait_for_the_session_of_a_frozen_broker() -> Result
     Ok(())
 }
 
+/// Guards rules.md#failover-waits-for-a-lease. The broker's heartbeats arrive, so its session never lapses.
+#[tokio::test]
+async fn a_failover_gives_up_a_leader_that_does_not_hear_of_its_release() -> Result<()> {
+    const RELEASE: &str = "mirror.release.send";
+    let (mut linked, deaf) = standby("9000").await?;
+    let faults = linked.side.cluster.faults(deaf);
+    faults.hold(RELEASE)?;
+    let lose_answers = async {
+        faults.reached(RELEASE).await?;
+        linked.set_control(deaf, Link::NoAnswers);
+        faults.release(RELEASE)
+    };
+    tokio::try_join!(fail_over(&linked, deaf), lose_answers)?;
+    let here = &mut linked.side;
+    here.ignore(deaf);
+    here.write(TOPIC, 0, batch(&["own"])).await?;
+    assert_eq!(values_of(&here.consume(TOPIC, 0).await?)?, ["copied", "own"]);
+    Ok(())
+}
+
 /// Guards rules.md#current-broker. Otherwise the request waits at the frozen broker until the deadline.
 #[tokio::test]
 async fn a_hurried_request_leaves_a_broker_that_cannot_pass_it_on() -> Result<()> {
