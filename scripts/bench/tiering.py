@@ -74,13 +74,13 @@ class Minio:
         self.process.send_signal(signal.SIGCONT)
 
 
-def tiered_site(stage: Stage, store_port: int, *properties: str, brokers: int = 1) -> Site:
+def tiered_site(stage: Stage, store_port: int, *properties: str, brokers: int = 1, evicts: bool = True) -> Site:
     site = Site(stage, stage.build, "tiered", 1, brokers)
     site.properties = ["remote.log.storage.system.enable=true", *properties]
     site.broker_properties = [
         f"remote.log.store.url=s3://{BUCKET}/bench", f"remote.log.store.endpoint=http://127.0.0.1:{store_port}",
         f"remote.log.store.access.key.id={USER}", f"remote.log.store.secret.access.key={SECRET}",
-        "log.remote.upload.deadline.ms=1000", *PROMPT_RETENTION,
+        "log.remote.upload.deadline.ms=1000", *(PROMPT_RETENTION if evicts else []),
     ]
     return site
 
@@ -250,10 +250,10 @@ def produce_while_hanging(stage: Stage) -> None:
 
 
 def failover_without_store(stage: Stage) -> None:
-    """Two copies of one source. The store hangs during both failovers."""
+    """Two copies of one source, which check their retention equally often. The store hangs during both failovers."""
     store, java, count = Minio(stage), dr.Java(stage), stage.sized(1000, 10)
     copies = {WITHOUT_TIERING: Site(stage, stage.build, "plain", 2),
-              stage.build.name: tiered_site(stage, store.port, "log.remote.storage.enable=true")}
+              stage.build.name: tiered_site(stage, store.port, "log.remote.storage.enable=true", evicts=False)}
     with Site(stage, stage.build, "paris", 0) as paris, contextlib.ExitStack() as stack:
         dr.fill(java, paris, count)
         for copy in copies.values():
