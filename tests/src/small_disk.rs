@@ -5,7 +5,7 @@ use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 /// Unmounted when dropped.
 pub struct SmallDisk {
@@ -13,13 +13,27 @@ pub struct SmallDisk {
 }
 
 impl SmallDisk {
-    /// `None`: this user may not mount.
-    pub fn mount(path: PathBuf, bytes: usize) -> Option<SmallDisk> {
-        fs::create_dir_all(&path).ok()?;
+    /// `None`: this user may not mount, so the test leaves out its full disk. In CI that is an error.
+    pub fn mount(path: PathBuf, bytes: usize) -> Result<Option<SmallDisk>> {
+        fs::create_dir_all(&path)?;
+        SmallDisk::mount_at(path, bytes, std::env::var_os("CI").is_some_and(|value| !value.is_empty()))
+    }
+
+    fn mount_at(path: PathBuf, bytes: usize, is_ci: bool) -> Result<Option<SmallDisk>> {
         let mut mount = Command::new("mount");
-        let output =
-            mount.args(["-t", "tmpfs", "-o", &format!("size={bytes}"), "tmpfs"]).arg(&path).output().ok()?;
-        output.status.success().then_some(SmallDisk { path })
+        let output = mount.args(["-t", "tmpfs", "-o", &format!("size={bytes}"), "tmpfs"]).arg(&path).output();
+        let cause = match output {
+            Ok(output) if output.status.success() => return Ok(Some(SmallDisk { path })),
+            Ok(output) => String::from_utf8_lossy(&output.stderr).trim().to_owned(),
+            Err(error) => error.to_string(),
+        };
+        ensure!(
+            !is_ci,
+            "cannot mount a small disk: {cause}\nRun as root, or set CI= to leave out the full disks."
+        );
+        // The test runner would hide `eprintln!` of a test that passes.
+        writeln!(std::io::stderr(), "a check with a full disk is NOT RUN: {cause}")?;
+        Ok(None)
     }
 
     fn ballast(&self) -> PathBuf {
@@ -52,5 +66,17 @@ impl Drop for SmallDisk {
     fn drop(&mut self) {
         // Lazily: a daemon that is just being reaped must not keep the mount for ever.
         let _ = Command::new("umount").arg("-l").arg(&self.path).status();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_disk_that_cannot_be_mounted_fails_in_ci() {
+        let folder = tempfile::TempDir::new().unwrap();
+        let error = SmallDisk::mount_at(folder.path().join("absent"), 1 << 20, true).err().unwrap();
+        assert!(error.to_string().starts_with("cannot mount a small disk"), "{error}");
     }
 }

@@ -5,13 +5,13 @@ use kagami_tests::client::{text, topic_name};
 use kagami_tests::cluster::{Cluster, ClusterSpec};
 use kagami_tests::eventually::eventually;
 use kagami_tests::json_schema;
+use kagami_tests::small_disk::SmallDisk;
 use protocol::mirror::AlterFenceRequest;
 use protocol::mirror::alter_fence::{FenceAction, TopicToFence};
 use protocol::outcome::first_error;
 use serde_json::{Value, json};
 
 use super::{Api, TOPIC, spec, standby, start};
-use crate::storage::d01_full_disk::Mounted;
 use crate::support::{LIMIT, Side, slots};
 
 async fn kagami_status(side: &Side, flags: &[&str], exit_code: i32) -> Result<Value> {
@@ -112,17 +112,13 @@ async fn healthy_is_the_exit_code_with_lost_redundancy_and_without_a_leader() ->
 }
 
 #[tokio::test]
-#[allow(clippy::print_stderr)] // a test that does not run says so
 async fn healthy_is_the_exit_code_with_a_full_disk() -> Result<()> {
     let spec = spec(1);
     let _room = slots::take(&[&spec]).await?;
     let mut cluster = Cluster::format(spec)?;
     let data = cluster.data_directory(1);
     let identity = std::fs::read(data.join("meta.properties"))?;
-    let Some(_mounted) = Mounted::tmpfs(&data, "4m") else {
-        eprintln!("no right to mount a file system: not run");
-        return Ok(());
-    };
+    let Some(_mounted) = SmallDisk::mount(data.clone(), 4 << 20)? else { return Ok(()) };
     std::fs::write(data.join("meta.properties"), identity)?;
     for id in [101, 1] {
         cluster.start_node(id)?;

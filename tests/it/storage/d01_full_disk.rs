@@ -2,42 +2,20 @@
 //! to see here; the log's own tests fail every step for want of space in any case.
 
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use anyhow::{Result, ensure};
 use kagami_tests::cluster::{Cluster, ClusterSpec};
+use kagami_tests::small_disk::SmallDisk;
 use protocol::ErrorCode;
 
 use crate::support::{LIMIT, Side, batch, now_ms};
 
-/// Unmounted when dropped.
-pub struct Mounted(PathBuf);
-
-impl Mounted {
-    pub fn tmpfs(path: &Path, size: &str) -> Option<Mounted> {
-        let size = format!("size={size}");
-        let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(path).output();
-        mounted.is_ok_and(|output| output.status.success()).then(|| Mounted(path.to_path_buf()))
-    }
-}
-
-impl Drop for Mounted {
-    fn drop(&mut self) {
-        let _ = Command::new("umount").arg("-l").arg(&self.0).status();
-    }
-}
-
 #[tokio::test]
-#[allow(clippy::print_stderr)] // a test that does not run says so
 async fn d01_a_full_disk_refuses_writes_keeps_what_it_has_and_serves_again_with_space() -> Result<()> {
     let spec = ClusterSpec::new(1, 1).with("replica.high.watermark.checkpoint.interval.ms", "200");
     let mut cluster = Cluster::format(spec)?;
     let data = cluster.data_directory(1);
-    let Some(_mounted) = Mounted::tmpfs(&data, "8m") else {
-        eprintln!("no right to mount a file system: not run");
-        return Ok(());
-    };
+    let Some(_mounted) = SmallDisk::mount(data.clone(), 8 << 20)? else { return Ok(()) };
     let properties = cluster.properties(1).display().to_string();
     let format = ["storage", "format", "--config", &properties, "--cluster-id", cluster.cluster_id()];
     ensure!(cluster.kagami(&format)?.0 == 0, "cannot format");

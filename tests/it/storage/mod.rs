@@ -1,6 +1,6 @@
 //! Disks that fill up, fail, and give back something else than was written.
 
-pub mod d01_full_disk;
+mod d01_full_disk;
 mod d03_damaged_batch;
 mod d05_power_failure;
 mod d06_failed_directory;

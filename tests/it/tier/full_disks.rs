@@ -15,19 +15,14 @@ use crate::support::{Side, batch};
 
 const LARGE_BYTES: usize = 100_000;
 
-#[allow(clippy::print_stderr)] // a test that does not run says so
-fn mount(folder: &TempDir, broker: i32, bytes: usize) -> Option<SmallDisk> {
-    let disk = SmallDisk::mount(folder.path().join(broker.to_string()), bytes);
-    if disk.is_none() {
-        eprintln!("no permission to mount a file system: not run");
-    }
-    disk
+fn mount(folder: &TempDir, broker: i32, bytes: usize) -> Result<Option<SmallDisk>> {
+    SmallDisk::mount(folder.path().join(broker.to_string()), bytes)
 }
 
 #[tokio::test]
 async fn a_disk_that_producers_have_filled_during_an_outage_is_freed_when_the_store_is_back() -> Result<()> {
     let (folder, s3) = (TempDir::new()?, S3::start()?);
-    let Some(disk) = mount(&folder, 1, 16 << 20) else { return Ok(()) };
+    let Some(disk) = mount(&folder, 1, 16 << 20)? else { return Ok(()) };
     let mut spec = spec(&s3, 1);
     spec.data.insert(1, disk.path.join("data"));
     let mut side = Side::start(spec).await?;
@@ -57,8 +52,8 @@ async fn a_disk_that_producers_have_filled_during_an_outage_is_freed_when_the_st
 #[tokio::test]
 async fn a_full_follower_that_the_uploads_have_passed_begins_anew_at_the_remote_end() -> Result<()> {
     let (folder, s3) = (TempDir::new()?, S3::start()?);
-    let Some(first) = mount(&folder, 1, 32 << 20) else { return Ok(()) };
-    let Some(second) = mount(&folder, 2, 32 << 20) else { return Ok(()) };
+    let Some(first) = mount(&folder, 1, 32 << 20)? else { return Ok(()) };
+    let Some(second) = mount(&folder, 2, 32 << 20)? else { return Ok(()) };
     let mut spec = spec(&s3, 2).with("min.insync.replicas", "1").with("replica.lag.time.max.ms", "3000");
     spec.data.insert(1, first.path.join("data"));
     spec.data.insert(2, second.path.join("data"));
@@ -82,7 +77,7 @@ async fn a_full_follower_that_the_uploads_have_passed_begins_anew_at_the_remote_
 async fn a_strict_copy_waits_at_a_full_disk_and_goes_on_when_the_store_is_back() -> Result<()> {
     const DISK_BYTES: usize = 16 << 20;
     let (folder, s3) = (TempDir::new()?, S3::start()?);
-    let Some(disk) = mount(&folder, 1, DISK_BYTES) else { return Ok(()) };
+    let Some(disk) = mount(&folder, 1, DISK_BYTES)? else { return Ok(()) };
     let mut spec = spec(&s3, 1);
     spec.data.insert(1, disk.path.join("data"));
     let mut stage = Stage::start(ClusterSpec::new(1, 1), spec).await?;

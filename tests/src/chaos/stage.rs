@@ -47,7 +47,7 @@ impl Stage {
         let mut disks = BTreeMap::new();
         for broker in (1..=brokers).filter(|_| small_disks) {
             if let Some(disk) =
-                SmallDisk::mount(directory.path().join(format!("broker-{broker}")), DISK_BYTES)
+                SmallDisk::mount(directory.path().join(format!("broker-{broker}")), DISK_BYTES)?
             {
                 spec.data.insert(broker, disk.path.join("data"));
                 disks.insert(broker, disk);

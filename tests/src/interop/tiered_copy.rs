@@ -57,7 +57,7 @@ pub async fn run() -> Result<()> {
     await_eviction(&source, &ends).await?;
 
     let mount_point = TempDir::with_prefix("kagami-disk-")?;
-    let disk = SmallDisk::mount(mount_point.path().to_owned(), DISK_BYTES);
+    let disk = SmallDisk::mount(mount_point.path().to_owned(), DISK_BYTES)?;
     let (cluster, _) = start(spec_of_copy(&s3, disk.as_ref())).await?;
     let at_kagami = cluster.bootstrap();
     let copy = Side::new(&at_kagami);

@@ -16,11 +16,11 @@ use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
 use kagami_tests::sites::{Running, salvage_directory};
+use kagami_tests::small_disk::SmallDisk;
 use kagami_tests::{json_schema, salvage};
 use serde_json::Value;
 
 use super::Stage;
-use crate::storage::d01_full_disk::Mounted;
 use crate::support::Side;
 
 /// A terminal mixes a question with the result, so the result goes to this file.
@@ -90,14 +90,14 @@ fn saved(side: &Side, broker: i32, topic: &str, partition: i32) -> Result<Vec<u8
 /// the directory belongs.
 struct FullDisk {
     ballast: PathBuf,
-    _mounted: Option<Mounted>,
+    _mounted: Option<SmallDisk>,
 }
 
 impl FullDisk {
     fn under(side: &Side, topic: &str) -> Result<FullDisk> {
         let directory = salvage_directory(&side.cluster, 1).join(format!("{topic}-0"));
         fs::create_dir(&directory)?;
-        let mounted = Mounted::tmpfs(&directory, "256k");
+        let mounted = SmallDisk::mount(directory.clone(), 256 << 10)?;
         let ballast = match mounted {
             Some(_) => directory.join("ballast"),
             None => fs::remove_dir(&directory).map(|()| directory)?,

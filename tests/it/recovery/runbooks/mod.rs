@@ -9,6 +9,7 @@ use kagami_tests::cluster::{ClusterSpec, binary};
 use kagami_tests::eventually::eventually;
 use kagami_tests::s3::S3;
 use kagami_tests::sites::{BERLIN, PARIS, salvage_directory};
+use kagami_tests::small_disk::SmallDisk;
 use kagami_tests::status::STATUS;
 use kagami_tests::{http, json_schema, process};
 use tokio::process::Command;
@@ -16,7 +17,6 @@ use tokio::process::Command;
 use super::Stage;
 use super::status::run_next_commands;
 use crate::failover::t02_documented::{Entry, entries, words};
-use crate::storage::d01_full_disk::Mounted;
 use crate::support::{LIMIT, Side, batch, values};
 
 const PAGES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/runbooks");
@@ -227,17 +227,13 @@ async fn case_40_runbooks_upgrade_and_certificate_expired() -> Result<()> {
 }
 
 #[tokio::test]
-#[allow(clippy::print_stderr)] // a test that does not run says so
 async fn case_40_runbook_disk_full() -> Result<()> {
     let mut operator = Operator::start(ClusterSpec::new(1, 1)).await?;
     let berlin = &mut operator.stage.berlin;
     berlin.stop(1)?;
     let data = berlin.cluster.data_directory(1);
     let identity = std::fs::read(data.join("meta.properties"))?;
-    let Some(_mounted) = Mounted::tmpfs(&data, "4m") else {
-        eprintln!("no right to mount a file system: not run");
-        return Ok(());
-    };
+    let Some(_mounted) = SmallDisk::mount(data.clone(), 4 << 20)? else { return Ok(()) };
     std::fs::write(data.join("meta.properties"), identity)?;
     operator.systemctl("start", "kagami-broker").await?;
     operator.stage.berlin.client.create_topic(TOPIC, 1, 1, &[]).await?;
