@@ -163,10 +163,11 @@ def changed_cluster_id(paris: Release, traffic: Traffic) -> None:
     until("the rollout has stopped its first pods", lambda: all(pod.ended and pod.removed for pod in old))
     before = [fingerprint(volume_of(paris, node)) for node in first]
     new = paris.bring_up(first)
-    until("the init containers have ended", lambda: all(pod.init[0].exit_code is not None for pod in new))
+    until("the init containers have ended", lambda: all(pod.init[0].first_exit_code is not None for pod in new))
     for pod in new:
         log = run("kubectl", "logs", pod.name, "--container=format")
-        expect(pod.init[0].exit_code and right in log and wrong in log, f"{pod.name} did not refuse with both ids")
+        expect(pod.init[0].first_exit_code, f"{pod.name} has accepted the wrong id")
+        expect(right in log and wrong in log, f"{pod.name} did not name both ids")
     expect(before == [fingerprint(volume_of(paris, node)) for node in first], "a volume has changed")
     expect(not any(pod.deleted for pod in others), "the rollout went on to other pods")
     paris.values["clusterId"] = right

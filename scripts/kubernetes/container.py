@@ -87,6 +87,8 @@ class Container:
         self.log = folder / "log"
         self.process: subprocess.Popen[bytes] | None = None
         self.starts = 0
+        # Unlike `exit_code`, this outlasts a restart.
+        self.first_exit_code: int | None = None
         self.probes: dict[str, Probe] = {}
         self.ready = False
         self.as_user: list[str] = []

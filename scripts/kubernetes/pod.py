@@ -107,6 +107,8 @@ class Pod:
                     container.start()
             codes = {container: container.exit_code for container in containers}
             for container, code in codes.items():
+                if container.first_exit_code is None:
+                    container.first_exit_code = code
                 if code is not None and (endless or (retry and code != 0)):
                     start_at.setdefault(container, time.monotonic() + RESTART_DELAY_S)
             if not start_at and None not in codes.values():
