@@ -12,6 +12,7 @@ static CLUSTERS: AtomicU32 = AtomicU32::new(1);
 pub fn cluster_host() -> String {
     let process = std::process::id();
     let counter = CLUSTERS.fetch_add(1, Ordering::Relaxed);
-    let (high, low) = (process >> 8 & 0x7f, process & 0xff);
-    format!("127.{}.{}.{}", 64 + high, low.max(1), counter % 254 + 1)
+    // An address returns after about 2,000 clusters, so even the longest test has ended by then.
+    let network = process % 4096 * 8 + counter / 254 % 8;
+    format!("127.{}.{}.{}", 64 + network / 256, network % 256, counter % 254 + 1)
 }
