@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use common::process::concurrent::spawn_blocking;
 
 use crate::failure::Failure;
 use crate::output;
@@ -80,7 +81,7 @@ pub fn is_attended() -> bool {
 
 /// The next line of standard input. `None`: the input has ended.
 pub async fn read_line() -> Option<String> {
-    let read = tokio::task::spawn_blocking(|| {
+    let read = spawn_blocking(|| {
         let mut line = String::new();
         let bytes = std::io::stdin().lock().take(LONGEST_ANSWER).read_line(&mut line).ok()?;
         (bytes > 0).then(|| line.trim().to_owned())

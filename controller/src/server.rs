@@ -14,6 +14,7 @@ use common::metadata::{first_release, snapshot};
 use common::network::grpc::{Transport, TransportError};
 use common::network::{self, InFlightBytes, Limits};
 use common::process::clock::SystemClock;
+use common::process::concurrent::spawn_blocking;
 use common::process::safe_stop::StopAnswer;
 use common::process::storage::{self, DirectoryLock, StorageError, first_users};
 use common::process::task::TaskGroup;
@@ -412,7 +413,7 @@ async fn migrate_first_release(config: RaftLogConfig) -> Result<(), OpenError> {
         },
         term: first_release::term,
     };
-    let migrated = tokio::task::spawn_blocking(move || migrate(&config, converters)).await;
+    let migrated = spawn_blocking(move || migrate(&config, converters)).await;
     migrated.map_err(|error| OpenError::Consensus(error.to_string()))?
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use common::process::concurrent::spawn_blocking;
 use common::service::Call;
 use protocol::ErrorCode;
 use protocol::messages::alter_replica_log_dirs_response::{
@@ -19,7 +20,7 @@ pub async fn handle(
 ) -> AlterReplicaLogDirsResponse {
     let (replicas, asked) = (broker.replicas.clone(), request.clone());
     // Blocks on the disk.
-    let altered = tokio::task::spawn_blocking(move || {
+    let altered = spawn_blocking(move || {
         each_replica(&asked, |topic, partition, path| {
             replicas.alter_log_dir(topic, partition, path).err().map_or(0, |error| error.code())
         })

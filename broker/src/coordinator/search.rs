@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use common::process::concurrent::spawn_blocking;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
@@ -22,7 +23,7 @@ async fn within<T: Send + 'static>(
     search: impl FnOnce(&dyn Fn() -> bool) -> T + Send + 'static,
 ) -> Option<T> {
     let turn = TURNS.acquire().await.ok()?;
-    let searching = tokio::task::spawn_blocking(move || {
+    let searching = spawn_blocking(move || {
         // The thread keeps the turn, because the search goes on when the client has gone.
         let _turn = turn;
         let deadline = Instant::now() + longest;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use common::ids::*;
 use common::names::SHARE_STATE_TOPIC;
-use futures::future::join_all;
+use common::process::concurrent::join_all;
 use protocol::messages::FindCoordinatorRequest;
 use protocol::messages::share_group_state::{
     Answer, Question, Read, StateRequest, StateResponse, StateTopic, Write,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use common::ids::*;
-use futures::future::join_all;
+use common::process::concurrent::join_all;
 use protocol::Response;
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use common::ids::*;
 use common::metadata::MetadataImage;
+use common::process::concurrent::spawn_blocking;
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use protocol::messages::{GroupId, OffsetCommitRequest, TopicName};
 use protocol::{ApiKey, ErrorCode, StrBytes};
-use tokio::task::spawn_blocking;
 
 use super::rebalance::text;
 use super::service::{GroupCoordinator, answered};

@@ -15,13 +15,14 @@ use common::metadata::{
     History, MetadataBatch, MetadataDelta, MetadataImage, MetadataRecord, SUBSCRIPTION_MESSAGE_BYTES, codec,
     snapshot,
 };
+use common::process::concurrent::spawn_blocking;
 use futures::stream::Peekable;
 use futures::{FutureExt, Stream, StreamExt};
 use protocol::proto::metadata::metadata_client::MetadataClient;
 use protocol::proto::metadata::{SubscribeRequest, SubscribeResponse};
 use thiserror::Error;
 use tokio::sync::watch;
-use tokio::task::{JoinError, spawn_blocking};
+use tokio::task::JoinError;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Streaming};

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use common::ids::BrokerEpoch;
 use common::network::grpc::{BROKER_WITH_METADATA_KEY, EMPTY_BROKER_KEY};
-use futures::future::join_all;
+use common::process::concurrent::join_all;
 use protocol::proto::controller::IdentifyRequest;
 use protocol::proto::controller::peers_client::PeersClient;
 use tokio::time::{sleep, timeout};

@@ -9,10 +9,11 @@ use std::time::Duration;
 
 use common::ids::MetadataOffset;
 use common::metadata::{MetadataImage, first_release, snapshot};
+use common::process::concurrent::spawn_blocking;
 use common::process::fault;
 use thiserror::Error;
 use tokio::sync::watch;
-use tokio::task::{JoinError, spawn_blocking};
+use tokio::task::JoinError;
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::{info, warn};
 

@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 
 use common::ids::*;
 use common::metadata::record::CutKind;
+use common::process::concurrent::spawn_blocking;
 use parking_lot::Mutex;
 use protocol::mirror::cut_detail::{CutDetail, SavedOlder};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 

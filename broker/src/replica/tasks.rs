@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use common::process::concurrent::spawn_blocking;
 use tokio::time::{MissedTickBehavior, interval};
 use tracing::{error, info, warn};
 
@@ -48,7 +49,7 @@ impl ReplicaManager {
                     pause = IDLE;
                     continue;
                 }
-                match tokio::task::spawn_blocking(move || manager.advance_moves()).await {
+                match spawn_blocking(move || manager.advance_moves()).await {
                     Ok(next) => pause = next,
                     Err(error) => {
                         error!(%error, "moving replicas failed");
@@ -75,7 +76,7 @@ impl ReplicaManager {
             while token.run_until_cancelled(ticks.tick()).await.is_some() {
                 let Some(manager) = manager.upgrade() else { return };
                 if blocking {
-                    if let Err(error) = tokio::task::spawn_blocking(move || work(&manager)).await {
+                    if let Err(error) = spawn_blocking(move || work(&manager)).await {
                         error!(task = name, %error, "periodic work failed");
                     }
                 } else {
@@ -153,7 +154,7 @@ impl ReplicaManager {
             let _moving = moving.lock();
             log_manager.close(broker_epoch)
         };
-        match tokio::task::spawn_blocking(close).await {
+        match spawn_blocking(close).await {
             Ok(Ok(())) => info!(logs, took = ?begun.elapsed(), "logs closed"),
             Ok(Err(error)) => {
                 error!(%error, "logs were not closed cleanly; the next start recovers their tails")

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use common::config::BrokerConfig;
 use common::process::clock::{Clock, SystemClock};
+use common::process::concurrent::spawn_blocking;
 use common::process::task::TaskGroup;
 use common::process::telemetry::Metrics;
 use tracing::error;
@@ -60,8 +61,7 @@ async fn work(cleaner: Arc<LogCleaner>, config: Arc<DynamicBrokerConfig>, tasks:
             cleaner.set_settings(now);
         }
         let cleaning = cleaner.clone();
-        let cleaned =
-            tokio::task::spawn_blocking(move || cleaning.clean_one(SystemClock::new().now_ms())).await;
+        let cleaned = spawn_blocking(move || cleaning.clean_one(SystemClock::new().now_ms())).await;
         if let Err(error) = &cleaned {
             error!(%error, "cleaning a log panicked");
         }

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use common::ids::DirectoryId;
+use common::process::concurrent::spawn_blocking;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -31,7 +32,7 @@ impl DirectoryWatch {
             // First the controller: others can lead while the partitions here are still being closed.
             self.offline.send_modify(|offline| offline.push(failed.id));
             let replicas = self.replicas.clone();
-            let closed = tokio::task::spawn_blocking(move || replicas.directory_failed(failed.id));
+            let closed = spawn_blocking(move || replicas.directory_failed(failed.id));
             closed.await.map_err(|error| error.to_string())?;
         }
         shutdown.cancelled().await;

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use common::ids::{BrokerId, DirectoryId};
 use common::metadata::MetadataImage;
 use common::metadata::impairments::IMPAIRMENTS_LEVEL;
+use common::process::concurrent::spawn_blocking;
 use common::process::task::spawn_on;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -124,7 +125,7 @@ impl HealthWatch {
 
     fn try_disks(&self) -> BoxFuture<'static, Finished> {
         let directories = self.mirroring.replicas.log_manager().directories().to_vec();
-        let trying = tokio::task::spawn_blocking(move || {
+        let trying = spawn_blocking(move || {
             Vec::from_iter(directories.iter().filter(|it| it.is_online() && it.is_full()).map(|it| it.id()))
         });
         trying.map(|full| Finished::Disks(full.unwrap_or_default())).boxed()

@@ -9,11 +9,11 @@ use common::config::BrokerConfig;
 use common::ids::{BrokerEpoch, DirectoryId};
 use common::network;
 use common::process::clock::{Clock, SystemClock};
+use common::process::concurrent::spawn_blocking;
 use common::process::fault;
 use common::process::storage::{Directories, DirectoryLock, MetaProperties, StorageError, load_usable};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
-use tokio::task::spawn_blocking;
 use tracing::error;
 
 use super::bootstrap::ClosedPort;

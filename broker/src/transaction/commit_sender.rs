@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use common::ids::LeaderEpoch;
 use common::process::clock::Clock;
+use common::process::concurrent::join_all;
 use common::process::fault;
-use futures::future::join_all;
 use parking_lot::Mutex;
 use protocol::mirror::commits::{CommitToGather, GatherCommitsRequest, GatheredCommit};
 use protocol::{ErrorCode, Request, Response};

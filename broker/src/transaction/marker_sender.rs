@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use common::ids::LeaderEpoch;
-use futures::future::join_all;
+use common::process::concurrent::join_all;
 use protocol::messages::WriteTxnMarkersRequest;
 use protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use protocol::messages::write_txn_markers_response::WritableTxnMarkerResult;

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::process::concurrent::join_all;
 use futures::FutureExt;
-use futures::future::{BoxFuture, join_all};
+use futures::future::BoxFuture;
 
 use super::pages::failover::Outlook;
 use super::pages::groups::Place;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use common::config::mirror::synchronous::MODE;
-use futures::future::join_all;
+use common::process::concurrent::join_all;
 use protocol::mirror::synchronous::{SyncMode, SyncState};
 use protocol::record_batch::BatchHeader;
 use serde_json::json;

@@ -7,7 +7,7 @@ use common::ids::TopicId;
 use common::mirror::loss::{LossKind, Losses};
 use common::mirror::preview::{Preview, as_value, findings, unstored};
 use common::mirror::status::command::Access;
-use futures::future::join_all;
+use common::process::concurrent::join_all;
 pub use protocol::mirror::PreviewMirrorOperationRequest as Request;
 use protocol::mirror::operations::{Kind, OperationTopic};
 use protocol::mirror::plan_mirror::{PlannedPartition, PlannedTopic};

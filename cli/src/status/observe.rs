@@ -11,8 +11,8 @@ use common::mirror::status::report::{
     self, ClusterReport, Disk, Node, Partitions, Program, QuorumError, Role,
 };
 use common::process::clock::{Clock, SystemClock};
+use common::process::concurrent::join_all;
 use common::service::api_versions::{PROGRAM_VERSION_TAG, STATUS_SOFTWARE};
-use futures::future::join_all;
 use protocol::messages::{
     ApiVersionsRequest, DescribeClusterRequest, DescribeClusterResponse, DescribeLogDirsRequest,
     DescribeLogDirsResponse, ListPartitionReassignmentsRequest, MetadataRequest, MetadataResponse,

@@ -6,7 +6,7 @@ use common::client::QUICK;
 use common::config::HostPort;
 use common::config::tiering::REMOTE_STORAGE_ENABLE;
 use common::mirror::status::tier::Figures;
-use futures::future::join_all;
+use common::process::concurrent::join_all;
 use protocol::StrBytes;
 use protocol::messages::metadata_response::{MetadataResponseBroker, MetadataResponseTopic};
 use protocol::mirror::tier::TieredTopic;

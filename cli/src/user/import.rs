@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use common::process::concurrent::spawn_blocking;
 use common::process::kafka_metadata::{self, KafkaUsers};
 use common::security::sasl::ScramHash;
 use protocol::ApiKey;
@@ -202,7 +203,7 @@ async fn read(directory: &Path) -> Result<KafkaUsers, Failure> {
     let mut attempts = 1;
     loop {
         let directory = directory.to_owned();
-        let read = tokio::task::spawn_blocking(move || kafka_metadata::read(&directory)).await;
+        let read = spawn_blocking(move || kafka_metadata::read(&directory)).await;
         match read.map_err(|error| Failure::refused(error.to_string()))? {
             Err(error) if error.may_pass() && attempts < READ_ATTEMPTS => attempts += 1,
             read => return read.map_err(|error| Failure::refused(format!("{error}. Nothing was changed"))),

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use clap::Args;
+use common::process::concurrent::spawn_blocking;
 use common::security::Secret;
 
 use crate::failure::Failure;
@@ -51,7 +52,7 @@ async fn checked(
     place: String,
     read: impl FnOnce(&mut Vec<u8>) -> io::Result<usize> + Send + 'static,
 ) -> Result<Secret, Failure> {
-    let reading = tokio::task::spawn_blocking(move || {
+    let reading = spawn_blocking(move || {
         let mut bytes = Vec::new();
         read(&mut bytes).map(|_| bytes)
     });

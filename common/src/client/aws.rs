@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
+use futures::TryFutureExt;
+use futures::future::BoxFuture;
 use hyper::{Request, Response};
 use parking_lot::Mutex;
 use reqsign_aws_v4::{
@@ -75,12 +77,12 @@ impl Default for MachineIdentity {
 }
 
 impl MachineIdentity {
-    pub async fn keys(&self) -> Result<AwsKeys, String> {
+    pub fn keys(&self) -> BoxFuture<'_, Result<AwsKeys, String>> {
         let config = IamConfig { as_bearer: false, profile: None, role: None };
-        self.0.get(new_keys(config, None)).await.map_err(|error| match error {
+        Box::pin(self.0.get(new_keys(config, None)).map_err(|error| match error {
             IssuerError::Away(why) | IssuerError::Refused(why) => why,
             IssuerError::Forbidden { address, reason } => format!("{address}: {reason}"),
-        })
+        }))
     }
 
     /// A server has refused the keys.

@@ -3,6 +3,7 @@
 
 pub mod arguments;
 pub mod clock;
+pub mod concurrent;
 pub mod daemon;
 pub mod descriptors;
 pub mod fault;

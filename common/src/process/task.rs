@@ -12,6 +12,8 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use futures::FutureExt;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::task::{AbortHandle, JoinHandle};
@@ -64,7 +66,12 @@ impl TaskGroup {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        self.start(name.into(), future, |_, name, end| {
+        self.spawn_boxed(name.into(), Box::pin(future));
+    }
+
+    /// Without the box, each caller would compile its own copy of tokio's task.
+    fn spawn_boxed(&self, name: TaskName, future: BoxFuture<'static, ()>) {
+        self.start(name, future, |_, name, end| {
             if let Err(panic) = end {
                 tracing::error!(task = %name, "task panicked: {panic}");
             }
@@ -78,11 +85,16 @@ impl TaskGroup {
         F: Future<Output = Result<(), E>> + Send + 'static,
         E: Display + Send + 'static,
     {
-        self.start(name.into(), future, |group, name, end| {
+        let future = future.map(|end| end.map_err(|error| error.to_string()));
+        self.spawn_critical_boxed(name.into(), Box::pin(future));
+    }
+
+    fn spawn_critical_boxed(&self, name: TaskName, future: BoxFuture<'static, Result<(), String>>) {
+        self.start(name, future, |group, name, end| {
             let problem = match end {
                 Ok(Ok(())) if group.shared.shutdown.is_cancelled() => return,
                 Ok(Ok(())) => "ended unexpectedly".to_owned(),
-                Ok(Err(error)) => error.to_string(),
+                Ok(Err(error)) => error,
                 Err(panic) => format!("panicked: {panic}"),
             };
             tracing::error!(task = %name, "critical task failed: {problem}");
@@ -175,13 +187,20 @@ impl Drop for Registration {
 
 /// Runs a task on a runtime of the caller's choice. The caller owns it by its handle. A panic is logged with the
 /// task's name.
-#[allow(clippy::disallowed_methods)] // Here the task gets its name.
 pub fn spawn_on<F>(runtime: &Handle, name: impl Into<TaskName>, future: F) -> JoinHandle<F::Output>
 where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
-    let name = name.into();
+    spawn_boxed_on(runtime, name.into(), Box::pin(future))
+}
+
+#[allow(clippy::disallowed_methods)] // Here the task gets its name.
+fn spawn_boxed_on<T: Send + 'static>(
+    runtime: &Handle,
+    name: TaskName,
+    future: BoxFuture<'static, T>,
+) -> JoinHandle<T> {
     runtime.spawn(async move {
         match catch_panic(future).await {
             Ok(output) => output,

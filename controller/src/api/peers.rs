@@ -7,6 +7,7 @@ use std::time::Duration;
 use common::metadata::features::{self, KnownLevels};
 use common::metadata::record::Endpoint;
 use common::network::grpc::{self, Transport};
+use common::process::concurrent::join_all;
 use common::security::sealing::KeyId;
 use parking_lot::Mutex;
 use protocol::proto::controller::peers_client::PeersClient;
@@ -56,7 +57,7 @@ impl Peers {
             self.known.lock().get(id).is_none_or(|(at, _)| now.duration_since(*at) >= KEPT_FOR)
         });
         let ask = ask.filter_map(|(id, address)| Some((*id, self.channel(address)?)));
-        let answers = futures::future::join_all(ask.map(|(id, channel)| async move {
+        let answers = join_all(ask.map(|(id, channel)| async move {
             let request = IdentifyRequest { cluster_id: self.cluster_id.clone() };
             (id, timeout(ASK_TIMEOUT, PeersClient::new(channel).identify(request)).await)
         }))
@@ -90,7 +91,7 @@ impl Peers {
         for replica in voters {
             asking.push(self.hears_brokers(replica));
         }
-        futures::future::join_all(asking).await.into_iter().flatten().collect()
+        join_all(asking).await.into_iter().flatten().collect()
     }
 
     async fn hears_brokers(&self, replica: &QuorumReplica) -> Option<u64> {

@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use common::process::concurrent::join_all;
 use common::process::safe_stop::StopAnswer;
 use common::security::node_name::NodeName;
 use protocol::proto::controller::controller_client::ControllerClient;
@@ -68,7 +69,7 @@ async fn members(context: &ApiContext) -> Vec<Member> {
     for replica in status.voters.iter().chain(&status.observers) {
         asking.push(member(context, replica, &status));
     }
-    futures::future::join_all(asking).await
+    join_all(asking).await
 }
 
 async fn member(context: &ApiContext, replica: &QuorumReplica, status: &QuorumStatus) -> Member {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use common::ids::{MetadataOffset, Term};
 use common::metadata::{History, snapshot};
+use common::process::concurrent::spawn_blocking;
 use common::process::task::spawn_on;
 use protocol::proto::metadata as wire;
 use tokio::runtime::Handle;
@@ -100,7 +101,7 @@ async fn push(
                 }
                 (offset, term) = (image.offset, image.term);
                 // Of a large cluster this is work for some tens of milliseconds.
-                let data = tokio::task::spawn_blocking(move || Bytes::from(snapshot::write(&image))).await;
+                let data = spawn_blocking(move || Bytes::from(snapshot::write(&image))).await;
                 let Ok(data) = data else { return };
                 if !send_snapshot(&sender, data, offset).await {
                     return;

@@ -7,7 +7,7 @@ use axum::Json;
 use axum::extract::{Extension, Path, Query};
 use common::config::mirror::topics::{EXCLUDE, INCLUDE, expressions};
 use common::mirror::source_check::{Facts, Grade, Row, as_value, leave_out, not_made};
-use futures::future::join_all;
+use common::process::concurrent::join_all;
 use protocol::ApiKey;
 use protocol::mirror::create_mirror::MirrorConfig;
 use protocol::mirror::list_source_topics::SourceTopic;

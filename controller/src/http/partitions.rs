@@ -7,7 +7,7 @@ use common::mirror::partitions::json::{acls_value, group_offsets_value, partitio
 use common::mirror::partitions::{Answerer, DescribedPartition, Merged, hidden_topics};
 use common::mirror::status::synchronous;
 use common::mirror::synchronous::status::{SyncStatus, join_sync};
-use futures::future::join_all;
+use common::process::concurrent::join_all;
 use protocol::messages::BrokerId;
 use protocol::mirror::DescribeMirrorsRequest;
 use protocol::mirror::describe_mirrors::DescribedMirror;

@@ -13,6 +13,8 @@ use crate::guard::MAX_VALUES;
 /// An array grows in steps, since a value in memory can be a hundred times its size on the wire.
 const MAX_INITIAL_CAPACITY: usize = 64;
 
+type ReadTag<'a> = dyn FnMut(u32, &mut Reader<'_>) -> Result<bool, DecodeError> + 'a;
+
 /// Reads one message.
 pub(crate) struct Reader<'a> {
     data: &'a [u8],
@@ -204,7 +206,14 @@ impl<'a> Reader<'a> {
         if !self.flexible {
             return Ok(());
         }
-        let count = self.unsigned_varint()?;
+        match self.unsigned_varint()? {
+            0 => Ok(()),
+            count => self.each_tag(count, &mut read),
+        }
+    }
+
+    /// Not generic, because each of some hundred structures would compile its own copy.
+    fn each_tag(&mut self, count: u32, read: &mut ReadTag<'_>) -> Result<(), DecodeError> {
         if count > MAX_TAGS {
             return Err(DecodeError::TooManyTags { limit: MAX_TAGS });
         }

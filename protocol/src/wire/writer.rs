@@ -84,6 +84,10 @@ impl<'a> Writer<'a> {
         let length_at = self.out.len();
         self.out.put_u8(0);
         write(&mut Writer::new(self.out, self.version, true))?;
+        self.end_tag(length_at)
+    }
+
+    fn end_tag(&mut self, length_at: usize) -> Result<(), EncodeError> {
         if let Ok(length @ ..0x80) = u8::try_from(self.out.len() - length_at - 1) {
             self.out[length_at] = length;
             return Ok(());

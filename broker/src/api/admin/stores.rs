@@ -6,11 +6,11 @@ use std::collections::BTreeSet;
 use common::config::security::tls::listener_of_store_key;
 use common::metadata::image::ConfigMap;
 use common::metadata::record::ConfigResourceType;
+use common::process::concurrent::spawn_blocking;
 use common::service::Call;
 use protocol::Request;
 use protocol::error_code::ErrorCode;
 use protocol::rights::{Kind, Verb};
-use tokio::task::spawn_blocking;
 
 use crate::api::BrokerContext;
 use crate::api::error::ApiError;

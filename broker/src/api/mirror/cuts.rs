@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::record::Cut;
+use common::process::concurrent::spawn_blocking;
 use protocol::mirror::DescribeMirrorsResponse;
 use protocol::mirror::cut_detail::{self, CutDetail};
 
@@ -37,7 +38,7 @@ pub async fn with_cuts(
         Vec::from_iter(ids.into_iter().map(|id| cut_of(&mirroring, &image, id, which, until)))
     };
     // If the count fails, the answer must still name all mirrors. A missing cut means "not known".
-    let cuts = tokio::task::spawn_blocking(count).await.unwrap_or_default();
+    let cuts = spawn_blocking(count).await.unwrap_or_default();
     for (detail, cut) in details.into_iter().zip(cuts) {
         detail.cut = cut;
     }

@@ -1,6 +1,7 @@
 //! ExportScramCredentials: the keys of SCRAM users, for a mirror of another cluster (ADR 94).
 
 use common::config::BrokerConfig;
+use common::process::concurrent::spawn_blocking;
 use common::security::acl::{Operation, Resource};
 use common::service::{Call, Principal};
 use protocol::ErrorCode;
@@ -19,8 +20,7 @@ pub async fn handle(
 ) -> ExportScramCredentialsResponse {
     let (call, config) = (call.clone(), broker.config.current());
     // To open many sealed keys takes too long for a thread that serves sockets.
-    let exported =
-        tokio::task::spawn_blocking(move || export(&call, &config, &request.asker_cluster_id)).await;
+    let exported = spawn_blocking(move || export(&call, &config, &request.asker_cluster_id)).await;
     let exported = exported.unwrap_or_else(|error| Err((ErrorCode::UnknownServerError, error.to_string())));
     exported.unwrap_or_else(|(code, why)| ExportScramCredentialsResponse {
         error_code: code.code(),

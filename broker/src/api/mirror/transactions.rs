@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use common::ids::*;
+use common::process::concurrent::spawn_blocking;
 use common::security::acl::Resource;
 use common::service::Call;
 use protocol::mirror::describe_mirrors::PartitionDetail;
@@ -95,7 +96,7 @@ async fn with_commits(
         }
         response
     };
-    tokio::task::spawn_blocking(fill).await.unwrap_or(without_commits)
+    spawn_blocking(fill).await.unwrap_or(without_commits)
 }
 
 fn copied_commits(

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use common::ids::{BrokerId, MetadataOffset};
 use common::metadata::MetadataImage;
+use common::process::concurrent::join_all;
 use common::service::Call;
-use futures::future::join_all;
 use protocol::messages::{MetadataRequest, MetadataResponse};
 use protocol::outcome::refuse;
 use protocol::{ErrorCode, Request, Response};

@@ -5,7 +5,7 @@ use std::time::Duration;
 use common::ids::{BrokerId, OwnerId};
 use common::metadata::MetadataImage;
 use common::metadata::tier::{Adoption, Owner, TierProposal};
-use futures::future::join_all;
+use common::process::concurrent::join_all;
 use protocol::ErrorCode;
 use protocol::restore::{AdoptOwnerRequest, AdoptOwnerResponse, AssistRestoreRequest};
 use tokio::time::Instant;

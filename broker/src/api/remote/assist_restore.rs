@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use common::ids::{BrokerId, MetadataOffset};
 use common::metadata::MetadataImage;
+use common::process::concurrent::join_all;
 use common::service::Call;
 use common::words::refusal;
-use futures::future::join_all;
 use protocol::restore::{AssistRestoreRequest, AssistRestoreResponse};
 use protocol::{ErrorCode, Response};
 

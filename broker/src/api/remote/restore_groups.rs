@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use common::ids::{BrokerId, MetadataOffset, TopicId};
 use common::metadata::MetadataImage;
+use common::process::concurrent::join_all;
 use common::restore::has_members;
-use futures::future::join_all;
 use protocol::ErrorCode;
 use protocol::restore::{
     AssistRestoreRequest, RestoreGroupsRequest, RestoreGroupsResponse, RestoredGroup, SkippedPartitions,

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use common::ids::*;
 use common::mirror::withheld::are_records_withheld;
+use common::process::concurrent::join_all;
 use common::security::acl::{Operation, Resource};
 use common::service::Call;
-use futures::future::join_all;
 use protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use protocol::messages::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponseGroup as Group, DescribeShareGroupOffsetsResponsePartition as Partition,

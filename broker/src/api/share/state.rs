@@ -4,8 +4,8 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use common::ids::*;
+use common::process::concurrent::join_all;
 use common::service::Call;
-use futures::future::join_all;
 use protocol::ErrorCode;
 use protocol::messages::share_group_state::{Answer, StateRequest, StateResponse, StateTopic};
 

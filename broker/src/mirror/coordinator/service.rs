@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use common::ids::*;
 use common::mirror_state::MIRROR_STATE_TOPIC;
-use futures::future::join_all;
+use common::process::concurrent::join_all;
 use protocol::messages::TopicName;
 use protocol::mirror::{read_mirror_states, write_mirror_states};
 use protocol::{Request, Response, StrBytes};

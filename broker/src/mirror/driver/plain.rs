@@ -11,7 +11,7 @@ use common::mirror::operation::{Next, Observed, Question, next};
 use common::mirror::reason::Refusal;
 use common::mirror::reverse::excluded_keys;
 use common::names::is_valid_topic_name;
-use futures::future::join_all;
+use common::process::concurrent::join_all;
 use protocol::Response;
 use protocol::mirror::DescribeMirrorsRequest;
 use protocol::mirror::PlanMirrorRequest;

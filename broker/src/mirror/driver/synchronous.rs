@@ -15,9 +15,9 @@ use common::mirror::synchronous::status::state_of;
 use common::mirror::synchronous::step::{
     Coordinator, NewTopics, Next, Seen, Source, is_joining, needs_source,
 };
+use common::process::concurrent::join_all;
 use common::process::fault;
 use common::process::task::spawn_on;
-use futures::future::join_all;
 use protocol::mirror::DescribeMirrorsRequest;
 use protocol::mirror::synchronous::{SyncState, TopicProgress};
 use protocol::{ApiKey, Response};

@@ -11,7 +11,7 @@ use common::metadata::MetadataImage;
 use common::metadata::image::ConfigMap;
 use common::metadata::record::ConfigResourceType;
 use common::mirror::reason::{Reason, ReasonCode};
-use futures::future::join_all;
+use common::process::concurrent::join_all;
 use protocol::messages::DescribeConfigsRequest;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::{Response, StrBytes};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use common::ids::TopicId;
 use common::metadata::MetadataImage;
-use futures::future::join_all;
+use common::process::concurrent::join_all;
 use protocol::proto::controller::propose_mirror_request::SourceId;
 
 use super::topics::mirrored;

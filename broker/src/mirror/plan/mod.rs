@@ -19,8 +19,8 @@ use common::metadata::image::TopicImage;
 use common::mirror::loss::{Consent, LossKind, LossKinds};
 use common::mirror::operation::source_change::is_other_source;
 use common::mirror::reason::{ReasonCode, Refusal};
+use common::process::concurrent::{join_all, spawn_blocking};
 use common::process::task::spawn_on;
-use futures::future::join_all;
 use protocol::mirror::cut_detail::CutDetail;
 use protocol::mirror::plan_mirror::{PlannedPartition, PlannedTopic, TopicToPlan};
 use protocol::mirror::{PlanMirrorRequest, PlanMirrorResponse};
@@ -384,7 +384,7 @@ async fn previewed(
     planned: PlannedPartition,
     preview: impl FnOnce() -> CutDetail + Send + 'static,
 ) -> PlannedPartition {
-    match tokio::task::spawn_blocking(preview).await {
+    match spawn_blocking(preview).await {
         Ok(cut) => PlannedPartition { cut: Some(cut), ..planned },
         Err(error) => {
             let why = format!("its leader could not count the records of the cut: {error}");

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use common::ids::*;
-use futures::future::join_all;
+use common::process::concurrent::{join_all, spawn_blocking};
 use protocol::ErrorCode;
 use protocol::api::ApiKey;
 use protocol::mirror::plan_mirror::PlannedPartition;
@@ -36,7 +36,7 @@ impl Plan {
             let end = below.plus(source.log_end.0 - source.log_start.0);
             let (log, now_ms) = (partition.shared_log(), self.mirroring.clock.now_ms());
             let count = move || log.retained_below(below, end, now_ms).ok();
-            retained = tokio::task::spawn_blocking(count).await.ok().flatten();
+            retained = spawn_blocking(count).await.ok().flatten();
         }
         PlannedPartition { older_records_retained: retained.unwrap_or(older), ..planned }
     }

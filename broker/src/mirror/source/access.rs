@@ -14,6 +14,7 @@ use common::mirror::access::quotas::{self, SourceQuotas};
 use common::mirror::access::users::{self, Permissions, Topics};
 use common::mirror::access::{Here, NAMED, counted, shown};
 use common::mirror::kafka_tools::KafkaTools;
+use common::process::concurrent::spawn_blocking;
 use common::security::acl::{Filter, Operation, wire};
 use common::security::sasl::Mechanism;
 use futures::{StreamExt, stream};
@@ -117,7 +118,7 @@ pub async fn users(
     let acls = ask(client, true, Filter::default().listing(), |told| told.error_code).await?.ok();
     let (is_kagami, allow_if_no_acl) = (client.serves(ApiKey::ListMirrors).await?, standby.allow_if_no_acl);
     // A long listing must not hold up the fetchers, which share these threads.
-    let judging = tokio::task::spawn_blocking(move || {
+    let judging = spawn_blocking(move || {
         users::judge(gaps, acls.as_ref().map(|acls| Permissions::of(acls, &topics, allow_if_no_acl)))
     });
     let gaps = judging.await.map_err(|error| SourceFailure::CouldNotAsk(error.to_string()))?;

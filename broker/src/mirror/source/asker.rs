@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use common::ids::*;
 use common::metadata::writer_epochs::WriterChain;
+use common::process::concurrent::join_all;
 use common::process::task::spawn_on;
-use futures::future::join_all;
 use futures::{StreamExt as _, stream};
 use parking_lot::Mutex;
 use protocol::api::ApiKey;

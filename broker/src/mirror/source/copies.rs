@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use common::ids::*;
 use common::metadata::image::TopicImage;
-use futures::future::join_all;
+use common::process::concurrent::join_all;
 use protocol::replica::{DescribeBatchesRequest, DescribedPartition, PartitionToDescribe, TopicToDescribe};
 use protocol::{ErrorCode, Response};
 

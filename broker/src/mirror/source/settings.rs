@@ -8,6 +8,7 @@ use common::config::mirror::login::Login;
 use common::config::mirror::{MirrorConfig, MirrorGroups, TopicPropertiesExclude, client_properties};
 use common::metadata::image::ConfigMap;
 use common::mirror::kafka_tools::KafkaTools;
+use common::process::concurrent::spawn_blocking;
 use tokio::sync::OnceCell;
 
 use crate::mirror::state::{FailureKind, FailureReason, SourceFailure};
@@ -94,9 +95,7 @@ impl SourceSettings {
         self.check()?;
         let make = || {
             let properties = client_properties(&self.values);
-            tokio::task::spawn_blocking(move || {
-                Security::of_client(&properties).map_err(|error| error.to_string())
-            })
+            spawn_blocking(move || Security::of_client(&properties).map_err(|error| error.to_string()))
         };
         let made = self.security.get_or_try_init(make).await;
         made.map_err(|error| SourceFailure::CouldNotAsk(error.to_string()))?.clone().map_err(failure)

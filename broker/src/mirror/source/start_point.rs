@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use common::ids::*;
 use common::metadata::start_points::StartFrom;
-use futures::future::join_all;
+use common::process::concurrent::join_all;
 use futures::{StreamExt as _, stream};
 use protocol::messages::describe_configs_response::DescribeConfigsResult;
 use protocol::record_batch::BatchHeader;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use common::ids::TopicId;
 use common::metadata::MetadataImage;
-use futures::future::join_all;
+use common::process::concurrent::join_all;
 use protocol::Response;
 use protocol::mirror::commits::{ListOpenTransactionsRequest, PartitionTransactions};
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use common::ids::*;
 use common::metadata::MetadataDelta;
 use common::metadata::tier::{PartitionTier, TierChange};
+use common::process::concurrent::spawn_blocking;
 use thiserror::Error;
-use tokio::task::spawn_blocking;
 use tracing::{info, warn};
 
 use super::decisions::Need;

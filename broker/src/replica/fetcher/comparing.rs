@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use common::ids::*;
+use common::process::concurrent::spawn_blocking;
 use common::process::fault;
 use tracing::warn;
 
@@ -64,7 +65,7 @@ impl Fetcher {
         let cuts: Vec<_> = agreeing.iter().map(|(_, log, cut)| (log.clone(), *cut)).collect();
         let log_manager = self.context.log_manager.clone();
         // Waits for the disk.
-        let noted = tokio::task::spawn_blocking(move || log_manager.note_durable_cuts(&cuts)).await;
+        let noted = spawn_blocking(move || log_manager.note_durable_cuts(&cuts)).await;
         let failure = match noted {
             Ok(Ok(())) => None,
             Ok(Err(error)) => Some(error.to_string()),

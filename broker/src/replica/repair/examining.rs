@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use common::ids::*;
 use common::metadata::tier::PartitionTier;
-use futures::future::join_all;
+use common::process::concurrent::join_all;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tracing::{debug, error, info, warn};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::process::concurrent::spawn_blocking;
 use tokio::sync::Semaphore;
-use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use common::ids::{DirectoryId, TopicIdPartition};
 use common::metadata::MetadataImage;
-use tokio::task::spawn_blocking;
+use common::process::concurrent::spawn_blocking;
 use tokio::time::timeout;
 use tracing::{debug, error, warn};
 

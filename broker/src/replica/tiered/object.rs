@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use common::ids::Offset;
 use common::metadata::tier::{Mark, Run, TierChange};
+use common::process::concurrent::spawn_blocking;
 use common::process::fault;
-use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use super::facts::Stall;

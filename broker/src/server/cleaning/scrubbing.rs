@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::process::concurrent::spawn_blocking;
 use tracing::{error, info};
 
 use crate::log::{LogManager, Scrub};
@@ -27,7 +28,7 @@ async fn pass(logs: &LogManager, config: &DynamicBrokerConfig) -> Result<u64, to
     let (mut scrub, mut total) = (Scrub::begin(logs), 0);
     loop {
         let read;
-        (read, scrub) = tokio::task::spawn_blocking(move || (scrub.step(), scrub)).await?;
+        (read, scrub) = spawn_blocking(move || (scrub.step(), scrub)).await?;
         let Some(bytes) = read else { return Ok(total) };
         total += bytes;
         let rate = config.current().log_scrub_bytes_per_second.max(1);

@@ -8,9 +8,9 @@ use common::ids::*;
 use common::metadata::{MetadataDelta, MetadataImage};
 use common::names::SHARE_STATE_TOPIC;
 use common::process::clock::Clock;
+use common::process::concurrent::spawn_blocking;
 use common::process::task::TaskGroup;
 use protocol::ErrorCode;
-use tokio::task::spawn_blocking;
 use tracing::debug;
 
 use super::operations::Operation;

@@ -3,10 +3,9 @@
 use bytes::Bytes;
 use common::metadata::tier::RemoteRange;
 use common::metadata::{MetadataImage, snapshot};
-use futures::future::join_all;
+use common::process::concurrent::{join_all, spawn_blocking};
 use protocol::restore::DescribedPoint;
 use thiserror::Error;
-use tokio::task::spawn_blocking;
 
 use super::format::{HEADER_BYTES, Header, Lists, PointError, PointName, Section, Summary, parse_needs};
 use super::history::History;

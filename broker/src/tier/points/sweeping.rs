@@ -2,7 +2,7 @@
 
 use common::ids::OwnerId;
 use common::metadata::tier::Owner;
-use futures::future::join_all;
+use common::process::concurrent::join_all;
 use thiserror::Error;
 
 use super::format::PointName;

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use common::ids::Offset;
 use common::metadata::tier::{PartitionTier, RemoteRange, Run};
-use futures::future::{join_all, try_join_all};
+use common::process::concurrent::join_all;
+use futures::future::try_join_all;
 use protocol::record_batch::batches;
 use thiserror::Error;
 

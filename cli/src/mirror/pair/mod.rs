@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use common::mirror::operation::switchover::checks::has_round_of_offsets;
 use common::mirror::operation::switchover::{Ends, MOVE_CLIENTS_MS, Side, named, peer_name};
-use futures::future::join_all;
+use common::process::concurrent::join_all;
 use protocol::mirror::alter_fence::{FenceStage, ListedFence, TopicStanding, TopicToFence};
 use protocol::mirror::list_mirrors::ListedMirror;
 use protocol::mirror::operations::PartitionLoss;

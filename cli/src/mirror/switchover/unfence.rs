@@ -8,7 +8,7 @@ use common::metadata::fences::FAILOVER_TICKET;
 use common::metadata::operations::{Kind, MirrorOperation, State};
 use common::mirror::direction::Force;
 use common::mirror::operation::switchover::{Answers, AtCopy, Half, Memory, Next};
-use futures::future::join_all;
+use common::process::concurrent::join_all;
 use protocol::StrBytes;
 use protocol::messages::MetadataRequest;
 use protocol::mirror::alter_fence::{DescribedFence, FenceAction, FenceStage, ListedFence, TopicStanding};

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use common::metadata::snapshot;
+use common::process::concurrent::spawn_blocking;
 use common::service::Call;
 use protocol::error_code::ErrorCode;
 use protocol::quorum::{BackUpMetadataRequest, BackUpMetadataResponse};
@@ -34,6 +35,6 @@ async fn committed(context: &ApiContext, patience: Duration) -> Result<Vec<u8>, 
     let confirmed = tokio::time::timeout(patience, context.raft.read_index()).await;
     confirmed.map_err(|_| ErrorCode::RequestTimedOut)?.map_err(|_| ErrorCode::NotController)?;
     let image = context.image();
-    let written = tokio::task::spawn_blocking(move || snapshot::write(&image)).await;
+    let written = spawn_blocking(move || snapshot::write(&image)).await;
     written.map_err(|_| ErrorCode::UnknownServerError)
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use common::metadata::MetadataImage;
 use common::mirror_state::MIRROR_STATE_TOPIC;
-use futures::future::join_all;
+use common::process::concurrent::join_all;
 use protocol::mirror::commits::DecidedCommit;
 use uuid::Uuid;
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use common::ids::TopicId;
-use futures::future::join_all;
+use common::process::concurrent::join_all;
 use protocol::mirror::WriteMirrorStatesRequest;
 use protocol::mirror::push_state::{PushAccess, PushAnswer, StoredPush};
 use protocol::{Request, Response};

@@ -7,7 +7,7 @@ use common::metadata::operations::{Kind, MirrorOperation, Step};
 use common::mirror::operation::switchover::{Answers, Ends, Question, Side};
 use common::mirror::reason::{Reason, ReasonCode};
 use common::mirror::reverse::excluded_keys;
-use futures::future::join_all;
+use common::process::concurrent::join_all;
 use protocol::messages::TopicName;
 use protocol::mirror::describe_drain::{SwitchoverQuestion, SwitchoverView};
 use protocol::mirror::plan_mirror::{PlannedTopic, TopicToPlan};

@@ -16,6 +16,7 @@ use common::metadata::record::ConfigResourceType;
 use common::mirror::reason::{Reason, ReasonCode};
 use common::mirror::withheld::are_acls_of_test;
 use common::mirror_state::MirrorState;
+use common::process::concurrent::spawn_blocking;
 use common::security::acl::{Acl, wire};
 use parking_lot::Mutex;
 use protocol::messages::DescribeAclsResponse;
@@ -220,7 +221,7 @@ impl AclSync {
             (self.planner.clone(), self.deps.metadata.image(), self.deps.clock.steady_ms());
         let mut lent = std::mem::take(missing);
         // A long listing must not hold up the fetchers, which share these threads.
-        let planning = tokio::task::spawn_blocking(move || {
+        let planning = spawn_blocking(move || {
             let topics = mirrored(&image, &planner.mirror).map(|topic| &*topic.name).collect();
             (planner.plan(&listing, &image.acls, &topics, &mut lent, now_ms), lent)
         });
@@ -239,7 +240,7 @@ impl AclSync {
             self.commit(&plan).await?;
         }
         let (planner, image) = (self.planner.clone(), self.deps.metadata.image());
-        let naming = tokio::task::spawn_blocking(move || {
+        let naming = spawn_blocking(move || {
             let topics = mirrored(&image, &planner.mirror).map(|topic| &*topic.name).collect();
             (planner.differences(&plan, &image.acls, &topics), plan.round)
         });

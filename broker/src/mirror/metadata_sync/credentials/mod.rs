@@ -11,6 +11,7 @@ use common::ids::MetadataOffset;
 use common::metadata::MetadataImage;
 use common::metadata::record::ConfigResourceType;
 use common::mirror::reason::{Reason, ReasonCode};
+use common::process::concurrent::spawn_blocking;
 use common::security::MasterKeys;
 use common::service::Principal;
 use common::words::refusal;
@@ -101,8 +102,7 @@ impl CredentialSync {
             (self.planner.clone(), self.deps.metadata.image(), self.deps.clock.steady_ms());
         let mut lent = std::mem::take(missing);
         // To open many sealed keys must not hold up the fetchers, which share these threads.
-        let planning =
-            tokio::task::spawn_blocking(move || (planner.plan(&listing, &image, &mut lent, now_ms), lent));
+        let planning = spawn_blocking(move || (planner.plan(&listing, &image, &mut lent, now_ms), lent));
         let (mut plan, returned) = planning.await.map_err(|error| error.to_string())?;
         *missing = returned;
         for some in plan.delete.chunks(CREDENTIALS_IN_A_REQUEST) {

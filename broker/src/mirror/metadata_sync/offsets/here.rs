@@ -8,7 +8,8 @@ use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::mirror::reason::{ReasonCode, codes_of};
 use common::names::OFFSETS_TOPIC;
-use futures::future::{join_all, try_join_all};
+use common::process::concurrent::join_all;
+use futures::future::try_join_all;
 use protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };

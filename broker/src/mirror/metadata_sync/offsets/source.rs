@@ -8,7 +8,7 @@ use common::config::mirror::topics::has_active_patterns;
 use common::ids::*;
 use common::metadata::MetadataImage;
 use common::names::OFFSETS_TOPIC;
-use futures::future::join_all;
+use common::process::concurrent::join_all;
 use protocol::ErrorCode;
 
 use super::barrier::Ends;

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use common::ids::*;
 use common::names::OFFSETS_TOPIC;
-use futures::future::{join, join_all};
+use common::process::concurrent::join_all;
+use futures::future::join;
 use protocol::ErrorCode;
 use protocol::messages::{FetchRequest, FetchResponse};
 

@@ -10,7 +10,8 @@ use common::mirror::operation::from_kafka::{
     AcceptedProbe, EpochEnds, KafkaPartition, KafkaTopic, Look, MissingRight,
 };
 use common::mirror::operation::switchover::Ends;
-use futures::future::{join_all, try_join_all};
+use common::process::concurrent::join_all;
+use futures::future::try_join_all;
 use protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use protocol::messages::{OffsetForLeaderEpochRequest, ProduceRequest, TopicName};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use common::mirror::borrowing::Shown;
 use common::mirror::operation::from_kafka::ShownTopics;
-use futures::future::join_all;
+use common::process::concurrent::join_all;
 use protocol::messages::IncrementalAlterConfigsRequest;
 use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use protocol::{ErrorCode, Request, Response, StrBytes};

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use common::metadata::MetadataImage;
 use common::mirror::reason::Refusal;
 use common::names::OFFSETS_TOPIC;
-use futures::future::join_all;
+use common::process::concurrent::join_all;
 use protocol::mirror::DescribeMirrorsRequest;
 use protocol::mirror::push_state::TopicConsumers;
 

@@ -11,7 +11,7 @@ use common::metadata::MetadataImage;
 use common::mirror::operation::to_kafka::{GroupHere, Groups, Logs, STOP_MEMBERS, Standings, passing};
 use common::mirror::reason::{Reason, ReasonCode, Refusal};
 use common::names::OFFSETS_TOPIC;
-use futures::future::join_all;
+use common::process::concurrent::join_all;
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::messages::{FindCoordinatorRequest, ListGroupsRequest, OffsetCommitRequest};
 use protocol::mirror::push_state::translate;

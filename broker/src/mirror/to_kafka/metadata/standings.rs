@@ -8,7 +8,7 @@ use common::metadata::MetadataImage;
 use common::mirror::operation::to_kafka::{PushStanding, Standings};
 use common::mirror::reason::{Reason, ReasonCode, codes_of};
 use common::mirror_state::MirrorState;
-use futures::future::join_all;
+use common::process::concurrent::join_all;
 use protocol::Response;
 use protocol::mirror::DescribeMirrorsRequest;
 use protocol::mirror::describe_mirrors::PartitionDetail;

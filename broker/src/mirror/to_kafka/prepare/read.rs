@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use common::ids::*;
 use common::mirror::reason::{ReasonCode, Refusal};
+use common::process::concurrent::spawn_blocking;
 use protocol::messages::BrokerId as WireBroker;
 use protocol::{ErrorCode, Request, Response};
-use tokio::task::spawn_blocking;
 
 use super::chunk::{Aborted, Chunk, HIGHEST_OFFSET};
 use super::{error_name, not_answered, not_known, refusal};
