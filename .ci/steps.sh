@@ -1,12 +1,10 @@
 # shellcheck shell=bash
-# What .ci/run and .ci/release share (sourced, not run). A step that fails or hangs does not stop the later steps.
+# What the scripts of this folder share (sourced, not run). A step that fails or hangs does not stop the later steps.
 #   CI_STEPS   a regular expression: only the steps whose names match it run
 #   CI_SKIP    a regular expression: the steps whose names match it do not run
 
-# A panic names its line without debug information too, and the builds are faster.
-export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} CARGO_PROFILE_DEV_DEBUG=0
-# More optimisation costs more minutes of building than the runs win back.
-export CARGO_PROFILE_DEV_OPT_LEVEL=1 CARGO_PROFILE_DEV_LTO=off RUSTC_WORKSPACE_WRAPPER=$PWD/.ci/rustc-wrapper
+# With this, a test fails if it cannot mount a small disk. `CI= .ci/run` leaves such checks out.
+export CI=${CI-true}
 # The backtrace of an error that a test returns shows only the test runner, and pushes the message out of a log's end.
 export RUST_LIB_BACKTRACE=0
 

@@ -1,0 +1,276 @@
+//! `kagami`: the operator's command.
+//!
+//! Exit codes: 0 done; 1 the cluster refused, or a check failed; 2 wrong usage; 3 time-out; 4 `mirror apply --dry-run`
+//! found differences; 130 Ctrl-C.
+
+// Tests start tasks as they like: the names and owners of clippy.toml are for the daemons.
+#![cfg_attr(test, allow(clippy::disallowed_methods))]
+
+// In place of the standard library's, which panic when a reader such as `head` has gone away. They stand before
+// the modules, so that every module uses them.
+macro_rules! print {
+    ($($text:tt)*) => { $crate::output::write_text(format_args!($($text)*)) };
+}
+macro_rules! println {
+    () => { $crate::output::write_text(format_args!("\n")) };
+    ($($text:tt)*) => { $crate::output::write_text(format_args!("{}\n", format_args!($($text)*))) };
+}
+macro_rules! eprint {
+    ($($text:tt)*) => { $crate::output::write_error(format_args!($($text)*)) };
+}
+macro_rules! eprintln {
+    ($($text:tt)*) => { $crate::output::write_error(format_args!("{}\n", format_args!($($text)*))) };
+}
+
+/// The end of a verb's help text. A test parses both commands.
+macro_rules! examples {
+    ($first:literal, $second:literal $(,)?) => {
+        concat!("Examples:\n  ", $first, "\n  ", $second)
+    };
+}
+
+mod acl;
+mod admin;
+mod brokers;
+mod certificate;
+mod command_config;
+mod console;
+#[cfg(feature = "embedded")]
+mod demo;
+#[cfg(feature = "embedded")]
+mod dev;
+mod dry_run;
+#[cfg(feature = "embedded")]
+mod embedded;
+mod failure;
+mod findings;
+mod group;
+mod interrupt;
+mod manual;
+mod master_key;
+mod mirror;
+mod output;
+mod quorum;
+mod quota;
+mod remote;
+mod runbook;
+mod session;
+mod site;
+mod stakes;
+mod status;
+mod storage;
+mod target;
+mod terminal;
+mod topic;
+mod user;
+mod verify;
+
+use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
+use common::mirror::status::verdict;
+use common::words;
+
+use crate::failure::Failure;
+
+#[derive(Parser)]
+#[command(
+    name = "kagami",
+    version,
+    about = "Kafka-protocol brokers with cluster mirroring: the operator's command",
+    after_help = examples!("kagami status --cluster berlin", "kagami runbook source-lost")
+)]
+struct Cli {
+    #[command(subcommand)]
+    command: Command,
+    /// Text and tables for people, or JSON for programs [default: table].
+    #[arg(short, long, global = true, value_name = "FORMAT", value_parser = ["table", "json"])]
+    #[arg(help_heading = "Output")]
+    output: Option<String>,
+    /// The same as --output json.
+    #[arg(long, global = true, help_heading = "Output")]
+    json: bool,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// Show quorum, brokers, disks and mirrors. Exit code 1 if something needs attention.
+    Status(status::StatusCommand),
+    /// Serve the status as a web page, with a button for the failover.
+    Console(console::ConsoleCommand),
+    /// Format log directories, and make cluster ids.
+    #[command(subcommand)]
+    #[command(after_help = examples!("kagami storage random-uuid", "kagami storage format --help"))]
+    Storage(storage::StorageCommand),
+    /// Create mirrors, add topics to them, fail over.
+    #[command(subcommand)]
+    #[command(after_help = examples!(
+        "kagami mirror describe --cluster berlin",
+        "kagami mirror failover --cluster berlin --all --dry-run",
+    ))]
+    Mirror(mirror::MirrorCommand),
+    /// The old name of `mirror verify`.
+    #[command(hide = true)]
+    Verify(verify::VerifyCommand),
+    /// Show the steps to follow in an incident, such as a lost site.
+    Runbook(runbook::RunbookArgs),
+    /// Show and change the controller quorum.
+    #[command(subcommand)]
+    #[command(after_help = examples!(
+        "kagami quorum describe --cluster berlin",
+        "kagami quorum upgrade --cluster berlin --dry-run",
+    ))]
+    Quorum(quorum::QuorumCommand),
+    /// Show the brokers, move all replicas off one, or spread the replicas evenly.
+    #[command(subcommand)]
+    #[command(after_help = examples!(
+        "kagami broker list --cluster berlin",
+        "kagami broker balance --cluster berlin --dry-run",
+    ))]
+    Broker(brokers::BrokerCommand),
+    /// Manage the keys that encrypt passwords in the metadata log.
+    #[command(subcommand)]
+    #[command(after_help = examples!(
+        "kagami master-key new --file master.keys",
+        "kagami master-key list --file master.keys",
+    ))]
+    MasterKey(master_key::MasterKeyCommand),
+    /// Make a certificate authority, and certificates for nodes and clients.
+    #[command(subcommand)]
+    #[command(after_help = examples!("kagami certificate ca --dir ca", "kagami certificate client anna --dir ca"))]
+    Certificate(certificate::CertificateCommand),
+    /// Manage ACLs.
+    #[command(subcommand)]
+    #[command(after_help = examples!("kagami acl list --cluster berlin", "kagami acl add --help"))]
+    Acl(acl::AclCommand),
+    /// Manage SCRAM users, and import them from Apache Kafka.
+    #[command(subcommand)]
+    #[command(after_help = examples!("kagami user list --cluster berlin", "kagami user import --help"))]
+    User(user::UserCommand),
+    /// Manage client quotas.
+    #[command(subcommand)]
+    #[command(after_help = examples!("kagami quota list --cluster berlin", "kagami quota set --help"))]
+    Quota(quota::QuotaCommand),
+    /// Create, describe, delete and restore topics.
+    #[command(subcommand)]
+    #[command(after_help = examples!(
+        "kagami topic list --cluster berlin",
+        "kagami topic describe --cluster berlin",
+    ))]
+    Topic(topic::TopicCommand),
+    /// Show the groups of this cluster beside those of a mirror's source, and restore their offsets.
+    #[command(subcommand)]
+    #[command(after_help = examples!(
+        "kagami group list --cluster berlin",
+        "kagami group describe billing --cluster berlin",
+    ))]
+    Group(group::GroupCommand),
+    /// Show the restore points in the object store, and adopt the objects of an earlier owner.
+    #[command(subcommand)]
+    #[command(after_help = examples!(
+        "kagami remote points --cluster berlin --topic orders",
+        "kagami remote adopt --help",
+    ))]
+    Remote(remote::RemoteCommand),
+    /// Print the script with which a shell completes this command.
+    Completion(manual::CompletionArguments),
+    /// Write the man pages.
+    #[command(hide = true)]
+    Manual(manual::ManualArguments),
+    #[cfg(feature = "embedded")]
+    /// Run a small cluster in this process, for trying things out.
+    Dev(dev::DevCommand),
+    #[cfg(feature = "embedded")]
+    /// Run two clusters in this process, mirror a topic, lose the source, fail over, and compare the records.
+    Demo(demo::DemoCommand),
+}
+
+pub fn main() -> std::process::ExitCode {
+    let parsed = Cli::command().try_get_matches().and_then(|matches| {
+        let cli = Cli::from_arg_matches(&matches)?;
+        output::begin(mode(&matches, cli.json || cli.output.as_deref() == Some("json")));
+        Ok(cli.command)
+    });
+    output::finish(parsed.map_err(wrong_usage).and_then(run)).into()
+}
+
+fn mode(mut matches: &ArgMatches, is_json: bool) -> output::Mode {
+    let mut names = Vec::new();
+    while let Some((name, inner)) = matches.subcommand() {
+        names.push(name);
+        matches = inner;
+    }
+    let flag = |id: &str| matches.try_get_one::<bool>(id).ok().flatten().copied();
+    // A verb that has --confirm changes nothing without that flag.
+    let dry_run = flag("dry_run") == Some(true) || flag("confirm") == Some(false);
+    let may_ask = flag("yes") == Some(false);
+    output::Mode { command: names.join(" "), is_json, dry_run, may_ask }
+}
+
+/// A program that asks for JSON gets JSON also for a command line that cannot be parsed.
+fn wrong_usage(error: clap::Error) -> Failure {
+    let error = common::process::arguments::without_secrets(error);
+    let words: Vec<String> = std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
+    let is_json = words.windows(2).any(|pair| {
+        matches!(
+            (&*pair[0], &*pair[1]),
+            ("-o" | "--output", "json") | (_, "--json" | "-ojson" | "--output=json")
+        )
+    });
+    // The parser prints by itself, and repeats the word that it does not know.
+    let is_plain = !words.iter().any(|word| word.contains(common::words::is_invisible));
+    if (!is_json && is_plain) || !error.use_stderr() {
+        error.exit();
+    }
+    let matches = Cli::command().ignore_errors(true).try_get_matches().unwrap_or_default();
+    output::begin(mode(&matches, is_json));
+    Failure::usage(error.to_string().trim_start_matches("error: ").trim_end())
+}
+
+fn run(command: Command) -> Result<(), Failure> {
+    #[cfg(feature = "embedded")]
+    if matches!(command, Command::Dev(_) | Command::Demo(_)) {
+        common::process::descriptors::raise_limit();
+    }
+    #[cfg(feature = "embedded")]
+    let is_daemon = matches!(command, Command::Dev(_));
+    #[cfg(not(feature = "embedded"))]
+    let is_daemon = false;
+    // The embedded daemons log as they do alone; a demo's own lines are enough unless logs are asked for.
+    if is_daemon || std::env::var_os("RUST_LOG").is_some() {
+        common::process::telemetry::init_logging(common::process::telemetry::LogFormat::Text);
+    }
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build()
+        .map_err(|error| Failure::refused(format!("cannot start: {error}")))?;
+    let result = runtime.block_on(async {
+        interrupt::listen()?;
+        match command {
+            Command::Status(command) => status::run(command).await,
+            Command::Console(command) => Box::pin(console::run(command)).await,
+            Command::Storage(command) => storage::run(command).await,
+            Command::Mirror(command) => mirror::run(command).await,
+            Command::Verify(command) => verify::run(command).await,
+            Command::Runbook(arguments) => runbook::run(arguments),
+            Command::Quorum(command) => quorum::run(command).await,
+            Command::Broker(command) => Box::pin(brokers::run(command)).await,
+            Command::MasterKey(command) => master_key::run(command).await,
+            Command::Certificate(command) => certificate::run(command),
+            Command::Acl(command) => acl::run(command).await,
+            Command::User(command) => Box::pin(user::run(command)).await,
+            Command::Quota(command) => Box::pin(quota::run(command)).await,
+            Command::Topic(command) => topic::run(command).await,
+            Command::Group(command) => Box::pin(group::run(command)).await,
+            Command::Remote(command) => Box::pin(remote::run(command)).await,
+            Command::Completion(arguments) => manual::completion(&arguments),
+            Command::Manual(arguments) => manual::pages(&arguments),
+            #[cfg(feature = "embedded")]
+            Command::Dev(command) => dev::run(command).await,
+            #[cfg(feature = "embedded")]
+            Command::Demo(command) => demo::run(command).await,
+        }
+    });
+    // A question that nobody has answered still reads standard input.
+    runtime.shutdown_timeout(std::time::Duration::from_millis(100));
+    result
+}
