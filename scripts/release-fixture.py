@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
-"""Writes tests/releases/COMMIT: the data directories and the interface of a release. Needs kcat.
+"""Writes tests/releases/COMMIT: a release's data directories, bucket, interface and chart values. Needs kcat and curl.
 
 The cluster berlin copies the cluster paris. tests/it/releases opens their directories with today's programs.
 """
 
 import argparse
+import io
 import json
 import re
 import shutil
@@ -16,11 +17,12 @@ import tempfile
 import time
 import urllib.request
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
-RELEASES = Path(__file__).resolve().parent.parent / "tests" / "releases"
+TREE = Path(__file__).resolve().parent.parent
+RELEASES = TREE / "tests" / "releases"
 PROGRAMS = ["kagami", "kagami-broker", "kagami-controller"]
 HIDDEN_VERBS = ["kagami verify", "kagami mirror remove"]
 SNAPSHOT_ENTRIES = 10_000
@@ -65,6 +67,27 @@ LEVEL_3_COMMANDS = [
     "mirror failover --mirror strict --all --dry-run",
     "mirror switchover --mirror strict --from {paris}",
 ]
+# From level 4 on, these run first.
+LEVEL_4_COMMANDS = [
+    "status --wait",
+    "remote points",
+    "remote points --topic erased",
+    "topic restore --topic erased --as returned --dry-run",
+    "topic restore --topic erased --as returned --yes",
+    "group restore --point {point} --topic erased --as returned --dry-run",
+    "group restore --point {point} --topic erased --as returned --yes",
+    "broker list",
+    "broker balance --dry-run",
+    "user list",
+    "user describe --user shop",
+    "user delete --user shop",
+    "quota list",
+    "quota describe --user shop",
+    "quota set --user shop --config consumer_byte_rate=2097152",
+    "quota delete --user shop",
+    "mirror failover --mirror late --all --fence-source --dry-run",
+]
+LEVEL_4_PAGES = ["/v1/remote/points", "/v1/history", "/v1/mirrors/dr/reports", "/v1/mirrors/dr/partitions"]
 PAGES = ["/v1/status", "/v1/mirrors", "/v1/mirrors/dr", f"/v1/operations/{OPERATION}"]
 
 
@@ -92,10 +115,69 @@ def http(url: str, body: object = None) -> str:
             time.sleep(0.1)
 
 
+def until(what: str, condition: Callable[[], object]) -> None:
+    deadline = time.monotonic() + 60
+    while not condition():
+        if time.monotonic() > deadline:
+            raise RuntimeError(f"waited in vain until {what}")
+        time.sleep(0.2)
+
+
+class Bucket:
+    """In MinIO, with the bucket's name and the prefix of tests/src/s3."""
+
+    USER, SECRET = "kagami", "only-for-this-fixture"
+
+    def __init__(self, folder: Path, host: str) -> None:
+        self.folder, self.address = folder, f"{host}:9000"
+
+    def properties(self) -> list[str]:
+        return [
+            "remote.log.storage.system.enable=true",
+            "remote.log.store.url=s3://tier/kagami/",
+            f"remote.log.store.endpoint=http://{self.address}",
+            f"remote.log.store.access.key.id={self.USER}",
+            f"remote.log.store.secret.access.key={self.SECRET}",
+            "remote.log.restore.interval.ms=3000",
+            "log.remote.upload.deadline.ms=500",
+            "log.retention.check.interval.ms=500",
+        ]
+
+    def request(self, method: str, key: str = "") -> bytes:
+        command = "curl --silent --fail --noproxy * --retry 60 --retry-delay 1 --retry-all-errors"
+        command += " --aws-sigv4 aws:amz:us-east-1:s3 --header x-amz-content-sha256:UNSIGNED-PAYLOAD"
+        command += f" --user {self.USER}:{self.SECRET} --request {method} http://{self.address}/tier/{key}"
+        return subprocess.check_output(command.split(), timeout=120)
+
+    @contextmanager
+    def running(self) -> Iterator[None]:
+        self.folder.mkdir()
+        program = run(TREE / "scripts/minio.sh").strip() + "/minio"
+        command = [program, "server", "--quiet", "--address", self.address, "--certs-dir", "certs", "store"]
+        settings = {"ROOT_USER": self.USER, "ROOT_PASSWORD": self.SECRET, "UPDATE": "off", "BROWSER": "off"}
+        variables = {"HOME": str(self.folder)} | {f"MINIO_{name}": value for name, value in settings.items()}
+        with subprocess.Popen(command, cwd=self.folder, env=variables) as process:
+            try:
+                self.request("PUT")
+                yield
+            finally:
+                process.kill()
+
+    def save(self, file: Path) -> None:
+        listing = self.request("GET").decode()
+        if "<IsTruncated>false" not in listing:
+            raise RuntimeError("the bucket has more objects than one listing shows")
+        with tarfile.open(file, "w:gz") as archive:
+            for key in re.findall(r"<Key>kagami/(.*?)</Key>", listing):
+                content, entry = self.request("GET", f"kagami/{key}"), tarfile.TarInfo(key)
+                entry.size, entry.mtime = len(content), int(time.time())
+                archive.addfile(entry, io.BytesIO(content))
+
+
 class Cluster:
     """One broker and its controllers, with the node ids and ports of tests/src/cluster.rs."""
 
-    def __init__(self, programs: Path, folder: Path, host: str, controllers: int, level: int) -> None:
+    def __init__(self, programs: Path, folder: Path, host: str, controllers: int, level: int, keys: list[str]) -> None:
         self.programs, self.folder, self.host = programs, folder, host
         self.bootstrap = f"{host}:9092"
         self.nodes = [*range(101, 101 + controllers), 1]
@@ -116,6 +198,7 @@ class Cluster:
                 "transaction.state.log.num.partitions=3",
                 "transaction.state.log.replication.factor=1",
                 "transaction.state.log.min.isr=1",
+                *keys,
             ]
             if level >= 3 and node == 101:
                 lines.append(f"admin.listener={host}:{API_PORT}")
@@ -230,6 +313,36 @@ def fill_level_3(paris: Cluster, berlin: Cluster) -> None:
     berlin.await_commit("billing", "orders", 1)
 
 
+def fill_level_4(paris: Cluster, berlin: Cluster) -> None:
+    """A tiered topic and a tiered copy whose records are only in the bucket, a deleted topic, a user and a quota."""
+    def points() -> int:
+        return len(json.loads(berlin.kagami("remote points --json"))["points"])
+
+    def is_evicted(topic: str) -> bool:
+        return [file.stem for file in berlin.folder.glob(f"1/{topic}-0/*.log")] == [f"{2:020}"]
+
+    for cluster, topic in [(berlin, "archive"), (berlin, "erased"), (paris, "history")]:
+        cluster.create(topic)
+        cluster.produce(topic, "a", "b")
+    berlin.kagami(f"mirror create --mirror tiered --source {paris.bootstrap} --topic history")
+    berlin.kagami("status --wait")
+    berlin.await_records("history", 2)
+    tiered = ["archive", "erased", "history"]
+    for topic in tiered:
+        berlin.set_config(TOPIC_RESOURCE, topic, "remote.storage.enable", ["true"])
+        berlin.set_config(TOPIC_RESOURCE, topic, "local.retention.ms", ["1"])
+    berlin.commit("audit", "erased", 1)
+    until("the records have left the disk", lambda: all(map(is_evicted, tiered)))
+    # The next point may have begun before the commit.
+    enough = points() + 2
+    until("a restore point has the topics", lambda: points() >= enough)
+    berlin.kagami("topic delete --topic erased")
+    password = berlin.folder / "password"
+    password.write_text("only-for-this-fixture")
+    berlin.kagami(f"user create --user shop --password-file {password}")
+    berlin.kagami("quota set --user shop --config producer_byte_rate=1048576")
+
+
 def fill(paris: Cluster, berlin: Cluster, level: int) -> None:
     def fail_over(topic: str) -> None:
         berlin.kagami(f"mirror add --mirror dr --topic {topic} --wait")
@@ -254,6 +367,8 @@ def fill(paris: Cluster, berlin: Cluster, level: int) -> None:
     fail_over("payments")
     if level >= 3:
         fill_level_3(paris, berlin)
+    if level >= 4:
+        fill_level_4(paris, berlin)
     berlin.set_config(TOPIC_RESOURCE, "local", "flush.ms", ["8000", "9000"] * (SNAPSHOT_ENTRIES // 2))
     fail_over("refunds")
 
@@ -282,11 +397,13 @@ def fields(value: object, path: str) -> Iterator[str]:
 
 def interface(programs: Path, paris: Cluster, berlin: Cluster, level: int) -> dict[str, object]:
     known = {verb: names for line in PROGRAMS + HIDDEN_VERBS for verb, names in flags(programs, line.split())}
-    commands = []
-    for line in COMMANDS + (LEVEL_3_COMMANDS if level >= 3 else []):
+    commands, point = [], None
+    for line in (LEVEL_4_COMMANDS if level >= 4 else []) + COMMANDS + (LEVEL_3_COMMANDS if level >= 3 else []):
         if level >= 3 or f"kagami {line.partition(' --')[0]}" in known:
-            full = line.format(paris=paris.bootstrap) + " --json"
-            commands.append({"line": full, "fields": sorted(set(fields(json.loads(berlin.kagami(full)), "")))})
+            full = line.format(paris=paris.bootstrap, point=point) + " --json"
+            output = json.loads(berlin.kagami(full))
+            point = output["restore"]["point"] if line.startswith("topic restore") else point
+            commands.append({"line": full, "fields": sorted(set(fields(output, "")))})
     pages = {node: berlin.page(node, "/metrics") for node in berlin.nodes}
     metrics = {node: sorted(re.findall(r"# TYPE (.*)", page)) for node, page in pages.items()}
     found = {"paris": paris.host, "berlin": berlin.host, "level": level}
@@ -294,8 +411,21 @@ def interface(programs: Path, paris: Cluster, berlin: Cluster, level: int) -> di
     if level >= 3:
         paths = berlin.api("/v1/openapi.json")["paths"]
         found["routes"] = sorted(f"{method} {path}" for path, methods in paths.items() for method in methods)
-        found["pages"] = [{"line": path, "fields": sorted(set(fields(berlin.api(path), "")))} for path in PAGES]
+        asked = PAGES + (LEVEL_4_PAGES if level >= 4 else [])
+        found["pages"] = [{"line": path, "fields": sorted(set(fields(berlin.api(path), "")))} for path in asked]
     return found
+
+
+def released_file(commit: str, path: str) -> str:
+    return run("git", "-C", TREE, "show", f"{commit}:{path}")
+
+
+def save_chart_values(commit: str, folder: Path) -> None:
+    """The chart's defaults, and the examples of its tests. scripts/kubernetes/render.py gives them to today's chart."""
+    folder.mkdir(exist_ok=True)
+    examples = run("git", "-C", TREE, "ls-tree", "--name-only", commit, "scripts/kubernetes/values/").split()
+    for path in ["deploy/helm/kagami/values.yaml", *examples]:
+        (folder / Path(path).name).write_text(re.sub(r"(?m)^ *(#.*)?\n", "", released_file(commit, path)))
 
 
 def main() -> None:
@@ -311,9 +441,13 @@ def main() -> None:
     network = f"127.61.{commits.index(arguments.commit) + 1}"
     target, programs, level = RELEASES / arguments.commit, arguments.programs.resolve(), arguments.level
     target.mkdir(exist_ok=True)
-    with tempfile.TemporaryDirectory() as scratch:
-        paris = Cluster(programs, Path(scratch, "paris"), f"{network}.1", controllers=3, level=level)
-        berlin = Cluster(programs, Path(scratch, "berlin"), f"{network}.2", controllers=1, level=level)
+    with tempfile.TemporaryDirectory() as scratch, ExitStack() as servers:
+        bucket, tiering = Bucket(Path(scratch, "bucket"), f"{network}.3"), []
+        if level >= 4:
+            servers.enter_context(bucket.running())
+            tiering = bucket.properties()
+        paris = Cluster(programs, Path(scratch, "paris"), f"{network}.1", controllers=3, level=level, keys=[])
+        berlin = Cluster(programs, Path(scratch, "berlin"), f"{network}.2", controllers=1, level=level, keys=tiering)
         with paris.running(), berlin.running():
             fill(paris, berlin, level)
         if not any((berlin.folder / "101").rglob("*.snapshot")):
@@ -322,10 +456,16 @@ def main() -> None:
             with tarfile.open(target / f"{cluster.folder.name}.tar.gz", "w:gz") as archive:
                 for node in cluster.nodes:
                     archive.add(cluster.folder / str(node), str(node))
+        if level >= 4:
+            bucket.save(target / "bucket.tar.gz")
+            save_chart_values(arguments.commit, target / "chart")
         # A seed for the fuzzer.
         shutil.copy(berlin.folder / "1" / "metadata.snapshot", target)
         with paris.running(), berlin.running():
             recorded = interface(programs, paris, berlin, level)
+        if level >= 4:
+            reference = released_file(arguments.commit, "docs/reference/keys.md")
+            recorded["keys"] = sorted(set(re.findall(r"(?m)^\| `([^`]+)` \|", reference)))
         (target / "interface.json").write_text(json.dumps(recorded, indent=1) + "\n")
 
 

@@ -259,6 +259,17 @@ def check_tiering():
         require(spec.get("serviceAccountName") == account, f"the {role}s have a wrong service account")
 
 
+def check_released_values() -> None:
+    """A release's defaults name each of its values, and the schema refuses a value that it no longer knows."""
+    examples = [file for file in sorted(TREE.glob("tests/releases/*/chart/*.yaml")) if file.name != "values.yaml"]
+    require(examples, "tests/releases has no values of the chart")
+    for example in examples:
+        objects = parse(render(example.with_name("values.yaml"), "--values", example))
+        check_nodes(objects)
+        check_commands(objects)
+    print(f"the chart accepts {len(examples)} files with released values")
+
+
 def check_refusals():
     for setting, message in REFUSED:
         result = attempt("helm", "template", "berlin", CHART, "--values", VALUES / "defaults.yaml", "--set", setting)
@@ -288,6 +299,7 @@ def main():
     check_growth()
     check_placement()
     check_tiering()
+    check_released_values()
     check_refusals()
     print(f"the chart refuses {len(REFUSED)} wrong settings")
 

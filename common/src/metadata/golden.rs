@@ -859,7 +859,12 @@ fn every_record_has_a_file_with_its_bytes() {
         assert_eq!(unset, None, "all fields of the sample must be set: {text}");
         let level = (*first_level..=METADATA_LEVEL).find(|level| write(sample, *level).is_ok());
         let level = level.unwrap_or_else(|| panic!("{name} needs a higher level than METADATA_LEVEL"));
-        check(&format!("{number:04}-{name}@{level}.hex"), &write(sample, level).unwrap());
+        let file = format!("{number:04}-{name}@{level}.hex");
+        assert!(
+            level > super::features::RELEASED_METADATA_LEVEL || folder().join(&file).exists(),
+            "level {level} is released, so what is new in {name} belongs to level {METADATA_LEVEL}"
+        );
+        check(&file, &write(sample, level).unwrap());
     }
 }
 

@@ -3,14 +3,20 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, ensure};
-use common::metadata::features::METADATA_LEVEL;
+use common::metadata::features::{METADATA_LEVEL, RELEASED_METADATA_LEVEL};
 use common::metadata::snapshot;
 use kagami_tests::eventually::eventually;
 use kagami_tests::http::get;
 
 use super::fixture::{Fixture, Interface, commits, kagami, nodes, start, values};
-use super::mirror_state;
+use super::{bucket, mirror_state};
 use crate::support::{LIMIT, Side, TOPIC_RESOURCE, batch};
+
+#[test]
+fn the_released_level_is_that_of_the_last_release() -> Result<()> {
+    assert_eq!(Interface::of(commits().last().context("no release")?)?.level, Some(RELEASED_METADATA_LEVEL));
+    Ok(())
+}
 
 #[tokio::test]
 async fn the_directories_of_each_release_open_whole_and_can_be_upgraded() -> Result<()> {
@@ -23,7 +29,7 @@ async fn the_directories_of_each_release_open_whole_and_can_be_upgraded() -> Res
 async fn open_and_upgrade(commit: &str) -> Result<()> {
     let has_mirror_state = Interface::of(commit)?.level >= Some(mirror_state::LEVEL);
     let mut fixture = Fixture::unpack(commit).await?;
-    let Fixture { paris, berlin, .. } = &mut fixture;
+    let Fixture { paris, berlin, bucket, .. } = &mut fixture;
     start(paris).await?;
     if has_mirror_state {
         mirror_state::ensure_the_source_waits_for_its_copy(paris).await?;
@@ -42,6 +48,12 @@ async fn open_and_upgrade(commit: &str) -> Result<()> {
     if has_mirror_state {
         Box::pin(mirror_state::ensure_intact(paris, berlin, &["old level"])).await?;
     }
+    if let Some(s3) = bucket {
+        Box::pin(bucket::ensure_intact(s3, paris, berlin, &["old level"])).await?;
+        for (line, stored) in [("user list", "shop"), ("quota list --json", "1048576")] {
+            ensure!(kagami(berlin, line).await?.contains(stored), "{line} lacks {stored}");
+        }
+    }
     for side in [&*berlin, &*paris] {
         await_equal_metadata(side).await?;
         kagami(side, "status --wait").await?;
@@ -55,6 +67,9 @@ async fn open_and_upgrade(commit: &str) -> Result<()> {
     write_to_both(paris, berlin, &["old level", "new level"]).await?;
     if has_mirror_state {
         Box::pin(mirror_state::ensure_intact(paris, berlin, &["old level", "new level"])).await?;
+    }
+    if let Some(s3) = bucket {
+        Box::pin(bucket::ensure_intact(s3, paris, berlin, &["old level", "new level"])).await?;
     }
     Ok(())
 }

@@ -7,9 +7,11 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use kagami_tests::cluster::{Cluster, ClusterSpec};
+use kagami_tests::s3::S3;
 use serde::Deserialize;
 use tokio::sync::OwnedSemaphorePermit;
 
+use super::bucket;
 use crate::structure::root;
 use crate::support::{Side, slots, values_of};
 
@@ -19,7 +21,7 @@ pub fn commits() -> impl Iterator<Item = &'static str> {
     include_str!("../../releases/commits").lines()
 }
 
-fn file(commit: &str, name: &str) -> PathBuf {
+pub fn file(commit: &str, name: &str) -> PathBuf {
     root().join("tests/releases").join(commit).join(name)
 }
 
@@ -31,6 +33,9 @@ pub struct Interface {
     pub level: Option<i16>,
     /// By program and verb.
     pub flags: BTreeMap<String, String>,
+    /// Of topics, mirrors and nodes.
+    #[serde(default)]
+    pub keys: Vec<String>,
     pub commands: Vec<Recorded>,
     /// Name and type, by node.
     pub metrics: BTreeMap<i32, Vec<String>>,
@@ -57,6 +62,8 @@ impl Interface {
 pub struct Fixture {
     pub paris: Side,
     pub berlin: Side,
+    /// Of berlin, from metadata level 4 on.
+    pub bucket: Option<S3>,
     _room: OwnedSemaphorePermit,
     /// The directories name their addresses, so only one test on this machine can run them at a time.
     _addresses: File,
@@ -71,10 +78,13 @@ impl Fixture {
         let (paris, berlin) =
             (ClusterSpec::new(3, 1).at(&hosts.paris), ClusterSpec::new(1, 1).at(&hosts.berlin));
         let berlin = berlin.with("admin.listener", &format!("{}:8{{id}}", hosts.berlin));
+        let bucket = (hosts.level >= Some(bucket::LEVEL)).then(|| bucket::unpack(commit)).transpose()?;
+        let berlin = bucket.iter().fold(berlin, bucket::with_tiering);
         let _room = slots::take(&[&paris, &berlin]).await?;
         Ok(Fixture {
             paris: unpack(commit, "paris", paris)?,
             berlin: unpack(commit, "berlin", berlin)?,
+            bucket,
             _room,
             _addresses,
         })

@@ -39,6 +39,18 @@ fn the_flags_of_each_release_are_still_taken() -> Result<()> {
     Ok(())
 }
 
+/// Another test keeps that page equal to the tables of the code.
+#[test]
+fn the_keys_of_each_release_are_still_in_the_reference() -> Result<()> {
+    let page = std::fs::read_to_string(crate::structure::root().join("docs/reference/keys.md"))?;
+    for commit in commits() {
+        let mut gone = Interface::of(commit)?.keys;
+        gone.retain(|key| !page.contains(&format!("\n| `{key}` |")));
+        ensure!(gone.is_empty(), "{commit}: {gone:?}");
+    }
+    Ok(())
+}
+
 /// Each path, with and without the type of its value.
 pub fn fields(value: &Value, path: &str, found: &mut BTreeSet<String>) {
     found.insert(path.to_owned());

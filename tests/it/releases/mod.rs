@@ -1,5 +1,6 @@
 //! What a release stored or promised still holds.
 
+mod bucket;
 mod data;
 mod fixture;
 mod interface;

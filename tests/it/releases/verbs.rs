@@ -147,3 +147,8 @@ async fn each_verb_keeps_its_json_at_level_2() -> Result<()> {
 async fn each_verb_keeps_its_json_at_level_3() -> Result<()> {
     fields_stay(3).await
 }
+
+#[tokio::test]
+async fn each_verb_keeps_its_json_at_level_4() -> Result<()> {
+    fields_stay(4).await
+}

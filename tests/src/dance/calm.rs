@@ -14,8 +14,7 @@ impl Floor {
     /// Call this as soon as the faults have ended.
     pub async fn ensure_calm(&self) -> Result<()> {
         let ended = Instant::now();
-        // The last release, at paris, has false alarms. There they only have to end before the next round.
-        let sites = NAMES.into_iter().zip(&self.clusters).skip(usize::from(self.features.old_site));
+        let sites = NAMES.into_iter().zip(&self.clusters);
         for (name, _) in sites.filter(|(_, cluster)| cluster.is_some()) {
             loop {
                 // Only an alarm counts that was asked for after the time was over.

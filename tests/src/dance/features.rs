@@ -90,7 +90,7 @@ impl Features {
         let random = &mut Random::new(seed.rotate_left(32));
         let (strict, bootstrap_listeners) = (random.chance(400), random.chance(500));
         let kafka = KafkaFeatures { quotas: random.chance(750), slow_store: random.chance(750) };
-        let drawn = Features {
+        Features {
             small: choice.small,
             old_site: choice.old_site,
             kafka: choice.kafka.then_some(kafka),
@@ -102,18 +102,6 @@ impl Features {
             interface: if random.chance(500) { Interface::Http } else { Interface::Command },
             resting_group: random.chance(667),
             tiered: Random::new(seed.rotate_left(56)).chance(500) && !choice.kafka,
-        };
-        if !choice.old_site {
-            return drawn;
-        }
-        Features {
-            bootstrap_listeners: false,
-            start_point: StartPoint::Earliest,
-            own_retention: false,
-            interface: Interface::Command,
-            resting_group: false,
-            tiered: false,
-            ..drawn
         }
     }
 

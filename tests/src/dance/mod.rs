@@ -71,10 +71,6 @@ pub async fn run(seed: u64, until: Until, choice: Choice) -> Result<String> {
     let floor = Box::pin(Floor::start(features, Defaults::of_sites(seed))).await?;
     let mut groups = vec![Group::new("billing", Habit::Joins), Group::new("search", Habit::Assigns)];
     groups.extend(features.resting_group.then(|| Group::new("audit", Habit::Rests)));
-    if features.old_site {
-        // That release can hold the offsets of a group back for five minutes after a restart or a switchover.
-        groups.clear();
-    }
     let mut dance = Dance {
         load: Load::new([0, 1].map(|site| floor.client(site).bootstrap())),
         floor,

@@ -180,9 +180,9 @@ pub fn rounds(seed: u64, features: Features) -> impl Iterator<Item = Round> {
             && draw(&mut for_variants, &mut topics, &[true, true, false]);
         late_topics += usize::from(creates_topic);
         let round = Round {
-            fences_source: fences_source && !features.old_site,
-            creates_topic: creates_topic && !features.old_site,
-            chore: chore.filter(|_| !features.old_site),
+            fences_source,
+            creates_topic,
+            chore,
             outage: draw(&mut for_outages, &mut outages, &OUTAGES).filter(|_| features.tiered),
             figure,
             trouble: draw(random, &mut troubles, &TROUBLES),
@@ -285,7 +285,9 @@ mod tests {
 
     #[test]
     fn the_seeds_of_ci_draw_all_that_a_seed_can_draw() {
-        let scripts = [include_str!("../../../.ci/run"), include_str!("../../../.ci/release")].concat();
+        let scripts = ["../.ci/run", "../.ci/release"]
+            .map(|name| std::fs::read_to_string(crate::foreign::script(name)).unwrap())
+            .concat();
         let mut covered = BTreeSet::new();
         for line in scripts.lines().filter(|line| line.contains("chaos.sh --dance")) {
             let has = |flag: &str| line.split(' ').any(|word| word == flag);

@@ -54,7 +54,7 @@ impl Floor {
     }
 
     async fn await_role(&self, site: Site, role: &str) -> Result<()> {
-        if self.clusters[site].is_none() || self.features.old_site {
+        if self.clusters[site].is_none() {
             return Ok(());
         }
         eventually(&format!("{} has the role {role}", NAMES[site]), LIMIT, || async {

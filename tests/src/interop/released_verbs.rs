@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use common::metadata::features::METADATA_FEATURE;
+use common::metadata::features::{METADATA_FEATURE, RELEASED_METADATA_LEVEL};
 use protocol::messages::UpdateFeaturesRequest;
 use protocol::messages::update_features_request::FeatureUpdateKey;
 use protocol::record_batch::BatchBuilder;
@@ -24,7 +24,6 @@ use crate::process::{Conversation, run};
 use crate::status::roles;
 use crate::transactional::batch_of;
 
-const RELEASED_LEVEL: i16 = 3;
 const UNSAFE_DOWNGRADE: i8 = 3;
 const TOPIC: &str = "orders";
 const LIMIT: Duration = Duration::from_secs(60);
@@ -144,7 +143,8 @@ impl Site {
         let (cluster, mut client) = mirroring::start(spec.with("broker.session.timeout.ms", "9000")).await?;
         if daemons == Daemons::NewAtReleasedLevel {
             let update = FeatureUpdateKey::default().with_feature(text(METADATA_FEATURE));
-            let update = update.with_max_version_level(RELEASED_LEVEL).with_upgrade_type(UNSAFE_DOWNGRADE);
+            let update =
+                update.with_max_version_level(RELEASED_METADATA_LEVEL).with_upgrade_type(UNSAFE_DOWNGRADE);
             let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
             let leader = client.bootstrap();
             let answer = client.connection(&leader).await?.ask(request).await?;
@@ -165,10 +165,9 @@ impl Site {
         Ok(())
     }
 
-    /// The released command does not know roles, so this version's command asks.
     async fn await_role(&self, role: &str) -> Result<()> {
         eventually(&format!("the role {role}"), LIMIT, || async {
-            let mut command = Command::new(binary("kagami")?);
+            let mut command = Command::new(&self.command);
             command.args(["status", "-o", "json", "--bootstrap-server", &self.cluster.bootstrap()]);
             let status: serde_json::Value =
                 serde_json::from_str(&Box::pin(run("status", command, LIMIT)).await?.output)?;
