@@ -77,10 +77,6 @@ impl Mutation {
             Mutation::CommittedIsNotCompared => "a leader that lacks committed entries is not followed",
         }
     }
-
-    pub fn named(name: &str) -> Option<Mutation> {
-        Mutation::ALL.iter().copied().find(|mutation| mutation.name() == name)
-    }
 }
 
 /// Tampers with what the store hands to its writer. `held`: a truncation that comes too late.

@@ -49,17 +49,19 @@ pub struct Counts {
 }
 
 impl Counts {
-    pub fn add(&mut self, more: &Counts) {
-        self.elections += more.elections;
-        self.commits += more.commits;
-        self.acknowledged += more.acknowledged;
-        self.reads += more.reads;
-        self.snapshots += more.snapshots;
-        self.installed += more.installed;
-        self.voter_changes += more.voter_changes;
-        self.crashes += more.crashes;
-        self.wiped += more.wiped;
-        self.transfers += more.transfers;
+    pub fn named(&self) -> [(&'static str, u64); 10] {
+        [
+            ("elections", self.elections),
+            ("commits", self.commits),
+            ("acknowledged commits", self.acknowledged),
+            ("reads", self.reads),
+            ("snapshots", self.snapshots),
+            ("installed snapshots", self.installed),
+            ("changes of the voters", self.voter_changes),
+            ("crashes", self.crashes),
+            ("wiped disks", self.wiped),
+            ("transfers of the leadership", self.transfers),
+        ]
     }
 }
 

@@ -5,7 +5,7 @@ use kagami_sim::simulation::direction::{Mutation, run};
 #[test]
 fn a_failback_passes_exactly_from_a_successor() {
     for seed in 1..=200 {
-        assert_eq!(run(seed, None, false).violation, None, "simulate --direction-seed {seed} --trace");
+        assert_eq!(run(seed, None, false).violation, None, "simulate direction --seed {seed}");
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod direction;
 mod impaired;
+mod interface;
 mod patterns;
 mod pulses;
 mod push;

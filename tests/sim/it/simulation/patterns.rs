@@ -5,7 +5,7 @@ use kagami_sim::simulation::patterns::{Mutation, run};
 #[test]
 fn no_topic_that_comes_or_goes_is_left_behind_unseen() {
     for seed in 1..=50 {
-        assert_eq!(run(seed, None, false).violation, None, "simulate --pattern-seed {seed} --trace");
+        assert_eq!(run(seed, None, false).violation, None, "simulate patterns --seed {seed}");
     }
 }
 

@@ -5,7 +5,7 @@ use kagami_sim::simulation::push::{Mutation, run};
 #[test]
 fn a_push_keeps_its_invariants_through_kills_zombies_and_strays() {
     for seed in 1..=50 {
-        assert_eq!(run(seed, None, false).violation, None, "simulate --push-seed {seed} --trace");
+        assert_eq!(run(seed, None, false).violation, None, "simulate push --seed {seed}");
     }
 }
 

@@ -5,7 +5,7 @@ use kagami_sim::simulation::readiness::{Mutation, READY_IS_COMPLETE, run};
 #[test]
 fn a_ready_copy_is_complete_whatever_the_broker_defaults_are() {
     for seed in 1..=50 {
-        assert_eq!(run(seed, None, false).violation, None, "simulate --readiness-seed {seed} --trace");
+        assert_eq!(run(seed, None, false).violation, None, "simulate readiness --seed {seed}");
     }
 }
 

@@ -7,7 +7,7 @@ fn one_site_is_production_or_a_failing_status_names_both() {
     for seed in 1..=100 {
         if let Some(violation) = run(seed, None, false).violation {
             let trace = run(seed, None, true).trace.join("\n");
-            panic!("{trace}\n{violation:?}\nsimulate --role-seed {seed} --trace");
+            panic!("{trace}\n{violation:?}\nsimulate roles --seed {seed}");
         }
     }
 }

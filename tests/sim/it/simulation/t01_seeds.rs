@@ -1,12 +1,14 @@
 //! CI runs many more with `simulate`; see docs/development/testing.md.
 
-use kagami_sim::simulation::{Mutation, Run, verbs};
+use kagami_sim::simulation::{Mutation, Run};
 
 #[test]
 fn seeds_hold() {
-    for seed in (1..=60).chain(verbs::FIRST_SEED..verbs::FIRST_SEED + 6) {
-        let outcome = Run::of(seed, 1_500).go();
-        assert_eq!(outcome.violation, None, "simulate --steps 1500 --seed {seed} --trace");
+    for (name, with_verbs, seeds) in [("mirrors", false, 60), ("verbs", true, 6)] {
+        for seed in 1..=seeds {
+            let outcome = Run { with_verbs, ..Run::of(seed, 3_000) }.go();
+            assert_eq!(outcome.violation, None, "simulate {name} --seed {seed}");
+        }
     }
 }
 
@@ -36,8 +38,8 @@ fn a_broken_pause_and_a_broken_drill_are_found() {
         [(Mutation::PauseIsIgnored, "#pauses-and-drills"), (Mutation::DrillIsNotMarked, "#one-writable-side")]
     {
         assert!(mutation.needs_verbs(), "{}", mutation.name());
-        let found = (verbs::FIRST_SEED..verbs::FIRST_SEED + 300).any(|seed| {
-            let run = Run { mutation: Some(mutation), ..Run::of(seed, 3_000) };
+        let found = (1..=300).any(|seed| {
+            let run = Run { mutation: Some(mutation), with_verbs: true, ..Run::of(seed, 3_000) };
             run.go().violation.is_some_and(|violation| violation.rule.contains(rule))
         });
         assert!(found, "{}", mutation.name());

@@ -5,7 +5,7 @@ use kagami_sim::simulation::coordinators::{Mutation, run};
 #[test]
 fn seeds_hold() {
     for seed in 1..=24 {
-        assert_eq!(run(seed, None, false).violation, None, "simulate --coordinator-seed {seed} --trace");
+        assert_eq!(run(seed, None, false).violation, None, "simulate coordinators --seed {seed}");
     }
 }
 

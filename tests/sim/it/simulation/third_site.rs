@@ -5,7 +5,7 @@ use kagami_sim::simulation::third_site::{Mutation, run};
 #[test]
 fn a_third_site_keeps_what_is_shared_and_gets_nothing_of_a_test() {
     for seed in 1..=500 {
-        assert_eq!(run(seed, None, false).violation, None, "simulate --third-site-seed {seed} --trace");
+        assert_eq!(run(seed, None, false).violation, None, "simulate third-site --seed {seed}");
     }
 }
 

@@ -2,6 +2,7 @@
 //! network, clock and metadata log, in one thread. docs/development/testing.md tells what is modelled and what is
 //! real, which invariants are checked, and how a seed is replayed.
 
+pub mod catalog;
 pub mod client;
 mod comparing;
 pub mod coordinator;
@@ -39,6 +40,7 @@ pub mod rules;
 pub mod run;
 mod salvage;
 pub mod scenario;
+pub mod search;
 pub mod site_role;
 pub mod source;
 pub mod switchover;

@@ -16,10 +16,6 @@ macro_rules! mutations {
                 match self { $(Mutation::$name => stringify!($name),)* }
             }
 
-            pub fn named(name: &str) -> Option<Mutation> {
-                Mutation::ALL.iter().copied().find(|mutation| mutation.name().eq_ignore_ascii_case(name))
-            }
-
             /// What is no longer done.
             pub fn rule(self) -> &'static str {
                 match self { $(Mutation::$name => concat!($($doc),*),)* }

@@ -30,6 +30,8 @@ pub struct Run {
     pub mutation: Option<Mutation>,
     pub trace: bool,
     pub reports_health: bool,
+    /// Operators use only switchovers, pauses and drills.
+    pub with_verbs: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -43,13 +45,13 @@ pub struct Outcome {
 
 impl Run {
     pub fn of(seed: u64, steps: u64) -> Run {
-        Run { seed, steps, mutation: None, trace: false, reports_health: false }
+        Run { seed, steps, mutation: None, trace: false, reports_health: false, with_verbs: false }
     }
 
     pub fn go(&self) -> Outcome {
         let mut random = Random::new(self.seed);
         let profile = Profile { reports_health: self.reports_health, ..Profile::of(&mut random) };
-        let with_verbs = self.seed >= verbs::FIRST_SEED;
+        let with_verbs = self.with_verbs;
         let (profile, steps) = if with_verbs {
             (verbs::profile(profile), self.steps * verbs::STEPS_FACTOR)
         } else {

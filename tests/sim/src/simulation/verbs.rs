@@ -18,8 +18,6 @@ use super::quorum::Reply;
 use super::switchover::Command;
 use super::world::{TOPIC, World, cluster_name, mirror_name, partition_id, topic_id};
 
-/// These runs have their own seeds, so that all other seeds stay what they were.
-pub const FIRST_SEED: u64 = 1_000_000_000;
 /// A switchover and the way back need more events than a failover.
 pub const STEPS_FACTOR: u64 = 3;
 const TICK_MS: i64 = 15;

@@ -28,10 +28,16 @@ use super::Outcome;
 use super::mutation::mutations;
 use world::World;
 
-/// From this seed on the source streams. Below it the copy fetches, as from an older source.
-pub const FIRST_STREAM_SEED: u64 = 1_000_000;
 const FAULTY_STEPS: u64 = 3_000;
 const HEALING_STEPS: u64 = 8_000;
+
+/// How the records reach the copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Transfer {
+    /// As from a source of an older version.
+    Fetch,
+    Stream,
+}
 
 mutations! {
     /// rules.md#held-high-watermark: a restarted leader knows the hold before its first advance
@@ -200,12 +206,13 @@ situations! {
     SwitchedSourceIsLostUnderProof,
 }
 
-pub fn run(seed: u64, mutation: Option<Mutation>, trace: bool) -> Outcome {
-    run_and_watch(seed, mutation, trace).0
-}
-
-pub fn run_and_watch(seed: u64, mutation: Option<Mutation>, trace: bool) -> (Outcome, BTreeSet<Situation>) {
-    let mut world = World::new(seed, mutation, trace);
+pub fn run(
+    seed: u64,
+    transfer: Transfer,
+    mutation: Option<Mutation>,
+    trace: bool,
+) -> (Outcome, BTreeSet<Situation>) {
+    let mut world = World::new(seed, transfer, mutation, trace);
     while world.steps < FAULTY_STEPS && world.violation.is_none() {
         world.step();
     }

@@ -5,7 +5,7 @@ use protocol::mirror::synchronous::HoldAction;
 
 use super::faults::{Fault, Pace, Row, Side};
 use super::shards::Shard;
-use super::{FIRST_STREAM_SEED, Mutation};
+use super::{Mutation, Transfer};
 
 const SEEDS_FOR_ONE_SCENE: u64 = 4;
 const SEEDS_FOR_ONE_WITH_SWITCHOVERS: u64 = 6;
@@ -160,13 +160,17 @@ pub fn switches(seed: u64) -> bool {
 }
 
 impl Mutation {
+    pub fn transfer(self) -> Transfer {
+        match self {
+            Mutation::StreamHearsOldAnswers | Mutation::StreamGoesOnAfterDrop => Transfer::Stream,
+            _ => Transfer::Fetch,
+        }
+    }
+
     /// The seed for one attempt to find the mutation.
     pub fn seed(self, attempt: u64) -> u64 {
         if self == Mutation::TakesOverWithoutRound {
             return attempt * SEEDS_FOR_ONE_WITH_SWITCHOVERS + 1;
-        }
-        if matches!(self, Mutation::StreamHearsOldAnswers | Mutation::StreamGoesOnAfterDrop) {
-            return FIRST_STREAM_SEED + attempt;
         }
         let scene = SCENES.iter().position(|scene| scene.shows.contains(&self));
         scene.map_or(attempt, |scene| (attempt * SCENES.len() as u64 + scene as u64) * SEEDS_FOR_ONE_SCENE)

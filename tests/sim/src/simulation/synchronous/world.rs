@@ -24,7 +24,7 @@ use super::producers::Transaction;
 use super::shards::{Shards, TRANSACTION_SHARDS};
 use super::stream::Stream;
 use super::switchover::Switchover;
-use super::{FIRST_STREAM_SEED, Mutation, Situation, scenes};
+use super::{Mutation, Situation, Transfer, scenes};
 use crate::simulation::random::Random;
 use crate::simulation::world::Violation;
 
@@ -181,7 +181,7 @@ pub struct World {
 }
 
 impl World {
-    pub fn new(seed: u64, mutation: Option<Mutation>, is_traced: bool) -> World {
+    pub fn new(seed: u64, transfer: Transfer, mutation: Option<Mutation>, is_traced: bool) -> World {
         let mut random = Random::new(seed);
         let plan = Plan::new(&mut random, scenes::of_seed(seed), scenes::switches(seed));
         let sites = SITES.map(|_| Site {
@@ -197,7 +197,7 @@ impl World {
             sites,
             transactions: Vec::new(),
             plan,
-            streams: seed >= FIRST_STREAM_SEED,
+            streams: transfer == Transfer::Stream,
             switchover: None,
             memory: Memory::default(),
             line_down_until_ms: 0,
