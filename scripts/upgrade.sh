@@ -40,5 +40,5 @@ for program in "${programs[@]}"; do
   [ -x "$old/$program" ] || die "$old has no program $program"
 done
 [ -n "${KAGAMI_BIN:-}" ] || (cd "$root" && cargo build --locked --workspace)
-KAGAMI_OLD_BIN=$(cd -- "$old" && pwd -P) exec "${KAGAMI_BIN:-${CARGO_TARGET_DIR:-$root/target}/debug}/interop" \
-  --slow '^(rolling-upgrade|released-verbs)$'
+KAGAMI_OLD_BIN=$(cd -- "$old" && pwd -P) \
+  exec "${KAGAMI_BIN:-${CARGO_TARGET_DIR:-$root/target}/debug}/interop" --for upgrade

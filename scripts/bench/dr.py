@@ -95,14 +95,16 @@ def fail_over(stage: Stage, java: Java, paris: Site, berlin: Site, partitions: l
         paris.kill()
         java.ask("try", berlin.bootstrap, *{partitions[0], partitions[len(partitions) // 2], partitions[-1]})
         _, withheld_before = bench.machine()
-        began = time.time()
-        writable = berlin.kagami("mirror failover --all")["took_ms"] / 1000
-        ended = time.time()
+        with bench.Meter(berlin.pids()) as meter:
+            began = time.time()
+            writable = berlin.kagami("mirror failover --all")["took_ms"] / 1000
+            ended = time.time()
         _, withheld = bench.machine()
         stage.record(f"failover of {len(partitions):,}", stage.build.name, {
             "the last partition is writable, s": writable,
             "a producer has written to the probed partitions, s": max(java.ask("opened")) - began,
             "the command ends with its report, s": ended - began,
+            "processor time of all nodes, s": sum(meter.r["cpu_s"].values()),
             "processor time that the host withheld, s": withheld - withheld_before,
         })
 

@@ -81,10 +81,18 @@ def seconds_of(duration: str) -> float:
     return float(number) / {"s": 1, "ms": 1e3, "µs": 1e6, "ns": 1e9}[duration.removeprefix(number)]
 
 
-def clients(stage: Stage) -> None:
+def times(stage: Stage, scenarios: list[str]) -> None:
+    """These scenarios print each time with its goal."""
+    for name in scenarios * stage.runs:
+        for what, took, goal in notes(r"time: (.+): ([\d.]+) ms, goal (\d+) ms", stage.build.folder, "interop",
+                                      "--slow", f"^{name}$"):
+            stage.record(what, stage.build.name, {f"ms, with a goal of {int(goal):,}": float(took)})
+
+
+def clients(stage: Stage, scenario: str) -> None:
     pattern = r"(failover|switchover).*: every client works (\S+) after"
     for _ in range(stage.runs):
-        for case, took in notes(pattern, stage.build.folder, "interop", "--slow", "^clients-times$"):
+        for case, took in notes(pattern, stage.build.folder, "interop", "--slow", f"^{scenario}$"):
             stage.record(case, stage.build.name, {"until all clients work, s": seconds_of(took)})
 
 

@@ -1,6 +1,5 @@
 // console.js ADDRESS SECURED_ADDRESS PASSWORD SOURCE_PID SCREENSHOT_FOLDER
 // Visits each page of `kagami console`, kills the source, and fails over with the keyboard alone.
-// With CONSOLE_CHECKS_TIMES set, a slow page is a failure.
 "use strict";
 const assert = require("node:assert/strict");
 const fs = require("node:fs");
@@ -25,11 +24,9 @@ const type = (...keys) => browser.actions().sendKeys(...keys).perform();
 const isLoaded = () => browser.executeScript("return document.readyState === 'complete'");
 const shows = (text) => holds(async () => (await textOf("main")).includes(text) && isLoaded(), `the text "${text}"`);
 
-function tellTime(what, since, limitMs) {
-  const tookMs = Date.now() - since;
-  console.log(`${what} after ${tookMs} ms`);
-  if (!process.env.CONSOLE_CHECKS_TIMES) return;
-  assert.ok(tookMs <= limitMs, `${what} after ${tookMs} ms; the limit is ${limitMs} ms`);
+// scripts/bench/scripted.py reads these lines.
+function tellTime(what, since, goalMs) {
+  console.log(`time: ${what}: ${Date.now() - since} ms, goal ${goalMs} ms`);
 }
 
 async function open(path, text) {

@@ -13,7 +13,7 @@
 #   RDK_CONF           more lines for test.conf, e.g. "security.protocol=sasl_plaintext\nsasl.mechanisms=..."
 #   SUITE_SKIP         comma-separated numbers to leave out
 #   KAFKA_PATH         a Kafka with bin/kafka-topics.sh and kafka-acls.sh; default: stand-ins that run the
-#                      Java tools that java_tools.sh put into the cache (tests 0052 0077 0098 0109 0115 0119 need it)
+#                      Java tools from Maven (tests 0052 0077 0098 0109 0115 0119 need it)
 # Needs gcc, g++, make, javac, the OpenSSL, zlib and zstd headers, and for four tests rapidjson-dev. Test 0103
 # makes topics of replication factor 3; 0081, 0115 and 0119 want an authorizer that allows what no ACL forbids.
 # The tests of share groups want group.share.min.record.lock.duration.ms=1000.
@@ -32,16 +32,14 @@ C=$D/test.conf
 # By default the runner multiplies its time limits by 2.7, and the tests count on that. With -p1 the runner does not.
 printf '%b\n' "metadata.broker.list=$BOOT" test.topic.random=true test.timeout.multiplier=2.7 "${RDK_CONF:-}" >"$C"
 if [ -z "${KAFKA_PATH:-}" ]; then
-  KAFKA_PATH=$D/kafka-path; mkdir -p "$KAFKA_PATH/bin"; J=$(ls -d "$SUITE_CACHE"/kafka-tools-*/jars 2>/dev/null | tail -n 1)
-  if [ -n "$J" ]; then
-    for p in topics:TopicCommand acls:AclCommand configs:ConfigCommand; do
-      printf '#!/bin/sh\nexec java -Xmx256m -XX:TieredStopAtLevel=1 -Dlog4j2.configurationFile=%s/../log4j2.properties -cp "%s/*" org.apache.kafka.tools.%s "$@"\n' "$J" "$J" "${p#*:}" >"$KAFKA_PATH/bin/kafka-${p%%:*}.sh"
-    done
-    ln -sfn "$J" "$KAFKA_PATH/libs"
-    printf '#!/bin/sh\nexec java -Xmx256m -XX:TieredStopAtLevel=1 -cp "$CLASSPATH:%s/*" "$@"\n' "$J" \
-      >"$KAFKA_PATH/bin/kafka-run-class.sh"
-    chmod +x "$KAFKA_PATH"/bin/*.sh
-  else echo "note: run java_tools.sh once first, else six tests fail for want of KAFKA_PATH" >&2; fi
+  KAFKA_PATH=$D/kafka-path; mkdir -p "$KAFKA_PATH/bin"; fetch_kafka_tools; J=$KAFKA_TOOLS/jars
+  for p in topics:TopicCommand acls:AclCommand configs:ConfigCommand; do
+    printf '#!/bin/sh\nexec java -Xmx256m -XX:TieredStopAtLevel=1 -Dlog4j2.configurationFile=%s/../log4j2.properties -cp "%s/*" org.apache.kafka.tools.%s "$@"\n' "$J" "$J" "${p#*:}" >"$KAFKA_PATH/bin/kafka-${p%%:*}.sh"
+  done
+  ln -sfn "$J" "$KAFKA_PATH/libs"
+  printf '#!/bin/sh\nexec java -Xmx256m -XX:TieredStopAtLevel=1 -cp "$CLASSPATH:%s/*" "$@"\n' "$J" \
+    >"$KAFKA_PATH/bin/kafka-run-class.sh"
+  chmod +x "$KAFKA_PATH"/bin/*.sh
 fi
 export KAFKA_PATH BROKERS=$BOOT
 export RDKAFKA_TEST_CONF=$C TEST_KAFKA_VERSION=${TEST_KAFKA_VERSION:-4.4.0} TESTS_SKIP=${SUITE_SKIP:-}

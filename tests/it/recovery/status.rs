@@ -1,4 +1,4 @@
-//! `kagami status`. The scenario `status-times` checks how fast it is; no test here asks for speed.
+//! `kagami status`. The benchmark `commands` measures how fast it is; no test here asks for speed.
 
 use std::time::{Duration, Instant};
 

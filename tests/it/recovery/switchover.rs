@@ -201,7 +201,7 @@ async fn case_24_the_fence_lifts_itself_when_the_link_breaks() -> Result<()> {
     let fenced = Instant::now();
     stage.sites.faults().release(FENCED)?;
     stage.paris.await_told("is lifted (its time is over)").await?;
-    // The slow scenario `status-times` checks the exact time.
+    // The benchmark `commands` measures the exact time.
     ensure!(fenced.elapsed() < Duration::from_secs(20), "a fence of 5 s stood for {:?}", fenced.elapsed());
     assert_ends(&running.finish().await?, 3, "lifts the fence by itself");
     writer.more(1).await?;

@@ -1,4 +1,4 @@
-//! `interop [NAME-REGEX] [--slow | --for change|release] [--jobs N] [--list]`: runs the scenarios of
+//! `interop [NAME-REGEX] [--slow | --for OCCASION] [--jobs N] [--list]`: runs the scenarios of
 //! `kagami_tests::interop` against the daemons beside this program. Exit 1 where any failed.
 
 // Tests start tasks as they like: the names and owners of clippy.toml are for the daemons.
@@ -15,7 +15,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use clap::{Parser, ValueEnum};
 use futures::future::join_all;
 use kagami_tests::foreign;
-use kagami_tests::interop::{Machine, Scenario, release_scenarios, scenarios, slow_scenarios};
+use kagami_tests::interop::{Machine, Occasion, Scenario};
 use regex::Regex;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -25,7 +25,7 @@ struct Arguments {
     /// Which scenarios: a regular expression found in their names.
     #[arg(default_value = ".")]
     name: Regex,
-    /// Also the scenarios that take too long to run for every change.
+    /// The scenarios of all occasions, and not only of `change` and `release`.
     #[arg(long)]
     slow: bool,
     /// Only the scenarios that run for this occasion.
@@ -39,24 +39,14 @@ struct Arguments {
     list: bool,
 }
 
-#[derive(Clone, Copy, ValueEnum)]
-enum Occasion {
-    /// In .ci/run.
-    Change,
-    /// In .ci/release.
-    Release,
-}
-
 fn main() -> Result<ExitCode> {
     let arguments = Arguments::parse();
-    let mut chosen = match arguments.occasion {
-        Some(Occasion::Change) => scenarios(),
-        Some(Occasion::Release) => release_scenarios(),
-        None => scenarios().into_iter().chain(release_scenarios()).collect(),
+    let occasions = match arguments.occasion {
+        Some(occasion) => vec![occasion],
+        None if arguments.slow => Occasion::value_variants().to_vec(),
+        None => vec![Occasion::Change, Occasion::Release],
     };
-    if arguments.slow {
-        chosen.extend(slow_scenarios());
-    }
+    let mut chosen = Vec::from_iter(occasions.into_iter().flat_map(Occasion::scenarios));
     chosen.retain(|scenario| arguments.name.is_match(scenario.name));
     if chosen.is_empty() {
         bail!("no scenario is named like {}", arguments.name);

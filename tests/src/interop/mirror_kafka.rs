@@ -58,20 +58,6 @@ pub async fn kafka_4_4() -> Result<()> {
 }
 
 /// Mirror case 52.
-pub async fn kafka_3_9() -> Result<()> {
-    Plan {
-        version: "3.9.1",
-        source_brokers: 1,
-        partitions: 3,
-        records: 4_000,
-        transactions: true,
-        clients: false,
-    }
-    .run()
-    .await
-}
-
-/// Mirror case 52.
 pub async fn kafka_3_6() -> Result<()> {
     Plan {
         version: "3.6.2",

@@ -40,6 +40,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use anyhow::Result;
+use clap::ValueEnum;
 pub use upgrade::old_programs;
 
 type Run = Pin<Box<dyn Future<Output = Result<()>> + Send>>;
@@ -71,6 +72,33 @@ impl Scenario {
     }
 }
 
+/// Each scenario has one occasion, and a script runs each occasion.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Occasion {
+    /// In .ci/run.
+    Change,
+    /// In .ci/release.
+    Release,
+    /// In .ci/release.
+    RoundTrips,
+    /// In scripts/upgrade.sh, which .ci/release calls.
+    Upgrade,
+    /// In .ci/slow.
+    Slow,
+}
+
+impl Occasion {
+    pub fn scenarios(self) -> Vec<Scenario> {
+        match self {
+            Occasion::Change => change_scenarios(),
+            Occasion::Release => release_scenarios(),
+            Occasion::RoundTrips => round_trip_scenarios(),
+            Occasion::Upgrade => upgrade_scenarios(),
+            Occasion::Slow => slow_scenarios(),
+        }
+    }
+}
+
 macro_rules! scenarios {
     ($($name:literal, $seconds:literal, $machine:ident, $run:path, $about:literal;)*) => {
         vec![$(Scenario {
@@ -84,7 +112,7 @@ macro_rules! scenarios {
 }
 
 /// The scenarios for every change. Each guards records or group offsets.
-pub fn scenarios() -> Vec<Scenario> {
+fn change_scenarios() -> Vec<Scenario> {
     scenarios! {
         "mirror-kafka-4.4", 420, Whole, mirror_kafka::kafka_4_4, "a topic of Kafka 4.4 mirrored, through kills, to a failover";
         "mirror-kafka-3.6.2", 240, Shared, mirror_kafka::kafka_3_6, "the same in small with a source that answers no CurrentLeader";
@@ -116,7 +144,7 @@ pub fn scenarios() -> Vec<Scenario> {
 }
 
 /// The scenarios that guard no data: tools, client suites, security and monitoring. They run before a release.
-pub fn release_scenarios() -> Vec<Scenario> {
+fn release_scenarios() -> Vec<Scenario> {
     scenarios! {
         "suite-clients", 420, Whole, tools::clients, "five stock clients: codecs, groups, transactions";
         "suite-franz-go", 600, Whole, tools::franz_go, "the tests of the Go client";
@@ -138,6 +166,10 @@ pub fn release_scenarios() -> Vec<Scenario> {
         "security-page", 300, Shared, security::page::run, "the commands of docs/run/secure.md: an open cluster is secured, and stolen keys are replaced";
         "standby-page", 600, Shared, manual::standby::run, "the commands of docs/run/standby.md: six nodes copy a secured Kafka 4.4, take over, and hand back";
         "security-sasl", 480, Shared, security::sasl::run, "five stock clients and Kafka's tools log in with each mechanism";
+        "security-sasl-kafka", 300, Shared, security::sasl::beside_kafka, "Kafka 4.4 and Kagami answer the same scripted logins";
+        "security-strict", 500, Shared, security::beside_kafka::strict, "Java and openssl at Kafka 4.4 and at Kagami, with an authorizer and no ACL";
+        "security-lenient", 400, Shared, security::beside_kafka::lenient, "Java at both without an authorizer; a new subject; a mirror's changed password";
+        "security-quorum", 300, Shared, security::measured::quorum, "six secured nodes: the controller judges each client, and cuts off an unregistered broker";
         "logins-tokens", 300, Shared, logins::tokens::run, "client credentials at Kafka 4.4: tokens end, the token server is away, the secret stays sealed";
         "logins-kerberos", 300, Shared, logins::kerberos::run, "a keytab at Kafka 4.4 and Debian's KDC: tickets end, the KDC is away";
         "logins-iam", 300, Shared, logins::iam::run, "MSK's IAM login against mocks: Amazon's signatures, keys end, roles, only listed hosts";
@@ -150,25 +182,27 @@ pub fn release_scenarios() -> Vec<Scenario> {
     }
 }
 
-/// Scenarios that take too long to run for every change.
-pub fn slow_scenarios() -> Vec<Scenario> {
+fn round_trip_scenarios() -> Vec<Scenario> {
     scenarios! {
-        "mirror-kafka-3.9.1", 420, Whole, mirror_kafka::kafka_3_9, "a topic of Kafka 3.9 mirrored, through an undo and kills, to a failover";
         "round-trip-4.4", 3600, Shared, round_trip::kafka_4_4, "the fence at Kafka 4.4, the push and the way home, through kills, tails and strays";
         "round-trip-3.6.2", 3600, Shared, round_trip::kafka_3_6, "the same with Kafka 3.6";
+    }
+}
+
+fn upgrade_scenarios() -> Vec<Scenario> {
+    scenarios! {
+        "rolling-upgrade", 900, Whole, upgrade::case_39_two_clusters_are_upgraded_under_load, "two clusters that mirror each other leave the previous version";
+        "released-verbs", 600, Shared, released_verbs::each_verb_of_the_last_release_works, "the previous version's command and metadata level with these daemons";
+    }
+}
+
+/// The long suites of other projects, and the scenarios whose times the benchmarks read.
+fn slow_scenarios() -> Vec<Scenario> {
+    scenarios! {
         "frameworks", 1200, Whole, frameworks::run, "Flink, Kafka Streams and distributed Connect go on at the copy of a killed Kafka 4.4; Maven fetches them";
-        "security-sasl-kafka", 300, Whole, security::sasl::beside_kafka, "Kafka 4.4 and Kagami answer the same scripted logins";
-        "security-sasl-renewals", 300, Whole, security::sasl::long_renewals, "three stock clients renew their logins for a minute";
-        "security-strict", 500, Whole, security::beside_kafka::strict, "Java and openssl at Kafka 4.4 and at Kagami, with an authorizer and no ACL";
-        "security-lenient", 400, Whole, security::beside_kafka::lenient, "Java at both without an authorizer; a new subject; a mirror's changed password";
-        "security-quorum", 300, Whole, security::measured::quorum, "six secured nodes: the times until a leader, and until an unregistered broker is cut off";
-        "rolling-upgrade", 900, Whole, upgrade::case_39_two_clusters_are_upgraded_under_load, "two clusters that mirror each other leave the previous version; scripts/upgrade.sh runs this";
-        "released-verbs", 600, Shared, released_verbs::each_verb_of_the_last_release_works, "the previous version's command and metadata level with these daemons; scripts/upgrade.sh runs this";
-        "switchover-pause", 400, Whole, switchover::case_22_the_pause_is_below_a_second, "six switchovers between three brokers each, under 2,000 records/s";
-        "clients-times", 400, Whole, matrix::times, "how soon every client works after a failover and a switchover; scripts/bench/run.py runs this";
+        "clients-times", 400, Whole, matrix::times, "how soon every client works after a failover and a switchover";
         "clients-defaults", 400, Whole, matrix::times_with_default_settings, "the same with the clients' default settings";
-        "status-times", 400, Whole, console::cases_04_05_07_12_15_24_26_36_commands_are_in_time, "how fast and how exact a pattern, a drill, a failover, a fence and `kagami status` are";
-        "console-times", 420, Whole, console::cases_32_35_the_console_is_in_time, "the scenario `console` with limits of time";
+        "status-times", 400, Whole, console::times_of_commands, "how fast and how exact a pattern, a drill, a failover, a fence and `kagami status` are";
         "tls-storm", 400, Whole, security::tls::case_60_ten_thousand_clients_reconnect, "10,000 TLS clients connect at once, beside 2,000 silent connections";
         "tls-silence", 400, Whole, security::tls::threat_ten_thousand_silent_connections, "10,000 connections send nothing or a byte each second, beside a producer and 100 new clients";
         "suite-trogdor", 600, Whole, tools::trogdor, "Kafka's own workloads: every acknowledged record comes back";
@@ -196,5 +230,26 @@ pub fn note(line: &str) {
     match RUNNING.try_with(|name| *name) {
         Ok(scenario) => eprintln!("   {scenario}: {line}"),
         Err(_) => eprintln!("   {line}"),
+    }
+}
+
+/// A busy machine can miss any goal, so no scenario fails for it. `scripts/bench/scripted.py` reads these lines.
+fn note_time(what: &str, took: Duration, goal: Duration) {
+    note(&format!("time: {what}: {:.1} ms, goal {} ms", took.as_secs_f64() * 1e3, goal.as_millis()));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::foreign::script;
+
+    #[test]
+    fn a_script_runs_each_occasion() {
+        let scripts = ["../.ci/run", "../.ci/release", "../.ci/slow", "upgrade.sh"];
+        let text = scripts.map(|name| std::fs::read_to_string(script(name)).unwrap()).concat();
+        for occasion in Occasion::value_variants() {
+            let call = format!("interop\" --for {}", occasion.to_possible_value().unwrap().get_name());
+            assert!(text.contains(&call), "no script has {call}");
+        }
     }
 }

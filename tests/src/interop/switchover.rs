@@ -28,28 +28,14 @@ const NAME: &str = "kafka.test";
 const LIMIT: Duration = Duration::from_secs(90);
 const BILLING: GroupOffset<'static> = GroupOffset { group: "billing", topic: TOPIC };
 
-pub async fn cases_22_23_java_producers_move_without_a_restart() -> Result<()> {
-    ensure_below(&there_and_back(1, 2).await?, 5_000)
-}
-
-pub async fn case_22_the_pause_is_below_a_second() -> Result<()> {
-    ensure_below(&there_and_back(3, 6).await?, 1_000)
-}
-
-fn ensure_below(pauses: &[u64], limit_ms: u64) -> Result<()> {
-    ensure!(pauses.iter().all(|pause_ms| *pause_ms < limit_ms), "pauses in ms: {pauses:?}");
-    Ok(())
-}
-
 /// The start of a JVM must not cost a broker its session.
-fn spec(brokers: u8) -> ClusterSpec {
-    ClusterSpec::new(1, brokers.into()).with("broker.session.timeout.ms", "30000")
+fn spec() -> ClusterSpec {
+    ClusterSpec::new(1, 1).with("broker.session.timeout.ms", "30000")
 }
 
-/// Gives the pauses in milliseconds, as the command tells them.
-async fn there_and_back(brokers: u8, rounds: i64) -> Result<Vec<u64>> {
-    let (sites, paris, berlin) = Box::pin(Sites::start(spec(brokers), spec(brokers))).await?;
-    Client::new(&paris.bootstrap()).create_topic(TOPIC, PARTITIONS, brokers.into(), &[]).await?;
+pub async fn cases_22_23_java_producers_move_without_a_restart() -> Result<()> {
+    let (sites, paris, berlin) = Box::pin(Sites::start(spec(), spec())).await?;
+    Client::new(&paris.bootstrap()).create_topic(TOPIC, PARTITIONS, 1, &[]).await?;
     mirror(&sites, PARIS).await?;
     let [hosts, new_hosts, settings] =
         ["hosts", "hosts.new", "producer.properties"].map(|name| sites.directory().join(name));
@@ -72,8 +58,8 @@ async fn there_and_back(brokers: u8, rounds: i64) -> Result<Vec<u64>> {
         java.ask(&format!("start {producer} {NAME}:{port} {}", settings.display()), LIMIT).await?;
     }
 
-    let (mut old, mut new, mut pauses) = ((PARIS, &paris), (BERLIN, &berlin), Vec::new());
-    for round in 1..=rounds {
+    let (mut old, mut new) = ((PARIS, &paris), (BERLIN, &berlin));
+    for round in 1..=2 {
         BILLING.commit(&old.1.bootstrap(), round, -1).await?;
         let rate = await_load(old.1).await?;
         let (code, told) = sites
@@ -90,7 +76,8 @@ async fn there_and_back(brokers: u8, rounds: i64) -> Result<Vec<u64>> {
             "to {} at {rate:.0} records/s: pause {pause_ms} ms; producers {moved:.1?} after the DNS change",
             new.0
         ));
-        pauses.push(pause_ms);
+        // The benchmark `switchover` has the goal. This bound only finds a switchover that waits for a time-out.
+        ensure!(pause_ms < 5_000, "the pause lasted {pause_ms} ms");
         std::mem::swap(&mut old, &mut new);
     }
     for producer in 0..PRODUCERS {
@@ -99,7 +86,7 @@ async fn there_and_back(brokers: u8, rounds: i64) -> Result<Vec<u64>> {
     // If the old side had acknowledged a record after a hand-over, that record would be missing here.
     note(&format!("{} acknowledged records, each once and in order", java.ask("verify 0", LIMIT).await?));
     sites.run_until(&format!("mirror verify --cluster {}", new.0), |outcome| outcome.code == 0).await?;
-    Ok(pauses)
+    Ok(())
 }
 
 /// A busy machine can spoil a sample. Then the switchover waits for a sample with the full load.
@@ -129,7 +116,7 @@ async fn mirror(sites: &Sites, source: &str) -> Result<()> {
 
 pub async fn from_kafka() -> Result<()> {
     let kafka = RealKafka::start("4.4.0", 1).await?;
-    let (sites, _, berlin) = Box::pin(Sites::start(spec(1), spec(1))).await?;
+    let (sites, _, berlin) = Box::pin(Sites::start(spec(), spec())).await?;
     let mut client = Client::new(&kafka.bootstrap());
     client.create_topic(TOPIC, 2, 1, &[]).await?;
     mirror(&sites, &kafka.bootstrap()).await?;

@@ -56,7 +56,8 @@ pub async fn librdkafka() -> Result<()> {
         script: "suites/librdkafka.sh",
         three_brokers: true,
         delays_first_rebalance: true,
-        environment: &[("RDK_FULL", "1"), ("SUITE_TIMEOUT", "5400")],
+        // Most of these tests wait for time-outs.
+        environment: &[("RDK_FULL", "1"), ("RDK_PARALLEL", "4"), ("SUITE_TIMEOUT", "5400")],
         passes_at_least: 109,
     };
     suite.run().await

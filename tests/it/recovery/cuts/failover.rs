@@ -95,7 +95,7 @@ async fn cases_09_10_11_15_a_failover_cuts_what_it_has_shown_and_only_what_it_ha
     ensure!(again.contains("The failover was done at"), "{again}");
 
     // The time-out lies below the patience of the broker: nothing waits for a full disk.
-    // The slow scenario `status-times` checks the exact time.
+    // The benchmark `commands` measures the exact time.
     let _disk = FullDisk::under(&stage.berlin, "full")?;
     let began = Instant::now();
     let page = stage.sites.kagami("mirror failover --cluster berlin --topic full --timeout 40").await?;

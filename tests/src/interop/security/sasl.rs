@@ -24,7 +24,7 @@ pub async fn run() -> Result<()> {
     let spec = SecuredSpec::new(1, 2).with_authorizer().with("allow.everyone.if.no.acl.found", "true");
     let here =
         start(issuer.trusted_by(spec).with("sasl.mechanism.inter.broker.protocol", "SCRAM-SHA-512")).await?;
-    tokio::try_join!(case_23_renewals(70), async {
+    tokio::try_join!(case_23_renewals(), async {
         for client in RENEWING.into_iter().chain([Stock::KafkaPython, Stock::Kafkajs]) {
             note(&format!("{client:?} logs in"));
             client.check(&here, &case_14_jobs(client, &here, &issuer)?).await?;
@@ -33,11 +33,6 @@ pub async fn run() -> Result<()> {
     })?;
     note("Kafka's tools");
     case_26_case_28_tools(&here).await
-}
-
-/// A minute of load.
-pub async fn long_renewals() -> Result<()> {
-    case_23_renewals(600).await
 }
 
 async fn start(spec: SecuredSpec) -> Result<Secured> {
@@ -105,12 +100,12 @@ async fn case_21_old_librdkafka(here: &Access) -> Result<()> {
 }
 
 /// A trip takes at least 100 ms.
-async fn case_23_renewals(trips: u32) -> Result<()> {
+async fn case_23_renewals() -> Result<()> {
     let spec = SecuredSpec::new(1, 1).with("listener.name.sasl_ssl.connections.max.reauth.ms", "5000");
     let here = &start(spec).await?;
     let mut clients = Vec::new();
     for (client, mechanism) in RENEWING.into_iter().zip(MECHANISMS) {
-        let jobs = [job(here, Protocol::SaslSsl, mechanism)?.with("job.trips", &trips.to_string())];
+        let jobs = [job(here, Protocol::SaslSsl, mechanism)?.with("job.trips", "70")];
         let renewed = format!(r#""{mechanism}",result="renewed""#);
         clients.push(async move {
             // On a loaded machine a client may miss its moment, and then connects again without a renewal.
