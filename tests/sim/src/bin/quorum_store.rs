@@ -10,6 +10,7 @@
 
 use std::fs;
 use std::io::Write as _;
+use std::num::NonZeroUsize;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Instant;
@@ -23,6 +24,9 @@ use tempfile::TempDir;
 struct Arguments {
     #[arg(long, default_value_t = 500)]
     kills: u64,
+    /// At about so many places the last batch is torn.
+    #[arg(long, default_value = "1500")]
+    cuts: NonZeroUsize,
     #[arg(long, default_value_t = 2000)]
     flips: u64,
     #[arg(long, default_value_t = 5_000_000)]
@@ -52,7 +56,7 @@ fn main() -> Result<()> {
     let started = Instant::now();
     let whole = runtime.block_on(kills(arguments.seed, arguments.kills))?;
     println!("killed at {} points: {whole} operations acknowledged, none lost", arguments.kills);
-    let torn = runtime.block_on(torn(arguments.seed))?;
+    let torn = runtime.block_on(torn(arguments.seed, arguments.cuts))?;
     println!("torn at {torn} bytes of the last batch: the batch is there or it is not");
     let (refused, kept) = runtime.block_on(flips(arguments.seed, arguments.flips))?;
     println!("{} bits flipped: {refused} refused, {kept} opened with all that was written", arguments.flips);
@@ -124,7 +128,7 @@ async fn written(directory: &Path, seed: u64, operations: usize) -> Result<Writi
 }
 
 /// Gives how many bytes were tried.
-async fn torn(seed: u64) -> Result<usize> {
+async fn torn(seed: u64, cuts: NonZeroUsize) -> Result<usize> {
     let directory = TempDir::new()?;
     let mut writing = written(directory.path(), seed, 60).await?;
     let before = TempDir::new()?;
@@ -137,7 +141,7 @@ async fn torn(seed: u64) -> Result<usize> {
     let differs = |at: &usize| old_file.get(*at) != new_file.get(*at);
     let first = (0..new_file.len()).find(differs).context("nothing was written")?;
     let last = (0..new_file.len()).rev().find(differs).context("nothing was written")?;
-    let step = ((last - first) / 1500).max(1);
+    let step = ((last - first) / cuts).max(1);
     let mut tried = 0;
     for cut in (first..=last + 1).step_by(step) {
         let torn = TempDir::new()?;
