@@ -26,6 +26,8 @@ pub struct Pulses {
     /// Since then another voter has heard brokers, and this controller has heard none.
     deaf_since_ms: Option<u64>,
     brokers: BTreeMap<BrokerId, Trace>,
+    /// Each broker that was registered at this offset has a trace.
+    traced_offset: Option<MetadataOffset>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -54,7 +56,7 @@ fn holds_up_failover(image: &MetadataImage, trace: &Trace) -> bool {
 
 impl Pulses {
     pub fn new(times: PulseTimes) -> Pulses {
-        Pulses { times, heard_ms: None, deaf_since_ms: None, brokers: BTreeMap::new() }
+        Pulses { times, heard_ms: None, deaf_since_ms: None, brokers: BTreeMap::new(), traced_offset: None }
     }
 
     pub fn note(&mut self, image: &MetadataImage, broker: BrokerId, follows_answer: bool, now_ms: u64) {
@@ -71,6 +73,12 @@ impl Pulses {
             last_offset: image.offset,
             known_offset: self.brokers.get(&broker).map_or(image.offset, |trace| trace.last_offset),
         };
+        // A broker can fall silent before its first pulse counts here. Its silence then counts from now.
+        if self.traced_offset.replace(image.offset) != Some(image.offset) {
+            for id in image.brokers.keys() {
+                self.brokers.entry(*id).or_insert(Trace { known_offset: image.offset, ..new });
+            }
+        }
         let trace = self.brokers.entry(broker).or_insert(new);
         if !follows_answer {
             trace.complained_ms = Some(now_ms);
@@ -190,6 +198,17 @@ mod tests {
         assert_eq!(given_up(&image, &[1, 2], 0, 13_001), ids(&[3]));
         assert_eq!(given_up(&image, &[1, 2], 11_000, 17_000), vec![], "the last controller's lease");
         assert_eq!(given_up(&image, &[1, 2], 11_000, 17_001), ids(&[3]));
+    }
+
+    #[test]
+    fn a_broker_that_falls_silent_right_after_its_registration_is_given_up_after_a_lease() {
+        let image = failing_over(with_brokers(&[1, 2, 3]));
+        let mut pulses = pulses_until(&with_brokers(&[1, 2]), &[], CUT_MS);
+        for now_ms in (10_500..=13_500).step_by(500) {
+            ids(&[1, 2]).into_iter().for_each(|id| pulses.note(&image, id, true, now_ms));
+        }
+        assert_eq!(pulses.given_up(&image, 0, 13_500), vec![]);
+        assert_eq!(pulses.given_up(&image, 0, 13_501), ids(&[3]));
     }
 
     #[test]
