@@ -48,6 +48,16 @@ pub enum StoreError {
     Missing(String),
     #[error("the object {0} is shorter than it was")]
     TooShort(String),
+    #[error(
+        "the object {0} is archived, so the store refuses to read it. Remove the rule that archives the bucket's \
+         objects, and bring them back to a storage class that needs no restore"
+    )]
+    Archived(String),
+    #[error(
+        "the object store cannot use the KMS key ({0}). Enable the key, and grant kms:GenerateDataKey and \
+         kms:Decrypt for it"
+    )]
+    KmsKey(Said),
     #[error("the object store has no bucket {0}. Create the bucket, or correct {URL}")]
     NoSuchBucket(String),
     #[error(
@@ -84,6 +94,14 @@ pub struct Said {
     message: String,
 }
 
+impl Said {
+    /// `words` are in lower case.
+    fn mentions(&self, words: &[&str]) -> bool {
+        let message = self.message.to_ascii_lowercase();
+        words.iter().any(|word| message.contains(word))
+    }
+}
+
 impl fmt::Display for Said {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (self.code.as_str(), self.message.trim_end_matches('.')) {
@@ -111,7 +129,8 @@ impl StoreError {
         matches!(self, StoreError::Unavailable(_) | StoreError::NoIdentity(_))
     }
 
-    /// Whether a setting of the broker or of the store is wrong, whichever object the call was for.
+    /// Whether a setting of the broker or of the store is wrong. A refused read may concern only some objects: a rule
+    /// archives the older ones, and each object keeps the KMS key of its upload.
     pub fn needs_operator(&self) -> bool {
         !self.is_passing() && !matches!(self, StoreError::Missing(_) | StoreError::TooShort(_))
     }
@@ -125,6 +144,7 @@ impl StoreError {
         match (said.code.as_str(), status) {
             ("NoSuchKey", _) if call == Call::Get => StoreError::Missing(object.to_owned()),
             ("InvalidRange", _) if call == Call::Get => StoreError::TooShort(object.to_owned()),
+            ("InvalidObjectState", _) => StoreError::Archived(object.to_owned()),
             ("NoSuchBucket" | "InvalidBucketName", _) => {
                 StoreError::NoSuchBucket(object.split('/').next().unwrap_or_default().to_owned())
             }
@@ -143,6 +163,10 @@ impl StoreError {
                 _,
             )
             | (_, 401) => StoreError::Credentials(said),
+            // Only the message tells a permission of KMS from one of the bucket.
+            ("AccessDenied", _) if said.mentions(&["kms:", "kms key", "master key"]) => {
+                StoreError::KmsKey(said)
+            }
             ("AccessDenied" | "AllAccessDisabled", _) => StoreError::Permission { call, said },
             // The last two: the bytes were damaged on their way.
             (
@@ -151,12 +175,19 @@ impl StoreError {
                 | "RequestTimeout"
                 | "OperationAborted"
                 | "TemporaryRedirect"
+                | "ThrottlingException"
+                | "KMS.ThrottlingException"
+                | "KMS.KMSInternalException"
+                | "KMS.DependencyTimeoutException"
+                | "KMS.KeyUnavailableException"
                 | "IncompleteBody"
                 | "BadDigest"
                 | "XAmzContentSHA256Mismatch",
                 _,
             )
             | (_, 408 | 429 | 500 | 502..) => StoreError::Unavailable(format!("it answers with {said}")),
+            // Amazon writes `KMS.DisabledException`, and MinIO `kms:KeyNotFound`.
+            (code, _) if code.to_ascii_lowercase().starts_with("kms") => StoreError::KmsKey(said),
             _ => StoreError::Unexpected(said.to_string()),
         }
     }
@@ -199,5 +230,24 @@ mod tests {
         assert!(
             refused.contains("credentials (SignatureDoesNotMatch: It's so)") && !refused.contains("canary")
         );
+    }
+
+    #[test]
+    fn an_archived_object_and_a_refused_kms_key_need_the_operator() {
+        let of = |status, code: &str, message: &str| {
+            let body = format!("<Error><Code>{code}</Code><Message>{message}</Message></Error>");
+            StoreError::of(&Refusal { call: Call::Get, path: "/tier/a", status, region: None, body: &body })
+        };
+        let archived =
+            of(403, "InvalidObjectState", "The operation is not valid for the object's storage class");
+        assert!(archived == StoreError::Archived("tier/a".to_owned()) && archived.needs_operator());
+        for refused in [
+            of(403, "AccessDenied", "User: arn:aws:iam::1:user/a is not authorized to perform: kms:Decrypt"),
+            of(400, "KMS.DisabledException", ""),
+            of(404, "kms:KeyNotFound", ""),
+        ] {
+            assert!(matches!(refused, StoreError::KmsKey(_)) && refused.needs_operator(), "{refused}");
+        }
+        assert!(of(400, "KMS.ThrottlingException", "").is_passing());
     }
 }
