@@ -1,7 +1,9 @@
 //! PURE: restore points, restores and adoptions as JSON, for the command and the HTTP API.
 
-use protocol::ErrorCode;
+use std::collections::BTreeMap;
+
 use protocol::restore::*;
+use protocol::{ErrorCode, StrBytes};
 use serde_json::{Value, json};
 
 use crate::ids::{OwnerId, TopicId};
@@ -57,6 +59,41 @@ pub fn shortens_partition(told: &RestoreTopicResponse, missing: &MissingOffsets)
     partition.is_some_and(|restored| restored.end <= missing.offsets.start)
 }
 
+/// An older broker ignores end offsets. So a client looks at a preview before it restores.
+pub fn check_end_offsets(
+    asked: &RestoreTopicRequest,
+    preview: &RestoreTopicResponse,
+) -> Result<(), &'static str> {
+    let is_ignored = !asked.end_offsets.is_empty() && preview.older.is_none();
+    if is_ignored {
+        Err("the broker is too old to take end offsets. Upgrade the brokers first")
+    } else {
+        Ok(())
+    }
+}
+
+/// As the flag `--end-offsets` takes them: the ends that include the older records, and the others that were asked for.
+pub fn ends_with_older(asked: &RestoreTopicRequest, told: &RestoreTopicResponse) -> Option<String> {
+    let mut found = told.older.iter().flatten().filter(|older| older.end >= 0).peekable();
+    found.peek()?;
+    let given = asked.end_offsets.iter().map(|given| (given.partition_index, given.end));
+    let mut ends = BTreeMap::from_iter(given);
+    ends.extend(found.map(|older| (older.partition_index, older.end)));
+    Some(Vec::from_iter(ends.iter().map(|(index, end)| format!("{index}:{end}"))).join(","))
+}
+
+fn older_value(older: &OlderRecords) -> Value {
+    let offsets = older.offsets.iter().map(|span| json!({ "start": span.start, "end": span.end }));
+    json!({
+        "partition": older.partition_index, "records": older.records, "offsets": Value::from_iter(offsets),
+        "end": known(older.end), "unread_offsets": older.unread_offsets,
+    })
+}
+
+fn texts_value(texts: &[StrBytes]) -> Value {
+    texts.iter().map(|text| text.as_str()).collect()
+}
+
 pub fn topic_value(asked: &RestoreTopicRequest, told: &RestoreTopicResponse) -> Value {
     let missing = told.missing.iter().map(|missing| {
         json!({
@@ -70,6 +107,8 @@ pub fn topic_value(asked: &RestoreTopicRequest, told: &RestoreTopicResponse) -> 
         "point": told.point, "time": rfc3339(told.time_ms), "partitions": spans_value(&told.partitions),
         "bytes": told.size_bytes, "missing": Value::from_iter(missing), "more_missing": told.more_missing,
         "open_transactions": known(i64::from(told.open_transactions)),
+        "older": told.older.as_ref().map(|older| Value::from_iter(older.iter().map(older_value))),
+        "acls": told.acls.as_deref().map(texts_value), "warnings": texts_value(&told.warnings),
     })
 }
 

@@ -76,6 +76,16 @@ structure! {
         validate_only: bool,
         timeout_ms: i32,
     }
+    tagged {
+        /// For these partitions in place of `before_ms`. An older broker ignores them, which its preview shows.
+        10 => end_offsets: Vec<EndOffset>,
+    }
+
+    pub struct EndOffset {
+        partition_index: i32,
+        /// Exclusive.
+        end: i64,
+    }
 
     pub struct RestoreTopicResponse {
         throttle_time_ms: i32,
@@ -90,6 +100,25 @@ structure! {
         more_missing: i32,
         /// They have no marker below the partitions' ends, so the leaders abort them. -1: not counted.
         open_transactions: i32 = -1,
+    }
+    tagged {
+        /// Only the partitions that have such records, or may have them. Null: the broker is older.
+        10 => older: Option<Vec<OlderRecords>>,
+        /// The ACLs that the restore creates. Null: the broker is older.
+        11 => acls: Option<Vec<StrBytes>>,
+        12 => warnings: Vec<StrBytes>,
+    }
+
+    /// Records from before `before_ms` that lie behind the restored end of a partition.
+    pub struct OlderRecords {
+        partition_index: i32,
+        records: i64,
+        /// The first few stretches of them.
+        offsets: Vec<Span>,
+        /// The end offset that includes all that were found. -1: none was found.
+        end: i64 = -1,
+        /// So many offsets behind the restored end were not read, so `records` may be too low.
+        unread_offsets: i64,
     }
 
     /// No object in the folder has these offsets.

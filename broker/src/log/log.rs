@@ -243,6 +243,11 @@ impl Log {
         self.producers.get(id)
     }
 
+    /// Its next batch may have any sequence, and repeats none. A producer with an open transaction stays.
+    pub fn forget_producer(&mut self, id: ProducerId) {
+        self.producers.forget(id);
+    }
+
     /// No batch at or above the log start.
     pub fn is_empty(&self) -> bool {
         self.log_start == self.log_end

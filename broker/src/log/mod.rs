@@ -56,6 +56,7 @@ pub(crate) use tests::{bombs, bucket};
 pub use append::{AppendInfo, AppendOrigin, LeaderAppend};
 pub(crate) use batch::compression::compress;
 pub use batch::compression::{UNPACKED_CEILING_BYTES, unpacked};
+pub(crate) use batch::record_walk::walk_records;
 pub use cleaner::{CleanerMetrics, CleanerSettings, LogCleaner};
 pub use config::{LogConfig, TimestampType};
 pub use damage::difference::Difference;

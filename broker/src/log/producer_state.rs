@@ -111,7 +111,12 @@ impl ProducerEntry {
         self.last_batch().map_or(NO_SEQUENCE, |batch| batch.last_sequence)
     }
 
+    /// If the sequences begin anew, later batches must not pass for repetitions of the earlier ones.
     pub fn remember(&mut self, batch: RememberedBatch) {
+        let ahead = batch.first_sequence().wrapping_sub(self.last_sequence()) & i32::MAX;
+        if !(1..=i32::MAX / 2).contains(&ahead) {
+            self.batches = [None; REMEMBERED_BATCHES];
+        }
         self.batches.rotate_left(1);
         self.batches[REMEMBERED_BATCHES - 1] = Some(batch);
     }
@@ -374,6 +379,12 @@ impl ProducerState {
         self.unreplicated.retain(|completed| completed.last_offset >= high_watermark);
     }
 
+    pub(super) fn forget(&mut self, producer_id: ProducerId) {
+        if self.get(producer_id).is_some_and(|entry| entry.transaction_first_offset.is_none()) {
+            self.producers.remove(&producer_id);
+        }
+    }
+
     /// Producers that were silent for `expiration_ms` and have no open transaction are forgotten.
     pub fn expire(&mut self, now_ms: i64, expiration_ms: i64) {
         self.producers.retain(|_, entry| {
@@ -504,6 +515,13 @@ mod tests {
         }
         assert!(state.duplicate_of(&data(1, 1, 60, 900, 10)).is_none(), "another epoch");
         assert!(state.duplicate_of(&data(1, 0, 60, 900, 9)).is_none(), "another length");
+    }
+
+    #[test]
+    fn a_follower_forgets_the_batches_before_sequences_that_begin_anew() {
+        let state = state(&[data(1, 0, 0, 0, 1), data(1, 0, 1, 1, 1), data(1, 0, 0, 2, 1)]);
+        assert!(state.duplicate_of(&data(1, 0, 1, 3, 1)).is_none());
+        assert_eq!(state.duplicate_of(&data(1, 0, 0, 3, 1)).unwrap().first_offset(), Offset(2));
     }
 
     #[test]

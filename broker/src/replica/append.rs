@@ -10,7 +10,7 @@ use super::error::{AppendFailure, WaitFailure};
 use super::partition::{Inner, Partition};
 use super::permits::TransactionStep;
 use super::purgatory::{ProduceWait, WaitKey};
-use super::resuming::{FirstBatch, Reach, first_batch};
+use super::resuming::{FirstBatch, Reach, first_after_restore, first_batch};
 use super::state::{ReplicaEvent, ReplicaState, Role};
 use crate::log::{AppendError, AppendInfo, AppendOrigin, LeaderAppend, RoomFor};
 
@@ -72,11 +72,15 @@ impl Partition {
         if let Some(step) = &append.step {
             inner.permits.check(step, inner.log.read().producer(step.producer().id), leader_epoch)?;
         }
-        let first = self.first_since_release(inner, records, append);
+        let first = self.first_own_batch(inner, records, append);
         let origin = match first {
-            None | Some(FirstBatch::Checked) => append.origin,
-            Some(FirstBatch::Skips) => AppendOrigin::ResumingClient,
-            Some(FirstBatch::Overtakes) => return Err(AppendFailure::Overtakes),
+            None | Some((_, FirstBatch::Checked)) => append.origin,
+            Some((_, FirstBatch::Skips)) => AppendOrigin::ResumingClient,
+            Some((producer, FirstBatch::BeginsAnew)) => {
+                inner.log.write().forget_producer(producer);
+                append.origin
+            }
+            Some((_, FirstBatch::Overtakes)) => return Err(AppendFailure::Overtakes),
         };
         let options = LeaderAppend {
             leader_epoch,
@@ -97,14 +101,18 @@ impl Partition {
         Ok(Written { info, leader_epoch, is_first_since_release: first.is_some() })
     }
 
-    /// `None`: the batch is of no idempotent producer, or that producer has written here since the newest release. Log
-    /// and image tell this, so each leader gives the same answer.
-    fn first_since_release(&self, inner: &Inner, records: &[u8], append: Append) -> Option<FirstBatch> {
-        let batch = BatchHeader::parse(records).ok().filter(|batch| {
-            append.origin == AppendOrigin::Client && batch.has_producer_id() && !batch.is_transactional()
-        })?;
-        let log = inner.log.read();
-        let known = log.producer(ProducerId(batch.producer_id));
+    /// `None`: the batch is of no idempotent producer, or that producer has written here since the restore and the
+    /// newest release. Log and image tell this, so each leader gives the same answer.
+    fn first_own_batch(
+        &self,
+        inner: &Inner,
+        records: &[u8],
+        append: Append,
+    ) -> Option<(ProducerId, FirstBatch)> {
+        let batch = BatchHeader::parse(records).ok();
+        let batch = batch.filter(|batch| append.origin.is_client() && batch.has_producer_id())?;
+        let (log, producer) = (inner.log.read(), ProducerId(batch.producer_id));
+        let known = log.producer(producer);
         let last = match known {
             Some(known) => Some(known.last_batch()?.last_offset),
             None => None,
@@ -114,10 +122,18 @@ impl Partition {
             return None;
         }
         let image = self.context.image.load();
+        let restored = image.restored_end(self.id);
+        if restored.is_some_and(|end| last.is_none_or(|offset| end.follows(offset, last_epoch))) {
+            let epoch = known.map(|known| known.producer_epoch.0);
+            return Some((producer, first_after_restore(&batch, epoch, append.reach)));
+        }
+        if append.origin != AppendOrigin::Client || batch.is_transactional() {
+            return None;
+        }
         let stop = newest_stop(&image.partition(self.id)?.mirror.cuts)?;
         let copied = known.map(|known| (known.producer_epoch.0, known.last_sequence()));
         last.is_none_or(|offset| precedes(stop, offset, last_epoch))
-            .then(|| first_batch(&batch, copied, append.reach))
+            .then(|| (producer, first_batch(&batch, copied, append.reach)))
     }
 
     fn append_failed(&self, inner: &mut Inner, error: AppendError) -> AppendFailure {

@@ -1,4 +1,5 @@
-//! PURE: when an idempotent producer may skip the sequences that were lost with the source of a mirror (ADR 68).
+//! PURE: when an idempotent producer may skip the sequences that were lost with the source of a mirror (ADR 68), and
+//! when it begins anew in a restored topic (ADR 118).
 //!
 //! librdkafka takes the success of a batch for the success of all earlier batches. So no batch may skip a batch that
 //! its producer still waits for. Such a batch has come over the same connection.
@@ -37,12 +38,14 @@ pub fn doubt(doubtful: &mut BTreeSet<(u64, i32)>, key: u64, sequence: i32) {
     }
 }
 
-/// What becomes of the first batch that a producer sends to a released partition.
+/// What becomes of the first batch that a producer sends to a released or restored partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FirstBatch {
     /// The usual check of the sequence decides.
     Checked,
     Skips,
+    /// The log forgets what the producer has written to the original of a restored topic.
+    BeginsAnew,
     /// The batch would skip a doubtful batch.
     Overtakes,
 }
@@ -60,6 +63,17 @@ pub fn first_batch(batch: &BatchHeader, copied: Option<(i16, i32)>, reach: Reach
         ahead if !(2..=FARTHEST).contains(&ahead) => FirstBatch::Checked,
         ahead if ahead <= reach.0 => FirstBatch::Skips,
         _ => FirstBatch::Overtakes,
+    }
+}
+
+/// As in a topic that was created again, the sequence may lie anywhere: librdkafka goes on counting, or begins at 0.
+pub fn first_after_restore(batch: &BatchHeader, restored_epoch: Option<i16>, reach: Reach) -> FirstBatch {
+    if restored_epoch > Some(batch.producer_epoch) {
+        return FirstBatch::Checked;
+    }
+    match first_batch(batch, None, reach) {
+        FirstBatch::Overtakes => FirstBatch::Overtakes,
+        _ => FirstBatch::BeginsAnew,
     }
 }
 

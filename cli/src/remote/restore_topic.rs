@@ -2,9 +2,9 @@
 
 use clap::Args;
 use common::config::mirror::start::since_epoch_ms;
-use common::restore::{shortens_partition, topic_value};
+use common::restore::{check_end_offsets, ends_with_older, shortens_partition, topic_value};
 use protocol::ErrorCode;
-use protocol::restore::{RestoreTopicRequest, RestoreTopicResponse};
+use protocol::restore::{EndOffset, OlderRecords, RestoreTopicRequest, RestoreTopicResponse};
 use serde_json::json;
 use uuid::Uuid;
 
@@ -13,8 +13,10 @@ use crate::failure::Failure;
 use crate::session::Session;
 use crate::target::ServerTarget;
 use crate::terminal::Consent;
-use crate::words::{bytes, count, flag, total};
+use crate::words::{bytes, count, flag, rfc3339, some_of, total, visible};
 use crate::{dry_run, output};
+
+const MOST_ACLS_SHOWN: usize = 20;
 
 #[derive(Args)]
 #[command(after_help = examples!(
@@ -37,12 +39,24 @@ pub struct Arguments {
     /// End each partition before its first batch that reaches this time, such as 2026-01-31T09:00:00Z.
     #[arg(long, value_name = "TIME")]
     before: Option<String>,
+    /// End these partitions before these offsets, such as 0:1500,1:1420. The other partitions follow --before.
+    #[arg(long, value_name = "PARTITION:OFFSET", value_delimiter = ',', value_parser = end_offset)]
+    end_offsets: Vec<EndOffset>,
     #[command(flatten)]
     consent: Consent,
 }
 
+fn end_offset(text: &str) -> Result<EndOffset, &'static str> {
+    let parsed = text.split_once(':').and_then(|(partition, end)| {
+        Some(EndOffset { partition_index: partition.parse().ok()?, end: end.parse().ok()? })
+    });
+    parsed
+        .filter(|it| it.partition_index >= 0 && it.end >= 0)
+        .ok_or("give a partition and an offset, such as 0:1500")
+}
+
 pub async fn run(
-    Arguments { target, topic, new_name, point, before, consent }: Arguments,
+    Arguments { target, topic, new_name, point, before, end_offsets, consent }: Arguments,
 ) -> Result<(), Failure> {
     let wrong_time = || Failure::usage("--before: give a time with its zone, such as 2026-01-31T09:00:00Z");
     let before_ms = before.map(|before| since_epoch_ms(&before).ok_or_else(wrong_time)).transpose()?;
@@ -55,6 +69,7 @@ pub async fn run(
         before_ms: before_ms.unwrap_or(-1),
         validate_only: true,
         timeout_ms: 0,
+        end_offsets,
     };
     let preview = ask(&mut session, &request).await?;
     show(&request, &preview, session.site().name());
@@ -69,9 +84,10 @@ pub async fn run(
     session.renew();
     (request.point, request.validate_only) = (preview.point, false);
     let mut told = ask(&mut session, &request).await.map_err(session.open_end())?;
-    // Only a preview reads batches to count them.
-    if told.partitions == preview.partitions {
+    // A preview has more time to count.
+    if told.partitions == preview.partitions && told.acls == preview.acls {
         told.open_transactions = told.open_transactions.max(preview.open_transactions);
+        told.older = preview.older;
     } else {
         show(&request, &told, session.site().name());
     }
@@ -95,6 +111,7 @@ async fn ask(session: &mut Session, request: &RestoreTopicRequest) -> Result<Res
         }
         _ => refusal,
     })?;
+    check_end_offsets(request, &told).map_err(Failure::refused)?;
     Ok(told)
 }
 
@@ -120,7 +137,9 @@ fn show(request: &RestoreTopicRequest, told: &RestoreTopicResponse, cluster: &st
     };
     println!("  Transactions   {transactions}");
     println!("  Retention      unlimited, until you set retention.ms or delete the topic");
-    if told.missing.is_empty() {
+    show_acls(told);
+    let lacks_no_older = request.before_ms < 0 || told.older.as_ref().is_some_and(Vec::is_empty);
+    if told.missing.is_empty() && lacks_no_older {
         println!("  Missing        nothing");
     }
     for missing in &told.missing {
@@ -139,5 +158,66 @@ fn show(request: &RestoreTopicRequest, told: &RestoreTopicResponse, cluster: &st
     if told.more_missing > 0 {
         println!("  Missing        {}", count(told.more_missing, "further range"));
     }
+    if !lacks_no_older {
+        show_older(request, told);
+    }
     println!();
+    for warning in &told.warnings {
+        eprintln!("warning: {}", warning.as_str());
+    }
+}
+
+fn show_acls(told: &RestoreTopicResponse) {
+    let Some(acls) = &told.acls else {
+        println!(
+            "  ACLs           not checked, because the broker is older. The new topic may be open to everybody"
+        );
+        return;
+    };
+    if acls.is_empty() {
+        println!("  ACLs           none is needed to make it as closed as the original");
+        return;
+    }
+    println!("  ACLs           {}, to make it as closed as the original", count(acls.len(), "new ACL"));
+    for acl in acls.iter().take(MOST_ACLS_SHOWN) {
+        println!("                 {}", visible(acl));
+    }
+    if acls.len() > MOST_ACLS_SHOWN {
+        println!("                 To list them all, add -o json.");
+    }
+}
+
+fn show_older(request: &RestoreTopicRequest, told: &RestoreTopicResponse) {
+    let before = rfc3339(request.before_ms);
+    let Some(older) = &told.older else {
+        println!(
+            "  Missing        not known: the broker is too old to look for older records behind the ends"
+        );
+        return;
+    };
+    for OlderRecords { partition_index, records, offsets: stretches, end, unread_offsets } in older {
+        let unread = format!("{} behind its end were not read", count(unread_offsets, "offset"));
+        if *end < 0 {
+            println!("  Missing        not known for partition {partition_index}: {unread}");
+            continue;
+        }
+        let (at_least, records) =
+            (if *unread_offsets > 0 { "at least " } else { "" }, count(records, "record"));
+        println!("  Missing        {at_least}{records} of partition {partition_index} from before {before}");
+        println!(
+            "                 They lie behind its end, first at offsets {}.",
+            some_of(stretches.iter().map(offsets))
+        );
+        if *unread_offsets > 0 {
+            println!("                 {unread}.");
+        }
+    }
+    if older.iter().any(|it| it.unread_offsets > 0) {
+        println!("                 To read more, raise --timeout. Lost and damaged objects stay unread.");
+    }
+    if let Some(ends) = ends_with_older(request, told) {
+        println!(
+            "                 To restore the older records, and the newer ones among them, give --end-offsets {ends}"
+        );
+    }
 }

@@ -236,6 +236,13 @@ fn samples() -> Vec<MetadataRecord> {
             dropped: 2,
         },
         R::LastRun { number: RunId(71) },
+        R::RestoredTopic {
+            topic_id,
+            ends: Arc::new(vec![super::tier::RestoredEnd {
+                offset: Offset(100),
+                leader_epoch: LeaderEpoch(3),
+            }]),
+        },
         R::CleanedBelow { topic_id, partition, offset: Some(Offset(100)) },
         R::MirrorMode {
             name: mirror.clone(),

@@ -37,7 +37,7 @@ use super::scram::ScramCredential;
 use super::settlements::SettledTopic;
 use super::start_points::{FirstListing, StartPoint};
 use super::synchronous::{InSync, SyncHold, SyncRequest};
-use super::tier::{Mark, Owner, PartitionTier, RemoteStore, RestorePoint};
+use super::tier::{Mark, Owner, PartitionTier, RemoteStore, RestorePoint, RestoredEnd};
 pub use super::topics::{LeaderRecoveryState, PartitionChange, PartitionRegistration};
 use super::writer_epochs::WriterChain;
 
@@ -375,6 +375,9 @@ records! {
 
     /// The partition has lost `compact`, and its replicas may differ below the offset. `None`: it is not known yet.
     128 @4 CleanedBelow { topic_id: TopicId, partition: i32, offset: Option<Offset> },
+
+    /// A restore has created this topic, whose partitions end there (ADR 118).
+    135 @5 RestoredTopic { topic_id: TopicId, ends: Arc<Vec<RestoredEnd>> },
 
     // From here on: records of snapshots. They restate what the image holds, and decide nothing.
 

@@ -6,6 +6,7 @@
 
 use protocol::mirror::patterns::{SyncPatterns, TopicFilter};
 
+use super::role::role_of;
 use crate::config::mirror::MAX_VALUE_BYTES;
 use crate::config::mirror::synchronous::{MODE, SyncSettings, TOPICS};
 use crate::config::mirror::topics::{StandingPatterns, filter_of, has_active_patterns, stopped_patterns};
@@ -14,6 +15,7 @@ use crate::metadata::MetadataImage;
 use crate::metadata::image::TopicImage;
 use crate::metadata::operations::MirrorOperation;
 use crate::metadata::record::ConfigResourceType;
+use crate::metadata::roles::Role;
 use crate::metadata::synchronous::{SyncMode, SyncRequest};
 
 /// The first metadata level at which operations and holds store patterns.
@@ -124,7 +126,16 @@ pub fn why_skipped(image: &MetadataImage, name: &str, id: Option<TopicId>) -> Op
 pub fn unmoved<'a>(image: &'a MetadataImage, mirror: &str) -> Vec<&'a TopicImage> {
     let known = image.mirrors.get(mirror).filter(|known| known.mode.has_rejoined);
     let patterns = known.and_then(|_| StandingPatterns::active(image, mirror));
-    patterns.map(|patterns| fitting_at_source(image, &patterns)).unwrap_or_default()
+    let mut topics = patterns.map(|patterns| fitting_at_source(image, &patterns)).unwrap_or_default();
+    topics.retain(|topic| !is_restored_at_standby(image, mirror, topic.id));
+    topics
+}
+
+/// Production has never written to such a topic, so the topic was not left behind.
+pub fn is_restored_at_standby(image: &MetadataImage, mirror: &str, id: TopicId) -> bool {
+    image.tiers.restored.contains_key(&id)
+        && (role_of(image, mirror).zip(image.topic_by_id(id)))
+            .is_some_and(|(role, topic)| role.role == Role::Standby && role.since < topic.created_at)
 }
 
 /// The command has no switchover of single topics. It names the topics only so that it needs no permission on others.

@@ -6,10 +6,10 @@ use axum::Json;
 use axum::extract::{Extension, Path, Query};
 use common::config::mirror::start::since_epoch_ms;
 use common::ids::OwnerId;
-use common::restore::{adoption_value, groups_value, points_value, topic_value};
+use common::restore::{adoption_value, check_end_offsets, groups_value, points_value, topic_value};
 use protocol::ApiRequest;
 use protocol::restore::{
-    AdoptOwnerRequest, DescribeRestorePointsRequest, RestoreGroupsRequest, RestoreTopicRequest,
+    AdoptOwnerRequest, DescribeRestorePointsRequest, EndOffset, RestoreGroupsRequest, RestoreTopicRequest,
 };
 use serde::Deserialize;
 use utoipa::ToSchema;
@@ -69,9 +69,22 @@ pub struct NewTopicRestore {
     /// End each partition before its first batch that reaches this time (RFC 3339). Null is refused.
     #[serde(default, deserialize_with = "not_null")]
     before: Option<String>,
+    /// End these partitions at these offsets, whatever `before` says. Null is refused.
+    #[serde(default)]
+    end_offsets: Vec<PartitionEnd>,
     /// Make the same checks, and change nothing. Null is refused.
     #[serde(default)]
     dry_run: bool,
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PartitionEnd {
+    #[serde(deserialize_with = "whole")]
+    partition: i32,
+    /// The first offset that is not restored. It must not lie inside a batch.
+    #[serde(deserialize_with = "whole")]
+    end: i64,
 }
 
 /// Creates a topic with the records that a restore point has of this topic.
@@ -91,7 +104,10 @@ pub(super) async fn restore_topic(
     let before_ms = before_ms.ok_or_else(|| {
         ApiError::invalid("before: give a time with its zone, such as 2026-01-31T09:00:00Z")
     })?;
+    let end_offsets =
+        asked.end_offsets.iter().map(|it| EndOffset { partition_index: it.partition, end: it.end });
     let request = RestoreTopicRequest {
+        end_offsets: end_offsets.collect(),
         topic: name.into(),
         new_name: asked.new_name.into(),
         new_topic_id: Uuid::new_v4(),
@@ -100,7 +116,14 @@ pub(super) async fn restore_topic(
         validate_only: asked.dry_run,
         timeout_ms: TIMEOUT_MS,
     };
-    let told = ask(&client, request.clone()).await?;
+    let broker = client.brokers()?[0];
+    if !request.end_offsets.is_empty() && !request.validate_only {
+        let trial = RestoreTopicRequest { validate_only: true, before_ms: -1, ..request.clone() };
+        let preview = client.ask_broker(broker, trial, PATIENCE).await?;
+        check_end_offsets(&request, &preview).map_err(ApiError::invalid)?;
+    }
+    let told = client.ask_broker(broker, request.clone(), PATIENCE).await?;
+    check_end_offsets(&request, &told).map_err(ApiError::invalid)?;
     Ok(Json(RestoredTopic(topic_value(&request, &told))))
 }
 

@@ -128,6 +128,8 @@ structure! {
         86 => inheritable: Option<Vec<super::create_mirror::MirrorConfig>>,
         /// The mirror was created with `way_back`, and nobody has added a topic to it yet.
         87 => inherits: bool,
+        /// The topics that this cluster has restored since it became the standby. Only with `inheritable`.
+        118 => restored_topics: Vec<uuid::Uuid>,
         /// Only for a client with CLUSTER_ACTION.
         90 => syncs_at_failovers: Vec<super::failover_report::SyncsAtFailover>,
     }

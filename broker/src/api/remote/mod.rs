@@ -4,6 +4,7 @@ mod adopt_owner;
 mod assist_restore;
 mod describe_restore_points;
 pub mod keeper;
+mod restore_ends;
 mod restore_groups;
 mod restore_topic;
 

@@ -5,31 +5,39 @@ use std::time::Duration;
 
 use common::ids::{MetadataOffset, TopicId};
 use common::metadata::MetadataImage;
-use common::metadata::tier::{PartitionTier, RestoredPartition, TierProposal, TopicRestore};
-use common::process::concurrent::join_all;
-use common::words::rfc3339;
+use common::metadata::image::TopicImage;
+use common::metadata::tier::{PartitionTier, RESTORED_LEVEL, TierProposal, TopicRestore};
+use common::restore::ends_with_older;
+use common::security::acl::restored::{OpensWider, Original};
+use common::security::acl::{Acl, Policy};
+use common::words::{count, rfc3339, some_of, total};
 use protocol::ErrorCode;
 use protocol::restore::{MissingOffsets, RestoreTopicRequest, RestoreTopicResponse, Span};
 use tokio::time::Instant;
 use tracing::info;
 
+use super::restore_ends::{older_behind, survey_all, wanted_ends};
 use super::{Refusal, listed, objects, propose, time_limit};
 use crate::api::BrokerContext;
-use crate::tier::objects::Objects;
 use crate::tier::paths::run_folder;
-use crate::tier::points::ends::{Survey, survey};
+use crate::tier::points::ends::Survey;
 use crate::tier::points::format::{PointName, is_tiered};
+use crate::tier::points::older::Search;
 use crate::tier::points::reading::{StoredPoint, describe_listed};
 
-const PARTITIONS_AT_ONCE: usize = 32;
 const MOST_NAMED: usize = 1_000;
-/// A preview may read batches for so long, to count the open transactions inside objects.
+/// A preview may read batches for so long, to count the open transactions inside objects. The restore itself may do
+/// so to count older records, for which a preview has half its time.
 const COUNTING_TIME: Duration = Duration::from_secs(10);
+const NEEDS_LEVEL: &str = "below metadata level 5, the new topic still knows the producers of the original. Restart \
+                           idempotent producers before they write to it, or run `kagami quorum upgrade` before the \
+                           restore";
 
 pub(super) async fn handle(
     broker: &BrokerContext,
     request: &RestoreTopicRequest,
 ) -> Result<RestoreTopicResponse, Refusal> {
+    let halftime = Instant::now() + time_limit(request.timeout_ms) / 2;
     let (image, new_id) = (broker.metadata.image(), TopicId(request.new_topic_id));
     let (topic, new_name) = (request.topic.as_str(), request.new_name.as_str());
     let exists = |name: &str| image.topic(name).is_some_and(|topic| topic.id != new_id);
@@ -55,20 +63,36 @@ pub(super) async fn handle(
     let time_ms = point.summary().await?.written_ms;
     let snapshot = point.snapshot().await?;
     let saved = snapshot.topic(topic).filter(|saved| is_tiered(&snapshot, saved.id));
-    let saved = saved.ok_or_else(|| no_records(topic, name.offset, None))?;
+    let saved = saved.ok_or_else(|| no_records(topic, name.offset, ""))?;
     let mut restore = TopicRestore::of(&snapshot, saved, new_name, new_id);
+    restore.acls = acls(broker, &snapshot, saved, new_name)?;
     drop(snapshot);
     restore.replication_factor =
         restore.replication_factor.min(i16::try_from(image.brokers.len()).unwrap_or(i16::MAX));
 
-    let before_ms = (request.before_ms >= 0).then_some(request.before_ms);
+    let in_point = restore.partitions.clone();
+    let ends = wanted_ends(&objects, &in_point, request).await?;
     let counting = if request.validate_only { COUNTING_TIME } else { Duration::ZERO };
-    let count_until = Instant::now() + counting.min(time_limit(request.timeout_ms) / 2);
-    let surveys = survey_all(&objects, &mut restore.partitions, before_ms, count_until).await?;
-    if !restore.partitions.iter().any(|it| it.tier.as_ref().is_some_and(PartitionTier::has_ranges)) {
-        return Err(no_records(topic, name.offset, before_ms));
+    let count_until = halftime.min(Instant::now() + counting);
+    let surveys = survey_all(&objects, &mut restore.partitions, &ends, count_until).await?;
+    let mut older = Vec::new();
+    if request.before_ms >= 0 {
+        let until =
+            if request.validate_only { halftime } else { halftime.min(Instant::now() + COUNTING_TIME) };
+        let search = Search { before_ms: request.before_ms, until };
+        older = older_behind(&objects, &in_point, &restore.partitions, search).await;
     }
-    let response = RestoreTopicResponse { time_ms, ..report(&restore, surveys) };
+    let needs_level = image.metadata_level() < RESTORED_LEVEL;
+    let response = RestoreTopicResponse {
+        time_ms,
+        older: Some(older),
+        acls: Some(restore.acls.iter().map(|acl| acl.to_string().into()).collect()),
+        warnings: Vec::from_iter(needs_level.then(|| NEEDS_LEVEL.into())),
+        ..report(&restore, surveys)
+    };
+    if !restore.partitions.iter().any(|it| it.tier.as_ref().is_some_and(PartitionTier::has_ranges)) {
+        return Err(would_be_empty(request, &response, name.offset));
+    }
     propose(broker, TierProposal::RestoreTopic { restore, validate_only: request.validate_only }).await?;
     if !request.validate_only {
         info!(topic, new_name, point = name.offset.0, "restored a topic");
@@ -76,8 +100,57 @@ pub(super) async fn handle(
     Ok(response)
 }
 
-fn no_records(topic: &str, point: MetadataOffset, before_ms: Option<i64>) -> Refusal {
-    let limit = before_ms.map(|before_ms| format!(" from before {}", rfc3339(before_ms))).unwrap_or_default();
+/// The broker decides, because its own policy guards the records, and that of a controller may differ.
+fn acls(
+    broker: &BrokerContext,
+    snapshot: &MetadataImage,
+    saved: &TopicImage,
+    new_name: &str,
+) -> Result<Vec<Acl>, Refusal> {
+    let (image, topic) = (broker.metadata.image(), &*saved.name);
+    // The ACLs outlast a time without an authorizer.
+    let policy = broker.config.current().security.acl.policy.clone();
+    let policy = policy.unwrap_or(Policy { allow_if_no_acl: true, ..Policy::default() });
+    let is_replaced = topic != new_name && image.topic(topic).is_some_and(|present| present.id != saved.id);
+    let original = Original { name: topic, acls_at_point: &snapshot.acls, is_replaced };
+    original.acls_for(new_name, &image.acls, &policy).map_err(|OpensWider(wider)| {
+        let why = format!(
+            "{new_name} would be more open than {topic}, because these ACLs apply to the new name: {}. Choose another \
+             name, or remove these ACLs. You can grant further permissions after the restore",
+            some_of(wider)
+        );
+        Refusal::new(ErrorCode::PolicyViolation, why)
+    })
+}
+
+fn would_be_empty(
+    request: &RestoreTopicRequest,
+    told: &RestoreTopicResponse,
+    point: MetadataOffset,
+) -> Refusal {
+    let (topic, older) = (request.topic.as_str(), told.older.as_deref().unwrap_or_default());
+    if older.is_empty() {
+        let limit = match request.before_ms {
+            _ if !request.end_offsets.is_empty() => " below these end offsets".to_owned(),
+            0.. => format!(" from before {}", rfc3339(request.before_ms)),
+            _ => String::new(),
+        };
+        return no_records(topic, point, &limit);
+    }
+    let behind = match ends_with_older(request, told) {
+        Some(ends) => format!(
+            "At least {} would stay behind these ends. To restore them, give the end offsets {ends}",
+            count(total(older.iter().map(|it| it.records)), "older record")
+        ),
+        None => {
+            "Not all records behind these ends were read, and some may be older. Give end offsets".to_owned()
+        }
+    };
+    let why = format!("each partition of {topic} would end before its first record. {behind}");
+    Refusal::new(ErrorCode::PolicyViolation, why)
+}
+
+fn no_records(topic: &str, point: MetadataOffset, limit: &str) -> Refusal {
     let why = format!("the bucket has no records of {topic}{limit} for restore point {point}");
     Refusal::new(ErrorCode::ResourceNotFound, why)
 }
@@ -94,23 +167,6 @@ async fn newest_with(
         Refusal::new(ErrorCode::ResourceNotFound, why)
     })?;
     listed(image, newest.id)
-}
-
-async fn survey_all(
-    objects: &Objects,
-    partitions: &mut [RestoredPartition],
-    before_ms: Option<i64>,
-    count_until: Instant,
-) -> Result<Vec<Survey>, Refusal> {
-    let mut surveys = Vec::new();
-    for partitions in partitions.chunks_mut(PARTITIONS_AT_ONCE) {
-        let asked: Vec<_> =
-            partitions.iter_mut().map(|it| survey(objects, it, before_ms, count_until)).collect();
-        for found in join_all(asked).await {
-            surveys.push(found?);
-        }
-    }
-    Ok(surveys)
 }
 
 fn report(restore: &TopicRestore, surveys: Vec<Survey>) -> RestoreTopicResponse {

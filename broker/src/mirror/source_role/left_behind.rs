@@ -62,10 +62,12 @@ pub async fn look(client: &SourceClient, image: &MetadataImage, stage: Stage) ->
     }));
     at_source.sort_by(|one, other| one.name.cmp(&other.name));
     if !(at_source.is_empty() && here.is_empty()) && client.serves(ApiKey::LastMirroredOffsets).await? {
-        let lists = Box::pin(exclusions(client)).await?;
+        let (lists, restored) = Box::pin(exclusions(client)).await?;
         let is_excluded = |name: &str| lists.iter().any(|list| list.excludes(name));
         here.retain(|topic| !is_excluded(&topic.name));
         at_source.retain(|topic| !is_excluded(&topic.name));
+        // A restored topic still keeps the topic of the same name in this cluster from getting a copy.
+        at_source.retain(|topic| !restored.contains(&topic.id) || image.topic(&topic.name).is_some());
         let copies = Box::pin(copies_among(client, image, &at_source)).await;
         at_source.retain(|topic| !copies.contains(&topic.id));
     }
@@ -76,18 +78,24 @@ pub async fn look(client: &SourceClient, image: &MetadataImage, stage: Stage) ->
 }
 
 /// Of the other cluster's mirrors that copy this cluster. An operator needs to exclude a topic only at one site.
-async fn exclusions(client: &SourceClient) -> Result<Vec<StandingPatterns>, SourceFailure> {
+/// Also gives the topics that the other cluster has restored as the standby.
+async fn exclusions(
+    client: &SourceClient,
+) -> Result<(Vec<StandingPatterns>, HashSet<TopicId>), SourceFailure> {
     let request =
         DescribeMirrorsRequest { summary_only: true, include_inheritable: true, ..Default::default() };
     let mirrors = mirrors_of(client.call(Request::DescribeMirrors(request)).await?.0)?;
     let own_id = client.identity().own_cluster_id.clone();
     let from_here =
         mirrors.into_iter().filter(|mirror| mirror.source_cluster_id.as_deref() == Some(&*own_id));
-    let lists = from_here.take(MOST_MIRRORS).filter_map(|mirror| {
+    let from_here = Vec::from_iter(from_here.take(MOST_MIRRORS));
+    let restored =
+        from_here.iter().flat_map(|mirror| &mirror.restored_topics).map(|id| TopicId(*id)).collect();
+    let lists = from_here.into_iter().filter_map(|mirror| {
         let exclude = mirror.inheritable?.into_iter().find(|config| config.name.as_str() == EXCLUDE)?.value?;
         StandingPatterns::of(&TopicFilter { exclude, ..Default::default() })
     });
-    Ok(lists.collect())
+    Ok((lists.collect(), restored))
 }
 
 /// Without an answer, a topic that this cluster once had counts as a copy.

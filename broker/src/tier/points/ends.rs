@@ -16,8 +16,18 @@ use crate::tier::objects::{ObjectError, Objects};
 use crate::tier::paths::run_folder;
 use crate::tier::serving::RemoteObject;
 
-/// Of one read while transactions are counted.
-const PIECE_BYTES: u64 = 4 << 20;
+/// Of one read while transactions or records are counted.
+pub(super) const PIECE_BYTES: u64 = 4 << 20;
+
+/// Where the operator wants a partition to end.
+#[derive(Clone, Copy, Debug)]
+pub enum WantedEnd {
+    AsInPoint,
+    /// Before the first batch that reaches this time. Older records can follow that batch.
+    BeforeMs(i64),
+    /// An offset of the point that lies inside no batch.
+    At(Offset),
+}
 
 #[derive(Debug)]
 pub struct Survey {
@@ -28,19 +38,19 @@ pub struct Survey {
     pub open: Option<Vec<ProducerId>>,
 }
 
-struct Opened {
+pub(super) struct Opened {
     run: Run,
     object: RemoteObject,
-    trailer: Arc<Trailer>,
+    pub trailer: Arc<Trailer>,
 }
 
 impl Opened {
-    async fn new(objects: &Objects, run: &Run, object: RemoteObject) -> Result<Opened, ObjectError> {
+    pub async fn new(objects: &Objects, run: &Run, object: RemoteObject) -> Result<Opened, ObjectError> {
         let trailer = objects.trailer(run, object).await?;
         Ok(Opened { run: run.clone(), object, trailer })
     }
 
-    async fn read(&self, objects: &Objects, blocks: &[Block]) -> Result<Bytes, ObjectError> {
+    pub async fn read(&self, objects: &Objects, blocks: &[Block]) -> Result<Bytes, ObjectError> {
         let bytes: u64 = blocks.iter().map(|block| block.positions.end - block.positions.start).sum();
         let memory = objects.read_memory().reserve(bytes).await;
         objects.read_blocks(&self.run, &self.object.name, blocks, memory).await
@@ -53,23 +63,41 @@ fn headers(bytes: &[u8], offsets: Range<Offset>) -> Vec<BatchHeader> {
     all.filter(|header| offsets.contains(&Offset(header.last_offset()))).collect()
 }
 
-/// Ends the partition before its first batch that reaches `before_ms`. It also ends before missing last objects,
-/// because a replica needs the last object to begin its log. Reads no batch for the count after `count_until`.
+/// The offsets of the batch that an end at this offset would split.
+pub async fn split_batch(
+    objects: &Objects,
+    tier: &PartitionTier,
+    end: Offset,
+) -> Result<Option<Range<Offset>>, ObjectError> {
+    let Some(range) = tier.range_at(end).filter(|_| end > tier.log_start) else { return Ok(None) };
+    let piece = objects.piece_at(&range.run, end..range.end).await.map_err(ObjectError::NotNow)?;
+    let Some(object) = piece.and_then(|piece| piece.object) else { return Ok(None) };
+    let opened = Opened::new(objects, &range.run, object).await?;
+    let bytes = opened.read(objects, opened.trailer.blocks_for(end..range.end, 0)).await?;
+    let first = headers(&bytes, end..range.end).into_iter().next().filter(|batch| batch.base_offset < end.0);
+    Ok(first.map(|batch| Offset(batch.base_offset).max(tier.log_start)..Offset(batch.next_offset())))
+}
+
+/// Ends the partition as wanted. It also ends before missing last objects, because a replica needs the last object to
+/// begin its log. Reads no batch for the count after `count_until`.
 pub async fn survey(
     objects: &Objects,
     partition: &mut RestoredPartition,
-    before_ms: Option<i64>,
+    wanted: WantedEnd,
     count_until: Instant,
 ) -> Result<Survey, ObjectError> {
     let mut survey = Survey { size_bytes: 0, missing: Vec::new(), open: Some(Vec::new()) };
     let Some(tier) = partition.tier.clone() else { return Ok(survey) };
-    let mut wanted_end = tier.remote_end;
+    let mut wanted_end = if let WantedEnd::At(end) = wanted { end } else { tier.remote_end };
     for range in &tier.ranges {
+        if range.from >= wanted_end {
+            break;
+        }
         let gaps = objects.gaps(&range.run, range.from..range.end).await.map_err(ObjectError::NotNow)?;
         for gap in gaps {
             survey.missing.push(RemoteRange { run: range.run.clone(), from: gap.start, end: gap.end });
         }
-        if let Some(before_ms) = before_ms
+        if let WantedEnd::BeforeMs(before_ms) = wanted
             && let Some(offset) = first_reaching(objects, range, before_ms).await?
         {
             wanted_end = offset;

@@ -9,6 +9,7 @@ pub mod folders;
 pub mod format;
 mod history;
 pub mod offsets;
+pub mod older;
 pub mod reading;
 mod sweep;
 pub mod sweeping;

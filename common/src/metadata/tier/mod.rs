@@ -16,7 +16,7 @@ use super::record::{CutKind, MetadataRecord};
 pub use owners::{EarlierOwner, Owner, RemoteStore, RestorePoint};
 pub use partition::{Mark, OpenRun, PartitionTier, RemoteRange, Run};
 pub use proposal::{Adoption, MendCommit, NewPoint, TierChange, TierProposal};
-pub use restore::{RestoredPartition, TopicRestore};
+pub use restore::{RESTORED_LEVEL, RestoredEnd, RestoredPartition, TopicRestore};
 
 /// The first level of `kagami.metadata.version` that has tiered logs.
 pub const TIER_LEVEL: i16 = 4;
@@ -37,6 +37,8 @@ pub struct Tiers {
     pub store: Option<RemoteStore>,
     /// Oldest first.
     pub points: imbl::Vector<RestorePoint>,
+    /// The topics that a restore has created, each with its partitions of that time.
+    pub restored: imbl::OrdMap<TopicId, Arc<Vec<RestoredEnd>>>,
 }
 
 impl MetadataImage {
@@ -108,6 +110,7 @@ impl Tiers {
 
     /// A topic id that comes back begins without a tier.
     pub(super) fn forget_topic(&mut self, topic: &TopicImage, delta: &mut MetadataDelta) {
+        self.restored.remove(&topic.id);
         for partition in 0..topic.partitions.len() as i32 {
             let id = TopicIdPartition::new(topic.id, partition);
             self.cleaned_below.remove(&id);
@@ -117,7 +120,8 @@ impl Tiers {
 
     /// The owners come first, because the replay of an owner closes runs and ends adoptions.
     pub(super) fn restate(&self, out: &mut impl Extend<MetadataRecord>) {
-        let Tiers { partitions, cleaned_below, last_run, owner, earlier_owners, store, points } = self;
+        let Tiers { partitions, cleaned_below, last_run, owner, earlier_owners, store, points, restored } =
+            self;
         let owners = earlier_owners.iter().map(|earlier| &earlier.owner).chain(owner);
         out.extend(owners.map(|owner| MetadataRecord::RemoteOwner { owner: owner.clone() }));
         out.extend(earlier_owners.iter().filter_map(|EarlierOwner { owner, adopted_ms }| {
@@ -138,5 +142,10 @@ impl Tiers {
             partition: id.partition,
             offset: *offset,
         }));
+        out.extend(
+            restored
+                .iter()
+                .map(|(id, ends)| MetadataRecord::RestoredTopic { topic_id: *id, ends: ends.clone() }),
+        );
     }
 }

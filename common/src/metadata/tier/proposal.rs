@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::ids::*;
-use crate::metadata::features::METADATA_LEVEL;
+use crate::metadata::features::RELEASED_METADATA_LEVEL;
 use crate::metadata::fields::{Field, FieldError, Reader, Writer, fields};
 use crate::metadata::image::MetadataImage;
 
@@ -181,8 +181,9 @@ variants!(TierChange {
 });
 
 impl TierProposal {
+    /// A controller of the last release reads the result, unless a newer field is set.
     pub fn to_bytes(&self) -> Vec<u8> {
-        let mut out = Writer::new(METADATA_LEVEL);
+        let mut out = Writer::new(RELEASED_METADATA_LEVEL);
         self.put(&mut out);
         out.into_bytes()
     }

@@ -1,11 +1,17 @@
-//! PURE: what the controller needs of a restore point to bring a topic back.
+//! PURE: what the controller needs of a restore point to bring a topic back, and what the image keeps of that.
+
+use std::sync::Arc;
 
 use crate::ids::*;
 use crate::metadata::fields::fields;
 use crate::metadata::image::{ConfigMap, MetadataImage, TopicImage};
 use crate::metadata::record::ConfigResourceType;
+use crate::security::acl::Acl;
 
 use super::{Mark, PartitionTier};
+
+/// The first level of `kagami.metadata.version` that remembers which topics were restored (ADR 118).
+pub const RESTORED_LEVEL: i16 = 5;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicRestore {
@@ -17,9 +23,11 @@ pub struct TopicRestore {
     /// As in the point. The controller lifts the retention, and leaves the mirror out.
     pub configs: ConfigMap,
     pub partitions: Vec<RestoredPartition>,
+    /// The batch that creates the topic also creates these, so the topic is never open.
+    pub acls: Vec<Acl>,
 }
 
-fields!(TopicRestore { point, topic_id, name, replication_factor, configs, partitions });
+fields!(TopicRestore { point, topic_id, name, replication_factor, configs, partitions, @5 acls });
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct RestoredPartition {
@@ -30,6 +38,40 @@ pub struct RestoredPartition {
 }
 
 fields!(RestoredPartition { leader_epoch, tier });
+
+/// Where the restored records of a partition end, and its own begin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RestoredEnd {
+    pub offset: Offset,
+    /// The first epoch of the new partition.
+    pub leader_epoch: LeaderEpoch,
+}
+
+fields!(RestoredEnd { offset, leader_epoch });
+
+impl RestoredEnd {
+    /// After a truncation, the partition's own batches can lie below the offset, but not under an older epoch.
+    pub fn follows(&self, offset: Offset, epoch: Option<LeaderEpoch>) -> bool {
+        offset < self.offset && epoch < Some(self.leader_epoch)
+    }
+}
+
+impl MetadataImage {
+    /// `None`: no restore has created this partition.
+    pub fn restored_end(&self, id: TopicIdPartition) -> Option<RestoredEnd> {
+        self.tiers.restored.get(&id.topic_id)?.get(usize::try_from(id.partition).ok()?).copied()
+    }
+
+    pub(in crate::metadata) fn set_restored(
+        &mut self,
+        id: TopicId,
+        ends: &Arc<Vec<RestoredEnd>>,
+    ) -> Result<(), String> {
+        self.topic_by_id(id).ok_or_else(|| format!("no topic {id}"))?;
+        self.tiers.restored.insert(id, ends.clone());
+        Ok(())
+    }
+}
 
 impl TopicRestore {
     /// All that the point has of a topic. `snapshot` is the point's metadata, and `topic` one of its topics.
@@ -49,6 +91,7 @@ impl TopicRestore {
             replication_factor: i16::try_from(replicas).unwrap_or(i16::MAX),
             configs: configs.map(|configs| (**configs).clone()).unwrap_or_default(),
             partitions: partitions.collect(),
+            acls: Vec::new(),
         }
     }
 }

@@ -8,6 +8,7 @@ mod filter;
 mod include;
 mod index;
 mod prefixes;
+pub mod restored;
 pub mod wire;
 
 pub use allowance::{Allowance, MOST_CHANGES};

@@ -19,6 +19,7 @@ use super::Denied;
 use crate::config::mirror::deleted_topics::retention_ms;
 use crate::config::mirror::topics::{has_active_patterns, stopped_patterns};
 use crate::ids::TopicId;
+use crate::mirror::fitting::is_restored_at_standby;
 use crate::mirror::readiness::shortened;
 use crate::mirror::reason::{ReasonCode, codes_in};
 use crate::mirror::report::shown::commits_in;
@@ -121,6 +122,12 @@ pub fn shown(
                 keys.map(|(name, value)| MirrorConfig { name: name.into(), value: Some(value.into()) })
                     .collect()
             });
+            if request.include_inheritable {
+                let restored = call.image.tiers.restored.keys().copied();
+                let restored =
+                    restored.filter(|id| is_restored_at_standby(&call.image, &mirror.mirror_name, *id));
+                mirror.restored_topics = restored.map(|id| id.0).collect();
+            }
             let partitions = mirror.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
             for partition in partitions.filter(|partition| partition.reason_codes.is_none()) {
                 let codes = partition.reason.as_deref().map(codes_in);

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use common::ids::*;
-use common::metadata::tier::{RestoredPartition, TopicRestore};
+use common::metadata::tier::{RESTORED_LEVEL, RestoredEnd, RestoredPartition, TopicRestore};
 use common::metadata::{MetadataImage, MetadataRecord};
+use common::security::acl::{Acl, Pattern, Resource};
 use protocol::error_code::ErrorCode;
 
 use super::{Decided, configs, partition};
+use crate::control::acl;
 use crate::control::config::validate_topic;
 use crate::control::placement::PlacementSeed;
 use crate::control::result::{ControlError, refuse};
@@ -60,7 +62,7 @@ pub fn restore_topic(
     if let Some(error) = created.response.into_iter().find_map(Result::err) {
         return Err(error);
     }
-    let (mut records, mut tiers) = (created.records, Vec::new());
+    let (mut records, mut tiers, mut ends) = (created.records, Vec::new(), Vec::new());
     records.retain(|record| !matches!(record, MetadataRecord::Config { .. }));
     let registrations = records.iter_mut().filter_map(|record| match record {
         MetadataRecord::Partition { partition, registration, .. } => Some((*partition, registration)),
@@ -68,6 +70,8 @@ pub fn restore_topic(
     });
     for ((index, registration), restored) in registrations.zip(partitions) {
         registration.leader_epoch = first_epoch(restored)?;
+        let offset = restored.tier.as_ref().map_or(Offset::ZERO, |tier| tier.remote_end);
+        ends.push(RestoredEnd { offset, leader_epoch: registration.leader_epoch });
         let Some(mut tier) = restored.tier.clone() else { continue };
         if !tier.is_consistent() {
             return refuse(
@@ -82,7 +86,25 @@ pub fn restore_topic(
     }
     records.extend(config_records(restore));
     records.extend(tiers);
-    Ok(records)
+    if image.metadata_level() >= RESTORED_LEVEL {
+        records.push(MetadataRecord::RestoredTopic { topic_id: *topic_id, ends: ends.into() });
+    }
+    // The ACLs come first, so that no part of a broker sees the topic without them.
+    Ok([acl_records(image, settings, restore)?, records].concat())
+}
+
+/// If one ACL does not fit into the cluster, the topic is not created.
+fn acl_records(image: &MetadataImage, settings: &ControlSettings, restore: &TopicRestore) -> Decided {
+    let is_on_topic = |acl: &Acl| {
+        (acl.resource_type, &*acl.name) == Resource::Topic(&restore.name).parts()
+            && acl.pattern == Pattern::Literal
+    };
+    if !restore.acls.iter().all(is_on_topic) {
+        return refuse(ErrorCode::InvalidRequest, "a restore creates only the ACLs of its own topic");
+    }
+    let creations = Vec::from_iter(restore.acls.iter().map(Acl::creation));
+    let created = acl::create(&image.acls, settings.acl.max_acls, &creations)?;
+    created.response.into_iter().find_map(Result::err).map_or(Ok(created.records), Err)
 }
 
 /// No batch may have a higher epoch than its partition.

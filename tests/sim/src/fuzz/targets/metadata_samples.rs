@@ -351,6 +351,14 @@ pub fn batches() -> Vec<MetadataBatch> {
                 name: "restated".into(),
                 created_at: MetadataOffset(4),
             },
+            MetadataRecord::RestoredTopic {
+                topic_id: TopicId(Uuid::from_bytes([11; 16])),
+                ends: vec![common::metadata::tier::RestoredEnd {
+                    offset: Offset(9),
+                    leader_epoch: LeaderEpoch(2),
+                }]
+                .into(),
+            },
             MetadataRecord::ConfigSnapshot {
                 resource: ConfigResource {
                     resource_type: ConfigResourceType::Topic,
