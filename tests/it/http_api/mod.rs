@@ -56,7 +56,7 @@ impl Api {
         Api { url: format!("http://{}:8{controller}", cluster.host()), flags: Vec::new() }
     }
 
-    fn with(&self, flag: &str, value: impl ToString) -> Api {
+    pub fn with(&self, flag: &str, value: impl ToString) -> Api {
         let mut api = self.clone();
         api.flags.extend([flag.to_owned(), value.to_string()]);
         api

@@ -7,6 +7,7 @@ mod log_starts;
 mod mending;
 mod ownership;
 mod reading;
+mod restores;
 mod restoring;
 mod status;
 mod uploading;
