@@ -4,12 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use common::config::error::ConfigError;
-use common::config::topic::TopicConfigSources;
+use common::config::tiering::{REMOTE_COPY_DISABLE, REMOTE_STORAGE_ENABLE, UPLOAD_DEADLINE};
+use common::config::topic::{TopicConfigSources, deleting};
 use common::config::{ConfigDef, ValueType};
 use common::metadata::image::ConfigMap;
+use common::metadata::moves::{DRAINED_BROKERS, REASSIGNMENT_RATE};
 use common::metadata::record::{ConfigResource, ConfigResourceType};
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror_state::MIRROR_NAME_CONFIG;
+use common::mirror_state::{MIRROR_NAME_CONFIG, MIRROR_STATE_TOPIC};
 use protocol::error_code::ErrorCode;
 
 use super::mirror::create::BOOTSTRAP_SERVERS_CONFIG;
@@ -139,7 +141,7 @@ pub fn incremental_alter(
     })
 }
 
-/// AlterConfigs: the given configs replace all others of the resource.
+/// AlterConfigs: the given configs replace the others of the resource, apart from those that [`stays_if_omitted`] names.
 pub fn legacy_alter(
     image: &MetadataImage,
     settings: &ControlSettings,
@@ -158,19 +160,32 @@ pub fn legacy_alter(
                 return refuse(ErrorCode::InvalidRequest, "Error due to duplicate config keys");
             }
         }
-        let mut keep = |key: &str| {
-            if let Some(value) = current.get(key).filter(|_| !next.contains_key(key)) {
-                next.insert(key.to_owned(), value.clone());
-            }
-        };
-        match resource.resource_type {
-            // Not the client's to remove either.
-            ConfigResourceType::Topic => keep(MIRROR_NAME_CONFIG),
-            ConfigResourceType::Broker if resource.name.is_empty() => keep(MIN_INSYNC_REPLICAS_CONFIG),
-            _ => {}
+        for (key, value) in current.iter().filter(|(key, _)| stays_if_omitted(image, resource, key)) {
+            next.entry(key.clone()).or_insert_with(|| value.clone());
         }
         Ok(next)
     })
+}
+
+/// A tool that uses AlterConfigs sends only the keys that it manages. It must not undo what Kagami has set itself, and
+/// must not turn the tier on or off.
+fn stays_if_omitted(image: &MetadataImage, resource: &ConfigResource, key: &str) -> bool {
+    match resource.resource_type {
+        ConfigResourceType::Topic => {
+            let mirror = image.topic(&resource.name).and_then(|topic| topic.mirror.as_ref());
+            // Until the mirror sets them again, this cluster's defaults would delete records of the copy.
+            let protects_copy = mirror.is_some_and(|of| !of.removed) && deleting::keys().any(|it| it == key);
+            protects_copy
+                || [MIRROR_NAME_CONFIG, REMOTE_STORAGE_ENABLE, REMOTE_COPY_DISABLE, UPLOAD_DEADLINE]
+                    .contains(&key)
+                || (*resource.name == *MIRROR_STATE_TOPIC && key == "segment.bytes")
+        }
+        ConfigResourceType::Broker => {
+            resource.name.is_empty()
+                && [MIN_INSYNC_REPLICAS_CONFIG, DRAINED_BROKERS, REASSIGNMENT_RATE].contains(&key)
+        }
+        ConfigResourceType::Group | ConfigResourceType::Mirror => false,
+    }
 }
 
 fn alter<C>(

@@ -128,8 +128,9 @@ fn one_bad_resource_leaves_the_others_and_a_bad_key_the_whole_resource() {
 }
 
 #[test]
-fn legacy_alter_replaces_all_but_the_mirror_name() {
+fn legacy_alter_leaves_a_copy_its_mirror_name_and_its_retention() {
     let mut image = image();
+    set_config(&mut image, ConfigResourceType::Topic, "t", "segment.ms", Some("5"));
     set_config(&mut image, ConfigResourceType::Topic, "t", "retention.ms", Some("5"));
     set_mirror_name(&mut image, "t", "m");
     let resource = |changes: Vec<(&str, &str)>| AlterResource {
@@ -141,7 +142,7 @@ fn legacy_alter_replaces_all_but_the_mirror_name() {
     assert!(result.response[0].is_ok());
     replay(&mut image, result.records);
     let map = image.config(ConfigResourceType::Topic, "t").unwrap();
-    assert_eq!(map.keys().collect::<Vec<_>>(), vec!["mirror.name", "segment.bytes"]);
+    assert_eq!(map.keys().collect::<Vec<_>>(), vec!["mirror.name", "retention.ms", "segment.bytes"]);
     let refused = legacy_alter(&image, &settings(), &[resource(vec![("mirror.name", "x")])]);
     assert_eq!(refused.response[0].as_ref().unwrap_err().code, ErrorCode::InvalidRequest);
 }
