@@ -51,22 +51,26 @@ pub async fn visible_configs(session: &mut Session, mirror: &str) -> Result<Opti
 }
 
 /// A key without a value goes back to its default.
-pub async fn alter_mirror(
-    session: &mut Session,
-    mirror: &str,
-    changes: &BTreeMap<String, Option<String>>,
-    dry_run: bool,
-) -> Result<(), Failure> {
+pub fn wire_changes(changes: &BTreeMap<String, Option<String>>) -> Vec<AlterableConfig> {
     let configs = changes.iter().map(|(key, value)| {
         AlterableConfig::default()
             .with_name(text(key))
             .with_config_operation(if value.is_some() { SET } else { DELETE })
             .with_value(value.as_deref().map(text))
     });
+    configs.collect()
+}
+
+pub async fn alter_mirror(
+    session: &mut Session,
+    mirror: &str,
+    changes: &BTreeMap<String, Option<String>>,
+    dry_run: bool,
+) -> Result<(), Failure> {
     let resource = AlterConfigsResource::default()
         .with_resource_type(MIRROR_RESOURCE)
         .with_resource_name(text(mirror))
-        .with_configs(configs.collect());
+        .with_configs(wire_changes(changes));
     let request =
         IncrementalAlterConfigsRequest::default().with_resources(vec![resource]).with_validate_only(dry_run);
     let what = format!("mirror {mirror}");

@@ -11,7 +11,7 @@ use crate::admin::{printable, text};
 use crate::failure::Failure;
 use crate::session::Session;
 
-const TOPICS_IN_A_REQUEST: usize = 200;
+pub const TOPICS_IN_A_REQUEST: usize = 200;
 
 /// `Err`: why the configs of a topic are not known. A user may see a topic, and lack the right to read its configs.
 pub type Told = Result<Stored, String>;

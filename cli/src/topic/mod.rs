@@ -1,5 +1,6 @@
-//! `kagami topic`: create, list, describe, delete, restore.
+//! `kagami topic`: create, list, describe, alter, delete, restore.
 
+mod alter;
 mod configs;
 mod contents;
 #[cfg(feature = "embedded")]
@@ -75,6 +76,8 @@ pub enum TopicCommand {
         #[arg(long)]
         topic: Option<String>,
     },
+    /// Set or delete configs of topics. The other configs stay.
+    Alter(alter::Arguments),
     /// Print the records of segment files or salvage files as JSON lines.
     #[cfg(feature = "embedded")]
     Dump(dump::DumpArguments),
@@ -103,6 +106,7 @@ pub async fn run(command: TopicCommand) -> Result<(), Failure> {
         }
         TopicCommand::List { target } => list(target).await,
         TopicCommand::Describe { target, topic } => describe(target, topic).await,
+        TopicCommand::Alter(arguments) => Box::pin(alter::run(arguments)).await,
         #[cfg(feature = "embedded")]
         TopicCommand::Dump(arguments) => dump::run(&arguments),
         TopicCommand::Delete { target, topic, consent } => delete(target, topic, consent).await,

@@ -12,7 +12,7 @@ use protocol::mirror::describe_mirrors::{DescribedMirror, GroupOffsets, Partitio
 use protocol::mirror::reason::DescribedReason;
 
 use super::expiry::Expiry;
-use super::reason::{BOOTSTRAP, Reason, ReasonCode, codes_of};
+use super::reason::{CLUSTER_FLAGS, Reason, ReasonCode, codes_of};
 use crate::config::mirror::topics::{has_active_patterns, stopped_patterns};
 use crate::config::mirror::{GROUPS_WAIT_EXCLUDE, MirrorGroups, acls};
 use crate::ids::{BrokerId, TopicIdPartition};
@@ -146,8 +146,8 @@ fn never_cleaned(image: &MetadataImage, mirror: &str, topic: &TopicImage) -> Opt
     policy.trim().is_empty().then(|| {
         let detail = "cleanup.policy is empty, so the topic grows without a limit. Set compact or delete";
         Reason::new(ReasonCode::SourceKeepsLess, detail).of_topic(topic.name.clone()).mended_by(format!(
-            "kafka-configs.sh --bootstrap-server {BOOTSTRAP} --alter --topic {} --add-config cleanup.policy=POLICY",
-            topic.name
+            "kagami topic alter {CLUSTER_FLAGS} {} --config cleanup.policy=POLICY",
+            crate::words::flag("--topic", &topic.name)
         ))
     })
 }

@@ -77,6 +77,7 @@ async fn verbs_of_the_cluster(stage: &Stage) -> Result<()> {
         ("topic create", "@ --topic own --dry-run", 0),
         ("topic create", "@ --topic own", 0),
         ("topic create", "@ --topic own --dry-run", 1),
+        ("topic alter", "@ --topic own --config segment.ms=9 --dry-run", 0),
         ("topic list", "@", 0),
         ("topic list", "--cluster nowhere", 2),
         ("topic list", "@ --nonsense", 2),

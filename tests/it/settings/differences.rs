@@ -14,7 +14,7 @@ use protocol::messages::{DeleteGroupsRequest, GroupId};
 use serde_json::Value;
 
 use crate::recovery::Stage;
-use crate::support::{LIMIT, TOPIC_RESOURCE, batch, slots};
+use crate::support::{LIMIT, batch, slots};
 
 const STATUS: &str = "status --cluster berlin -o json";
 const ORDERS: Resource<'static> = Resource::Topic("orders");
@@ -67,13 +67,11 @@ async fn differing_settings_warn_until_the_operator_sets_them_here() -> Result<(
     stage.paris.set_config(4, "", "log.cleanup.policy", "compact").await?;
     await_reason(&stage, FewerReplicas, "1 in this cluster, 2 at the source").await?;
     for (code, configs) in [
-        (ConfigDiffers, "message.timestamp.type=LogAppendTime,min.insync.replicas=2"),
+        (ConfigDiffers, "message.timestamp.type=LogAppendTime --config min.insync.replicas=2"),
         (SourceKeepsLess, "cleanup.policy=compact"),
     ] {
-        await_reason(&stage, code, &format!("--topic orders --add-config {configs}")).await?;
-        for (key, value) in configs.split(',').filter_map(|pair| pair.split_once('=')) {
-            stage.berlin.set_config(TOPIC_RESOURCE, "orders", key, value).await?;
-        }
+        mend(&stage, &await_reason(&stage, code, &format!("--topic orders --config {configs}")).await?)
+            .await?;
         await_ready_without(&stage, code).await?;
     }
     Ok(())

@@ -7,7 +7,8 @@ use common::config::topic::{deleting, validate_topic_config};
 use common::metadata::MetadataImage;
 use common::mirror::borrowing::bootstrap_of;
 use common::mirror::kafka_tools::KafkaTools;
-use common::mirror::reason::{BOOTSTRAP, Reason, ReasonCode};
+use common::mirror::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
+use common::words::flag;
 
 use super::findings::{printable, shell_word};
 pub use crate::mirror::source::configs::{refusal, request};
@@ -114,12 +115,10 @@ fn both_values(key: &str, source: &DescribedTopic, here: LocalTopic<'_>) -> Stri
 fn command(topic: &str, keys: &[&str], source: &DescribedTopic) -> Option<String> {
     let pair = |key: &&str| {
         let value = source.value(key).filter(|value| validate_topic_config(key, value).is_ok())?;
-        Some(if value.contains(',') { format!("{key}=[{value}]") } else { format!("{key}={value}") })
+        Some(format!("--config {}", shell_word(&format!("{key}={value}"))?))
     };
-    let pairs = shell_word(&keys.iter().map(pair).collect::<Option<Vec<_>>>()?.join(","))?;
-    Some(format!(
-        "kafka-configs.sh --bootstrap-server {BOOTSTRAP} --alter --topic {topic} --add-config {pairs}"
-    ))
+    let pairs = keys.iter().map(pair).collect::<Option<Vec<_>>>()?.join(" ");
+    Some(format!("kagami topic alter {CLUSTER_FLAGS} {} {pairs}", flag("--topic", topic)))
 }
 
 #[cfg(test)]
@@ -210,7 +209,7 @@ pub(crate) mod tests {
             told.detail.contains("min.insync.replicas is 1 in this cluster and 2 at the source"),
             "{told}"
         );
-        let mend = "--topic t --add-config message.timestamp.type=LogAppendTime,min.insync.replicas=2";
+        let mend = "--topic t --config message.timestamp.type=LogAppendTime --config min.insync.replicas=2";
         assert!(told.command.unwrap().ends_with(mend));
     }
 

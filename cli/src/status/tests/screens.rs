@@ -74,10 +74,7 @@ fn five_faults_are_five_findings() {
             .mended_by("kagami mirror add $CLUSTER_FLAGS --mirror dr --topic __heartbeat"),
         Reason::new(ConfigDiffers, "min.insync.replicas is 1 in this cluster and 2 at the source")
             .of_topic("payments")
-            .mended_by(
-                "kafka-configs.sh --bootstrap-server $BOOTSTRAP --alter --topic payments --add-config \
-                 min.insync.replicas=2",
-            ),
+            .mended_by("kagami topic alter $CLUSTER_FLAGS --topic payments --config min.insync.replicas=2"),
     ];
     let shorter = PartitionDetail {
         next_retry_ms: -1,

@@ -191,7 +191,7 @@ async fn without_the_flag_kafka_loses_nothing_and_the_printed_commands_work(kafk
     ensure!(trip.paris.configs(shorter).await?.is_empty());
     ensure!(log_start(&trip.paris, topic).await? == 0 && group.read(&trip.paris).await?.0 == 4);
     let status = trip.sites.kagami("status --cluster berlin --wait").await?;
-    ensure!(!status.contains("--add-config retention.ms"), "{status}");
+    ensure!(!status.contains("config retention.ms"), "{status}");
 
     group.becomes(&trip.berlin, 4).await?;
     for words in [[topic, "delete the records"], [group.group, "delete the group"], [shorter, RETENTION]] {
