@@ -610,6 +610,34 @@ tests:
         alertname: KagamiUploadBehind
         exp_alerts: []
 
+  - name: KagamiUploadsOff fires if one broker reports it
+    interval: 1m
+    input_series:
+      - series: kagami_remote_finding{cluster="berlin",code="uploads_off",instance="a"}
+        values: 0 1x13
+      - series: kagami_remote_finding{cluster="berlin",code="uploads_off",instance="b"}
+        values: 0x14
+    alert_rule_test:
+      - eval_time: 12m
+        alertname: KagamiUploadsOff
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: berlin}
+            exp_annotations:
+              summary: A topic of berlin no longer uploads, so no restore point has its newer records.
+              next: kagami status --cluster berlin
+              runbook: not-ready
+  - name: KagamiUploadsOff is quiet while the finding is new, and for other findings
+    interval: 1m
+    input_series:
+      - series: kagami_remote_finding{cluster="berlin",code="uploads_off",instance="a"}
+        values: 0x11 1
+      - series: kagami_remote_finding{cluster="berlin",code="upload_behind",instance="a"}
+        values: 1x14
+    alert_rule_test:
+      - eval_time: 12m
+        alertname: KagamiUploadsOff
+        exp_alerts: []
+
   - name: KagamiRestorePointOld fires if one broker reports it
     interval: 1m
     input_series:

@@ -257,6 +257,15 @@ groups:
           next: kagami status --cluster {{ $labels.cluster }}
           runbook: not-ready
 
+      - alert: KagamiUploadsOff
+        expr: max by (cluster) (kagami_remote_finding{code="uploads_off"}) == 1
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: A topic of {{ $labels.cluster }} no longer uploads, so no restore point has its newer records.
+          next: kagami status --cluster {{ $labels.cluster }}
+          runbook: not-ready
+
       - alert: KagamiRestorePointOld
         expr: max by (cluster) (kagami_remote_finding{code="restore_point_old"}) == 1
         for: 10m

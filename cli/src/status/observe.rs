@@ -305,6 +305,7 @@ impl Observer {
         node.holds = answer.holds;
         node.site = answer.site;
         node.tier = answer.tier;
+        node.not_tiered = answer.not_tiered;
         let at_ms = now_ms();
         let request = DescribeLogDirsRequest::default().with_topics(Some(Vec::new()));
         node.disks = self.ask(&node.address, request).await.ok().flatten().map(disks).unwrap_or_default();

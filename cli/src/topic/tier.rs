@@ -55,6 +55,7 @@ impl Tier {
     /// Follows the other columns of the partition.
     pub fn columns(&self, partition: i32) -> String {
         let [local, remote, lag] = self.figures(partition).words();
+        let lag = if self.uploads == Some(false) { "uploads are off" } else { &lag };
         format!("  Local: {local}  Remote: {remote}  UploadLag: {lag}")
     }
 

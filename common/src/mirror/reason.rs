@@ -252,6 +252,7 @@ reason_codes! {
     // Of tiered logs.
     RemoteUnreachable "remote_unreachable" Fails "a broker cannot use the object store",
     UploadBehind "upload_behind" Warns "uploads to the object store are behind",
+    UploadsOff "uploads_off" Warns "topics have records in the bucket, but no longer upload",
     RestorePointOld "restore_point_old" Warns "restore points are overdue",
     SweepStopped "sweep_stopped" Warns "unused objects are not being deleted from the bucket",
 }
@@ -260,9 +261,10 @@ reason_codes! {
 pub const SEPARATOR: &str = "; ";
 
 impl ReasonCode {
-    pub const OF_THE_TIER: [ReasonCode; 4] = [
+    pub const OF_THE_TIER: [ReasonCode; 5] = [
         ReasonCode::RemoteUnreachable,
         ReasonCode::UploadBehind,
+        ReasonCode::UploadsOff,
         ReasonCode::RestorePointOld,
         ReasonCode::SweepStopped,
     ];

@@ -49,6 +49,7 @@ structure! {
         1 => refused_commits: Option<super::transactions::RefusedCommits>,
         89 => site: Option<super::roles::DescribedSite>,
         120 => tier: Option<Box<super::tier::DescribedTier>>,
+        122 => not_tiered: Option<Box<super::failover_report::Names>>,
     }
 
     pub struct DiskReport {

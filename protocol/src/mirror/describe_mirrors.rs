@@ -44,7 +44,7 @@ structure! {
         90 => include_syncs_at_failovers: bool,
         /// For a client with CLUSTER_ACTION, a broker answers with nothing but `version`.
         113 => version_only: bool,
-        /// The answer has `tier`.
+        /// The answer has `tier` and `not_tiered`.
         120 => include_tier: bool,
         /// A broker answers with nothing but `tier.topics`, for the topics of these names.
         121 => tiered_topics: Option<Vec<StrBytes>>,
@@ -77,6 +77,8 @@ structure! {
         113 => version: Vec<i64>,
         /// Null: not asked for, or the cluster has no tiered log.
         120 => tier: Option<Box<super::tier::DescribedTier>>,
+        /// The topics that could be tiered, of those that the client may see. Null: not asked for, or there is none.
+        122 => not_tiered: Option<Box<super::failover_report::Names>>,
     }
 
     pub struct DescribedMirror {

@@ -20,6 +20,10 @@ structure! {
         /// Only for a request with `tiered_topics`.
         topics: Vec<TieredTopic>,
     }
+    tagged {
+        /// So many of `partitions` have records in the bucket, but do not upload. The lag leaves them out.
+        0 => not_uploading: i32,
+    }
 
     pub struct TierFigures {
         local_bytes: i64 = -1,

@@ -1,5 +1,6 @@
 //! Tiered logs, with the store of the test process.
 
+mod configs;
 mod cuts;
 mod elections;
 mod full_disks;

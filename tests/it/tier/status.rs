@@ -30,7 +30,7 @@ async fn scrape(stage: &Stage) -> Result<String> {
     Ok(get(&stage.berlin.cluster.metrics_address(1), "/metrics").await?.body)
 }
 
-async fn await_sample(stage: &Stage, name: &str, is_right: impl Fn(f64) -> bool) -> Result<()> {
+pub(super) async fn await_sample(stage: &Stage, name: &str, is_right: impl Fn(f64) -> bool) -> Result<()> {
     eventually(name, LIMIT, || async {
         let page = scrape(stage).await?;
         let value = page.lines().find_map(|line| line.strip_prefix(name)).context("no sample")?;
@@ -41,7 +41,11 @@ async fn await_sample(stage: &Stage, name: &str, is_right: impl Fn(f64) -> bool)
 }
 
 /// The command and the HTTP API must both come to show this. Returns the command's JSON.
-async fn await_status(stage: &Stage, what: &str, is_wanted: impl Fn(&Value) -> bool) -> Result<Value> {
+pub(super) async fn await_status(
+    stage: &Stage,
+    what: &str,
+    is_wanted: impl Fn(&Value) -> bool,
+) -> Result<Value> {
     let shown = eventually(what, LIMIT, || async {
         let (code, status) = stage.sites.json(STATUS).await?;
         ensure!(is_wanted(&status) && (code == 0) == (status["healthy"] == true), "{code}: {status}");
@@ -53,12 +57,12 @@ async fn await_status(stage: &Stage, what: &str, is_wanted: impl Fn(&Value) -> b
     Ok(shown)
 }
 
-fn findings<'a>(status: &'a Value, code: &str) -> Vec<&'a Value> {
+pub(super) fn findings<'a>(status: &'a Value, code: &str) -> Vec<&'a Value> {
     status["findings"].as_array().into_iter().flatten().filter(|found| found["code"] == code).collect()
 }
 
 /// One finding, however many topics and mirrors the cause affects.
-async fn await_finding(stage: &Stage, code: &str, words: &str) -> Result<Value> {
+pub(super) async fn await_finding(stage: &Stage, code: &str, words: &str) -> Result<Value> {
     let has_it = |status: &Value| {
         matches!(findings(status, code)[..], [found] if found["details"].to_string().contains(words))
             && (code != UNREACHABLE || status["healthy"] == false)
@@ -69,7 +73,7 @@ async fn await_finding(stage: &Stage, code: &str, words: &str) -> Result<Value> 
     Ok(status)
 }
 
-async fn await_uploads(stage: &Stage, partitions: i64) -> Result<Value> {
+pub(super) async fn await_uploads(stage: &Stage, partitions: i64) -> Result<Value> {
     let is_calm = |status: &Value| {
         let tier = &status["tier"];
         status["healthy"] == true

@@ -170,6 +170,7 @@ async fn report(broker: &BrokerContext, question: Question) -> Result<BrokerRepo
         holds: described.holds,
         site: described.site,
         tier: described.tier,
+        not_tiered: described.not_tiered,
         certificate_ends_ms: described.certificate_ends_ms,
         refused_commits: described.refused_commits,
         disks,

@@ -102,7 +102,9 @@ pub async fn handle(
         response.login_trouble = broker.node.logins.readiness().err().map(text);
     }
     if request.include_tier {
-        response.tier = super::tier::described(call, broker, &broker.metadata.image());
+        let image = broker.metadata.image();
+        response.tier = super::tier::described(call, broker, &image);
+        response.not_tiered = super::tier::not_tiered(call, broker, &image);
     }
     if call.may_quietly(Operation::Describe, Resource::Cluster) {
         let failing = broker.failing_coordinator_partitions().into_iter().flat_map(|(topic, partitions)| {

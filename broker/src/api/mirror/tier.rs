@@ -3,40 +3,64 @@
 use std::time::Duration;
 
 use common::config::TopicConfig;
-use common::config::tiering::REMOTE_STORAGE_ENABLE;
+use common::config::tiering::{REMOTE_COPY_DISABLE, REMOTE_STORAGE_ENABLE};
+use common::config::topic::topic_config_def;
 use common::ids::{BrokerId, TopicIdPartition};
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::metadata::record::ConfigResourceType;
+use common::metadata::tier::TIER_LEVEL;
 use common::mirror::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
 use common::security::acl::{Operation, Resource};
 use common::service::Call;
 use common::words::{duration, flag};
 use protocol::StrBytes;
+use protocol::mirror::failover_report::Names;
 use protocol::mirror::tier::{DescribedTier, TieredPartition, TieredTopic};
 
 use crate::api::BrokerContext;
 use crate::api::remote::PointFacts;
+use crate::api::topic_names::is_internal;
 use crate::metadata::topic_config_sources;
 use crate::replica::tiered::{TierSummary, without_details};
 use crate::tier::points::due_for_adoption;
 
+/// As many as a finding lists in its JSON.
+const MOST_NAMED: usize = 100;
+
+/// Partitions of the whole cluster.
+#[derive(Default)]
+pub struct Tiered {
+    uploading: usize,
+    /// These still have records in the bucket.
+    not_uploading: usize,
+}
+
 /// The tiered partitions of the whole cluster, and this broker's part. `None`: there is nothing to tell.
-pub fn survey(broker: &BrokerContext, image: &MetadataImage) -> Option<(usize, TierSummary)> {
+pub fn survey(broker: &BrokerContext, image: &MetadataImage) -> Option<(Tiered, TierSummary)> {
     let replicas = &broker.replicas;
     if !replicas.knows_tiering() {
         return None;
     }
-    let tiered = |topic: &TopicImage| match uploads(broker, image, topic) {
-        true => topic.partitions.len(),
-        false => with_ranges(image, topic),
-    };
-    let partitions: usize = image.topics.by_id.values().map(|topic| tiered(topic)).sum();
+    let (mut partitions, mut turned_off) = (Tiered::default(), Vec::new());
+    for topic in image.topics.by_id.values() {
+        if uploads(broker, image, topic) {
+            partitions.uploading += topic.partitions.len();
+        } else if let count @ 1.. = with_ranges(image, topic) {
+            partitions.not_uploading += count;
+            turned_off.push(uploads_off(topic));
+        }
+    }
     // An operator who has given tiering up may remove the store's keys.
-    if partitions == 0 && replicas.tiering().objects.is_none() {
+    if partitions.uploading + partitions.not_uploading == 0 && replicas.tiering().objects.is_none() {
         return None;
     }
     let mut summary = replicas.tier_summary(replicas.partitions());
+    // The lag is that of the partitions that upload. Without any, 0 would claim that the bucket has all records.
+    if partitions.uploading == 0 && partitions.not_uploading > 0 {
+        summary.figures = summary.figures.without_lag();
+    }
+    summary.reasons.append(&mut turned_off);
     if let Some(facts) = broker.points.facts() {
         add_points_and_sweep(broker, &facts, &mut summary.reasons);
     }
@@ -47,6 +71,15 @@ pub fn survey(broker: &BrokerContext, image: &MetadataImage) -> Option<(usize, T
             .mended_by(format!("kagami remote adopt {CLUSTER_FLAGS} {owner} --dry-run"))
     }));
     Some((partitions, summary))
+}
+
+/// The command is the same for both keys, so it tells nothing to a client that may not read the topic's configs.
+fn uploads_off(topic: &TopicImage) -> Reason {
+    Reason::new(ReasonCode::UploadsOff, "").of_topic(topic.name.clone()).mended_by(format!(
+        "kagami topic alter {CLUSTER_FLAGS} {} --config {REMOTE_STORAGE_ENABLE}=true --delete-config \
+         {REMOTE_COPY_DISABLE}",
+        flag("--topic", &topic.name)
+    ))
 }
 
 /// At the one broker that has this job.
@@ -73,13 +106,38 @@ pub fn described(call: &Call, broker: &BrokerContext, image: &MetadataImage) -> 
         return Some(Box::new(DescribedTier { reasons: reasons.collect(), ..Default::default() }));
     }
     Some(Box::new(DescribedTier {
-        partitions: i32::try_from(partitions).unwrap_or(-1),
+        partitions: i32::try_from(partitions.uploading + partitions.not_uploading).unwrap_or(-1),
+        not_uploading: i32::try_from(partitions.not_uploading).unwrap_or(i32::MAX),
         led: i32::try_from(summary.led).unwrap_or(-1),
         figures: summary.figures.described(),
         newest_point_ms: image.tiers.points.back().map_or(0, |point| point.listed_ms),
         reasons: summary.reasons.iter().map(Reason::described).collect(),
         topics: Vec::new(),
     }))
+}
+
+/// The topics that could use this broker's store, and for which nobody has decided against it. `None`: there is none.
+pub fn not_tiered(call: &Call, broker: &BrokerContext, image: &MetadataImage) -> Option<Box<Names>> {
+    let has_store = broker.replicas.tiering().objects.is_some() && image.metadata_level() >= TIER_LEVEL;
+    if !has_store || !call.sees(Resource::Cluster) {
+        return None;
+    }
+    let file = &broker.certificates.file.properties;
+    let policy = topic_config_def("cleanup.policy")?;
+    let is_candidate = |topic: &TopicImage| {
+        let sources = topic_config_sources(image, BrokerId(broker.node.id), file, &topic.name);
+        let own = |key: &str| sources.topic.and_then(|own| own.get(key));
+        own(REMOTE_STORAGE_ENABLE).is_none()
+            && !own(REMOTE_COPY_DISABLE).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+            && !is_internal(&topic.name)
+            && !sources.resolve(policy).value.is_some_and(|value| value.contains("compact"))
+            && with_ranges(image, topic) == 0
+    };
+    let topics = image.topics.by_name.keys().filter_map(|name| image.topic(name));
+    let mut topics = topics.filter(|topic| is_candidate(topic) && call.sees(Resource::Topic(&topic.name)));
+    let named = Vec::from_iter(topics.by_ref().take(MOST_NAMED).map(|topic| topic.name.to_string().into()));
+    let more = i32::try_from(topics.count()).unwrap_or(i32::MAX);
+    (!named.is_empty()).then(|| Box::new(Names { named, more }))
 }
 
 /// Leaves out the topics that are not tiered, and those that the client may not describe.
@@ -93,7 +151,8 @@ pub fn of_topics(call: &Call, broker: &BrokerContext, names: &[StrBytes]) -> Opt
             continue;
         }
         let led = ids(topic).filter_map(|id| {
-            let figures = broker.replicas.partition(id)?.tier_figures()?.described();
+            let figures = broker.replicas.partition(id)?.tier_figures()?;
+            let figures = if uploads { figures } else { figures.without_lag() }.described();
             Some(TieredPartition { partition_index: id.partition, figures })
         });
         let name = topic.name.to_string().into();

@@ -76,6 +76,7 @@ pub fn findings(report: &ClusterReport, here: &Access, now_ms: i64) -> Vec<Findi
         found.extend(of_node(node, now_ms).into_iter().map(|finding| finding.of_nodes([node.id])));
     }
     of_partitions(report, &mut found);
+    found.extend(report.not_tiered());
     found.extend(report.fences_error.iter().map(|why| {
         not_known(Severity::Attention, "it is not known whether a switchover holds back writes").detail(why)
     }));

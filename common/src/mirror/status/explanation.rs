@@ -629,6 +629,12 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
             "remove the cause named above. If none is named, check the speed of the store and \
              remote.log.manager.copy.max.bytes.per.second.",
         ],
+        UploadsOff => [
+            code.text(),
+            "Their newer records stay on the brokers' disks. If those are deleted or lost, you cannot restore them.",
+            "turn the uploads on again. If you have turned them off on purpose, this warning ends when the retention \
+             has removed the records in the bucket.",
+        ],
         RestorePointOld => [
             code.text(),
             "If newer records are deleted by mistake, you cannot restore them.",

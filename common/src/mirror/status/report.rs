@@ -7,6 +7,7 @@ use protocol::messages::DescribeQuorumResponse;
 use protocol::mirror::alter_fence::ListedFence;
 use protocol::mirror::cluster_report::{self as wire, BrokerReport};
 use protocol::mirror::describe_mirrors::DescribedMirror;
+use protocol::mirror::failover_report::Names;
 use protocol::mirror::reason::DescribedReason;
 use protocol::mirror::roles::DescribedSite;
 use protocol::mirror::synchronous::DescribedHold;
@@ -86,6 +87,8 @@ pub struct Node {
     pub site: Option<DescribedSite>,
     /// `None`: not told, or the cluster has no tiered log.
     pub tier: Option<Box<DescribedTier>>,
+    /// The topics that could be tiered. `None`: not told, or there is none.
+    pub not_tiered: Option<Box<Names>>,
     pub is_fenced: bool,
 }
 
@@ -105,6 +108,7 @@ impl Node {
             holds: Vec::new(),
             site: None,
             tier: None,
+            not_tiered: None,
             is_fenced: false,
         }
     }
@@ -281,6 +285,7 @@ fn node_of(report: BrokerReport, level: i16) -> Node {
         holds: report.holds,
         site: report.site,
         tier: report.tier,
+        not_tiered: report.not_tiered,
         is_fenced: report.is_fenced,
         ..Node::new(report.broker_id, Role::Broker, report.address.to_string())
     }

@@ -1,12 +1,20 @@
 //! PURE: the tiered logs of a cluster, joined from the parts of its brokers.
 
+use protocol::mirror::failover_report::Names;
 use protocol::mirror::tier::{DescribedTier, TierFigures};
 use serde_json::{Value, json};
 
+use super::command::Command;
+use super::finding::{Finding, Severity};
 use super::report::{ClusterReport, Role};
-use crate::words::{bytes, clock, duration_ms, rfc3339, total_if_known};
+use crate::config::tiering::REMOTE_STORAGE_ENABLE;
+use crate::words::{bytes, clock, count, duration_ms, number, rfc3339, total_if_known};
 
 const NOT_KNOWN: &str = "not known";
+/// So many names are in the text and in the command of the note on topics that are not tiered.
+const SHOWN_TOPICS: usize = 10;
+const NOT_IN_BUCKET: &str = "The bucket has none of their records, so you cannot restore them. The list leaves out \
+                             compacted topics, which cannot be tiered.";
 
 /// `None`: not known.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -54,6 +62,11 @@ impl Figures {
         }
     }
 
+    /// For logs that do not upload.
+    pub fn without_lag(self) -> Figures {
+        Figures { lag_bytes: None, lag_ms: None, ..self }
+    }
+
     /// The local bytes, the remote bytes and the upload lag.
     pub fn words(self) -> [String; 3] {
         let lag = match (self.lag_ms, self.lag_bytes) {
@@ -76,6 +89,8 @@ impl Figures {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TierStatus {
     partitions: Option<i64>,
+    /// So many of them have records in the bucket, but do not upload.
+    not_uploading: i64,
     figures: Figures,
     /// 0: there is no restore point.
     newest_point_ms: Option<i64>,
@@ -89,12 +104,18 @@ impl TierStatus {
             Some(0) => "no restore point yet".to_owned(),
             Some(at_ms) => format!("newest restore point {}", clock(at_ms, now_ms)),
         };
-        format!("Tiered storage: local {local} · remote {remote} · upload lag {lag} · {point}")
+        let uploads = match self.not_uploading {
+            ..=0 => format!("upload lag {lag}"),
+            off if Some(off) == self.partitions => "uploads are off".to_owned(),
+            off => format!("uploads are off for {} · lag of the others {lag}", count(off, "partition")),
+        };
+        format!("Tiered storage: local {local} · remote {remote} · {uploads} · {point}")
     }
 
     pub fn as_value(&self) -> Value {
         let mut value = self.figures.as_value();
         value["partitions"] = json!(self.partitions);
+        value["partitions_not_uploading"] = json!(self.partitions.map(|_| self.not_uploading));
         value["newest_restore_point"] = json!(self.newest_point_ms.filter(|at_ms| *at_ms > 0).map(rfc3339));
         value
     }
@@ -115,7 +136,33 @@ impl ClusterReport {
             figures.local_bytes = None;
         }
         let newest_point_ms = told.iter().filter_map(|part| known(part.newest_point_ms)).max();
-        Some(TierStatus { partitions, figures, newest_point_ms })
+        let not_uploading = told.iter().map(|part| i64::from(part.not_uploading)).max()?;
+        Some(TierStatus { partitions, not_uploading, figures, newest_point_ms })
+    }
+
+    /// Each broker tells the same from its metadata, so one answer is enough.
+    pub(super) fn not_tiered(&self) -> Option<Finding> {
+        let Names { named, more } = self.nodes.iter().find_map(|node| node.not_tiered.as_deref())?;
+        let names = || named.iter().map(|name| name.as_str());
+        let all = named.len().saturating_add(usize::try_from(*more).unwrap_or(0));
+        let shown = Vec::from_iter(names().take(SHOWN_TOPICS));
+        let (rest, purpose) = match all - shown.len() {
+            0 => (String::new(), "uploads all their records".to_owned()),
+            rest => (
+                format!(" and {} more", number(rest)),
+                format!("tiers the first {}. --topic also takes a regular expression", shown.len()),
+            ),
+        };
+        let command =
+            shown.iter().fold(Command::kagami("topic alter"), |it, name| it.option("--topic", name));
+        let problem = format!("{} {} not tiered", count(all, "topic"), if all == 1 { "is" } else { "are" });
+        let note = Finding::new("not_tiered", Severity::Note, problem)
+            .of_topics(names())
+            .detail(shown.join(", ") + &rest)
+            .so(NOT_IN_BUCKET)
+            .fix("tier them. To keep a topic out of the bucket and of this note, set remote.storage.enable=false.")
+            .run(command.option("--config", &format!("{REMOTE_STORAGE_ENABLE}=true")).to(purpose));
+        Some(note)
     }
 }
 
