@@ -41,6 +41,7 @@ use crate::replica::error::{PartitionError, ReadFailure};
 use crate::replica::fetch::{FetchAnswer, FetchParams, SessionMetadata};
 use crate::replica::fetch_session::{FetchPartition, FetchReader, FetchedPartition, PartitionKey};
 use crate::replica::fetcher::full_disk::named_awaiting;
+use crate::replica::last_batch::named_last_batch;
 use crate::replica::read::{Isolation, ReadResult};
 
 const FIRST_VERSION_WITH_SESSION: i16 = 7;
@@ -269,6 +270,7 @@ fn asked(request: FetchRequest, version: i16) -> (Vec<FetchPartition>, Vec<Parti
                 log_start_offset: Offset(wanted.log_start_offset),
                 leader_epoch: epoch(wanted.current_leader_epoch),
                 last_fetched_epoch: epoch(wanted.last_fetched_epoch),
+                last_batch: named_last_batch(&wanted).map(Box::new),
                 max_bytes: usize::try_from(wanted.partition_max_bytes).unwrap_or(0),
             });
         }

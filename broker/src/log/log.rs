@@ -263,6 +263,10 @@ impl Log {
         self.mirror_cut.store(offset.0, Ordering::Relaxed);
     }
 
+    pub fn mirror_cut(&self) -> Offset {
+        Offset(self.mirror_cut.load(Ordering::Relaxed))
+    }
+
     pub fn is_offline(&self) -> bool {
         self.failed
     }

@@ -56,9 +56,10 @@ impl Partition {
         answer: &LeaderBatches,
     ) -> Compared {
         let mut inner = self.lock();
-        let Some(cut) = inner.compares_for.filter(|_| is_follower(&inner, under)) else {
+        let loss = inner.compares_for;
+        if !is_follower(&inner, under) || loss.is_none() != comparison.is_of_tail() {
             return Compared::Stop;
-        };
+        }
         let compared = {
             let log = inner.log.read();
             comparison.answered(range_of(&log), answer, |from| log.marks_from(from, MARKS_AT_ONCE))
@@ -78,7 +79,10 @@ impl Partition {
             // After a restart the high watermark is old, so records above it may have been acknowledged too.
             Ok(Some(end)) if !self.has_tried_to_save(&mut inner, end) => Compared::Pause,
             Ok(Some(end)) => match self.cut_to_agreement(&mut inner, end) {
-                Ok(()) => Compared::Agrees { log: inner.log.clone(), cut },
+                // A tail needs no note, because the next fetch names the last batch again.
+                Ok(()) => {
+                    loss.map_or(Compared::Pause, |cut| Compared::Agrees { log: inner.log.clone(), cut })
+                }
                 Err(error) => self.comparison_failed(&mut inner, &error),
             },
             Err(ReadError::Storage(error)) => self.comparison_failed(&mut inner, &error),
@@ -91,12 +95,14 @@ impl Partition {
 
     fn cut_to_agreement(&self, inner: &mut Inner, end: Offset) -> Result<(), LogError> {
         let log_end_offset = inner.state.log_end_offset();
+        let leader =
+            if inner.compares_for.is_some() { "the leader that was elected uncleanly" } else { "the leader" };
         if end >= log_end_offset {
-            info!(partition = %self, %log_end_offset, "agrees with the leader that was elected uncleanly");
+            info!(partition = %self, %log_end_offset, "agrees with {leader}");
             return Ok(());
         }
         warn!(partition = %self, %log_end_offset, %end, high_watermark = %inner.state.high_watermark(),
-            "the leader that was elected uncleanly has other records from here on, or none: cuts");
+            "{leader} has other records from here on, or none: cuts");
         let cut = inner.log.cut(|log| log.truncate_to(end));
         let log_end_offset = inner.log.read().log_end_offset();
         self.apply(inner, ReplicaEvent::Truncated { log_end_offset });

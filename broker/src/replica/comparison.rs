@@ -1,5 +1,6 @@
 //! PURE. A replica that has missed an unclean election compares its log with its leader's, before it fetches
-//! (rules.md#loss-is-compared): only what the leader has otherwise, or not at all, goes.
+//! (rules.md#loss-is-compared): only what the leader has otherwise, or not at all, goes. A follower whose last batch
+//! the leader has refused compares only its uncommitted tail (rules.md#copied-tails-are-compared).
 
 use common::ids::Offset;
 
@@ -16,6 +17,8 @@ pub struct LeaderBatches {
 #[derive(Clone, Debug)]
 pub struct Comparison {
     next: Offset,
+    /// Where the tail begins. None: the whole log is compared.
+    tail_start: Option<Offset>,
     /// None: the leader has not answered yet.
     begun: Option<Begun>,
 }
@@ -35,7 +38,16 @@ fn beginnings(range: &LogRange) -> (Offset, Offset) {
 impl Comparison {
     /// The last batch is looked at first.
     pub fn new(own: LogRange) -> Comparison {
-        Comparison { next: Offset((own.log_end.0 - 1).max(0)), begun: None }
+        Comparison { next: Offset((own.log_end.0 - 1).max(0)), tail_start: None, begun: None }
+    }
+
+    /// All below the follower's high watermark stays. Above it, the work of a cleaner proves nothing.
+    pub fn of_tail(high_watermark: Offset) -> Comparison {
+        Comparison { next: high_watermark, tail_start: Some(high_watermark), begun: None }
+    }
+
+    pub fn is_of_tail(&self) -> bool {
+        self.tail_start.is_some()
     }
 
     /// From where the leader is asked for its batches.
@@ -61,7 +73,14 @@ impl Comparison {
         let begun = match self.begun.take().filter(is_same) {
             Some(begun) => self.begun.insert(begun),
             None => {
-                let (leader, search) = (answer.range, AgreementSearch::new(own, answer.range));
+                let leader = answer.range;
+                let search = match self.tail_start {
+                    Some(start) => {
+                        let tail = LogRange { log_start: own.log_start.max(start), ..own };
+                        AgreementSearch::beginning_at(tail, leader, start)
+                    }
+                    None => AgreementSearch::new(own, leader),
+                };
                 self.begun.insert(Begun { own, leader, search })
             }
         };
@@ -137,6 +156,28 @@ mod tests {
         one.extend([2; 60]);
         other.extend([3; 200]);
         assert_eq!(end_of_agreement(&one, &other), 90);
+    }
+
+    #[test]
+    fn a_tail_stays_up_to_its_last_equal_batch_and_nothing_below_it_is_read() {
+        for (differs_from, compacted_end, expected) in
+            [(150, 0, 150), (20, 0, 20), (5, 0, 20), (150, 300, 150)]
+        {
+            let (own, mut leader) = (marks(&[1; 200]), marks(&[1; 300]));
+            leader[differs_from..].iter_mut().for_each(|mark| mark.crc = 2);
+            let leader_range = LogRange { compacted_end: Offset(compacted_end), ..range(0, 300) };
+            let mut comparison = Comparison::of_tail(Offset(20));
+            let found = (0..100).find_map(|_| {
+                let asked = comparison.question();
+                assert!(asked >= Offset(20), "{asked}");
+                let answer =
+                    LeaderBatches { from: asked, range: leader_range, marks: from(&leader, asked, 3) };
+                let Ok::<_, Infallible>(found) =
+                    comparison.answered(range(0, 200), &answer, |offset| Ok(from(&own, offset, 2)));
+                found
+            });
+            assert_eq!(found, Some(Offset(expected)), "{differs_from} {compacted_end}");
+        }
     }
 
     #[test]

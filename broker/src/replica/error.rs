@@ -142,6 +142,9 @@ pub enum ReadFailure {
     /// Only a follower gets it.
     #[error("the offset is below the leader's local start")]
     Evicted,
+    /// Only a follower that has named its last batch gets it.
+    #[error("the leader does not have the follower's last batch")]
+    OtherBatch,
     /// A leader that does not know yet how far the followers are (KIP-320's OFFSET_NOT_AVAILABLE).
     #[error("the high watermark is not known yet")]
     OffsetNotAvailable,
@@ -164,6 +167,7 @@ impl ReadFailure {
             ReadFailure::Partition(error) => error.code(),
             ReadFailure::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
             ReadFailure::Evicted => ErrorCode::OffsetMovedToTieredStorage,
+            ReadFailure::OtherBatch => ErrorCode::InvalidRecord,
             ReadFailure::Denied => ErrorCode::TopicAuthorizationFailed,
             ReadFailure::OverBudget => ErrorCode::PolicyViolation,
             ReadFailure::OffsetNotAvailable => ErrorCode::OffsetNotAvailable,

@@ -20,7 +20,7 @@ use super::manager::ReplicaManager;
 use super::partition::Partition;
 use super::purgatory::{FetchWatch, Interest};
 use super::read::{Isolation, ReadFrom, ReadRequest, ReadResult, Reader};
-use crate::log::{Difference, LogSlice, SlicePlace};
+use crate::log::{BatchMark, Difference, LogSlice, SlicePlace};
 
 /// A partition as the client names it: by topic id from Fetch 13 on, by name before.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -57,6 +57,8 @@ pub struct FetchPartition {
     pub log_start_offset: Offset,
     pub leader_epoch: Option<LeaderEpoch>,
     pub last_fetched_epoch: Option<LeaderEpoch>,
+    /// Few partitions have one, so it takes no room in the sessions of the others.
+    pub last_batch: Option<Box<BatchMark>>,
     pub max_bytes: usize,
 }
 
@@ -278,6 +280,7 @@ impl FetchSet {
                     broker_id,
                     broker_epoch,
                     log_start_offset: known.wanted.log_start_offset,
+                    last_batch: known.wanted.last_batch.as_deref().copied(),
                 },
             },
             fetch_offset: known.wanted.fetch_offset,

@@ -5,6 +5,7 @@ use std::time::Duration;
 use common::ids::*;
 use tracing::{debug, info, warn};
 
+use super::last_batch::unproven_batch;
 use super::partition::{Inner, Partition};
 use super::state::{ReplicaEvent, Role};
 use crate::log::{AppendError, LogError, RoomFor, Unended};
@@ -18,10 +19,12 @@ use crate::replica::fetcher::session::PartitionRequest;
 pub enum FollowerOutcome {
     /// Fetch on from here.
     Continue(PartitionRequest),
-    /// Fetch again from here after a pause.
-    Pause(PartitionRequest),
+    /// Fetch again after a pause.
+    Pause,
     /// The same, because a throttle says so.
     Throttled(Duration),
+    /// Compare the logs above this offset, and then fetch again.
+    Compare { high_watermark: Offset },
     /// It no longer follows under that epoch, or its directory failed: metadata says what is next.
     Stop,
 }
@@ -53,12 +56,16 @@ impl Partition {
             // rules.md#answers-can-be-overwritten
             warn!(partition = %self, %batch_epoch, leader_epoch = %under,
                 "drops an answer of the leader that has a batch of a newer leader epoch");
-            return FollowerOutcome::Pause(request(&inner));
+            return FollowerOutcome::Pause;
         }
         let local = local_log(&inner);
-        let applied = match action(answer, &local) {
+        let action = action(answer, &local);
+        let applied = match action {
             FollowerAction::Append => self.append_fetched(&mut inner, answer, records),
             FollowerAction::Truncate(diverging) => self.truncate_diverged(&mut inner, diverging, &local),
+            FollowerAction::Compare => {
+                return FollowerOutcome::Compare { high_watermark: local.high_watermark };
+            }
             FollowerAction::RestartAt(offset) => self.restart(&mut inner, offset),
             FollowerAction::Attach => {
                 self.context.attaches.want(self.id);
@@ -72,13 +79,15 @@ impl Partition {
         match applied {
             Ok(Progress::Continue) => match self.follower_throttle_wait(&inner, answer, records.len()) {
                 Some(wait) => FollowerOutcome::Throttled(wait),
+                // The leader has accepted the last batch, and has sent all that follows it.
+                None if action == FollowerAction::Append => FollowerOutcome::Continue(position(&inner)),
                 None => FollowerOutcome::Continue(request(&inner)),
             },
-            Ok(Progress::Pause) => FollowerOutcome::Pause(request(&inner)),
+            Ok(Progress::Pause) => FollowerOutcome::Pause,
             Err(error) => {
                 self.fail_storage(&mut inner, &error);
                 // On a full disk the fetcher backs off and tries again.
-                if inner.offline { FollowerOutcome::Stop } else { FollowerOutcome::Pause(request(&inner)) }
+                if inner.offline { FollowerOutcome::Stop } else { FollowerOutcome::Pause }
             }
         }
     }
@@ -247,6 +256,10 @@ fn local_log(inner: &Inner) -> LocalLog {
 }
 
 fn request(inner: &Inner) -> PartitionRequest {
+    PartitionRequest { last_batch: unproven_batch(inner), ..position(inner) }
+}
+
+fn position(inner: &Inner) -> PartitionRequest {
     let log = inner.log.read();
     let joins_empty_log =
         inner.repair.empty_leader == Some((inner.state.leader_epoch(), log.log_end_offset()));
@@ -255,5 +268,6 @@ fn request(inner: &Inner) -> PartitionRequest {
         log_start_offset: inner.start_for_leader(&log),
         leader_epoch: inner.state.leader_epoch(),
         last_fetched_epoch: log.latest_epoch().filter(|_| !joins_empty_log),
+        last_batch: None,
     }
 }

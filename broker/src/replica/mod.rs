@@ -22,6 +22,7 @@ pub mod fetcher;
 pub mod follower;
 mod gathered;
 pub mod holding;
+pub mod last_batch;
 pub mod list_offset;
 mod log_dir_moves;
 pub mod manager;

@@ -4,13 +4,16 @@ use common::ids::*;
 use tracing::warn;
 
 use super::error::{PartitionError, ReadFailure};
+use super::last_batch::check_last_batch;
 use super::partition::{Inner, Partition};
 use super::position::{FollowerPosition, PositionQuestion, follower_position};
 use super::read_replica::nearest;
 use super::state::{FollowerFetch, ReplicaEvent};
 use crate::log::Difference;
 use crate::log::refill::MissedCleaning;
-use crate::log::{AbortedTransaction, ActiveProducer, Log, LogSlice, NotNow, ReadError, SharedLog};
+use crate::log::{
+    AbortedTransaction, ActiveProducer, BatchMark, Log, LogSlice, NotNow, ReadError, SharedLog,
+};
 use crate::replica::fetcher::fetch_state::DivergingEpoch;
 
 /// How far a consumer sees.
@@ -31,7 +34,12 @@ pub enum Isolation {
 #[derive(Clone, Copy, Debug)]
 pub enum Reader {
     Consumer(Isolation),
-    Follower { broker_id: BrokerId, broker_epoch: BrokerEpoch, log_start_offset: Offset },
+    Follower {
+        broker_id: BrokerId,
+        broker_epoch: BrokerEpoch,
+        log_start_offset: Offset,
+        last_batch: Option<BatchMark>,
+    },
 }
 
 /// Which replica a consumer may read from (KIP-392).
@@ -266,7 +274,8 @@ impl Partition {
         inner: &mut Inner,
         request: &ReadRequest<'_>,
     ) -> Result<Option<DivergingEpoch>, ReadFailure> {
-        let Reader::Follower { broker_id, broker_epoch, log_start_offset } = request.reader else {
+        let Reader::Follower { broker_id, broker_epoch, log_start_offset, last_batch } = request.reader
+        else {
             // A consumer's position moves nothing here.
             return if request.last_fetched_epoch.is_some() { diverging(inner, request) } else { Ok(None) };
         };
@@ -277,6 +286,9 @@ impl Partition {
         }
         if let Some(diverging) = diverging(inner, request)? {
             return Ok(Some(diverging));
+        }
+        if let Some(batch) = last_batch {
+            check_last_batch(inner, request.fetch_offset, batch)?;
         }
         let start_of = |inner: &Inner| inner.state.leader()?.follower_log_start_offset(broker_id);
         let start_before = start_of(inner);

@@ -14,6 +14,7 @@ mod c15_waiting_produce;
 mod c16_late_reports;
 mod c17_recopy;
 mod c20_another_source;
+mod replaced_tail;
 
 use std::path::Path;
 

@@ -1,5 +1,6 @@
 //! What identifies the batches of a log: enough to compare two logs without their records.
 
+use bytes::{Buf, BufMut};
 use common::ids::{LeaderEpoch, Offset};
 use protocol::record_batch::{BatchError, BatchHeader, batches};
 
@@ -67,6 +68,39 @@ impl BatchMark {
             bytes = bytes.get(header.size_bytes()..).unwrap_or_default();
         }
         Ok(marks)
+    }
+
+    /// As a follower names the batch in a fetch.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        bytes.put_i64(self.base_offset.0);
+        bytes.put_i64(self.last_offset.0);
+        bytes.put_i32(self.leader_epoch.0);
+        bytes.put_u32(self.crc);
+        if let Some(BatchOrigin { producer, has_all_records, has_delete_horizon }) = self.origin {
+            bytes.put_i64(producer.0);
+            bytes.put_i16(producer.1);
+            bytes.put_i32(producer.2);
+            bytes.extend([has_all_records, has_delete_horizon].map(u8::from));
+        }
+        bytes
+    }
+
+    pub fn decode(mut bytes: &[u8]) -> Option<BatchMark> {
+        let origin = |mut bytes: &[u8]| {
+            Some(BatchOrigin {
+                producer: (bytes.try_get_i64().ok()?, bytes.try_get_i16().ok()?, bytes.try_get_i32().ok()?),
+                has_all_records: bytes.try_get_u8().ok()? != 0,
+                has_delete_horizon: bytes.try_get_u8().ok()? != 0,
+            })
+        };
+        Some(BatchMark {
+            base_offset: Offset(bytes.try_get_i64().ok()?),
+            last_offset: Offset(bytes.try_get_i64().ok()?),
+            leader_epoch: LeaderEpoch(bytes.try_get_i32().ok()?),
+            crc: bytes.try_get_u32().ok()?,
+            origin: origin(bytes),
+        })
     }
 
     /// The first offset behind the batch.

@@ -1,5 +1,6 @@
 //! Partitions that compare their logs with the leader's before they fetch (rules.md#loss-is-compared). After a kill of
-//! all brokers these are nearly all partitions, so one request asks for many.
+//! all brokers these are nearly all partitions, so one request asks for many. A partition also compares after its
+//! leader has refused its last batch (rules.md#copied-tails-are-compared).
 
 use std::sync::Arc;
 
@@ -43,6 +44,7 @@ impl Fetcher {
             }
         }
         self.note(agreeing).await;
+        self.lower_recovery_points();
         Ok(())
     }
 

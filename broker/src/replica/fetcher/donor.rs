@@ -53,6 +53,7 @@ impl ReplicaDonor {
             log_start_offset: Offset(-1),
             leader_epoch: self.leader_epoch,
             last_fetched_epoch: None,
+            last_batch: None,
         };
         let SessionMetadata { session_id, session_epoch } = SessionMetadata::NONE;
         let partitions = vec![(self.id, wanted)];

@@ -34,6 +34,8 @@ pub enum FollowerAction {
     Append,
     /// The logs part somewhere: cut to `truncation_offset`, fetch again.
     Truncate(DivergingEpoch),
+    /// The epochs agree, but the leader does not have the last batch: compare the logs.
+    Compare,
     /// Nothing here is at the leader any more: drop all, start at its log start.
     RestartAt(Offset),
     /// The leader has evicted what comes next: begin behind the bucket's records.
@@ -50,6 +52,7 @@ pub fn action(answer: &LeaderAnswer, local: &LocalLog) -> FollowerAction {
         },
         ErrorCode::OffsetOutOfRange => out_of_range(answer, local),
         ErrorCode::OffsetMovedToTieredStorage => FollowerAction::Attach,
+        ErrorCode::InvalidRecord => FollowerAction::Compare,
         // NOT_LEADER, FENCED and UNKNOWN epochs, unknown topic: one of the two has not seen the newest
         // metadata yet, which changes leader or epoch here and with it this fetch.
         _ => FollowerAction::Pause,
@@ -138,6 +141,7 @@ mod tests {
             (answer(ErrorCode::OffsetOutOfRange, -1), log, Pause),
             (answer(ErrorCode::OffsetOutOfRange, 20), local(50, 50, 50), RestartAt(Offset(20))),
             (answer(ErrorCode::OffsetMovedToTieredStorage, 0), log, Attach),
+            (answer(ErrorCode::InvalidRecord, -1), log, Compare),
             (answer(ErrorCode::FencedLeaderEpoch, 0), log, Pause),
             (answer(ErrorCode::UnknownLeaderEpoch, 0), log, Pause),
             (answer(ErrorCode::NotLeaderOrFollower, 0), log, Pause),

@@ -327,12 +327,21 @@ impl Fetcher {
                     followed.attempt = 0;
                     self.session.set(answered.id, position);
                 }
-                FollowerOutcome::Pause(_) => self.pause(answered.id),
+                FollowerOutcome::Pause => self.pause(answered.id),
+                FollowerOutcome::Compare { high_watermark } => {
+                    (followed.comparison, followed.asked) = (Some(Comparison::of_tail(high_watermark)), None);
+                    self.session.remove(answered.id);
+                    self.comparing.insert(answered.id);
+                }
                 FollowerOutcome::Throttled(wait) => self.pause_for(answered.id, wait),
                 FollowerOutcome::Stop => self.expect_command(answered.id),
             }
         }
-        // Once for all that were cut, and before the next fetch brings them records.
+        self.lower_recovery_points();
+    }
+
+    /// Once for all that were cut, and before the next fetch brings them records.
+    pub(super) fn lower_recovery_points(&self) {
         if let Err(error) = self.context.log_manager.checkpoint_lowered_recovery_points() {
             warn!(%error, "recovery points are not lowered on disk after a truncation");
         }

@@ -21,6 +21,7 @@ use crate::log::Difference;
 use crate::log::refill::MissedCleaning;
 use crate::log::{BatchMark, LogRange};
 use crate::replica::comparison::LeaderBatches;
+use crate::replica::last_batch::name_last_batch;
 use common::client::{ClientError, Connection, Dialer, NodeIdentity};
 
 /// What a follower says of itself and its limits in each fetch.
@@ -252,6 +253,7 @@ pub fn encode_request(identity: FollowerIdentity, session: &SessionRequest) -> F
             .with_last_fetched_epoch(wanted.last_fetched_epoch.unwrap_or(LeaderEpoch::UNKNOWN).0)
             .with_log_start_offset(wanted.log_start_offset.0)
             .with_partition_max_bytes(identity.partition_max_bytes);
+        let partition = name_last_batch(partition, wanted.last_batch);
         match topics.last_mut().filter(|topic| topic.topic_id == id.topic_id.0) {
             Some(topic) => topic.partitions.push(partition),
             None => topics
@@ -331,6 +333,7 @@ mod tests {
             log_start_offset: Offset(1),
             leader_epoch: LeaderEpoch(3),
             last_fetched_epoch: None,
+            last_batch: None,
         };
         let session = SessionRequest {
             session_id: 5,

@@ -6,6 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::ids::*;
 use protocol::ErrorCode;
 
+use crate::log::BatchMark;
+
 /// What is asked of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionRequest {
@@ -14,6 +16,8 @@ pub struct PartitionRequest {
     pub leader_epoch: LeaderEpoch,
     /// `None`: the log is empty.
     pub last_fetched_epoch: Option<LeaderEpoch>,
+    /// The leader must have this batch too (rules.md#copied-tails-are-compared).
+    pub last_batch: Option<BatchMark>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -153,6 +157,7 @@ mod tests {
             log_start_offset: Offset(0),
             leader_epoch: LeaderEpoch(1),
             last_fetched_epoch: None,
+            last_batch: None,
         }
     }
 

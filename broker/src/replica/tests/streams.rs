@@ -113,6 +113,7 @@ async fn only_a_user_who_may_confirm_reads_unconfirmed_records() {
             log_start_offset: Offset::ZERO,
             leader_epoch: None,
             last_fetched_epoch: None,
+            last_batch: None,
             max_bytes: 1 << 20,
         });
         let session = SessionMetadata { session_id, session_epoch };

@@ -12,6 +12,15 @@ fn seeds_hold() {
     }
 }
 
+/// In this seed, chance alone restores a source while the leader of its copy is away with an unreplicated tail.
+#[test]
+fn a_former_leader_keeps_no_batch_that_a_restored_source_has_replaced() {
+    let run = Run::of(123_014_792, 3_000);
+    assert_eq!(run.go().violation, None);
+    let violation = Run { mutation: Some(Mutation::CopiedTailIsNotCompared), ..run }.go().violation;
+    assert!(violation.is_some(), "the seed no longer reaches that situation");
+}
+
 #[test]
 fn the_same_seed_runs_the_same_way() {
     let traced = || Run { trace: true, ..Run::of(7, 1_000) }.go();

@@ -1,4 +1,4 @@
-//! Replicas that missed an unclean election compare their logs before they fetch, as the product's
+//! Replicas that missed an unclean election, or whose last batch was refused, compare their logs as the product's
 //! `fetcher::comparing` and `replica::comparing` do it.
 
 use std::convert::Infallible;
@@ -86,7 +86,7 @@ impl World {
             return;
         };
         let current = replica.following.is_some_and(|following| following.number == number);
-        let (Some(cut), Some(comparison)) = (replica.compares_for, &mut replica.comparison) else { return };
+        let (loss, Some(comparison)) = (replica.compares_for, &mut replica.comparison) else { return };
         if !current {
             return;
         }
@@ -107,11 +107,11 @@ impl World {
         replica.compares_for = None;
         let cuts = end.0 < disk.log.end();
         disk.log.truncate_to(end.0);
-        if synced {
+        if synced && loss.is_some() {
             disk.log.sync();
         }
         disk.high_watermark = disk.high_watermark.min(disk.log.end());
-        disk.applied_cut = disk.applied_cut.max(Some(cut));
+        disk.applied_cut = disk.applied_cut.max(loss);
         let log_end_offset = Offset(disk.log.end());
         self.trace(|| format!("{node}/{partition} agrees with its leader up to {end}, cuts {cuts}"));
         if cuts {

@@ -236,6 +236,7 @@ pub enum Timer {
     Operator,
     Verbs,
     Restore,
+    RestoreUnderTail,
 }
 
 #[derive(Clone, Debug)]
@@ -280,6 +281,7 @@ pub struct FollowerRequest {
     pub fetch_offset: i64,
     pub log_start_offset: i64,
     pub last_fetched_epoch: Option<LeaderEpoch>,
+    pub last_batch: Option<Batch>,
     /// What the leader has told of its high watermark: news end a long poll.
     pub known_high_watermark: i64,
 }

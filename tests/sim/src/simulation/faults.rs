@@ -10,6 +10,9 @@ impl World {
         }
         let pause = self.random.between(self.profile.fault_ms / 3, self.profile.fault_ms * 2);
         self.after(pause, Timer::Fault);
+        if self.now_ms < self.calm_until_ms {
+            return;
+        }
         self.mend_some();
         let nodes = self.all_nodes();
         let Some(node) = self.random.pick(&nodes) else { return };

@@ -2,9 +2,11 @@
 //! `replica::follower` do it.
 
 use broker::replica::PartitionError;
+use broker::replica::comparison::Comparison;
 use broker::replica::fetcher::fetch_state::{
     DivergingEpoch, FollowerAction, LeaderAnswer, LocalLog, action, truncation_offset,
 };
+use broker::replica::last_batch::may_end_in_copied_tail;
 use broker::replica::position::{FollowerPosition, PositionQuestion, follower_position};
 use broker::replica::state::{FollowerFetch, ReplicaEvent, Role};
 use common::ids::*;
@@ -15,7 +17,7 @@ use super::log::Batch;
 use super::mutation::Mutation;
 use super::network::Path;
 use super::node::{is_eligible, is_registered};
-use super::replica::Following;
+use super::replica::{Following, Replica};
 use super::world::World;
 
 /// A long poll of an idle follower.
@@ -24,12 +26,22 @@ pub const FETCH_TIMEOUT_MS: i64 = 1_000;
 pub const PAUSE_MS: i64 = 100;
 /// Batches in an answer.
 const MOST: usize = 4;
+/// The check of the last batch hides all but the first of these. Brokers of release 0.4 lack that check, and rely on
+/// the rules that these mutations take out.
+const WITHOUT_TAIL_CHECK: [Mutation; 5] = [
+    Mutation::CopiedTailIsNotCompared,
+    Mutation::CutNotedBeforeDurable,
+    Mutation::SeenAdvancesUnchecked,
+    Mutation::SourceCutIsNotNoted,
+    Mutation::SourceCutIsNotSeen,
+];
 
 impl World {
     pub fn follow(&mut self, node: Node, partition: usize, leader: Option<BrokerId>, under: LeaderEpoch) {
         self.trace(|| format!("{node}/{partition} follows {leader:?} under {under}"));
         if let Some(replica) = self.replica_mut(node, partition) {
-            replica.following = Some(Following { leader, under, number: 0, told_high_watermark: -1 });
+            replica.following =
+                Some(Following { leader, under, number: 0, told_high_watermark: -1, is_accepted: false });
             replica.comparison = None;
         }
         self.send_fetch(node, partition);
@@ -56,7 +68,8 @@ impl World {
     }
 
     pub fn send_fetch(&mut self, node: Node, partition: usize) {
-        if self.replica(node, partition).is_some_and(|replica| replica.compares_for.is_some()) {
+        let compares = |replica: &Replica| replica.compares_for.is_some() || replica.comparison.is_some();
+        if self.replica(node, partition).is_some_and(compares) {
             return self.ask_for_batches(node, partition);
         }
         let number = self.number();
@@ -69,6 +82,9 @@ impl World {
         following.number = number;
         let Some(leader) = following.leader else { return };
         let meant = Node { cluster: node.cluster, broker: (leader.0 - 1) as usize };
+        let (end, high_watermark) = (Offset(disk.log.end()), replica.state.high_watermark());
+        let names_batch = !following.is_accepted
+            && may_end_in_copied_tail(end, high_watermark, replica.mirroring, replica.mirror_cut);
         let fetch = FollowerRequest {
             from: node,
             meant,
@@ -80,6 +96,7 @@ impl World {
             fetch_offset: disk.log.end(),
             log_start_offset: disk.log.start,
             last_fetched_epoch: disk.log.latest_epoch(),
+            last_batch: disk.log.batches.last().copied().filter(|_| names_batch),
             known_high_watermark: following.told_high_watermark,
         };
         let wrong = self.wrong_addresses.iter().find(|(broker, _)| *broker == meant);
@@ -144,6 +161,7 @@ impl World {
         let is_stranger = fetch.meant != node;
         let expected = (!is_stranger && !self.is(Mutation::FetchEpochIsNotChecked)).then_some(fetch.under);
         let ignores_divergence = self.is(Mutation::DivergenceIsNotSeen);
+        let ignores_tail = WITHOUT_TAIL_CHECK.iter().any(|mutation| self.is(*mutation));
         let now_ms = self.clock_ms(node);
         let broker = self.broker(node);
         let refused = |error| Some((refusal(error), Vec::new()));
@@ -188,6 +206,11 @@ impl World {
                 let refused = LeaderAnswer { log_start_offset, ..refusal(ErrorCode::OffsetOutOfRange) };
                 return Some((refused, Vec::new()));
             }
+        }
+        let is_lacking =
+            |batch: Batch| batch.next() > disk.log.start && disk.log.ending_at(batch.next()) != Some(batch);
+        if !ignores_tail && fetch.last_batch.is_some_and(is_lacking) {
+            return refused(ErrorCode::InvalidRecord);
         }
         let fetched = FollowerFetch {
             broker_id: fetch.from.id(),
@@ -267,7 +290,19 @@ impl World {
                 log_end_offset: Offset(disk.log.end()),
                 high_watermark: replica.state.high_watermark(),
             };
-            let pauses = match action(&answer.answer, &local) {
+            let action = action(&answer.answer, &local);
+            if let Some(following) =
+                self.replica_mut(node, partition).and_then(|replica| replica.following.as_mut())
+            {
+                following.is_accepted = action == FollowerAction::Append;
+            }
+            let pauses = match action {
+                FollowerAction::Compare => {
+                    if let Some(replica) = self.replica_mut(node, partition) {
+                        replica.comparison = Some(Comparison::of_tail(local.high_watermark));
+                    }
+                    false
+                }
                 FollowerAction::Append => self.append_fetched(node, partition, &answer),
                 FollowerAction::Truncate(diverging) => self.truncate(node, partition, diverging, &local),
                 FollowerAction::RestartAt(offset) => {

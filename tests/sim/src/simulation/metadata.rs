@@ -216,6 +216,9 @@ impl World {
         if self.broker(node).replicas[partition].as_ref().is_none_or(offline) {
             return;
         }
+        if let Some(replica) = self.replica_mut(node, partition) {
+            replica.mirror_cut = cut::newest_offset(&local.partition.mirror.cuts);
+        }
         let effects = self.replica_event(node, partition, ReplicaEvent::Assigned { assignment, now_ms });
         self.abort_copied_transactions(node, partition);
         for effect in effects {

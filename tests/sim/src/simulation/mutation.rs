@@ -57,6 +57,8 @@ mutations! {
     LossCutsAtHighWatermark,
     /// rules.md#loss-is-compared: where nobody safe is left, the replica that has most is elected
     ShortestIsElected,
+    /// rules.md#copied-tails-are-compared: a fetch counts only if the leader has the follower's last batch
+    CopiedTailIsNotCompared,
     /// rules.md#cut-is-a-record: a cut only under exactly the current leader epoch
     CutOfDeposedLeader,
     /// rules.md#cut-is-a-record: PREPARING at most once per association

@@ -25,7 +25,7 @@ impl World {
         }
         let pause = self.random.between(self.profile.operator_ms / 2, self.profile.operator_ms * 2);
         self.after(pause, Timer::Operator);
-        if self.drill.is_on() {
+        if self.drill.is_on() || self.now_ms < self.calm_until_ms {
             return;
         }
         let cluster = self.random.below(self.clusters.len());

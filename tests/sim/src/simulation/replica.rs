@@ -24,6 +24,8 @@ pub struct Replica {
     pub offline: bool,
     /// An unreleased mirror: the epoch cache follows the batches.
     pub mirroring: bool,
+    /// The offset of the newest cut of a mirror.
+    pub mirror_cut: Offset,
     pub writable: bool,
     pub waiters: Vec<Waiter>,
     /// Followers' fetches that wait for something new.
@@ -48,6 +50,8 @@ pub struct Following {
     /// Of the fetch under way.
     pub number: u64,
     pub told_high_watermark: i64,
+    /// The last answer was one to append, so the next fetch names no batch.
+    pub is_accepted: bool,
 }
 
 impl Replica {
@@ -56,6 +60,7 @@ impl Replica {
             state,
             offline: false,
             mirroring: false,
+            mirror_cut: Offset::ZERO,
             writable: true,
             waiters: Vec::new(),
             parked: Vec::new(),

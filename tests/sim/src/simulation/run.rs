@@ -112,6 +112,7 @@ impl World {
             violation: None,
             mutation: None,
             healing: true,
+            calm_until_ms: i64::MIN,
             broken_links: Vec::new(),
             broken_controller_links: Vec::new(),
             broken_wan: Vec::new(),

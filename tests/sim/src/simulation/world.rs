@@ -100,6 +100,8 @@ pub struct World {
     pub mutation: Option<Mutation>,
     /// No more faults: everything has to come right.
     pub healing: bool,
+    /// Until then, no operator acts and no new fault is drawn, so that a staged order of events can happen.
+    pub calm_until_ms: i64,
     /// Links that are down, from and to.
     pub broken_links: Vec<(Node, Node)>,
     pub broken_controller_links: Vec<Node>,
@@ -287,6 +289,7 @@ impl World {
             Timer::Verbs => self.verbs_tick(),
             Timer::Operator => self.operate(),
             Timer::Restore => self.restore(),
+            Timer::RestoreUnderTail => self.restore_under_tail(),
             Timer::Drill { until_ms } => self.drill_on(until_ms),
             _ => {}
         }
