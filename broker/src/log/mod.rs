@@ -92,5 +92,6 @@ pub use truncation::agreement::{Agreement, AgreementSearch, LogRange, MARKS_AT_O
 pub use truncation::commits;
 pub use truncation::cut_point::stopping_cut;
 pub use truncation::marks::{BatchMark, BatchOrigin};
-pub use truncation::salvage::save_fetched;
+pub use truncation::room::free_for_salvage;
+pub use truncation::salvage::{Parts, save_fetched};
 pub use truncation::tail::{Tail, TailError};

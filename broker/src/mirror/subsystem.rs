@@ -41,6 +41,8 @@ pub struct Mirroring {
     /// The bootstrap listeners of this broker, as they are at its start.
     pub listeners: Vec<ListenerFacts>,
     pub tail_jobs: super::to_kafka::prepare::Jobs,
+    /// Long comparisons for the check of a switchover, which must not hold up the other questions.
+    pub room_jobs: super::to_kafka::prepare::Jobs,
     pub push_findings: super::to_kafka::metadata::Findings,
     pub sync_findings: super::synchronous::findings::Findings,
 }
@@ -96,6 +98,7 @@ impl Mirroring {
             clock,
             listeners,
             tail_jobs: Default::default(),
+            room_jobs: Default::default(),
             push_findings: Default::default(),
             sync_findings: Default::default(),
         })

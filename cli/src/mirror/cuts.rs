@@ -182,7 +182,7 @@ impl Cuts {
             ));
         }
         rows.extend(reopened_row(removed.reopened_records()));
-        let saved = removed.only(|detail| detail.not_saved.is_none());
+        let saved = removed.only(is_saved);
         if !saved.cuts.is_empty() {
             let label = if saved.files().is_empty() { "to be saved" } else { "saved" };
             let directories = BTreeSet::from_iter(saved.details().filter_map(|one| one.directory.as_deref()));
@@ -219,7 +219,7 @@ impl Cuts {
     /// For cuts that an earlier command has caused. That command may have died before it could name the files.
     pub fn rows_as_earlier(&self) -> Vec<(&'static str, String)> {
         let removed = self.only(|detail| !detail.stays);
-        let saved = removed.only(|detail| detail.not_saved.is_none());
+        let saved = removed.only(is_saved);
         let fate = match (saved.cuts.len(), removed.cuts.len()) {
             (_, 0) => return self.older.rows(),
             (0, _) => "Not saved".to_owned(),
@@ -228,6 +228,24 @@ impl Cuts {
         };
         let row = ("earlier", format!("{}, truncated by an earlier command. {fate}", removed.amount()));
         [vec![row], Vec::from_iter(reopened_row(removed.reopened_records())), self.older.rows()].concat()
+    }
+
+    /// After a switchover to Kafka, which saves only the records that Kafka lacks.
+    pub fn rows_of_lacking(&self, kafka: &str) -> Vec<(&'static str, String)> {
+        let (saved, mut rows) = (self.only(is_saved), Vec::new());
+        if !saved.cuts.is_empty() {
+            rows.push((
+                "saved",
+                format!("records that {kafka} lacks, such as aborted ones, in {}", saved.places()),
+            ));
+        }
+        let failed = self.only(|detail| detail.not_saved.is_some());
+        if let Some(why) = failed.details().find_map(|detail| detail.not_saved.as_deref()) {
+            let names =
+                words::some_of(failed.cuts.iter().map(|cut| format!("{}-{}", cut.topic, cut.partition)));
+            rows.push(("not saved", format!("{names}: {why}. Any records that {kafka} lacks are lost")));
+        }
+        [rows, self.older.rows()].concat()
     }
 
     pub fn as_value(&self) -> Value {
@@ -247,6 +265,11 @@ impl Cuts {
             "reopened_records": self.reopened_records(), "older_files": self.older.as_value(),
         })
     }
+}
+
+/// Or will be. A leader that has needed no file names no directory.
+fn is_saved(detail: &CutDetail) -> bool {
+    detail.not_saved.is_none() && (detail.directory.is_some() || detail.file.is_some())
 }
 
 /// `records` is `None` if the number is not known.

@@ -20,6 +20,7 @@ pub mod reason;
 pub mod report;
 pub mod reverse;
 pub mod role;
+pub mod salvage_room;
 pub mod source_check;
 pub mod source_fence;
 pub mod stand_in;

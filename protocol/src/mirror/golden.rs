@@ -522,7 +522,8 @@ fn check_mirror_source() {
 
 #[test]
 fn the_questions_about_a_push() {
-    let push = Some(push_plan::PushQuestion { ask: push_plan::PushAsk::ServedExactly, force: true });
+    let push =
+        Some(push_plan::PushQuestion { ask: push_plan::PushAsk::ServedExactly, force: true, salvage: None });
     let plan = PlanMirrorRequest { mirror_name: "m".into(), push, ..Default::default() };
     request(plan, 0, "026d 01 01 3c04 01 02 01 00");
     request(DescribeMirrorsRequest { include_push_maps: true, ..Default::default() }, 0, "00 00 01 3c01 01");

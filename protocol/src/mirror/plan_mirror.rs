@@ -107,7 +107,18 @@ structure! {
         8 => last_epoch: i32 = -1,
         /// As in the topic.
         9 => reason_code: StrBytes,
+        /// Of the salvage files that the leader will write. -1: not known. A leader before version 0.5 tells 0.
+        10 => salvage_bytes: i64,
+        /// Null: the leader saves nothing.
+        11 => salvage_room: Option<SalvageRoom>,
         60 => push: Option<super::push_plan::PlannedPush>,
+    }
+
+    pub struct SalvageRoom {
+        broker_id: i32,
+        directory: StrBytes,
+        /// -1: the file system does not tell, so only the write finds out.
+        free_bytes: i64,
     }
 
     /// A topic config that deletes more records here once the mirror has copied the source's configs. Both values are

@@ -29,6 +29,17 @@ structure! {
         /// Old records and logs that share no batch are no obstacle.
         force: bool,
     }
+    tagged {
+        /// With `Served`, in place of that check: the leaders tell the `salvage_bytes` of a switchover.
+        0 => salvage: Option<SalvageQuestion>,
+    }
+
+    pub struct SalvageQuestion {
+        /// The topics that will be deleted and copied whole.
+        whole: Vec<Uuid>,
+        /// The leaders read both logs, and count only what Kafka lacks. Otherwise they tell an upper bound.
+        compares: bool,
+    }
 
     pub struct PlannedPushTopic {
         /// Zero: Kafka lacks the topic, or tells no ids.

@@ -193,6 +193,7 @@ fn upgrade_scenarios() -> Vec<Scenario> {
     scenarios! {
         "rolling-upgrade", 900, Whole, upgrade::case_39_two_clusters_are_upgraded_under_load, "two clusters that mirror each other leave the previous version";
         "released-verbs", 600, Shared, released_verbs::each_verb_of_the_last_release_works, "the previous version's command and metadata level with these daemons";
+        "released-way-home", 300, Shared, round_trip::salvaging::a_copy_that_the_last_release_has_left_waiting_goes_on, "a copy that the previous version has left without room after a switchover to Kafka 4.4 goes on";
     }
 }
 

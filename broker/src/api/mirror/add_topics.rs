@@ -4,10 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::metadata::MetadataImage;
+use common::metadata::operations::Kind;
 use common::mirror::direction::{is_unexplained_cut, mark_refused_addition};
 use common::mirror::loss::{LossKind, LossKinds, Losses};
 use common::mirror::operation::addition::{lacking_consent, obstacles};
-use common::mirror::reason;
+use common::mirror::{reason, salvage_room};
 use common::service::Call;
 use protocol::ErrorCode;
 use protocol::StrBytes;
@@ -56,6 +57,11 @@ pub async fn refusal(
             let code = ErrorCode::from_code(plan.error_code).unwrap_or(ErrorCode::UnknownServerError);
             let why = plan.error_message.as_deref().unwrap_or_default();
             refused.extend(topics.iter().map(|topic| (topic.name.to_string(), (code, why.to_owned()))));
+        }
+        let kind = if request.undo { Kind::Undo } else { Kind::Add };
+        for lacking in salvage_room::refusals(kind, kinds, &Vec::from_iter(&plan.topics)) {
+            let topic = lacking.reason.topic.as_deref().unwrap_or_default().to_owned();
+            refused.insert(topic, (lacking.code, lacking.reason.detail));
         }
         let refusals = plan
             .topics

@@ -2,11 +2,12 @@
 
 use std::path::Path;
 
+use common::mirror::salvage_room::MOST_RESERVE_BYTES;
 use parking_lot::Mutex;
+use rustix::fs::Access;
 
 use super::tail::TailError;
 
-const MAX_USUAL_RESERVE_BYTES: u64 = 1 << 30;
 /// A smaller file needs only the usual reserve. So a follower saves a short tail on a disk that is fairly full.
 const SMALL_FILE_BYTES: u64 = 16 << 20;
 
@@ -24,12 +25,23 @@ pub(in crate::log) enum Reserve {
 
 impl Reserve {
     fn bytes(self, file_bytes: u64, disk_bytes: u64) -> u64 {
-        let usual = file_bytes.min(MAX_USUAL_RESERVE_BYTES);
+        let usual = file_bytes.min(MOST_RESERVE_BYTES);
         match self {
             Reserve::Large if file_bytes >= SMALL_FILE_BYTES => usual.max(disk_bytes / 10),
             Reserve::Usual | Reserve::Large => usual,
         }
     }
+}
+
+/// The bytes that the broker can write below `root`, which it may have yet to create. `None`: the file system does not
+/// tell. Blocks.
+pub fn free_for_salvage(root: &Path) -> Option<u64> {
+    let existing = root.ancestors().find(|path| path.exists())?;
+    if !existing.is_dir() || rustix::fs::access(existing, Access::WRITE_OK).is_err() {
+        return Some(0);
+    }
+    let disk = rustix::fs::statvfs(existing).ok().filter(|disk| disk.f_blocks > 0)?;
+    Some(disk.f_bavail.saturating_mul(disk.f_frsize))
 }
 
 /// Room that one save counts on, and that other saves do not get.

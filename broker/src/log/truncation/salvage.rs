@@ -5,6 +5,7 @@
 
 use std::fmt::Display;
 use std::fs;
+use std::ops::Range;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
@@ -29,6 +30,13 @@ const COPY_BYTES: usize = 1 << 20;
 /// Stands in the name of a follower's file. No mirror has made that cut.
 const NO_ASSOCIATION: Association = Association(0);
 
+/// Whole batches of a log, in their order.
+#[derive(Clone, Debug, Default)]
+pub struct Parts {
+    pub offsets: Vec<Range<i64>>,
+    pub bytes: u64,
+}
+
 impl Tail {
     /// Blocks until the batches are durable in a file below `root`. The file begins with the batches of the committed
     /// transactions that the cut reopens.
@@ -41,7 +49,34 @@ impl Tail {
         self.save_leaving(Reserve::Usual, root, association, stop)
     }
 
-    /// The same before a follower truncates. Nobody has asked for this file, so it leaves the logs more room.
+    /// As `save`, for a cut whose other batches need no file. `None`: there are no parts.
+    pub fn save_only(
+        &self,
+        parts: &Parts,
+        root: &Path,
+        association: Association,
+        stop: &CancellationToken,
+    ) -> Result<Option<PathBuf>, TailError> {
+        let Some(first) = parts.offsets.first() else {
+            return if self.is_current() { Ok(None) } else { Err(TailError::Changed) };
+        };
+        let directory = self.folder_in(root)?;
+        let promise = Promise::ask(&directory, parts.bytes, Reserve::Usual)?;
+        let (path, ()) = write_named(&directory, Offset(first.start), association, |path| {
+            let mut file = SalvageFile::open(path, promise)?;
+            for part in &parts.offsets {
+                let part = self.within(Offset(part.start)..Offset(part.end));
+                part.each_slice(COPY_BYTES, &|| stop.is_cancelled(), |slice| {
+                    file.write(&self.read_for(path, slice, stop)?)
+                })?;
+            }
+            Ok(((), file.finish()?))
+        })?;
+        self.finish(&directory, root)?;
+        Ok(Some(path))
+    }
+
+    /// The same as `save` before a follower truncates. Nobody has asked for this file, so it leaves the logs more room.
     /// If a header is unreadable, nothing tells where the later batches lie. Then each segment is saved whole.
     pub fn save_unasked(&self, root: &Path, stop: &CancellationToken) -> Result<CutDetail, TailError> {
         let hides_bytes = {
@@ -130,45 +165,68 @@ impl Tail {
         if self.is_current() { Ok(()) } else { Err(TailError::Changed) }
     }
 
+    fn read_for(&self, path: &Path, slice: LogSlice, stop: &CancellationToken) -> Result<Bytes, TailError> {
+        fault::point_blocking("mirror.salvage.write", self.log.id());
+        if stop.is_cancelled() {
+            return Err(TailError::GivenUp);
+        }
+        Ok(slice.read().map_err(|error| LogError::io("read the log for", path, error))?)
+    }
+
     fn copy_to(
         &self,
         path: &Path,
         reopened: &Reopened,
-        mut promise: Promise<'_>,
+        promise: Promise<'_>,
         stop: &CancellationToken,
     ) -> Result<(CutDetail, u64), TailError> {
-        let file = disk::open(path)?;
-        let (mut tally, mut digest, mut position) =
-            (Tally::new(self), Digest::new(CrcAlgorithm::Crc64Nvme), 0);
-        let read = |slice: LogSlice| {
-            fault::point_blocking("mirror.salvage.write", self.log.id());
-            if stop.is_cancelled() {
-                return Err(TailError::GivenUp);
-            }
-            Ok(slice.read().map_err(|error| LogError::io("read the log for", path, error))?)
-        };
-        let mut write = |bytes: &[u8]| -> Result<(), TailError> {
-            digest.update(bytes);
-            disk::write_at(&file, || path, bytes, position)?;
-            position += bytes.len() as u64;
-            promise.release(bytes.len() as u64);
-            Ok(())
-        };
+        let (mut file, mut tally) = (SalvageFile::open(path, promise)?, Tally::new(self));
         if let Some(first) = reopened.first_offset {
             // The other batches keep their outcome. An operator who sent them again would double them.
             self.below_from(first).each_slice(COPY_BYTES, &|| stop.is_cancelled(), |slice| {
-                let bytes = read(slice)?;
+                let bytes = self.read_for(path, slice, stop)?;
                 let batches = record_batch::batches(&bytes).map_while(Result::ok);
-                batches.filter(|batch| reopened.has(&batch.header)).try_for_each(|batch| write(batch.bytes))
+                batches
+                    .filter(|batch| reopened.has(&batch.header))
+                    .try_for_each(|batch| file.write(batch.bytes))
             })?;
         }
         self.each_slice(COPY_BYTES, &|| stop.is_cancelled(), |slice| {
-            let bytes = read(slice)?;
+            let bytes = self.read_for(path, slice, stop)?;
             record_batch::batches(&bytes).map_while(Result::ok).for_each(|batch| tally.add(&batch.header));
-            write(&bytes)
+            file.write(&bytes)
         })?;
-        disk::sync(&file, path)?;
-        Ok((tally.finish(reopened.records), digest.finalize()))
+        Ok((tally.finish(reopened.records), file.finish()?))
+    }
+}
+
+/// A file that is being written.
+struct SalvageFile<'a> {
+    path: &'a Path,
+    file: fs::File,
+    promise: Promise<'a>,
+    digest: Digest,
+    position: u64,
+}
+
+impl<'a> SalvageFile<'a> {
+    fn open(path: &'a Path, promise: Promise<'a>) -> Result<SalvageFile<'a>, TailError> {
+        let digest = Digest::new(CrcAlgorithm::Crc64Nvme);
+        Ok(SalvageFile { path, file: disk::open(path)?, promise, digest, position: 0 })
+    }
+
+    fn write(&mut self, bytes: &[u8]) -> Result<(), TailError> {
+        self.digest.update(bytes);
+        disk::write_at(&self.file, || self.path, bytes, self.position)?;
+        self.position += bytes.len() as u64;
+        self.promise.release(bytes.len() as u64);
+        Ok(())
+    }
+
+    /// Gives the digest when the bytes are durable.
+    fn finish(self) -> Result<u64, TailError> {
+        disk::sync(&self.file, self.path)?;
+        Ok(self.digest.finalize())
     }
 }
 

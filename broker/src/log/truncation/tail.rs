@@ -167,7 +167,27 @@ impl Tail {
 
     /// The batches between `from` and this tail.
     pub(in crate::log) fn below_from(&self, from: Offset) -> Tail {
-        Tail { from, end: self.from, may_reopen: false, ..self.clone() }
+        self.within(from..self.from)
+    }
+
+    pub(in crate::log) fn within(&self, offsets: Range<Offset>) -> Tail {
+        Tail { from: offsets.start, end: offsets.end, may_reopen: false, ..self.clone() }
+    }
+
+    /// From the first batch of a transaction whose marker the cut removes. Blocks.
+    pub fn affected_offsets(&self, gives_up: &dyn Fn() -> bool) -> Result<Range<i64>, TailError> {
+        let first = self.when_readable(gives_up, |log| {
+            let at_cut = self.may_reopen.then(|| log.producers_at(self.from)).transpose()?;
+            let open = at_cut.and_then(|state| state.open_transactions().map(|(first, _)| first).min());
+            Ok(self.first_wanted(log, open.unwrap_or(self.from)))
+        })?;
+        Ok(first.0..self.end.0)
+    }
+
+    /// The size of the salvage file. Only with `reopens` are the headers of the batches read. Blocks.
+    pub fn file_bytes(&self, reopens: bool, gives_up: &dyn Fn() -> bool) -> Result<u64, TailError> {
+        let reopened = if reopens { self.reopened(gives_up)?.bytes } else { 0 };
+        Ok(reopened + self.bytes(gives_up)?)
     }
 
     pub fn is_empty(&self) -> bool {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use common::ids::TopicIdPartition;
 use common::metadata::{MetadataDelta, MetadataImage};
 use protocol::ErrorCode;
 use protocol::mirror::push_state::{PushAccess, PushRecord, StoredPush};
@@ -52,14 +53,22 @@ impl StoredPushes {
     }
 
     /// Tombstones for the pushes that have left the image. A leader may have a newer image than this coordinator.
+    /// After a switchover, the leader needs the map until its cut.
     pub fn ended(&self, delta: &MetadataDelta, image: &MetadataImage) -> Vec<CoordinatorRecord> {
-        if delta.topics_mirror.is_empty() && delta.topics_deleted.is_empty() {
+        if delta.topics_mirror.is_empty() && delta.topics_deleted.is_empty() && delta.partitions.is_empty() {
             return Vec::new();
         }
         let ended = self.0.iter().filter(|(key, stored)| {
+            let id = TopicIdPartition::new(key.topic_id, key.partition);
+            let awaits_cut = || {
+                image.topic_by_id(key.topic_id).is_some_and(|topic| topic.is_copy_in(&key.mirror))
+                    && image.partition(id).is_some_and(|partition| partition.mirror.preparing_cut.is_none())
+            };
             let has_changed = delta.topics_mirror.contains(&key.topic_id)
+                || delta.partitions.contains(&id)
                 || delta.topics_deleted.iter().any(|topic| topic.id == key.topic_id);
             has_changed
+                && !awaits_cut()
                 && image.pushes.get(&key.topic_id).is_none_or(|push| push.mirror != key.mirror)
                 && stored.as_ref().is_none_or(|stored| stored.record.push_id < image.offset.0)
         });

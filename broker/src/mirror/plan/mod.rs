@@ -7,6 +7,7 @@ mod configs;
 mod older;
 mod pushing;
 mod refusals;
+mod room;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -169,6 +170,7 @@ impl Plan {
             Kind::Addition => self.led_here(&mut told).await,
         };
         self.add_stricter_configs(&mut found, &mut told).await;
+        self.add_room(&mut found).await;
         let mut conflicts: HashMap<Arc<str>, Refusal> = HashMap::new();
         if !self.request.only_led_here {
             let (elsewhere, copied, lacking) = tokio::join!(
@@ -270,12 +272,13 @@ impl Plan {
         }
         let mut positions: Positions = self.mirroring.manager.mirrors().positions(&self.client, &asked).await;
         self.ask_policies(&asked, &positions, told).await;
-        let until = Instant::now() + COUNTING;
+        let (until, mut saving) = (Instant::now() + COUNTING, Vec::new());
         for one in asked {
             let index = one.id.partition;
             let planned = match positions.remove(&one.id) {
                 Some(Ok(position)) => {
                     let source = SourceBounds { log_start: position.log_start, log_end: position.log_end };
+                    saving.push((one.id, source));
                     let last_epoch =
                         one.local.epoch_at(position.local.log_end.plus(-1)).map_or(-1, |epoch| epoch.0);
                     let planned = PlannedPartition { last_epoch, ..planned(index, &position, &one.facts) };
@@ -289,6 +292,16 @@ impl Plan {
             };
             let planned = self.with_cut(one.id, until, planned).await;
             found.entry(one.id.topic_id).or_default().insert(index, planned);
+        }
+        let until = Instant::now() + COUNTING;
+        for (id, source) in saving {
+            // A cut that has the consent already does not wait for its file.
+            let waits = self.image.topic_by_id(id.topic_id).and_then(|topic| self.facts(topic, id.partition));
+            let waits = waits.is_some_and(|facts| !facts.consent.kinds().has(LossKind::Unsaved));
+            let planned = found.get_mut(&id.topic_id).and_then(|all| all.get_mut(&id.partition));
+            if let Some(planned) = planned.filter(|_| waits) {
+                *planned = self.with_salvage_bytes(id, source, until, planned.clone()).await;
+            }
         }
         found
     }

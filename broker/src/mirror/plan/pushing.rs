@@ -20,7 +20,7 @@ impl Plan {
             replicas: &mirroring.replicas,
             states: &mirroring.states,
             salvage: &mirroring.salvage,
-            jobs: &mirroring.tail_jobs,
+            jobs: if question.salvage.is_some() { &mirroring.room_jobs } else { &mirroring.tail_jobs },
             runtime: &mirroring.runtime,
             client: &self.client,
             question,
@@ -28,16 +28,21 @@ impl Plan {
         };
         let topics = Vec::from_iter(self.topics().cloned());
         let kafka = survey.metadata(&topics).await;
-        let (answers, mut found) = match &kafka {
+        let (answers, elsewhere) = match &kafka {
             Ok(kafka) => tokio::join!(survey.led_here(kafka, &topics), self.of_other_leaders()),
             Err(_) => (Answers::new(), HashMap::new()),
         };
+        let mut found: HashMap<TopicId, Partitions> = HashMap::new();
         for (id, outcome) in answers {
             let planned = outcome.unwrap_or_else(|Refusal { code, reason }| PlannedPartition {
                 reason_code: reason.code.name().into(),
                 ..unknown(id.partition, code, reason.detail)
             });
             found.entry(id.topic_id).or_default().insert(id.partition, planned);
+        }
+        self.add_room(&mut found).await;
+        for (topic_id, partitions) in elsewhere {
+            found.entry(topic_id).or_default().extend(partitions);
         }
         let topics = self.request.topics.iter().map(|asked| {
             let mut planned = PlannedTopic { name: asked.name.clone(), ..Default::default() };

@@ -4,6 +4,7 @@ use common::ids::*;
 use common::metadata::record::CutKind;
 use common::mirror::loss::LossKind;
 use common::mirror_state::MirrorState;
+use common::words::{flag, topic_flag};
 
 use super::effect::MirrorEffect;
 use super::event::{NotSaved, SourceBounds};
@@ -79,15 +80,25 @@ impl MirrorPartition {
             Err(failure) if cut.kind == CutKind::Stopping => failure.log_end,
             Err(_) if self.facts.consent.kinds().has(LossKind::Unsaved) => cut.offset,
             Err(NotSaved { why, .. }) => {
+                let command = self.command_to_repeat();
                 let why = format!(
                     "{NOT_SAVED}: {why}. Nothing is cut, and the leader tries again. Make room in \
-                     mirror.salvage.dir, or repeat the command with --no-salvage"
+                     mirror.salvage.dir, or {command} with --no-salvage"
                 );
                 return self.pause(Action::Salvage(cut), why, at, out);
             }
         };
         self.show_record(out);
         self.begin(Action::ProposeCut(PlannedCut { offset, ..cut }), out);
+    }
+
+    /// An undo may be the end of a drill, whose command would begin another drill.
+    fn command_to_repeat(&self) -> String {
+        if !self.facts.consent.kinds().has(LossKind::SinceFailover) {
+            return "repeat the command".to_owned();
+        }
+        let (mirror, topic) = (flag("--mirror", &self.facts.mirror), topic_flag([&*self.facts.topic]));
+        format!("run `kagami mirror failover --undo {mirror} {topic}`")
     }
 
     /// A replica has no role before its cut is durable (rules.md#cut-before-fetch), so even a failover waits.

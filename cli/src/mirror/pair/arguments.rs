@@ -39,8 +39,9 @@ pub struct SwitchoverArguments {
     pub cancel: bool,
     #[command(flatten)]
     pub older: OlderConsent,
-    /// Delete the older records at the old source even if a broker cannot save them to salvage files first.
-    #[arg(long, requires = "delete_older_records")]
+    /// Delete records at the old source even if a broker cannot save them to salvage files first: the older records,
+    /// or on the way to Apache Kafka those that Kafka lacks.
+    #[arg(long)]
     pub no_salvage: bool,
     /// To Apache Kafka: also delete the records and groups there that were deleted at the Kagami cluster, shorten
     /// retentions, and add and remove ACLs. Without this flag, the command prints commands for these changes.

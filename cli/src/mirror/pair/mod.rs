@@ -140,14 +140,11 @@ impl Pair {
             SwitchoverArguments { writers_stopped: true, .. } => " --writers-stopped",
             _ => "",
         };
-        let older = match (self.arguments.older.delete_older_records, self.arguments.no_salvage) {
-            (true, true) => " --delete-older-records --no-salvage",
-            (true, false) => " --delete-older-records",
-            (false, _) => "",
-        };
+        let older = if self.arguments.older.delete_older_records { " --delete-older-records" } else { "" };
+        let unsaved = if self.arguments.no_salvage { " --no-salvage" } else { "" };
         let differences = if self.arguments.accept_differences { " --accept-differences" } else { "" };
         output::next(format!(
-            "kagami mirror switchover {flags} {from} --mirror {}{flag}{older}{differences}",
+            "kagami mirror switchover {flags} {from} --mirror {}{flag}{older}{unsaved}{differences}",
             self.mirror
         ))
     }

@@ -6,9 +6,10 @@ use common::metadata::deleted_here::CARRY_OVER_LEVEL;
 use common::mirror::operation::switchover::peer_name;
 use common::mirror::reason::ReasonCode;
 use protocol::mirror::StartMirrorOperationRequest;
-use protocol::mirror::cut_detail::PREPARING_CUTS;
+use protocol::mirror::cut_detail::{NO_CUTS, PREPARING_CUTS};
 use protocol::mirror::operations::{Kind, Progress, State, Step};
 use serde_json::json;
+use tokio::time::Instant;
 
 use super::failback::ALWAYS;
 use super::operation::{Shown, request};
@@ -26,6 +27,9 @@ use crate::session::Session;
 use crate::site::Site;
 use crate::terminal::Consent;
 use crate::{interrupt, output, words};
+
+/// The command's own time is over by then.
+const LAST_LOOK: Duration = Duration::from_secs(2);
 
 struct Switchover {
     arguments: SwitchoverArguments,
@@ -100,6 +104,10 @@ impl Switchover {
         if self.arguments.cancel {
             return Box::pin(self.cancel(running)).await;
         }
+        // The running switchover may wait for room, and only a new request can give it the consent.
+        let gives_up_salvage = self.arguments.no_salvage && self.kind == Kind::SwitchoverToKafka;
+        let running =
+            running.filter(|one| !(gives_up_salvage && matches!(one.step(), Step::Sealed | Step::Preparing)));
         consent.require()?;
         interrupt::last_line("interrupted. Nothing was changed".to_owned());
         let watched = match running {
@@ -181,8 +189,12 @@ impl Switchover {
                 self.renew();
             }
             let is_pressed = tokio::select! {
-                advanced = Box::pin(watched.advance(&mut self.kagami)) => advanced.map(|()| false)?,
-                () = interrupts.pressed() => true,
+                advanced = Box::pin(watched.advance(&mut self.kagami)) => advanced.map(|()| false),
+                () = interrupts.pressed() => Ok(true),
+            };
+            let is_pressed = match is_pressed {
+                Ok(is_pressed) => is_pressed,
+                Err(failure) => return Err(Box::pin(self.with_waiting_leaders(&watched, failure)).await),
             };
             if is_pressed && is_interrupted {
                 let status = self.kagami.site().status_command();
@@ -208,6 +220,20 @@ impl Switchover {
                 let status = output::next(self.kagami.site().status_command());
                 Err(and(failure, &format!("To see who takes writes: {status}")))
             }
+        }
+    }
+
+    /// The operation tells only that a leader has not cut yet. The leader tells why, and what to do.
+    async fn with_waiting_leaders(&mut self, watched: &Watched, failure: Failure) -> Failure {
+        if watched.step() != Step::Preparing {
+            return failure;
+        }
+        self.kagami.go_on_until(Instant::now() + LAST_LOOK);
+        let (topics, mut ignore) = (watched.topics(), |_: &Standing| {});
+        let looked = watch(&mut self.kagami, &self.mirror, &topics, Wanted::Mirroring, NO_CUTS, &mut ignore);
+        match Box::pin(looked).await.map(|(standing, _)| standing.check()) {
+            Ok(Err(waiting)) => and(waiting, &format!("{} takes writes", self.kafka.name())),
+            _ => failure,
         }
     }
 
@@ -263,7 +289,7 @@ impl Switchover {
         let (standing, partitions) = Box::pin(waiting).await?;
         let cuts = Cuts::of(&partitions);
         output::fields(json!({ "reverse_mirror": self.mirror, "older_files": cuts.older.as_value() }));
-        for (label, text) in cuts.older.rows() {
+        for (label, text) in cuts.rows_of_lacking(kafka) {
             println!("{label} at {}: {text}", kagami.name());
         }
         standing.check().map_err(|failure| and(failure, &format!("{kafka} takes writes")))?;

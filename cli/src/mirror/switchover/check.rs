@@ -1,6 +1,7 @@
 //! Step 1: all that can be found out before the writes stop.
 
 use common::mirror::loss::Losses;
+use common::mirror::reason::ReasonCode;
 use protocol::mirror::alter_fence::TopicStanding;
 use protocol::mirror::operations::Kind;
 use protocol::mirror::{AddTopicsToMirrorRequest, CommandNote};
@@ -20,6 +21,7 @@ use crate::mirror::preview::{self, Request};
 use crate::mirror::results::tell;
 use crate::session::Session;
 use crate::terminal::Consent;
+use crate::verdict::code;
 use crate::words;
 
 pub async fn check(
@@ -138,6 +140,7 @@ fn preview_request(pair: &Pair, topics: &[TopicStanding], way_back: &WayBack) ->
     let topics = topics.iter().map(|topic| (topic.name.as_str(), topic.topic_id));
     let mut request = preview::request(Kind::SwitchoverSource, &way_back.mirror, topics);
     request.consent.delete_older_records = pair.arguments.older.delete_older_records;
+    request.consent.no_salvage = pair.arguments.no_salvage;
     if !way_back.exists {
         let configs = pair.copy.site().mirror_configs_for(pair.source.site())?;
         request.new_mirror = wire_configs(&way_back.filters.for_plan(configs));
@@ -149,6 +152,8 @@ async fn count_older(source: &mut Session, request: &Request) -> Result<Older, F
     match Box::pin(preview::ask(source, request)).await {
         Ok(told) => {
             tell!(Switchover { plan: preview::value(request, &told, &source.site().access()) });
+            let lacks_room = told.obstacles().filter(|one| code(&one.reason) == Some(ReasonCode::DiskFull));
+            preview::require_none(request, lacks_room, &source.site().access())?;
             Ok(Older::of(&told.plan))
         }
         Err(Failure::Refused(_)) => Ok(Older::unknown()),

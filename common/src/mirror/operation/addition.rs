@@ -9,7 +9,9 @@ use protocol::mirror::operations::StepProposal;
 use protocol::mirror::plan_mirror::{PlannedPartition, PlannedTopic};
 
 use super::end::{first_uncut, unprepared};
-use super::{Observed, Question, Stop, cut_kind, kinds, plan_of, require_none, shown, source_change};
+use super::{
+    Observed, Question, Stop, cut_kind, kinds, plan_of, require_none, shown, source_change, with_lack_of_room,
+};
 use crate::ids::Offset;
 use crate::metadata::MetadataImage;
 use crate::metadata::image::TopicImage;
@@ -36,9 +38,10 @@ pub(super) fn check(
         operation.kind != Kind::Add || (operation.validate_only && image.metadata_level() >= 2);
     let plan = seen.planned(PlanMirrorRequest { include_cuts, ..request(operation, planned) })?;
     proposal.progress.loss = Some(Losses::of_addition(plan, cut_kind(operation)).listed());
-    let at_stake = plan.iter().filter(|topic| is_at_stake(operation, image, topic.name.as_str()));
+    let at_stake =
+        Vec::from_iter(plan.iter().filter(|topic| is_at_stake(operation, image, topic.name.as_str())));
     let shown = shown(operation);
-    require_none(at_stake.filter_map(|topic| {
+    let refusals = at_stake.iter().filter_map(|topic| {
         let copy = image.topic(topic.name.as_str()).filter(|here| here.is_copy_in(&operation.mirror));
         match copy.filter(|_| operation.kind == Kind::Add) {
             Some(copy) => {
@@ -47,7 +50,8 @@ pub(super) fn check(
             }
             None => refusal(operation, topic, shown.as_ref()),
         }
-    }))
+    });
+    require_none(with_lack_of_room(operation, &at_stake, refusals.collect()))
 }
 
 /// A copy whose partitions are all cut has nothing left to lose or to wait for, unless it gets another source.

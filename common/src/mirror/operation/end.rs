@@ -1,5 +1,7 @@
 //! PURE: after its change, an operation waits for the leaders. The image tells when they are done.
 
+use std::sync::Arc;
+
 use protocol::ErrorCode;
 use protocol::mirror::reason::DescribedReason;
 
@@ -31,6 +33,18 @@ pub fn unreleased(operation: &MirrorOperation, image: &MetadataImage) -> Option<
 
 pub(super) fn first_uncut(topic: &TopicImage) -> Option<usize> {
     topic.partitions.iter().position(|partition| partition.mirror.preparing_cut.is_none())
+}
+
+/// Whether an operation of this kind has made the topic a copy, and a leader has yet to cut it.
+pub fn awaits_cut_of(kind: Kind, image: &MetadataImage, topic: &TopicImage) -> bool {
+    let Some(copy) = topic.mirror.as_ref().filter(|of| !of.removed) else { return false };
+    let has_made_copy = |operation: &Arc<MirrorOperation>| {
+        (operation.kind, operation.progress.step) == (kind, Step::Preparing)
+            // An operation that has ended before this association is of an earlier copy.
+            && operation.revision >= copy.association.0
+            && operation.topics.iter().any(|asked| asked.topic_id == topic.id.0)
+    };
+    image.operations.iter().any(has_made_copy) && first_uncut(topic).is_some()
 }
 
 /// The first partition that lacks its PREPARING cut.

@@ -14,6 +14,8 @@ mod synchronous;
 mod tests;
 pub mod to_kafka;
 
+use std::collections::HashSet;
+
 use protocol::mirror::PlanMirrorRequest;
 use protocol::mirror::describe_mirrors::TopicPartitions;
 use protocol::mirror::operations::{PartitionLoss, StepProposal};
@@ -21,10 +23,11 @@ use protocol::mirror::plan_mirror::{PlannedTopic, TopicToPlan};
 use protocol::mirror::preview::{PreviewReason, PreviewSummary};
 use protocol::mirror::synchronous::WantedHold;
 
-pub use self::end::{settled, unprepared, unreleased};
+pub use self::end::{awaits_cut_of, settled, unprepared, unreleased};
 use super::loss::{LossKind, LossKinds, Losses};
 use super::preview::{Preview, of_switchover, stored, summary};
 use super::reason::{Reason, Refusal};
+use super::salvage_room;
 use crate::metadata::MetadataImage;
 use crate::metadata::operations::{Kind, MirrorOperation, OperationTopic, State, Step};
 
@@ -158,7 +161,24 @@ pub fn refusals(operation: &MirrorOperation, plan: &[&PlannedTopic]) -> Vec<Refu
         _ => Refusal::of_planned_topic(topic),
     };
     let shown = shown(operation);
-    plan.iter().filter_map(|topic| refusal(topic, shown.as_ref())).collect()
+    with_lack_of_room(
+        operation,
+        plan,
+        plan.iter().filter_map(|topic| refusal(topic, shown.as_ref())).collect(),
+    )
+}
+
+/// Adds a refusal for each other topic whose salvage files would not fit.
+fn with_lack_of_room(
+    operation: &MirrorOperation,
+    plan: &[&PlannedTopic],
+    mut refusals: Vec<Refusal>,
+) -> Vec<Refusal> {
+    let refused = HashSet::<_>::from_iter(refusals.iter().filter_map(|one| one.reason.topic.clone()));
+    let mut lacking = salvage_room::refusals(operation.kind, kinds(operation), plan);
+    lacking.retain(|one| one.reason.topic.as_ref().is_none_or(|topic| !refused.contains(topic)));
+    refusals.append(&mut lacking);
+    refusals
 }
 
 /// A switchover has its own steps.

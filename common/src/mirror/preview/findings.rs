@@ -88,6 +88,8 @@ fn explained(kind: Kind, mirror: &str, found: Finding) -> Finding {
         Some(NeedsConsent) => plain
             .so(format!("The {} does not begin, and no record is deleted.", kind.noun()))
             .fix("check the numbers. If you accept the loss, repeat the request with that consent."),
+        Some(DiskFull) => Finding { problem: "a broker has no room for its salvage files".to_owned(), remedy: Vec::new(), ..plain }
+            .so("The topics would become read-only, and would copy nothing until there is room."),
         Some(Paused) => plain
             .fix("end the pause first.")
             .run(of_mirror("resume", mirror).with("--dry-run").to("shows what that would delete")),

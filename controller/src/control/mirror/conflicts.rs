@@ -45,6 +45,13 @@ fn conflict(new: Kind, running: Kind) -> Conflict {
     }
 }
 
+/// Whether the new operation repeats a switchover with `no_salvage`.
+fn gives_up_salvage(new: &MirrorOperation, running: &MirrorOperation) -> bool {
+    new.consent.no_salvage
+        && matches!(new.kind, Kind::SwitchoverSource | Kind::SwitchoverToKafka)
+        && (new.kind, &new.mirror) == (running.kind, &running.mirror)
+}
+
 /// The running operations that the new operation ends.
 pub fn replaced_by<'a>(
     image: &'a MetadataImage,
@@ -65,8 +72,16 @@ pub fn replaced_by<'a>(
             && new.mirror == running.mirror
             && !matches!(step, Step::Releasing | Step::Preparing))
             || shared.any(|topic| !image.topic(topic.name.as_str()).is_some_and(is_done));
+        let gives_up_salvage = gives_up_salvage(new, running);
+        let is_to_kafka = new.kind == Kind::SwitchoverToKafka;
         match conflict(new.kind, running.kind) {
             Conflict::Replace if overlaps => replaced.push(&**running),
+            // A switchover to Kafka waits here for room to save whole logs. The new one goes on from its seal.
+            Conflict::Refuse if overlaps && gives_up_salvage && step == Step::Sealed && is_to_kafka => {
+                replaced.push(&**running)
+            }
+            // The new request only gives its consent to the leaders that wait for room.
+            Conflict::Refuse if gives_up_salvage && step == Step::Preparing => {}
             Conflict::Refuse if overlaps => {
                 let detail = format!("the {} {} has not ended", running.kind.name(), running.id);
                 return Err(Reason::new(ReasonCode::OperationConflict, detail).into());

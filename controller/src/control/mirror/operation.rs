@@ -16,6 +16,7 @@ mod tests;
 mod to_kafka;
 #[cfg(test)]
 mod to_kafka_tests;
+mod unsaved;
 
 use std::sync::Arc;
 
@@ -113,6 +114,7 @@ pub fn start(deciding: &mut Deciding<'_>, mut operation: MirrorOperation, may: M
     }
     operation.started_ms = deciding.wall_ms;
     request::resolve(image, &mut operation);
+    unsaved::prefer_waiting(image, &mut operation);
     require_rights(image, &operation, may)?;
     let is_failover = operation.kind == Kind::Failover;
     if !is_failover {
@@ -196,6 +198,9 @@ fn begin(
     require_fitting_mode(image, known(image, &operation.mirror)?, operation)?;
     require_fitting_sync(image, operation, may)?;
     replaced_by(image, operation)?;
+    if unsaved::is_meant(image, operation) {
+        return unsaved::consent(deciding, operation);
+    }
     if is_switchover(operation.kind) {
         return switchover::begin(deciding, operation, may);
     }

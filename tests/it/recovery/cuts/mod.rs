@@ -7,6 +7,7 @@ mod failover;
 mod following;
 mod grown;
 mod older;
+mod room;
 mod stale;
 mod undo;
 mod wrong_side;

@@ -21,6 +21,7 @@ mod pushing;
 pub mod readme;
 mod relay;
 mod resting;
+pub mod salvaging;
 mod side;
 mod start_points;
 mod tails;
@@ -95,6 +96,10 @@ pub async fn guards() -> Result<()> {
         "no_switchover_cuts_pushed_records_that_kafka_has_deleted",
         "a_new_topic_that_cannot_join_the_push_fails_the_status",
         "an_idle_partition_at_its_start_point_costs_the_copy_no_record",
+        "a_standby_with_a_small_disk_goes_home_and_saves_only_what_kafka_lacks",
+        "a_lack_of_room_is_refused_before_the_writes_move_and_the_advice_works",
+        "a_copy_that_waits_for_room_goes_on_by_the_advice",
+        "records_that_kafka_has_compacted_or_deleted_are_saved",
     ];
     let known: Vec<&str> = all_cases().map(|case| case.name).collect();
     ensure!(GUARDS.iter().all(|name| known.contains(name)), "a guard names no case");
@@ -113,6 +118,7 @@ fn all_cases() -> impl Iterator<Item = Case> {
         consumers::cases(),
         carrying::cases(),
         resting::cases(),
+        salvaging::cases(),
         start_points::cases(),
     ]
     .into_iter()

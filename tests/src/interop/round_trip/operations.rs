@@ -23,6 +23,7 @@ use crate::group_offset::GroupOffset;
 use crate::interop::note;
 use crate::ports;
 use crate::process::{Outcome, run};
+use crate::salvage;
 use crate::secured::mirror::admin;
 use crate::secured::{SecuredKafka, SecuredSpec};
 use crate::sites::PARIS;
@@ -470,7 +471,7 @@ async fn a_kafka_with_a_new_cluster_id_gets_whole_topics(kafka: Kafka) -> Result
     eventually("the copy", LIMIT, || async { ensure_same_values(&trip, topic, 0, 9).await.map(Some) })
         .await?;
     let saved = trip.cluster.data_directory(trip.cluster.brokers()[0]).join(format!("salvage/{topic}-0"));
-    ensure!(std::fs::read_dir(&saved)?.next().is_some(), "{} is empty", saved.display());
+    ensure!(salvage::files(&saved)?.is_empty(), "Kafka has all records, but {} has a file", saved.display());
     trip.succeed("mirror verify --cluster berlin --mirror from-paris").await.map(drop)
 }
 
@@ -480,13 +481,19 @@ async fn curl(arguments: &[&str]) -> Result<Value> {
     Ok(serde_json::from_str(&run("curl", curl, LIMIT).await?.success("curl")?)?)
 }
 
-/// Gives the operation when it is done.
-pub(super) async fn operate(api: &str, request: Value) -> Result<Value> {
+/// Gives the operation when it has ended.
+pub(super) async fn ended(api: &str, request: &Value) -> Result<Value> {
     let mut told = curl(&["-d", &request.to_string(), &format!("{api}/mirrors/dr/operations")]).await?;
     while told["state"] == "running" {
         let id = told["id"].as_str().context("no id")?.to_owned();
         told = curl(&[&format!("{api}/operations/{id}?wait_ms=10000")]).await?;
     }
+    Ok(told)
+}
+
+/// Gives the operation when it is done.
+pub(super) async fn operate(api: &str, request: Value) -> Result<Value> {
+    let told = ended(api, &request).await?;
     ensure!(told["state"] == "done", "{request}: {told:#}");
     Ok(told)
 }

@@ -81,6 +81,8 @@ impl Questions<'_> {
             Question::Survey(request) => answers.survey = Some(self.plan(*request).await),
             Question::Served(request) => answers.served = Some(self.plan(*request).await),
             Question::WayBack(request) => answers.way_back = Some(self.plan(*request).await),
+            Question::Room(request) => answers.room = Some(self.plan(*request).await),
+            Question::ExactRoom(request) => answers.exact_room = Some(self.plan(*request).await),
             Question::Save(request) => answers.saved = Some(self.plan(*request).await),
         }
     }

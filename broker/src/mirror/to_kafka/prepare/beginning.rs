@@ -4,12 +4,14 @@
 use std::sync::Arc;
 
 use common::ids::*;
+use common::metadata::operations::{Kind, MirrorOperation, Step};
 use common::metadata::pushes::TopicPush;
 use common::mirror::reason::{Reason, ReasonCode, Refusal};
 use common::process::fault;
 use protocol::mirror::operations::{PushStart, Repair};
 use protocol::mirror::push_state::{PushRecord, Stretch};
 use tokio::sync::Semaphore;
+use tracing::warn;
 
 use super::chunk::Placed;
 use super::keys::{Repairs, Waiting};
@@ -89,7 +91,7 @@ impl Preparing<'_> {
         }
         if position.has_foreign_records() {
             let tail = position.tail_from..start.kafka_end.min(position.there.end);
-            write::save_tail(self.deps.salvage.directory(), kafka, tail).await?;
+            self.require_saved(write::save_tail(self.deps.salvage.directory(), kafka, tail).await)?;
         }
         let scope = wider(repair::needed(kafka, &here, &position).await?, start.repair);
         let written_since_ms = match here.partition.cleaning().0.compact || scope == Repair::AllKeys {
@@ -122,6 +124,23 @@ impl Preparing<'_> {
             position = checked_position(kafka, &here, &start).await?;
         }
         Err(refusal(ReasonCode::RepairRefused, "keys still differ after their repair"))
+    }
+
+    /// A failback runs until all its partitions push, so the image has its consent for that long.
+    fn require_saved(&self, saved: Result<(), Refusal>) -> Result<(), Refusal> {
+        let Err(refusal) = saved else { return Ok(()) };
+        let gives_up = |failback: &Arc<MirrorOperation>| {
+            (failback.kind, failback.progress.step) == (Kind::FailbackToKafka, Step::Starting)
+                && failback.consent.no_salvage
+                && failback.topics.iter().any(|topic| topic.topic_id == self.id.topic_id.0)
+        };
+        let image = self.deps.metadata.image();
+        if refusal.reason.code != ReasonCode::LocalStorage || !image.operations.running().any(gives_up) {
+            return Err(refusal);
+        }
+        let (topic_id, partition) = (self.id.topic_id, self.id.partition);
+        warn!(%topic_id, partition, why = %refusal.reason, "the push begins without a salvage file");
+        Ok(())
     }
 
     fn here(&self, start: &PushStart) -> Result<Here, Refusal> {
@@ -161,7 +180,9 @@ impl Preparing<'_> {
         repairs: &Repairs,
     ) -> Result<(), Refusal> {
         let end = position.there.end;
-        write::save_deleted(self.deps.salvage.directory(), kafka, &repairs.tombstones, end).await?;
+        self.require_saved(
+            write::save_deleted(self.deps.salvage.directory(), kafka, &repairs.tombstones, end).await,
+        )?;
         let (log, now_ms) = (here.partition.shared_log(), self.deps.clock.now_ms());
         let mut packer = Packer::new(
             (self.push.producer_id, here.repair_epoch),

@@ -1,6 +1,7 @@
 //! Work for PlanMirror that can outlast its request. A later request with the same facts gets the result.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use common::ids::TopicIdPartition;
@@ -16,7 +17,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::not_known;
 
-static TURNS: Semaphore = Semaphore::const_new(16);
+const AT_ONCE: usize = 16;
 /// An operator reads the preview meanwhile.
 const KEPT: Duration = Duration::from_secs(600);
 
@@ -37,12 +38,20 @@ impl Drop for Job {
 }
 
 /// At most one job for each partition.
-#[derive(Default)]
-pub struct Jobs(Mutex<HashMap<TopicIdPartition, Job>>);
+pub struct Jobs {
+    jobs: Mutex<HashMap<TopicIdPartition, Job>>,
+    turns: Arc<Semaphore>,
+}
+
+impl Default for Jobs {
+    fn default() -> Jobs {
+        Jobs { jobs: Mutex::default(), turns: Arc::new(Semaphore::new(AT_ONCE)) }
+    }
+}
 
 impl Jobs {
     pub(super) fn drop_old(&self) {
-        self.0
+        self.jobs
             .lock()
             .retain(|_, job| job.outcome.borrow().as_ref().is_none_or(|(at, _)| at.elapsed() < KEPT));
     }
@@ -57,13 +66,13 @@ impl Jobs {
         work: BoxFuture<'static, Outcome>,
     ) -> Option<Outcome> {
         let (mut waiting, is_new) = {
-            let mut jobs = self.0.lock();
+            let mut jobs = self.jobs.lock();
             match jobs.get(&id).filter(|job| job.facts == facts) {
                 Some(job) => (job.outcome.clone(), false),
                 None => {
-                    let (done, outcome) = watch::channel(None);
+                    let ((done, outcome), turns) = (watch::channel(None), self.turns.clone());
                     let task = spawn_on(runtime, "mirror-tail", async move {
-                        let _turn = TURNS.acquire().await;
+                        let _turn = turns.acquire().await;
                         let outcome = work.await;
                         done.send_replace(Some((Instant::now(), outcome)));
                     });
@@ -78,7 +87,7 @@ impl Jobs {
             found.map_or_else(|| Err(not_known("its log has changed meanwhile")), |(_, outcome)| outcome);
         // Quick work is done again, so that its answer is never old.
         if is_new || outcome.as_ref().is_err_and(Refusal::may_pass) {
-            let mut jobs = self.0.lock();
+            let mut jobs = self.jobs.lock();
             if jobs.get(&id).is_some_and(|job| job.outcome.same_channel(&waiting)) {
                 jobs.remove(&id);
             }

@@ -2,15 +2,17 @@
 //!
 //! `position` finds where the push begins, and what only Kafka has: its tail. `survey` tells that for a preview, and
 //! `beginning` saves the tail and appends the repairs of a compacted topic. `served` checks the pushed records before a
-//! cut here.
+//! cut here, and `lacking` finds those of them that need a salvage file.
 
 mod age;
 mod backlog;
 mod beginning;
 pub mod chunk;
+mod comparing;
 mod complete;
 mod jobs;
 pub mod keys;
+mod lacking;
 mod position;
 mod read;
 mod repair;
@@ -28,6 +30,7 @@ use protocol::ErrorCode;
 use crate::mirror::state::SourceFailure;
 
 pub use beginning::{NotPrepared, Prepared, Preparing, prepare};
+pub use comparing::Comparing;
 pub use jobs::Jobs;
 pub use survey::{Answers, Survey};
 

@@ -137,7 +137,7 @@ pub fn chunk_of(read: Read, wanted: Range<i64>) -> Result<Chunk, String> {
 }
 
 /// Offsets below the log start count as a gap. Blocks.
-fn chunk_here(log: &SharedLog, wanted: Range<i64>) -> Result<Chunk, String> {
+pub fn chunk_here(log: &SharedLog, wanted: Range<i64>) -> Result<Chunk, String> {
     let read = || -> Result<_, ReadError> {
         let log = log.read();
         let from = Offset(wanted.start).max(log.log_start_offset());

@@ -28,6 +28,8 @@ pub struct Sighting {
     /// The first offsets of batches with records that the push cannot keep as its own.
     pub first_foreign: Option<i64>,
     pub last_foreign: Option<i64>,
+    /// Of all batches from the first foreign one on.
+    pub tail_bytes: i64,
     pub highest_epoch: Option<i16>,
     /// `None`: Kafka has no repair of this epoch.
     pub next_repair_sequence: Option<i32>,
@@ -52,6 +54,13 @@ impl Sighting {
     }
 
     pub fn take(&mut self, header: &BatchHeader) {
+        self.classify(header);
+        if self.first_foreign.is_some() {
+            self.tail_bytes = self.tail_bytes.saturating_add(header.size_bytes() as i64);
+        }
+    }
+
+    fn classify(&mut self, header: &BatchHeader) {
         self.vanished += (header.base_offset - self.next_offset).max(0);
         self.next_offset = header.next_offset();
         let is_own = header.has_producer_id() && header.producer_id == self.producer_id;

@@ -16,12 +16,13 @@ use protocol::messages::DescribeConfigsRequest;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::mirror::operations::{PushStart, Repair};
 use protocol::mirror::plan_mirror::PlannedPartition;
-use protocol::mirror::push_plan::{PlannedPush, PlannedPushTopic, PushAsk, PushQuestion};
+use protocol::mirror::push_plan::{PlannedPush, PlannedPushTopic, PushAsk, PushQuestion, SalvageQuestion};
 use protocol::{Request, Response};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep_until};
 
 use super::chunk::Placed;
+use super::comparing::Comparing;
 use super::jobs::{Jobs, Outcome};
 use super::keys::Repairs;
 use super::position::{Here, Position, walk};
@@ -29,11 +30,12 @@ use super::read::{Bound, Kafka, Log, Place, bounds, topic_at_kafka};
 use super::repair::{self, Picking};
 use super::sighting::{Sighting, repair_epoch};
 use super::{age, backlog, complete, later, not_answered, not_known, refusal, served};
+use crate::log::Tail;
 use crate::mirror::coordinator::MirrorStateService;
 use crate::mirror::record::StateKey;
-use crate::mirror::salvage::Salvage;
+use crate::mirror::salvage::{Salvage, Saved};
 use crate::mirror::source::{SourceClient, SourceMetadata};
-use crate::mirror::state::MirrorFacts;
+use crate::mirror::state::{MirrorFacts, SourceBounds};
 use crate::replica::ReplicaManager;
 
 /// The broker that asks waits longer.
@@ -106,13 +108,14 @@ impl Survey<'_> {
         let (began, mut answers) = (Instant::now(), Answers::new());
         self.jobs.drop_old();
         let led = self.led(topics, &mut answers);
+        let led = self.with_records(led, &mut answers).await;
         if self.question.ask == PushAsk::SaveWhole {
             let saving = Vec::from_iter(led.into_iter().map(|here| self.save_whole(here, began)));
             answers.extend(join_all(saving).await);
             return answers;
         }
         let mut by_leader: BTreeMap<String, Vec<Asked>> = BTreeMap::new();
-        for here in self.with_records(led, &mut answers).await {
+        for here in led {
             let id = here.partition.id();
             match Place::of(kafka, &here.topic.name, id.partition) {
                 Ok(place) => {
@@ -247,6 +250,9 @@ impl Survey<'_> {
 
     async fn answer(&self, asked: Asked, began: Instant) -> (TopicIdPartition, Outcome) {
         let (id, ask, here) = (asked.here.partition.id(), self.question.ask, &asked.here);
+        if let Some(question) = &self.question.salvage {
+            return (id, Box::pin(self.count_salvage(question, &asked, began)).await);
+        }
         let facts = vec![
             ask as i64,
             // Retention at Kafka must not start a long comparison again and again.
@@ -311,14 +317,50 @@ impl Survey<'_> {
         }
     }
 
+    fn comparing(&self, here: &Here) -> Comparing {
+        let map = here.earlier.as_ref().map(|record| record.map.clone()).unwrap_or_default();
+        Comparing { client: self.client.clone(), log: here.partition.shared_log(), map }
+    }
+
+    /// What a switchover would save now. It first pushes what Kafka has not confirmed yet.
+    async fn count_salvage(&self, question: &SalvageQuestion, asked: &Asked, began: Instant) -> Outcome {
+        let (here, log) = (&asked.here, asked.here.partition.shared_log());
+        let record = here.earlier.as_ref().ok_or_else(|| not_known("nothing is recorded of its push"))?;
+        let cut = Offset(if question.whole.contains(&here.topic.id.0) { 0 } else { record.shared_offset });
+        let mut lacking = None;
+        if question.compares {
+            // Both logs move all the time, and that must not start a long comparison again and again.
+            let facts = vec![here.partition.status().leader_epoch.0.into(), record.push_id, cut.0];
+            let comparing = self.comparing(here).lacking(Tail::behind(&log, cut), record.window.from);
+            let work = comparing.map(|found| {
+                let salvage_bytes = i64::try_from(found.map_err(not_known)?.bytes).unwrap_or(i64::MAX);
+                Ok(PlannedPartition { salvage_bytes, ..Default::default() })
+            });
+            let outcome =
+                self.jobs.run(self.runtime, here.partition.id(), facts, began + PATIENCE, work.boxed());
+            let goes_on = "its leader still compares the log with Kafka's, to count what it must save. The \
+                           comparison goes on after this command, so you can repeat the command later";
+            lacking =
+                Some(outcome.await.unwrap_or_else(|| Err(not_known(goes_on)))?.salvage_bytes.unsigned_abs());
+        }
+        let source = SourceBounds { log_start: Offset(asked.there.start), log_end: Offset(asked.there.end) };
+        let saved = Saved { log, cut: Some(cut), reopens: false, source };
+        let salvage_bytes = saved.bytes(lacking, self.now_ms, (Instant::now() + COUNTING).into_std()).await;
+        Ok(PlannedPartition { salvage_bytes, ..answered(here) })
+    }
+
     async fn save_whole(&self, here: Here, began: Instant) -> (TopicIdPartition, Outcome) {
         let (id, status, salvage) = (here.partition.id(), here.partition.status(), self.salvage.clone());
         let facts = vec![PushAsk::SaveWhole as i64, status.leader_epoch.0.into(), status.log_end_offset.0];
+        let compare = self.comparing(&here).for_salvage();
         let work = async move {
+            salvage.rest(id).await;
             let association = here.topic.mirror.as_ref().map_or(Association(0), |copy| copy.association);
-            let saved = salvage.save_whole(&here.partition.shared_log(), association).await;
-            let cut = saved
-                .map_err(|why| later(ReasonCode::LocalStorage, format!("its log is not saved: {why}")))?;
+            let saved = salvage.save_whole(&here.partition.shared_log(), association, compare).await;
+            let cut = saved.map_err(|why| {
+                let advice = "Make room in mirror.salvage.dir, or repeat the command with --no-salvage";
+                later(ReasonCode::LocalStorage, format!("its log is not saved: {why}. {advice}"))
+            })?;
             Ok(PlannedPartition { cut: Some(cut), ..answered(&here) })
         };
         let outcome = self.jobs.run(self.runtime, id, facts, began + PATIENCE, work.boxed()).await;
@@ -388,7 +430,13 @@ impl Asked {
             Some(shift) => PlannedPush { shift, ..planned },
             None => Box::pin(self.with_new_start(kafka, &position, planned)).await?,
         };
-        Ok(PlannedPartition { keeps_up_to: position.shared, push: Some(planned), ..answered(here) })
+        let salvage_bytes = if planned.start.is_some() { position.sighting.tail_bytes } else { 0 };
+        Ok(PlannedPartition {
+            keeps_up_to: position.shared,
+            push: Some(planned),
+            salvage_bytes,
+            ..answered(here)
+        })
     }
 
     /// `None`: the push needs a new start.

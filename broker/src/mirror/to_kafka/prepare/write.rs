@@ -59,7 +59,10 @@ impl Saving {
     async fn finish(self) -> Result<(), Refusal> {
         let _ = self.parts.send(None).await;
         let file = self.writer.await.map_err(not_known)?.map_err(|error| {
-            later(ReasonCode::LocalStorage, format!("the leader cannot save Kafka's records: {error}"))
+            later(
+                ReasonCode::LocalStorage,
+                format!("the leader cannot save Kafka's records: {error}. Make room in mirror.salvage.dir"),
+            )
         })?;
         info!(file = %file.display(), what = self.label, "saved records of Kafka before a push");
         Ok(())

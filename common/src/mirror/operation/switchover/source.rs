@@ -16,7 +16,8 @@ use super::{answer, fence_for, given_up, listed, wait};
 use crate::metadata::operations::{State, Step};
 use crate::mirror::loss::{LossKind, Losses};
 use crate::mirror::operation::{kinds, shown};
-use crate::mirror::reason::{Reason, ReasonCode};
+use crate::mirror::reason::{Reason, ReasonCode, Refusal};
+use crate::mirror::salvage_room;
 
 /// The topics behind one fence.
 pub(super) struct Held<'a> {
@@ -167,6 +168,13 @@ impl Half<'_> {
         if self.peer_id.is_empty() {
             return Err(wait(ReasonCode::FirstContact, ""));
         }
+        let lacking =
+            salvage_room::refusals(self.operation.kind, kinds(self.operation), &Vec::from_iter(plan));
+        let passed = match lacking.into_iter().min_by_key(Refusal::may_pass) {
+            Some(refusal) if refusal.may_pass() => return Err(Next::Wait(refusal.reason)),
+            Some(refusal) => self.end(State::Failed, refusal.reason),
+            None => passed,
+        };
         self.if_agreed(&Losses::of_following(plan), passed)
     }
 

@@ -50,6 +50,10 @@ pub enum Question {
     Survey(Box<PlanMirrorRequest>),
     Served(Box<PlanMirrorRequest>),
     WayBack(Box<PlanMirrorRequest>),
+    /// An upper bound of the sizes of the salvage files.
+    Room(Box<PlanMirrorRequest>),
+    /// Their sizes without the records that Kafka has.
+    ExactRoom(Box<PlanMirrorRequest>),
     Save(Box<PlanMirrorRequest>),
 }
 
@@ -80,6 +84,8 @@ pub struct Answers {
     pub survey: Told<Vec<PlannedTopic>>,
     pub served: Told<Vec<PlannedTopic>>,
     pub way_back: Told<Vec<PlannedTopic>>,
+    pub room: Told<Vec<PlannedTopic>>,
+    pub exact_room: Told<Vec<PlannedTopic>>,
     pub saved: Told<Vec<PlannedTopic>>,
 }
 

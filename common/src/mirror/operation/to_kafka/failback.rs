@@ -19,7 +19,9 @@ use crate::metadata::image::TopicImage;
 use crate::metadata::operations::{State, Step};
 use crate::metadata::pushes::{PushStage, PushStart};
 use crate::mirror::borrowing::is_fence_size;
+use crate::mirror::operation::kinds;
 use crate::mirror::reason::{Reason, ReasonCode, Refusal};
+use crate::mirror::salvage_room;
 use crate::security::acl::{Operation, Resource};
 
 /// Of the keys that get a tombstone, in all topics together.
@@ -71,8 +73,8 @@ impl Homeward<'_> {
         topics: impl Iterator<Item = &'b TopicImage>,
     ) -> Box<PlanMirrorRequest> {
         // The force of a switchover is only about consumers.
-        let push =
-            Some(PushQuestion { ask, force: ask == PushAsk::Survey && self.operation.options.force != 0 });
+        let force = ask == PushAsk::Survey && self.operation.options.force != 0;
+        let push = Some(PushQuestion { ask, force, salvage: None });
         Box::new(PlanMirrorRequest { push, ..self.plan_of(topics) })
     }
 
@@ -134,6 +136,11 @@ impl Homeward<'_> {
         let told = self.standings(answers)?;
         let survey = self.survey(answers, told)?;
         self.survey_refusals(survey, told).into_iter().for_each(|refusal| preview.refuse(refusal));
+        for refusal in
+            salvage_room::refusals(self.operation.kind, kinds(self.operation), &Vec::from_iter(survey))
+        {
+            preview.refuse(refusal);
+        }
         let mut surveyed = by_partition(survey);
         surveyed.retain(|id, _| !self.goes_on(*id, told));
         self.topics().for_each(|topic| self.preview_records(topic, &surveyed, told, &mut preview));

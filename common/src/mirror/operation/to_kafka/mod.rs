@@ -8,6 +8,7 @@ mod consumers;
 mod failback;
 mod fitting;
 mod preview;
+mod room;
 mod switchover;
 
 use protocol::ErrorCode;
@@ -62,6 +63,8 @@ pub struct Memory {
     /// A survey can read whole logs, so the check hands its survey on.
     survey: Option<Vec<PlannedTopic>>,
     has_borrowed: bool,
+    /// The leaders compare long logs with Kafka's, to count what they must save.
+    awaits_room: bool,
     /// A time, and the log ends here at that time.
     mark: Option<(i64, Vec<(TopicIdPartition, i64)>)>,
 }
@@ -139,7 +142,7 @@ impl<'a> Homeward<'a> {
             (_, Step::Checking) => self.check_switchover(answers, memory, now_ms, &mut proposal),
             (_, Step::Fenced) => self.drain(answers, &mut proposal),
             (_, Step::Confirmed) => self.seal(answers, &mut proposal),
-            (_, Step::Sealed) => self.copy_again(answers, &mut proposal),
+            (_, Step::Sealed) => self.copy_again(answers, memory, &mut proposal),
             (_, Step::Cancelling) => self.push_again(answers, memory, &mut proposal),
             _ => Err(passing(Reason::new(ReasonCode::Preparing, "")).into()),
         };
@@ -158,6 +161,9 @@ impl<'a> Homeward<'a> {
         let silent_ms = memory.silent_since_ms.map_or(0, |since_ms| now_ms - since_ms);
         let is_patient = match (kind, step) {
             (Kind::FailbackToKafka, Step::Checking | Step::Opening) => {
+                waited_ms < FAILBACK_PATIENCE_MS && silent_ms < PATIENCE_MS
+            }
+            (_, Step::Checking) if memory.awaits_room => {
                 waited_ms < FAILBACK_PATIENCE_MS && silent_ms < PATIENCE_MS
             }
             (_, Step::Checking | Step::Cancelling) => waited_ms < PATIENCE_MS,

@@ -126,6 +126,11 @@ impl Homeward<'_> {
         let older = plan.losses_after(&way_back.cut);
         proposal.progress.loss = Some(older.listed());
         self.lacking_consent(&older).into_iter().for_each(|refusal| preview.refuse(refusal));
+        if preview.is_clear() {
+            for refusal in self.lack_of_room(answers, memory, &way_back.replaced)? {
+                preview.refuse(refusal);
+            }
+        }
         preview.judge(&mut proposal.progress.preview)?;
         if self.operation.validate_only {
             proposal.progress.state = State::Done;
@@ -296,21 +301,26 @@ impl Homeward<'_> {
         require_none(self.lacking_consent(&plan.losses_after(&self.way_back(answers)?.cut)))
     }
 
-    pub(super) fn copy_again(&self, answers: &Answers, proposal: &mut StepProposal) -> Turn {
+    pub(super) fn copy_again(
+        &self,
+        answers: &Answers,
+        memory: &mut Memory,
+        proposal: &mut StepProposal,
+    ) -> Turn {
         self.fence()?;
         let WayBack { cut, replaced } = self.way_back(answers)?;
         let older = Losses::of_following(&cut);
         proposal.progress.loss = Some(older.listed());
         require_none(self.lacking_consent(&older))?;
         if self.operation.validate_only {
+            require_none(self.lack_of_room(answers, memory, &replaced)?)?;
             proposal.progress.state = State::Done;
             return Ok(());
         }
         if !replaced.is_empty() {
             let whole = self.topics().filter(|topic| replaced.contains(&topic.id.0));
             let saved = answer(&answers.saved, || Question::Save(self.asking(PushAsk::SaveWhole, whole)))?;
-            let unsaved = saved.iter().filter_map(|topic| refusals(topic, |_| true));
-            require_none(unsaved.filter(|refusal| refusal.may_pass() || !self.operation.consent.no_salvage))?;
+            require_none(saved.iter().flat_map(|topic| self.not_saved(topic)))?;
         }
         // Last, because saving can take long.
         self.require_served(answers, PushAsk::Served)?;
@@ -318,6 +328,17 @@ impl Homeward<'_> {
         (proposal.apply, proposal.replaced) = (true, Vec::from_iter(replaced));
         proposal.progress.step = Step::Preparing;
         Ok(())
+    }
+
+    /// With `no_salvage`, only a leader that still saves holds the switchover up.
+    fn not_saved(&self, topic: &PlannedTopic) -> Vec<Refusal> {
+        let failed = topic.partitions.iter().filter(|one| one.error_code != 0);
+        let failed = failed.map(|one| Refusal::of_planned_partition(topic, one));
+        let counts = |refusal: &Refusal| {
+            !self.operation.consent.no_salvage
+                || (refusal.may_pass() && refusal.reason.code != ReasonCode::LocalStorage)
+        };
+        Refusal::of_planned_topic(topic).into_iter().chain(failed).filter(counts).collect()
     }
 
     /// Ends the operation, and takes back what can go back.

@@ -218,6 +218,10 @@ impl World {
                 };
                 answers.way_back = Some(Ok(self.plan(&request, cut)));
             }
+            Question::Room(request) => {
+                answers.room = Some(Ok(self.plan(&request, PlannedPartition::default())))
+            }
+            Question::ExactRoom(_) => panic!("the leaders have room for all"),
             Question::Save(request) => {
                 answers.saved = Some(Ok(self.plan(&request, PlannedPartition::default())))
             }
