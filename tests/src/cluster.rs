@@ -364,7 +364,13 @@ impl Cluster {
             Ok(filter) => command.env("RUST_LOG", filter),
             Err(_) => command.env_remove("RUST_LOG"),
         };
+        // No node may find an AWS identity of this machine, or ask a cloud for one.
+        for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("AWS_")) {
+            command.env_remove(name);
+        }
         let child = command
+            .envs([("AWS_SHARED_CREDENTIALS_FILE", "/dev/null"), ("AWS_CONFIG_FILE", "/dev/null")])
+            .env("AWS_EC2_METADATA_DISABLED", "true")
             .envs(&self.spec.environment)
             .env("KAGAMI_FAULTS", node.faults.directory())
             .arg("--config")

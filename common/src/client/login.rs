@@ -45,7 +45,7 @@ pub enum LoginFailure {
     #[error("{0}")]
     Issuer(String),
     #[error("the server refused the {0}")]
-    Refused(&'static str),
+    Refused(String),
 }
 
 /// Who logs in, and which endpoints that login may ask.
@@ -115,13 +115,17 @@ impl Connection {
             Account::Password(_) => return ended,
             Account::Token(account) => {
                 account.token.doubt();
-                "token; check the token's issuer, audience and scope, and the extensions"
+                "token; check the token's issuer, audience and scope, and the extensions".to_owned()
             }
             Account::Iam(account) => {
                 account.keys.doubt();
-                "signature; check the permission kafka-cluster:Connect, the region, and this machine's clock"
+                let of =
+                    account.keys.identity().map(|identity| format!(" of {identity}")).unwrap_or_default();
+                format!(
+                    "signature{of}; check the permission kafka-cluster:Connect, the region, and this machine's clock"
+                )
             }
-            Account::Kerberos(_) => "Kerberos ticket; check the service name, and the clocks",
+            Account::Kerberos(_) => "Kerberos ticket; check the service name, and the clocks".to_owned(),
         };
         Err(self.login_failed(LoginFailure::Refused(what)))
     }
