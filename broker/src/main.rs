@@ -43,7 +43,7 @@ impl Daemon for Broker {
         Transport::open(&config.security.quorum, &meta.cluster_id, Some(NodeName::Broker(config.node_id.0)))?;
         if let Some(store) = config.remote_store.as_ref().map(Store::open).transpose()? {
             store.runtime().block_on(store::check(&store))?;
-            tracing::info!("the bucket works: the check has written, read, listed and deleted an object");
+            tracing::info!("the bucket works: the check has written, read, listed and deleted objects");
         }
         Ok(())
     }

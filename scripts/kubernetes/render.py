@@ -50,6 +50,7 @@ REFUSED = [
     ("tiering.newTopics=true", "without tiering.url"),
     ("tiering.url=bucket,tiering.credentialsSecret=store", "url"),
     ("tiering.url=s3://b", "either"),
+    ("tiering.url=s3://b,tiering.credentialsSecret=store,tiering.kmsKeyId=history", "Set tiering.encryption"),
     ("tiering.url=s3://b,tiering.credentialsSecret=store,tiering.machineIdentity=true", "either"),
     ("tiering.url=s3://b,tiering.credentialsSecret=store,tiering.endpoint=https://user:secret@store", "endpoint"),
     ("tiering.url=s3://b,tiering.credentialsSecret=store,tiering.endpoint=http://store,tiering.caSecret=ca", "no TLS"),
@@ -235,7 +236,8 @@ def check_tiering():
         closed.bind(("127.0.0.1", 0))
         endpoint = f"https://127.0.0.1:{closed.getsockname()[1]}"
         values = f"url=s3://tier/berlin endpoint={endpoint} region=eu-west-1 credentialsSecret=store caSecret=store-ca"
-        options = [f"--set=tiering.{value}" for value in [*values.split(), "newTopics=true"]]
+        values += " checksum=true encryption=aws:kms kmsKeyId=alias/history newTopics=true"
+        options = [f"--set=tiering.{value}" for value in values.split()]
         objects = parse(render(VALUES / "defaults.yaml", *options))
         secrets = Secrets(Path(folder), "")
         controller = Pod(Path(folder) / "101", objects, secrets, "controller", 101)
@@ -243,6 +245,9 @@ def check_tiering():
         require("store" not in json.dumps(controller.spec["volumes"]), "a controller gets the store's credentials")
         keys = objects["ConfigMap", "berlin-controller"]["data"]["controller.properties"]
         require("log.remote.storage.enable=true" in keys, "the controllers do not tier new topics")
+        keys = objects["ConfigMap", "berlin-broker"]["data"]["broker.properties"]
+        for line in ("checksum.enable=true", "encryption=aws:kms", "kms.key.id=alias/history"):
+            require(f"remote.log.store.{line}" in keys, f"the brokers lack {line}")
         broker = Pod(Path(folder) / "1", objects, secrets, "broker", 1)
         broker.run(broker.spec["initContainers"][0])
         result = attempt(*broker.command(broker.spec["containers"][0]), "--check")

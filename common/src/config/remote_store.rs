@@ -4,7 +4,7 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
-use super::definition::ValueType::{Boolean, Password, String as Text};
+use super::definition::ValueType::{Boolean, OneOf, Password, String as Text};
 use super::definition::{ConfigDef, types};
 use super::error::{ConfigError, Warning};
 use super::properties::Properties;
@@ -21,6 +21,9 @@ pub const KEY_ID: &str = "remote.log.store.access.key.id";
 pub const SECRET_KEY: &str = "remote.log.store.secret.access.key";
 pub const MACHINE_IDENTITY: &str = "remote.log.store.machine.identity.enable";
 pub const TRUSTSTORE: &str = "remote.log.store.ssl.truststore.location";
+pub const CHECKSUM: &str = "remote.log.store.checksum.enable";
+pub const ENCRYPTION: &str = "remote.log.store.encryption";
+pub const KMS_KEY: &str = "remote.log.store.kms.key.id";
 const TIMEOUT: &str = "remote.log.store.timeout.ms";
 const MEMORY: &str = "remote.log.memory.bytes";
 const KEY_PREFIX: &str = "remote.log.store.";
@@ -41,11 +44,30 @@ pub(super) const KEYS: &[ConfigDef] = &[
         "The access key with which this broker authenticates at the object store.",
     ),
     ConfigDef::new(
+        CHECKSUM,
+        Boolean,
+        Some("false"),
+        "Each upload carries a SHA-256 checksum. A bucket with Object Lock needs that.",
+    ),
+    ConfigDef::new(
+        ENCRYPTION,
+        OneOf(&["none", "AES256", "aws:kms", "aws:kms:dsse"]),
+        Some("none"),
+        "The server-side encryption that each upload asks for. With none, the bucket's default encryption applies.",
+    ),
+    ConfigDef::new(
         ENDPOINT,
         Text,
         None,
         "The object store's server, as https://HOST:PORT, or as http://HOST:PORT without TLS. If it is not set, the \
          broker uses Amazon S3.",
+    ),
+    ConfigDef::new(
+        KMS_KEY,
+        Text,
+        None,
+        "The KMS key that each upload asks for, spelt as in the bucket's policy. It needs the encryption aws:kms or \
+         aws:kms:dsse.",
     ),
     ConfigDef::new(
         MACHINE_IDENTITY,
@@ -95,6 +117,7 @@ pub struct StoreConfig {
     pub endpoint: Endpoint,
     pub region: String,
     pub credentials: StoreCredentials,
+    pub put_headers: PutHeaders,
     /// For a request without progress.
     pub timeout: Duration,
     pub memory_bytes: u64,
@@ -104,6 +127,38 @@ pub struct StoreConfig {
 pub enum StoreCredentials {
     Keys(AwsKeys),
     MachineIdentity,
+}
+
+/// What a bucket can demand of each upload.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PutHeaders {
+    pub has_checksum: bool,
+    pub encryption: Option<Encryption>,
+    pub kms_key: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Encryption {
+    Aes256,
+    Kms,
+    DualLayerKms,
+}
+
+impl Encryption {
+    pub const ALL: [Encryption; 3] = [Encryption::Aes256, Encryption::Kms, Encryption::DualLayerKms];
+
+    /// The value of the key, and of the header `x-amz-server-side-encryption`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Encryption::Aes256 => "AES256",
+            Encryption::Kms => "aws:kms",
+            Encryption::DualLayerKms => "aws:kms:dsse",
+        }
+    }
+
+    pub fn uses_kms(self) -> bool {
+        self != Encryption::Aes256
+    }
 }
 
 /// Prints in one spelling, so two texts are equal if they name the same folder.
@@ -176,6 +231,7 @@ impl StoreConfig {
             endpoint: Endpoint { tls: server.uses_tls().then_some(tls), url: server },
             region: region.to_owned(),
             credentials: credentials(reader)?,
+            put_headers: put_headers(reader)?,
             timeout: Duration::from_millis(reader.number(TIMEOUT)?),
             memory_bytes: reader.number(MEMORY)?,
         }))
@@ -227,6 +283,26 @@ fn is_host(host: &str) -> bool {
 fn tls_settings(properties: &Properties) -> Result<TlsSettings, ConfigError> {
     let known = KEYS.iter().filter_map(|def| Some((def.name, properties.get(def.name)?)));
     TlsSettings::read(&Settings::prefixed(&Properties::from_iter(known), KEY_PREFIX))
+}
+
+fn put_headers(reader: &Reader<'_>) -> Result<PutHeaders, ConfigError> {
+    let (name, kms_key) = (reader.text(ENCRYPTION)?, reader.non_empty_text(KMS_KEY)?);
+    let encryption = Encryption::ALL.into_iter().find(|encryption| encryption.name() == name);
+    if let Some(key) = kms_key {
+        // The key becomes a header.
+        if !key.bytes().all(|byte| byte.is_ascii_graphic()) {
+            return Err(ConfigError::invalid(KMS_KEY, key, "allowed are ASCII characters without spaces"));
+        }
+        if !encryption.is_some_and(Encryption::uses_kms) {
+            let reason = format!("a KMS key needs {ENCRYPTION}=aws:kms");
+            return Err(ConfigError::inconsistent(KMS_KEY, key, reason));
+        }
+    }
+    Ok(PutHeaders {
+        has_checksum: reader.boolean(CHECKSUM)?,
+        encryption,
+        kms_key: kms_key.map(str::to_owned),
+    })
 }
 
 fn credentials(reader: &Reader<'_>) -> Result<StoreCredentials, ConfigError> {
@@ -300,6 +376,10 @@ mod tests {
             (&["endpoint=https://kagami:canary@store", "url="], ENDPOINT),
             (&["endpoint=http://store", "ssl.truststore.location=ca.pem"], ENDPOINT),
             (&["region=a/b"], REGION),
+            (&["encryption=kms"], ENCRYPTION),
+            (&["kms.key.id=history"], KMS_KEY),
+            (&["kms.key.id=history", "encryption=AES256"], KMS_KEY),
+            (&["kms.key.id=two words", "encryption=aws:kms"], KMS_KEY),
             (&["access.key.id="], KEY_ID),
             (&["access.key.id=kagami canary"], KEY_ID),
             (&["secret.access.key="], SECRET_KEY),

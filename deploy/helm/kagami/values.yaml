@@ -117,6 +117,12 @@ tiering:
   machineIdentity: false
   # A Secret whose key ca.pem has the private CA of the endpoint.
   caSecret: ""
+  # Send a checksum with each upload. A bucket with Object Lock needs that (docs/run/bucket.md).
+  checksum: false
+  # AES256, aws:kms or aws:kms:dsse, if the bucket's policy demands that header. Empty means the bucket's default.
+  encryption: ""
+  # The KMS key, spelt as in the bucket's policy. It needs the encryption aws:kms or aws:kms:dsse.
+  kmsKeyId: ""
   # Tier each new topic and each new copy, unless it is compacted. Existing topics stay as they are.
   newTopics: false
 

@@ -64,6 +64,12 @@ fn decide(state: &mut State, request: &Request) -> Step {
     if bucket != BUCKET {
         return Step::Answer(error(404, "NoSuchBucket"));
     }
+    if let Some((status, code, message)) = state.habits.refusal_of(request) {
+        return Step::Answer(xml(
+            status,
+            format!("<Error><Code>{code}</Code><Message>{message}</Message></Error>"),
+        ));
+    }
     let (call, keys) = match (request.method.as_str(), key) {
         ("GET", "") => (Call::List, request.parameter("prefix").to_owned()),
         ("POST", "") if request.query.contains_key("delete") => {
@@ -71,6 +77,7 @@ fn decide(state: &mut State, request: &Request) -> Step {
         }
         ("GET", key) => (Call::Get, key.to_owned()),
         ("PUT", key) if !key.is_empty() => (Call::Put, key.to_owned()),
+        ("DELETE", key) if !key.is_empty() => (Call::Delete, key.to_owned()),
         _ => return Step::Answer(error(501, "NotImplemented")),
     };
     let rule = state.rules.iter_mut().find(|rule| {
@@ -82,7 +89,7 @@ fn decide(state: &mut State, request: &Request) -> Step {
     });
     state.requests.push((call, keys));
     match (fault, call) {
-        (Some(Fault::Deny), Call::Delete) => Step::Answer(deletions(request, |key| {
+        (Some(Fault::Deny), Call::Delete) if key.is_empty() => Step::Answer(deletions(request, |key| {
             format!(
                 "<Error><Key>{key}</Key><Code>AccessDenied</Code><Message>Access Denied.</Message></Error>"
             )
@@ -113,13 +120,23 @@ fn perform(state: &mut State, call: Call, key: &str, request: &Request) -> Answe
         }
         Call::Get => match state.objects.get(key) {
             Some(object) => content(&object.bytes, request.header("range")),
+            None if state.habits.hides_missing_keys => error(403, "AccessDenied"),
             None => error(404, "NoSuchKey"),
         },
         Call::List => listing(state, request),
-        Call::Delete => deletions(request, |key| {
-            state.objects.remove(key);
+        Call::Delete if key.is_empty() => deletions(request, |key| {
+            if state.objects.remove(key).is_none() && state.habits.reports_missing_keys {
+                return format!(
+                    "<Error><Code>NoSuchKey</Code><Key>{key}</Key><Message>Key not found</Message></Error>"
+                );
+            }
             format!("<Deleted><Key>{key}</Key></Deleted>")
         }),
+        // Some stores answer so, where Amazon reports success.
+        Call::Delete => match state.objects.remove(key) {
+            Some(_) => Answer { status: 204, headers: String::new(), body: Bytes::new() },
+            None => error(404, "NoSuchKey"),
+        },
     }
 }
 
@@ -153,8 +170,10 @@ fn content(bytes: &Bytes, range: &str) -> Answer {
 
 /// The token of a page is the last key that the page before has covered.
 fn listing(state: &State, request: &Request) -> Answer {
-    let (prefix, delimiter) = (request.parameter("prefix"), request.parameter("delimiter"));
-    let after = request.parameter("continuation-token").max(request.parameter("start-after"));
+    let parameter =
+        |name: &str| if state.habits.ignores_parameter == Some(name) { "" } else { request.parameter(name) };
+    let (prefix, delimiter) = (parameter("prefix"), parameter("delimiter"));
+    let after = parameter("continuation-token").max(parameter("start-after"));
     let from = if after < prefix { Bound::Included(prefix) } else { Bound::Excluded(after) };
     let mut room =
         request.parameter("max-keys").parse().unwrap_or(usize::MAX).min(state.page_keys.unwrap_or(1_000));

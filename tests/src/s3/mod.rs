@@ -2,6 +2,7 @@
 //! test blocks. All keys here are relative to the prefix, as they are in a broker.
 
 mod answers;
+mod habits;
 mod http;
 mod signature;
 
@@ -22,6 +23,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::cluster::ClusterSpec;
 use crate::ports;
+
+pub use habits::Habits;
 
 pub const BUCKET: &str = "tier";
 pub const PREFIX: &str = "kagami/";
@@ -113,6 +116,7 @@ struct HeldPut {
 struct State {
     /// By their full keys.
     objects: BTreeMap<String, Object>,
+    habits: Habits,
     rules: Vec<Rule>,
     healed: CancellationToken,
     held: Vec<HeldPut>,
@@ -198,6 +202,10 @@ impl S3 {
     /// A cluster that can tier to this server, with small objects and short intervals. A later `with` wins.
     pub fn tiering(&self, spec: ClusterSpec) -> ClusterSpec {
         with_tiering(spec, self.properties())
+    }
+
+    pub fn set_habits(&self, habits: Habits) {
+        self.state.lock().habits = habits;
     }
 
     /// The first rule that fits a request decides.

@@ -113,10 +113,9 @@ fn refusal_in(answer: &Response<Bytes>, call: Call, path: &str) -> Option<StoreE
         return None;
     }
     let text = String::from_utf8_lossy(answer.body());
-    // A bulk deletion succeeds as a whole, and names each key that has failed.
-    let body = if is_success { text.split_once("<Error>")?.1 } else { &*text };
     let region = answer.headers().get("x-amz-bucket-region").and_then(|region| region.to_str().ok());
-    Some(StoreError::of(&Refusal { call, path, status: answer.status().as_u16(), region, body }))
+    let refusal = Refusal { call, path, status: answer.status().as_u16(), region, body: &text };
+    if is_success { StoreError::of_deletions(&refusal) } else { Some(StoreError::of(&refusal)) }
 }
 
 #[async_trait]
@@ -127,7 +126,9 @@ impl HttpService for Connector {
         match self.send(call, request).await {
             Ok(answer) => Ok(answer.map(HttpResponseBody::from)),
             Err(error) => {
-                self.counters.count_failure(call);
+                if !matches!((call, &error), (Call::Delete, StoreError::Missing(_))) {
+                    self.counters.count_failure(call);
+                }
                 Err(HttpError::new(HttpErrorKind::Unknown, error))
             }
         }

@@ -19,7 +19,7 @@ impl Counters {
         self.0[call as usize].requests.load(Relaxed)
     }
 
-    /// A missing object counts too.
+    /// The read of a missing object counts too.
     pub fn failures(&self, call: Call) -> u64 {
         self.0[call as usize].failures.load(Relaxed)
     }

@@ -25,6 +25,14 @@ impl Credentials {
         }
     }
 
+    /// `None`: the broker's file names the keys.
+    pub fn identity(&self) -> Option<Arc<str>> {
+        match self {
+            Credentials::Keys(_) => None,
+            Credentials::OfMachine(identity) => identity.name(),
+        }
+    }
+
     /// The store has refused the keys.
     pub fn doubt(&self) {
         if let Credentials::OfMachine(identity) = self {

@@ -1,8 +1,11 @@
 //! PURE: why a call of the store has failed, and what an operator can do about it.
 
 use std::fmt;
+use std::sync::Arc;
 
-use common::config::remote_store::{ENDPOINT, KEY_ID, REGION, SECRET_KEY, TRUSTSTORE, URL};
+use common::config::remote_store::{
+    CHECKSUM, ENCRYPTION, ENDPOINT, Encryption, KEY_ID, KMS_KEY, REGION, SECRET_KEY, TRUSTSTORE, URL,
+};
 use thiserror::Error;
 
 const LONGEST_QUOTE: usize = 300;
@@ -64,13 +67,23 @@ pub enum StoreError {
         "the object store refuses the credentials ({0}). Check {KEY_ID} and {SECRET_KEY}, or the machine's identity"
     )]
     Credentials(Said),
-    #[error("this machine has no AWS identity for the object store: {0}")]
+    #[error("the broker cannot authenticate at the object store: {0}")]
     NoIdentity(String),
     #[error(
-        "the credentials lack the permission {} at the object store ({said}). Grant it for {URL}",
-        .call.permission()
+        "the credentials lack the permission {} at the object store ({said}). Grant it for {URL}{}",
+        .call.permission(),
+        other_cause_of_denial(*.call)
     )]
     Permission { call: Call, said: Said },
+    #[error("the bucket demands a checksum with each upload, as Object Lock does. Set {CHECKSUM}=true")]
+    NeedsChecksum,
+    /// Only `--check` finds this out. To other callers, the store says that a permission is missing.
+    #[error(
+        "the bucket's policy demands an encryption header with each upload. Set {ENCRYPTION}={}{}",
+        .0.name(),
+        which_key(*.0)
+    )]
+    NeedsEncryption(Encryption),
     #[error("the bucket is in another region. Set {REGION} to {}", .0.as_deref().unwrap_or("the bucket's region"))]
     Region(Option<String>),
     #[error(
@@ -86,12 +99,30 @@ pub enum StoreError {
     Unexpected(String),
 }
 
+fn other_cause_of_denial(call: Call) -> String {
+    match call {
+        Call::Put => format!(
+            ". If the bucket's policy demands encryption, set {ENCRYPTION} and {KMS_KEY} to the values that it names"
+        ),
+        Call::Get | Call::List | Call::Delete => String::new(),
+    }
+}
+
+fn which_key(encryption: Encryption) -> String {
+    match encryption.uses_kms() {
+        true => format!(", and name your key in {KMS_KEY}"),
+        false => String::new(),
+    }
+}
+
 /// The store's own words. The rest of its answer can repeat the request, with a session token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Said {
     status: u16,
     code: String,
     message: String,
+    /// To whom, if the broker uses the identity of its machine.
+    identity: Option<Arc<str>>,
 }
 
 impl Said {
@@ -108,7 +139,8 @@ impl fmt::Display for Said {
             ("", _) => write!(formatter, "HTTP status {}", self.status),
             (code, "") => formatter.write_str(code),
             (code, message) => write!(formatter, "{code}: {message}"),
-        }
+        }?;
+        self.identity.as_ref().map_or(Ok(()), |identity| write!(formatter, "; the broker uses {identity}"))
     }
 }
 
@@ -135,18 +167,45 @@ impl StoreError {
         !self.is_passing() && !matches!(self, StoreError::Missing(_) | StoreError::TooShort(_))
     }
 
+    /// Adds whose credentials the store has refused.
+    pub(super) fn for_identity(mut self, identity: Option<Arc<str>>) -> StoreError {
+        if let StoreError::Credentials(said)
+        | StoreError::Permission { said, .. }
+        | StoreError::KmsKey(said) = &mut self
+        {
+            said.identity = identity;
+        }
+        self
+    }
+
+    /// A bulk deletion succeeds as a whole, and names each key that has failed. `Missing`: nothing else has failed.
+    pub fn of_deletions(answer: &Refusal<'_>) -> Option<StoreError> {
+        let failures = answer.body.split("<Error>").skip(1);
+        let errors = failures.map(|body| StoreError::of(&Refusal { body, ..*answer }));
+        errors.min_by_key(|error| matches!(error, StoreError::Missing(_)))
+    }
+
     /// A status alone never means that an object is lost: a proxy may answer 404 to everything.
     pub fn of(refusal: &Refusal<'_>) -> StoreError {
         let Refusal { call, status, body, .. } = *refusal;
-        let said = Said { status, code: element(body, "Code"), message: element(body, "Message") };
+        let said =
+            Said { status, code: element(body, "Code"), message: element(body, "Message"), identity: None };
         let region = refusal.region.map_or_else(|| element(body, "Region"), quote);
         let object = refusal.path.trim_start_matches('/');
         match (said.code.as_str(), status) {
-            ("NoSuchKey", _) if call == Call::Get => StoreError::Missing(object.to_owned()),
+            ("NoSuchKey", _) if matches!(call, Call::Get | Call::Delete) => {
+                StoreError::Missing(object.to_owned())
+            }
             ("InvalidRange", _) if call == Call::Get => StoreError::TooShort(object.to_owned()),
             ("InvalidObjectState", _) => StoreError::Archived(object.to_owned()),
             ("NoSuchBucket" | "InvalidBucketName", _) => {
                 StoreError::NoSuchBucket(object.split('/').next().unwrap_or_default().to_owned())
+            }
+            ("MissingContentMD5", _) if call == Call::Put => StoreError::NeedsChecksum,
+            ("InvalidRequest", _)
+                if call == Call::Put && said.mentions(&["content-md5", "x-amz-checksum"]) =>
+            {
+                StoreError::NeedsChecksum
             }
             ("RequestTimeTooSkewed", _) => StoreError::Clock,
             ("PermanentRedirect" | "InvalidRegion" | "IllegalLocationConstraintException", _) => {
@@ -163,6 +222,10 @@ impl StoreError {
                 _,
             )
             | (_, 401) => StoreError::Credentials(said),
+            // Garage has one code for wrong credentials and for a missing permission.
+            ("AccessDenied", _) if said.mentions(&["invalid signature", "no such key"]) => {
+                StoreError::Credentials(said)
+            }
             // Only the message tells a permission of KMS from one of the bucket.
             ("AccessDenied", _) if said.mentions(&["kms:", "kms key", "master key"]) => {
                 StoreError::KmsKey(said)
@@ -230,6 +293,24 @@ mod tests {
         assert!(
             refused.contains("credentials (SignatureDoesNotMatch: It's so)") && !refused.contains("canary")
         );
+    }
+
+    #[test]
+    fn a_missing_key_hides_no_other_failure_of_a_bulk_deletion() {
+        let of = |codes: &[&str]| {
+            let errors = codes.iter().map(|code| format!("<Error><Code>{code}</Code><Key>a</Key></Error>"));
+            let body =
+                format!("<DeleteResult><Deleted><Key>b</Key></Deleted>{}", Vec::from_iter(errors).concat());
+            let answer =
+                Refusal { call: Call::Delete, path: "/tier", status: 200, region: None, body: &body };
+            StoreError::of_deletions(&answer)
+        };
+        assert_eq!(of(&[]), None);
+        assert!(matches!(of(&["NoSuchKey", "NoSuchKey"]), Some(StoreError::Missing(_))));
+        assert!(matches!(
+            of(&["NoSuchKey", "AccessDenied", "NoSuchKey"]),
+            Some(StoreError::Permission { .. })
+        ));
     }
 
     #[test]

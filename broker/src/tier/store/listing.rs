@@ -45,6 +45,11 @@ impl Listing {
         self
     }
 
+    pub(super) fn in_pages_of(mut self, entries: usize) -> Listing {
+        self.options.max_keys = Some(entries);
+        self
+    }
+
     pub fn is_over(&self) -> bool {
         self.is_over
     }

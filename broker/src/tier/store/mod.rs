@@ -8,6 +8,7 @@ mod connection;
 mod connector;
 mod counters;
 mod credentials;
+mod deletion;
 mod error;
 mod listing;
 mod pauses;
@@ -15,15 +16,15 @@ mod pauses;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use bytes::Bytes;
 use common::config::ConfigError;
-use common::config::remote_store::{StoreConfig, URL};
+use common::config::remote_store::{PutHeaders, StoreConfig, URL};
 use common::process::runtime::SideRuntime;
 use common::process::task::spawn_on;
 use common::security::tls::TlsContext;
-use futures::StreamExt;
-use object_store::aws::{AmazonS3, AmazonS3Builder};
+use object_store::aws::{AmazonS3, AmazonS3Builder, Checksum};
 use object_store::path::Path;
 use object_store::{GetOptions, GetRange, ObjectStore, PutOptions, PutPayload, RetryConfig};
 use thiserror::Error;
@@ -44,8 +45,6 @@ pub use pauses::Pauses;
 /// So many calls run at once, and further ones wait. Slow uploads cannot take the turns of the other calls.
 const PUTS_AT_ONCE: usize = 32;
 const OTHERS_AT_ONCE: usize = 96;
-/// S3's limit for one request.
-const DELETIONS_AT_ONCE: usize = 1_000;
 
 #[derive(Debug, Error)]
 pub enum OpenError {
@@ -62,6 +61,9 @@ pub struct Store(Arc<Shared>);
 struct Shared {
     config: StoreConfig,
     s3: AmazonS3,
+    /// For variants of `s3`, which share its connections and credentials.
+    builder: AmazonS3Builder,
+    lacks_bulk_deletion: AtomicBool,
     credentials: Arc<Credentials>,
     counters: Arc<Counters>,
     put_turns: Semaphore,
@@ -83,7 +85,7 @@ impl Store {
             counters: counters.clone(),
             idle: Arc::default(),
         };
-        let s3 = AmazonS3Builder::new()
+        let builder = AmazonS3Builder::new()
             .with_credentials(credentials.clone())
             .with_http_connector(connector)
             .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
@@ -91,8 +93,8 @@ impl Store {
             .with_region(config.region.as_str())
             .with_bucket_name(config.url.bucket.as_str())
             // Without TLS, only the signed hash keeps the store from accepting bytes that changed on their way.
-            .with_unsigned_payload(server.uses_tls())
-            .build()
+            .with_unsigned_payload(server.uses_tls());
+        let s3 = client(builder.clone(), &config.put_headers)
             .map_err(|error| ConfigError::invalid(URL, &config.url.to_string(), error.to_string()))?;
         let threads = std::thread::available_parallelism().map_or(2, usize::from).clamp(2, 4);
         let runtime = SideRuntime::new("tier", threads).map_err(OpenError::Threads)?;
@@ -108,6 +110,8 @@ impl Store {
         Ok(Store(Arc::new(Shared {
             config: config.clone(),
             s3,
+            builder,
+            lacks_bulk_deletion: AtomicBool::new(false),
             credentials,
             counters,
             put_turns: Semaphore::new(PUTS_AT_ONCE),
@@ -159,6 +163,15 @@ impl Store {
         .await
     }
 
+    /// With other headers than the configured ones.
+    async fn put_with(&self, headers: &PutHeaders, key: &str, bytes: Bytes) -> Result<(), StoreError> {
+        let (path, s3) = (self.path(key)?, client(self.0.builder.clone(), headers));
+        self.run(Call::Put, |_| async move {
+            s3?.put_opts(&path, bytes.into(), PutOptions::default()).await.map(drop)
+        })
+        .await
+    }
+
     /// An object that is longer than `most_bytes` is `Unexpected`.
     pub async fn get(&self, key: &str, most_bytes: usize) -> Result<Bytes, StoreError> {
         self.read(key, None, most_bytes).await
@@ -180,15 +193,6 @@ impl Store {
     /// All objects below `folder`, which ends with a slash, in the order of their keys.
     pub fn list(&self, folder: &str) -> Listing {
         Listing::new(self.clone(), folder)
-    }
-
-    /// A missing object is no error. After an error, any of the objects may be gone.
-    pub async fn delete(&self, keys: &[String]) -> Result<(), StoreError> {
-        for keys in keys.chunks(DELETIONS_AT_ONCE) {
-            let paths: Vec<Path> = keys.iter().map(|key| self.path(key)).collect::<Result<_, _>>()?;
-            self.run(Call::Delete, |s3| delete_all(s3, paths)).await?;
-        }
-        Ok(())
     }
 
     async fn read(&self, key: &str, range: Option<GetRange>, most_bytes: usize) -> Result<Bytes, StoreError> {
@@ -217,7 +221,7 @@ impl Store {
         if matches!(error, StoreError::Credentials(_)) {
             self.0.credentials.doubt();
         }
-        Err(error)
+        Err(error.for_identity(self.0.credentials.identity()))
     }
 
     fn full_key(&self, key: &str) -> String {
@@ -230,12 +234,17 @@ impl Store {
     }
 }
 
-async fn delete_all(s3: AmazonS3, paths: Vec<Path>) -> object_store::Result<()> {
-    let mut results = s3.delete_stream(futures::stream::iter(paths).map(Ok).boxed());
-    while let Some(result) = results.next().await {
-        result?;
+fn client(mut builder: AmazonS3Builder, headers: &PutHeaders) -> object_store::Result<AmazonS3> {
+    if headers.has_checksum {
+        builder = builder.with_checksum_algorithm(Checksum::SHA256);
     }
-    Ok(())
+    if let Some(encryption) = headers.encryption {
+        builder = builder.with_config("server_side_encryption".parse()?, encryption.name());
+    }
+    if let Some(key) = &headers.kms_key {
+        builder = builder.with_config("sse_kms_key_id".parse()?, key.as_str());
+    }
+    builder.build()
 }
 
 /// Without an error of ours among the causes, the library could not read a successful answer.

@@ -121,6 +121,15 @@ remote.log.store.region={{ . }}
 {{- if .Values.tiering.machineIdentity }}
 remote.log.store.machine.identity.enable=true
 {{- end }}
+{{- if .Values.tiering.checksum }}
+remote.log.store.checksum.enable=true
+{{- end }}
+{{- with .Values.tiering.encryption }}
+remote.log.store.encryption={{ . }}
+{{- end }}
+{{- with .Values.tiering.kmsKeyId }}
+remote.log.store.kms.key.id={{ . }}
+{{- end }}
 {{- if .Values.tiering.caSecret }}
 remote.log.store.ssl.truststore.location=/etc/kagami/store-ca/ca.pem
 {{- end }}

@@ -1,0 +1,71 @@
+//! Deletes objects in bulk, or one by one where the store cannot do that.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use common::process::concurrent::join_all;
+use futures::StreamExt;
+use object_store::ObjectStore;
+use object_store::aws::AmazonS3;
+use object_store::path::Path;
+use tracing::info;
+
+use super::{Call, Store, StoreError, cause_of};
+
+/// S3's limit for one request.
+const KEYS_IN_BULK: usize = 1_000;
+/// Leaves most turns to the readers.
+const SINGLES_AT_ONCE: usize = 16;
+
+impl Store {
+    /// A missing object is no error. After an error, any of the objects may be gone.
+    pub async fn delete(&self, keys: &[String]) -> Result<(), StoreError> {
+        for keys in keys.chunks(KEYS_IN_BULK) {
+            let paths: Vec<Path> = keys.iter().map(|key| self.path(key)).collect::<Result<_, _>>()?;
+            if self.0.lacks_bulk_deletion.load(Relaxed) {
+                self.delete_each(&paths).await?;
+                continue;
+            }
+            match self.request_deletion(self.0.s3.clone(), paths.clone()).await {
+                // Stores do not agree on how to say that they lack the request.
+                Err(StoreError::Unexpected(answer)) => {
+                    self.delete_each(&paths).await?;
+                    self.0.lacks_bulk_deletion.store(true, Relaxed);
+                    info!(answer, "the object store has no bulk deletion, so this broker deletes one by one");
+                }
+                outcome => outcome?,
+            }
+        }
+        Ok(())
+    }
+
+    async fn delete_each(&self, paths: &[Path]) -> Result<(), StoreError> {
+        let s3 = self
+            .0
+            .builder
+            .clone()
+            .with_disable_bulk_delete(true)
+            .build()
+            .map_err(|error| cause_of(&error))?;
+        for paths in paths.chunks(SINGLES_AT_ONCE) {
+            let requests: Vec<_> =
+                paths.iter().map(|path| self.request_deletion(s3.clone(), vec![path.clone()])).collect();
+            join_all(requests).await.into_iter().collect::<Result<(), _>>()?;
+        }
+        Ok(())
+    }
+
+    async fn request_deletion(&self, s3: AmazonS3, paths: Vec<Path>) -> Result<(), StoreError> {
+        match self.run(Call::Delete, |_| delete_all(s3, paths)).await {
+            Err(StoreError::Missing(_)) => Ok(()),
+            outcome => outcome,
+        }
+    }
+}
+
+async fn delete_all(s3: AmazonS3, paths: Vec<Path>) -> object_store::Result<()> {
+    let mut results = s3.delete_stream(futures::stream::iter(paths).map(Ok).boxed());
+    while let Some(result) = results.next().await {
+        result?;
+    }
+    Ok(())
+}
