@@ -1,60 +1,89 @@
 //! `kagami-broker --check` tries the object store.
 
-use std::fs;
-use std::process::Command;
-
 use anyhow::{Result, ensure};
-use kagami_tests::cluster::binary;
-use kagami_tests::s3::{Call, Fault, Rule, S3, SECRET};
+use kagami_tests::s3::{Call, Fault, Habits, Rule, S3, SECRET};
+use kagami_tests::store_check::StoreCheck;
 
-#[test]
-fn the_check_names_what_is_wrong_with_the_store() -> Result<()> {
-    let (root, s3) = (tempfile::tempdir()?, S3::start_with_tls()?);
-    let run = |program: &str, line: &str| -> Result<(Option<i32>, String)> {
-        let output =
-            Command::new(binary(program)?).args(line.split(' ')).current_dir(root.path()).output()?;
-        Ok((output.status.code(), String::from_utf8([output.stdout, output.stderr].concat())?))
-    };
-    let mut lines = Vec::from_iter(s3.properties().iter().map(|(key, value)| format!("{key}={value}")));
-    lines.push(format!("node.id=1\nlog.dirs={}", root.path().join("data").display()));
-    lines
-        .push("listeners=PLAINTEXT://127.0.0.1:9092\ncontroller.quorum.voters=101@127.0.0.1:9093".to_owned());
-    fs::write(root.path().join("node"), lines.join("\n"))?;
-    let (code, said) = run("kagami", "storage format --config node --cluster-id MkU3OEVBNTcwNTJENDM2Qg")?;
-    ensure!(code == Some(0), "{said}");
-    let check = |change: &str, expected_code: i32, words: &[&str]| -> Result<()> {
-        fs::write(root.path().join("change"), format!("remote.log.store.{change}"))?;
-        let (code, said) = run("kagami-broker", "--config node --config change --check")?;
-        ensure!(
-            code == Some(expected_code) && words.iter().all(|word| said.contains(word)),
-            "{change}: {said}"
-        );
-        ensure!(!said.contains(SECRET), "{said}");
-        Ok(())
-    };
+const PATIENT: &str = "timeout.ms=60000";
+const ENCRYPTION: &str = "x-amz-server-side-encryption";
 
-    let unchanged = "timeout.ms=60000";
-    check(unchanged, 0, &["remote.log.store.secret.access.key=[hidden]"])?;
+#[tokio::test]
+async fn the_check_names_what_is_wrong_with_the_store() -> Result<()> {
+    let s3 = S3::start_with_tls()?;
+    let check = StoreCheck::new(&s3.properties()).await?;
+    check.ends(&[PATIENT], 0, &["remote.log.store.secret.access.key=[hidden]"]).await?;
     ensure!(
-        [Call::Put, Call::Get, Call::List, Call::Delete].map(|call| s3.requests(call, "check/")) == [1; 4]
+        [Call::Put, Call::Get, Call::List, Call::Delete].iter().all(|call| s3.requests(*call, "check/") > 0)
     );
     ensure!(s3.keys("").is_empty());
 
-    check("url=s3://other/kagami", 2, &["has no bucket other"])?;
-    check("access.key.id=other", 2, &["refuses the credentials (InvalidAccessKeyId)"])?;
-    check(&format!("secret.access.key={SECRET}-2"), 2, &["refuses the credentials (SignatureDoesNotMatch)"])?;
-    check("region=eu-west-1", 2, &["Set remote.log.store.region to us-east-1"])?;
+    check.ends(&["url=s3://other/kagami"], 2, &["has no bucket other"]).await?;
+    check.ends(&["access.key.id=other"], 2, &["refuses the credentials (InvalidAccessKeyId)"]).await?;
+    let wrong_secret = format!("secret.access.key={SECRET}-2");
+    check.ends(&[&wrong_secret], 2, &["refuses the credentials (SignatureDoesNotMatch)"]).await?;
+    check.ends(&["region=eu-west-1"], 2, &["Set remote.log.store.region to us-east-1"]).await?;
     let other = S3::start_with_tls()?;
-    check(&format!("endpoint={}", other.endpoint), 2, &["For a private CA"])?;
+    check.ends(&[&format!("endpoint={}", other.endpoint)], 2, &["For a private CA"]).await?;
 
     for (calls, permissions) in [
         ([Call::Put, Call::List], ["s3:PutObject", "s3:ListBucket"]),
         ([Call::Get, Call::Delete], ["s3:GetObject", "s3:DeleteObject"]),
     ] {
         calls.into_iter().for_each(|call| s3.inject(Rule::of(Fault::Deny).call(call)));
-        check(unchanged, 2, &permissions)?;
+        check.ends(&[PATIENT], 2, &permissions).await?;
         s3.heal();
     }
     s3.inject(Rule::of(Fault::Hang));
-    check("timeout.ms=300", 1, &["has not responded for 300 ms"])
+    check.ends(&["timeout.ms=300"], 1, &["has not responded for 300 ms"]).await.map(drop)
+}
+
+#[tokio::test]
+async fn the_check_notices_a_store_that_fails_only_in_the_rarer_calls() -> Result<()> {
+    let s3 = S3::start()?;
+    let check = StoreCheck::new(&s3.properties()).await?;
+    s3.inject(Rule::of(Fault::Fail(400, "InvalidArgument")).call(Call::Delete).keys_with("/none"));
+    check.ends(&[PATIENT], 2, &["InvalidArgument"]).await?;
+    s3.heal();
+    for (habits, words) in [
+        (Habits { hides_missing_keys: true, ..Habits::default() }, "s3:ListBucket"),
+        (
+            Habits { ignores_parameter: Some("delimiter"), ..Habits::default() },
+            "listing with a delimiter differs",
+        ),
+        (Habits { ignores_parameter: Some("start-after"), ..Habits::default() }, "its listing differs"),
+        (Habits { ignores_parameter: Some("continuation-token"), ..Habits::default() }, "does not advance"),
+    ] {
+        s3.set_habits(habits);
+        check.ends(&[PATIENT], 2, &[words]).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_check_names_the_keys_that_a_bucket_demands_and_passes_with_them() -> Result<()> {
+    let s3 = S3::start_with_tls()?;
+    let check = StoreCheck::new(&s3.properties()).await?;
+    let (checksum, kms) = ("checksum.enable=true", "encryption=aws:kms");
+    let cases = [
+        (true, &[][..], &[checksum][..]),
+        (false, &[(ENCRYPTION, "AES256")], &["encryption=AES256"]),
+        (true, &[(ENCRYPTION, "aws:kms")], &[checksum, kms]),
+    ];
+    for (demands_checksum, demands_headers, lines) in cases {
+        s3.set_habits(Habits { demands_checksum, demands_headers, ..Habits::default() });
+        let said = check.ends(&[], 2, lines).await?;
+        ensure!(said.matches("Set remote.log.store.").count() == lines.len(), "{said}");
+        check.ends(lines, 0, &[]).await?;
+    }
+
+    // No try can find out which key a policy demands.
+    let demands_headers =
+        &[(ENCRYPTION, "aws:kms"), ("x-amz-server-side-encryption-aws-kms-key-id", "arn:key/1")];
+    s3.set_habits(Habits { demands_headers, ..Habits::default() });
+    for lines in [&[][..], &[kms], &[kms, "kms.key.id=arn:key/2"]] {
+        check.ends(lines, 2, &["set remote.log.store.encryption and remote.log.store.kms.key.id"]).await?;
+    }
+    check.ends(&[kms, "kms.key.id=arn:key/1"], 0, &[]).await?;
+    ensure!(s3.keys("").is_empty(), "{:?}", s3.keys(""));
+    Ok(())
 }

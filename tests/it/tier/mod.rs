@@ -1,6 +1,8 @@
 //! Tiered logs, with the store of the test process.
 
 mod configs;
+mod aws_identity;
+mod buckets;
 mod cuts;
 mod elections;
 mod full_disks;

@@ -15,7 +15,7 @@ use common::config::{BrokerConfig, Properties};
 use common::ids::{LeaderEpoch, Offset, OwnerId, RunId, Term};
 use common::metadata::tier::{Owner, Run};
 use kagami_tests::eventually::eventually;
-use kagami_tests::minio::Minio;
+use kagami_tests::real_store::{Product, RealStore};
 use kagami_tests::s3::{Call, Fault, Rule, S3};
 use protocol::record_batch::BatchBuilder;
 
@@ -110,7 +110,7 @@ async fn each_call_works_over_tls_and_connections_are_kept() -> Result<()> {
 #[tokio::test]
 #[ignore = "needs MinIO"]
 async fn each_call_works_at_minio() -> Result<()> {
-    let minio = Minio::start().await?;
+    let minio = RealStore::start(Product::Minio).await?;
     try_each_call(minio.properties()).await
 }
 

@@ -12,7 +12,6 @@ mod idle_groups;
 mod logins;
 mod manual;
 mod matrix;
-mod minio;
 mod mirror_kafka;
 mod mirror_kagami;
 pub(crate) mod mirroring;
@@ -20,6 +19,7 @@ mod monitoring;
 mod nearest_replica;
 mod old_format;
 mod old_sites;
+mod real_stores;
 mod released_verbs;
 pub(crate) mod round_trip;
 mod security;
@@ -123,7 +123,7 @@ fn change_scenarios() -> Vec<Scenario> {
         "old-format", 180, Shared, old_format::a_copy_starts_behind_old_records_or_at_a_time, "a log of Kafka 2.8 that begins in message formats 0 and 1, and start points there";
         "tiered-source", 300, Shared, tiered::run, "a topic in the remote storage of a distant Kafka 4.4 is counted and copied; a store that is too slow gives a reason";
         "tiered-copy", 360, Shared, tiered_copy::run, "a tiered topic of Kafka 4.4 passes through a disk of a tenth of its size; after a failover, Java and ListOffsets get what Kafka gave";
-        "minio", 180, Shared, minio::a_topic_is_evicted_restored_and_swept, "a topic goes to MinIO, is read, restored and deleted, and leaves the bucket";
+        "minio", 180, Shared, real_stores::minio, "a topic goes to MinIO, is read, restored and deleted, and leaves the bucket";
         "idle-groups-4.4", 180, Shared, idle_groups::kafka_4_4, "the mirror follows __consumer_offsets of Kafka 4.4: plain and transactional commits of idle groups arrive";
         "idle-groups-2.8.2", 180, Shared, idle_groups::kafka_2_8, "plain commits with the old coordinator, which tells one group at a time";
         "tutorial", 300, Shared, manual::tutorial::run, "the commands and outputs of docs/tutorial.md: a failover and back";
@@ -177,7 +177,12 @@ fn release_scenarios() -> Vec<Scenario> {
         "monitoring", 240, Whole, monitoring::case_37_prometheus_takes_alerts_and_dashboard, "Prometheus scrapes two clusters: alerts fire and end, a short stall fires none, and the dashboard has data";
         "console", 420, Shared, console::cases_32_33_35_in_a_browser, "the console in Chromium with axe-core; screenshots in target/console-screenshots";
         "console-kafka", 240, Shared, console::groups_and_commands_fit_a_source_that_runs_kafka, "Kafka 4.4 as the source: its groups, and the commands that the console offers";
-        "minio-standby", 300, Shared, minio::a_standby_outlives_a_restart_and_a_wrong_secret, "a copy in MinIO: the store is killed, then the secret is wrong, and a failover loses nothing";
+        "minio-standby", 300, Shared, real_stores::minio_standby, "a copy in MinIO: the store is killed, then the secret is wrong, and a failover loses nothing";
+        "minio-locked", 180, Shared, real_stores::locked_minio, "a topic goes to a bucket of MinIO with Object Lock, checksums and a KMS key";
+        "garage", 180, Shared, real_stores::garage, "a topic goes to Garage, is read, restored and deleted, and leaves the bucket";
+        "garage-standby", 300, Shared, real_stores::garage_standby, "a copy in Garage: the store is killed, then the secret is wrong, and a failover loses nothing";
+        "seaweedfs", 180, Shared, real_stores::seaweedfs, "a topic goes to SeaweedFS, is read, restored and deleted, and leaves the bucket";
+        "seaweedfs-standby", 300, Shared, real_stores::seaweedfs_standby, "a copy in SeaweedFS: the store is killed, then the secret is wrong, and a failover loses nothing";
         "demo", 120, Shared, case_31_the_json_of_the_demo_fits, "`kagami demo -o json` fits its schema";
     }
 }
