@@ -543,6 +543,7 @@ fn start_replicas(
         retention_check_interval: Duration::from_millis(
             u64::try_from(config.log_retention_check_interval_ms).unwrap_or(300_000),
         ),
+        scrub_interval: Duration::from_millis(config.log_scrub_interval_ms.unsigned_abs()),
         topic_settings: topic_settings::resolver(config.clone()),
         replication_rates: topic_settings::replication_rates(config.clone()),
         rack_aware_reads: config.replica_selector_is_rack_aware,

@@ -128,7 +128,7 @@ async fn look_up(
             let index = answer.partition_index;
             match listed {
                 Ok(found) => *answer = answered(index, found),
-                Err(ReadFailure::NotNow(not_now)) => {
+                Err(ReadFailure::NotNow(not_now)) if !not_now.is_refused() => {
                     delays.push(not_now.passed());
                     lookups.push(lookup);
                 }

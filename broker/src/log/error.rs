@@ -145,7 +145,7 @@ pub enum ReadError {
     /// OFFSET_OUT_OF_RANGE
     #[error("offset {offset} is outside of {log_start_offset}..={log_end_offset}")]
     OutOfRange { offset: Offset, log_start_offset: Offset, log_end_offset: Offset },
-    /// A Fetch gets no records and no error. Other requests get REQUEST_TIMED_OUT.
+    /// A Fetch gets no records and no error. Other requests get REQUEST_TIMED_OUT. See `NotNow::refused`.
     #[error(transparent)]
     NotNow(#[from] NotNow),
     /// CORRUPT_MESSAGE. It says nothing of this disk.

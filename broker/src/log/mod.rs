@@ -83,7 +83,7 @@ pub(crate) use segment::scanner::control_content;
 pub use segment::transaction_index::AbortedTransaction;
 pub use shared_log::SharedLog;
 pub use tiered::base::LocalBase;
-pub use tiered::evict::Eviction;
+pub use tiered::evict::{DueEviction, Eviction};
 pub use tiered::standing::Standing;
 pub use tiered::upload::{Upload, UploadError, UploadSource};
 pub use tiered::{Stretch, Tier};

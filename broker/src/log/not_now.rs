@@ -13,15 +13,29 @@ const LOOK_EVERY: Duration = Duration::from_millis(2);
 
 /// The offsets are part of the log, but their batches are neither on this disk nor in memory.
 #[derive(Clone, Debug, Default, thiserror::Error)]
-#[error("the records are in the object store, and this broker cannot read them at the moment")]
+#[error(
+    "the records are in the object store, {}",
+    if *.is_refused { "which refuses to read them" } else { "and this broker cannot read them at the moment" }
+)]
 pub struct NotNow {
     over: CancellationToken,
+    is_refused: bool,
 }
 
 impl NotNow {
     /// The remote tier cancels `over` when the same read may get another answer.
     pub fn until(over: CancellationToken) -> NotNow {
-        NotNow { over }
+        NotNow { over, is_refused: false }
+    }
+
+    /// The store refuses the read until an operator acts. That is no loss, so readers inside the broker wait as for any
+    /// other "not now". Only clients get an error.
+    pub fn refused() -> NotNow {
+        NotNow { is_refused: true, ..NotNow::default() }
+    }
+
+    pub fn is_refused(&self) -> bool {
+        self.is_refused
     }
 
     /// Resolves when it is worth asking again.

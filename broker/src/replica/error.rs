@@ -171,6 +171,8 @@ impl ReadFailure {
             ReadFailure::Denied => ErrorCode::TopicAuthorizationFailed,
             ReadFailure::OverBudget => ErrorCode::PolicyViolation,
             ReadFailure::OffsetNotAvailable => ErrorCode::OffsetNotAvailable,
+            // Clients hide a time-out and a storage error, and CORRUPT_MESSAGE would invite them to skip the records.
+            ReadFailure::NotNow(not_now) if not_now.is_refused() => ErrorCode::UnknownServerError,
             ReadFailure::NotNow(_) => ErrorCode::RequestTimedOut,
             ReadFailure::RemoteDamage(_) => ErrorCode::CorruptMessage,
             // A batch that is damaged on the disk: the others are well (Kafka's CorruptRecordException).

@@ -88,6 +88,8 @@ pub struct ReplicaManagerConfig {
     pub checkpoint_interval: Duration,
     /// `log.retention.check.interval.ms`
     pub retention_check_interval: Duration,
+    /// `log.scrub.interval.ms`
+    pub scrub_interval: Duration,
     pub topic_settings: ResolveTopicSettings,
     pub replication_rates: ResolveReplicationRates,
     /// `replica.selector.class` sends consumers to replicas in their rack (KIP-392).

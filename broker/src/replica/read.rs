@@ -208,7 +208,9 @@ impl Partition {
             result.aborted = Some(Vec::new());
         }
         match read_records(&log, request, until, &mut result) {
-            Err(ReadError::NotNow(not_now)) => return Ok(ReadResult { not_now: Some(not_now), ..result }),
+            Err(ReadError::NotNow(not_now)) if !not_now.is_refused() => {
+                return Ok(ReadResult { not_now: Some(not_now), ..result });
+            }
             other => other?,
         }
         if is_streamed && let Some(records) = &mut result.records {

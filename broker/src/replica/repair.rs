@@ -11,6 +11,7 @@ mod stuck_followers;
 mod task;
 mod tiered;
 mod undone_start;
+mod unreadable;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -325,8 +326,11 @@ impl Partition {
             return Some(format!("lacks {}{}", offsets(missing), why().unwrap_or_default()));
         }
         if let Some(lost) = log.remote_losses().into_iter().next() {
-            let acceptance = (failure.is_some() && inner.writable)
-                .then(|| format!(". To accept the loss, delete the records before offset {}", lost.end));
+            // The advice must not cost the records that this disk still has.
+            let has_hole = log.hole().is_some_and(|hole| hole < lost.end);
+            let end = if has_hole { lost.end } else { lost.end.min(log.local_start_offset()) };
+            let acceptance = (failure.is_some() && inner.writable && lost.start < end)
+                .then(|| format!(". To accept the loss, delete the records before offset {end}"));
             let (why, acceptance) = (why().unwrap_or_default(), acceptance.unwrap_or_default());
             return Some(format!("lacks {} in the bucket{why}{acceptance}", offsets(lost)));
         }

@@ -15,6 +15,8 @@ use super::state::ReplicaEvent;
 /// Lag, unanswered proposals. Kafka checks lag at half of `replica.lag.time.max.ms`; a shorter interval
 /// lets a high watermark that waited for a joiner go on (see `state::leader`).
 const TICK: Duration = Duration::from_secs(1);
+/// A pass of the scrub over large disks takes days, so the samples of the bucket do not wait for it.
+const LONGEST_BETWEEN_SAMPLES: Duration = Duration::from_secs(3_600);
 
 impl ReplicaManager {
     /// Starts the periodic work; ends with `shutdown`.
@@ -29,6 +31,8 @@ impl ReplicaManager {
         self.repair_replicas();
         self.evict_segments();
         self.attach_replicas();
+        let pause = config.scrub_interval.min(LONGEST_BETWEEN_SAMPLES);
+        self.every("tier-samples", pause, true, ReplicaManager::ask_for_samples);
         self.every("log-retention", config.retention_check_interval, true, |manager| {
             let runs_retention =
                 |id| manager.partition(id).is_some_and(|partition| partition.runs_retention());

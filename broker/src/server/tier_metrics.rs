@@ -46,7 +46,7 @@ fn logs(page: &mut Page<'_>, summary: Option<&TierSummary>) {
     for (name, help, value) in [
         (
             "remote_copy_complete_timestamp_seconds",
-            "The bucket has the stable records that the partitions led here had at this Unix time",
+            "The bucket has the records that the partitions led here had at this Unix time",
             figures.lag_ms.map(|lag_ms| now_ms.saturating_sub(lag_ms) as f64 / 1e3),
         ),
         (

@@ -15,6 +15,13 @@ pub struct Loss {
     pub why: String,
 }
 
+#[derive(Debug, Default)]
+pub struct Findings {
+    pub losses: Vec<Loss>,
+    /// The suspects that the store does not give out. They are neither lost nor sound.
+    pub refused: Vec<Range<Offset>>,
+}
+
 /// Reads the blocks of `suspects`, and lists their ranges anew. With `lists_all`, it lists the other ranges too.
 pub async fn examine(
     objects: &Objects,
@@ -22,8 +29,8 @@ pub async fn examine(
     tier: &PartitionTier,
     suspects: &[Range<Offset>],
     lists_all: bool,
-) -> Result<Vec<Loss>, ObjectError> {
-    let mut losses = Vec::new();
+) -> Result<Findings, ObjectError> {
+    let (mut losses, mut refused) = (Vec::new(), Vec::new());
     for range in &tier.ranges {
         let within = |offsets: &Range<Offset>| offsets.start.max(range.from)..offsets.end.min(range.end);
         let suspects = Vec::from_iter(suspects.iter().map(within).filter(|offsets| !offsets.is_empty()));
@@ -46,6 +53,11 @@ pub async fn examine(
                         note(offsets.clone(), error.to_string());
                         offsets.end
                     }
+                    // An archived object must not hide the loss of another one.
+                    Err(error) if error.is_refusal() => {
+                        refused.push(at..end);
+                        end
+                    }
                     Err(other) => return Err(other.clone()),
                 }
                 .max(at.plus(1));
@@ -56,7 +68,7 @@ pub async fn examine(
         // The endpoint may lead to another bucket since the last check of the owner.
         objects.store().get(&owner_key(owner), OwnerObject::MOST_BYTES).await.map_err(ObjectError::NotNow)?;
     }
-    Ok(losses)
+    Ok(Findings { losses, refused })
 }
 
 /// Reads the block with the first of the offsets, and its trailer. Returns the offset behind that block, or behind a gap.

@@ -3,6 +3,7 @@
 //! A method that takes `offsets` of a run needs them to end at or below the end of a range in the metadata. Beyond that
 //! end, a listing can still change.
 
+use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -54,6 +55,15 @@ pub enum ObjectError {
 }
 
 impl ObjectError {
+    /// Whether the read fails until an operator acts, although the object may be sound.
+    pub fn is_refusal(&self) -> bool {
+        match self {
+            ObjectError::NotNow(error) => error.needs_operator(),
+            ObjectError::Newer { .. } => true,
+            ObjectError::Damaged { .. } => false,
+        }
+    }
+
     fn of_store(key: &str, name: &ObjectName, error: StoreError) -> ObjectError {
         let reason = match error {
             StoreError::Missing(_) => "the bucket no longer has it",
@@ -165,6 +175,12 @@ impl Objects {
         let trailer = self.trailer_flights.join(key.clone(), reading.boxed()).await?;
         self.trailers.lock().insert(key, trailer.clone(), trailer.memory_bytes());
         Ok(trailer)
+    }
+
+    /// Reads the trailer past the cache. That shows that the store gives the object out, with the listed size.
+    pub async fn check(&self, run: &Run, object: RemoteObject) -> Result<(), ObjectError> {
+        let key = object_key(run, &object.name);
+        read_trailer(self.store.clone(), key, object, self.long_trailer.clone()).await.map(drop)
     }
 
     /// The next call of `trailer` reads the object.
@@ -297,6 +313,36 @@ impl Objects {
             index = listings.extend(run, &index, &listed);
         }
         Ok(gaps)
+    }
+
+    /// The first pieces of the offsets, from a new listing. The cache only tells where that listing can begin.
+    pub async fn pieces_anew(&self, run: &Run, offsets: Range<Offset>) -> Result<Vec<Piece>, StoreError> {
+        let mut index = self.index(run);
+        let listed = loop {
+            if let Some(list_from) = index.stretch_at(offsets.start).map(|stretch| stretch.list_from) {
+                let question =
+                    Question { run: run.clone(), list_from, offsets: offsets.clone(), needs_all: false };
+                break self.list(question).await?;
+            }
+            let listed = self.list_behind(run, &index, offsets.end).await?;
+            index = self.listings.lock().extend(run, &index, &listed);
+            if index.end() > offsets.start {
+                break listed;
+            }
+        };
+        Ok(listed.pieces.iter().filter_map(|piece| piece.within(&offsets)).collect())
+    }
+
+    /// When the store got the objects that begin at or above `first`, as far as one request tells.
+    pub async fn stored_times(
+        &self,
+        run: &Run,
+        first: Offset,
+    ) -> Result<HashMap<ObjectName, i64>, StoreError> {
+        let folder = run_folder(run);
+        let page = self.store.list(&folder).after(&key_before(run, first)).next_page().await?;
+        let dated = |entry: &Entry| Some((object_of(&folder, entry)?.name, entry.modified_ms));
+        Ok(page.unwrap_or_default().objects.iter().filter_map(dated).collect())
     }
 
     fn index(&self, run: &Run) -> Arc<RunIndex> {

@@ -28,7 +28,7 @@ structure! {
     pub struct TierFigures {
         local_bytes: i64 = -1,
         remote_bytes: i64 = -1,
-        /// The records below the last stable offset that the bucket lacks.
+        /// The records that the bucket lacks.
         lag_bytes: i64 = -1,
         /// How long the oldest of these records has waited.
         lag_ms: i64 = -1,

@@ -19,7 +19,7 @@ use super::slot::FetchSlot;
 use super::throttle::{SharedRate, Turn};
 use crate::log::refill::MissedCleaning;
 use crate::mirror::source::SourceClient;
-use crate::mirror::source::lineage::At;
+use crate::mirror::source::lineage::{At, offset_for_time};
 use crate::mirror::source::reader::{Absence, Read, Reader, SourceBroker, Transport, Wanted};
 use crate::mirror::state::FetchStop;
 use crate::replica::repair::donor::{Donation, Donor};
@@ -101,6 +101,16 @@ impl Transport for WhileFetching<'_> {
 impl Donor for SourceDonor {
     fn read(&self, from: Offset, max_bytes: usize) -> BoxFuture<'_, Result<Donation, String>> {
         Box::pin(self.donation(from, max_bytes))
+    }
+
+    fn first_since(&self, timestamp_ms: i64) -> BoxFuture<'_, Result<Option<Offset>, String>> {
+        Box::pin(async move {
+            let (slot, client) = self.fetching()?;
+            let at = At { topic: slot.topic.clone(), partition: slot.id.partition, epoch: slot.source_epoch };
+            drop(slot);
+            let found = offset_for_time(&client, &self.address, &at, timestamp_ms).await;
+            found.map_err(|failure| failure.to_string())
+        })
     }
 }
 

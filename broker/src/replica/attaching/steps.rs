@@ -121,7 +121,7 @@ impl ReplicaManager {
         if step.tier.has_ranges() {
             let history = self.history_of(&step.tier)?;
             base = Some(history.base_at(step.tier.remote_end).await?);
-            let differs_from = first_difference(history, &step.log).await?;
+            let differs_from = partition.first_to_save(history, &step).await?;
             partition.save_differing(Tail::on_disk_behind(&step.log, differs_from)).await?;
         }
         let partition = partition.clone();
@@ -171,7 +171,7 @@ impl ReplicaManager {
     }
 }
 
-/// From where on the disk has records that the bucket lacks. If either is damaged, all on the disk may differ.
+/// From where on the disk has other records than the bucket. If the disk is damaged, all on it may differ.
 async fn first_difference(history: History<'_>, log: &SharedLog) -> Result<Offset, Unread> {
     let here = {
         let log = log.read();
@@ -186,11 +186,9 @@ async fn first_difference(history: History<'_>, log: &SharedLog) -> Result<Offse
             SearchStep::Read { from } => from,
         };
         let own = log.read().marks_from(from, MARKS_AT_ONCE).ok();
-        match (own, history.marks_from(from).await) {
-            (_, Err(unread @ Unread::NotNow(_))) => return Err(unread),
-            (Some(own), Ok(uploaded)) => search.compare(&own, &uploaded),
-            _ => return Ok(here.log_start),
-        }
+        let uploaded = history.marks_from(from).await?;
+        let Some(own) = own else { return Ok(here.log_start) };
+        search.compare(&own, &uploaded);
     }
 }
 
@@ -211,6 +209,21 @@ impl Partition {
             None => (log_end < tier.remote_end).then_some(Need::Attach)?,
         };
         Some(Step { need, epoch, tier, log: inner.log.clone(), log_end })
+    }
+
+    /// From where on the disk has records that the bucket lacks. A follower keeps what the bucket has lost, until its
+    /// leader has uploaded that again. Nobody would do so for a new leader, which therefore saves these records too.
+    async fn first_to_save(&self, history: History<'_>, step: &Step) -> Result<Offset, Unread> {
+        let leads = self.lock().withheld_epoch().is_some();
+        let local_start = step.log.read().local_start_offset();
+        let found = match self.confirm_objects(history, local_start..step.log_end, |_| false).await.obstacle {
+            Some(unread) => Err(unread),
+            None => first_difference(history, &step.log).await,
+        };
+        match found {
+            Err(Unread::Damaged { .. }) if leads => Ok(local_start),
+            found => found,
+        }
     }
 
     /// A leader waits for the file, as before a cut. A follower goes on without one, as before its other truncations.

@@ -139,6 +139,11 @@ impl Attempt<'_> {
         };
         let (mut expired, mut kept) = (older.start, older.end.plus(-1));
         let keeps_all = keeps(older.start)?;
+        // Timestamps need not rise, so an expired batch says nothing about the batches before it.
+        if let Some(oldest_ms) = retention.oldest_kept_ms(self.now_ms()).filter(|_| !keeps_all) {
+            let first = self.wait_for(self.donor.first_since(oldest_ms))?.map_err(RefillError::Donor)?;
+            kept = first.map_or(kept, |first| first.max(expired).min(kept));
+        }
         if !keeps_all && !keeps(kept)? {
             let until_ms = self.manager.context.steady_ms() + EXPIRED_FOR_MS;
             self.partition.lock().repair.older = Older::Expired { retention, until_ms };

@@ -18,6 +18,11 @@ pub struct Donation {
 pub trait Donor: fmt::Display + Send + Sync {
     /// Committed batches from the batch that holds `from`. The first batch comes even if it is larger than `max_bytes`.
     fn read(&self, from: Offset, max_bytes: usize) -> BoxFuture<'_, Result<Donation, String>>;
+
+    /// The first record that is not older than this time. `None`: there is none, or the donor cannot search.
+    fn first_since(&self, _timestamp_ms: i64) -> BoxFuture<'_, Result<Option<Offset>, String>> {
+        Box::pin(async { Ok(None) })
+    }
 }
 
 /// For a refill that gives up what no other log has.

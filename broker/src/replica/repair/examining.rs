@@ -1,5 +1,5 @@
 //! When a replica examines its objects (ADR 110). Readers and other replicas only raise suspicions. A finding is what
-//! this broker has seen itself, and it is examined again until it is gone.
+//! this broker has seen itself, and it is examined again until it is gone. So is an object that it cannot read.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -12,10 +12,12 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tracing::{debug, error, info, warn};
 
+use super::unreadable::Unreadable;
 use crate::replica::partition::Inner;
 use crate::replica::{Partition, ReplicaManager};
-use crate::tier::examination::{Loss, examine};
-use crate::tier::reader::history::Unread;
+use crate::tier::examination::{Findings, Loss, examine};
+use crate::tier::objects::ObjectError;
+use crate::tier::reader::history::{History, Unread};
 
 /// A reader that insists reports again.
 const MOST_SUSPECTS: usize = 64;
@@ -28,6 +30,9 @@ const TELLING: Duration = Duration::from_secs(5);
 pub(super) struct Examiner {
     suspects: Vec<Range<Offset>>,
     pub(super) lists_all: bool,
+    takes_samples: bool,
+    /// With the time of its next check.
+    unreadable: Option<(Unreadable, i64)>,
     /// Of the ranges at the last examination. Another run may be the mend.
     runs: Vec<RunId>,
     again_at_ms: i64,
@@ -40,10 +45,28 @@ pub(super) struct Examination {
     suspects: Vec<Range<Offset>>,
     known: Vec<Range<Offset>>,
     lists_all: bool,
+    /// The objects with these offsets must be readable.
+    samples: Vec<Offset>,
+    /// This offset was not readable.
+    unreadable: Option<Offset>,
+}
+
+/// What the reads of single objects have met, with the offset that each was for.
+type Obstacles = Vec<(Offset, Unread)>;
+
+/// Any offset of the ranges. Large objects are drawn more often, and lifecycle rules usually spare the small ones.
+fn draw_offset(tier: &PartitionTier) -> Offset {
+    Offset(fastrand::i64(tier.log_start.0..=tier.remote_end.plus(-1).max(tier.log_start).0))
 }
 
 fn runs_of(tier: &PartitionTier) -> impl Iterator<Item = RunId> {
     tier.ranges.iter().map(|range| range.run.number)
+}
+
+impl Examiner {
+    fn has_work(&self) -> bool {
+        self.lists_all || self.takes_samples || !self.suspects.is_empty()
+    }
 }
 
 impl Inner {
@@ -51,30 +74,75 @@ impl Inner {
     pub(super) fn awaits_examination(&self) -> bool {
         let (examiner, log) = (&self.repair.examiner, self.log.read());
         self.tier.as_ref().is_some_and(|tier| tier.has_ranges())
-            && (examiner.lists_all || !examiner.suspects.is_empty() || !log.remote_losses().is_empty())
+            && (examiner.has_work() || examiner.unreadable.is_some() || !log.remote_losses().is_empty())
     }
 
     pub(super) fn claim_examination(&mut self, steady_ms: i64) -> Option<Examination> {
         let Some(tier) = self.tier.clone().filter(|tier| tier.has_ranges() && !self.offline) else {
-            self.repair.examiner.lists_all = false;
-            self.repair.examiner.suspects.clear();
+            let is_running = self.repair.examiner.is_running;
+            self.repair.examiner = Examiner { is_running, ..Examiner::default() };
             return None;
         };
         let log = self.log.read();
         let known = log.remote_losses();
         let examiner = &mut self.repair.examiner;
-        examiner.lists_all = (log.take_due_listing() || examiner.lists_all) && self.state.is_leader();
+        let is_scrubbed = log.take_due_listing() && self.state.is_leader();
+        examiner.lists_all = (is_scrubbed || examiner.lists_all) && self.state.is_leader();
+        if is_scrubbed && examiner.suspects.len() < MOST_SUSPECTS {
+            let drawn = draw_offset(&tier);
+            examiner.suspects.push(drawn..drawn.plus(1));
+        }
+        let unreadable = examiner.unreadable.as_ref().filter(|(_, due_ms)| *due_ms <= steady_ms);
+        let unreadable = unreadable.map(|(unreadable, _)| unreadable.at);
         let may_have_changed =
             || steady_ms >= examiner.again_at_ms || !runs_of(&tier).eq(examiner.runs.iter().copied());
-        let is_due =
-            examiner.lists_all || !examiner.suspects.is_empty() || (!known.is_empty() && may_have_changed());
+        let is_due = examiner.has_work() || unreadable.is_some() || (!known.is_empty() && may_have_changed());
         if !is_due || examiner.is_running || steady_ms < examiner.retry_at_ms {
             return None;
         }
         examiner.is_running = true;
         let (suspects, lists_all) =
             (std::mem::take(&mut examiner.suspects), std::mem::take(&mut examiner.lists_all));
-        Some(Examination { tier, suspects, known, lists_all })
+        // A lifecycle rule takes the oldest object first.
+        let samples = match std::mem::take(&mut examiner.takes_samples) {
+            true => vec![tier.log_start, draw_offset(&tier)],
+            false => Vec::from_iter(lists_all.then_some(tier.log_start)),
+        };
+        Some(Examination { tier, suspects, known, lists_all, samples, unreadable })
+    }
+
+    /// A read that was for the offset `at` has failed.
+    pub(in crate::replica) fn note_unread(&mut self, at: Offset, unread: &Unread, steady_ms: i64) {
+        let (at, is_refusal) = match unread {
+            Unread::Damaged { offsets, .. } => return self.suspect(offsets.clone()),
+            Unread::Refused { at, .. } => (*at, true),
+            Unread::NotNow(_) => (at, false),
+        };
+        let newer = Unreadable { at, why: unread.to_string(), is_refusal, since_ms: steady_ms };
+        let first_check_ms = steady_ms + newer.pause_ms(steady_ms);
+        let unreadable = &mut self.repair.examiner.unreadable;
+        *unreadable = Some(match unreadable.take() {
+            Some((known, due_ms)) => (known.joined(newer), due_ms),
+            None => (newer, first_check_ms),
+        });
+    }
+
+    /// `checked`: the unreadable offset that the examination has tried again.
+    fn take_obstacles(&mut self, checked: Option<Offset>, obstacles: &Obstacles, steady_ms: i64) {
+        let stays = |(at, unread): &(Offset, Unread)| {
+            Some(*at) == checked && !matches!(unread, Unread::Damaged { .. })
+        };
+        if !obstacles.iter().any(stays) {
+            self.repair.examiner.unreadable.take_if(|(known, _)| Some(known.at) == checked);
+        }
+        // The log start may have passed the object, and then the finding has to name the next one.
+        let log_start = self.log.read().log_start_offset();
+        if let Some((known, due_ms)) = &mut self.repair.examiner.unreadable
+            && checked.is_some()
+        {
+            (known.at, *due_ms) = (known.at.max(log_start), steady_ms + known.pause_ms(steady_ms));
+        }
+        obstacles.iter().for_each(|(at, unread)| self.note_unread(*at, unread, steady_ms));
     }
 
     fn suspect(&mut self, offsets: Range<Offset>) {
@@ -99,9 +167,16 @@ impl Partition {
     }
 
     pub(in crate::replica) fn suspect_unread(&self, unread: &Unread) {
-        if let Unread::Damaged { offsets, .. } = unread {
-            self.suspect_remote(offsets.clone());
+        if !matches!(unread, Unread::NotNow(_)) {
+            self.lock().note_unread(Offset::ZERO, unread, self.context.steady_ms());
         }
+    }
+
+    pub(in crate::replica) fn unreadable(&self) -> Option<Unreadable> {
+        let inner = self.lock_for_job();
+        let tier = inner.tier.as_ref().filter(|tier| tier.has_ranges())?;
+        let (known, _) = inner.repair.examiner.unreadable.clone()?;
+        Some(Unreadable { at: known.at.max(tier.log_start), ..known })
     }
 
     /// Returns whether the findings have changed.
@@ -118,9 +193,13 @@ impl Partition {
     }
 
     /// A truncation, a mend or a deletion may have come between.
-    fn take_losses(&self, inner: &mut Inner, found: &[Loss]) {
-        let (known, mut losses) = (inner.log.read().remote_losses(), Vec::new());
-        for Loss { range, why } in found {
+    fn take_losses(&self, inner: &mut Inner, found: &Findings) {
+        let known = inner.log.read().remote_losses();
+        let is_unjudged = |lost: &&Range<Offset>| {
+            found.refused.iter().any(|refused| refused.start < lost.end && lost.start < refused.end)
+        };
+        let mut losses = Vec::from_iter(known.iter().filter(is_unjudged).cloned());
+        for Loss { range, why } in &found.losses {
             let ranges = inner.tier.iter().flat_map(|tier| tier.ranges_within(range.from, range.end));
             for offsets in ranges.filter(|now| now.run == range.run).map(|now| now.from..now.end) {
                 if !known.iter().any(|known| known.contains(&offsets.start)) {
@@ -139,6 +218,17 @@ impl Partition {
 }
 
 impl ReplicaManager {
+    /// So the leaders notice archived objects although nobody reads them.
+    pub(in crate::replica) fn ask_for_samples(&self) {
+        for partition in self.partitions() {
+            let mut inner = partition.lock_for_job();
+            if inner.state.is_leader() && inner.tier.as_ref().is_some_and(|tier| tier.has_ranges()) {
+                inner.repair.examiner.takes_samples = true;
+                partition.make_due(&mut inner);
+            }
+        }
+    }
+
     pub(super) async fn examine(
         self: Arc<Self>,
         partition: Arc<Partition>,
@@ -155,13 +245,15 @@ impl ReplicaManager {
         {
             let (mut inner, now_ms) = (partition.lock(), self.context.steady_ms());
             match found {
-                Ok(found) => {
+                Ok((found, obstacles)) => {
                     partition.take_losses(&mut inner, &found);
+                    inner.take_obstacles(due.unreadable, &obstacles, now_ms);
                     inner.repair.examiner.runs = runs_of(&due.tier).collect();
                     inner.repair.examiner.again_at_ms = now_ms + AGAIN_AFTER_MS;
                 }
-                Err(why) => {
-                    debug!(%partition, why, "cannot examine the objects now");
+                Err(unread) => {
+                    debug!(%partition, ?unread, "cannot examine the objects now");
+                    unread.iter().for_each(|unread| inner.note_unread(due.tier.log_start, unread, now_ms));
                     due.suspects.into_iter().for_each(|offsets| inner.suspect(offsets));
                     inner.repair.examiner.lists_all |= due.lists_all;
                     inner.repair.examiner.retry_at_ms = now_ms + RETRY_AFTER_MS;
@@ -174,15 +266,31 @@ impl ReplicaManager {
         }
     }
 
-    async fn find_losses(&self, due: &Examination) -> Result<Vec<Loss>, String> {
+    /// `Err(None)`: the broker has no valid owner, which is a finding of its own.
+    async fn find_losses(&self, due: &Examination) -> Result<(Findings, Obstacles), Option<Unread>> {
         let (tiering, image) = (self.tiering(), self.image());
-        tiering.ownership.check(&image).map_err(|problem| problem.to_string())?;
-        let owner = image.tiers.confirmed_owner().cloned();
+        let owner =
+            image.tiers.confirmed_owner().filter(|_| tiering.ownership.check(&image).is_ok()).cloned();
         drop(image);
-        let (objects, owner) =
-            tiering.objects.as_deref().zip(owner).ok_or("the broker has no object store")?;
+        let (objects, owner) = tiering.objects.as_deref().zip(owner).ok_or(None)?;
         let suspects = [&due.suspects[..], &due.known[..]].concat();
-        examine(objects, &owner, &due.tier, &suspects, due.lists_all).await.map_err(|error| error.to_string())
+        let found = examine(objects, &owner, &due.tier, &suspects, due.lists_all).await;
+        let found = found.map_err(|error| match error {
+            ObjectError::NotNow(error) => Some(Unread::from(error)),
+            other => Some(Unread::NotNow(other.to_string())),
+        })?;
+        let (history, mut obstacles) = (History { objects, tier: &due.tier }, Vec::new());
+        if let Some(at) = due.unreadable {
+            let first = at.max(due.tier.log_start);
+            let confirmed = history.confirm(first..first.plus(1), |_| false).await;
+            obstacles.extend(confirmed.obstacle.map(|unread| (at, unread)));
+        }
+        let mut samples = due.samples.clone();
+        samples.extend(found.refused.first().map(|refused| refused.start));
+        for at in samples {
+            obstacles.extend(history.sample(at).await.err().map(|unread| (at, unread)));
+        }
+        Ok((found, obstacles))
     }
 
     /// A replica that is asked for uploaded offsets examines them too. So the leader learns what a follower has found,

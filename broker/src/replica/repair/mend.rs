@@ -72,30 +72,61 @@ impl Mend<'_> {
     }
 
     fn replace(&self, offsets: Range<Offset>) -> Result<(), RefillError> {
-        let (tier, partition) = (self.tier()?, self.attempt.partition);
+        let tier = self.tier()?;
         let (from, end) = (offsets.start.max(tier.log_start), offsets.end);
         if from >= end {
             return Ok(());
         }
         // The local log does not know the transactions of older records that a mend has added.
         let producers = match from == tier.log_start {
-            true => ProducerState::at(from),
+            true => Ok(ProducerState::at(from)),
             false => {
                 let history = History { objects: self.objects, tier: &tier };
-                self.attempt.read_history(history.producers_at(from))?
+                self.attempt.read_history(history.producers_at(from))
             }
         };
-        let (mut run, mut supply) = (MendRun::new(self, producers), Supply::of_all(self, end));
-        while run.end() < end {
-            run.push(supply.next(run.end()..end)?)?;
+        let replaced = producers.and_then(|producers| self.upload_again(producers, end));
+        // Records without a donor must not keep the leader's own records out of the bucket, or its disk would fill up.
+        let local_start = self.attempt.log.read().local_start_offset();
+        if replaced.is_err()
+            && from < local_start
+            && tier.older_end <= local_start
+            && self.has_loss(local_start..end)
+        {
+            let producers = self.attempt.log.read().producers_at(local_start).map_err(failure)?;
+            self.upload_again(producers, end)?;
         }
+        replaced
+    }
+
+    /// From the `end_offset` of `producers`. If the donors have only the first of the lost records, it commits those,
+    /// and then fails.
+    fn upload_again(&self, producers: ProducerState, end: Offset) -> Result<(), RefillError> {
+        let (from, partition) = (producers.end_offset, self.attempt.partition);
+        let (mut run, mut supply, mut result) =
+            (MendRun::new(self, producers), Supply::of_all(self, end), Ok(()));
+        while run.end() < end && result.is_ok() {
+            let at = run.end();
+            match supply.next(at..end) {
+                Ok(records) => run.push(records)?,
+                Err(error) if self.has_loss(from..at) && self.has_loss(at..at.plus(1)) => result = Err(error),
+                Err(error) => return Err(error),
+            }
+        }
+        let end = run.end();
         self.commit(&run.finish()?, |log_start| Some(from.max(log_start)))?;
         let mut inner = partition.lock();
-        let mut losses = inner.log.read().remote_losses();
-        losses.retain(|lost| lost.start < offsets.start || end < lost.end);
-        partition.set_remote_losses(&mut inner, &losses);
+        let losses = inner.log.read().remote_losses();
+        let around =
+            losses.iter().flat_map(|lost| [lost.start..lost.end.min(from), lost.start.max(end)..lost.end]);
+        partition.set_remote_losses(&mut inner, &Vec::from_iter(around));
         info!(%partition, %from, %end, "has uploaded lost records again");
-        Ok(())
+        result
+    }
+
+    fn has_loss(&self, offsets: Range<Offset>) -> bool {
+        let losses = self.attempt.log.read().remote_losses();
+        losses.iter().any(|lost| lost.start.max(offsets.start) < lost.end.min(offsets.end))
     }
 
     pub(super) fn add_older_records(&self, older: Range<Offset>) -> Result<(), RefillError> {

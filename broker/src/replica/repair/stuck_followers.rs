@@ -42,8 +42,12 @@ impl Partition {
         let image = self.context.image.load();
         let fails_over =
             image.topic_by_id(self.id.topic_id).is_some_and(|topic| topic.is_failover_accepted());
+        // A store that is down or refuses the read still has the batch.
+        let is_in_bucket = inner.tier.as_ref().is_some_and(|tier| offset < tier.remote_end)
+            && !inner.log.read().remote_losses().iter().any(|lost| lost.contains(&offset));
         inner.state.leader().is_some_and(|leader| {
             (!inner.mirroring || fails_over)
+                && !is_in_bucket
                 && leader.has_followers()
                 && leader.silent_followers().next().is_none()
                 && leader.follower_views().all(|view| view.log_end_offset <= offset)

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use common::ids::BrokerId;
 use common::metadata::tier::TierChange;
 use tokio::sync::broadcast::error::RecvError;
 use tokio_util::sync::CancellationToken;
@@ -15,17 +16,28 @@ use crate::log::{LocalBase, Standing};
 use crate::replica::{Partition, ReplicaManager};
 use crate::tier::marks::batch_mark;
 use crate::tier::reader::history::{History, Unread};
+use crate::tier::reader::{Damage, RefusedRead};
 
 impl ReplicaManager {
     pub(super) fn hear_readers(self: &Arc<Self>) {
-        let Some(mut reports) = self.tiering().reader.as_ref().map(|reader| reader.damage()) else { return };
+        let Some(reader) = &self.tiering().reader else { return };
+        let (mut damage, mut refusals) = (reader.damage(), reader.refusals());
         let (manager, token) = (Arc::downgrade(self), self.tasks.shutdown_token());
         self.tasks.spawn("remote-damage", async move {
-            while let Some(report) = token.run_until_cancelled(reports.recv()).await {
+            loop {
+                let report = tokio::select! {
+                    () = token.cancelled() => return,
+                    told = damage.recv() => told.map(|Damage { id, run, offsets, reason }| {
+                        (id, Unread::Damaged { run, offsets, reason })
+                    }),
+                    told = refusals.recv() => told.map(|RefusedRead { id, at, reason }| {
+                        (id, Unread::Refused { at, reason })
+                    }),
+                };
                 match (report, manager.upgrade()) {
-                    (Ok(damage), Some(manager)) => {
-                        if let Some(partition) = manager.partition(damage.id) {
-                            partition.suspect_remote(damage.offsets);
+                    (Ok((id, unread)), Some(manager)) => {
+                        if let Some(partition) = manager.partition(id) {
+                            partition.suspect_unread(&unread);
                         }
                     }
                     // A reader that insists reports again.
@@ -47,9 +59,10 @@ impl ReplicaManager {
         let missed = inner.missed_cleaning(&log.read());
         let differs = missed.is_some_and(|missed| missed.is_stale) || log.read().difference().is_some();
         let source = inner.repair.source.as_ref().filter(|_| !differs).map(|source| source.donor.clone());
-        let others = inner.state.isr().iter().filter(|member| **member != self.context.local);
-        let replicas = others.map(|member| self.fetchers.donor(*member, partition.id(), under)).collect();
+        let isr = inner.state.isr().to_vec();
         drop(inner);
+        let others = self.running_followers(partition, &isr).into_iter();
+        let replicas = others.map(|broker| self.fetchers.donor(broker, partition.id(), under)).collect();
         self.tiering().ownership.check(&self.image()).map_err(|problem| problem.to_string())?;
         let objects = self.tiering().objects.as_deref().ok_or("the broker has no object store")?;
         let has_source = source.is_some();
@@ -71,6 +84,18 @@ impl ReplicaManager {
         };
         mended.map_err(|error| error.to_string())
     }
+
+    /// The members of the ISR come first. But a follower that has fallen behind may have the last copy, and it cannot
+    /// attach before the bucket has that.
+    fn running_followers(&self, partition: &Partition, isr: &[BrokerId]) -> Vec<BrokerId> {
+        let image = self.image();
+        let replicas = image.partition(partition.id()).map(|it| it.registration.replicas.to_vec());
+        let mut followers = replicas.unwrap_or_default();
+        followers
+            .retain(|id| *id != self.context.local && image.brokers.get(id).is_some_and(|it| !it.fenced));
+        followers.sort_by_key(|id| !isr.contains(id));
+        followers
+    }
 }
 
 impl Attempt<'_> {
@@ -80,7 +105,7 @@ impl Attempt<'_> {
         let (Some(tier), Some(hole)) = (self.partition.tier(), &self.lacks.missing) else { return Ok(false) };
         let Some(objects) = self.manager.tiering().objects.as_deref() else { return Ok(false) };
         let (end, mark) = (tier.remote_end, tier.mark.map(batch_mark));
-        let log_start = {
+        let (log_start, local_start) = {
             let log = self.log.read();
             let is_donor = log.remote_losses().last().is_some_and(|lost| lost.end > log.local_start_offset());
             // If the hole has the marked batch, the epochs have shown that this replica has its leader's history.
@@ -90,11 +115,16 @@ impl Attempt<'_> {
             {
                 return Ok(false);
             }
-            log.log_start_offset()
+            (log.log_start_offset(), log.local_start_offset())
         };
         let checked = self.manager.tiering().ownership.check(&self.manager.image());
         checked.map_err(|problem| RefillError::Donor(problem.to_string()))?;
         let history = History { objects, tier: &tier };
+        let confirmed =
+            self.wait_for(self.partition.confirm_objects(history, local_start..end, |_| false))?;
+        if let Some(unread) = confirmed.obstacle {
+            return Err(RefillError::Donor(unread.to_string()));
+        }
         let base = LocalBase { log_start, ..self.read_history(history.base_at(end))? };
         let plan = RefillPlan {
             start: log_start,

@@ -506,6 +506,7 @@ async fn start_broker(
         fetch_session_eviction_ms: 120_000,
         checkpoint_interval: Duration::from_secs(3600),
         retention_check_interval: Duration::from_secs(3600),
+        scrub_interval: Duration::from_secs(3600),
         topic_settings: Arc::new(move |image, topic| {
             let listed = |key: &str| {
                 let value = image.config(ConfigResourceType::Topic, topic).and_then(|map| map.get(key));

@@ -1,6 +1,6 @@
 //! What an operator sees of a partition's tier.
 
-use common::ids::Offset;
+use common::ids::{Offset, ProducerId};
 use thiserror::Error;
 
 use crate::replica::partition::Partition;
@@ -27,6 +27,10 @@ pub enum Stall {
     /// A recovery has forgotten commits.
     #[error("offsets {from} to {} are neither on the leader's disk nor in the metadata's ranges", .end.plus(-1))]
     Gap { from: Offset, end: Offset },
+    #[error("the transaction of producer {producer} that began at offset {first_offset} is still open")]
+    Transaction { producer: ProducerId, first_offset: Offset, is_copy: bool },
+    #[error("the high watermark stays at offset {0}. Bring back the replicas that min.insync.replicas needs")]
+    Unreplicated(Offset),
     #[error(transparent)]
     Store(StoreError),
     #[error("the controller has not accepted the upload: {0}")]
@@ -54,12 +58,10 @@ pub struct TierFacts {
 pub struct UploadFacts {
     /// `None`: unknown.
     pub remote_bytes: Option<u64>,
-    /// Of the batches from the remote end to the last stable offset. `None`: unknown.
+    /// Of the batches from the remote end to the log end. `None`: unknown.
     pub lag_bytes: Option<u64>,
     /// How long the oldest of them has waited at this leader. 0 if none waits.
     pub lag_ms: i64,
-    /// They fill an object.
-    pub has_full_object: bool,
     pub stall: Option<Stall>,
     /// Since then each PUT has failed, by the steady clock.
     pub puts_fail_since_ms: Option<i64>,

@@ -2,9 +2,10 @@
 //!
 //! - `lead`: the leader's task. It runs `uploader`, `starts` and `survey` side by side.
 //! - `sight`, `object` and `plan`: what the uploader sees, the steps that it takes, and its decisions.
-//! - `eviction`: the broker's task for all replicas.
+//! - `eviction`: the broker's task for all replicas. `confirming`: what a replica checks before it drops records.
 //! - `gap`: uploads that a recovery has forgotten.
 
+mod confirming;
 mod eviction;
 mod facts;
 mod gap;
@@ -57,6 +58,7 @@ pub(super) struct Tiered {
     /// They outlast a leader epoch, because a mirror may raise that often.
     arrivals: Arrivals,
     follower_awaits_until_ms: Option<i64>,
+    evictions: eviction::Attempts,
 }
 
 impl Tiered {

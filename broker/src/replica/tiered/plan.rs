@@ -146,14 +146,11 @@ impl<T> Chain<T> {
     }
 }
 
-/// The age of lost records, or of records without a timestamp, is unknown. They expire with the next newer object.
-pub(super) fn date_by_successors(stretches: &mut [Stretch]) {
-    let mut newer_ms = -1;
-    for stretch in stretches.iter_mut().rev() {
-        if stretch.newest_ms < 0 {
-            stretch.newest_ms = newer_ms;
-        }
-        newer_ms = stretch.newest_ms;
+/// The age of lost records is unknown, and the timestamps of the next object may be older than theirs. But they arrived
+/// before the store got that object. `stretches` end with the lost ones.
+pub(super) fn date_lost_records(stretches: &mut [Stretch], next_newest_ms: i64, next_stored_ms: i64) {
+    for lost in stretches.iter_mut().rev().take_while(|stretch| stretch.newest_ms < 0) {
+        lost.newest_ms = next_newest_ms.max(next_stored_ms);
     }
 }
 
@@ -244,10 +241,12 @@ mod tests {
     }
 
     #[test]
-    fn records_of_an_unknown_age_expire_with_a_newer_object() {
-        let mut stretches =
-            [5, -1, -1, 9, -1].map(|newest_ms| Stretch { end: Offset(0), size_bytes: 0, newest_ms });
-        date_by_successors(&mut stretches);
-        assert_eq!(stretches.map(|stretch| stretch.newest_ms), [5, 9, 9, 9, -1]);
+    fn lost_records_do_not_expire_by_the_old_timestamps_of_the_next_object() {
+        for (next_newest_ms, expected_ms) in [(1, 8), (9, 9)] {
+            let mut stretches =
+                [5, -1, -1].map(|newest_ms| Stretch { end: Offset(0), size_bytes: 0, newest_ms });
+            date_lost_records(&mut stretches, next_newest_ms, 8);
+            assert_eq!(stretches.map(|stretch| stretch.newest_ms), [5, expected_ms, expected_ms]);
+        }
     }
 }

@@ -17,9 +17,7 @@ impl Partition {
     pub(in crate::replica) fn attach_for_room(&self, inner: &Inner) {
         let is_passed =
             inner.tier.as_ref().is_some_and(|tier| inner.state.log_end_offset() < tier.remote_end);
-        // This disk may be the only donor for what the bucket has lost.
-        let may_be_donor = !inner.log.read().remote_losses().is_empty();
-        if is_passed && inner.tiered.settings.uploads && !may_be_donor {
+        if is_passed && inner.tiered.settings.uploads {
             self.context.attaches.want(self.id);
         }
     }

@@ -17,7 +17,11 @@ pub(super) struct Sight {
     /// An empty one at the log start, if the metadata has none.
     pub tier: Arc<PartitionTier>,
     pub obstacle: Option<Stall>,
-    /// From the remote end to the last stable offset. `None`: unknown.
+    /// Why none of the batches that wait may be uploaded yet.
+    pub undecided: Option<Stall>,
+    /// The bucket has all batches below the last stable offset.
+    pub has_caught_up: bool,
+    /// From the remote end to the log end. `None`: unknown.
     pub lag_bytes: Option<u64>,
     log: Arc<SharedLog>,
 }
@@ -44,12 +48,23 @@ pub(super) fn bytes_between(log: &Log, from: Offset, end: Offset) -> Option<u64>
     Some(log.bytes_from(from).ok()?.saturating_sub(log.bytes_from(end).ok()?))
 }
 
+/// What keeps the last stable offset where it is. `None`: it is the log end.
+fn undecided(log: &Log, high_watermark: Offset, is_copy: bool) -> Option<Stall> {
+    let (stable_end, log_start) = (log.last_stable_offset(high_watermark), log.log_start_offset());
+    let begun = log.producer_state().open_transactions().take_while(|(first, _)| *first <= stable_end);
+    match begun.last().filter(|(first, _)| log_start.max(*first) == stable_end && stable_end < high_watermark)
+    {
+        Some((first_offset, producer)) => Some(Stall::Transaction { producer, first_offset, is_copy }),
+        None => (stable_end < log.log_end_offset()).then_some(Stall::Unreplicated(high_watermark)),
+    }
+}
+
 impl Lead {
     /// `None`: the replica does not serve as the leader.
     pub(super) fn sight(&self, now_ms: i64) -> Option<Sight> {
         let image = self.partition.context.image.load_full();
         let owner = self.tiering().ownership.check(&image);
-        let (mut sight, stable_end) = self.if_serving(|inner| {
+        let (mut sight, log_end) = self.if_serving(|inner| {
             let (log, settings) = (inner.log.read(), inner.tiered.settings);
             let log_start = log.log_start_offset();
             let tier = inner.tier.clone().unwrap_or_else(|| Arc::new(PartitionTier::empty(log_start)));
@@ -64,14 +79,23 @@ impl Lead {
                 local_start: log.local_start_offset(),
                 remote_end: tier.remote_end,
             };
-            let (obstacle, stable_end) =
-                (conditions.obstacle(), log.last_stable_offset(inner.state.high_watermark()));
-            (Sight { settings, tier, obstacle, lag_bytes: None, log: inner.log.clone() }, stable_end)
+            let high_watermark = inner.state.high_watermark();
+            let has_caught_up = log.last_stable_offset(high_watermark) <= tier.remote_end;
+            let sight = Sight {
+                settings,
+                tier,
+                obstacle: conditions.obstacle(),
+                undecided: undecided(&log, high_watermark, !inner.writable).filter(|_| has_caught_up),
+                has_caught_up,
+                lag_bytes: None,
+                log: inner.log.clone(),
+            };
+            (sight, log.log_end_offset())
         })?;
         let from = sight.tier.remote_end;
-        let lag_bytes = bytes_between(&sight.log.read(), from, stable_end);
+        let lag_bytes = bytes_between(&sight.log.read(), from, log_end);
         sight.lag_bytes = lag_bytes;
-        let end = if lag_bytes == Some(0) || !sight.settings.uploads { from } else { stable_end };
+        let end = if lag_bytes == Some(0) || !sight.settings.uploads { from } else { log_end };
         self.if_serving(|inner| inner.tiered.arrivals.note(from, end, sight.settings.deadline_ms, now_ms))?;
         Some(sight)
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use common::mirror::reason::{Reason, ReasonCode};
 use common::mirror::status::tier::Figures;
-use common::words::duration_ms;
+use common::words::{count, duration_ms, flag};
 
 use super::facts::{Stall, TierFacts};
 use crate::replica::manager::ReplicaManager;
@@ -55,6 +55,24 @@ fn is_passing(problem: &OwnerProblem) -> bool {
     }
 }
 
+/// Aborting by hand is the last choice, because a producer that is alive could still commit in its other partitions.
+fn with_remedy(stall: &Stall, topic: &str, partition: i32) -> String {
+    match stall {
+        Stall::Transaction { is_copy: true, .. } => {
+            format!(
+                "{stall}. The mirror has not copied its end. Check the mirror, and the transactions at the source"
+            )
+        }
+        Stall::Transaction { producer, first_offset, .. } => format!(
+            "{stall}. To abort it, start a producer with the transactional id that `kafka-transactions.sh list` shows \
+             for producer {producer}. Only if it shows none, run `kafka-transactions.sh abort {} --partition \
+             {partition} --start-offset {first_offset}`",
+            flag("--topic", topic)
+        ),
+        other => other.to_string(),
+    }
+}
+
 impl Partition {
     /// `None`: this replica does not lead.
     pub fn tier_figures(&self) -> Option<Figures> {
@@ -77,6 +95,7 @@ impl ReplicaManager {
         let mut refusal = None;
         let replicas = Vec::from_iter(replicas);
         summary.reasons.extend(self.attach_findings(&replicas));
+        let unreadable = self.unreadable_objects(&replicas);
         for replica in replicas {
             let Some(facts) = replica.tier_facts() else { continue };
             let leads = replica.status().is_leader();
@@ -98,9 +117,12 @@ impl ReplicaManager {
                 }
             }
         }
-        summary.reasons.extend(self.owner_problem().or(refusal).map(|why| self.remote_unreachable(&why)));
+        let causes = self.owner_problem().map_or([refusal, unreadable], |problem| [Some(problem), None]);
+        summary.reasons.extend(causes.iter().flatten().map(|why| self.remote_unreachable(why)));
         summary.reasons.extend(longest.into_iter().map(|(topic, (lag_ms, partition, stall))| {
-            let why = stall.map(|stall| format!(": {stall}")).unwrap_or_default();
+            let why = stall
+                .map(|stall| format!(": {}", with_remedy(&stall, &topic, partition)))
+                .unwrap_or_default();
             let detail =
                 format!("records of partition {partition} have waited for {}{why}", duration_ms(lag_ms));
             Reason::new(ReasonCode::UploadBehind, detail).of_topic(topic)
@@ -110,6 +132,19 @@ impl ReplicaManager {
 
     pub fn remote_unreachable(&self, why: &str) -> Reason {
         Reason::new(ReasonCode::RemoteUnreachable, format!("broker {}: {why}", self.broker_id().0))
+    }
+
+    /// One text for all replicas. A refusal counts at once.
+    fn unreadable_objects(&self, replicas: &[Arc<Partition>]) -> Option<String> {
+        let lasting_since_ms = self.context.steady_ms() - self.patience().as_millis() as i64;
+        let found = replicas.iter().filter_map(|replica| Some((replica, replica.unreadable()?)));
+        let found = Vec::from_iter(found.filter(|(_, it)| it.is_refusal || it.since_ms <= lasting_since_ms));
+        let (replica, first) = found.iter().min_by_key(|(_, it)| (!it.is_refusal, it.since_ms))?;
+        let others = match found.len() - 1 {
+            0 => String::new(),
+            others => format!(" (and offsets of {})", count(others, "other partition")),
+        };
+        Some(format!("the store does not give out offset {} of {replica}{others}: {}", first.at, first.why))
     }
 
     /// A wrong setting counts at once, so that the first status after the set-up names it.

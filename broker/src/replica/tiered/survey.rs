@@ -1,5 +1,6 @@
 //! What a leader learns from the bucket about its ranges: their size, their age for retention, and their epochs.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use super::facts::Stall;
 use super::gap::Gap;
 use super::lead::Lead;
 use super::object::on_disk;
-use super::plan::date_by_successors;
+use super::plan::date_lost_records;
 use crate::log::{Retention, SharedLog, Stretch};
 use crate::tier::objects::{ObjectError, Objects};
 use crate::tier::store::StoreError;
@@ -116,7 +117,8 @@ impl Lead {
         };
         let stretches = match objects {
             Some(objects) => {
-                oldest_objects(objects, tier, remote_bytes, may_go).await.map_err(Stall::Store)?
+                let counts_age = retention.oldest_kept_ms(now_ms).is_some();
+                oldest_objects(objects, tier, remote_bytes, counts_age, may_go).await.map_err(Stall::Store)?
             }
             None => Vec::new(),
         };
@@ -179,19 +181,29 @@ async fn oldest_objects(
     objects: &Objects,
     tier: &PartitionTier,
     mut newer_bytes: u64,
+    counts_age: bool,
     may_go: impl Fn(i64, u64) -> bool,
 ) -> Result<Vec<Stretch>, StoreError> {
-    let (mut stretches, mut at) = (Vec::new(), tier.log_start);
+    let (mut stretches, mut at, mut stored) = (Vec::<Stretch>::new(), tier.log_start, HashMap::new());
     while let Some(range) = tier.range_at(at) {
         let Some(piece) = objects.piece_at(&range.run, at..range.end).await? else { break };
-        let newest_ms = piece.object.map_or(-1, |object| object.name.newest_timestamp_ms);
+        let mut newest_ms = piece.object.map_or(-1, |object| object.name.newest_timestamp_ms);
+        let follows_loss = stretches.last().is_some_and(|last| last.newest_ms < 0);
+        if let Some(object) = piece.object.filter(|_| counts_age && (newest_ms < 0 || follows_loss)) {
+            if !stored.contains_key(&object.name) {
+                stored = objects.stored_times(&range.run, object.name.first).await?;
+            }
+            let stored_ms = stored.get(&object.name).copied().unwrap_or(i64::MAX);
+            date_lost_records(&mut stretches, newest_ms, stored_ms);
+            // A segment without timestamps also ages with its file.
+            newest_ms = if newest_ms < 0 { stored_ms } else { newest_ms };
+        }
         (at, newer_bytes) = (piece.offsets.end, newer_bytes.saturating_sub(piece.size_bytes()));
         stretches.push(Stretch { end: at, size_bytes: piece.size_bytes(), newest_ms });
         if !may_go(newest_ms, newer_bytes) || stretches.len() == MOST_EXPIRED {
             break;
         }
     }
-    date_by_successors(&mut stretches);
     let rest = Stretch { end: tier.remote_end, size_bytes: newer_bytes, newest_ms: i64::MAX };
     stretches.extend((at < tier.remote_end).then_some(rest));
     Ok(stretches)

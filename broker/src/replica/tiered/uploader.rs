@@ -137,7 +137,7 @@ impl Uploader {
             }
             None => self.advance(&sight, now_ms),
         };
-        self.show(&sight, stall);
+        self.show(&sight, stall.or_else(|| sight.undecided.clone()));
         let pause_ms = (sight.settings.deadline_ms / 4).clamp(LOOKS_MS.0, LOOKS_MS.1);
         let is_shown = sight.settings.uploads || sight.tier.has_ranges();
         Alarm { at_ms, after_change_ms: is_shown.then_some(now_ms + pause_ms) }
@@ -192,7 +192,7 @@ impl Uploader {
         } else if is_due && may_ask {
             self.open_run(sight, now_ms);
         }
-        if sight.lag_bytes == Some(0) {
+        if sight.has_caught_up || sight.lag_bytes == Some(0) {
             (self.read_retry.stall, self.ask_retry.stall) = (None, None);
         }
         let refused = self.put_error.clone().map(|(error, _)| Stall::Store(error));
@@ -282,7 +282,8 @@ impl Uploader {
         let kind = |stall: &Option<Stall>| stall.as_ref().map(std::mem::discriminant);
         if kind(&stall) != kind(&self.logged) {
             match &stall {
-                None => {}
+                // Most records wait like this for a moment.
+                None | Some(Stall::Transaction { .. } | Stall::Unreplicated(_)) => {}
                 // These have one cause for all partitions, and the status names it.
                 Some(why @ (Stall::Owner(_) | Stall::Store(_) | Stall::Controller(_) | Stall::TurnedOff)) => {
                     debug!(%partition, %why, "uploads wait");
@@ -294,12 +295,8 @@ impl Uploader {
             }
             self.logged.clone_from(&stall);
         }
-        let will_upload =
-            !matches!(stall, Some(Stall::TurnedOff | Stall::Compacted | Stall::WasCompacted(_)));
-        let has_full_object = will_upload && sight.lag_bytes >= Some(self.lead.tiering().object_bytes);
         let facts = UploadFacts {
             lag_bytes: sight.lag_bytes,
-            has_full_object,
             stall,
             puts_fail_since_ms: self.put_error.as_ref().map(|(_, since_ms)| *since_ms),
             ..UploadFacts::default()

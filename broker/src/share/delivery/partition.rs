@@ -140,7 +140,9 @@ impl SharePartition {
                 Err(ReadFailure::Partition(PartitionError::FencedLeaderEpoch { .. })) => {
                     return Ok(Filled::Done);
                 }
-                Err(ReadFailure::NotNow(not_now)) => return Ok(Filled::Delayed(not_now)),
+                Err(ReadFailure::NotNow(not_now)) if !not_now.is_refused() => {
+                    return Ok(Filled::Delayed(not_now));
+                }
                 Err(failure) => return Err(failure.into()),
             };
             let Some(slice) = read.records else { return Ok(Filled::Done) };

@@ -6,11 +6,12 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::PLACE_BYTES;
+use super::history::Unread;
 use super::lease::{Lease, Pressure, Use};
 use crate::log::{NotNow, RemoteError};
 
-/// From the first reader that was told. An operator may put a lost object back.
-const DAMAGE_BELIEVED_MS: u64 = 2_000;
+/// From the first reader that was told. An operator may put a lost object back, or restore an archived one.
+const FAILURE_BELIEVED_MS: u64 = 2_000;
 
 pub(super) struct Entry<T> {
     work: Work<T>,
@@ -23,7 +24,7 @@ pub(super) struct Entry<T> {
 enum Work<T> {
     Running { over: NotNow, _wakes: DropGuard, _task: AbortOnDropHandle<()> },
     Done(T),
-    Damaged(String),
+    Failed(RemoteError),
 }
 
 impl<T> Entry<T> {
@@ -46,9 +47,13 @@ impl<T> Entry<T> {
         matches!(self.work, Work::Running { .. })
     }
 
-    /// The error names the damage.
-    pub fn finish(&mut self, result: Result<T, String>, now_ms: u64) {
-        self.work = result.map_or_else(Work::Damaged, Work::Done);
+    pub fn finish(&mut self, result: Result<T, Unread>, now_ms: u64) {
+        self.work = match result {
+            Ok(value) => Work::Done(value),
+            Err(Unread::Damaged { reason, .. }) => Work::Failed(RemoteError::Damaged(reason)),
+            Err(Unread::Refused { .. }) => Work::Failed(RemoteError::NotNow(NotNow::refused())),
+            Err(Unread::NotNow(_)) => Work::Failed(RemoteError::NotNow(NotNow::default())),
+        };
         self.lease.renew(now_ms);
     }
 
@@ -67,17 +72,17 @@ impl<T> Entry<T> {
                 self.lease.give(Use::PartlyTaken, now_ms);
                 Ok(value)
             }
-            Work::Damaged(why) => {
+            Work::Failed(error) => {
                 self.lease.give(Use::PartlyTaken, now_ms);
-                Err(RemoteError::Damaged(why.clone()))
+                Err(error.clone())
             }
         }
     }
 
     pub fn has_ended(&self, pressure: Pressure, now_ms: u64) -> bool {
-        let is_doubted = |told_ms: u64| now_ms.saturating_sub(told_ms) >= DAMAGE_BELIEVED_MS;
+        let is_doubted = |told_ms: u64| now_ms.saturating_sub(told_ms) >= FAILURE_BELIEVED_MS;
         self.lease.has_ended(pressure, now_ms)
-            || (matches!(self.work, Work::Damaged(_)) && self.lease.first_given_ms().is_some_and(is_doubted))
+            || (matches!(self.work, Work::Failed(_)) && self.lease.first_given_ms().is_some_and(is_doubted))
     }
 }
 

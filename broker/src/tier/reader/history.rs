@@ -30,14 +30,25 @@ pub enum Unread {
     /// Says nothing about the records.
     #[error("{0}")]
     NotNow(String),
+    /// Says nothing about the records either, but waiting does not help. For example, the object is archived.
+    #[error("{reason}")]
+    Refused { at: Offset, reason: String },
     /// `offsets` lie within the run's range.
     #[error("{reason}")]
     Damaged { run: Run, offsets: Range<Offset>, reason: String },
 }
 
+impl Unread {
+    /// For a listing that was to find this offset.
+    pub fn of_listing(at: Offset, error: &StoreError) -> Unread {
+        let reason = error.to_string();
+        if error.needs_operator() { Unread::Refused { at, reason } } else { Unread::NotNow(reason) }
+    }
+}
+
 impl From<StoreError> for Unread {
     fn from(error: StoreError) -> Unread {
-        Unread::NotNow(error.to_string())
+        Unread::of_listing(Offset::ZERO, &error)
     }
 }
 
@@ -50,7 +61,7 @@ pub(super) struct Served {
 }
 
 impl Served {
-    fn of(run: &Run, piece: Piece) -> Result<Served, Unread> {
+    pub fn of(run: &Run, piece: Piece) -> Result<Served, Unread> {
         let Piece { offsets, object } = piece;
         let Some(object) = object else {
             let (first, last) = (offsets.start, offsets.end.plus(-1));
@@ -60,7 +71,11 @@ impl Served {
         Ok(Served { run: run.clone(), offsets, object })
     }
 
-    fn unread(&self, error: ObjectError) -> Unread {
+    pub fn unread(&self, error: ObjectError) -> Unread {
+        if error.is_refusal() {
+            let reason = format!("cannot read {}: {error}", object_key(&self.run, &self.object.name));
+            return Unread::Refused { at: self.offsets.start, reason };
+        }
         let reason = error.to_string();
         let ObjectError::Damaged { offsets, .. } = error else { return Unread::NotNow(reason) };
         let offsets = offsets.start.max(self.offsets.start)..offsets.end.min(self.offsets.end);
@@ -223,7 +238,8 @@ impl History<'_> {
     /// Begins at `from`.
     pub(super) async fn served(&self, from: Offset) -> Result<Served, Unread> {
         let range = self.tier.range_at(from).ok_or_else(|| no_range(from))?;
-        let piece = self.objects.piece_at(&range.run, from..range.end).await?;
+        let piece = self.objects.piece_at(&range.run, from..range.end).await;
+        let piece = piece.map_err(|error| Unread::of_listing(from, &error))?;
         Served::of(&range.run, piece.ok_or_else(|| no_range(from))?)
     }
 

@@ -36,7 +36,11 @@ pub(super) struct Load {
 impl Load {
     pub async fn run(self) {
         let result = match self.turn_ahead.is_some() {
-            true => self.read().await.map_err(|unread| self.reader.believed(unread)),
+            true => self.read().await.map_err(|unread| match unread {
+                // The reader tries for itself when it gets here.
+                Unread::Refused { reason, .. } => Unread::NotNow(reason),
+                unread => self.reader.believed(unread),
+            }),
             false => self.reader.repeated(self.id, || self.read()).await,
         };
         if let Err(unread) = &result {

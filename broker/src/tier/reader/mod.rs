@@ -2,6 +2,7 @@
 //! is read by a task on the tier's runtime, and waits for its reader.
 //!
 //! - `history`: what the objects of one log say. Each call is one try. `base`: what a replica needs to attach.
+//! - `confirmation`: whether the bucket has some offsets right now.
 //! - `partition`: the `RemoteLog` of one partition, with its pieces and its read-ahead.
 //! - `load` reads one piece, and `batches` finds an offset in it.
 //! - `aborts`: which trailers a reader of committed data needs.
@@ -10,6 +11,7 @@
 mod aborts;
 mod base;
 mod batches;
+pub mod confirmation;
 mod entry;
 pub mod history;
 mod lease;
@@ -47,7 +49,7 @@ const MOST_PLACES: u64 = 1 << 16;
 const MOST_LOADS_AHEAD: usize = 48;
 const TIDY_EVERY: Duration = Duration::from_millis(50);
 const WARN_EVERY_MS: u64 = 60_000;
-const UNHEARD_DAMAGE: usize = 256;
+const UNHEARD_REPORTS: usize = 256;
 
 /// A read has met a lost or damaged object. It is told again as long as somebody asks for these offsets.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,6 +57,14 @@ pub struct Damage {
     pub id: TopicIdPartition,
     pub run: Run,
     pub offsets: Range<Offset>,
+    pub reason: String,
+}
+
+/// The store has refused a read. It is told again as long as somebody asks for this offset.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RefusedRead {
+    pub id: TopicIdPartition,
+    pub at: Offset,
     pub reason: String,
 }
 
@@ -69,6 +79,7 @@ pub struct Reader {
     entries: Arc<Semaphore>,
     loads_ahead: Arc<Semaphore>,
     damage: broadcast::Sender<Damage>,
+    refusals: broadcast::Sender<RefusedRead>,
     next_warning_ms: AtomicU64,
     clock: SystemClock,
 }
@@ -94,7 +105,8 @@ impl Reader {
             busy: Mutex::default(),
             entries: Arc::new(Semaphore::new(places.min(MOST_PLACES) as usize)),
             loads_ahead: Arc::new(Semaphore::new(MOST_LOADS_AHEAD)),
-            damage: broadcast::channel(UNHEARD_DAMAGE).0,
+            damage: broadcast::channel(UNHEARD_REPORTS).0,
+            refusals: broadcast::channel(UNHEARD_REPORTS).0,
             next_warning_ms: AtomicU64::new(0),
             clock: SystemClock::new(),
         })
@@ -119,6 +131,10 @@ impl Reader {
 
     pub fn damage(&self) -> broadcast::Receiver<Damage> {
         self.damage.subscribe()
+    }
+
+    pub fn refusals(&self) -> broadcast::Receiver<RefusedRead> {
+        self.refusals.subscribe()
     }
 
     fn history<'a>(&'a self, tier: &'a PartitionTier) -> History<'a> {
@@ -155,15 +171,17 @@ impl Reader {
         }
     }
 
-    /// Tries until the result is a value or damage. Its entry ends the task if nobody asks any more.
+    /// Tries until the result is a value, damage or a refusal. Its entry ends the task if nobody asks any more.
     async fn repeated<T, F>(&self, id: TopicIdPartition, mut read: impl FnMut() -> F) -> Result<T, Unread>
     where
         F: Future<Output = Result<T, Unread>>,
     {
-        let mut pauses = self.objects.store().pauses();
+        let (mut pauses, mut was_refused) = (self.objects.store().pauses(), false);
         loop {
             match read().await.map_err(|unread| self.believed(unread)) {
                 Err(Unread::NotNow(why)) => self.warn_of_outage(id, &why),
+                // Credentials may have just expired, and the next try has new ones.
+                Err(Unread::Refused { .. }) if !was_refused => was_refused = true,
                 result => return result,
             }
             tokio::time::sleep(pauses.after_failure()).await;
@@ -188,9 +206,16 @@ impl Reader {
     }
 
     fn report(&self, id: TopicIdPartition, unread: &Unread) {
-        if let Unread::Damaged { run, offsets, reason } = unread.clone() {
-            warn!(partition = %id, ?offsets, "a read from the object store has failed: {reason}");
-            let _ = self.damage.send(Damage { id, run, offsets, reason });
+        match unread.clone() {
+            Unread::Damaged { run, offsets, reason } => {
+                warn!(partition = %id, ?offsets, "a read from the object store has failed: {reason}");
+                let _ = self.damage.send(Damage { id, run, offsets, reason });
+            }
+            Unread::Refused { at, reason } => {
+                self.warn_of_outage(id, &reason);
+                let _ = self.refusals.send(RefusedRead { id, at, reason });
+            }
+            Unread::NotNow(_) => {}
         }
     }
 

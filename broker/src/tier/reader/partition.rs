@@ -177,9 +177,10 @@ impl PartitionReader {
 
     pub fn loaded(&self, start: Offset, result: Result<Loaded, Unread>) {
         let mut state = self.state.lock();
-        let (end, result) = match result {
-            Ok(loaded) => (loaded.end, Ok(loaded)),
-            Err(Unread::Damaged { offsets, reason, .. }) => (offsets.end, Err(reason)),
+        let end = match &result {
+            Ok(loaded) => Some(loaded.end),
+            Err(Unread::Damaged { offsets, .. }) => Some(offsets.end),
+            Err(Unread::Refused { .. }) => None,
             // Only a read-ahead gives up. A reader that waits for it starts its own load.
             Err(Unread::NotNow(_)) => {
                 state.pieces.remove(&start);
@@ -187,7 +188,7 @@ impl PartitionReader {
             }
         };
         if let Some(piece) = state.pieces.get_mut(&start) {
-            piece.end = Some(end);
+            piece.end = end.or(piece.end);
             piece.entry.finish(result, self.reader.now_ms());
         }
     }
@@ -289,8 +290,7 @@ impl PartitionReader {
             // The range that a try has lacked may have come since.
             let tier = || log.upgrade().map_or_else(|| first_tier.clone(), |log| log.tier());
             let result = reader.repeated(id, || read(reader.clone(), tier())).await;
-            let result =
-                result.inspect_err(|unread| reader.report(id, unread)).map_err(|unread| unread.to_string());
+            let result = result.inspect_err(|unread| reader.report(id, unread));
             let Some(log) = log.upgrade() else { return };
             let mut state = log.state.lock();
             if let Some(entry) = answers(&mut state).get_mut(&question) {
