@@ -20,23 +20,23 @@ use crate::start_point::holds;
 use crate::support::{MIRROR, MIRROR_RESOURCE, Pair, TOPIC_RESOURCE, keyed, now_ms, records_of, values};
 
 /// ListOffsets: the last offset whose upload is committed.
-const LATEST_TIERED: i64 = -5;
+pub const LATEST_TIERED: i64 = -5;
 
 /// A source without a tier, and its topic.
-async fn pair(s3: &S3, configs: &[(&str, &str)]) -> Result<Pair> {
+pub async fn pair(s3: &S3, configs: &[(&str, &str)]) -> Result<Pair> {
     let mut pair = Pair::start(ClusterSpec::new(1, 1), spec(s3, 1)).await?;
     pair.source.client.create_topic(TOPIC, 1, 1, configs).await?;
     Ok(pair)
 }
 
-async fn set(side: &mut Side, resource: i8, name: &str, key: &str, value: &str) -> Result<()> {
+pub async fn set(side: &mut Side, resource: i8, name: &str, key: &str, value: &str) -> Result<()> {
     let (code, message) = side.set_config(resource, name, key, value).await?;
     ensure!(code == ErrorCode::None, "{key}: {message:?}");
     Ok(())
 }
 
 /// Mirrors the topic, and tiers only the copy. Returns the offset below which the copy has evicted all records.
-async fn copy_and_evict(pair: &mut Pair) -> Result<i64> {
+pub async fn copy_and_evict(pair: &mut Pair) -> Result<i64> {
     pair.mirror(TOPIC, 1).await?;
     let end = pair.caught_up(TOPIC, 0).await?;
     for (key, value) in EVICTING {
@@ -47,7 +47,7 @@ async fn copy_and_evict(pair: &mut Pair) -> Result<i64> {
 }
 
 /// The keys with their offsets, in ascending order.
-fn objects(s3: &S3) -> Vec<(String, Range<i64>)> {
+pub fn objects(s3: &S3) -> Vec<(String, Range<i64>)> {
     let with_offsets = |key: String| {
         let mut numbers = key.rsplit('/').next()?.split('-').map(str::parse::<i64>);
         let offsets = numbers.next()?.ok()?..numbers.next()?.ok()?;
@@ -64,10 +64,15 @@ async fn await_object(s3: &S3, fits: impl Fn(&Range<i64>) -> bool) -> Result<()>
 }
 
 /// Waits for two further requests, so the broker has judged the answer to the first.
-async fn await_requests(s3: &S3, call: Call, key_part: &str) -> Result<()> {
+pub async fn await_requests(s3: &S3, call: Call, key_part: &str) -> Result<()> {
     let enough = s3.requests(call, key_part) + 2;
     eventually("two requests", LIMIT, || async { Ok((s3.requests(call, key_part) >= enough).then_some(())) })
         .await
+}
+
+/// Waits until broker 1 has logged these words.
+pub async fn await_line(side: &Side, words: &str) -> Result<()> {
+    eventually(words, LIMIT, || async { Ok(side.lines(1, &[words]).pop().map(drop)) }).await
 }
 
 async fn committed(side: &mut Side) -> Result<Vec<String>> {
@@ -75,7 +80,7 @@ async fn committed(side: &mut Side) -> Result<Vec<String>> {
 }
 
 /// Reads at this broker, whether it leads or not.
-async fn await_corrupt(side: &Side, broker: i32, offset: i64) -> Result<()> {
+pub async fn await_corrupt(side: &Side, broker: i32, offset: i64) -> Result<()> {
     eventually("CORRUPT_MESSAGE", LIMIT, || async {
         let address = side.cluster.broker_address(broker);
         let mut client = Client::new(&address);
@@ -87,7 +92,7 @@ async fn await_corrupt(side: &Side, broker: i32, offset: i64) -> Result<()> {
 }
 
 /// Waits until the status has this reason with these words. `None`: it has no such reason.
-async fn await_reason(side: &Side, code: ReasonCode, words: Option<&str>) -> Result<()> {
+pub async fn await_reason(side: &Side, code: ReasonCode, words: Option<&str>) -> Result<()> {
     eventually(code.name(), LIMIT, || async {
         let (_, status, errors) =
             side.run_kagami(&["status", "--bootstrap-server", &side.bootstrap(), "-o", "json"]).await?;

@@ -1,8 +1,9 @@
 //! Tiered logs, with the store of the test process.
 
-mod configs;
 mod aws_identity;
 mod buckets;
+mod configs;
+mod confirming;
 mod cuts;
 mod elections;
 mod full_disks;
@@ -10,10 +11,13 @@ mod log_starts;
 mod mending;
 mod ownership;
 mod reading;
+mod refused_reads;
 mod restores;
 mod restoring;
 mod status;
+mod upload_lag;
 mod uploading;
+mod wrong_clocks;
 
 use anyhow::{Context, Result, ensure};
 use kagami_tests::cluster::ClusterSpec;

@@ -1,0 +1,120 @@
+//! No replica drops records before it has seen their objects in the bucket.
+
+use std::fs;
+use std::os::unix::fs::FileExt;
+
+use anyhow::{Context, Result, ensure};
+use common::mirror::reason::ReasonCode;
+use kagami_tests::s3::{Call, Fault, Rule, S3};
+use kagami_tests::segments;
+
+use super::mending::{LATEST_TIERED, await_line, await_reason, objects};
+use super::{
+    TOPIC, await_eviction, committed_from, configure, fill, fill_and_evict, first_segment, spec, tiered_side,
+};
+use crate::support::{LIMIT, Side};
+
+const MEND: &str = "tier.mend.commit";
+const LOCAL_BYTES: &str = "local.retention.bytes";
+
+/// The bucket and each broker have the 200 records that it returns.
+async fn upload_and_keep(side: &mut Side) -> Result<Vec<String>> {
+    let brokers = side.awake_brokers();
+    side.client.create_topic(TOPIC, 1, brokers.len() as i16, &[("remote.storage.enable", "true")]).await?;
+    side.await_isr_of(TOPIC, 0, &brokers).await?;
+    let written = fill(side, TOPIC, "old", 20).await?;
+    side.client.await_offset(TOPIC, 0, LATEST_TIERED, 199, LIMIT).await?;
+    Ok(written)
+}
+
+#[tokio::test]
+async fn a_lost_and_a_changed_object_are_uploaded_again_before_any_replica_evicts() -> Result<()> {
+    let s3 = S3::start()?;
+    let mut side = Side::start(spec(&s3, 2)).await?;
+    let written = upload_and_keep(&mut side).await?;
+    let (leader, follower) = (side.leader(TOPIC, 0).await?, side.follower(TOPIC, 0).await?);
+    let objects = objects(&s3);
+    let (grown, newest) = (&objects[0].0, &objects.last().context("no object")?.0);
+    s3.put(grown, [&s3.object(grown).context("no object")?[..], b"more"].concat());
+    s3.delete(newest)?;
+
+    side.faults(leader).hold(MEND)?;
+    side.faults(follower).set_disk_fill(80)?;
+    await_reason(&side, ReasonCode::LogDamaged, Some("in the bucket")).await?;
+    side.faults(leader).reached(MEND).await?;
+    configure(&mut side, TOPIC, LOCAL_BYTES, "0").await?;
+    let (code, status, _) = side.run_kagami(&["status", "--bootstrap-server", &side.bootstrap()]).await?;
+    assert_eq!(code, 1, "{status}");
+    assert_eq!([first_segment(&side, 1, TOPIC)?, first_segment(&side, 2, TOPIC)?], [0, 0]);
+
+    side.faults(leader).release(MEND)?;
+    for broker in [leader, follower] {
+        await_eviction(&side, broker, TOPIC, 200).await?;
+    }
+    ensure!(committed_from(&mut side, TOPIC, 0).await? == written);
+    await_reason(&side, ReasonCode::LogDamaged, None).await
+}
+
+#[tokio::test]
+async fn a_loss_that_begins_below_the_local_start_costs_no_local_record_and_frees_the_disk() -> Result<()> {
+    let s3 = S3::start()?;
+    let mut side = tiered_side(&s3, 1).await?;
+    fill_and_evict(&mut side, TOPIC, "old", 10).await?;
+    configure(&mut side, TOPIC, LOCAL_BYTES, "-1").await?;
+    let kept = fill(&mut side, TOPIC, "new", 10).await?;
+    side.client.await_offset(TOPIC, 0, LATEST_TIERED, 199, LIMIT).await?;
+    s3.keys("/logs/").iter().try_for_each(|key| s3.delete(key).map(drop))?;
+
+    s3.inject(Rule::of(Fault::Deny).call(Call::Put).keys_with("/logs/"));
+    configure(&mut side, TOPIC, LOCAL_BYTES, "0").await?;
+    await_reason(&side, ReasonCode::LogDamaged, Some("delete the records before offset 100")).await?;
+    assert_eq!(first_segment(&side, 1, TOPIC)?, 100);
+    s3.heal();
+    await_eviction(&side, 1, TOPIC, 200).await?;
+    ensure!(committed_from(&mut side, TOPIC, 100).await? == kept);
+    await_reason(&side, ReasonCode::LogDamaged, Some("offsets 0 to 99 in the bucket")).await
+}
+
+#[tokio::test]
+async fn a_follower_that_fell_behind_gives_its_last_copy_to_the_bucket_before_it_attaches() -> Result<()> {
+    let s3 = S3::start()?;
+    let mut side = Side::start(spec(&s3, 2).with("min.insync.replicas", "1")).await?;
+    let mut written = upload_and_keep(&mut side).await?;
+    let (leader, follower) = (side.leader(TOPIC, 0).await?, side.follower(TOPIC, 0).await?);
+    side.stop(follower)?;
+    side.await_isr_of(TOPIC, 0, &[leader]).await?;
+    written.extend(fill(&mut side, TOPIC, "missed", 1).await?);
+    configure(&mut side, TOPIC, LOCAL_BYTES, "0").await?;
+    await_eviction(&side, leader, TOPIC, 210).await?;
+    written.extend(fill(&mut side, TOPIC, "last", 1).await?);
+    await_eviction(&side, leader, TOPIC, 220).await?;
+    for (key, _) in objects(&s3).iter().filter(|(_, offsets)| offsets.start < 210) {
+        s3.delete(key)?;
+    }
+
+    side.restart(follower)?;
+    side.await_isr_of(TOPIC, 0, &[1, 2]).await?;
+    await_reason(&side, ReasonCode::LogDamaged, Some("offsets 200 to 209 in the bucket")).await?;
+    let answers = side.client.fetch_all(TOPIC, 0, 0, Some(200), false).await?;
+    let read = Vec::from_iter(answers.iter().map(|answer| &answer.records[..])).concat();
+    ensure!(crate::support::values_of(&read)? == written[..200]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_damaged_disk_keeps_its_sound_records_while_their_object_is_archived() -> Result<()> {
+    let s3 = S3::start()?;
+    let mut side = Side::start(spec(&s3, 1).with("log.scrub.interval.ms", "200")).await?;
+    let written = upload_and_keep(&mut side).await?;
+    s3.inject(Rule::of(Fault::Fail(403, "InvalidObjectState")).call(Call::Get).keys_with(&objects(&s3)[0].0));
+    let directory = segments::partition_directory(&side.cluster.data_directory(1), TOPIC, 0);
+    let segment = fs::OpenOptions::new().write(true).open(&segments::files(&directory, "log")?[0])?;
+    segment.write_all_at(b"rotten", segment.metadata()?.len() - 200)?;
+    await_line(&side, "cannot copy the missing records now").await?;
+    assert_eq!(first_segment(&side, 1, TOPIC)?, 0);
+
+    s3.heal();
+    await_eviction(&side, 1, TOPIC, 200).await?;
+    ensure!(committed_from(&mut side, TOPIC, 0).await? == written);
+    Ok(())
+}

@@ -1,0 +1,94 @@
+//! The store lists objects that it does not give out: a lifecycle rule has archived them, or their KMS key is denied.
+
+use anyhow::{Result, ensure};
+use common::mirror::reason::ReasonCode;
+use kagami_tests::client::error_name;
+use kagami_tests::eventually::eventually;
+use kagami_tests::s3::{Call, Fault, Rule, S3};
+
+use super::mending::{LATEST_TIERED, await_corrupt, await_reason, objects};
+use super::{
+    EVICTING, TOPIC, await_eviction, committed_from, configure, fill, fill_and_evict, first_segment, spec,
+    tiered_side,
+};
+use crate::support::{LIMIT, Side};
+
+const REFUSED: &str = "UNKNOWN_SERVER_ERROR";
+
+fn archive(s3: &S3, key: &str) {
+    s3.inject(Rule::of(Fault::Fail(403, "InvalidObjectState")).call(Call::Get).keys_with(key));
+}
+
+#[tokio::test]
+async fn a_consumer_of_an_archived_object_gets_an_error_and_later_all_records() -> Result<()> {
+    let s3 = S3::start()?;
+    let mut side = tiered_side(&s3, 1).await?;
+    let written = fill_and_evict(&mut side, TOPIC, "old", 20).await?;
+    let (key, offsets) = objects(&s3).remove(0);
+    archive(&s3, &key);
+    eventually("an error for the consumer and for a search", LIMIT, || async {
+        let mut client = side.client.another();
+        let fetched = client.fetch(TOPIC, 0, 0, false).await?;
+        let found = client.list_offset(TOPIC, 0, 0, 2_000).await?;
+        let errors = [fetched.error_code, found.error_code].map(error_name);
+        ensure!(errors == [REFUSED, REFUSED], "{errors:?}");
+        Ok(Some(()))
+    })
+    .await?;
+    await_reason(&side, ReasonCode::RemoteUnreachable, Some(&key)).await?;
+    ensure!(committed_from(&mut side, TOPIC, offsets.end).await? == written[offsets.end as usize..]);
+
+    s3.heal();
+    await_reason(&side, ReasonCode::RemoteUnreachable, None).await?;
+    eventually("the first records", LIMIT, || async {
+        let fetched = side.client.another().fetch(TOPIC, 0, 0, false).await?;
+        Ok((!fetched.records.is_empty()).then_some(()))
+    })
+    .await?;
+    ensure!(committed_from(&mut side, TOPIC, 0).await? == written);
+    ensure!(side.lines(1, &["the bucket lacks records"]).is_empty(), "a refusal is no loss");
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_scrub_finds_archived_objects_and_a_flipped_bit_without_any_consumer() -> Result<()> {
+    let s3 = S3::start()?;
+    let mut side = Side::start(spec(&s3, 1).with("log.scrub.interval.ms", "200")).await?;
+    side.client.create_topic(TOPIC, 1, 1, EVICTING).await?;
+    fill_and_evict(&mut side, TOPIC, "old", 20).await?;
+    let objects = objects(&s3);
+    archive(&s3, &objects[0].0);
+    await_reason(&side, ReasonCode::RemoteUnreachable, Some("offset 0 of orders-0")).await?;
+
+    // The archived object hides no damage of the others.
+    objects[1..].iter().try_for_each(|(key, _)| s3.flip_bit(key, 100))?;
+    await_reason(&side, ReasonCode::LogDamaged, Some("in the bucket")).await?;
+    await_corrupt(&side, 1, objects[1].1.start).await?;
+
+    side.delete_records(TOPIC, 0, objects[0].1.end).await?;
+    await_reason(&side, ReasonCode::RemoteUnreachable, None).await
+}
+
+#[tokio::test]
+async fn a_full_disk_keeps_its_records_until_the_store_gives_their_objects_out() -> Result<()> {
+    let s3 = S3::start()?;
+    let mut side = Side::start(spec(&s3, 1).with("remote.log.store.timeout.ms", "500")).await?;
+    side.faults(1).set_disk_fill(80)?;
+    side.client.create_topic(TOPIC, 1, 1, &[]).await?;
+    configure(&mut side, TOPIC, "remote.storage.enable", "true").await?;
+    let mut written = Vec::new();
+    for (status, code) in [(403, "AccessDenied"), (503, "SlowDown")] {
+        let local_start = written.len() as i64;
+        s3.inject(Rule::of(Fault::Fail(status, code)).call(Call::Get).keys_with("/logs/"));
+        written.extend(fill(&mut side, TOPIC, code, 1).await?);
+        side.client.await_offset(TOPIC, 0, LATEST_TIERED, local_start + 9, LIMIT).await?;
+        await_reason(&side, ReasonCode::RemoteUnreachable, Some(code)).await?;
+        assert_eq!(first_segment(&side, 1, TOPIC)?, local_start);
+
+        s3.heal();
+        await_eviction(&side, 1, TOPIC, local_start + 10).await?;
+        await_reason(&side, ReasonCode::RemoteUnreachable, None).await?;
+    }
+    ensure!(committed_from(&mut side, TOPIC, 0).await? == written);
+    Ok(())
+}
