@@ -4,6 +4,7 @@
 // Tests start tasks as they like: the names and owners of clippy.toml are for the daemons.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
+pub mod adoption;
 pub mod client;
 pub mod config;
 pub mod disks;

@@ -36,6 +36,7 @@ fn point_value(point: &DescribedPoint) -> Value {
         "point": point.id, "owner": OwnerId(point.owner).to_string(), "time": rfc3339(point.time_ms),
         "trouble": point.trouble.as_deref(), "tiered_topics": is_read.then_some(point.tiered_topics),
         "silent_coordinators": is_read.then(|| coordinators_value(&point.silent_coordinators)), "topic": topic,
+        "listed": known(i64::from(point.listed)).map(|listed| listed > 0),
     })
 }
 
@@ -147,5 +148,6 @@ pub fn adoption_value(owner: OwnerId, told: &AdoptOwnerResponse) -> Value {
     });
     json!({
         "owner": owner.to_string(), "changed": !told.was_adopted, "window_ms": told.window_ms, "unnamed": unnamed,
+        "loss": told.loss.as_deref().map(crate::adoption::loss_value), "writes_owner_object": told.writes_owner_object,
     })
 }

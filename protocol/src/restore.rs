@@ -45,6 +45,10 @@ structure! {
         /// Null: the request names no topic, or the point does not have it.
         topic: Option<TopicInPoint>,
     }
+    tagged {
+        /// 0: the metadata does not list the point, but the bucket has it. -1: not known.
+        0 => listed: i8 = -1,
+    }
 
     pub struct TopicInPoint {
         topic_id: Uuid,
@@ -178,6 +182,10 @@ structure! {
         validate_only: bool,
         timeout_ms: i32,
     }
+    tagged {
+        /// Go on although the sweep will delete records that no log has.
+        0 => accepts_loss: bool,
+    }
 
     pub struct AdoptOwnerResponse {
         throttle_time_ms: i32,
@@ -188,6 +196,33 @@ structure! {
         window_ms: i64,
         /// Only with `validate_only`.
         unnamed: Option<UnnamedObjects>,
+    }
+    tagged {
+        /// Null: the broker is too old to look for it.
+        0 => loss: Option<Box<AdoptionLoss>>,
+        /// The request has named the present owner.
+        1 => is_present_owner: bool,
+        /// Its object `owner` was lost or damaged.
+        2 => writes_owner_object: bool,
+    }
+
+    /// What an earlier state of the cluster still had, and no log has now.
+    pub struct AdoptionLoss {
+        forgotten: Vec<ForgottenOffsets>,
+        /// Those beyond the limit of the list.
+        more: i32,
+        /// The keys of points that may name further records.
+        unreadable_points: Vec<StrBytes>,
+    }
+
+    pub struct ForgottenOffsets {
+        /// Null, and the partition -1: no point tells whose objects these are.
+        topic: Option<StrBytes>,
+        partition_index: i32,
+        offsets: Span,
+        /// -1: they were uploaded after the last point.
+        point: i64,
+        folder: StrBytes,
     }
 
     /// The objects of an owner's logs that no range names.

@@ -18,6 +18,7 @@ const LAYERS: &[(&str, &str, &[&[&str]])] = &[
             &["network"],
             &["process"],
             &["mirror", "restore"],
+            &["adoption"],
             &["config"],
             &["metadata"],
             &["security", "topic_patterns"],

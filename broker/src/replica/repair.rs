@@ -334,7 +334,12 @@ impl Partition {
             let (why, acceptance) = (why().unwrap_or_default(), acceptance.unwrap_or_default());
             return Some(format!("lacks {} in the bucket{why}{acceptance}", offsets(lost)));
         }
-        let lost = offsets(log.lost_end()?);
+        let lost = log.lost_end()?;
+        let lost = if log.is_lost_end_unknown() {
+            "records whose offsets are not known".to_owned()
+        } else {
+            offsets(lost)
+        };
         Some(format!("has lost {lost}. To accept that, remove `lost-records` in the partition's folder"))
     }
 

@@ -9,6 +9,7 @@
 //! - `points`: restore points, and the sweep.
 
 pub mod base_note;
+mod batch_search;
 pub mod examination;
 mod flights;
 pub mod format;

@@ -37,11 +37,14 @@ pub enum OwnerProblem {
     )]
     OtherUrl { cluster: Arc<str>, own: String },
     #[error(
-        "the bucket has no object {0}. Check that remote.log.store.endpoint names the cluster's store, or put the \
-         object back"
+        "the bucket has no object {0}. Check that remote.log.store.endpoint names the cluster's store. If it does, \
+         write the object again with `kagami remote adopt` for the present owner"
     )]
     Missing(String),
-    #[error("the object {0} is damaged, or belongs to another owner. Put the original object back")]
+    #[error(
+        "the object {0} is damaged, or belongs to another owner. Write it again with `kagami remote adopt` for the \
+         present owner"
+    )]
     Unreadable(String),
     #[error(
         "owner {0} has adopted this cluster's folder in the bucket, and will delete its objects. Stop this cluster"

@@ -30,6 +30,10 @@ pub fn owner_key(owner: &Owner) -> String {
     format!("{}owner", owner_folder(owner))
 }
 
+pub fn adoption_key(owner: &Owner) -> String {
+    format!("{}adoption", owner_folder(owner))
+}
+
 pub fn logs_folder(owner: &Owner) -> String {
     format!("{}logs/", owner_folder(owner))
 }
@@ -68,7 +72,7 @@ pub fn run_of(owner: &Owner, folder: &str) -> Option<Run> {
     Some(Run { owner: owner.clone(), number: RunId(number), term })
 }
 
-/// `None`: this version writes no such key in the owner's folder.
+/// `None`: the key is that of `adoption`, or this version writes no such key in the owner's folder.
 pub fn place_of(owner: &Owner, key: &str) -> Option<Place> {
     let (folder, name) = key.split_at(key.rfind('/')? + 1);
     match folder.strip_prefix(&owner_folder(owner))? {

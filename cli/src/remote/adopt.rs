@@ -1,6 +1,7 @@
 //! `kagami remote adopt`.
 
 use clap::Args;
+use common::adoption::loss_sentences;
 use common::ids::OwnerId;
 use common::restore::adoption_value;
 use protocol::ErrorCode;
@@ -10,6 +11,7 @@ use serde_json::json;
 use super::{advised, points_command, timeout_ms};
 use crate::failure::Failure;
 use crate::session::Session;
+use crate::stakes::{AtStake, Stakes};
 use crate::target::ServerTarget;
 use crate::terminal::Consent;
 use crate::words::{bytes, count, duration_ms};
@@ -23,40 +25,60 @@ use crate::{dry_run, output};
 pub struct Arguments {
     #[command(flatten)]
     target: ServerTarget,
-    /// The earlier owner, from `kagami remote points`.
+    /// The earlier owner, from `kagami remote points`. With the present owner, the command writes a lost object `owner`
+    /// again.
     #[arg(long, value_name = "ID", allow_hyphen_values = true)]
     owner: String,
+    /// Go on although the sweep will delete records that no log of this cluster has. --yes does not imply this.
+    #[arg(long)]
+    accept_loss: bool,
     #[command(flatten)]
     consent: Consent,
 }
 
-pub async fn run(Arguments { target, owner, consent }: Arguments) -> Result<(), Failure> {
+impl AtStake for AdoptOwnerResponse {
+    fn stakes(&self) -> Stakes {
+        let mut stakes = Stakes::default();
+        for records in self.loss.iter().flat_map(|loss| loss_sentences(loss)) {
+            stakes.fact(format!("the sweep would also delete {records}"));
+        }
+        stakes
+    }
+}
+
+pub async fn run(Arguments { target, owner, accept_loss, consent }: Arguments) -> Result<(), Failure> {
     let id = OwnerId::parse(&owner);
     let id = id
         .ok_or_else(|| Failure::usage("--owner: give the 22 characters that `kagami remote points` shows"))?;
     consent.require()?;
     let mut session = target.session()?;
-    let preview = ask(&mut session, id, true).await?;
+    let request =
+        AdoptOwnerRequest { owner: id.0, validate_only: true, timeout_ms: 0, accepts_loss: accept_loss };
+    let preview = ask(&mut session, request.clone()).await?;
     show(id, &preview, session.site().name());
     output::fields(json!({ "adoption": adoption_value(id, &preview) }));
     if consent.dry_run {
-        return dry_run::done(&format!("Owner {id} would be adopted."), json!({}));
+        let again = if preview.is_present_owner { " again" } else { "" };
+        return dry_run::done(&format!("Owner {id} would be adopted{again}."), json!({}));
     }
-    consent.ask(&mut session, ("the owner's id", &owner), (), async |_: &mut Session, ()| Ok(())).await?;
+    let again = request.clone();
+    let look_again = async move |session: &mut Session, _: AdoptOwnerResponse| ask(session, again).await;
+    let preview = consent.ask(&mut session, ("the owner's id", &owner), preview, look_again).await?;
     session.renew();
-    let told = ask(&mut session, id, false).await.map_err(session.open_end())?;
-    let line = if told.was_adopted {
-        format!("Owner {id} was adopted already.")
-    } else {
-        format!("Adopted owner {id}.")
+    let request = AdoptOwnerRequest { validate_only: false, ..request };
+    let told = ask(&mut session, request).await.map_err(session.open_end())?;
+    let line = match (told.writes_owner_object, told.was_adopted) {
+        (true, _) => format!("Wrote the object `owner` of {id} again. The brokers go on by themselves."),
+        (false, true) => format!("Owner {id} was adopted already."),
+        (false, false) => format!("Adopted owner {id}."),
     };
     let told = AdoptOwnerResponse { unnamed: preview.unnamed, ..told };
     output::done(&line, json!({ "adoption": adoption_value(id, &told) }))
 }
 
-async fn ask(session: &mut Session, id: OwnerId, validate_only: bool) -> Result<AdoptOwnerResponse, Failure> {
-    let timeout_ms = timeout_ms(session);
-    let told = session.call(AdoptOwnerRequest { owner: id.0, validate_only, timeout_ms }).await?;
+async fn ask(session: &mut Session, request: AdoptOwnerRequest) -> Result<AdoptOwnerResponse, Failure> {
+    let (id, timeout_ms) = (OwnerId(request.owner), timeout_ms(session));
+    let told = session.call(AdoptOwnerRequest { timeout_ms, ..request }).await?;
     let checked = Failure::check(&format!("owner {id}"), told.error_code, told.error_message.as_deref());
     checked.map_err(|refusal| match ErrorCode::from_peer(told.error_code) {
         ErrorCode::ResourceNotFound => advised(refusal, "To see the owners", points_command(session, None)),
@@ -66,6 +88,26 @@ async fn ask(session: &mut Session, id: OwnerId, validate_only: bool) -> Result<
 }
 
 fn show(id: OwnerId, told: &AdoptOwnerResponse, cluster: &str) {
+    if told.writes_owner_object {
+        println!(
+            "The bucket lacks a sound object `owner` of {id}. With it, {cluster} uploads and evicts again."
+        );
+    } else if !told.is_present_owner {
+        show_folder(id, told, cluster);
+    }
+    match told.loss.as_deref().map(loss_sentences) {
+        None => println!("This broker is too old to look for records that only these objects have."),
+        Some(lost) if lost.is_empty() => {}
+        Some(lost) => {
+            println!(
+                "\nNo log of {cluster} has these records in the bucket, and the sweep will delete them:"
+            );
+            lost.iter().for_each(|records| println!("  {records}"));
+        }
+    }
+}
+
+fn show_folder(id: OwnerId, told: &AdoptOwnerResponse, cluster: &str) {
     let window = duration_ms(told.window_ms);
     println!("{window} after the adoption, the sweep of {cluster} also covers the folder of owner {id}.");
     let unnamed = told.unnamed.as_ref().map_or_else(

@@ -109,6 +109,7 @@ fn row(point: &DescribedPoint, has_topic: bool, with_owner: bool) -> Vec<String>
         None if has_topic => cells.extend([none(), none(), none()]),
         None => cells.push(if point.trouble.is_some() { none() } else { number(point.tiered_topics) }),
     }
+    notes.extend((point.listed == 0).then(|| format!("not listed, of owner {}", OwnerId(point.owner))));
     notes.extend((!point.silent_coordinators.is_empty()).then(|| silent(&point.silent_coordinators)));
     cells.push(notes.join("; "));
     cells
@@ -155,7 +156,11 @@ fn advise(told: &DescribeRestorePointsResponse, name: &str, session: Option<&Ses
         if let Some(session) = session {
             let until = time(point.time_ms.saturating_add(told.window_ms));
             println!("If the topic itself was deleted, --as may be its old name.");
-            println!("The point stays until about {until}. To bring its records back as a new topic, run:");
+            let stays = match point.listed {
+                0 => "The metadata does not list this point, but the bucket has it".to_owned(),
+                _ => format!("The point stays until about {until}"),
+            };
+            println!("{stays}. To bring its records back as a new topic, run:");
             println!("  {}", restore_command(session, name, point.id));
         }
     }

@@ -69,6 +69,13 @@ impl MetadataImage {
         self.term = term;
     }
 
+    /// Whether this term has written to the log that gave this image. A term from before all remembered ones counts.
+    pub fn has_term(&self, term: Term) -> bool {
+        let terms = &self.lineage.0;
+        terms.iter().any(|(_, known)| *known == in_lineage(term))
+            || (terms.len() >= KEPT && term < terms[0].1)
+    }
+
     /// Whether the batch (`offset`, `term`) is part of the log that gave this image.
     pub fn history(&self, offset: MetadataOffset, term: Term) -> History {
         if offset <= MetadataOffset::ZERO {

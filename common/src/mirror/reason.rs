@@ -254,6 +254,7 @@ reason_codes! {
     UploadBehind "upload_behind" Warns "uploads to the object store are behind",
     UploadsOff "uploads_off" Warns "topics have records in the bucket, but no longer upload",
     RestorePointOld "restore_point_old" Warns "restore points are overdue",
+    RestoreWindowTooLong "restore_window_too_long" Warns "the restore window needs more points than the cluster can list",
     SweepStopped "sweep_stopped" Warns "unused objects are not being deleted from the bucket",
 }
 
@@ -261,11 +262,12 @@ reason_codes! {
 pub const SEPARATOR: &str = "; ";
 
 impl ReasonCode {
-    pub const OF_THE_TIER: [ReasonCode; 5] = [
+    pub const OF_THE_TIER: [ReasonCode; 6] = [
         ReasonCode::RemoteUnreachable,
         ReasonCode::UploadBehind,
         ReasonCode::UploadsOff,
         ReasonCode::RestorePointOld,
+        ReasonCode::RestoreWindowTooLong,
         ReasonCode::SweepStopped,
     ];
 

@@ -173,6 +173,9 @@ pub struct NewAdoption {
     /// Make the same checks, count the objects that no log uses, and change nothing. Null is refused.
     #[serde(default)]
     dry_run: bool,
+    /// Go on although the sweep will delete records that no log of this cluster has. Null is refused.
+    #[serde(default)]
+    accept_loss: bool,
 }
 
 /// Lets the sweep delete the unused objects of an earlier owner, after one restore window.
@@ -190,7 +193,12 @@ pub(super) async fn adopt_owner(
 ) -> Result<Json<Adoption>, ApiError> {
     let id =
         OwnerId::parse(&id).ok_or_else(|| ApiError::invalid("give an owner of GET /v1/remote/points"))?;
-    let request = AdoptOwnerRequest { owner: id.0, validate_only: asked.dry_run, timeout_ms: TIMEOUT_MS };
+    let request = AdoptOwnerRequest {
+        owner: id.0,
+        validate_only: asked.dry_run,
+        timeout_ms: TIMEOUT_MS,
+        accepts_loss: asked.accept_loss,
+    };
     let told = ask(&client, request).await?;
     Ok(Json(Adoption(adoption_value(id, &told))))
 }

@@ -6,6 +6,7 @@ mod configs;
 mod confirming;
 mod cuts;
 mod elections;
+mod forgotten;
 mod full_disks;
 mod log_starts;
 mod mending;

@@ -51,7 +51,7 @@ pub(super) async fn await_point(
 }
 
 /// The key of a point that was begun after this call, in the folders whose keys contain `part`.
-async fn await_fresh_point(s3: &S3, part: &str) -> Result<String> {
+pub(super) async fn await_fresh_point(s3: &S3, part: &str) -> Result<String> {
     let mut newest = s3.keys(part).pop();
     for _ in 0..2 {
         let next = || async { Ok(s3.keys(part).pop().filter(|key| Some(key) > newest.as_ref())) };
@@ -60,14 +60,14 @@ async fn await_fresh_point(s3: &S3, part: &str) -> Result<String> {
     newest.context("no point")
 }
 
-async fn await_gone(s3: &S3, keys: &[String]) -> Result<()> {
+pub(super) async fn await_gone(s3: &S3, keys: &[String]) -> Result<()> {
     ensure!(!keys.is_empty(), "no object to wait for");
     let are_gone = || async { Ok(keys.iter().all(|key| s3.object(key).is_none()).then_some(())) };
     eventually("the sweep deletes the objects", LIMIT, are_gone).await
 }
 
 /// Until a sweep has judged only by points from after this call. It deletes points after the objects of logs.
-async fn await_window(s3: &S3, part: &str) -> Result<()> {
+pub(super) async fn await_window(s3: &S3, part: &str) -> Result<()> {
     let key = await_fresh_point(s3, part).await?;
     await_gone(s3, &[key]).await
 }
@@ -82,7 +82,7 @@ async fn await_log(side: &Side, words: &str) -> Result<()> {
     eventually(words, LIMIT, || async { Ok(side.cluster.log(1).contains(words).then_some(())) }).await
 }
 
-fn are_there(s3: &S3, keys: &[String]) -> bool {
+pub(super) fn are_there(s3: &S3, keys: &[String]) -> bool {
     keys.iter().all(|key| s3.object(key).is_some())
 }
 
@@ -93,7 +93,7 @@ async fn new_objects(s3: &S3, side: &mut Side, prefix: &str) -> Result<Vec<Strin
     Ok(s3.keys("/logs/").into_iter().filter(|key| !known.contains(key)).collect())
 }
 
-async fn start(side: &mut Side, nodes: &[i32]) -> Result<()> {
+pub(super) async fn start(side: &mut Side, nodes: &[i32]) -> Result<()> {
     nodes.iter().try_for_each(|node| side.restart(*node))?;
     side.client = side.client.another();
     side.await_start().await
@@ -250,6 +250,9 @@ async fn records_that_the_source_has_deleted_come_back_and_outlive_the_original(
     let config = berlin.cluster.properties(1).display();
     let (code, offline) = sites.json(&format!("remote points --config {config} --topic orders")).await?;
     json_schema::check("remote points", &offline);
+    // Only a cluster knows what it lists.
+    let mut suggested = suggested.clone();
+    suggested["listed"] = Value::Null;
     ensure!(
         code == 0 && offline["points"].as_array().is_some_and(|points| points.contains(&suggested)),
         "{offline}"
@@ -365,7 +368,7 @@ async fn no_clone_and_no_restored_quorum_deletes_an_object_of_the_living_cluster
     eventually("the clone's points forget the topic", LIMIT, || async {
         let (_, told) = kagami(&clone, "remote points --topic orders").await?;
         let points = told["points"].as_array().with_context(|| told.to_string())?;
-        Ok(points.iter().all(|point| point["topic"].is_null()).then_some(()))
+        Ok(points.iter().all(|point| point["topic"].is_null() || point["listed"] == false).then_some(()))
     })
     .await?;
     // The living cluster lists this folder too.
@@ -382,14 +385,17 @@ async fn no_clone_and_no_restored_quorum_deletes_an_object_of_the_living_cluster
     clone.kill(1)?;
     let preview = eventually("the adoption would pass", LIMIT, || async {
         s3.age(&points, Duration::from_secs(3_700));
-        let (code, preview) = kagami(&rehearsal, &format!("remote adopt --owner {owner} --dry-run")).await?;
+        let (code, preview) =
+            kagami(&rehearsal, &format!("remote adopt --owner {owner} --dry-run --accept-loss")).await?;
         ensure!(code == 0, "{preview}");
         Ok(Some(preview))
     })
     .await?;
     ensure!(preview["adoption"]["unnamed"]["objects"] == objects.len(), "{preview}");
     assert_eq!(kagami(&rehearsal, &format!("remote adopt --owner {owner}")).await?.0, 2);
-    assert_eq!(api.expect(200, &adopt, json!({})).await?["changed"], true);
+    // The living cluster still had the topic that the rehearsal has deleted.
+    api.expect(409, &adopt, json!({})).await?;
+    assert_eq!(api.expect(200, &adopt, json!({"accept_loss": true})).await?["changed"], true);
     let (code, again) = kagami(&rehearsal, &format!("remote adopt --owner {owner} --yes")).await?;
     ensure!(code == 0 && again["adoption"]["changed"] == false, "{again}");
     await_gone(&s3, &objects).await?;
@@ -426,7 +432,10 @@ async fn a_sweep_that_has_met_another_history_goes_on_after_a_restore_and_an_ado
     side.restart(101)?;
     eventually("the adoption passes", LIMIT, || async {
         s3.age(&points, Duration::from_secs(3_700));
-        let (code, told) = kagami(&side, &format!("remote adopt --owner {owner} --yes")).await?;
+        let (_, told) = kagami(&side, &format!("remote adopt --owner {owner} --yes")).await?;
+        ensure!(told["error"].to_string().contains("unreadable restore point"), "{told}");
+        let (code, told) =
+            kagami(&side, &format!("remote adopt --owner {owner} --yes --accept-loss")).await?;
         ensure!(code == 0, "{told}");
         Ok(Some(()))
     })

@@ -39,6 +39,7 @@ const TIERING: &[(&str, &str)] = &[
     ("log.remote.upload.deadline.ms", "500"),
     ("remote.log.sweep.interval.ms", "1000"),
     ("remote.log.restore.interval.ms", "1000"),
+    ("remote.log.restore.window.ms", "3600000"),
     ("remote.log.store.timeout.ms", "3000"),
 ];
 

@@ -19,7 +19,7 @@ use protocol::mirror::failover_report::Names;
 use protocol::mirror::tier::{DescribedTier, TieredPartition, TieredTopic};
 
 use crate::api::BrokerContext;
-use crate::api::remote::PointFacts;
+use crate::api::remote::{PointFacts, findings};
 use crate::api::topic_names::is_internal;
 use crate::metadata::topic_config_sources;
 use crate::replica::tiered::{TierSummary, without_details};
@@ -64,6 +64,7 @@ pub fn survey(broker: &BrokerContext, image: &MetadataImage) -> Option<(Tiered, 
     if let Some(facts) = broker.points.facts() {
         add_points_and_sweep(broker, &facts, &mut summary.reasons);
     }
+    findings::add(broker, image, &mut summary.reasons);
     summary.reasons.extend(due_for_adoption(image).into_iter().map(|owner| {
         let detail = format!("the objects of the earlier owner {owner} stay until you adopt that owner");
         let owner = flag("--owner", &owner.to_string());

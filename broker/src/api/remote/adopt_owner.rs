@@ -2,23 +2,29 @@
 
 use std::time::Duration;
 
+use common::adoption::loss_sentences;
 use common::ids::{BrokerId, OwnerId};
 use common::metadata::MetadataImage;
 use common::metadata::tier::{Adoption, Owner, TierProposal};
 use common::process::concurrent::join_all;
+use common::words::{duration_ms, some_of};
 use protocol::ErrorCode;
-use protocol::restore::{AdoptOwnerRequest, AdoptOwnerResponse, AssistRestoreRequest};
+use protocol::restore::{AdoptOwnerRequest, AdoptOwnerResponse, AdoptionLoss, AssistRestoreRequest};
 use tokio::time::Instant;
-use tracing::info;
+use tracing::{info, warn};
 
 use super::assist_restore::ask;
-use super::{Refusal, objects, propose, time_limit};
+use super::{Refusal, objects, present_owner, propose, time_limit};
 use crate::api::BrokerContext;
 use crate::tier::owner_object::OwnerObject;
-use crate::tier::paths::owner_key;
-use crate::tier::points::folders::{newest_point_age_ms, owners_of, unnamed_objects};
+use crate::tier::paths::{adoption_key, owner_key};
+use crate::tier::points::audit::{self, Audit};
+use crate::tier::points::catalog::Catalog;
+use crate::tier::points::folders::{Silence, catalog, is_adopted, silences, unnamed_objects};
+use crate::tier::points::release::Release;
 
 const LEADER_PATIENCE: Duration = Duration::from_secs(10);
+const MOST_NAMED: usize = 1_000;
 
 pub(super) async fn handle(
     broker: &BrokerContext,
@@ -29,39 +35,108 @@ pub(super) async fn handle(
     let unknown =
         || Refusal::new(ErrorCode::ResourceNotFound, format!("this cluster has no earlier owner {id}"));
     let present = image.tiers.owner.clone().ok_or_else(unknown)?;
+    if id == present.id {
+        return present_owner::handle(broker, &image, &present, request).await;
+    }
     // With another bucket, the broker would overlook the points of a running cluster.
     broker.replicas.tiering().ownership.check(&image)?;
     let objects = objects(broker)?;
     let store = objects.store();
-    let mut others = owners_of(store, &present.cluster_id).await?;
-    let owner = find(&image, &others, id).ok_or_else(unknown)?;
-    others.retain(|other| *other != present);
-    let newest_point_age_ms = newest_point_age_ms(store, &others).await?;
-    let incomplete_partitions = incomplete_partitions(broker, &image).await;
-    let adoption =
-        Adoption { owner: owner.clone(), adopter: present.id, newest_point_age_ms, incomplete_partitions };
+    let catalog = catalog(store, &image).await?;
+    let owner = find(&image, &catalog, id).ok_or_else(unknown)?;
+    if let Some(newest) = catalog.lacks_newest_listed(&image) {
+        let why = format!(
+            "the store's listing lacks the restore point {}, so it may also lack those of a running cluster. Repeat \
+             the command after the next restore point",
+            newest.key()
+        );
+        return Err(Refusal::new(ErrorCode::KafkaStorageError, why));
+    }
+    let interval_ms = broker.config.current().tiering.restore_interval_ms;
+    let silences = silences(store, &catalog, &present, interval_ms).await?;
+    let was_adopted = is_adopted(store, &image, &catalog, &owner).await?;
+    // The controller refuses an owner of another cluster id.
+    let found = match was_adopted || owner.cluster_id != present.cluster_id {
+        true => Audit::default(),
+        false => audit::of_folder(&objects, &image, &catalog, &owner).await?,
+    };
+    let loss = loss_of(&found, &catalog, &image);
+    let objections = Vec::from_iter(running(&silences).into_iter().chain(unaccepted(&loss, request)));
+    if !objections.is_empty() {
+        return Err(Refusal::new(ErrorCode::PolicyViolation, objections.join(". Also, ")));
+    }
+    let adoption = Adoption {
+        owner: owner.clone(),
+        adopter: present.id,
+        newest_point_age_ms: silences.iter().map(|silence| silence.age_ms).min(),
+        incomplete_partitions: incomplete_partitions(broker, &image).await,
+    };
     propose(broker, TierProposal::Adopt { adoption: adoption.clone(), validate_only: true }).await?;
 
     let mut response = AdoptOwnerResponse {
-        was_adopted: image.tiers.adopted_ms(&owner).is_some(),
+        was_adopted,
         window_ms: broker.config.current().tiering.restore_window_ms,
+        loss: Some(Box::new(loss)),
         ..Default::default()
     };
     if request.validate_only {
         response.unnamed = Some(unnamed_objects(store, &image, &owner, count_until).await?);
         return Ok(response);
     }
+    if !was_adopted {
+        let release = Release::new(present.id, broker.metadata.image().offset.next(), &catalog);
+        store.put(&adoption_key(&owner), vec![release.encode().into()]).await?;
+    }
     let (key, object) = (owner_key(&owner), OwnerObject { owner, adopter: Some(present.id) });
     store.put(&key, vec![object.encode().into()]).await?;
     propose(broker, TierProposal::Adopt { adoption, validate_only: false }).await?;
     info!(owner = %id, "adopted a folder of the bucket");
+    note_accepted(&response);
     Ok(response)
 }
 
 /// A recovery can forget an owner, and an owner may have written nothing.
-fn find(image: &MetadataImage, in_bucket: &[Owner], id: OwnerId) -> Option<Owner> {
+fn find(image: &MetadataImage, catalog: &Catalog, id: OwnerId) -> Option<Owner> {
     let earlier = image.tiers.earlier_owners.iter().map(|earlier| &earlier.owner);
-    earlier.chain(in_bucket).find(|owner| owner.id == id).cloned()
+    earlier.chain(catalog.0.keys()).find(|owner| owner.id == id).cloned()
+}
+
+pub(super) fn running(silences: &[Silence]) -> Option<String> {
+    let short = silences.iter().filter(|it| it.age_ms < it.needed_ms);
+    let Silence { owner, age_ms, needed_ms } =
+        short.max_by_key(|it| it.needed_ms.saturating_sub(it.age_ms))?;
+    Some(format!(
+        "owner {owner} of this cluster id wrote a restore point {} ago. Its cluster may still run and use these \
+         objects. Stop it, and repeat the command {} after its last restore point",
+        duration_ms((*age_ms).max(0)),
+        duration_ms(*needed_ms)
+    ))
+}
+
+pub(super) fn loss_of(found: &Audit, catalog: &Catalog, image: &MetadataImage) -> AdoptionLoss {
+    let mut forgotten = found.described(catalog, image);
+    let more = i32::try_from(forgotten.len().saturating_sub(MOST_NAMED)).unwrap_or(i32::MAX);
+    forgotten.truncate(MOST_NAMED);
+    let unreadable_points = found.unreadable.iter().take(MOST_NAMED).map(|name| name.key().into()).collect();
+    AdoptionLoss { forgotten, more, unreadable_points }
+}
+
+pub(super) fn unaccepted(loss: &AdoptionLoss, request: &AdoptOwnerRequest) -> Option<String> {
+    let sentences = loss_sentences(loss);
+    (!sentences.is_empty() && !request.accepts_loss).then(|| {
+        format!(
+            "the sweep would delete records that the cluster once had, and that none of its logs has in the bucket \
+             now: {}. Bring them back with `kagami topic restore`; `kagami status` has the commands. To give them up, \
+             add --accept-loss, or accept_loss over HTTP. With --dry-run, that lists them",
+            some_of(sentences)
+        )
+    })
+}
+
+pub(super) fn note_accepted(response: &AdoptOwnerResponse) {
+    for records in response.loss.iter().flat_map(|loss| loss_sentences(loss)) {
+        warn!("an operator lets the sweep delete {records}");
+    }
 }
 
 /// A broker that does not answer counts with the tiered partitions that it leads, and at least with one.

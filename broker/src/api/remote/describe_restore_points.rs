@@ -7,7 +7,8 @@ use protocol::rights::{Kind, Verb};
 
 use super::{Refusal, objects};
 use crate::api::BrokerContext;
-use crate::tier::points::reading::describe_listed;
+use crate::tier::points::folders::catalog;
+use crate::tier::points::reading::describe_catalog;
 
 fn described(owner: &Owner, is_present: bool, adopted_ms: Option<i64>) -> DescribedOwner {
     let cluster_id = owner.cluster_id.to_string().into();
@@ -32,9 +33,15 @@ pub(super) async fn handle(
         .owners
         .extend(image.tiers.earlier_owners.iter().map(|it| described(&it.owner, false, it.adopted_ms)));
     response.owners.extend(image.tiers.owner.as_ref().map(|owner| described(owner, true, None)));
-    if !image.tiers.points.is_empty() {
+    // A restore of the metadata can forget all points, and the owner too.
+    if !image.tiers.points.is_empty() || broker.replicas.tiering().objects.is_some() {
         let objects = objects(broker)?;
-        response.points = describe_listed(objects.store(), &image, request.topic.as_deref()).await?;
+        let catalog = catalog(objects.store(), &image).await?;
+        let forgotten = catalog.0.keys().filter(|owner| response.owners.iter().all(|it| it.id != owner.id.0));
+        let forgotten = Vec::from_iter(forgotten.map(|owner| described(owner, false, None)));
+        response.owners.extend(forgotten);
+        let topic = request.topic.as_deref();
+        response.points = describe_catalog(objects.store(), &catalog, topic, Some(&image)).await?;
     }
     Ok(response)
 }

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use common::ids::{BrokerId, MetadataOffset, RunId};
 use common::metadata::MetadataImage;
 use common::metadata::tier::{EarlierOwner, NewPoint, TierProposal};
+use common::mirror::reason::Reason;
 use common::names::OFFSETS_TOPIC;
 use common::process::clock::{Clock, SystemClock};
 use common::process::concurrent::{join_all, spawn_blocking};
@@ -18,11 +19,14 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
 use super::assist_restore::ask;
+use super::findings;
 use super::{METADATA_PATIENCE, Points, Refusal, objects, propose};
 use crate::api::BrokerContext;
 use crate::metadata::lifecycle::is_unfenced;
+use crate::tier::ownership::{OwnerCheck, OwnerProblem};
 use crate::tier::points::format::{self, MOST_SECTION_BYTES, PointName, Summary, TieredTopic};
 use crate::tier::points::needs_of;
+use crate::tier::points::release::MISSED_POINTS;
 use crate::tier::points::sweeping::{self, Deleted, SweepError};
 use crate::tier::store::StoreError;
 
@@ -33,8 +37,9 @@ const POINT_PATIENCE: Duration = Duration::from_secs(300);
 /// After a failure. The pause doubles up to the usual interval.
 const FIRST_POINT_PAUSE: Duration = Duration::from_secs(1);
 const FIRST_SWEEP_PAUSE: Duration = Duration::from_secs(60);
-/// After so many intervals without a restore point, the status warns.
-const MISSED_POINTS: u32 = 3;
+const AUDIT_PAUSE: Duration = Duration::from_secs(20);
+/// A look for forgotten records is followed by a pause of at least so many times its length.
+const AUDIT_REST: u32 = 10;
 /// A broker that takes the job does not know how long the points have failed before.
 const FIRST_POINT_PATIENCE: Duration = Duration::from_secs(60);
 
@@ -49,6 +54,8 @@ pub struct PointFacts {
     /// What the store has answered to the last point and to the last sweep, if that was an error.
     pub point_error: Option<StoreError>,
     pub sweep_error: Option<StoreError>,
+    /// What the last look for forgotten records and for adoptions that do not count has found.
+    pub audited: Vec<Reason>,
     /// Since this broker has taken the job.
     pub swept_objects: u64,
     pub swept_bytes: u64,
@@ -126,6 +133,7 @@ async fn keep(broker: &BrokerContext) {
         rest = tokio::select! {
             () = await_job(broker, None, false) => None,
             () = Box::pin(keep_writing(broker)) => None,
+            () = Box::pin(keep_auditing(broker)) => None,
             rest = Box::pin(keep_sweeping(broker)) => Some(rest),
         };
         *broker.points.job.lock() = None;
@@ -154,8 +162,34 @@ async fn keep_writing(broker: &BrokerContext) {
             }
             tell(&mut job.facts.point_trouble, trouble, "cannot write a restore point");
         });
-        sleep(if is_written { interval } else { pause }).await;
+        if is_written {
+            // An adopter must learn soon that this cluster runs.
+            let mut owner = broker.replicas.tiering().ownership.watch();
+            let adopted =
+                owner.wait_for(|it| matches!(it.check, OwnerCheck::Invalid(OwnerProblem::Adopted(_))));
+            let _ = timeout(interval, adopted).await;
+        } else {
+            sleep(pause).await;
+        }
         pause = if is_written { FIRST_POINT_PAUSE } else { pause.saturating_mul(2) }.min(interval);
+    }
+}
+
+/// Looks again soon while there is a finding, because the operator waits for it to end.
+async fn keep_auditing(broker: &BrokerContext) {
+    let interval = Duration::from_millis(broker.config.current().tiering.sweep_interval_ms);
+    let mut images = broker.metadata.watch();
+    loop {
+        let (began, owners) = (Instant::now(), broker.metadata.image().tiers.earlier_owners.clone());
+        let found = findings::audit(broker).await;
+        let is_calm = found.as_ref().is_ok_and(Vec::is_empty);
+        match found {
+            Ok(reasons) => broker.points.note(|job| job.facts.audited = reasons),
+            Err(refusal) => debug!("cannot look for forgotten records: {}", refusal.why),
+        }
+        let soon = if is_calm { interval } else { AUDIT_PAUSE.min(interval) };
+        let pause = soon.max(began.elapsed() * AUDIT_REST);
+        let _ = timeout(pause, images.wait_for(|image| image.tiers.earlier_owners != owners)).await;
     }
 }
 
@@ -178,7 +212,8 @@ async fn keep_sweeping(broker: &BrokerContext) -> Rest {
             tell(&mut job.facts.sweep_trouble, swept.clone().err(), "the sweep has stopped");
         });
         // The metadata can have runs that no point has yet.
-        if swept == Ok(true) && needs_of(&before).is_empty() {
+        let has_findings = broker.points.facts().is_some_and(|facts| !facts.audited.is_empty());
+        if swept == Ok(true) && needs_of(&before).is_empty() && !has_findings {
             return Rest::of(&before);
         }
         drop(before);
@@ -191,7 +226,7 @@ async fn sweep(broker: &BrokerContext, image: &MetadataImage, deleted: &mut Dele
     broker.replicas.tiering().ownership.check(image).map_err(|problem| problem.to_string())?;
     let objects = objects(broker).map_err(|refusal| refusal.why)?;
     let Some(owner) = image.tiers.confirmed_owner() else { return Ok(false) };
-    let swept = sweeping::sweep(objects.store(), &broker.metadata, owner, deleted).await;
+    let swept = sweeping::sweep(&objects, &broker.metadata, owner, deleted).await;
     let error = if let Err(SweepError::Store(error)) = &swept { Some(error.clone()) } else { None };
     broker.points.note(|job| job.facts.sweep_error = error);
     swept.map_err(|error| error.to_string())
@@ -200,7 +235,11 @@ async fn sweep(broker: &BrokerContext, image: &MetadataImage, deleted: &mut Dele
 /// The groups come first. So no offset lies in records that a later cut has put in the place of the snapshot's.
 async fn write_point(broker: &BrokerContext) -> Result<(), Refusal> {
     let before = broker.metadata.image();
-    broker.replicas.tiering().ownership.check(&before)?;
+    let ownership = broker.replicas.tiering().ownership.check(&before);
+    // An adopted cluster still writes points, without listing them. They stop the adopter's sweep.
+    if !matches!(ownership, Err(OwnerProblem::Adopted(_))) {
+        ownership.clone()?;
+    }
     let objects = objects(broker)?;
     let Gathered { pages, silent, metadata_offset } = gather(broker, &before).await;
     let outdated = |why: &str| Refusal::new(ErrorCode::InvalidUpdateVersion, why);
@@ -218,10 +257,12 @@ async fn write_point(broker: &BrokerContext) -> Result<(), Refusal> {
         format::encode(&name, &image, &summary, pages)
     });
     let parts = encoding.await.map_err(|error| Refusal::new(ErrorCode::UnknownServerError, error))?;
-    let parts = parts.map_err(|error| Refusal::new(ErrorCode::PolicyViolation, error))?;
+    let mut parts = parts.map_err(|error| Refusal::new(ErrorCode::PolicyViolation, error))?;
+    parts.push(format::encode_footer(broker.config.current().tiering.restore_interval_ms));
     let stored = objects.store().put(&key, parts).await;
     broker.points.note(|job| job.facts.point_error = stored.clone().err());
     stored?;
+    ownership?;
     propose(broker, TierProposal::ListPoint { point }).await
 }
 

@@ -3,7 +3,10 @@
 mod adopt_owner;
 mod assist_restore;
 mod describe_restore_points;
+mod find_point;
+pub mod findings;
 pub mod keeper;
+mod present_owner;
 mod restore_ends;
 mod restore_groups;
 mod restore_topic;
@@ -11,8 +14,6 @@ mod restore_topic;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::ids::MetadataOffset;
-use common::metadata::MetadataImage;
 use common::metadata::tier::TierProposal;
 use common::service::Call;
 use common::words::duration;
@@ -26,7 +27,6 @@ pub use self::keeper::PointFacts;
 use super::BrokerContext;
 use crate::tier::objects::{ObjectError, Objects};
 use crate::tier::ownership::OwnerProblem;
-use crate::tier::points::format::PointName;
 use crate::tier::points::reading::ReadError;
 use crate::tier::store::StoreError;
 
@@ -140,14 +140,6 @@ async fn in_turn<T: Into<Response>>(
 
 fn objects(broker: &BrokerContext) -> Result<Arc<Objects>, Refusal> {
     broker.replicas.tiering().objects.clone().ok_or_else(|| OwnerProblem::NoStore.into())
-}
-
-/// Only the objects of a listed point are safe from the sweep.
-fn listed(image: &MetadataImage, point: i64) -> Result<PointName, Refusal> {
-    image.tiers.point(MetadataOffset(point)).map(PointName::from).ok_or_else(|| {
-        let why = format!("the cluster has no restore point {point}. It may have left the restore window");
-        Refusal::new(ErrorCode::ResourceNotFound, why)
-    })
 }
 
 /// Afterwards this broker's metadata shows the result, unless it is far behind.

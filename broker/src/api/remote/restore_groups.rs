@@ -15,7 +15,7 @@ use protocol::restore::{
 use tracing::{info, warn};
 
 use super::assist_restore::ask;
-use super::{Refusal, listed, objects};
+use super::{Refusal, find_point, objects};
 use crate::api::BrokerContext;
 use crate::tier::points::format::{PointError, SavedGroup, Section, Summary};
 use crate::tier::points::offsets::{Targets, Unfit};
@@ -50,7 +50,7 @@ pub(super) async fn handle(
     if request.topic.is_none() && request.new_name.is_some() {
         return Err(Refusal::new(ErrorCode::InvalidRequest, "a new name needs the topic that it stands for"));
     }
-    let name = listed(&broker.metadata.image(), request.point)?;
+    let name = find_point::by_id(broker, request.point).await?.name;
     let objects = objects(broker)?;
     let point = StoredPoint::open(objects.store(), &name).await?;
     let summary = point.summary().await?;

@@ -17,13 +17,13 @@ use tokio::time::Instant;
 use tracing::info;
 
 use super::restore_ends::{older_behind, survey_all, wanted_ends};
-use super::{Refusal, listed, objects, propose, time_limit};
+use super::{Refusal, find_point, objects, propose, time_limit};
 use crate::api::BrokerContext;
 use crate::tier::paths::run_folder;
 use crate::tier::points::ends::Survey;
-use crate::tier::points::format::{PointName, is_tiered};
+use crate::tier::points::format::is_tiered;
 use crate::tier::points::older::Search;
-use crate::tier::points::reading::{StoredPoint, describe_listed};
+use crate::tier::points::reading::StoredPoint;
 
 const MOST_NAMED: usize = 1_000;
 /// A preview may read batches for so long, to count the open transactions inside objects. The restore itself may do
@@ -47,8 +47,8 @@ pub(super) async fn handle(
             format!("the topic {new_name} exists. A restore creates a new topic, so choose another name");
         return Err(Refusal::new(ErrorCode::TopicAlreadyExists, why));
     }
-    let name = match request.point {
-        -1 if is_deleted => newest_with(broker, &image, topic).await?,
+    let find_point::Found { id, name } = match request.point {
+        -1 if is_deleted => find_point::newest_with(broker, topic).await?,
         -1 => {
             let why = format!(
                 "{topic} still exists, so its newest restore point may lack the deleted records too. Name a point from \
@@ -56,7 +56,7 @@ pub(super) async fn handle(
             );
             return Err(Refusal::new(ErrorCode::InvalidRequest, why));
         }
-        point => listed(&image, point)?,
+        point => find_point::by_id(broker, point).await?,
     };
     let objects = objects(broker)?;
     let point = StoredPoint::open(objects.store(), &name).await?;
@@ -84,6 +84,7 @@ pub(super) async fn handle(
     }
     let needs_level = image.metadata_level() < RESTORED_LEVEL;
     let response = RestoreTopicResponse {
+        point: id,
         time_ms,
         older: Some(older),
         acls: Some(restore.acls.iter().map(|acl| acl.to_string().into()).collect()),
@@ -93,6 +94,7 @@ pub(super) async fn handle(
     if !restore.partitions.iter().any(|it| it.tier.as_ref().is_some_and(PartitionTier::has_ranges)) {
         return Err(would_be_empty(request, &response, name.offset));
     }
+    restore.point = find_point::anchor(broker, &name, &restore.partitions).await?;
     propose(broker, TierProposal::RestoreTopic { restore, validate_only: request.validate_only }).await?;
     if !request.validate_only {
         info!(topic, new_name, point = name.offset.0, "restored a topic");
@@ -155,28 +157,10 @@ fn no_records(topic: &str, point: MetadataOffset, limit: &str) -> Refusal {
     Refusal::new(ErrorCode::ResourceNotFound, why)
 }
 
-async fn newest_with(
-    broker: &BrokerContext,
-    image: &MetadataImage,
-    topic: &str,
-) -> Result<PointName, Refusal> {
-    let objects = objects(broker)?;
-    let points = describe_listed(objects.store(), image, Some(topic)).await?;
-    let newest = points.iter().rfind(|point| point.topic.is_some()).ok_or_else(|| {
-        let why = format!("no restore point has a tiered topic {topic}");
-        Refusal::new(ErrorCode::ResourceNotFound, why)
-    })?;
-    listed(image, newest.id)
-}
-
 fn report(restore: &TopicRestore, surveys: Vec<Survey>) -> RestoreTopicResponse {
     let span = |tier: &PartitionTier| Span { start: tier.log_start.0, end: tier.remote_end.0 };
     let partitions = restore.partitions.iter().map(|it| it.tier.as_ref().map(span).unwrap_or_default());
-    let mut response = RestoreTopicResponse {
-        point: restore.point.0,
-        partitions: partitions.collect(),
-        ..Default::default()
-    };
+    let mut response = RestoreTopicResponse { partitions: partitions.collect(), ..Default::default() };
     let (mut producers, mut is_counted) = (BTreeSet::new(), true);
     for (partition_index, Survey { size_bytes, missing, open }) in (0_i32..).zip(surveys) {
         response.size_bytes = response.size_bytes.saturating_add_unsigned(size_bytes);

@@ -49,6 +49,11 @@ impl Log {
         (!is_accepted).then_some(Offset(lost.start)..Offset(lost.end))
     }
 
+    /// The log replaces a lost one, and nothing tells which offsets that one held.
+    pub fn is_lost_end_unknown(&self) -> bool {
+        self.lost_end == Some(AT_LEAST_ONE)
+    }
+
     /// The caller syncs the folder.
     pub fn note_lost_end(&mut self, lost: Range<i64>) -> Result<(), LogError> {
         let known = self.lost_end.clone().unwrap_or(lost.clone());

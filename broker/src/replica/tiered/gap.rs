@@ -3,16 +3,15 @@
 
 use std::sync::Arc;
 
-use common::ids::{LeaderEpoch, Offset};
-use common::metadata::tier::{Mark, PartitionTier, RemoteRange, TierChange};
+use common::ids::LeaderEpoch;
+use common::metadata::tier::{PartitionTier, TierChange};
 use protocol::ErrorCode;
-use protocol::record_batch::batches;
 use tracing::info;
 
 use super::facts::Stall;
 use super::object::on_disk;
 use super::own_start;
-use crate::log::{BatchMark, SharedLog};
+use crate::log::SharedLog;
 use crate::replica::partition::Partition;
 use crate::tier::base_note;
 use crate::tier::marks::mark_of;
@@ -55,7 +54,7 @@ impl Partition {
             let Some(noted) = noted.and_then(|mut ranges| ranges.pop()) else { return Ok(Gap::Stays) };
             // The objects of one run have equal batches.
             if tier.range_at(mark.last_offset).is_none_or(|known| known.run != noted.run) {
-                match batch_in(self.own_objects()?, &noted).await {
+                match self.own_objects()?.batch_in(&noted).await {
                     Ok(Some(found)) if found == mark => {}
                     Ok(Some(_)) => return Ok(Gap::Differs),
                     Ok(None) | Err(ObjectError::Damaged { .. }) => return Ok(Gap::Stays),
@@ -87,19 +86,4 @@ impl Partition {
         let empty = || Arc::new(PartitionTier::empty(inner.log.read().log_start_offset()));
         (inner.log.clone(), inner.tier.clone().unwrap_or_else(empty))
     }
-}
-
-/// The first batch that reaches the range's first offset. `None`: no object has it.
-async fn batch_in(objects: &Objects, range: &RemoteRange) -> Result<Option<Mark>, ObjectError> {
-    let (run, offsets) = (&range.run, range.from..range.end);
-    let piece = objects.piece_at(run, offsets.clone()).await.map_err(ObjectError::NotNow)?;
-    let Some(object) = piece.and_then(|piece| piece.object) else { return Ok(None) };
-    let trailer = objects.trailer(run, object).await?;
-    let blocks = trailer.blocks_for(offsets, 1);
-    let size_bytes: u64 = blocks.iter().map(|block| block.positions.end - block.positions.start).sum();
-    let memory = objects.read_memory().reserve(size_bytes).await;
-    let bytes = objects.read_blocks(run, &object.name, blocks, memory).await?;
-    let mut headers = batches(&bytes).map_while(Result::ok).map(|batch| batch.header);
-    let found = headers.find(|header| Offset(header.last_offset()) >= range.from);
-    Ok(found.map(|header| mark_of(BatchMark::from(&header))))
 }

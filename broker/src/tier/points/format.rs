@@ -20,6 +20,8 @@ const VERSION: u16 = 1;
 const SECTIONS: usize = 5;
 /// Each version begins with so many bytes: first the magic and the version, and last the CRC of the others.
 pub const HEADER_BYTES: usize = 4 + 2 + 16 + 8 + 8 + SECTIONS * 8 + 4;
+/// Behind the sections: the writer's pause between two points, and a CRC. Points of 0.4.0 have no footer.
+pub const FOOTER_BYTES: u64 = 8 + 4;
 pub const MOST_SECTION_BYTES: usize = 256 << 20;
 const MALFORMED: PointError = PointError::Damaged("a section contradicts itself");
 
@@ -274,6 +276,17 @@ pub fn encode(
         [summary.encode(), Lists::of(image).encode(), encode_needs(&needs_of(image)), snapshot::write(image)]
             .map(|section| vec![Bytes::from(section)]);
     assemble(name, [summary, lists, needs, snapshot, groups])
+}
+
+/// Version 0.4.0 reads only the header and the sections, so it overlooks this.
+pub fn encode_footer(interval_ms: u64) -> Bytes {
+    let interval = interval_ms.to_be_bytes();
+    Bytes::from([&interval[..], &crc32_iscsi(&interval).to_be_bytes()].concat())
+}
+
+pub fn parse_footer(bytes: &[u8]) -> Option<u64> {
+    let interval_ms = u64::from_be_bytes(*bytes.first_chunk()?);
+    (encode_footer(interval_ms) == bytes).then_some(interval_ms)
 }
 
 /// The sections are in the order of `Section`, each in parts.

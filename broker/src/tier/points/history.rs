@@ -63,6 +63,7 @@ impl History {
             tiered_topics: summary.topics.len() as i32,
             silent_coordinators: summary.silent_coordinators(),
             topic,
+            ..Default::default()
         });
     }
 

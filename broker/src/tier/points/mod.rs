@@ -3,18 +3,25 @@
 //! - `format` and `reading`: the bytes of a point, and how they come from the bucket.
 //! - `history`: what the points have of a topic. `ends` and `offsets`: where a restored topic and its groups stand.
 //! - `sweep` decides what may go, and `sweeping` deletes it. `folders` looks at the owners of a bucket.
+//! - `catalog`: all points of the bucket, listed or not. `anchor`: when an unlisted one is safe from the sweep.
+//! - `forgotten` and `audit`: the records that only unused objects still have. `release`: the note of an adoption.
 
+pub mod anchor;
+pub mod audit;
+pub mod catalog;
 pub mod ends;
 pub mod folders;
+mod forgotten;
 pub mod format;
 mod history;
 pub mod offsets;
 pub mod older;
 pub mod reading;
+pub mod release;
 mod sweep;
 pub mod sweeping;
 
-pub use sweep::{due_for_adoption, needs_of};
+pub use sweep::{Needed, due_for_adoption, needs_of};
 
 #[cfg(test)]
 mod tests;

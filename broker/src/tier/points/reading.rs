@@ -7,7 +7,11 @@ use common::process::concurrent::{join_all, spawn_blocking};
 use protocol::restore::DescribedPoint;
 use thiserror::Error;
 
-use super::format::{HEADER_BYTES, Header, Lists, PointError, PointName, Section, Summary, parse_needs};
+use super::catalog::{Catalog, is_listed};
+use super::format::{
+    FOOTER_BYTES, HEADER_BYTES, Header, Lists, PointError, PointName, Section, Summary, parse_footer,
+    parse_needs,
+};
 use super::history::History;
 use crate::tier::store::{Listing, Page, Store, StoreError};
 
@@ -88,12 +92,20 @@ impl StoredPoint {
     }
 }
 
-pub(super) async fn lists(store: &Store, name: &PointName) -> Result<Lists, ReadError> {
+pub async fn lists(store: &Store, name: &PointName) -> Result<Lists, ReadError> {
     let point = StoredPoint::open(store, name).await?;
     Lists::parse(&point.section(Section::Lists).await?).map_err(|error| point.unreadable(error))
 }
 
-pub(super) async fn needs(store: &Store, name: &PointName) -> Result<Vec<RemoteRange>, ReadError> {
+/// The pause that the point's writer makes between two points.
+pub(super) async fn interval_ms(store: &Store, name: &PointName) -> Result<u64, ReadError> {
+    let point = StoredPoint::open(store, name).await?;
+    let start = point.header.positions(Section::Groups).end;
+    let footer = get(store, &point.key, start..start + FOOTER_BYTES).await?;
+    parse_footer(&footer).ok_or_else(|| unreadable(&point.key, "its footer is damaged"))
+}
+
+pub async fn needs(store: &Store, name: &PointName) -> Result<Vec<RemoteRange>, ReadError> {
     let point = StoredPoint::open(store, name).await?;
     parse_needs(&point.section(Section::Needs).await?).map_err(|error| point.unreadable(error))
 }
@@ -104,7 +116,7 @@ async fn summary(store: &Store, name: &PointName) -> Result<Summary, ReadError> 
 }
 
 /// `points` are the oldest first, each with the time to show if it cannot be read. `now` follows the newest.
-pub async fn describe(
+async fn describe(
     store: &Store,
     points: &[(PointName, i64)],
     topic: Option<&str>,
@@ -123,6 +135,28 @@ pub async fn describe(
         }
     }
     Ok(history.finish(now))
+}
+
+/// `now`: the metadata of the running cluster. Without it, all points are told, owner by owner.
+pub async fn describe_catalog(
+    store: &Store,
+    catalog: &Catalog,
+    topic: Option<&str>,
+    now: Option<&MetadataImage>,
+) -> Result<Vec<DescribedPoint>, StoreError> {
+    let rows = match now {
+        Some(image) => vec![catalog.shown(image)],
+        None => catalog.0.values().cloned().collect(),
+    };
+    let (ids, mut all) = (catalog.derived_ids(now), Vec::new());
+    for row in rows {
+        for ((name, _), mut point) in row.iter().zip(describe(store, &row, topic, now).await?) {
+            point.id = ids.get(name).copied().unwrap_or(point.id);
+            point.listed = now.map_or(-1, |image| i8::from(is_listed(image, name)));
+            all.push(point);
+        }
+    }
+    Ok(all)
 }
 
 pub async fn describe_listed(

@@ -37,6 +37,17 @@ pub fn due_for_adoption(image: &MetadataImage) -> Vec<OwnerId> {
     earlier.filter(|it| Some(&it.owner.cluster_id) == cluster_id).map(|it| it.owner.id).collect()
 }
 
+/// The parts of `offsets` that lie in none of the holes, in ascending order.
+pub fn outside(offsets: Range<Offset>, holes: impl Iterator<Item = Range<Offset>>) -> Vec<Range<Offset>> {
+    let mut parts = Vec::from_iter(Some(offsets));
+    for hole in holes.filter(|hole| !hole.is_empty()) {
+        let sides =
+            |part: Range<Offset>| [part.start..part.end.min(hole.start), part.start.max(hole.end)..part.end];
+        parts = parts.into_iter().flat_map(sides).filter(|part| !part.is_empty()).collect();
+    }
+    parts
+}
+
 /// The union of needs. It grows with the runs, and neither with the points nor with the objects.
 #[derive(Debug, Default)]
 pub struct Needed(BTreeMap<Run, Vec<Range<Offset>>>);
@@ -60,6 +71,11 @@ impl Needed {
         self.0
             .get(run)
             .is_some_and(|all| all.iter().any(|it| it.start < offsets.end && offsets.start < it.end))
+    }
+
+    /// The parts of `offsets` that are not needed.
+    pub fn without(&self, run: &Run, offsets: Range<Offset>) -> Vec<Range<Offset>> {
+        outside(offsets, self.0.get(run).into_iter().flatten().cloned())
     }
 
     pub fn is_empty(&self) -> bool {
@@ -88,7 +104,21 @@ impl Sweep {
         Some(Sweep { kept: kept.iter().cloned().collect(), oldest, lists, needed: Needed::default() })
     }
 
-    /// The sweep covers such a folder only while its object `owner` names this cluster's owner.
+    pub fn keeps(&self, point: &PointName) -> bool {
+        self.kept.contains(point)
+    }
+
+    /// Keeps a point that has left the window, but not the objects that it names.
+    pub fn keep(&mut self, point: PointName) {
+        self.kept.insert(point);
+    }
+
+    /// Whether each kept point knows all that the metadata had at this offset.
+    pub fn has_passed(&self, offset: MetadataOffset) -> bool {
+        self.oldest.offset >= offset
+    }
+
+    /// The sweep covers such a folder only while its objects `owner` and `adoption` name this cluster's owner.
     pub fn adopted(&self) -> &[Owner] {
         &self.lists.adopted
     }

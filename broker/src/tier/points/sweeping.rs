@@ -1,16 +1,22 @@
 //! One sweep. It reads the kept points, and then lists and deletes a page at a time.
 
-use common::ids::OwnerId;
+use std::collections::BTreeSet;
+
+use common::metadata::MetadataImage;
 use common::metadata::tier::Owner;
 use common::process::concurrent::join_all;
 use thiserror::Error;
 
+use super::audit::{self, TermChange, if_readable};
+use super::catalog::Catalog;
+use super::folders::{catalog, owner_object, release_of};
 use super::format::PointName;
 use super::reading::{self, AT_ONCE, ReadError, next_page};
-use super::sweep::{Sweep, is_foreign};
+use super::release::MISSED_POINTS;
+use super::sweep::{Sweep, is_foreign, needs_of};
 use crate::metadata::MetadataCache;
-use crate::tier::owner_object::OwnerObject;
-use crate::tier::paths::{PROBES, Place, owner_folder, owner_key, place_of, points_folder};
+use crate::tier::objects::Objects;
+use crate::tier::paths::{PROBES, Place, owner_folder, place_of};
 use crate::tier::store::{Store, StoreError};
 
 #[derive(Debug, Error)]
@@ -29,10 +35,11 @@ pub enum SweepError {
     )]
     OtherHistory(String),
     #[error(
-        "the object `owner` of the adopted owner {0} does not name this cluster. If no other cluster has adopted that \
-         owner, repeat `kagami remote adopt`"
+        "the store's listing lacks the restore point {0}, which it can read. So a listing proves nothing"
     )]
-    AdoptionLost(OwnerId),
+    ListingIncomplete(String),
+    #[error("the object `owner` is lost, or names an owner that has adopted this cluster's folder")]
+    NotOwner,
 }
 
 impl From<ReadError> for SweepError {
@@ -50,47 +57,90 @@ pub struct Deleted {
     pub bytes: u64,
 }
 
-/// The caller has checked the object `owner`. Tells whether the work is over: no point needs an object, and no object of
-/// a log is left, also in the adopted folders. `deleted` counts even if the sweep fails.
+/// Tells whether the work is over: no point needs an object, and no object of a log is left, also in the adopted
+/// folders. `deleted` counts even if the sweep fails.
 pub async fn sweep(
-    store: &Store,
+    objects: &Objects,
     metadata: &MetadataCache,
     owner: &Owner,
     deleted: &mut Deleted,
 ) -> Result<bool, SweepError> {
+    let (store, image) = (objects.store(), metadata.image());
     // No object has this key. A missing permission shows now, and not days later when the first object is due.
     store.delete(&[format!("{PROBES}sweep")]).await?;
-    check_history(store, metadata, owner).await?;
-    let image = metadata.image();
+    let catalog = catalog(store, &image).await?;
+    // After the listing, because this broker writes points meanwhile.
+    let now = metadata.image();
+    if let Some(foreign) = catalog.of(owner).find(|name| is_foreign(&now, name.offset, name.term)) {
+        return Err(SweepError::OtherHistory(foreign.key()));
+    }
     let Some(newest) = image.tiers.points.back().map(PointName::from) else { return Ok(false) };
-    let Some(sweep) = plan(store, owner, newest).await? else { return Ok(false) };
-    let mut has_logs = sweep_folder(store, &sweep, owner, deleted).await?;
-    let mut lost = None;
+    let Some(mut sweep) = plan(store, owner, newest).await? else { return Ok(false) };
+    if let Some(newest) = catalog.lacks_newest_listed(&image) {
+        return Err(SweepError::ListingIncomplete(newest.key()));
+    }
+    if !spare_forgotten(objects, &now, &catalog, owner, &mut sweep).await? {
+        return Ok(false);
+    }
+    let mut folders = vec![owner.clone()];
     for adopted in sweep.adopted() {
-        if adopter_of(store, adopted).await? == Some(owner.id) {
-            has_logs |= sweep_folder(store, &sweep, adopted, deleted).await?;
-        } else {
-            lost = Some(SweepError::AdoptionLost(adopted.id));
+        let release = release_of(store, &catalog, adopted).await?;
+        if release.is_some_and(|release| release.adopter == owner.id && sweep.has_passed(release.at)) {
+            folders.push(adopted.clone());
         }
+    }
+    // The broker's last look at this object can be older than a short window.
+    if owner_object(store, owner).await?.is_none_or(|object| object.adopter.is_some()) {
+        return Err(SweepError::NotOwner);
+    }
+    sweep.needed.add(needs_of(&metadata.image()));
+    let mut has_logs = false;
+    for folder in &folders {
+        has_logs |= sweep_folder(store, &sweep, folder, &catalog, deleted).await?;
     }
     let adoptions = image.tiers.earlier_owners.iter().filter(|earlier| earlier.adopted_ms.is_some()).count();
-    lost.map_or(Ok(!has_logs && sweep.needed.is_empty() && adoptions == sweep.adopted().len()), Err)
+    Ok(!has_logs && sweep.needed.is_empty() && adoptions + 1 == folders.len())
 }
 
-async fn check_history(store: &Store, metadata: &MetadataCache, owner: &Owner) -> Result<(), SweepError> {
-    let mut listing = store.list(&points_folder(owner));
-    while let Some(page) = next_page(&mut listing).await? {
-        // After the listing, because this broker writes points meanwhile.
-        let image = metadata.image();
-        for entry in page.objects {
-            if let Some(Place::Point(offset, term)) = place_of(owner, &entry.key)
-                && is_foreign(&image, offset, term)
-            {
-                return Err(SweepError::OtherHistory(entry.key));
-            }
+/// Spares the uploads that disks may have forgotten at a change of the term, and the two points that prove it. False:
+/// nothing may be deleted yet.
+async fn spare_forgotten(
+    objects: &Objects,
+    now: &MetadataImage,
+    catalog: &Catalog,
+    owner: &Owner,
+    sweep: &mut Sweep,
+) -> Result<bool, StoreError> {
+    let store = objects.store();
+    for change in audit::term_changes(store, catalog, owner).await? {
+        if sweep.keeps(&change.before) || !sweep.has_passed(change.before.offset) {
+            continue;
+        }
+        if may_hide_original(store, now, &change).await? {
+            return Ok(false);
+        }
+        let found = audit::of_term_changes(objects, now, owner, std::slice::from_ref(&change)).await?;
+        if !found.is_clean() {
+            sweep.needed.add(found.forgotten.into_iter().map(|claim| claim.range).collect());
+            sweep.keep(change.before);
+            sweep.keep(change.after);
         }
     }
-    Ok(())
+    Ok(true)
+}
+
+/// A clone begins with a new term, and only the original's next point gives it away. The clone's window can be shorter
+/// than the original's interval. Both times are by the controllers' clock.
+async fn may_hide_original(
+    store: &Store,
+    now: &MetadataImage,
+    change: &TermChange,
+) -> Result<bool, StoreError> {
+    let interval_ms = if_readable(reading::interval_ms(store, &change.before).await)?.unwrap_or(0);
+    let listed_ms = |image: &MetadataImage| image.tiers.points.back().map(|point| point.listed_ms);
+    let then_ms = audit::snapshot(store, &change.after).await?.and_then(|after| listed_ms(&after));
+    let passed_ms = then_ms.zip(listed_ms(now)).map(|(then_ms, now_ms)| then_ms.abs_diff(now_ms));
+    Ok(passed_ms.is_some_and(|passed_ms| passed_ms < interval_ms.saturating_mul(MISSED_POINTS.into())))
 }
 
 async fn plan(store: &Store, owner: &Owner, newest: PointName) -> Result<Option<Sweep>, ReadError> {
@@ -107,26 +157,22 @@ async fn plan(store: &Store, owner: &Owner, newest: PointName) -> Result<Option<
     Ok(Some(sweep))
 }
 
-async fn adopter_of(store: &Store, owner: &Owner) -> Result<Option<OwnerId>, StoreError> {
-    let bytes = match store.get(&owner_key(owner), OwnerObject::MOST_BYTES).await {
-        Err(StoreError::Missing(_)) => return Ok(None),
-        other => other?,
-    };
-    Ok(OwnerObject::decode(&bytes).ok().filter(|object| object.owner == *owner).and_then(|it| it.adopter))
-}
-
 /// Leaves the keys that this version does not write. Tells whether an object of a log stays.
 async fn sweep_folder(
     store: &Store,
     sweep: &Sweep,
     folder: &Owner,
+    catalog: &Catalog,
     deleted: &mut Deleted,
 ) -> Result<bool, StoreError> {
+    let judged: BTreeSet<_> = catalog.of(folder).map(|name| (name.offset, name.term)).collect();
     let (mut listing, mut has_logs) = (store.list(&owner_folder(folder)), false);
     while let Some(page) = next_page(&mut listing).await? {
         let (mut keys, mut bytes) = (Vec::new(), 0_u64);
         for entry in page.objects {
             match place_of(folder, &entry.key) {
+                // A point that the first listing lacked may be of another history.
+                Some(Place::Point(offset, term)) if !judged.contains(&(offset, term)) => {}
                 Some(place) if sweep.deletes(folder, &place) => {
                     bytes = bytes.saturating_add(entry.size_bytes);
                     keys.push(entry.key);

@@ -9,10 +9,13 @@ use common::metadata::record::{Cut, CutKind, LeaderRecoveryState, PartitionRegis
 use common::metadata::tier::{Mark, OpenRun, Owner, PartitionTier, RemoteRange, Run};
 use uuid::Uuid;
 
+use super::anchor::{Anchor, Swept};
+use super::catalog::{Catalog, derived_id};
 use super::format::*;
 use super::history::History;
 use super::offsets::{Targets, Unfit};
-use super::sweep::{Sweep, is_foreign, needs_of};
+use super::release::{Release, assumed_interval_ms, quiet_time_ms};
+use super::sweep::{Needed, Sweep, is_foreign, needs_of};
 use crate::tier::paths::{ObjectName, Place};
 
 const ORDERS: TopicId = TopicId(Uuid::from_u128(7));
@@ -189,6 +192,63 @@ fn the_sweep_deletes_only_what_no_kept_point_needs_and_what_is_older_than_all_of
         Sweep::new(&owner(1), &kept, Lists { points: Vec::new(), ..lists }).is_none(),
         "the first window"
     );
+}
+
+#[test]
+fn an_anchor_spares_what_it_needs_and_what_no_sweep_that_keeps_it_covers() {
+    let mut needed = Needed::default();
+    needed.add(vec![range(44, 100..200)]);
+    let anchor = Anchor { offset: MetadataOffset(50), last_run: Some(RunId(45)), needed };
+    let adopted = [(owner(2), MetadataOffset(50)), (owner(3), MetadataOffset(51))].into();
+    let swept = Swept { own: Some(owner(1)), adopted };
+    for (of, number, end, is_spared) in [
+        (1, 44, 200, true),
+        (1, 44, 201, false),
+        (1, 46, 201, true),
+        (2, 99, 200, false),
+        (3, 1, 200, true),
+        (4, 1, 200, true),
+    ] {
+        let range = RemoteRange { run: run(of, number), ..range(0, 100..end) };
+        assert_eq!(anchor.spares(&swept, &range), is_spared, "{of} {number} {end}");
+        assert!(anchor.spares(&Swept::default(), &range));
+    }
+}
+
+fn catalog(points: &[PointName]) -> Catalog {
+    let mut catalog = Catalog::default();
+    points.iter().for_each(|name| catalog.0.entry(name.owner.clone()).or_default().push((name.clone(), 0)));
+    catalog
+}
+
+#[test]
+fn points_of_two_histories_at_one_offset_get_different_ids() {
+    let twin = PointName { term: Term(4), ..point(1, 50) };
+    let catalog = catalog(&[point(1, 40), point(1, 50), twin.clone()]);
+    let ids = catalog.derived_ids(None);
+    assert_eq!(Vec::from_iter(ids.keys()), [&point(1, 50), &twin]);
+    assert_eq!((catalog.with_id(50).len(), catalog.with_id(derived_id(&twin))), (2, vec![&twin]));
+}
+
+#[test]
+fn an_adoption_counts_until_an_owner_that_it_knew_writes_a_point() {
+    let release = Release::new(owner(1).id, MetadataOffset(70), &catalog(&[point(1, 60), point(2, 50)]));
+    assert!(
+        release.holds(&catalog(&[point(1, 80), point(2, 50), point(3, 90)])) && release.holds(&catalog(&[]))
+    );
+    assert!(!release.holds(&catalog(&[point(2, 50), point(2, 51)])));
+    let mut bytes = release.encode().into_bytes();
+    assert_eq!(Release::decode(&bytes), Some(release));
+    bytes[40] ^= 1;
+    assert_eq!(Release::decode(&bytes), None);
+}
+
+#[test]
+fn an_owner_must_have_missed_three_points_and_an_hour() {
+    assert_eq!([300_000, 7_200_000, u64::MAX].map(quiet_time_ms), [3_600_000, 21_600_000, i64::MAX]);
+    let assumed =
+        [&[0][..], &[0, 900, 1_800], &[0, 900, 90_000]].map(|times| assumed_interval_ms(times, 300));
+    assert_eq!(assumed, [300, 900, 900]);
 }
 
 #[test]

@@ -13,7 +13,7 @@ use super::delta::MetadataDelta;
 use super::image::{MetadataImage, TopicImage};
 use super::record::{CutKind, MetadataRecord};
 
-pub use owners::{EarlierOwner, Owner, RemoteStore, RestorePoint};
+pub use owners::{EarlierOwner, MOST_POINTS, Owner, QUIET_BEFORE_ADOPTION_MS, RemoteStore, RestorePoint};
 pub use partition::{Mark, OpenRun, PartitionTier, RemoteRange, Run};
 pub use proposal::{Adoption, MendCommit, NewPoint, TierChange, TierProposal};
 pub use restore::{RESTORED_LEVEL, RestoredEnd, RestoredPartition, TopicRestore};

@@ -8,6 +8,11 @@ use crate::metadata::fields::fields;
 
 use super::Tiers;
 
+/// An owner that has written a point within this time counts as a running cluster, however short its interval is.
+pub const QUIET_BEFORE_ADOPTION_MS: i64 = 3_600_000;
+/// Each node keeps the list in memory, and each point holds it again.
+pub const MOST_POINTS: usize = 10_000;
+
 /// Names the folder `PREFIX/CLUSTER-ID/OWNER`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Owner {

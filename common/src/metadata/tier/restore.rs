@@ -15,6 +15,7 @@ pub const RESTORED_LEVEL: i16 = 5;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicRestore {
+    /// A listed point that keeps the sweep from the ranges: the restored one, or its anchor (ADR 117).
     pub point: MetadataOffset,
     /// The sender draws the new id, so that the controller recognises a repeated call.
     pub topic_id: TopicId,

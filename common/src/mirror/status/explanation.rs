@@ -640,10 +640,16 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
             "If newer records are deleted by mistake, you cannot restore them.",
             "remove the cause named above. The unfenced broker with the lowest id writes the points.",
         ],
+        RestoreWindowTooLong => [
+            code.text(),
+            "While the list is full, the cluster accepts no new point. You could not restore the records of that time.",
+            "raise remote.log.restore.interval.ms or lower remote.log.restore.window.ms at each broker, and restart it.",
+        ],
         SweepStopped => [
             code.text(),
-            "Objects that no log needs stay in the bucket, and cost money. No record is lost.",
-            "remove the cause named above.",
+            "Objects that no log uses stay in the bucket, and cost money. After a restore of the metadata or of the \
+             disks, they can be the only copy of the newest records.",
+            "restore the records that are named above, if any. Then remove the other causes.",
         ],
         _ => [code.text(), "", ""],
     }

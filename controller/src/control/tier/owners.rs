@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use common::ids::OwnerId;
-use common::metadata::tier::{Adoption, Owner, RemoteStore};
+use common::metadata::tier::{Adoption, Owner, QUIET_BEFORE_ADOPTION_MS, RemoteStore};
 use common::metadata::{MetadataImage, MetadataRecord};
 use protocol::error_code::ErrorCode;
 
@@ -11,9 +11,6 @@ use super::{Decided, outdated};
 use crate::control::result::{ControlError, refuse};
 use crate::control::settings::ControlSettings;
 use crate::control::topic::Randomness;
-
-/// An owner that has written a point within this time counts as a running cluster.
-pub const QUIET_BEFORE_ADOPTION_MS: i64 = 3_600_000;
 
 fn drawn(settings: &ControlSettings, random: &mut dyn Randomness) -> MetadataRecord {
     let owner = Owner { cluster_id: settings.cluster_id.as_str().into(), id: OwnerId(random.topic_id().0) };
@@ -72,6 +69,7 @@ pub fn adopt(image: &MetadataImage, adoption: &Adoption, wall_ms: i64) -> Decide
     if owner == adopter {
         return refuse(ErrorCode::InvalidRequest, format!("{} is this cluster's present owner", owner.id));
     }
+    // The broker also applies the longer time that an owner's interval can demand.
     if let Some(age_ms) = newest_point_age_ms.filter(|age_ms| *age_ms < QUIET_BEFORE_ADOPTION_MS) {
         let why = format!(
             "another cluster with this cluster id wrote a restore point {} s ago. It may still run and need these \

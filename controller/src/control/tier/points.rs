@@ -1,6 +1,6 @@
 //! Which restore points are listed.
 
-use common::metadata::tier::{NewPoint, RestorePoint};
+use common::metadata::tier::{MOST_POINTS, NewPoint, RestorePoint};
 use common::metadata::{History, MetadataImage, MetadataRecord};
 use protocol::error_code::ErrorCode;
 
@@ -9,8 +9,6 @@ use crate::control::result::refuse;
 
 /// So a wrong clock cannot drop all points at once.
 const MOST_DROPPED: usize = 2;
-/// Each node keeps the list in memory, and each point holds it again.
-pub const MOST_POINTS: usize = 10_000;
 
 pub fn list(image: &MetadataImage, new: &NewPoint, wall_ms: i64) -> Decided {
     let NewPoint { owner, offset, term, previous, window_ms } = *new;

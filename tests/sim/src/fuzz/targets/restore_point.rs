@@ -1,6 +1,7 @@
-//! The header and the sections of a restore point. The target `metadata` has its snapshot.
+//! The parts of a restore point, and the note of an adoption. The target `metadata` has its snapshot.
 
 use broker::tier::points::format::*;
+use broker::tier::points::release::Release;
 use bytes::Bytes;
 use common::ids::{BrokerId, MetadataOffset, Offset, OwnerId, RunId, Term, TopicId, TopicIdPartition};
 use common::metadata::tier::{Owner, RemoteRange, Run};
@@ -32,7 +33,10 @@ impl Target for RestorePoints {
         let sections = [summary.encode(), lists.encode(), needs, b"snapshot".to_vec(), groups];
         let parts =
             assemble(&name, sections.map(|section| vec![Bytes::from(section)])).expect("a small point");
-        parts.iter().map(|part| part.to_vec()).collect()
+        let newest_points = vec![(OwnerId::ZERO, MetadataOffset(9))];
+        let release = Release { adopter: OwnerId::ZERO, at: MetadataOffset(12), newest_points };
+        let others = [encode_footer(300_000), Bytes::from(release.encode())];
+        parts.iter().chain(&others).map(|part| part.to_vec()).collect()
     }
 
     fn repair(&self, input: &mut Vec<u8>, random: &mut Random) {
@@ -56,6 +60,8 @@ impl Target for RestorePoints {
             trail.result(Summary::parse(input)).map(|summary| summary.encode()),
             trail.result(Lists::parse(input)).map(|lists| lists.encode()),
             trail.result(parse_needs(input)).map(|needs| encode_needs(&needs)),
+            parse_footer(input).map(|interval_ms| encode_footer(interval_ms).to_vec()),
+            Release::decode(input).map(|release| release.encode().into_bytes()),
         ];
         for bytes in encodings.into_iter().flatten() {
             trail.accept();

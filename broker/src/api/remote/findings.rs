@@ -1,0 +1,124 @@
+//! What the status says of forgotten records, of adoptions that do not count, of the object `owner` and of the window.
+
+use std::collections::BTreeMap;
+
+use common::adoption::{forgotten_words, unreadable_words};
+use common::ids::OwnerId;
+use common::metadata::MetadataImage;
+use common::metadata::tier::MOST_POINTS;
+use common::mirror::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
+use common::words::{count, flag, number, some_of};
+use protocol::restore::ForgottenOffsets;
+
+use super::present_owner::expired_term_changes;
+use super::{Refusal, objects};
+use crate::api::BrokerContext;
+use crate::tier::ownership::OwnerProblem;
+use crate::tier::points::audit::{self, Audit};
+use crate::tier::points::catalog::Catalog;
+use crate::tier::points::folders::{catalog, is_adopted};
+
+/// Of one folder.
+const MOST_TOPICS: usize = 100;
+
+fn adopt_command(owner: OwnerId, flags: &str) -> String {
+    format!("kagami remote adopt {CLUSTER_FLAGS} {} {flags}", flag("--owner", &owner.to_string()))
+}
+
+/// `reasons` are those that this broker has found so far.
+pub fn add(broker: &BrokerContext, image: &MetadataImage, reasons: &mut Vec<Reason>) {
+    let Some(owner) = &image.tiers.owner else { return };
+    let checked = broker.replicas.tiering().ownership.check(image);
+    if matches!(checked, Err(OwnerProblem::Missing(_) | OwnerProblem::Unreadable(_))) {
+        for reason in reasons.iter_mut().filter(|reason| reason.code == ReasonCode::RemoteUnreachable) {
+            reason.command = Some(adopt_command(owner.id, "--dry-run"));
+        }
+    }
+    // Each broker can get the job of writing the points.
+    let tiering = broker.config.current().tiering.clone();
+    let window_ms = tiering.restore_window_ms.unsigned_abs();
+    let points = window_ms / tiering.restore_interval_ms.max(1);
+    if points >= MOST_POINTS as u64 {
+        let detail = format!(
+            "the keys of broker {} need {}, and the limit is {}. This window needs an interval of at least {} ms",
+            broker.node.id,
+            count(points + 1, "point"),
+            number(MOST_POINTS),
+            window_ms / MOST_POINTS as u64 + 1
+        );
+        reasons.push(Reason::new(ReasonCode::RestoreWindowTooLong, detail));
+    }
+    reasons.extend(broker.points.facts().into_iter().flat_map(|facts| facts.audited));
+}
+
+/// Reads the bucket, so only the broker with the job does it, and not for each status.
+pub(super) async fn audit(broker: &BrokerContext) -> Result<Vec<Reason>, Refusal> {
+    let (objects, image) = (objects(broker)?, broker.metadata.image());
+    let Some(present) = image.tiers.owner.clone() else { return Ok(Vec::new()) };
+    let store = objects.store();
+    let catalog = catalog(store, &image).await?;
+    let (image, mut reasons) = (broker.metadata.image(), Vec::new());
+    if catalog.foreign(&image).next().is_some() {
+        let found = audit::of_folder(&objects, &image, &catalog, &present).await?;
+        reasons.extend(of_records(&found, &catalog, &image, present.id));
+    }
+    let changes = expired_term_changes(store, &image, &catalog, &present).await?;
+    let found = audit::of_term_changes(&objects, &image, &present, &changes).await?;
+    reasons.extend(of_records(&found, &catalog, &image, present.id));
+    for earlier in &image.tiers.earlier_owners {
+        let (owner, id) = (&earlier.owner, earlier.owner.id);
+        if owner.cluster_id != present.cluster_id || is_adopted(store, &image, &catalog, owner).await? {
+            continue;
+        }
+        let found = audit::of_folder(&objects, &image, &catalog, owner).await?;
+        reasons.extend(of_records(&found, &catalog, &image, id));
+        if earlier.adopted_ms.is_some() {
+            let detail = format!(
+                "the adoption of owner {id} does not count. Version 0.4.0 made it without a check, or another cluster \
+                 with this id has run since, or the bucket has lost its note. If no other cluster runs, repeat it"
+            );
+            reasons.push(
+                Reason::new(ReasonCode::SweepStopped, detail).mended_by(adopt_command(id, "--dry-run")),
+            );
+        }
+    }
+    Ok(reasons)
+}
+
+/// One reason for each topic and point, with the command that restores them.
+fn of_records(found: &Audit, catalog: &Catalog, image: &MetadataImage, folder: OwnerId) -> Vec<Reason> {
+    let reason = |records: String| {
+        let detail = format!("the cluster has forgotten {records}. None of its logs has them in the bucket");
+        Reason::new(ReasonCode::SweepStopped, detail)
+    };
+    let (described, mut topics) =
+        (found.described(catalog, image), BTreeMap::<_, Vec<&ForgottenOffsets>>::new());
+    for forgotten in &described {
+        topics.entry((forgotten.topic.as_deref(), forgotten.point)).or_default().push(forgotten);
+    }
+    let mut reasons = Vec::new();
+    for ((topic, point), all) in topics.iter().take(MOST_TOPICS) {
+        let reason = reason(some_of(all.iter().map(|it| forgotten_words(it))));
+        reasons.push(match topic.filter(|_| *point >= 0) {
+            Some(topic) => reason.mended_by(restore_command(image, topic, *point)),
+            // The present owner's sweep stays stopped while the bucket has a point of another history.
+            None if image.tiers.owner.as_ref().is_some_and(|it| it.id == folder)
+                && catalog.foreign(image).next().is_some() =>
+            {
+                reason
+            }
+            None => reason.mended_by(adopt_command(folder, "--accept-loss --dry-run")),
+        });
+    }
+    if topics.len() > MOST_TOPICS {
+        reasons.push(reason(format!("records of {}", count(topics.len() - MOST_TOPICS, "further topic"))));
+    }
+    reasons.extend(found.unreadable.first().map(|name| reason(unreadable_words(&name.key()))));
+    reasons
+}
+
+fn restore_command(image: &MetadataImage, topic: &str, point: i64) -> String {
+    let usual = Some(format!("{topic}-restored")).filter(|name| image.topic(name).is_none());
+    let new_name = flag("--as", &usual.unwrap_or_else(|| format!("{topic}-{point}")));
+    format!("kagami topic restore {CLUSTER_FLAGS} {} {new_name} --point {point}", flag("--topic", topic))
+}

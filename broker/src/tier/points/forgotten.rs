@@ -1,0 +1,173 @@
+//! PURE: which records of a folder an earlier state of the cluster still had, and the present one lacks (ADR 117).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use common::ids::{MetadataOffset, Offset, TopicIdPartition};
+use common::metadata::record::CutKind;
+use common::metadata::tier::{Owner, PartitionTier, RemoteRange, Run};
+use common::metadata::{History, MetadataImage};
+
+use super::format::PointName;
+use super::sweep::{Needed, needs_of, outside};
+
+const NO_END: Offset = Offset(i64::MAX);
+
+/// The partition whose records a run holds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Home {
+    pub topic: Arc<str>,
+    pub id: TopicIdPartition,
+    /// The cluster's own history had the partition at this offset, so it knows each later deletion.
+    known_at: Option<MetadataOffset>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Claim {
+    pub range: RemoteRange,
+    /// `None`: the run was opened after the last point.
+    pub home: Option<Home>,
+    /// `None`: no point has these offsets, so only a listing tells which of them were uploaded.
+    pub point: Option<PointName>,
+}
+
+impl Claim {
+    pub fn offsets(&self) -> Range<Offset> {
+        self.range.from..self.range.end
+    }
+
+    pub fn within(&self, offsets: Range<Offset>) -> Claim {
+        let range = RemoteRange { run: self.range.run.clone(), from: offsets.start, end: offsets.end };
+        Claim { range, ..self.clone() }
+    }
+
+    /// The parts that the cluster has not deleted itself: by retention, by DeleteRecords, by a cut, or with the topic.
+    pub fn undeleted(&self, now: &MetadataImage) -> Vec<Claim> {
+        let Some(home) = &self.home else { return vec![self.clone()] };
+        let Some(partition) = now.partition(home.id) else {
+            return Vec::from_iter(home.known_at.is_none().then(|| self.clone()));
+        };
+        let log_start = now.tier(home.id).map_or(Offset::ZERO, |tier| tier.log_start);
+        let cuts = partition.mirror.cuts.iter().filter(|cut| {
+            cut.kind != CutKind::Loss && home.known_at.is_some_and(|known_at| cut.id.0 > known_at.0)
+        });
+        let cuts = cuts.map(|cut| cut.offset..cut.log_end.unwrap_or(NO_END));
+        let deleted = cuts.chain(Some(Offset::ZERO..log_start));
+        outside(self.offsets(), deleted).into_iter().map(|offsets| self.within(offsets)).collect()
+    }
+}
+
+/// Takes the snapshots of points one by one, because each can be large.
+pub struct Claims<'a> {
+    now: &'a MetadataImage,
+    folder: &'a Owner,
+    /// The runs that the folder has.
+    runs: &'a [Run],
+    claims: Vec<Claim>,
+    homes: BTreeMap<Run, Home>,
+    /// No point tells what became of these runs.
+    unseen: BTreeSet<Run>,
+    between_points: BTreeSet<Run>,
+}
+
+fn partitions(
+    snapshot: &MetadataImage,
+) -> impl Iterator<Item = (Arc<str>, TopicIdPartition, &PartitionTier)> {
+    let tiers = snapshot.tiers.partitions.iter();
+    tiers.filter_map(|(id, tier)| Some((snapshot.topic_by_id(id.topic_id)?.name.clone(), *id, &**tier)))
+}
+
+impl<'a> Claims<'a> {
+    pub fn new(now: &'a MetadataImage, folder: &'a Owner, runs: &'a [Run]) -> Claims<'a> {
+        let is_own = now.tiers.owner.as_ref() == Some(folder);
+        let unseen = runs.iter().filter(|run| !(is_own && now.has_term(run.term))).cloned().collect();
+        let (claims, homes, between_points) = Default::default();
+        let mut claims = Claims { now, folder, runs, claims, homes, unseen, between_points };
+        claims.note_homes(now);
+        claims
+    }
+
+    /// The newest point of one history of any owner: what that history still had.
+    pub fn add_tip(&mut self, name: &PointName, snapshot: &MetadataImage) {
+        let is_forgotten = !is_ancestor(snapshot, self.now);
+        for (topic, id, tier) in partitions(snapshot).filter(|_| is_forgotten) {
+            for range in tier.ranges.iter().filter(|range| range.run.owner == *self.folder) {
+                let home = Some(Home { topic: topic.clone(), id, known_at: None });
+                self.claims.push(Claim { range: range.clone(), home, point: Some(name.clone()) });
+            }
+        }
+        if name.owner == *self.folder {
+            self.claim_later_uploads(snapshot);
+            let last_run = snapshot.tiers.last_run;
+            self.unseen.retain(|run| Some(run.number) > last_run || !snapshot.has_term(run.term));
+        }
+        self.note_homes(snapshot);
+    }
+
+    /// Two successive points of one history under different terms. The disks may have gone back to any
+    /// moment between them, and the forgotten time need not have left a point.
+    pub fn add_term_change(&mut self, before: &MetadataImage, after: &MetadataImage) {
+        self.claim_later_uploads(before);
+        let is_between = |run: &&Run| {
+            Some(run.number) > before.tiers.last_run && (before.term..after.term).contains(&run.term)
+        };
+        self.between_points.extend(self.runs.iter().filter(is_between).cloned());
+        self.note_homes(after);
+    }
+
+    fn claim_later_uploads(&mut self, snapshot: &MetadataImage) {
+        let known_at = is_ancestor(snapshot, self.now).then_some(snapshot.offset);
+        for (topic, id, tier) in partitions(snapshot) {
+            let epoch = snapshot.partition(id).map(|partition| partition.registration.leader_epoch);
+            let Some(run) = epoch.and_then(|epoch| tier.run_of(epoch)) else { continue };
+            let range = RemoteRange { run: run.clone(), from: tier.remote_end, end: NO_END };
+            self.claims.push(Claim { range, home: Some(Home { topic, id, known_at }), point: None });
+        }
+    }
+
+    fn note_homes(&mut self, snapshot: &MetadataImage) {
+        let is_shared = is_ancestor(snapshot, self.now);
+        for (topic, id, tier) in partitions(snapshot) {
+            let open = tier.open_run.iter().chain(&tier.mend_run).map(|open| &open.run);
+            for run in tier.ranges.iter().map(|range| &range.run).chain(open) {
+                let known_at = is_shared.then_some(MetadataOffset(run.number.0));
+                self.homes.entry(run.clone()).or_insert_with(|| Home { topic: topic.clone(), id, known_at });
+            }
+        }
+    }
+
+    /// Without the offsets that the cluster's logs still use. Claims of points come first.
+    pub fn finish(self) -> Vec<Claim> {
+        let Claims { now, mut claims, homes, unseen, between_points, .. } = self;
+        claims.extend(unseen.union(&between_points).map(|run| Claim {
+            range: RemoteRange { run: run.clone(), from: Offset::ZERO, end: NO_END },
+            home: homes.get(run).cloned(),
+            point: None,
+        }));
+        claims.sort_by_key(|claim| claim.point.is_none());
+        let (mut used, mut unused) = (Needed::default(), Vec::new());
+        used.add(needs_of(now));
+        for claim in claims {
+            let parts = used.without(&claim.range.run, claim.offsets());
+            unused.extend(parts.into_iter().map(|offsets| claim.within(offsets)));
+        }
+        unused.retain(|claim| !claim.undeleted(now).is_empty());
+        unused
+    }
+}
+
+fn is_ancestor(snapshot: &MetadataImage, of: &MetadataImage) -> bool {
+    of.history(snapshot.offset, snapshot.term) == History::Shared
+}
+
+/// Names each offset of a run once, by its first claim.
+pub fn distinct(claims: Vec<Claim>) -> Vec<Claim> {
+    let (mut named, mut distinct) = (Needed::default(), Vec::new());
+    for claim in claims {
+        let parts = named.without(&claim.range.run, claim.offsets());
+        distinct.extend(parts.into_iter().map(|offsets| claim.within(offsets)));
+        named.add(vec![claim.range]);
+    }
+    distinct
+}

@@ -1,0 +1,429 @@
+//! Records that only the bucket still has, after a restore of the metadata or after disks went back to a snapshot.
+
+use std::fs;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use kagami_tests::cluster::copy_directory;
+use kagami_tests::eventually::eventually;
+use kagami_tests::group_offset::GroupOffset;
+use kagami_tests::s3::{Call, Fault, Rule, S3};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::restoring::{are_there, await_fresh_point, await_gone, await_point, await_window, kagami, start};
+use super::{EVICTING, TOPIC, committed_from, fill, fill_and_evict};
+use crate::http_api::{self, Api};
+use crate::support::{LIMIT, Side, slots};
+
+const INTERVAL: &str = "remote.log.restore.interval.ms";
+const WINDOW: &str = "remote.log.restore.window.ms";
+const SHORT_WINDOW: [(&str, &str); 2] = [(WINDOW, "3000"), (INTERVAL, "300")];
+const HOUR: Duration = Duration::from_secs(3_700);
+const LOST: &str = "offsets 100 to 199 of orders-0";
+
+struct Site {
+    s3: S3,
+    side: Side,
+    files: TempDir,
+    /// The first one.
+    owner: String,
+    written: Vec<String>,
+}
+
+impl Site {
+    /// With the offsets 0 to 99, which only the bucket has.
+    async fn start(keys: &[(&str, &str)]) -> Result<Site> {
+        let s3 = S3::start()?;
+        let spec = s3.tiering(http_api::spec(1)).with("log.retention.check.interval.ms", "200");
+        let mut side =
+            Side::start(keys.iter().fold(spec, |spec, (key, value)| spec.with(key, value))).await?;
+        side.client.create_topic(TOPIC, 1, 1, EVICTING).await?;
+        let written = fill_and_evict(&mut side, TOPIC, "known", 10).await?;
+        let point = await_point(&side, TOPIC, |_| true).await?;
+        let owner = point["owner"].as_str().context("no owner")?.to_owned();
+        Ok(Site { s3, side, files: tempfile::tempdir()?, owner, written })
+    }
+
+    fn backup(&self) -> String {
+        self.files.path().join("backup").display().to_string()
+    }
+
+    async fn back_up(&self) -> Result<()> {
+        let line = ["quorum", "backup", "--bootstrap-server", &self.side.bootstrap(), "--to", &self.backup()];
+        self.side.kagami(&line).await.map(drop)
+    }
+
+    /// Writes the offsets 100 to 199, and gives their objects.
+    async fn write_more(&mut self) -> Result<Vec<String>> {
+        let known = self.s3.keys("/logs/");
+        self.written.extend(fill_and_evict(&mut self.side, TOPIC, "forgotten", 10).await?);
+        Ok(self.s3.keys("/logs/").into_iter().filter(|key| !known.contains(key)).collect())
+    }
+
+    async fn await_saved(&self) -> Result<()> {
+        await_point(&self.side, TOPIC, |point| point["topic"]["offsets"] == 200).await?;
+        await_fresh_point(&self.s3, "/points/").await.map(drop)
+    }
+
+    fn kill(&mut self) -> Result<()> {
+        [1, 101].into_iter().try_for_each(|node| self.side.kill(node))
+    }
+
+    /// The steps of docs/run/backup.md.
+    async fn lose_all_disks_and_restore(&mut self, keys: &[(&str, &str)]) -> Result<()> {
+        self.kill()?;
+        self.side.cluster.wipe(1)?;
+        self.side.cluster.set_properties(1, keys)?;
+        restore(&self.side, &self.backup(), "--lost-broker 1").await?;
+        start(&mut self.side, &[101, 1]).await?;
+        let data = self.side.cluster.data_directory(1);
+        let status = await_status(&self.side, "lost-records").await?;
+        ensure!(!status.to_string().contains("0 to 0"), "{status}");
+        Ok(fs::remove_file(data.join("orders-0/lost-records"))?)
+    }
+
+    fn stop_and_copy_disks(&mut self) -> Result<()> {
+        for node in [1, 101] {
+            self.side.stop(node)?;
+            copy_directory(
+                &self.side.cluster.data_directory(node),
+                &self.files.path().join(node.to_string()),
+            )?;
+        }
+        Ok(())
+    }
+
+    fn put_disks_back(&mut self) -> Result<()> {
+        self.kill()?;
+        for node in [1, 101] {
+            let data = self.side.cluster.data_directory(node);
+            fs::remove_dir_all(&data)?;
+            copy_directory(&self.files.path().join(node.to_string()), &data)?;
+        }
+        Ok(())
+    }
+
+    fn first_points(&self) -> String {
+        format!("/{}/points/", self.owner)
+    }
+
+    fn adopt(&self, flags: &str) -> String {
+        format!("remote adopt --owner {} {flags}", self.owner)
+    }
+
+    /// Until a sweep has judged only by points of the present owner from after this call.
+    async fn await_window(&self) -> Result<()> {
+        let newest = await_point(&self.side, TOPIC, |point| point["owner"] != *self.owner).await?;
+        await_window(&self.s3, &format!("/{}/points/", newest["owner"].as_str().context("no owner")?)).await
+    }
+}
+
+async fn restore(side: &Side, backup: &str, brokers: &str) -> Result<()> {
+    fs::remove_dir_all(side.cluster.data_directory(101))?;
+    let config = side.cluster.properties(101).display();
+    let line = format!("storage format --config {config} --keep 101 --restore {backup} {brokers}");
+    side.kagami(&Vec::from_iter(line.split(' '))).await.map(drop)
+}
+
+async fn status(side: &Side) -> Result<Value> {
+    let (_, output, errors) =
+        side.run_kagami(&["status", "--bootstrap-server", &side.bootstrap(), "--json"]).await?;
+    serde_json::from_str(&output).with_context(|| format!("{output}{errors}"))
+}
+
+async fn await_status(side: &Side, words: &str) -> Result<Value> {
+    eventually(words, LIMIT, || async {
+        let status = status(side).await?;
+        ensure!(status["findings"].to_string().contains(words), "{}", status["findings"]);
+        Ok(Some(status))
+    })
+    .await
+}
+
+async fn await_no_finding(side: &Side) -> Result<()> {
+    eventually("a status without findings", LIMIT, || async {
+        let status = status(side).await?;
+        // The disk of the machine that runs the test may be nearly full.
+        let mut findings = status["findings"].as_array().context("no findings")?.iter();
+        ensure!(findings.all(|found| found["code"] == "disk_filling"), "{}", status["findings"]);
+        Ok(Some(()))
+    })
+    .await
+}
+
+/// Runs the advised command that has this word. After a dry run, it repeats the command with `--yes`.
+async fn follow_advice(side: &Side, status: &Value, word: &str) -> Result<()> {
+    let findings = status["findings"].as_array().into_iter().flatten();
+    let mut commands = findings.flat_map(|found| found["remedy"].as_array().into_iter().flatten());
+    let advised = commands.find_map(|it| it["arguments"].as_array().filter(|all| all.contains(&json!(word))));
+    let advised = advised.with_context(|| format!("no advice with {word}: {status}"))?;
+    let mut words = Vec::from_iter(advised.iter().filter_map(Value::as_str).filter(|word| *word != "kagami"));
+    side.kagami(&words).await?;
+    if let Some(word) = words.iter_mut().find(|word| **word == "--dry-run") {
+        *word = "--yes";
+        side.kagami(&words).await?;
+    }
+    Ok(())
+}
+
+/// Waits until the command passes, or until it is refused with these words.
+async fn await_answer(side: &Side, line: &str, refusal: Option<&str>) -> Result<Value> {
+    eventually(line, LIMIT, || async {
+        let (code, told) = kagami(side, line).await?;
+        ensure!(
+            refusal.map_or(code == 0, |words| code == 1 && told["error"].to_string().contains(words)),
+            "{told}"
+        );
+        Ok(Some(told))
+    })
+    .await
+}
+
+#[tokio::test]
+async fn records_from_after_the_backup_are_named_and_restored_and_then_outlive_the_adoption() -> Result<()> {
+    let mut site = Site::start(&[]).await?;
+    site.back_up().await?;
+    site.write_more().await?;
+    let billing = GroupOffset { group: "billing", topic: TOPIC };
+    billing.commit(&site.side.bootstrap(), 150, -1).await?;
+    site.await_saved().await?;
+    site.lose_all_disks_and_restore(&SHORT_WINDOW).await?;
+
+    let status = await_status(&site.side, LOST).await?;
+    ensure!(!status.to_string().contains("No record is lost"), "{status}");
+    site.s3.age(&site.first_points(), HOUR);
+    await_answer(&site.side, &site.adopt("--yes"), Some(LOST)).await?;
+    let api = Api::of(&site.side.cluster, 101);
+    api.expect(409, &format!("POST /v1/remote/owners/{}/adopt", site.owner), json!({})).await?;
+    site.await_window().await?;
+
+    let point = await_point(&site.side, TOPIC, |point| point["topic"]["suggested"] == true).await?;
+    ensure!(point["listed"] == false && point["topic"]["deleted_afterwards"] == 100, "{point}");
+    follow_advice(&site.side, &status, "restore").await?;
+    let asked = json!({"point": point["point"], "topic": TOPIC, "as": "orders-restored"});
+    assert_eq!(api.expect(200, "POST /v1/groups/restore", asked).await?["restored"], 1);
+    assert_eq!(
+        GroupOffset { topic: "orders-restored", ..billing }.read(&site.side.bootstrap()).await?.0,
+        150
+    );
+
+    let points = site.s3.keys(&site.first_points());
+    await_answer(&site.side, &site.adopt("--yes"), None).await?;
+    await_gone(&site.s3, &points).await?;
+    ensure!(committed_from(&mut site.side, "orders-restored", 0).await? == site.written);
+    await_no_finding(&site.side).await
+}
+
+#[tokio::test]
+async fn an_adoption_waits_for_a_long_interval_and_deletes_records_in_no_point_only_with_its_flag()
+-> Result<()> {
+    let mut site = Site::start(&[(INTERVAL, "7200000")]).await?;
+    site.back_up().await?;
+    let objects = site.write_more().await?;
+    site.lose_all_disks_and_restore(&SHORT_WINDOW).await?;
+    // Other records take the same offsets.
+    let others = fill_and_evict(&mut site.side, TOPIC, "other", 10).await?;
+
+    site.s3.age(&site.first_points(), 2 * HOUR);
+    await_answer(&site.side, &site.adopt("--yes --accept-loss"), Some("may still run")).await?;
+    site.s3.age(&site.first_points(), 6 * HOUR);
+    await_answer(&site.side, &site.adopt("--yes"), Some(&format!("{LOST} (in no restore point"))).await?;
+    let preview = await_answer(&site.side, &site.adopt("--dry-run --accept-loss"), None).await?;
+    let named = &preview["adoption"]["loss"]["forgotten"];
+    ensure!(named[0]["start"] == 100 && named[0]["end"] == 200 && named[1].is_null(), "{preview}");
+    let adopt = format!("POST /v1/remote/owners/{}/adopt", site.owner);
+    Api::of(&site.side.cluster, 101).expect(200, &adopt, json!({"accept_loss": true})).await?;
+    await_gone(&site.s3, &objects).await?;
+    ensure!(committed_from(&mut site.side, TOPIC, 0).await? == [&site.written[..100], &others[..]].concat());
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_adoption_that_was_never_checked_deletes_nothing_and_its_points_can_be_restored() -> Result<()> {
+    let mut site = Site::start(&[]).await?;
+    site.back_up().await?;
+    let objects = site.write_more().await?;
+    site.await_saved().await?;
+    site.lose_all_disks_and_restore(&SHORT_WINDOW).await?;
+    site.s3.age(&site.first_points(), HOUR);
+    // Version 0.4.0 leaves the same metadata and the same object `owner`, but no note.
+    site.s3.inject(Rule::of(Fault::Deny).call(Call::Delete).keys_with(&site.owner));
+    await_answer(&site.side, &site.adopt("--yes --accept-loss"), None).await?;
+    site.s3.delete(site.s3.keys("/adoption").first().context("no note")?)?;
+    site.s3.heal();
+
+    site.await_window().await?;
+    ensure!(are_there(&site.s3, &objects), "the sweep has deleted the only copy");
+    let status = await_status(&site.side, "does not count").await?;
+    follow_advice(&site.side, &status, "restore").await?;
+    let points = site.s3.keys(&site.first_points());
+    follow_advice(&site.side, &status, "adopt").await?;
+    await_gone(&site.s3, &points).await?;
+    ensure!(committed_from(&mut site.side, "orders-restored", 0).await? == site.written);
+    Ok(())
+}
+
+#[tokio::test]
+async fn records_that_the_disks_still_had_do_not_hold_up_an_adoption() -> Result<()> {
+    let mut site = Site::start(&[]).await?;
+    super::configure(&mut site.side, TOPIC, "local.retention.bytes", "-1").await?;
+    site.back_up().await?;
+    let known = site.s3.keys("/logs/");
+    site.written.extend(fill(&mut site.side, TOPIC, "uploaded twice", 10).await?);
+    site.await_saved().await?;
+    let objects = Vec::from_iter(site.s3.keys("/logs/").into_iter().filter(|key| !known.contains(key)));
+    site.side.stop(1)?;
+    site.side.kill(101)?;
+    fs::copy(site.backup(), site.side.cluster.data_directory(1).join("metadata.snapshot"))?;
+    site.side.cluster.set_properties(1, &SHORT_WINDOW)?;
+    restore(&site.side, &site.backup(), &format!("--broker 1={}", site.backup())).await?;
+    start(&mut site.side, &[101, 1]).await?;
+
+    site.s3.age(&site.first_points(), HOUR);
+    await_answer(&site.side, &site.adopt("--yes"), None).await?;
+    await_gone(&site.s3, &objects).await?;
+    ensure!(committed_from(&mut site.side, TOPIC, 0).await? == site.written);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_cluster_that_only_seemed_to_have_stopped_ends_the_adoption_of_its_folder() -> Result<()> {
+    let s3 = S3::start()?;
+    let spec = super::spec(&s3, 1);
+    let room = slots::take(&[&spec, &spec]).await?;
+    let mut living = Side::launch(spec)?;
+    living.hold(room);
+    living.await_start().await?;
+    living.client.create_topic(TOPIC, 1, 1, EVICTING).await?;
+    fill_and_evict(&mut living, TOPIC, "living", 8).await?;
+    let point = await_point(&living, TOPIC, |point| point["topic"]["offsets"] == 80).await?;
+    let (objects, owner) = (s3.keys("/logs/"), point["owner"].as_str().context("no owner")?);
+    [1, 101].into_iter().try_for_each(|node| living.stop(node))?;
+
+    let mut rehearsal = Side::of(living.cluster.copy()?);
+    let snapshot = rehearsal.cluster.data_directory(1).join("metadata.snapshot").display().to_string();
+    restore(&rehearsal, &snapshot, &format!("--broker 1={snapshot}")).await?;
+    // A copy has each text replaced that begins like the original's address.
+    rehearsal.cluster.set_properties(1, &[("remote.log.store.endpoint", s3.endpoint.as_str())])?;
+    start(&mut rehearsal, &[101, 1]).await?;
+    s3.age(&format!("/{owner}/points/"), HOUR);
+    await_answer(&rehearsal, &format!("remote adopt --owner {owner} --yes"), None).await?;
+
+    start(&mut living, &[101, 1]).await?;
+    await_status(&living, "has adopted this cluster's folder").await?;
+    rehearsal.delete_records(TOPIC, 0, 80).await?;
+    fill_and_evict(&mut rehearsal, TOPIC, "own", 1).await?;
+    rehearsal.stop(1)?;
+    rehearsal.cluster.set_properties(1, &SHORT_WINDOW)?;
+    start(&mut rehearsal, &[1]).await?;
+    let newest = await_point(&rehearsal, TOPIC, |point| point["owner"] != owner).await?;
+    await_window(&s3, &format!("/{}/points/", newest["owner"].as_str().context("no owner")?)).await?;
+    ensure!(are_there(&s3, &objects), "the rehearsal has deleted the living cluster's records");
+    await_status(&rehearsal, "does not count").await?;
+    // The rehearsal's own sweep could delete the objects of its points.
+    eventually("the refusal of the rehearsal's point", LIMIT, || async {
+        let point = await_point(&rehearsal, TOPIC, |point| point["owner"] != owner).await?;
+        let line = format!("topic restore --topic orders --as of-rehearsal --point {}", point["point"]);
+        let (_, told) = kagami(&living, &line).await?;
+        ensure!(told["error"].to_string().contains("may still run"), "{told}");
+        Ok(Some(()))
+    })
+    .await?;
+
+    // A lost object `owner` does not undo the adoption.
+    s3.delete(&format!("{}/{owner}/owner", living.cluster.cluster_id()))?;
+    await_answer(&living, &format!("remote adopt --owner {owner} --yes"), Some("has adopted")).await.map(drop)
+}
+
+#[tokio::test]
+async fn a_point_from_before_the_disks_went_back_is_restored() -> Result<()> {
+    let mut site = Site::start(&[]).await?;
+    site.stop_and_copy_disks()?;
+    start(&mut site.side, &[101, 1]).await?;
+    site.write_more().await?;
+    site.await_saved().await?;
+    site.put_disks_back()?;
+    site.side.cluster.set_properties(1, &SHORT_WINDOW)?;
+    start(&mut site.side, &[101, 1]).await?;
+    let status = await_status(&site.side, LOST).await?;
+    follow_advice(&site.side, &status, "restore").await?;
+    ensure!(committed_from(&mut site.side, "orders-restored", 0).await? == site.written);
+    site.side.delete_topic("orders-restored").await?;
+
+    // The status also advises a new owner, whose adoption must not cost these records.
+    site.back_up().await?;
+    site.side.stop(1)?;
+    site.side.kill(101)?;
+    let snapshot = site.side.cluster.data_directory(1).join("metadata.snapshot");
+    restore(&site.side, &site.backup(), &format!("--broker 1={}", snapshot.display())).await?;
+    start(&mut site.side, &[101, 1]).await?;
+    site.s3.age(&site.first_points(), HOUR);
+    await_answer(&site.side, &site.adopt("--yes"), Some(LOST)).await?;
+
+    follow_advice(&site.side, &status, "restore").await?;
+    let points = site.s3.keys(&site.first_points());
+    await_answer(&site.side, &site.adopt("--yes"), None).await?;
+    await_gone(&site.s3, &points).await?;
+    ensure!(committed_from(&mut site.side, "orders-restored", 0).await? == site.written);
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_sweep_spares_uploads_that_the_disks_have_forgotten_although_no_point_shows_them() -> Result<()> {
+    let mut site = Site::start(&[]).await?;
+    site.stop_and_copy_disks()?;
+    site.s3.inject(Rule::of(Fault::Deny).call(Call::Put).keys_with("/points/"));
+    start(&mut site.side, &[101, 1]).await?;
+    let objects = site.write_more().await?;
+    site.put_disks_back()?;
+    site.s3.heal();
+    site.side.cluster.set_properties(1, &SHORT_WINDOW)?;
+    start(&mut site.side, &[101, 1]).await?;
+    // The numbers of the present runs pass those of the forgotten ones.
+    for _ in 0..2 {
+        await_window(&site.s3, "/points/").await?;
+        site.side.stop(1)?;
+        start(&mut site.side, &[1]).await?;
+        fill_and_evict(&mut site.side, TOPIC, "other", 1).await?;
+    }
+    await_window(&site.s3, "/points/").await?;
+    ensure!(are_there(&site.s3, &objects), "the sweep has deleted the only copy");
+
+    let status = await_status(&site.side, "offsets 100 to 199").await?;
+    await_answer(&site.side, &site.adopt("--yes"), Some("offsets 100 to 199")).await?;
+    follow_advice(&site.side, &status, "--accept-loss").await?;
+    await_gone(&site.s3, &objects).await?;
+    await_no_finding(&site.side).await
+}
+
+#[tokio::test]
+async fn a_lost_or_damaged_owner_object_is_written_again_only_into_the_clusters_bucket() -> Result<()> {
+    let mut site = Site::start(&[]).await?;
+    let key = site.s3.keys("/owner").remove(0);
+    site.s3.delete(&key)?;
+    follow_advice(&site.side, &await_status(&site.side, "has no object").await?, "adopt").await?;
+    site.write_more().await?;
+
+    site.s3.flip_bit(&key, 30)?;
+    await_status(&site.side, "is damaged").await?;
+    site.s3.keys("/points/").iter().try_for_each(|point| site.s3.delete(point).map(drop))?;
+    let (api, adopt) =
+        (Api::of(&site.side.cluster, 101), format!("POST /v1/remote/owners/{}/adopt", site.owner));
+    await_answer(&site.side, &site.adopt("--yes"), Some("may be another bucket")).await?;
+    assert_eq!(api.expect(200, &adopt, json!({"accept_loss": true})).await?["writes_owner_object"], true);
+    site.write_more().await?;
+    ensure!(committed_from(&mut site.side, TOPIC, 0).await? == site.written);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_window_that_needs_more_points_than_the_cluster_can_list_is_a_finding() -> Result<()> {
+    let mut site = Site::start(&[(WINDOW, "10000000")]).await?;
+    let status = await_status(&site.side, "restore_window_too_long").await?;
+    ensure!(status.to_string().contains("at least 1001 ms"), "{status}");
+    site.side.stop(1)?;
+    site.side.cluster.set_properties(1, &[(INTERVAL, "1001")])?;
+    start(&mut site.side, &[1]).await?;
+    await_no_finding(&site.side).await
+}
