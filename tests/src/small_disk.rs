@@ -36,6 +36,17 @@ impl SmallDisk {
         Ok(None)
     }
 
+    pub fn resize(&self, bytes: usize) -> Result<()> {
+        let options = format!("remount,size={bytes}");
+        let output = Command::new("mount").args(["-o", &options]).arg(&self.path).output()?;
+        ensure!(
+            output.status.success(),
+            "cannot resize a small disk: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
+        Ok(())
+    }
+
     fn ballast(&self) -> PathBuf {
         self.path.join("ballast")
     }

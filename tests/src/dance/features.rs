@@ -80,8 +80,12 @@ pub struct Features {
     pub interface: Interface,
     /// A group has stopped within the history, and never reads again.
     pub resting_group: bool,
-    /// Both sites keep their topics in one bucket, and only the newest records on their disks.
+    /// The Kagami sites keep their topics in one bucket, and only the newest records on their disks.
     pub tiered: bool,
+    /// Only if `tiered`. The bucket loses its newest objects before some rounds.
+    pub store_goes_back: bool,
+    /// Only if `tiered`. The history outgrows the disks of berlin.
+    pub small_disks: bool,
 }
 
 impl Features {
@@ -89,7 +93,15 @@ impl Features {
     pub fn draw(seed: u64, choice: Choice) -> Features {
         let random = &mut Random::new(seed.rotate_left(32));
         let (strict, bootstrap_listeners) = (random.chance(400), random.chance(500));
-        let kafka = KafkaFeatures { quotas: random.chance(750), slow_store: random.chance(750) };
+        let has_store = Random::new(seed.rotate_left(56)).chance(500);
+        let for_tier = &mut Random::new(seed.rotate_left(49));
+        let (goes_back, is_small) = (for_tier.chance(500), for_tier.chance(500));
+        // Beside Kafka, berlin tiers only if its disks need that.
+        let tiered = has_store && (is_small || !choice.kafka);
+        let small_disks = tiered && is_small;
+        // A quota would stretch the push of a whole disk over minutes.
+        let kafka =
+            KafkaFeatures { quotas: random.chance(750) && !small_disks, slow_store: random.chance(750) };
         Features {
             small: choice.small,
             old_site: choice.old_site,
@@ -101,7 +113,10 @@ impl Features {
             own_retention: random.chance(500),
             interface: if random.chance(500) { Interface::Http } else { Interface::Command },
             resting_group: random.chance(667),
-            tiered: Random::new(seed.rotate_left(56)).chance(500) && !choice.kafka,
+            tiered,
+            // The last release evicts without a look at the bucket.
+            store_goes_back: tiered && goes_back && !choice.old_site,
+            small_disks,
         }
     }
 
@@ -120,6 +135,8 @@ impl Features {
             with(self.resting_group, "a resting group"),
             with(self.tiered, "tiered topics"),
         ];
+        words.extend(self.store_goes_back.then(|| "a store that goes back in time".to_owned()));
+        words.extend(self.small_disks.then(|| "small disks at berlin".to_owned()));
         words.extend(self.old_site.then(|| "the last release at paris".to_owned()));
         words.extend(self.kafka.is_some_and(|it| it.quotas).then(|| "quotas".to_owned()));
         words.extend(self.kafka.is_some_and(|it| it.slow_store).then(|| "a slow remote store".to_owned()));
@@ -134,6 +151,10 @@ impl Features {
         }
         if self.own_retention {
             keys.push(("mirror.topic.properties.exclude", "retention.ms,retention.bytes"));
+        }
+        if self.small_disks {
+            // What arrives after a copy has paused must fit into the rest of the disk.
+            keys.push(("mirror.fetch.max.bytes", "262144"));
         }
         keys
     }

@@ -18,6 +18,7 @@ use super::logs::{IDLE, Partition, TOPICS};
 use super::operator::{Operator, Script, Verb};
 use super::plan::{Disaster, Round, Trouble};
 use super::readiness::ARCHIVE;
+use super::small_disks::SmallDisks;
 use crate::client::Client;
 use crate::cluster::{Cluster, ClusterSpec};
 use crate::eventually::eventually;
@@ -37,7 +38,8 @@ pub struct Floor {
     /// `None`: that site is Apache Kafka.
     pub clusters: [Option<Cluster>; 2],
     kafka: Option<Kafka>,
-    /// Of both sites, if their topics are tiered.
+    pub disks: SmallDisks,
+    /// Of the Kagami sites, if their topics are tiered.
     pub store: Option<S3>,
     pub operator: Operator,
     pub features: Features,
@@ -101,8 +103,11 @@ impl Floor {
             let spec = ClusterSpec { programs, ..spec_of_kagami(features, store.as_ref()) };
             paris = Some(sites.format(PARIS, BERLIN, defaults[0].set_in(spec)).await?);
         }
-        let berlin =
-            sites.format(BERLIN, PARIS, defaults[1].set_in(spec_of_kagami(features, store.as_ref()))).await?;
+        let mut spec = defaults[1].set_in(spec_of_kagami(features, store.as_ref()));
+        let disks =
+            if features.small_disks { SmallDisks::mount_for(&mut spec)? } else { SmallDisks::default() };
+        let berlin = sites.format(BERLIN, PARIS, spec).await?;
+        disks.take_salvage_of(&berlin)?;
         if let Some(paris) = paris.as_ref().filter(|_| features.bootstrap_listeners) {
             [paris, &berlin].into_iter().try_for_each(|it| bootstrap_listeners::add(it, Some(paris)))?;
         }
@@ -125,6 +130,7 @@ impl Floor {
             sites,
             clusters,
             kafka,
+            disks,
             store,
             operator,
             features,

@@ -102,10 +102,21 @@ impl Load {
 
     /// Writes one batch with timestamps of that age. Returns the offset behind the batch.
     pub async fn write_old(&self, site: Site, partition: Partition, age_ms: i64) -> Result<i64> {
-        eventually(&format!("{partition} takes old records"), LIMIT, || async {
+        self.write_batch(site, partition, age_ms, None).await
+    }
+
+    /// The same with a key in each record.
+    pub async fn write_batch(
+        &self,
+        site: Site,
+        partition: Partition,
+        age_ms: i64,
+        key: Option<&[u8]>,
+    ) -> Result<i64> {
+        eventually(&format!("{partition} takes a batch"), LIMIT, || async {
             let (attempt, time_ms) = (self.shared.attempt(), SystemClock::new().now_ms() - age_ms);
             let values = attempt.values.iter().map(String::as_bytes);
-            let batch = values.fold(BatchBuilder::new(), |batch, it| batch.record(time_ms, None, Some(it)));
+            let batch = values.fold(BatchBuilder::new(), |batch, it| batch.record(time_ms, key, Some(it)));
             let mut client = Client::new(&self.bootstraps[site]);
             let produced = client.produce(partition.topic, partition.index, batch.build()).await?;
             ensure!(produced.error_code == 0, "{}", error_name(produced.error_code));

@@ -14,11 +14,13 @@ mod kafka;
 mod late_topics;
 mod load;
 mod logs;
+mod older_store;
 mod operator;
 mod plan;
 mod readiness;
 mod roles;
 mod round_trip;
+mod small_disks;
 mod survey;
 
 use std::collections::HashSet;
@@ -114,6 +116,7 @@ impl Dance {
                 round.variant(),
                 round.trouble
             ));
+            self.floor.disks.begin_round(rounds)?;
             Box::pin(self.round(&round)).await.with_context(|| format!("round {rounds}, {round:?}"))?;
         }
         let findings = Box::pin(self.finish()).await?;
@@ -203,6 +206,10 @@ impl Dance {
     }
 
     async fn round(&mut self, round: &Round) -> Result<()> {
+        Box::pin(self.outgrow_small_disks()).await.context("while the history outgrows the disks")?;
+        if round.store_goes_back {
+            Box::pin(self.take_store_back()).await.context("after the store has gone back")?;
+        }
         if let Some(chore) = round.chore {
             self.do_chore(chore).await?;
             self.settle().await.with_context(|| format!("after {chore:?}"))?;

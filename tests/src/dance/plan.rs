@@ -85,6 +85,8 @@ pub struct Round {
     pub creates_topic: bool,
     /// How the object store fails: during the whole failover, and for a while during another order with trouble.
     pub outage: Option<Fault>,
+    /// Before the chore.
+    pub store_goes_back: bool,
 }
 
 impl Round {
@@ -153,6 +155,7 @@ pub fn rounds(seed: u64, features: Features) -> impl Iterator<Item = Round> {
     let (mut for_variants, mut fences, mut topics) =
         (Random::new(seed.rotate_left(24)), Vec::new(), Vec::new());
     let (mut for_outages, mut outages) = (Random::new(seed.rotate_left(8)), Vec::new());
+    let (mut for_store, mut setbacks) = (Random::new(seed.rotate_left(40)), Vec::new());
     let (mut new_partitions, mut late_topics) = (0, 0);
     std::iter::repeat_with(move || {
         let random = &mut random;
@@ -169,7 +172,10 @@ pub fn rounds(seed: u64, features: Features) -> impl Iterator<Item = Round> {
             }
             Chore::RestartStandby => !is_kafka_standby,
             Chore::DeleteRecords => true,
-            Chore::ShortenRetention => features.own_retention,
+            // When berlin copies Kafka again, old and new records can share an object, which the retention keeps whole.
+            Chore::ShortenRetention => {
+                features.own_retention && !(features.tiered && features.kafka.is_some())
+            }
         });
         let fences_source =
             figure.disaster().is_some() && draw(&mut for_variants, &mut fences, &[true, false]);
@@ -184,6 +190,8 @@ pub fn rounds(seed: u64, features: Features) -> impl Iterator<Item = Round> {
             creates_topic,
             chore,
             outage: draw(&mut for_outages, &mut outages, &OUTAGES).filter(|_| features.tiered),
+            store_goes_back: features.store_goes_back
+                && draw(&mut for_store, &mut setbacks, &[true, false, false]),
             figure,
             trouble: draw(random, &mut troubles, &TROUBLES),
             meets_second: random.chance(500),
@@ -273,7 +281,13 @@ mod tests {
             names.extend(round.fences_source.then(|| format!("{figure} with a fence")));
             names.extend(round.creates_topic.then(|| format!("{figure} with a late topic")));
             names.extend(round.outage.map(|fault| format!("a store with {fault:?}")));
-            names.extend(features.tiered.then(|| format!("a restore, {:?}", features.interface)));
+            let restores = features.tiered && features.kafka.is_none();
+            names.extend(restores.then(|| format!("a restore, {:?}", features.interface)));
+            names.extend(round.store_goes_back.then(|| "a round after the store has gone back".to_owned()));
+            names.extend(
+                (features.small_disks && round.figure == Figure::GoHome)
+                    .then(|| "home from small disks".to_owned()),
+            );
             let lacks_link = round.creates_topic && round.figure.disaster().is_some();
             names.extend(lacks_link.then(|| format!("a topic without a link, {:?}", features.mode)));
             let is_lost = round.figure.disaster() == Some(Disaster::SiteLost);

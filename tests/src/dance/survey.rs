@@ -29,7 +29,7 @@ use crate::{salvage, segments};
 
 impl Floor {
     /// The sites that run Kagami.
-    fn kagamis(&self) -> impl Iterator<Item = (Site, &Cluster)> {
+    pub fn kagamis(&self) -> impl Iterator<Item = (Site, &Cluster)> {
         self.clusters.iter().enumerate().filter_map(|(site, cluster)| Some((site, cluster.as_ref()?)))
     }
 
