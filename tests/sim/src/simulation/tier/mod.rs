@@ -52,6 +52,18 @@ mutations! {
     GapNeedsSharedBatch,
     /// rules.md#tier-eviction: forgotten commits count only if they continue the marked batch
     GapIsClosedUnchecked,
+    /// rules.md#tier-eviction: a replica confirms the objects before it evicts
+    EvictsUnconfirmed,
+    /// rules.md#tier-eviction: each eviction has a confirmation of its own
+    EvictsByOldConfirmation,
+    /// rules.md#tier-eviction: a confirmation covers each object
+    ConfirmsOnlyLastObject,
+    /// rules.md#tier-eviction: a store that does not answer confirms nothing
+    NotNowConfirms,
+    /// rules.md#tier-attach: a follower keeps the records that the bucket has lost
+    FollowerAttachesUnconfirmed,
+    /// rules.md#tier-attach: a new leader saves the records that the bucket has lost
+    LeaderAttachesUnsaved,
     /// rules.md#tier-attach: a new leader compares its log with the mark
     LeaderIgnoresMark,
     /// rules.md#tier-attach: a replica that has evicted the marked batch keeps its log
@@ -98,6 +110,10 @@ mutations! {
     LostTrailerHasNoAborts,
     /// rules.md#tier-mend: a source must match the neighbouring batch
     MendTrustsSource,
+    /// rules.md#tier-mend: a follower outside the ISR is a donor too
+    MendAsksOnlyIsr,
+    /// rules.md#tier-mend: a follower with another history is no donor
+    MendTrustsFollower,
     /// rules.md#tier-mend: a mend names the log start that it saw
     MendIgnoresLogStart,
     /// rules.md#tier-mend: older records come with the markers of their transactions
@@ -125,6 +141,14 @@ mutations! {
     YoungClusterSweeps,
     /// rules.md#tier-sweep: a point of another history stops the sweep
     SweepIgnoresOtherHistory,
+    /// rules.md#tier-sweep: the uploads that disks may have forgotten at a change of the term stay
+    SweepTakesForgottenUploads,
+    /// rules.md#tier-sweep: after a change of the term, the sweep waits for three intervals between points
+    SweepOutrunsOriginal,
+    /// rules.md#tier-sweep: an adopted folder waits until the oldest point has passed the adoption's check
+    SweepPrecedesCheck,
+    /// rules.md#tier-sweep: a later point of another owner voids an adoption
+    SweepIgnoresLaterPoints,
     /// rules.md#tier-owners: a recovery draws a new owner
     RecoveryKeepsOwner,
     /// rules.md#tier-owners: a new owner has adopted nothing
@@ -133,14 +157,36 @@ mutations! {
     AdoptionAsksOneOwner,
     /// rules.md#tier-owners: a missing range refuses an adoption
     AdoptsDespiteGap,
+    /// rules.md#tier-owners: the time without a point that an adoption needs grows with the owner's interval
+    QuietTimeIsFixed,
+    /// rules.md#tier-owners: forgotten records refuse an adoption
+    AdoptsForgottenRecords,
+    /// rules.md#tier-owners: the ranges of a point of a forgotten history count
+    AuditIgnoresPoints,
+    /// rules.md#tier-owners: the newest point of each history counts
+    AuditReadsOneHistory,
+    /// rules.md#tier-owners: later objects in the open runs of a point count
+    AuditIgnoresOpenRuns,
+    /// rules.md#tier-owners: runs that no point knows count
+    AuditIgnoresNewRuns,
+    /// rules.md#tier-owners: the uploads before a change of the term count
+    AuditIgnoresTermChanges,
+    /// rules.md#tier-owners: a change of the term counts also in a forgotten history
+    AuditIgnoresForgottenTerms,
+    /// rules.md#tier-owners: an earlier adoption stands for the check only if the metadata or a point shows it
+    ForgottenAdoptionCounts,
+    /// rules.md#tier-owners: only an equal batch in another run stands for a forgotten one
+    AuditComparesOffsets,
     /// rules.md#tier-points: a point is listed only if its snapshot lists the newest point
     StalePointIsListed,
     /// rules.md#tier-points: an accepted point drops at most two points
     WrongClockDropsAllPoints,
     /// rules.md#tier-points: a point that is dated in the future is dropped too
     FuturePointStays,
-    /// rules.md#tier-points: only a listed point is restored
+    /// rules.md#tier-points: an unlisted point is restored only under an anchor
     RestoresUnlistedPoint,
+    /// rules.md#tier-points: no restore uses the folder of another cluster that may still run
+    RestoresFromRunningRehearsal,
     /// rules.md#tier-points: a restored topic writes into new runs
     RestoreContinuesRun,
     /// rules.md#tier-points: a restored topic begins above the point's leader epochs
@@ -161,6 +207,10 @@ mutations! {
     /// rules.md#tier-compaction: a cleaned log is no donor
     MendTakesCleanedBatches,
 }
+
+/// `partition` checks it for the steps of replicas, and `points` for sweeps.
+const LAST_COPY_STAYS: &str =
+    "no step deletes the last readable copy of a record inside its retention without consent";
 
 type Checked = Result<(), Violation>;
 
@@ -215,7 +265,11 @@ pub fn run(seed: u64, mutation: Option<Mutation>, trace: bool) -> Outcome {
     } else if mutation.is_some() {
         partition::play(&mut play)
     } else {
-        [partition::play, points::play, compaction::play].iter().try_for_each(|model| model(&mut play))
+        [partition::play, points::play, compaction::play].iter().try_for_each(|model| {
+            // As with a mutation. Otherwise a seed could seem to catch one, although it fails anyway.
+            play.random = Random::new(seed);
+            model(&mut play)
+        })
     };
     let trace = play.trace.unwrap_or_default();
     Outcome { seed, steps: play.steps, simulated_ms: 0, violation: checked.err(), trace }

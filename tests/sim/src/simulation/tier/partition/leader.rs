@@ -276,25 +276,6 @@ impl World<'_> {
         self.ask(leader, Change::Failover { offset })
     }
 
-    /// Replaces the first lost stretch, from the disk or from the source.
-    pub fn mend(&mut self, leader: usize) -> Checked {
-        let tier = self.replicas[leader].tier();
-        let is_lost =
-            |at: &i64| matches!(self.object_at(leader, &tier.ranges, *at), Err(Unread::Corrupt(..)));
-        let Some(from) = (tier.start..tier.end).find(is_lost) else { return Ok(()) };
-        let to = (from..tier.end).find(|offset| !is_lost(offset)).unwrap_or(tier.end);
-        let producers = if from == tier.start {
-            Ok(Producers::default())
-        } else {
-            self.remote_producers(leader, &tier, from)
-        };
-        let local = self.replicas[leader].log.slice(from, to).map(<[_]>::to_vec);
-        match (producers, local.or_else(|| self.take_from_source(leader, &tier, from, to))) {
-            (Ok(producers), Some(ids)) => self.upload_mend(leader, tier.start, from, producers, &ids),
-            _ => Ok(()),
-        }
-    }
-
     pub fn add_older_records(&mut self, leader: usize) -> Checked {
         let tier = self.replicas[leader].tier();
         let from = (tier.start - self.play.random.between(1, 6)).max(0);
@@ -313,7 +294,7 @@ impl World<'_> {
         ids.map_or(Ok(()), |ids| self.upload_mend(leader, tier.start, from, Producers::default(), &ids))
     }
 
-    fn take_from_source(&self, leader: usize, tier: &Tier, from: i64, to: i64) -> Option<Vec<BatchId>> {
+    pub fn take_from_source(&self, leader: usize, tier: &Tier, from: i64, to: i64) -> Option<Vec<BatchId>> {
         let (at, neighbour) =
             if to < tier.end { (to, self.read(leader, to).ok()?) } else { (to - 1, tier.mark?) };
         let matches =
@@ -322,7 +303,7 @@ impl World<'_> {
         (matches && self.replicas[leader].image.is_copy).then(|| ids.to_vec())
     }
 
-    fn upload_mend(
+    pub fn upload_mend(
         &mut self,
         leader: usize,
         seen_start: i64,

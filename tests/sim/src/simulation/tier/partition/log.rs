@@ -26,6 +26,8 @@ pub struct Log {
     pub must_attach: bool,
     /// A damaged batch that waits for its repair.
     pub hole: Option<i64>,
+    /// For the oracle: the batches that have left the disk in this step.
+    pub dropped: Vec<BatchId>,
 }
 
 impl Log {
@@ -55,7 +57,7 @@ impl Log {
     }
 
     pub fn begin_at(&mut self, offset: i64, producers: Producers, base: Option<Base>, own_start: i64) {
-        let applied_cut = self.applied_cut;
+        let (applied_cut, dropped) = (self.applied_cut, [&self.dropped[..], &self.batches].concat());
         *self = Log {
             own_start,
             local_start: offset,
@@ -63,13 +65,14 @@ impl Log {
             base,
             synced: offset,
             applied_cut,
+            dropped,
             ..Log::default()
         };
     }
 
     pub fn drop_below(&mut self, offset: i64, base: Option<Base>, all: &Batches) {
         self.producers = self.producers_at(offset, all);
-        self.batches.drain(..(offset - self.local_start) as usize);
+        self.dropped.extend(self.batches.drain(..(offset - self.local_start) as usize));
         (self.local_start, self.synced, self.base) = (offset, self.synced.max(offset), base);
         self.hole = self.hole.filter(|hole| *hole >= offset);
     }
@@ -87,6 +90,7 @@ impl Log {
         } else {
             self.drop_below(start, None, all);
         }
+        self.dropped.retain(|batch| all[*batch].offset >= start);
     }
 
     pub fn truncate(&mut self, offset: i64) {
@@ -94,7 +98,8 @@ impl Log {
         if offset < self.local_start {
             return self.give_up();
         }
-        self.batches.truncate((offset - self.local_start) as usize);
+        let kept = self.batches.len().min((offset - self.local_start) as usize);
+        self.dropped.extend(self.batches.drain(kept..));
         self.synced = self.synced.min(offset);
         self.hole = self.hole.filter(|hole| *hole < offset);
     }

@@ -3,6 +3,7 @@
 
 mod batches;
 mod control;
+mod last_copies;
 mod leader;
 mod log;
 mod oracle;
@@ -54,6 +55,7 @@ enum Event {
     StoreFails,
     WrongBucket,
     LoseObject,
+    StoreGoesBack,
     DamageBatch,
     Recover,
     TurnOff,
@@ -126,6 +128,21 @@ const THEMES: &[&[(Event, usize)]] = &[
     ],
 ];
 
+/// Each seed has a second, shorter run with these events, and with some of the others.
+const LOSSES: &[(Event, usize)] = &[(Event::StoreGoesBack, 3), (Event::Mend, 6), (Event::Isolate, 4)];
+const BESIDE_LOSSES: &[(Event, usize)] = &[
+    (Event::LoseObject, 3),
+    (Event::StoreFails, 2),
+    (Event::ElectCleanly, 3),
+    (Event::ElectAnybody, 3),
+    (Event::PowerCut, 2),
+    (Event::Wipe, 1),
+    (Event::DeleteRecords, 1),
+    (Event::FailBack, 1),
+    (Event::FailOver, 2),
+    (Event::Recover, 1),
+];
+
 struct World<'a> {
     play: &'a mut Play,
     batches: Batches,
@@ -151,10 +168,17 @@ pub fn play(play: &mut Play) -> Checked {
         Some(theme) => play.deck(&[WORK, theme].concat(), &[]),
         None => play.deck(WORK, FAULTS),
     };
+    run(play, &faulty, FAULTY_STEPS)?;
+    let with_losses = play.deck(&[WORK, LOSSES].concat(), BESIDE_LOSSES);
+    run(play, &with_losses, FAULTY_STEPS / 3)
+}
+
+fn run(play: &mut Play, faulty: &[Event], steps: usize) -> Checked {
+    play.note(|| "a new partition".to_owned());
     let healing = play.deck(WORK, &[]);
     let mut world = World::new(play);
-    for _ in 0..FAULTY_STEPS {
-        world.step(&faulty, false)?;
+    for _ in 0..steps {
+        world.step(faulty, false)?;
     }
     for _ in 0..HEALING_STEPS {
         world.step(&healing, true)?;
@@ -201,12 +225,13 @@ impl World<'_> {
     }
 
     fn is_level(&self) -> bool {
-        let Some(leader) = self.image.leader.map(|leader| &self.replicas[leader]) else { return false };
+        let Some((id, leader)) = self.image.leader.map(|id| (id, &self.replicas[id])) else { return false };
         let uploaded = self.image.remote_end().unwrap_or(leader.start());
         leader.serving == Some(self.image.epoch)
             && !self.image.is_copy
             && uploaded == leader.log.end()
             && self.image.isr[..self.replicas.len()].iter().all(|is_in_sync| *is_in_sync)
+            && self.image.tier.iter().all(|tier| !(tier.start..tier.end).any(|at| self.is_lost(id, tier, at)))
     }
 
     fn step(&mut self, deck: &[Event], calm: bool) -> Checked {
@@ -229,7 +254,8 @@ impl World<'_> {
                 self.play.note(|| changed);
             }
         }
-        checked
+        checked?;
+        (0..self.replicas.len()).try_for_each(|replica| self.check_dropped(replica))
     }
 
     fn lead(&mut self, event: Event, leader: usize, calm: bool) -> Checked {
@@ -297,11 +323,8 @@ impl World<'_> {
             (None, _) if self.image.isr.contains(&true) => self.disturb(Event::ElectCleanly, replica),
             (None, _) => self.disturb(Event::ElectAnybody, replica),
             (_, Some(leader)) if calm => {
-                // A follower cannot attach to a lost object, so the operator gives the records up.
-                let tier = self.replicas[leader].tier();
-                if tier.mark.is_some() && self.read_remote(leader, &tier.ranges, tier.end - 1).is_err() {
-                    self.delete_records(leader);
-                }
+                self.mend(leader)?;
+                self.give_up_lost_records(leader)?;
                 self.raise_high_watermark(leader);
                 self.fail_over(leader)
             }
@@ -331,6 +354,7 @@ impl World<'_> {
             Event::PowerCut => {
                 let log = &mut self.replicas[replica].log;
                 log.truncate(self.play.random.between(log.synced, log.end()));
+                log.dropped.clear();
                 self.restart(replica);
             }
             Event::Wipe => {
@@ -345,8 +369,12 @@ impl World<'_> {
             Event::StoreFails => self.store_is_down = true,
             Event::WrongBucket => self.replicas[replica].has_wrong_bucket = true,
             Event::LoseObject if !self.bucket.is_empty() => {
-                let lost = self.bucket.remove(self.play.random.below(self.bucket.len()));
-                self.oracle.lost_objects.push(lost.range);
+                let place = self.play.random.below(self.bucket.len());
+                self.lose_objects(place..place + 1);
+            }
+            Event::StoreGoesBack => {
+                let kept = self.bucket.len().saturating_sub(1 + self.play.random.below(5));
+                self.lose_objects(kept..self.bucket.len());
             }
             Event::DamageBatch => {
                 let log = &mut self.replicas[replica].log;

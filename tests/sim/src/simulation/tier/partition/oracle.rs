@@ -20,7 +20,7 @@ pub const DISKS_SUFFICE: &str = "a power cut costs no uploaded record its outcom
 pub const SAVED: &str = "the records of a cut are saved";
 pub const FAILOVER_KEEPS_BUCKET: &str = "a failover cuts nothing from the bucket";
 const BEST_IS_ELECTED: &str = "an unclean election takes no log that another log continues";
-pub const GETS_LEVEL: &str = "after the last fault all is uploaded, and all replicas are in sync";
+pub const GETS_LEVEL: &str = "after the last fault the bucket has all records, and all replicas are in sync";
 
 /// What the controller has acknowledged.
 #[derive(Clone, Copy, Debug, Default)]
@@ -41,6 +41,10 @@ impl Promised {
         }
     }
 
+    pub fn has(&self, batch: BatchId, all: &Batches) -> bool {
+        all[batch].offset >= self.start && all.history(self.last).contains(&batch)
+    }
+
     pub fn cut(&mut self, offset: i64, all: &Batches) {
         (self.start, self.end) = (self.start.min(offset), self.end.min(offset));
         self.last = all.history(self.last)[..self.end as usize].last().copied();
@@ -56,6 +60,8 @@ pub struct Oracle {
     /// The only replica has kept its disk, and the quorum its memory.
     pub disks_suffice: bool,
     pub lost_objects: Vec<Range>,
+    /// What the salvage files of new leaders have.
+    pub salvaged: Vec<BatchId>,
     /// Each with its last batch. A restore point may name any of them.
     pub committed: Vec<(Range, BatchId)>,
 }

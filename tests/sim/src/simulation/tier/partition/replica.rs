@@ -27,6 +27,8 @@ pub struct Replica {
     pub has_proposed_run: bool,
     pub owes_aborts: bool,
     pub uploads: Vec<Upload>,
+    /// Only for `EvictsByOldConfirmation`.
+    pub confirmed_end: i64,
 }
 
 /// How a log relates to the bucket.
@@ -81,6 +83,7 @@ impl World<'_> {
                 if offset < older_end && !self.play.has(Mutation::CutKeepsIgnorantState) {
                     log.give_up();
                 }
+                log.dropped.retain(|batch| self.batches[*batch].offset < offset);
             }
         }
         if let Some(tier) = &image.tier {
@@ -118,6 +121,7 @@ impl World<'_> {
             Some(_) => self.remote_producers(replica, &tier, tier.end)?,
             None => Producers::default(),
         };
+        self.release_log(replica)?;
         let base = tier.mark.map(|mark| Base { mark, ranges: tier.ranges });
         self.replicas[replica].log.begin_at(tier.end, producers, base, tier.start);
         Ok(())
@@ -146,7 +150,17 @@ impl World<'_> {
         let offset = self.play.random.between(held.log.local_start + 1, limit + 2).min(limit);
         let ranges = between(&tier.ranges, tier.start, offset);
         let base = held.log.before(offset).map(|mark| Base { mark, ranges });
+        let confirm = |end| self.confirm(replica, &tier.ranges, held.log.local_start, end).is_ok();
+        let is_confirmed = match self.play.mutation {
+            Some(Mutation::EvictsUnconfirmed) => true,
+            Some(Mutation::EvictsByOldConfirmation) => offset <= held.confirmed_end || confirm(limit),
+            _ => confirm(offset),
+        };
+        if !is_confirmed {
+            return Ok(());
+        }
         self.check_eviction(replica, offset)?;
+        self.replicas[replica].confirmed_end = limit;
         let log = &mut self.replicas[replica].log;
         log.drop_below(offset, base, &self.batches);
         match self.play.mutation {

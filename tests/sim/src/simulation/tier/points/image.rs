@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use super::super::ranges::{BatchId, Range, Run, Tier};
+use super::super::{Mutation, Play};
 
 #[derive(Clone, Debug, Default)]
 pub struct Topic {
@@ -37,7 +38,10 @@ pub struct Image {
     /// The first offset of each term.
     pub terms: Vec<(u64, u32)>,
     pub owner: usize,
+    pub earlier: Vec<usize>,
     pub adopted: Vec<usize>,
+    /// The pause between points. It is a broker key, and each point declares it.
+    pub interval: i64,
     pub topics: Vec<Topic>,
     /// Oldest first.
     pub points: Vec<Listed>,
@@ -51,6 +55,19 @@ impl Image {
     pub fn has_passed(&self, name: PointName) -> bool {
         let term = self.terms.iter().rfind(|(first, _)| *first <= name.offset).map_or(0, |(_, term)| *term);
         name.offset <= self.offset && term == name.term
+    }
+
+    pub fn has_term(&self, term: u32) -> bool {
+        term == 0 || self.terms.iter().any(|(_, known)| *known == term)
+    }
+
+    /// A range names the object, or a leader may still commit it.
+    pub fn needs(&self, object: &Range) -> bool {
+        self.names(object)
+            || self.topics.iter().any(|Topic { tier, epoch, .. }| {
+                tier.mend.is_some_and(|open| (open.run, open.epoch) == (object.run, *epoch))
+                    || (tier.run_of(*epoch) == Some(object.run) && object.to > tier.start)
+            })
     }
 
     pub fn lists(&self, name: PointName) -> bool {
@@ -69,18 +86,64 @@ pub struct Object {
     pub batches: Vec<BatchId>,
 }
 
-#[derive(Default)]
+/// What an adoption writes into a folder.
+#[derive(Clone)]
+pub struct Release {
+    pub adopter: usize,
+    /// The adoption was checked against the metadata at this offset.
+    pub at: u64,
+    /// The offset of each other owner's newest point at that time.
+    pub newest_points: Vec<(usize, Option<u64>)>,
+}
+
+#[derive(Clone, Default)]
 pub struct Bucket {
     pub objects: Vec<Object>,
     /// Each with the time at which the store took it.
     pub points: Vec<(Rc<Image>, i64)>,
-    /// For each owner, the adopter that its `owner` object names.
-    pub adopters: Vec<Option<usize>>,
+    /// For each owner.
+    pub releases: Vec<Option<Release>>,
 }
 
 impl Bucket {
     pub fn point(&self, name: PointName) -> Option<Rc<Image>> {
         self.points.iter().find(|(point, _)| point.position() == name).map(|(point, _)| point.clone())
+    }
+
+    /// In the order of their offsets.
+    pub fn points_of(&self, owner: usize) -> Vec<Rc<Image>> {
+        let mut points =
+            Vec::from_iter(self.points.iter().map(|(it, _)| it).filter(|it| it.owner == owner).cloned());
+        points.sort_by_key(|point| (point.offset, point.position().term));
+        points
+    }
+
+    pub fn newest_offset(&self, owner: usize) -> Option<u64> {
+        self.points.iter().filter(|(point, _)| point.owner == owner).map(|(point, _)| point.offset).max()
+    }
+
+    pub fn runs_of(&self, owner: usize) -> Vec<Run> {
+        let mut runs =
+            Vec::from_iter(self.objects.iter().map(|it| it.range.run).filter(|run| run.owner == owner));
+        runs.sort_by_key(|run| (run.offset, run.term));
+        runs.dedup();
+        runs
+    }
+
+    pub fn lacks_newest_listed(&self, image: &Image) -> bool {
+        image.points.last().is_some_and(|newest| self.point(newest.name).is_none())
+    }
+
+    pub fn has_other_history(&self, image: &Image) -> bool {
+        self.points.iter().any(|(point, _)| point.owner == image.owner && !image.has_passed(point.position()))
+    }
+
+    /// None also if an owner that seemed to have stopped has written a point since.
+    pub fn release_of(&self, owner: usize, play: &Play) -> Option<&Release> {
+        self.releases[owner].as_ref().filter(|release| {
+            play.has(Mutation::SweepIgnoresLaterPoints)
+                || release.newest_points.iter().all(|(other, noted)| self.newest_offset(*other) <= *noted)
+        })
     }
 
     /// In a run of one epoch any object would do. The highest epoch gives a run of several epochs its best chance.

@@ -1,7 +1,10 @@
 //! Clusters that share a bucket: production, its clones and its rehearsals. They write points, sweep, restore and
-//! adopt. Time counts in intervals between points, and each running cluster writes a point in each.
+//! adopt. Time counts in the shortest interval between points.
 
+mod adoption;
+mod audit;
 mod image;
+mod promises;
 mod sweep;
 mod topics;
 
@@ -11,6 +14,7 @@ use std::rc::Rc;
 use super::ranges::{Range, between};
 use super::{Checked, Mutation, Play, require};
 use image::{Bucket, Image, Listed};
+use promises::Promises;
 use sweep::Sweep;
 use topics::Pending;
 
@@ -22,6 +26,9 @@ const DELETED_LEAVES: &str = "deleted records leave the bucket in the end";
 const STEPS: usize = 300;
 const WINDOW: i64 = 3;
 const HOUR: i64 = 2;
+const MISSED_POINTS: i64 = 3;
+/// Longer than an hour and a window together.
+const LONG_INTERVAL: i64 = 8;
 const PRODUCTION: usize = 0;
 
 #[derive(Clone, Copy, Debug)]
@@ -45,6 +52,12 @@ enum Event {
     PutBack,
     Recover,
     Stop,
+    AcceptLoss,
+    NewTerm,
+    /// Production writes no point for longer than an adoption waits, but not for a window more.
+    FallSilent,
+    BackUpStore,
+    StoreGoesBack,
 }
 
 const WORK: &[(Event, usize)] = &[
@@ -85,6 +98,40 @@ const THEMES: &[&[(Event, usize)]] = &[
     &[(Event::Clone, 4), (Event::Stop, 2), (Event::PlanSweep, 10), (Event::Sweep, 10)],
 ];
 
+/// Each seed has a second run, with some of these events and one of the `SETBACKS`.
+const BESIDE_SETBACKS: &[(Event, usize)] = &[
+    (Event::Elect, 4),
+    (Event::Cut, 1),
+    (Event::Expire, 1),
+    (Event::Mend, 1),
+    (Event::DeleteTopic, 1),
+    (Event::Restore, 4),
+    (Event::NewTerm, 1),
+    (Event::AcceptLoss, 1),
+    (Event::Tick, 20),
+];
+
+/// Each with production's interval between points.
+const SETBACKS: &[(i64, &[(Event, usize)])] = &[
+    (1, &[(Event::Recover, 2)]),
+    (1, &[(Event::PutBack, 2)]),
+    (
+        1,
+        &[
+            (Event::Recover, 3),
+            (Event::PutBack, 2),
+            (Event::Restore, 10),
+            (Event::Mend, 2),
+            (Event::Adopt, 30),
+        ],
+    ),
+    (1, &[(Event::PutBack, 3), (Event::Recover, 1)]),
+    (1, &[(Event::BackUpStore, 6), (Event::StoreGoesBack, 2), (Event::PutBack, 1), (Event::Recover, 1)]),
+    (1, &[(Event::Rehearse, 1), (Event::FallSilent, 3), (Event::AcceptLoss, 20)]),
+    (LONG_INTERVAL, &[(Event::Rehearse, 1), (Event::Tick, 30), (Event::AcceptLoss, 20)]),
+    (LONG_INTERVAL, &[(Event::Clone, 1), (Event::Tick, 30)]),
+];
+
 #[derive(Default)]
 struct Cluster {
     image: Image,
@@ -103,6 +150,14 @@ struct World<'a> {
     now: i64,
     /// How wrong production's clock is at its next point, and when that last happened.
     clock_error: (i64, i64),
+    /// Production writes no point before this time.
+    silent_until: i64,
+    /// Or a rehearsal.
+    had_clone: bool,
+    store_backup: Option<Bucket>,
+    /// The objects that the store has lost.
+    lost: Vec<Range>,
+    promises: Promises,
 }
 
 pub fn play(play: &mut Play) -> Checked {
@@ -110,11 +165,34 @@ pub fn play(play: &mut Play) -> Checked {
         Some(theme) => play.deck(&[WORK, theme].concat(), &[]),
         None => play.deck(WORK, FAULTS),
     };
-    let bucket = Bucket { adopters: vec![None], ..Bucket::default() };
-    let clusters = vec![Cluster::default()];
-    let mut world = World { play, clusters, bucket, ids: 0.., terms: 0, now: 0, clock_error: (0, 0) };
+    run(play, &deck, 1)?;
+    let (interval, setbacks) = SETBACKS[play.random.below(SETBACKS.len())];
+    let deck = play.deck(&[WORK, setbacks].concat(), BESIDE_SETBACKS);
+    run(play, &deck, interval)
+}
+
+fn run(play: &mut Play, deck: &[Event], interval: i64) -> Checked {
+    play.note(|| format!("a new bucket, and production has the interval {interval}"));
+    let mut world = World {
+        play,
+        clusters: vec![Cluster { image: Image { interval, ..Image::default() }, ..Cluster::default() }],
+        bucket: Bucket { releases: vec![None], ..Bucket::default() },
+        ids: 0..,
+        terms: 0,
+        now: 0,
+        clock_error: (0, 0),
+        silent_until: 0,
+        had_clone: false,
+        store_backup: None,
+        lost: Vec::new(),
+        promises: Promises::default(),
+    };
+    // A new owner writes its first point at once.
+    if interval > 1 {
+        world.write_point(PRODUCTION, Rc::new(world.clusters[PRODUCTION].image.clone()))?;
+    }
     for step in 0..STEPS {
-        let (event, cluster) = (world.play.draw(&deck), world.play.random.below(world.clusters.len()));
+        let (event, cluster) = (world.play.draw(deck), world.play.random.below(world.clusters.len()));
         world.handle(event, cluster)?;
         if step % 16 == 0 {
             world.check_bytes()?;
@@ -131,7 +209,12 @@ impl World<'_> {
             Event::Tick => {
                 self.now += 1;
                 for cluster in 0..self.clusters.len() {
-                    self.write_point(cluster, Rc::new(self.clusters[cluster].image.clone()))?;
+                    let image = &self.clusters[cluster].image;
+                    if self.now % image.interval == 0
+                        && (cluster != PRODUCTION || self.now >= self.silent_until)
+                    {
+                        self.write_point(cluster, Rc::new(image.clone()))?;
+                    }
                 }
             }
             Event::StalePoint => {
@@ -150,20 +233,30 @@ impl World<'_> {
             }
             Event::Sweep => self.sweep(cluster)?,
             Event::Clone | Event::Rehearse if self.clusters.len() < 3 => {
-                let copy = self.fork(matches!(event, Event::Rehearse), 6);
+                let mut copy = self.fork(matches!(event, Event::Rehearse), 6);
+                copy.image.interval = 1;
+                self.had_clone = true;
                 self.clusters.push(copy);
             }
             Event::PutBack | Event::Recover => self.go_back(matches!(event, Event::Recover), 8),
             Event::Stop if cluster != PRODUCTION => drop(self.clusters.remove(cluster)),
-            Event::WrongClock | Event::Clone | Event::Rehearse | Event::Stop => {}
+            Event::FallSilent if self.now > self.silent_until => self.silent_until = self.now + HOUR + WINDOW,
+            Event::BackUpStore => self.store_backup = Some(self.bucket.clone()),
+            Event::StoreGoesBack => self.restore_store(),
+            Event::WrongClock | Event::Clone | Event::Rehearse | Event::Stop | Event::FallSilent => {}
             _ => {
                 self.clusters[cluster].image.offset += 1;
                 match event {
                     Event::Commit => self.commit(cluster)?,
                     Event::Restore => self.restore_topic(cluster)?,
-                    Event::Adopt => {
-                        let owner = self.play.random.below(self.bucket.adopters.len());
-                        self.adopt(cluster, owner);
+                    Event::NewTerm => {
+                        let image = &mut self.clusters[cluster].image;
+                        self.terms += 1;
+                        image.terms.push((image.offset, self.terms));
+                    }
+                    Event::Adopt | Event::AcceptLoss => {
+                        let owner = self.play.random.below(self.bucket.releases.len());
+                        self.adopt(cluster, owner, matches!(event, Event::AcceptLoss));
                     }
                     _ => self.change_topic(cluster, event)?,
                 }
@@ -228,25 +321,21 @@ impl World<'_> {
                 production.topics.iter().flat_map(|it| &it.gap).any(|range| range.touches(&object.range));
             let is_needed =
                 in_gap || production.names(&object.range) || listed.iter().any(|it| it.names(&object.range));
-            require(!is_needed, NEEDED_STAYS, || format!("cluster {cluster} deletes {object:?}"))
+            require(!is_needed, NEEDED_STAYS, || format!("cluster {cluster} deletes {object:?}"))?;
+            self.promises.check_deletion(object, &self.bucket)
         })
     }
 
-    fn adopt(&mut self, cluster: usize, owner: usize) {
-        let image = &mut self.clusters[cluster].image;
-        let is_asked = |other: usize| match self.play.mutation {
-            Some(Mutation::AdoptionAsksOneOwner) => other == owner,
-            _ => other != image.owner,
-        };
-        let somebody_lives =
-            self.bucket.points.iter().any(|(it, time)| is_asked(it.owner) && self.now - time <= HOUR);
-        let has_gap =
-            image.topics.iter().any(|it| !it.gap.is_empty()) && !self.play.has(Mutation::AdoptsDespiteGap);
-        if owner != image.owner && !somebody_lives && !has_gap && self.now > HOUR {
-            self.bucket.adopters[owner] = Some(image.owner);
-            image.adopted.retain(|adopted| *adopted != owner);
-            image.adopted.push(owner);
+    fn restore_store(&mut self) {
+        let Some(mut older) = self.store_backup.take() else { return };
+        older.releases.resize(self.bucket.releases.len(), None);
+        for object in std::mem::replace(&mut self.bucket, older).objects {
+            if self.bucket.objects.iter().all(|it| it.range != object.range) {
+                self.promises.lose(&object);
+                self.lost.push(object.range);
+            }
         }
+        self.promises.keep_named(&self.clusters[PRODUCTION].image, &self.bucket.points, &self.bucket);
     }
 
     /// A cluster that starts from the disks or a backup of production.
@@ -257,8 +346,9 @@ impl World<'_> {
         image.terms.push((image.offset, self.terms));
         image.topics.iter_mut().for_each(topics::elect);
         if is_recovered && !self.play.has(Mutation::RecoveryKeepsOwner) {
-            image.owner = self.bucket.adopters.len();
-            self.bucket.adopters.push(None);
+            image.earlier.push(image.owner);
+            image.owner = self.bucket.releases.len();
+            self.bucket.releases.push(None);
             image.topics.iter_mut().for_each(|topic| (topic.tier.open, topic.tier.mend) = (None, None));
             if !self.play.has(Mutation::NewOwnerKeepsAdoptions) {
                 image.adopted.clear();
@@ -283,14 +373,30 @@ impl World<'_> {
                 topic.epoch = topic.epoch.max(newer.epoch);
             }
         }
+        self.excuse_known_limits(&successor.image, is_recovered);
         self.clusters.insert(PRODUCTION, successor);
         self.publish(PRODUCTION);
+    }
+
+    /// What no audit can find after production has gone back to this image (testing.md#known-gaps).
+    fn excuse_known_limits(&mut self, image: &Image, is_recovered: bool) {
+        let witness = image.points.last().and_then(|newest| self.bucket.point(newest.name));
+        if self.had_clone {
+            self.promises.keep_named(image, &[], &self.bucket);
+        } else if witness.is_none_or(|point| point.owner != image.owner) && !is_recovered {
+            self.promises.keep_named(image, &self.bucket.points, &self.bucket);
+        }
+        image.topics.iter().for_each(|topic| self.promises.give_up(topic, ..topic.tier.start));
     }
 
     fn check_present(&self, cluster: usize, ranges: &[Range]) -> Checked {
         let is_missing =
             |range: &&Range| (range.from..range.to).any(|at| self.bucket.read(range.run, at).is_none());
-        let missing = ranges.iter().find(is_missing).filter(|_| cluster == PRODUCTION);
+        let missing = ranges
+            .iter()
+            .filter(|range| !self.lost.contains(range))
+            .find(is_missing)
+            .filter(|_| cluster == PRODUCTION);
         require(missing.is_none(), NEEDED_STAYS, || format!("{missing:?} is committed and gone"))
     }
 
@@ -307,7 +413,8 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Production runs alone. After a clone or put-back disks, the operator recovers. All owners are adopted.
+    /// Production runs alone. After a clone or put-back disks, the operator recovers. All owners are
+    /// adopted, and the forgotten records are given up.
     fn heal(&mut self) -> Checked {
         self.clusters.truncate(1);
         if self.terms > 0 {
@@ -318,12 +425,14 @@ impl World<'_> {
             topics::elect(topic);
         }
         self.clusters[PRODUCTION].image.offset += 1;
-        for _ in 0..HOUR + 4 * WINDOW {
+        let interval = std::mem::replace(&mut self.clusters[PRODUCTION].image.interval, 1);
+        self.silent_until = 0;
+        for _ in 0..MISSED_POINTS * interval + 4 * WINDOW {
             self.handle(Event::Tick, PRODUCTION)?;
-            (0..self.bucket.adopters.len()).for_each(|owner| self.adopt(PRODUCTION, owner));
+            (0..self.bucket.releases.len()).for_each(|owner| self.adopt(PRODUCTION, owner, true));
         }
-        self.clusters[PRODUCTION].sweep =
-            Sweep::plan(&self.clusters[PRODUCTION].image, &self.bucket, None, self.play);
+        let image = Rc::new(self.clusters[PRODUCTION].image.clone());
+        self.clusters[PRODUCTION].sweep = Sweep::plan(&image, &self.bucket, None, self.play);
         self.sweep(PRODUCTION)?;
         let left = self.bucket.objects.iter().find(|it| !self.clusters[PRODUCTION].image.names(&it.range));
         require(left.is_none(), DELETED_LEAVES, || format!("{left:?}"))

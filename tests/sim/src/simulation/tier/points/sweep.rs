@@ -4,6 +4,8 @@ use std::rc::Rc;
 
 use super::super::ranges::{Range, Run};
 use super::super::{Mutation, Play};
+use super::MISSED_POINTS;
+use super::audit::{Audit, TermChange};
 use super::image::{Bucket, Image, PointName};
 
 pub struct Sweep {
@@ -11,16 +13,23 @@ pub struct Sweep {
     /// The newest listed point and those that it lists, oldest first.
     kept: Vec<Rc<Image>>,
     adopted: Vec<usize>,
+    /// The sweeper's own metadata.
+    now: Rc<Image>,
+    /// The points that the bucket had at first, except those that prove forgotten uploads.
+    judged: Vec<PointName>,
+    forgotten: Vec<Range>,
 }
 
 impl Sweep {
     /// None if nothing may be deleted.
-    pub fn plan(image: &Image, bucket: &Bucket, unreadable: Option<PointName>, play: &Play) -> Option<Sweep> {
-        let mut own =
-            bucket.points.iter().map(|(point, _)| point.position()).filter(|it| it.owner == image.owner);
-        let may_be_foreign = own.any(|name| !image.has_passed(name));
-        if bucket.adopters[image.owner].is_some()
-            || (may_be_foreign && !play.has(Mutation::SweepIgnoresOtherHistory))
+    pub fn plan(
+        image: &Rc<Image>,
+        bucket: &Bucket,
+        unreadable: Option<PointName>,
+        play: &Play,
+    ) -> Option<Sweep> {
+        if bucket.releases[image.owner].is_some()
+            || (bucket.has_other_history(image) && !play.has(Mutation::SweepIgnoresOtherHistory))
         {
             return None;
         }
@@ -39,9 +48,37 @@ impl Sweep {
         }
         let mut adopted = if kept[0].owner == image.owner { kept[0].adopted.clone() } else { Vec::new() };
         adopted.retain(|owner| {
-            bucket.adopters[*owner] == Some(image.owner) || play.has(Mutation::NewOwnerKeepsAdoptions)
+            let is_checked = |at: u64| kept[0].offset >= at || play.has(Mutation::SweepPrecedesCheck);
+            bucket.release_of(*owner, play).is_some_and(|it| it.adopter == image.owner && is_checked(it.at))
+                || play.has(Mutation::NewOwnerKeepsAdoptions)
         });
-        Some(Sweep { owner: image.owner, kept, adopted })
+        let judged = Vec::from_iter(bucket.points.iter().map(|(point, _)| point.position()));
+        let sweep =
+            Sweep { owner: image.owner, kept, adopted, now: image.clone(), judged, forgotten: Vec::new() };
+        sweep.spare_forgotten(&Audit { now: image, bucket, folder: image.owner, play })
+    }
+
+    /// Disks that go back begin a new term, and the time that they forget need not have left a point.
+    fn spare_forgotten(mut self, audit: &Audit<'_>) -> Option<Sweep> {
+        for change in audit.term_changes() {
+            let TermChange { before, after } = &change;
+            if before.offset >= self.kept[0].offset {
+                continue;
+            }
+            // A clone begins a new term too, and only the original's next point gives it away.
+            let passed = audit.now.points.last()?.time - after.points.last()?.time;
+            if passed.abs() < MISSED_POINTS * before.interval
+                && !audit.play.has(Mutation::SweepOutrunsOriginal)
+            {
+                return None;
+            }
+            let forgotten = audit.of_term_change(&change);
+            if !forgotten.is_empty() && !audit.play.has(Mutation::SweepTakesForgottenUploads) {
+                self.forgotten.extend(forgotten);
+                self.judged.retain(|name| ![before.position(), after.position()].contains(name));
+            }
+        }
+        Some(self)
     }
 
     /// The points that say what is open or newer.
@@ -56,7 +93,9 @@ impl Sweep {
     }
 
     pub fn deletes_point(&self, name: PointName, play: &Play) -> bool {
-        self.covers(name, play) && self.kept.iter().all(|point| point.position() != name)
+        self.covers(name, play)
+            && self.judged.contains(&name)
+            && self.kept.iter().all(|point| point.position() != name)
     }
 
     pub fn deletes(&self, object: &Range, play: &Play) -> bool {
@@ -65,14 +104,16 @@ impl Sweep {
             return false;
         }
         let skipped = if play.has(Mutation::SweepIgnoresListedPoints) { self.kept.len() - 1 } else { 0 };
-        let may_be_committed = self.judges(play).iter().flat_map(|point| &point.topics).any(|topic| {
-            let is_above_start = object.to > topic.tier.start;
-            let is_mend =
-                topic.tier.mend.is_some_and(|open| open.run == object.run && open.epoch == topic.epoch);
-            let is_open = topic.tier.run_of(topic.epoch) == Some(object.run);
-            (is_mend && (is_above_start || !play.has(Mutation::SweepTrimsMend)))
-                || (is_open && is_above_start && !play.has(Mutation::SweepTakesOpenRuns))
-        });
-        !may_be_committed && !self.kept[skipped..].iter().any(|point| point.names(object))
+        let may_be_committed =
+            self.judges(play).iter().chain([&self.now]).flat_map(|point| &point.topics).any(|topic| {
+                let is_above_start = object.to > topic.tier.start;
+                let is_mend =
+                    topic.tier.mend.is_some_and(|open| open.run == object.run && open.epoch == topic.epoch);
+                let is_open = topic.tier.run_of(topic.epoch) == Some(object.run);
+                (is_mend && (is_above_start || !play.has(Mutation::SweepTrimsMend)))
+                    || (is_open && is_above_start && !play.has(Mutation::SweepTakesOpenRuns))
+            });
+        let is_spared = self.now.names(object) || self.forgotten.iter().any(|range| range.touches(object));
+        !may_be_committed && !is_spared && !self.kept[skipped..].iter().any(|point| point.names(object))
     }
 }

@@ -3,7 +3,7 @@
 use super::super::ranges::{Open, Range, Run};
 use super::super::{Checked, Mutation, Violation, require};
 use super::image::{Object, Topic};
-use super::{Event, World};
+use super::{Event, PRODUCTION, World};
 
 const RESTORED_LOG: &str =
     "a restored log has its last batch as the mark, and no batch above its leader epoch";
@@ -61,19 +61,26 @@ impl World<'_> {
                 Range { run: opened.run, from, to: (from + 2).min(tier.end) }
             }
             _ => {
+                let mut give_up = |topic: &Topic, offsets: std::ops::Range<i64>| {
+                    if cluster == PRODUCTION {
+                        self.promises.give_up(topic, offsets);
+                    }
+                };
                 match event {
                     Event::Elect => elect(topic),
                     Event::Cut => {
                         let offset = (batches.len() as i64 - self.play.random.between(0, 6)).max(0);
-                        batches.truncate(offset as usize);
-                        tier.cut(offset, batches.last().map(|(id, _)| *id));
+                        give_up(topic, offset..i64::MAX);
+                        topic.batches.truncate(offset as usize);
+                        topic.tier.cut(offset, topic.batches.last().map(|(id, _)| *id));
                         topic.cuts.push((position.offset, offset));
                         (topic.epoch, topic.group) = (topic.epoch + 1, topic.group.min(offset));
                     }
                     Event::Expire => {
-                        tier.raise_start(self.play.random.between(tier.start, batches.len() as i64))
+                        tier.raise_start(self.play.random.between(tier.start, batches.len() as i64));
+                        give_up(topic, 0..topic.tier.start);
                     }
-                    Event::DeleteTopic => drop(image.topics.remove(index)),
+                    Event::DeleteTopic => give_up(&image.topics.remove(index), 0..i64::MAX),
                     _ => {}
                 }
                 return Ok(());
@@ -100,14 +107,20 @@ impl World<'_> {
             return Ok(());
         }
         held.pending.remove(index);
-        let Some(Topic { tier, batches, .. }) = topic else { return Ok(()) };
+        let Some(topic) = topic else { return Ok(()) };
+        let Topic { tier, batches, .. } = topic;
         if is_mend && seen_start == tier.start {
             tier.replace(range);
+            // A lower log start comes with a new leader epoch, which ends the open run.
+            topic.epoch += u32::from(range.from < seen_start);
         } else if is_mend {
             tier.mend = None;
             return Ok(());
         } else if tier.run_of(epoch) == Some(range.run) && tier.end == range.from {
             tier.append(range, batches[range.to as usize - 1].0);
+            if cluster == PRODUCTION && !self.lost.contains(&range) {
+                self.promises.add(topic, range);
+            }
         } else {
             return Ok(());
         }
@@ -120,11 +133,15 @@ impl World<'_> {
         else {
             return Ok(());
         };
-        let is_listed = image.lists(point.position())
-            || (self.play.has(Mutation::RestoresUnlistedPoint) && image.has_passed(point.position()));
-        let old = point.topics.get(self.play.random.below(point.topics.len())).filter(|_| is_listed);
+        let old = point.topics.get(self.play.random.below(point.topics.len())).filter(|old| {
+            image.lists(point.position())
+                || self.has_anchor(cluster, &old.tier.ranges)
+                || self.play.has(Mutation::RestoresUnlistedPoint)
+        });
         let Some(old) = old.cloned() else { return Ok(()) };
-        self.check_group_at_original(cluster, &old, point.offset)?;
+        if image.has_passed(point.position()) {
+            self.check_group_at_original(cluster, &old, point.offset)?;
+        }
         if image.topics.len() == MOST_TOPICS {
             return Ok(());
         }
