@@ -9,6 +9,7 @@ use common::service::Call;
 use common::words::refusal;
 use protocol::restore::{AssistRestoreRequest, AssistRestoreResponse};
 use protocol::{ErrorCode, Response};
+use tokio::time::{Instant, sleep};
 
 use super::{METADATA_PATIENCE, Refusal};
 use crate::api::BrokerContext;
@@ -17,6 +18,8 @@ use crate::tier::points::format::SavedGroup;
 
 /// Their commits share the batches of the coordinators' logs.
 const GROUPS_AT_ONCE: usize = 128;
+const LOADING_PATIENCE: Duration = Duration::from_secs(5);
+const LOADING_PAUSE: Duration = Duration::from_millis(50);
 
 /// Also for this broker itself.
 pub(super) async fn ask(
@@ -63,7 +66,7 @@ pub(super) async fn handle(
 }
 
 async fn commit(broker: &BrokerContext, mut bytes: &[u8], validate_only: bool) -> Result<Vec<i16>, Refusal> {
-    let mut results = Vec::new();
+    let (mut results, until) = (Vec::new(), Instant::now() + LOADING_PATIENCE);
     while !bytes.is_empty() {
         let mut groups = Vec::new();
         while !bytes.is_empty() && groups.len() < GROUPS_AT_ONCE {
@@ -72,11 +75,28 @@ async fn commit(broker: &BrokerContext, mut bytes: &[u8], validate_only: bool) -
                 group.map_err(|_| Refusal::new(ErrorCode::InvalidRequest, "the groups are unreadable"))?,
             );
         }
-        let asked: Vec<_> = groups.iter().map(|group| broker.groups.restore(group, validate_only)).collect();
+        let asked: Vec<_> = groups.iter().map(|group| restore(broker, group, validate_only, until)).collect();
         let answers = join_all(asked).await;
         results.extend(answers.into_iter().map(|answer| answer.err().unwrap_or(ErrorCode::None).code()));
     }
     Ok(results)
+}
+
+/// A coordinator may still be loading, for example because this restore has created its topic.
+async fn restore(
+    broker: &BrokerContext,
+    group: &SavedGroup,
+    validate_only: bool,
+    until: Instant,
+) -> Result<(), ErrorCode> {
+    loop {
+        match broker.groups.restore(group, validate_only).await {
+            Err(ErrorCode::CoordinatorLoadInProgress | ErrorCode::NotCoordinator)
+                if Instant::now() < until => {}
+            other => return other,
+        }
+        sleep(LOADING_PAUSE).await;
+    }
 }
 
 /// After a recovery the metadata can lack commits on which the leader has evicted, or the whole tier.

@@ -101,7 +101,7 @@ pub(super) async fn answer(call: &Call, broker: &BrokerContext, request: Request
             in_turn(broker, asked.timeout_ms, restore_topic::handle(broker, asked)).await
         }
         Request::RestoreGroups(asked) => {
-            in_turn(broker, asked.timeout_ms, restore_groups::handle(broker, asked)).await
+            in_turn(broker, asked.timeout_ms, restore_groups::handle(call, broker, asked)).await
         }
         Request::AdoptOwner(asked) => {
             in_turn(broker, asked.timeout_ms, adopt_owner::handle(broker, asked)).await

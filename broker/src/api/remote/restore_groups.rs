@@ -8,6 +8,7 @@ use common::ids::{BrokerId, MetadataOffset, TopicId};
 use common::metadata::MetadataImage;
 use common::process::concurrent::join_all;
 use common::restore::has_members;
+use common::service::Call;
 use protocol::ErrorCode;
 use protocol::restore::{
     AssistRestoreRequest, RestoreGroupsRequest, RestoreGroupsResponse, RestoredGroup, SkippedPartitions,
@@ -17,6 +18,7 @@ use tracing::{info, warn};
 use super::assist_restore::ask;
 use super::{Refusal, find_point, objects};
 use crate::api::BrokerContext;
+use crate::api::admin::coordinator_topics::CoordinatorTopic;
 use crate::tier::points::format::{PointError, SavedGroup, Section, Summary};
 use crate::tier::points::offsets::{Targets, Unfit};
 use crate::tier::points::reading::StoredPoint;
@@ -44,6 +46,7 @@ struct Plan {
 }
 
 pub(super) async fn handle(
+    call: &Call,
     broker: &BrokerContext,
     request: &RestoreGroupsRequest,
 ) -> Result<RestoreGroupsResponse, Refusal> {
@@ -56,6 +59,10 @@ pub(super) async fn handle(
     let summary = point.summary().await?;
     let snapshot = point.snapshot().await?;
     let groups = point.section(Section::Groups).await?;
+    // Restored metadata can be older than the first group. Any client's search for a coordinator does the same.
+    if !groups.is_empty() {
+        CoordinatorTopic::Offsets.create_if_missing(call, broker).await;
+    }
     let image = broker.metadata.image();
     let (targets, unfit) = targets(request, &summary, &snapshot, &image)?;
     let Plan { batches, topics, without_upload } =
