@@ -18,13 +18,23 @@ pub const MOST_RESERVE_BYTES: u64 = 1 << 30;
 #[derive(Clone, Copy, Default)]
 struct Files {
     bytes: u64,
-    largest_bytes: u64,
+    /// What the file system has lost when all files are written and their records are deleted.
+    growth_bytes: u64,
+    /// The most that one file needs beyond that, while its records still exist.
+    passing_bytes: u64,
 }
 
 impl Files {
-    /// The largest file may be written last.
+    fn add(&mut self, file_bytes: u64, freed_bytes: u64) {
+        let freed_bytes = freed_bytes.min(file_bytes);
+        self.bytes = self.bytes.saturating_add(file_bytes);
+        self.growth_bytes = self.growth_bytes.saturating_add(file_bytes - freed_bytes);
+        self.passing_bytes = self.passing_bytes.max(freed_bytes + file_bytes.min(MOST_RESERVE_BYTES));
+    }
+
+    /// A leader without room tries again, so the files can take turns. The largest may be written last.
     fn needed_bytes(self) -> u64 {
-        self.bytes.saturating_add(self.largest_bytes.min(MOST_RESERVE_BYTES))
+        self.growth_bytes.saturating_add(self.passing_bytes)
     }
 }
 
@@ -38,9 +48,8 @@ pub fn refusals(kind: Kind, allowed: LossKinds, plan: &[&PlannedTopic]) -> Vec<R
     let mut by_broker = BTreeMap::<i32, Files>::new();
     for one in plan.iter().flat_map(|topic| &topic.partitions) {
         if let (Some(room), Ok(file_bytes)) = (&one.salvage_room, u64::try_from(one.salvage_bytes)) {
-            let files = by_broker.entry(room.broker_id).or_default();
-            files.bytes = files.bytes.saturating_add(file_bytes);
-            files.largest_bytes = files.largest_bytes.max(file_bytes);
+            let freed_bytes = u64::try_from(room.freed_bytes).unwrap_or(0);
+            by_broker.entry(room.broker_id).or_default().add(file_bytes, freed_bytes);
         }
     }
     // The command of a drill has no such flag.
@@ -48,7 +57,10 @@ pub fn refusals(kind: Kind, allowed: LossKinds, plan: &[&PlannedTopic]) -> Vec<R
     let refusal = |topic: &PlannedTopic, one: &PlannedPartition| {
         if one.salvage_bytes < 0 {
             let (name, index) = (topic.name.as_str(), one.partition_index);
-            let why = format!("{name}-{index}: its leader cannot tell the size of its salvage file");
+            let why = format!(
+                "{name}-{index}: its leader could not measure its salvage file in time. If the topic is tiered, \
+                 check the object store. Then {command}, if necessary with fewer topics"
+            );
             return Some(Refusal::new(ErrorCode::RequestTimedOut, why));
         }
         let room = one.salvage_room.as_ref().filter(|_| one.salvage_bytes > 0)?;
@@ -100,6 +112,16 @@ mod tests {
         assert_eq!(refused(100, &[(1, 51), (2, 50)]), [full]);
         assert_eq!(refused(100, &[(1, 40), (1, 30), (1, 0)]), [full, full]);
         assert_eq!(refused(6 << 30, &[(1, 5 << 30)]), []);
+    }
+
+    #[test]
+    fn files_on_the_disk_of_their_logs_take_turns() {
+        let needed = |freed_bytes| {
+            let mut files = Files::default();
+            (0..10).for_each(|_| files.add(40, freed_bytes));
+            files.needed_bytes()
+        };
+        assert_eq!([0, 30, 40, 1_000].map(needed), [440, 170, 80, 80]);
     }
 
     #[test]

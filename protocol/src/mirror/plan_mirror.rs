@@ -119,6 +119,8 @@ structure! {
         directory: StrBytes,
         /// -1: the file system does not tell, so only the write finds out.
         free_bytes: i64,
+        /// What this partition gives back to that file system when it deletes the saved records.
+        freed_bytes: i64,
     }
 
     /// A topic config that deletes more records here once the mirror has copied the source's configs. Both values are

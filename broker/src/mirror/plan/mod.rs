@@ -170,7 +170,7 @@ impl Plan {
             Kind::Addition => self.led_here(&mut told).await,
         };
         self.add_stricter_configs(&mut found, &mut told).await;
-        self.add_room(&mut found).await;
+        self.add_room(&mut found, true).await;
         let mut conflicts: HashMap<Arc<str>, Refusal> = HashMap::new();
         if !self.request.only_led_here {
             let (elsewhere, copied, lacking) = tokio::join!(
@@ -293,16 +293,12 @@ impl Plan {
             let planned = self.with_cut(one.id, until, planned).await;
             found.entry(one.id.topic_id).or_default().insert(index, planned);
         }
-        let until = Instant::now() + COUNTING;
-        for (id, source) in saving {
-            // A cut that has the consent already does not wait for its file.
-            let waits = self.image.topic_by_id(id.topic_id).and_then(|topic| self.facts(topic, id.partition));
-            let waits = waits.is_some_and(|facts| !facts.consent.kinds().has(LossKind::Unsaved));
-            let planned = found.get_mut(&id.topic_id).and_then(|all| all.get_mut(&id.partition));
-            if let Some(planned) = planned.filter(|_| waits) {
-                *planned = self.with_salvage_bytes(id, source, until, planned.clone()).await;
-            }
-        }
+        // A cut that has the consent already does not wait for its file.
+        saving.retain(|(id, _)| {
+            let facts = self.image.topic_by_id(id.topic_id).and_then(|topic| self.facts(topic, id.partition));
+            facts.is_some_and(|facts| !facts.consent.kinds().has(LossKind::Unsaved))
+        });
+        self.add_salvage_bytes(&mut found, saving, Instant::now() + COUNTING).await;
         found
     }
 

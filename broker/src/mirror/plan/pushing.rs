@@ -40,7 +40,7 @@ impl Plan {
             });
             found.entry(id.topic_id).or_default().insert(id.partition, planned);
         }
-        self.add_room(&mut found).await;
+        self.add_room(&mut found, false).await;
         for (topic_id, partitions) in elsewhere {
             found.entry(topic_id).or_default().extend(partitions);
         }

@@ -74,6 +74,28 @@ async fn an_undo_and_a_failback_are_refused_if_their_files_do_not_fit_together()
 }
 
 #[tokio::test]
+async fn an_undo_passes_if_each_truncation_makes_room_for_the_next_file() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let Some(disk) = SmallDisk::mount(folder.path().join("disk"), 32 << 20)? else { return Ok(()) };
+    let salvage = disk.path.join("salvage");
+    let mut berlin = ClusterSpec::new(1, 1).with("mirror.salvage.dir", &salvage.to_string_lossy());
+    berlin.data.insert(1, disk.path.join("data"));
+    let mut stage = Stage::start(ClusterSpec::new(1, 1), berlin).await?;
+    stage.mirror(&[("orders", 6)]).await?;
+    action(&stage, "failover --cluster berlin --all", 0).await?;
+    // These 19 MB do not fit the disk twice.
+    for index in (0..6).flat_map(|index| [index; 4]) {
+        stage.berlin.write("orders", index, batch(&["x".repeat(800_000)])).await?;
+    }
+    stage.sites.kagami("mirror failover --cluster berlin --undo --yes").await?;
+    for index in 0..6 {
+        stage.berlin.await_end("orders", index, 0).await?;
+        ensure!(kagami_tests::salvage::batches(&salvage, "orders", index)?.len() > 4 * 800_000);
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn the_end_of_a_drill_that_waits_for_room_goes_on_by_the_advice() -> Result<()> {
     let mut stage = Stage::small().await?;
     stage.mirror(&[("orders", 1)]).await?;

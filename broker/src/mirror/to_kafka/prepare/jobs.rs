@@ -56,6 +56,18 @@ impl Jobs {
             .retain(|_, job| job.outcome.borrow().as_ref().is_none_or(|(at, _)| at.elapsed() < KEPT));
     }
 
+    /// A sum needs all outcomes at once, so the first must outlast the work on the other partitions.
+    pub(super) fn drop_all_if_old(&self) {
+        let is_current = |job: &Job| {
+            let finished = job.outcome.borrow().as_ref().map(|(at, _)| *at);
+            finished.map_or(!job.task.is_finished(), |at| at.elapsed() < KEPT)
+        };
+        let mut jobs = self.jobs.lock();
+        if !jobs.values().any(is_current) {
+            jobs.clear();
+        }
+    }
+
     /// `None`: the work goes on.
     pub(super) async fn run(
         &self,

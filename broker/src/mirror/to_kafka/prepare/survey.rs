@@ -106,7 +106,11 @@ impl Survey<'_> {
 
     pub async fn led_here(&self, kafka: &SourceMetadata, topics: &[Arc<TopicImage>]) -> Answers {
         let (began, mut answers) = (Instant::now(), Answers::new());
-        self.jobs.drop_old();
+        if self.question.salvage.is_some() {
+            self.jobs.drop_all_if_old();
+        } else {
+            self.jobs.drop_old();
+        }
         let led = self.led(topics, &mut answers);
         let led = self.with_records(led, &mut answers).await;
         if self.question.ask == PushAsk::SaveWhole {
