@@ -329,8 +329,11 @@ impl Partition {
             // The advice must not cost the records that this disk still has.
             let has_hole = log.hole().is_some_and(|hole| hole < lost.end);
             let end = if has_hole { lost.end } else { lost.end.min(log.local_start_offset()) };
-            let acceptance = (failure.is_some() && inner.writable && lost.start < end)
-                .then(|| format!(". To accept the loss, delete the records before offset {end}"));
+            let advice = format!(
+                ". Put the object back if the store has an older version. To accept the loss, delete the records \
+                 before offset {end}, which also deletes the readable ones before the gap"
+            );
+            let acceptance = (failure.is_some() && inner.writable && lost.start < end).then_some(advice);
             let (why, acceptance) = (why().unwrap_or_default(), acceptance.unwrap_or_default());
             return Some(format!("lacks {} in the bucket{why}{acceptance}", offsets(lost)));
         }

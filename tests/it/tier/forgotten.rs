@@ -229,6 +229,13 @@ async fn an_adoption_waits_for_a_long_interval_and_deletes_records_in_no_point_o
     await_answer(&site.side, &site.adopt("--yes --accept-loss"), Some("may still run")).await?;
     site.s3.age(&site.first_points(), 6 * HOUR);
     await_answer(&site.side, &site.adopt("--yes"), Some(&format!("{LOST} (in no restore point"))).await?;
+    await_status(&site.side, "read them with `kagami topic dump`").await?;
+    let (file, mut dumped) = (site.files.path().join("object"), String::new());
+    for key in &objects {
+        fs::write(&file, site.s3.object(key).context("the object is gone")?)?;
+        dumped += &site.side.run_kagami(&["topic", "dump", &file.to_string_lossy()]).await?.1;
+    }
+    ensure!(site.written[100..].iter().all(|value| dumped.contains(value.as_str())));
     let preview = await_answer(&site.side, &site.adopt("--dry-run --accept-loss"), None).await?;
     let named = &preview["adoption"]["loss"]["forgotten"];
     ensure!(named[0]["start"] == 100 && named[0]["end"] == 200 && named[1].is_null(), "{preview}");

@@ -126,7 +126,7 @@ pub(super) fn unaccepted(loss: &AdoptionLoss, request: &AdoptOwnerRequest) -> Op
     (!sentences.is_empty() && !request.accepts_loss).then(|| {
         format!(
             "the sweep would delete records that the cluster once had, and that none of its logs has in the bucket \
-             now: {}. Bring them back with `kagami topic restore`; `kagami status` has the commands. To give them up, \
+             now: {}. `kagami status` tells how to get them back. To give them up, \
              add --accept-loss, or accept_loss over HTTP. With --dry-run, that lists them",
             some_of(sentences)
         )

@@ -20,6 +20,8 @@ use crate::tier::points::folders::{catalog, is_adopted};
 
 /// Of one folder.
 const MOST_TOPICS: usize = 100;
+const IN_NO_POINT: &str = "No command restores them. To keep them, download the objects of that folder, and read \
+                           them with `kagami topic dump`";
 
 fn adopt_command(owner: OwnerId, flags: &str) -> String {
     format!("kagami remote adopt {CLUSTER_FLAGS} {} {flags}", flag("--owner", &owner.to_string()))
@@ -75,7 +77,8 @@ pub(super) async fn audit(broker: &BrokerContext) -> Result<Vec<Reason>, Refusal
         if earlier.adopted_ms.is_some() {
             let detail = format!(
                 "the adoption of owner {id} does not count. Version 0.4.0 made it without a check, or another cluster \
-                 with this id has run since, or the bucket has lost its note. If no other cluster runs, repeat it"
+                 with this id has run since, or the bucket has lost the folder's object `owner` or `adoption`. If no \
+                 other cluster runs, repeat it"
             );
             reasons.push(
                 Reason::new(ReasonCode::SweepStopped, detail).mended_by(adopt_command(id, "--dry-run")),
@@ -98,7 +101,10 @@ fn of_records(found: &Audit, catalog: &Catalog, image: &MetadataImage, folder: O
     }
     let mut reasons = Vec::new();
     for ((topic, point), all) in topics.iter().take(MOST_TOPICS) {
-        let reason = reason(some_of(all.iter().map(|it| forgotten_words(it))));
+        let mut reason = reason(some_of(all.iter().map(|it| forgotten_words(it))));
+        if *point < 0 {
+            reason.detail = format!("{}. {IN_NO_POINT}", reason.detail);
+        }
         reasons.push(match topic.filter(|_| *point >= 0) {
             Some(topic) => reason.mended_by(restore_command(image, topic, *point)),
             // The present owner's sweep stays stopped while the bucket has a point of another history.

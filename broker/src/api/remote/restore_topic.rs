@@ -52,7 +52,7 @@ pub(super) async fn handle(
         -1 => {
             let why = format!(
                 "{topic} still exists, so its newest restore point may lack the deleted records too. Name a point from \
-                 before the deletion"
+                 before the deletion, or the newest point if nothing was deleted"
             );
             return Err(Refusal::new(ErrorCode::InvalidRequest, why));
         }
