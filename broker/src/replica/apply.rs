@@ -302,10 +302,14 @@ impl ReplicaManager {
             partition.apply(&mut inner, ReplicaEvent::Suspended);
             match plan.truncate_to {
                 Some(offset) => {
-                    let saved = match partition.save_before_doubted_cut(&inner, offset) {
+                    let truncation =
+                        inner.tier.as_ref().map_or(offset, |tier| truncation_for_cut(tier, offset));
+                    let saved =
+                        if truncation < offset { partition.save_below_cut(&inner, offset) } else { Ok(()) };
+                    let saved = match saved.and_then(|()| partition.save_before_doubted_cut(&inner, offset)) {
                         Ok(saved) => saved,
                         Err(error) => {
-                            error!(%partition, %error, "cannot save the records of a cut that may have run before");
+                            error!(%partition, %error, "cannot save the records that a cut would take from this disk");
                             inner.no_room = Some(error.to_string());
                             partition.go_offline(&mut inner);
                             self.host_later(replica.id);
@@ -318,8 +322,8 @@ impl ReplicaManager {
                         info!(%partition, %offset, cut = %plan.note, %log_end_offset, "applies a cut");
                     }
                     let cut = compares_for.is_none().then_some(plan.note);
-                    let offset = inner.tier.as_ref().map_or(offset, |tier| truncation_for_cut(tier, offset));
-                    truncate.push(((partition, saved), PendingCut { log: inner.log.clone(), offset, cut }));
+                    let pending = PendingCut { log: inner.log.clone(), offset: truncation, cut };
+                    truncate.push(((partition, saved), pending));
                 }
                 None if compares_for.is_some() => {
                     info!(%partition, cut = %plan.note, "missed an unclean election: compares before it fetches");

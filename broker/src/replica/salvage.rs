@@ -85,6 +85,18 @@ impl Partition {
         Ok(Some(detail.first_offset..tail.log_end().0))
     }
 
+    /// Blocks. A truncation below its cut leaves these records to the bucket, but applying a cut never asks the store.
+    pub(super) fn save_below_cut(&self, inner: &Inner, cut: Offset) -> Result<(), TailError> {
+        let tail = Tail::on_disk_below(&inner.log, cut);
+        if tail.goes() {
+            let detail =
+                tail.save_unasked(&self.context.config.salvage.directory, &CancellationToken::new())?;
+            warn!(partition = %self, %cut, records = detail.records, file = detail.file.as_deref(),
+                "the cut empties this log: saved the records below it, in case the object store has lost them");
+        }
+        Ok(())
+    }
+
     /// Whether the follower may truncate to `target` now. The first call begins to save, and the fetcher asks again.
     pub(super) fn has_tried_to_save(&self, inner: &mut Inner, target: Offset) -> bool {
         let of = (inner.state.leader_epoch(), target, inner.state.log_end_offset());

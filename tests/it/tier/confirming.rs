@@ -5,14 +5,22 @@ use std::os::unix::fs::FileExt;
 
 use anyhow::{Context, Result, ensure};
 use common::mirror::reason::ReasonCode;
+use common::process::clock::utc;
+use kagami_tests::cluster::copy_directory;
 use kagami_tests::s3::{Call, Fault, Rule, S3};
-use kagami_tests::segments;
+use kagami_tests::transactional::{Producer, Version};
+use kagami_tests::{salvage, segments};
+use protocol::ErrorCode;
+use protocol::record_batch::BatchBuilder;
+use uuid::Uuid;
 
-use super::mending::{LATEST_TIERED, await_line, await_reason, objects};
+use super::mending::{LATEST_TIERED, await_line, await_reason, objects, pair, set};
+use super::restoring::start;
 use super::{
     TOPIC, await_eviction, committed_from, configure, fill, fill_and_evict, first_segment, spec, tiered_side,
 };
-use crate::support::{LIMIT, Side};
+use crate::start_point::holds;
+use crate::support::{LIMIT, MIRROR, MIRROR_RESOURCE, Side, Wanted, now_ms, values, values_of};
 
 const MEND: &str = "tier.mend.commit";
 const LOCAL_BYTES: &str = "local.retention.bytes";
@@ -97,7 +105,77 @@ async fn a_follower_that_fell_behind_gives_its_last_copy_to_the_bucket_before_it
     await_reason(&side, ReasonCode::LogDamaged, Some("offsets 200 to 209 in the bucket")).await?;
     let answers = side.client.fetch_all(TOPIC, 0, 0, Some(200), false).await?;
     let read = Vec::from_iter(answers.iter().map(|answer| &answer.records[..])).concat();
-    ensure!(crate::support::values_of(&read)? == written[..200]);
+    ensure!(values_of(&read)? == written[..200]);
+    Ok(())
+}
+
+fn salvaged(side: &Side, broker: i32) -> Result<Vec<String>> {
+    values_of(&salvage::batches(&side.cluster.data_directory(broker).join("salvage"), TOPIC, 0)?)
+}
+
+#[tokio::test]
+async fn a_new_leader_that_fell_behind_saves_the_records_that_the_bucket_has_lost() -> Result<()> {
+    let s3 = S3::start()?;
+    let spec = spec(&s3, 2).with("min.insync.replicas", "1").with("unclean.leader.election.enable", "true");
+    let mut side = Side::start(spec).await?;
+    let written = upload_and_keep(&mut side).await?;
+    let (leader, follower) = (side.leader(TOPIC, 0).await?, side.follower(TOPIC, 0).await?);
+    side.stop(follower)?;
+    side.await_isr_of(TOPIC, 0, &[leader]).await?;
+    fill(&mut side, TOPIC, "missed", 1).await?;
+    side.client.await_offset(TOPIC, 0, LATEST_TIERED, 209, LIMIT).await?;
+    side.kill(leader)?;
+    for (key, _) in objects(&s3).iter().filter(|(_, offsets)| offsets.start < 200) {
+        s3.delete(key)?;
+    }
+
+    side.restart(follower)?;
+    await_eviction(&side, follower, TOPIC, 210).await?;
+    ensure!(salvaged(&side, follower)? == written);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_cut_among_added_older_records_first_saves_what_it_leaves_to_the_bucket() -> Result<()> {
+    let (s3, snapshot) = (S3::start()?, tempfile::tempdir()?);
+    let mut pair = pair(&s3, &[]).await?;
+    let mut producer = Producer::start(&pair.source.bootstrap(), "shop", Version::Two, 600_000).await?;
+    producer.send(TOPIC, 0, &values("aborted", 1)).await?;
+    let (mut first, start_ms) = (BatchBuilder::new(), now_ms() + 300_000);
+    first.push(start_ms + 60_000, None, Some(b"first"), &[]);
+    pair.source.write(TOPIC, 0, first.build()).await?;
+    for node in [1, 101] {
+        pair.source.stop(node)?;
+        copy_directory(&pair.source.cluster.data_directory(node), &snapshot.path().join(node.to_string()))?;
+    }
+    start(&mut pair.source, &[101, 1]).await?;
+    fill(&mut pair.source, TOPIC, "forgotten", 1).await?;
+    // This aborts the transaction at offset 12, so the older record reaches that far.
+    Producer::start(&pair.source.bootstrap(), "shop", Version::Two, 600_000).await?;
+
+    set(&mut pair.here, MIRROR_RESOURCE, MIRROR, "mirror.start.offset", &utc(start_ms)).await?;
+    pair.mirror(TOPIC, 1).await?;
+    holds(&pair.here, TOPIC, 0, 1..13).await?;
+    configure(&mut pair.here, TOPIC, "remote.storage.enable", "true").await?;
+    pair.here.client.await_offset(TOPIC, 0, LATEST_TIERED, 12, LIMIT).await?;
+    set(&mut pair.here, MIRROR_RESOURCE, MIRROR, "mirror.start.offset", "earliest").await?;
+    holds(&pair.here, TOPIC, 0, 0..13).await?;
+    pair.here.remove(MIRROR, TOPIC).await?;
+    pair.here.await_partitions(MIRROR, TOPIC, 1, Wanted::Writable).await?;
+
+    // The source goes back to offset 2.
+    for node in [1, 101] {
+        pair.source.kill(node)?;
+        let data = pair.source.cluster.data_directory(node);
+        fs::remove_dir_all(&data)?;
+        copy_directory(&snapshot.path().join(node.to_string()), &data)?;
+    }
+    start(&mut pair.source, &[101, 1]).await?;
+    let (code, why) = pair.here.try_add_allowing(MIRROR, TOPIC, Uuid::nil(), (false, true)).await?;
+    ensure!(code == ErrorCode::None, "{why}");
+    pair.here.await_end(TOPIC, 0, 2).await?;
+    let saved = salvaged(&pair.here, 1)?;
+    ensure!(saved.iter().any(|value| value == "first"), "{} other records are saved", saved.len());
     Ok(())
 }
 

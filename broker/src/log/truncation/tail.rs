@@ -96,6 +96,13 @@ impl Tail {
         Tail { may_reopen, evicted: EvictedBatches::LeftOut, ..Tail::of(shared, &log, cut, from) }
     }
 
+    /// What this disk has below `end`, for a truncation that empties the log.
+    pub fn on_disk_below(shared: &Arc<SharedLog>, end: Offset) -> Tail {
+        let log = shared.read();
+        let (from, end) = (log.local_start_offset(), end.min(log.log_end_offset()));
+        Tail { end, evicted: EvictedBatches::LeftOut, ..Tail::of(shared, &log, from, from) }
+    }
+
     /// What lies behind the last stable offset. `cut`: where the failover cuts, if that is decided already.
     pub fn of_failover(shared: &Arc<SharedLog>, cut: Option<Offset>) -> Result<Tail, LogError> {
         let log = shared.read();

@@ -81,6 +81,7 @@ impl World<'_> {
                 log.applied_cut = id;
                 log.truncate(offset);
                 if offset < older_end && !self.play.has(Mutation::CutKeepsIgnorantState) {
+                    self.oracle.salvaged.extend(&log.batches);
                     log.give_up();
                 }
                 log.dropped.retain(|batch| self.batches[*batch].offset < offset);
