@@ -667,6 +667,35 @@ tests:
         alertname: KagamiRestorePointOld
         exp_alerts: []
 
+  - name: KagamiRecordsForgotten fires if one broker reports it
+    interval: 1m
+    input_series:
+      - series: kagami_remote_finding{cluster="berlin",code="records_forgotten",instance="a"}
+        values: 0 1x13
+      - series: kagami_remote_finding{cluster="berlin",code="records_forgotten",instance="b"}
+        values: 0x14
+    alert_rule_test:
+      - eval_time: 12m
+        alertname: KagamiRecordsForgotten
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: berlin}
+            exp_annotations:
+              summary: >-
+                berlin went back to an older state. Only its bucket has the newer records.
+              next: kagami status --cluster berlin
+              runbook: not-ready
+  - name: KagamiRecordsForgotten is quiet while the finding is new, and for other findings
+    interval: 1m
+    input_series:
+      - series: kagami_remote_finding{cluster="berlin",code="records_forgotten",instance="a"}
+        values: 0x11 1
+      - series: kagami_remote_finding{cluster="berlin",code="sweep_stopped",instance="a"}
+        values: 1x14
+    alert_rule_test:
+      - eval_time: 12m
+        alertname: KagamiRecordsForgotten
+        exp_alerts: []
+
   - name: KagamiSweepStopped fires if one broker reports it
     interval: 1m
     input_series:

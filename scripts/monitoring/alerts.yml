@@ -276,6 +276,16 @@ groups:
           next: kagami status --cluster {{ $labels.cluster }}
           runbook: not-ready
 
+      - alert: KagamiRecordsForgotten
+        expr: max by (cluster) (kagami_remote_finding{code="records_forgotten"}) == 1
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            {{ $labels.cluster }} went back to an older state. Only its bucket has the newer records.
+          next: kagami status --cluster {{ $labels.cluster }}
+          runbook: not-ready
+
       # After a restore, `kagami remote adopt` is refused for an hour.
       - alert: KagamiSweepStopped
         expr: max by (cluster) (kagami_remote_finding{code="sweep_stopped"}) == 1

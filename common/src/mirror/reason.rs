@@ -255,6 +255,7 @@ reason_codes! {
     UploadsOff "uploads_off" Warns "topics have records in the bucket, but no longer upload",
     RestorePointOld "restore_point_old" Warns "restore points are overdue",
     RestoreWindowTooLong "restore_window_too_long" Warns "the restore window needs more points than the cluster can list",
+    RecordsForgotten "records_forgotten" Warns "the bucket has records that are missing in their topics",
     SweepStopped "sweep_stopped" Warns "unused objects are not being deleted from the bucket",
 }
 
@@ -262,12 +263,13 @@ reason_codes! {
 pub const SEPARATOR: &str = "; ";
 
 impl ReasonCode {
-    pub const OF_THE_TIER: [ReasonCode; 6] = [
+    pub const OF_THE_TIER: [ReasonCode; 7] = [
         ReasonCode::RemoteUnreachable,
         ReasonCode::UploadBehind,
         ReasonCode::UploadsOff,
         ReasonCode::RestorePointOld,
         ReasonCode::RestoreWindowTooLong,
+        ReasonCode::RecordsForgotten,
         ReasonCode::SweepStopped,
     ];
 

@@ -192,6 +192,7 @@ async fn records_from_after_the_backup_are_named_and_restored_and_then_outlive_t
 
     let status = await_status(&site.side, LOST).await?;
     ensure!(!status.to_string().contains("No record is lost"), "{status}");
+    ensure!(status.to_string().contains("records_forgotten"), "{status}");
     site.s3.age(&site.first_points(), HOUR);
     await_answer(&site.side, &site.adopt("--yes"), Some(LOST)).await?;
     let api = Api::of(&site.side.cluster, 101);

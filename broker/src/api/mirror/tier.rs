@@ -66,7 +66,10 @@ pub fn survey(broker: &BrokerContext, image: &MetadataImage) -> Option<(Tiered, 
     }
     findings::add(broker, image, &mut summary.reasons);
     summary.reasons.extend(due_for_adoption(image).into_iter().map(|owner| {
-        let detail = format!("the objects of the earlier owner {owner} stay until you adopt that owner");
+        let detail = format!(
+            "the objects of the earlier owner {owner} stay until you adopt that owner. You can do so an hour after \
+             its last restore point at the earliest"
+        );
         let owner = flag("--owner", &owner.to_string());
         Reason::new(ReasonCode::SweepStopped, detail)
             .mended_by(format!("kagami remote adopt {CLUSTER_FLAGS} {owner} --dry-run"))

@@ -92,7 +92,7 @@ pub(super) async fn audit(broker: &BrokerContext) -> Result<Vec<Reason>, Refusal
 fn of_records(found: &Audit, catalog: &Catalog, image: &MetadataImage, folder: OwnerId) -> Vec<Reason> {
     let reason = |records: String| {
         let detail = format!("the cluster has forgotten {records}. None of its logs has them in the bucket");
-        Reason::new(ReasonCode::SweepStopped, detail)
+        Reason::new(ReasonCode::RecordsForgotten, detail)
     };
     let (described, mut topics) =
         (found.described(catalog, image), BTreeMap::<_, Vec<&ForgottenOffsets>>::new());

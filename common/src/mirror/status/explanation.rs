@@ -645,11 +645,16 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
             "While the list is full, the cluster accepts no new point. You could not restore the records of that time.",
             "raise remote.log.restore.interval.ms or lower remote.log.restore.window.ms at each broker, and restart it.",
         ],
+        RecordsForgotten => [
+            code.text(),
+            "The metadata or the disks went back to an older state. The bucket may have the only copy of these \
+             records, and keeps them for now.",
+            "restore them as a new topic, or give them up with `kagami remote adopt --accept-loss`.",
+        ],
         SweepStopped => [
             code.text(),
-            "Objects that no log uses stay in the bucket, and cost money. After a restore of the metadata or of the \
-             disks, they can be the only copy of the newest records.",
-            "restore the records that are named above, if any. Then remove the other causes.",
+            "Objects that no log uses stay in the bucket, and cost money.",
+            "remove the cause named above.",
         ],
         _ => [code.text(), "", ""],
     }
