@@ -1,11 +1,12 @@
 //! `kagami topic dump`: the records of segment files and salvage files as JSON lines. No cluster is asked.
 
 use std::fs::{self, File};
-use std::io::{BufReader, Read};
+use std::io::{BufReader, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use broker::tier::format::Trailer;
 use clap::Args;
 use protocol::record_batch::{
     Batch, BatchError, BatchHeader, HEADER_BYTES, Record, Records, TimestampType, check_crc,
@@ -80,11 +81,21 @@ fn dump(path: &Path) -> Result<(), Damage> {
                     result.and(print_batch(&Batch { position, header, bytes: &bytes }, &place).map_err(at));
             }
             Ok(None) => break,
+            Err(_) if is_trailer(&mut file, position) => break,
             Err(why) => return result.and(Err(at(why))),
         }
         position += bytes.len();
     }
     result
+}
+
+/// In an object of the bucket, a trailer follows the last batch.
+fn is_trailer(file: &mut BufReader<File>, position: usize) -> bool {
+    let mut rest = Vec::new();
+    file.seek(SeekFrom::Start(position as u64)).is_ok()
+        && file.take(MOST_BYTES as u64).read_to_end(&mut rest).is_ok()
+        && Trailer::length_in(&rest).is_ok_and(|length| length == rest.len())
+        && Trailer::parse(&rest).is_ok()
 }
 
 /// Only the name of the directory tells topic and partition.

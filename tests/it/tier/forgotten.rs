@@ -234,7 +234,7 @@ async fn an_adoption_waits_for_a_long_interval_and_deletes_records_in_no_point_o
     let (file, mut dumped) = (site.files.path().join("object"), String::new());
     for key in &objects {
         fs::write(&file, site.s3.object(key).context("the object is gone")?)?;
-        dumped += &site.side.run_kagami(&["topic", "dump", &file.to_string_lossy()]).await?.1;
+        dumped += &site.side.kagami(&["topic", "dump", &file.to_string_lossy()]).await?;
     }
     ensure!(site.written[100..].iter().all(|value| dumped.contains(value.as_str())));
     let preview = await_answer(&site.side, &site.adopt("--dry-run --accept-loss"), None).await?;
