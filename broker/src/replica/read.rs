@@ -197,7 +197,8 @@ impl Partition {
         let log = inner.log.read();
         if let Reader::Follower { log_start_offset, .. } = request.reader {
             if request.fetch_offset < log.local_start_offset() {
-                return Err(ReadFailure::Evicted);
+                drop(log);
+                return Err(self.answer_below_local_start(inner));
             }
             result.log_start_offset = inner.start_for_follower(&log, log_start_offset);
         }
@@ -231,6 +232,19 @@ impl Partition {
             self.context.new_replica_throttle.lock().record(result.len(), self.context.clock.monotonic_ms());
         }
         Ok(result)
+    }
+
+    /// A follower that attaches copies no uploaded record. So if a reassignment will delete this log, the follower
+    /// waits until the bucket is known to have these records (ADR 116).
+    fn answer_below_local_start(&self, inner: &mut Inner) -> ReadFailure {
+        let image = self.context.image.load();
+        let leaves = image
+            .partition(self.id)
+            .is_some_and(|it| it.registration.removing_replicas.contains(&self.context.local));
+        if leaves && !inner.may_move_away(self.context.steady_ms()) {
+            return ReadFailure::NotNow(NotNow::default());
+        }
+        ReadFailure::Evicted
     }
 
     /// Only a leader sends consumers elsewhere, and only where that is configured.

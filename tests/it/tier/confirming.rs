@@ -180,6 +180,28 @@ async fn a_cut_among_added_older_records_first_saves_what_it_leaves_to_the_bucke
 }
 
 #[tokio::test]
+async fn a_reassignment_deletes_no_replica_that_has_the_last_copy() -> Result<()> {
+    let s3 = S3::start()?;
+    let mut side = Side::start(spec(&s3, 2)).await?;
+    side.client.create_topic(TOPIC, 1, 1, super::EVICTING).await?;
+    let mut written = fill(&mut side, TOPIC, "evicted", 1).await?;
+    let old = side.leader(TOPIC, 0).await?;
+    await_eviction(&side, old, TOPIC, 10).await?;
+    configure(&mut side, TOPIC, LOCAL_BYTES, "-1").await?;
+    written.extend(fill(&mut side, TOPIC, "kept", 20).await?);
+    side.client.await_offset(TOPIC, 0, LATEST_TIERED, 209, LIMIT).await?;
+    // A replica that attaches reads only the newest object.
+    let (lost, _) = objects(&s3).into_iter().nth_back(1).context("too few objects")?;
+    s3.delete(&lost)?;
+
+    side.reassign(TOPIC, &[3 - old]).await?;
+    side.await_replicas(TOPIC, &[3 - old]).await?;
+    side.client.forget_leaders();
+    ensure!(committed_from(&mut side, TOPIC, 0).await? == written);
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_damaged_disk_keeps_its_sound_records_while_their_object_is_archived() -> Result<()> {
     let s3 = S3::start()?;
     let mut side = Side::start(spec(&s3, 1).with("log.scrub.interval.ms", "200")).await?;

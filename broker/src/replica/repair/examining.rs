@@ -24,6 +24,8 @@ const MOST_SUSPECTS: usize = 64;
 /// An operator may put an object back, and a new replica has to hear of the loss.
 const AGAIN_AFTER_MS: i64 = 30_000;
 const RETRY_AFTER_MS: i64 = 2_000;
+/// A new replica has to attach within this time after the listing that allows it.
+const MOVE_ALLOWED_FOR_MS: i64 = 30_000;
 const TELLING: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
@@ -31,6 +33,9 @@ pub(super) struct Examiner {
     suspects: Vec<Range<Offset>>,
     pub(super) lists_all: bool,
     takes_samples: bool,
+    /// A reassignment waits for the next listing of all ranges.
+    move_waits: bool,
+    move_allowed_until_ms: Option<i64>,
     /// With the time of its next check.
     unreadable: Option<(Unreadable, i64)>,
     /// Of the ranges at the last examination. Another run may be the mend.
@@ -45,6 +50,7 @@ pub(super) struct Examination {
     suspects: Vec<Range<Offset>>,
     known: Vec<Range<Offset>>,
     lists_all: bool,
+    is_for_move: bool,
     /// The objects with these offsets must be readable.
     samples: Vec<Offset>,
     /// This offset was not readable.
@@ -108,7 +114,23 @@ impl Inner {
             true => vec![tier.log_start, draw_offset(&tier)],
             false => Vec::from_iter(lists_all.then_some(tier.log_start)),
         };
-        Some(Examination { tier, suspects, known, lists_all, samples, unreadable })
+        let is_for_move = std::mem::take(&mut examiner.move_waits) && lists_all;
+        Some(Examination { tier, suspects, known, lists_all, is_for_move, samples, unreadable })
+    }
+
+    /// Whether a fresh listing has shown that the bucket has the uploaded records of this disk. If there is no such
+    /// listing, it asks for one.
+    pub(in crate::replica) fn may_move_away(&mut self, steady_ms: i64) -> bool {
+        let local_start = self.log.read().local_start_offset();
+        if self.tier.as_ref().is_none_or(|tier| tier.remote_end <= local_start) {
+            return true;
+        }
+        let examiner = &mut self.repair.examiner;
+        if examiner.move_allowed_until_ms < Some(steady_ms) {
+            (examiner.lists_all, examiner.move_waits) = (true, true);
+            return false;
+        }
+        self.log.read().remote_losses().iter().all(|lost| lost.end <= local_start)
     }
 
     /// A read that was for the offset `at` has failed.
@@ -250,6 +272,9 @@ impl ReplicaManager {
                     inner.take_obstacles(due.unreadable, &obstacles, now_ms);
                     inner.repair.examiner.runs = runs_of(&due.tier).collect();
                     inner.repair.examiner.again_at_ms = now_ms + AGAIN_AFTER_MS;
+                    if due.is_for_move {
+                        inner.repair.examiner.move_allowed_until_ms = Some(now_ms + MOVE_ALLOWED_FOR_MS);
+                    }
                 }
                 Err(unread) => {
                     debug!(%partition, ?unread, "cannot examine the objects now");
