@@ -51,6 +51,23 @@ async fn a_consumer_of_an_archived_object_gets_an_error_and_later_all_records() 
 }
 
 #[tokio::test]
+async fn an_object_whose_reads_keep_failing_is_a_finding() -> Result<()> {
+    let s3 = S3::start()?;
+    let mut side = Side::start(spec(&s3, 1).with("remote.log.store.timeout.ms", "500")).await?;
+    side.client.create_topic(TOPIC, 1, 1, EVICTING).await?;
+    fill_and_evict(&mut side, TOPIC, "old", 20).await?;
+    let (key, offsets) = objects(&s3).remove(1);
+    s3.inject(Rule::of(Fault::Fail(500, "InternalError")).call(Call::Get).keys_with(&key));
+    let fetched = side.client.fetch(TOPIC, 0, offsets.start, false).await?;
+    ensure!(fetched.error_code == 0 && fetched.records.is_empty(), "{fetched:?}");
+    let words = format!("offset {} of orders-0", offsets.start);
+    await_reason(&side, ReasonCode::RemoteUnreachable, Some(&words)).await?;
+
+    s3.heal();
+    await_reason(&side, ReasonCode::RemoteUnreachable, None).await
+}
+
+#[tokio::test]
 async fn the_scrub_finds_archived_objects_and_a_flipped_bit_without_any_consumer() -> Result<()> {
     let s3 = S3::start()?;
     let mut side = Side::start(spec(&s3, 1).with("log.scrub.interval.ms", "200")).await?;

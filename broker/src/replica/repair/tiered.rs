@@ -16,28 +16,26 @@ use crate::log::{LocalBase, Standing};
 use crate::replica::{Partition, ReplicaManager};
 use crate::tier::marks::batch_mark;
 use crate::tier::reader::history::{History, Unread};
-use crate::tier::reader::{Damage, RefusedRead};
+use crate::tier::reader::{Damage, FailedRead};
 
 impl ReplicaManager {
     pub(super) fn hear_readers(self: &Arc<Self>) {
         let Some(reader) = &self.tiering().reader else { return };
-        let (mut damage, mut refusals) = (reader.damage(), reader.refusals());
+        let (mut damage, mut failures) = (reader.damage(), reader.failures());
         let (manager, token) = (Arc::downgrade(self), self.tasks.shutdown_token());
         self.tasks.spawn("remote-damage", async move {
             loop {
                 let report = tokio::select! {
                     () = token.cancelled() => return,
                     told = damage.recv() => told.map(|Damage { id, run, offsets, reason }| {
-                        (id, Unread::Damaged { run, offsets, reason })
+                        (id, offsets.start, Unread::Damaged { run, offsets, reason })
                     }),
-                    told = refusals.recv() => told.map(|RefusedRead { id, at, reason }| {
-                        (id, Unread::Refused { at, reason })
-                    }),
+                    told = failures.recv() => told.map(|FailedRead { id, at, unread }| (id, at, unread)),
                 };
                 match (report, manager.upgrade()) {
-                    (Ok((id, unread)), Some(manager)) => {
+                    (Ok((id, at, unread)), Some(manager)) => {
                         if let Some(partition) = manager.partition(id) {
-                            partition.suspect_unread(&unread);
+                            partition.lock().note_unread(at, &unread, manager.context.steady_ms());
                         }
                     }
                     // A reader that insists reports again.

@@ -10,7 +10,7 @@ use super::aborts::Scan;
 use super::batches::Batches;
 use super::history::{Unread, bytes_of};
 use super::partition::PartitionReader;
-use super::{PIECE_BYTES, PLACE_BYTES, Reader};
+use super::{FailedRead, PIECE_BYTES, PLACE_BYTES, Reader};
 use crate::tier::format::{Block, Trailer};
 use crate::tier::memory::Reservation;
 
@@ -41,7 +41,7 @@ impl Load {
                 Unread::Refused { reason, .. } => Unread::NotNow(reason),
                 unread => self.reader.believed(unread),
             }),
-            false => self.reader.repeated(self.id, || self.read()).await,
+            false => self.reader.repeated(self.id, || self.read_for_reader()).await,
         };
         if let Err(unread) = &result {
             self.reader.report(self.id, unread);
@@ -49,6 +49,19 @@ impl Load {
         if let Some(log) = self.log.upgrade() {
             log.loaded(self.from, result);
         }
+    }
+
+    /// A store can fail for one object only, and for ever. The reader then just waits, so the replica must hear of it.
+    async fn read_for_reader(&self) -> Result<Loaded, Unread> {
+        self.read().await.inspect_err(|unread| {
+            if matches!(unread, Unread::NotNow(_)) {
+                let _ = self.reader.failures.send(FailedRead {
+                    id: self.id,
+                    at: self.from,
+                    unread: unread.clone(),
+                });
+            }
+        })
     }
 
     async fn read(&self) -> Result<Loaded, Unread> {

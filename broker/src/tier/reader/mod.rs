@@ -60,12 +60,12 @@ pub struct Damage {
     pub reason: String,
 }
 
-/// The store has refused a read. It is told again as long as somebody asks for this offset.
+/// A read has failed, but nothing shows a loss. It is told again as long as somebody asks for this offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RefusedRead {
+pub struct FailedRead {
     pub id: TopicIdPartition,
     pub at: Offset,
-    pub reason: String,
+    pub unread: Unread,
 }
 
 /// One for each broker.
@@ -79,7 +79,7 @@ pub struct Reader {
     entries: Arc<Semaphore>,
     loads_ahead: Arc<Semaphore>,
     damage: broadcast::Sender<Damage>,
-    refusals: broadcast::Sender<RefusedRead>,
+    failures: broadcast::Sender<FailedRead>,
     next_warning_ms: AtomicU64,
     clock: SystemClock,
 }
@@ -106,7 +106,7 @@ impl Reader {
             entries: Arc::new(Semaphore::new(places.min(MOST_PLACES) as usize)),
             loads_ahead: Arc::new(Semaphore::new(MOST_LOADS_AHEAD)),
             damage: broadcast::channel(UNHEARD_REPORTS).0,
-            refusals: broadcast::channel(UNHEARD_REPORTS).0,
+            failures: broadcast::channel(UNHEARD_REPORTS).0,
             next_warning_ms: AtomicU64::new(0),
             clock: SystemClock::new(),
         })
@@ -133,8 +133,8 @@ impl Reader {
         self.damage.subscribe()
     }
 
-    pub fn refusals(&self) -> broadcast::Receiver<RefusedRead> {
-        self.refusals.subscribe()
+    pub fn failures(&self) -> broadcast::Receiver<FailedRead> {
+        self.failures.subscribe()
     }
 
     fn history<'a>(&'a self, tier: &'a PartitionTier) -> History<'a> {
@@ -213,7 +213,7 @@ impl Reader {
             }
             Unread::Refused { at, reason } => {
                 self.warn_of_outage(id, &reason);
-                let _ = self.refusals.send(RefusedRead { id, at, reason });
+                let _ = self.failures.send(FailedRead { id, at, unread: unread.clone() });
             }
             Unread::NotNow(_) => {}
         }
