@@ -2,8 +2,12 @@
 
 use anyhow::{Context, Result, ensure};
 use kagami_tests::client::{text, topic_name};
+use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::eventually::eventually;
+use kagami_tests::proxy::Link;
 use kagami_tests::s3::S3;
+use kagami_tests::sites::BERLIN;
+use kagami_tests::status::await_sync;
 use kagami_tests::transactional::{Producer, Version};
 use protocol::messages::describe_producers_request::TopicRequest;
 use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -15,7 +19,8 @@ use protocol::messages::{
 use protocol::record_batch::BatchBuilder;
 use serde_json::Value;
 
-use super::{EVICTING, TOPIC, committed_from, fill, spec};
+use super::{EVICTING, TOPIC, committed_from, configure, fill, spec};
+use crate::recovery::Stage;
 use crate::support::{LIMIT, Side, batch, now_ms, values};
 
 async fn status(side: &Side) -> Result<Value> {
@@ -139,4 +144,21 @@ async fn the_lag_counts_the_records_above_a_high_watermark_that_stands_still() -
     await_lag(&side, "the high watermark stays at offset 10", 1).await?;
     side.restart(follower)?;
     await_no_lag(&side).await
+}
+
+#[tokio::test]
+async fn the_lag_names_a_synchronous_copy_that_confirms_nothing() -> Result<()> {
+    let s3 = S3::start()?;
+    let mut stage = Stage::start(spec(&s3, 1), ClusterSpec::new(1, 1)).await?;
+    stage.mirror(&[(TOPIC, 1)]).await?;
+    configure(&mut stage.paris, TOPIC, "remote.storage.enable", "true").await?;
+    let strict = "--config mirror.sync.mode=strict --config mirror.sync.timeout.ms=120000";
+    stage.sites.kagami(&format!("mirror alter --cluster berlin --mirror dr {strict}")).await?;
+    await_sync(&stage.sites, BERLIN, "in_sync").await?;
+    fill(&mut stage.paris, TOPIC, "before", 1).await?;
+
+    stage.sites.set_link(Link::Refused);
+    stage.paris.client.produce_with(TOPIC, 0, batch(&["waits"]), -1, 400).await?;
+    let words = "the synchronous copy has not confirmed the records from offset 10 on";
+    await_lag(&stage.paris, words, 1).await.map(drop)
 }

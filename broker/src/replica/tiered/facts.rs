@@ -31,6 +31,8 @@ pub enum Stall {
     Transaction { producer: ProducerId, first_offset: Offset, is_copy: bool },
     #[error("the high watermark stays at offset {0}. Bring back the replicas that min.insync.replicas needs")]
     Unreplicated(Offset),
+    #[error("the synchronous copy has not confirmed the records from offset {0} on")]
+    Unconfirmed(Offset),
     #[error(transparent)]
     Store(StoreError),
     #[error("the controller has not accepted the upload: {0}")]

@@ -49,13 +49,15 @@ pub(super) fn bytes_between(log: &Log, from: Offset, end: Offset) -> Option<u64>
 }
 
 /// What keeps the last stable offset where it is. `None`: it is the log end.
-fn undecided(log: &Log, high_watermark: Offset, is_copy: bool) -> Option<Stall> {
+fn undecided(log: &Log, high_watermark: Offset, is_copy: bool, is_held: bool) -> Option<Stall> {
     let (stable_end, log_start) = (log.last_stable_offset(high_watermark), log.log_start_offset());
     let begun = log.producer_state().open_transactions().take_while(|(first, _)| *first <= stable_end);
     match begun.last().filter(|(first, _)| log_start.max(*first) == stable_end && stable_end < high_watermark)
     {
         Some((first_offset, producer)) => Some(Stall::Transaction { producer, first_offset, is_copy }),
-        None => (stable_end < log.log_end_offset()).then_some(Stall::Unreplicated(high_watermark)),
+        None if stable_end >= log.log_end_offset() => None,
+        None if is_held => Some(Stall::Unconfirmed(high_watermark)),
+        None => Some(Stall::Unreplicated(high_watermark)),
     }
 }
 
@@ -81,11 +83,13 @@ impl Lead {
             };
             let high_watermark = inner.state.high_watermark();
             let has_caught_up = log.last_stable_offset(high_watermark) <= tier.remote_end;
+            let is_held = inner.state.hold().is_some() && inner.state.has_enough_in_sync();
             let sight = Sight {
                 settings,
                 tier,
                 obstacle: conditions.obstacle(),
-                undecided: undecided(&log, high_watermark, !inner.writable).filter(|_| has_caught_up),
+                undecided: undecided(&log, high_watermark, !inner.writable, is_held)
+                    .filter(|_| has_caught_up),
                 has_caught_up,
                 lag_bytes: None,
                 log: inner.log.clone(),

@@ -283,7 +283,7 @@ impl Uploader {
         if kind(&stall) != kind(&self.logged) {
             match &stall {
                 // Most records wait like this for a moment.
-                None | Some(Stall::Transaction { .. } | Stall::Unreplicated(_)) => {}
+                None | Some(Stall::Transaction { .. } | Stall::Unreplicated(_) | Stall::Unconfirmed(_)) => {}
                 // These have one cause for all partitions, and the status names it.
                 Some(why @ (Stall::Owner(_) | Stall::Store(_) | Stall::Controller(_) | Stall::TurnedOff)) => {
                     debug!(%partition, %why, "uploads wait");
