@@ -1,5 +1,7 @@
 //! The store lists objects that it does not give out: a lifecycle rule has archived them, or their KMS key is denied.
 
+use std::time::Instant;
+
 use anyhow::{Result, ensure};
 use common::mirror::reason::ReasonCode;
 use kagami_tests::client::error_name;
@@ -11,6 +13,7 @@ use super::{
     EVICTING, TOPIC, await_eviction, committed_from, configure, fill, fill_and_evict, first_segment, spec,
     tiered_side,
 };
+use crate::share_delivery::member::{Member, move_to};
 use crate::support::{LIMIT, Side};
 
 const REFUSED: &str = "UNKNOWN_SERVER_ERROR";
@@ -48,6 +51,33 @@ async fn a_consumer_of_an_archived_object_gets_an_error_and_later_all_records() 
     ensure!(committed_from(&mut side, TOPIC, 0).await? == written);
     ensure!(side.lines(1, &["the bucket lacks records"]).is_empty(), "a refusal is no loss");
     Ok(())
+}
+
+#[tokio::test]
+async fn a_share_consumer_of_an_archived_object_gets_an_error_and_loses_no_delivery() -> Result<()> {
+    let s3 = S3::start()?;
+    let mut side = tiered_side(&s3, 1).await?;
+    fill_and_evict(&mut side, TOPIC, "old", 1).await?;
+    archive(&s3, &objects(&s3)[0].0);
+    move_to(&mut side, TOPIC, 0).await?;
+    let mut member = Member::connect(&mut side, TOPIC, "member").await?;
+    let (mut is_refused, deadline) = (false, Instant::now() + LIMIT);
+    loop {
+        let answer = member.connection.ask(member.request.clone()).await?;
+        member.request.share_session_epoch += 1;
+        ensure!(answer.error_code == 0 && Instant::now() < deadline, "{answer:?}");
+        let Some(partition) = answer.responses.first().map(|topic| &topic.partitions[0]) else { continue };
+        if let Some(run) = partition.acquired_records.first() {
+            ensure!(is_refused && (run.first_offset, run.delivery_count) == (0, 1), "{answer:?}");
+            return Ok(());
+        }
+        // A state of the group that cannot be loaded has the same code.
+        let names_store = partition.error_message.as_ref().is_some_and(|why| why.contains("refuses to read"));
+        if names_store && error_name(partition.error_code) == REFUSED {
+            is_refused = true;
+            s3.heal();
+        }
+    }
 }
 
 #[tokio::test]
