@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use common::metadata::features::METADATA_LEVEL;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -166,7 +167,7 @@ async fn voters(cluster: &mut Cluster, directory: &Path) -> Result<()> {
 
 async fn features(cluster: &Cluster) -> Result<()> {
     let servers = cluster.bootstrap();
-    let features = |more: &[&'static str]| {
+    let features = |more: &[&str]| {
         let mut arguments = vec!["features".to_owned(), "--bootstrap-server".to_owned(), servers.clone()];
         arguments.extend(more.iter().map(|word| (*word).to_owned()));
         arguments
@@ -178,10 +179,12 @@ async fn features(cluster: &Cluster) -> Result<()> {
         line.with_context(|| format!("no feature {name} in: {said}"))
     };
     expect(line("metadata.version")?, "FinalizedVersionLevel: 4.4-IV")?;
-    expect(line("kagami.metadata.version")?, "FinalizedVersionLevel: 4")?;
+    expect(line("kagami.metadata.version")?, &format!("FinalizedVersionLevel: {METADATA_LEVEL}"))?;
     expect(line("share.version")?, "FinalizedVersionLevel: 2")?;
+    let newest = format!("kagami.metadata.version={METADATA_LEVEL}");
+    let upgraded = format!("was upgraded to {METADATA_LEVEL}");
     for (arguments, wanted) in [
-        (&["upgrade", "--feature", "kagami.metadata.version=4"][..], "was upgraded to 4"),
+        (&["upgrade", "--feature", newest.as_str()][..], upgraded.as_str()),
         (&["upgrade", "--feature", "metadata.version=33", "--dry-run"], "can be upgraded to 33"),
         (&["disable", "--feature", "share.version"], "was disabled"),
         (&["upgrade", "--feature", "share.version=2"], "was upgraded to 2"),
