@@ -80,8 +80,8 @@ impl Preview {
         };
         let whole = self.told.topics.iter().filter(|topic| topic.is_copied_whole).map(|topic| {
             let why = "cannot continue from its log in Kagami, for example because it has another topic id \
-                       at Kafka. Kagami's brokers save that log, delete it, and copy the whole topic from \
-                       Kafka";
+                       at Kafka. Kagami's brokers save the records that Kafka lacks, delete that log, and \
+                       copy the whole topic from Kafka";
             lines(&[("note", format!("{} {why}", topic.name.as_str()))])
         });
         let losses = Losses::of_list(&self.loss);

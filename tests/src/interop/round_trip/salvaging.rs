@@ -148,7 +148,10 @@ async fn a_lack_of_room_is_refused_before_the_writes_move_and_the_advice_works(k
     trip.fail_over().await?;
     trip.paris.write(topic, 0, &large(), 1).await?;
     let refusal = trip.refused(&format!("{FAIL_BACK} --dry-run")).await?;
-    trip.succeed(&advised(FAIL_BACK, &refusal)?).await?;
+    let advice = advised(FAIL_BACK, &refusal)?;
+    let preview = trip.succeed(&format!("{advice} --dry-run")).await?;
+    ensure!(preview.to_string().contains("only if there is room"), "{preview:#}");
+    trip.succeed(&advice).await?;
 
     transaction(&trip, topic, &large(), false).await?;
     trip.await_pushed(topic).await?;

@@ -273,6 +273,7 @@ impl Homeward<'_> {
             preview.change(ChangeKind::Repairs, name, text);
         }
         let directory = all.iter().find_map(|one| one.salvage_directory.as_deref());
+        let no_salvage = self.operation.consent.no_salvage;
         if tombstones > 0 {
             // The other topics must have room too.
             let mut room = KEY_BYTES / self.operation.topics.len().max(1);
@@ -284,7 +285,10 @@ impl Homeward<'_> {
             }));
             let more = if tombstones > keys.len() as i64 { ", and more" } else { "" };
             let saved = directory.map(|at| {
-                format!(". Kafka's last records of all these keys are saved {}", salvage_place(at))
+                format!(
+                    ". Kafka's last records of all these keys are saved {}",
+                    salvage_place(at, no_salvage)
+                )
             });
             let (tombstones, saved) = (counted(tombstones, "tombstone"), saved.unwrap_or_default());
             let text = format!("gets {tombstones}, for {}{more}{saved}", keys.join(", "));
@@ -299,7 +303,7 @@ impl Homeward<'_> {
                     "{tail} of {name} stay at Kafka. A consumer group that had read all copied records will skip them \
                      when it returns to Kafka. They are saved as *.kafka-tail.*.log {}. Consumers at Kafka may have \
                      processed them already, so note Kafka's group offsets before the failback replaces them",
-                    salvage_place(directory)
+                    salvage_place(directory, no_salvage)
                 ),
             );
         }
@@ -477,6 +481,7 @@ impl Homeward<'_> {
 }
 
 /// The plan names one broker's folder, but each leader saves in its own.
-fn salvage_place(example: impl std::fmt::Display) -> String {
-    format!("in mirror.salvage.dir of each partition's leader, such as {example}")
+fn salvage_place(example: impl std::fmt::Display, no_salvage: bool) -> String {
+    let condition = if no_salvage { ", but only if there is room" } else { "" };
+    format!("in mirror.salvage.dir of each partition's leader, such as {example}{condition}")
 }
