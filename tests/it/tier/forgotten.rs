@@ -20,6 +20,7 @@ const INTERVAL: &str = "remote.log.restore.interval.ms";
 const WINDOW: &str = "remote.log.restore.window.ms";
 const SHORT_WINDOW: [(&str, &str); 2] = [(WINDOW, "3000"), (INTERVAL, "300")];
 const HOUR: Duration = Duration::from_secs(3_700);
+const FOOTER_BYTES: usize = 12;
 const LOST: &str = "offsets 100 to 199 of orders-0";
 
 struct Site {
@@ -94,6 +95,18 @@ impl Site {
         Ok(())
     }
 
+    /// Stops only the broker, so the controller stays in its term.
+    fn copy_disks_within_term(&mut self) -> Result<()> {
+        self.side.stop(1)?;
+        self.side.cluster.pause(101)?;
+        for node in [1, 101] {
+            let copy = self.files.path().join(node.to_string());
+            fs::remove_dir_all(&copy)?;
+            copy_directory(&self.side.cluster.data_directory(node), &copy)?;
+        }
+        self.side.cluster.resume(101)
+    }
+
     fn put_disks_back(&mut self) -> Result<()> {
         self.kill()?;
         for node in [1, 101] {
@@ -117,6 +130,13 @@ impl Site {
         let newest = await_point(&self.side, TOPIC, |point| point["owner"] != *self.owner).await?;
         await_window(&self.s3, &format!("/{}/points/", newest["owner"].as_str().context("no owner")?)).await
     }
+}
+
+/// Version 0.4.0 writes its points without these bytes.
+fn remove_footer(s3: &S3, point: &str) -> Result<()> {
+    let bytes = s3.object(point).context("the point is gone")?;
+    s3.put(point, bytes.slice(..bytes.len() - FOOTER_BYTES));
+    Ok(())
 }
 
 async fn restore(side: &Side, backup: &str, brokers: &str) -> Result<()> {
@@ -254,6 +274,7 @@ async fn an_adoption_that_was_never_checked_deletes_nothing_and_its_points_can_b
     let objects = site.write_more().await?;
     site.await_saved().await?;
     site.lose_all_disks_and_restore(&SHORT_WINDOW).await?;
+    site.s3.keys(&site.first_points()).iter().try_for_each(|point| remove_footer(&site.s3, point))?;
     site.s3.age(&site.first_points(), HOUR);
     // Version 0.4.0 leaves the same metadata and the same object `owner`, but no note.
     site.s3.inject(Rule::of(Fault::Deny).call(Call::Delete).keys_with(&site.owner));
@@ -403,6 +424,40 @@ async fn the_sweep_spares_uploads_that_the_disks_have_forgotten_although_no_poin
     follow_advice(&site.side, &status, "--accept-loss").await?;
     await_gone(&site.s3, &objects).await?;
     await_no_finding(&site.side).await
+}
+
+#[tokio::test]
+async fn the_sweep_spares_the_uploads_that_were_forgotten_before_and_after_one_point() -> Result<()> {
+    let no_points = || Rule::of(Fault::Deny).call(Call::Put).keys_with("/points/");
+    let mut site = Site::start(&[]).await?;
+    site.stop_and_copy_disks()?;
+    site.s3.inject(no_points());
+    start(&mut site.side, &[101, 1]).await?;
+    let earlier = site.write_more().await?;
+    site.put_disks_back()?;
+
+    // This term gets a single point.
+    site.side.cluster.set_properties(1, &[(INTERVAL, "7200000")])?;
+    start(&mut site.side, &[101, 1]).await?;
+    let newest = await_point(&site.side, TOPIC, |_| true).await?["point"].as_i64();
+    site.s3.heal();
+    await_point(&site.side, TOPIC, |point| point["point"].as_i64() > newest).await?;
+    site.s3.inject(no_points());
+    // As a point of 0.4.0, it does not make the sweep wait for three of these intervals.
+    remove_footer(&site.s3, &site.s3.keys("/points/").pop().context("no point")?)?;
+    site.copy_disks_within_term()?;
+    start(&mut site.side, &[1]).await?;
+    let later = site.write_more().await?;
+    site.put_disks_back()?;
+    site.s3.heal();
+
+    site.side.cluster.set_properties(1, &SHORT_WINDOW)?;
+    start(&mut site.side, &[101, 1]).await?;
+    fill_and_evict(&mut site.side, TOPIC, "other", 1).await?;
+    await_window(&site.s3, "/points/").await?;
+    ensure!(are_there(&site.s3, &earlier), "the sweep has deleted the earlier uploads");
+    ensure!(are_there(&site.s3, &later), "the sweep has deleted the later uploads");
+    Ok(())
 }
 
 #[tokio::test]

@@ -104,10 +104,6 @@ impl Sweep {
         Some(Sweep { kept: kept.iter().cloned().collect(), oldest, lists, needed: Needed::default() })
     }
 
-    pub fn keeps(&self, point: &PointName) -> bool {
-        self.kept.contains(point)
-    }
-
     /// Keeps a point that has left the window, but not the objects that it names.
     pub fn keep(&mut self, point: PointName) {
         self.kept.insert(point);

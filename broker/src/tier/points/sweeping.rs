@@ -113,7 +113,7 @@ async fn spare_forgotten(
 ) -> Result<bool, StoreError> {
     let store = objects.store();
     for change in audit::term_changes(store, catalog, owner).await? {
-        if sweep.keeps(&change.before) || !sweep.has_passed(change.before.offset) {
+        if !sweep.has_passed(change.before.offset.next()) {
             continue;
         }
         if may_hide_original(store, now, &change).await? {
