@@ -366,6 +366,45 @@ async fn a_cluster_that_only_seemed_to_have_stopped_ends_the_adoption_of_its_fol
 }
 
 #[tokio::test]
+async fn the_points_of_a_rehearsal_do_not_pass_for_a_deletion() -> Result<()> {
+    let s3 = S3::start()?;
+    let spec = super::spec(&s3, 1);
+    let room = slots::take(&[&spec, &spec]).await?;
+    let mut living = Side::launch(spec)?;
+    living.hold(room);
+    living.await_start().await?;
+    living.client.create_topic(TOPIC, 1, 1, EVICTING).await?;
+    fill_and_evict(&mut living, TOPIC, "early", 8).await?;
+    let point = await_point(&living, TOPIC, |point| point["topic"]["offsets"] == 80).await?;
+    let owner = point["owner"].as_str().context("no owner")?;
+    [1, 101].into_iter().try_for_each(|node| living.stop(node))?;
+
+    let mut rehearsal = Side::of(living.cluster.copy()?);
+    let snapshot = rehearsal.cluster.data_directory(1).join("metadata.snapshot").display().to_string();
+    restore(&rehearsal, &snapshot, &format!("--broker 1={snapshot}")).await?;
+    // A copy has each text replaced that begins like the original's address.
+    rehearsal.cluster.set_properties(1, &[("remote.log.store.endpoint", s3.endpoint.as_str())])?;
+    start(&mut rehearsal, &[101, 1]).await?;
+    await_point(&rehearsal, TOPIC, |point| point["owner"] != owner).await?;
+    [1, 101].into_iter().try_for_each(|node| rehearsal.kill(node))?;
+
+    start(&mut living, &[101, 1]).await?;
+    fill_and_evict(&mut living, TOPIC, "late", 8).await?;
+    await_point(&living, TOPIC, |point| point["topic"]["offsets"] == 160).await?;
+    living.delete_records(TOPIC, 0, 10).await?;
+    await_point(&living, TOPIC, |point| point["topic"]["offsets"] == 150).await?;
+    await_point(&living, TOPIC, |point| point["owner"] != owner).await?;
+    let suggested = await_point(&living, TOPIC, |point| point["topic"]["suggested"] == true).await?;
+    ensure!(
+        suggested["topic"]["offsets"] == 160 && suggested["topic"]["deleted_afterwards"] == 10,
+        "{suggested}"
+    );
+    let newest = await_point(&living, TOPIC, |_| true).await?;
+    ensure!(newest["listed"] == true, "{newest}");
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_point_from_before_the_disks_went_back_is_restored() -> Result<()> {
     let mut site = Site::start(&[]).await?;
     site.stop_and_copy_disks()?;

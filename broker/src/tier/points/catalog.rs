@@ -7,7 +7,7 @@ use common::metadata::tier::Owner;
 use common::metadata::{History, MetadataImage};
 
 use super::format::PointName;
-use super::sweep::is_foreign;
+use super::sweep::{due_for_adoption, is_foreign};
 
 /// Derived ids lie above all metadata offsets, and JSON numbers still hold them exactly.
 const FIRST_DERIVED_ID: i64 = 8_000_000_000_000_000;
@@ -52,21 +52,31 @@ impl Catalog {
         own.filter(|name| name.term != image.term && is_foreign(image, name.offset, name.term))
     }
 
-    /// The listed points and the others, in the order in which they were written as far as their names tell. The
-    /// present owner's unlisted points are left out while the sweep runs, because it is about to delete them.
-    pub fn shown(&self, image: &MetadataImage) -> Vec<(PointName, i64)> {
-        let mut shown = BTreeMap::new();
-        let is_swept = self.foreign(image).next().is_none();
-        for (name, modified_ms) in self.0.values().flatten() {
-            let is_own = image.tiers.owner.as_ref() == Some(&name.owner);
-            if !(is_own && (is_swept || name.term == image.term)) {
-                shown.insert(name.clone(), *modified_ms);
+    /// Rows of points that can be compared with their successors, each the oldest first. The last row has the listed
+    /// points, and those that the cluster has forgotten and not given up. The present owner's unlisted points are left
+    /// out while the sweep runs, because it is about to delete them.
+    pub fn shown(&self, image: &MetadataImage) -> Vec<Vec<(PointName, i64)>> {
+        let is_present = |owner: &Owner| image.tiers.owner.as_ref() == Some(owner);
+        let (is_swept, unadopted) = (self.foreign(image).next().is_none(), due_for_adoption(image));
+        let mut last =
+            Vec::from_iter(image.tiers.points.iter().map(|it| (PointName::from(it), it.listed_ms)));
+        let mut rows = Vec::<Vec<(PointName, i64)>>::new();
+        for (owner, points) in &self.0 {
+            let (is_ours, mut row) = (is_present(owner) || unadopted.contains(&owner.id), Vec::new());
+            for (name, modified_ms) in points {
+                if (is_present(owner) && (is_swept || name.term == image.term)) || is_listed(image, name) {
+                    continue;
+                }
+                let place = if is_ours && !is_shared(image, name) { &mut last } else { &mut row };
+                place.push((name.clone(), *modified_ms));
             }
+            rows.push(row);
         }
-        shown.extend(image.tiers.points.iter().map(|listed| (PointName::from(listed), listed.listed_ms)));
-        let mut shown = Vec::from_iter(shown);
-        shown.sort_by_key(|(name, _)| (name.term, name.offset));
-        shown
+        rows.sort_by_key(|row| row.last().map(|(_, modified_ms)| *modified_ms));
+        // After disks went back, the terms of the two histories are in no order.
+        last.sort_by_key(|(name, _)| (is_present(&name.owner), name.offset));
+        rows.push(last);
+        rows
     }
 
     /// The ids that differ from the points' offsets. `image`: the cluster's metadata, if it runs.

@@ -145,15 +145,22 @@ pub async fn describe_catalog(
     now: Option<&MetadataImage>,
 ) -> Result<Vec<DescribedPoint>, StoreError> {
     let rows = match now {
-        Some(image) => vec![catalog.shown(image)],
+        Some(image) => catalog.shown(image),
         None => catalog.0.values().cloned().collect(),
     };
-    let (ids, mut all) = (catalog.derived_ids(now), Vec::new());
+    let (ids, mut all) = (catalog.derived_ids(now), Vec::<DescribedPoint>::new());
     for row in rows {
         for ((name, _), mut point) in row.iter().zip(describe(store, &row, topic, now).await?) {
             point.id = ids.get(name).copied().unwrap_or(point.id);
             point.listed = now.map_or(-1, |image| i8::from(is_listed(image, name)));
             all.push(point);
+        }
+    }
+    // A cluster suggests one point, from its last row if that has a deletion.
+    if now.is_some() {
+        let topics = all.iter_mut().rev().filter_map(|point| point.topic.as_mut());
+        for topic in topics.filter(|topic| topic.is_suggested).skip(1) {
+            topic.is_suggested = false;
         }
     }
     Ok(all)
