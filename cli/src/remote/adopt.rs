@@ -58,8 +58,12 @@ pub async fn run(Arguments { target, owner, accept_loss, consent }: Arguments) -
     show(id, &preview, session.site().name());
     output::fields(json!({ "adoption": adoption_value(id, &preview) }));
     if consent.dry_run {
-        let again = if preview.is_present_owner { " again" } else { "" };
-        return dry_run::done(&format!("Owner {id} would be adopted{again}."), json!({}));
+        let line = match (preview.writes_owner_object, preview.is_present_owner) {
+            (true, _) => "The object `owner` would be written again.".to_owned(),
+            (false, true) => "These records would be given up.".to_owned(),
+            (false, false) => format!("Owner {id} would be adopted."),
+        };
+        return dry_run::done(&line, json!({}));
     }
     let again = request.clone();
     let look_again = async move |session: &mut Session, _: AdoptOwnerResponse| ask(session, again).await;
@@ -69,6 +73,7 @@ pub async fn run(Arguments { target, owner, accept_loss, consent }: Arguments) -
     let told = ask(&mut session, request).await.map_err(session.open_end())?;
     let line = match (told.writes_owner_object, told.was_adopted) {
         (true, _) => format!("Wrote the object `owner` of {id} again. The brokers go on by themselves."),
+        (false, _) if told.is_present_owner => "Gave these records up. The sweep deletes them.".to_owned(),
         (false, true) => format!("Owner {id} was adopted already."),
         (false, false) => format!("Adopted owner {id}."),
     };
@@ -90,8 +95,9 @@ async fn ask(session: &mut Session, request: AdoptOwnerRequest) -> Result<AdoptO
 fn show(id: OwnerId, told: &AdoptOwnerResponse, cluster: &str) {
     if told.writes_owner_object {
         println!(
-            "The bucket lacks a sound object `owner` of {id}. With it, {cluster} uploads and evicts again."
+            "The object `owner` of {id} is missing or damaged, so {cluster} neither uploads nor evicts."
         );
+        println!("This command writes that object again, and deletes nothing.");
     } else if !told.is_present_owner {
         show_folder(id, told, cluster);
     }

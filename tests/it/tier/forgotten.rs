@@ -504,7 +504,11 @@ async fn a_lost_or_damaged_owner_object_is_written_again_only_into_the_clusters_
     let mut site = Site::start(&[]).await?;
     let key = site.s3.keys("/owner").remove(0);
     site.s3.delete(&key)?;
-    follow_advice(&site.side, &await_status(&site.side, "has no object").await?, "adopt").await?;
+    let status = await_status(&site.side, "has no object").await?;
+    let line = site.adopt(&format!("--dry-run --bootstrap-server {}", site.side.bootstrap()));
+    let preview = site.side.kagami(&Vec::from_iter(line.split(' '))).await?;
+    ensure!(preview.contains("would be written again") && !preview.contains("adopted"), "{preview}");
+    follow_advice(&site.side, &status, "adopt").await?;
     site.write_more().await?;
 
     site.s3.flip_bit(&key, 30)?;
