@@ -106,6 +106,8 @@ async fn ask(session: &mut Session, request: &RestoreTopicRequest) -> Result<Res
     let topic = request.topic.as_str();
     let checked = Failure::check(&format!("topic {topic}"), told.error_code, told.error_message.as_deref());
     checked.map_err(|refusal| match ErrorCode::from_peer(told.error_code) {
+        // The refusal of an end offset names the possible ones.
+        ErrorCode::InvalidRequest if !request.end_offsets.is_empty() => refusal,
         ErrorCode::InvalidRequest | ErrorCode::ResourceNotFound | ErrorCode::InvalidRecord => {
             advised(refusal, "To find the point", points_command(session, Some(topic)))
         }

@@ -90,6 +90,8 @@ async fn older_records_behind_a_wrong_clock_are_named_and_end_offsets_bring_them
         ensure!(refused["message"].to_string().contains(words), "{refused}");
     }
     assert_eq!(text(&side, &format!("{line} exact --end-offsets 85")).await?.0, 2);
+    let (code, told) = text(&side, &format!("{line} exact --end-offsets 0:88")).await?;
+    ensure!(code == 1 && told.contains("Give 85 or 90") && !told.contains("To find the point"), "{told}");
     assert_eq!(api.expect(200, RESTORE, asked(json!([end(0, 85)]))).await?["partitions"][0]["end"], 85);
     assert_eq!(committed_from(&mut side, "exact", 0).await?.len(), 85);
 
