@@ -25,6 +25,7 @@ use tokio::time::timeout;
 
 pub use self::keeper::PointFacts;
 use super::BrokerContext;
+use crate::metadata::ChannelError;
 use crate::tier::objects::{ObjectError, Objects};
 use crate::tier::ownership::OwnerProblem;
 use crate::tier::points::reading::ReadError;
@@ -149,8 +150,14 @@ async fn propose(broker: &BrokerContext, proposal: TierProposal) -> Result<(), R
         return Err(Refusal::new(ErrorCode::PolicyViolation, why));
     }
     let proposals = [proposal];
-    let answer = broker.controller.propose_tier(&proposals, CONTROLLER_PATIENCE).await.map_err(|error| {
-        Refusal::new(ErrorCode::RequestTimedOut, format!("the active controller has not answered: {error}"))
+    let answer = broker.controller.propose_tier(&proposals, CONTROLLER_PATIENCE).await;
+    let answer = answer.map_err(|error| match error {
+        // Version 0.4.0 says so of a restore that brings ACLs.
+        ChannelError::Refused(why) if why == "unreadable proposal" => Refusal::new(
+            ErrorCode::UnsupportedVersion,
+            "the active controller is too old for this request. Upgrade the controllers, and repeat the command",
+        ),
+        error => Refusal::new(ErrorCode::RequestTimedOut, format!("the active controller has not answered: {error}")),
     })?;
     broker.metadata.wait_for(answer.offset, METADATA_PATIENCE).await;
     answer.results.into_iter().try_for_each(|result| result.map_err(|it| Refusal::new(it.code, it.message)))
