@@ -160,6 +160,9 @@ fn show(request: &RestoreTopicRequest, told: &RestoreTopicResponse, cluster: &st
     if told.more_missing > 0 {
         println!("  Missing        {}", count(told.more_missing, "further range"));
     }
+    if !told.missing.is_empty() {
+        println!("                 If a leader has uploaded these records again, a later point has them.");
+    }
     if !lacks_no_older {
         show_older(request, told);
     }

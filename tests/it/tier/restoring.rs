@@ -324,6 +324,29 @@ async fn the_preview_says_that_a_partition_ends_before_its_missing_last_objects(
 }
 
 #[tokio::test]
+async fn a_point_whose_objects_are_lost_refers_to_a_later_point_with_their_replacement() -> Result<()> {
+    let s3 = S3::start()?;
+    let mut side = Side::start(spec(&s3, 1)).await?;
+    side.client.create_topic(TOPIC, 1, 1, &[("remote.storage.enable", "true")]).await?;
+    let written = super::fill(&mut side, TOPIC, "twice", 8).await?;
+    let older = await_point(&side, TOPIC, |point| point["topic"]["offsets"] == 80).await?;
+    s3.keys("/logs/").iter().try_for_each(|key| s3.delete(key).map(drop))?;
+    // The replica evicts only when the bucket has the records again.
+    super::configure(&mut side, TOPIC, "local.retention.bytes", "0").await?;
+    super::await_eviction(&side, 1, TOPIC, 80).await?;
+
+    let line = |point: &Value| format!("topic restore --topic orders --as back --point {}", point["point"]);
+    let (code, told) = kagami(&side, &line(&older)).await?;
+    ensure!(code == 1 && told["error"].to_string().contains("a later restore point has them"), "{told}");
+    await_fresh_point(&s3, "/points/").await?;
+    await_fresh_point(&s3, "/points/").await?;
+    let (code, told) = kagami(&side, &line(&await_point(&side, TOPIC, |_| true).await?)).await?;
+    ensure!(code == 0, "{told}");
+    assert_eq!(committed_values(&mut side, "back").await?, written);
+    Ok(())
+}
+
+#[tokio::test]
 async fn no_clone_and_no_restored_quorum_deletes_an_object_of_the_living_cluster() -> Result<()> {
     let s3 = S3::start()?;
     let spec = s3.tiering(http_api::spec(1)).with("log.retention.check.interval.ms", "200");

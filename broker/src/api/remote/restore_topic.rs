@@ -131,6 +131,14 @@ fn would_be_empty(
     point: MetadataOffset,
 ) -> Refusal {
     let (topic, older) = (request.topic.as_str(), told.older.as_deref().unwrap_or_default());
+    if let Some(missing) = told.missing.first() {
+        let why = format!(
+            "{topic} would come back empty, because the bucket has lost objects in {}. If a leader has uploaded these \
+             records again, a later restore point has them",
+            missing.folder.as_str()
+        );
+        return Refusal::new(ErrorCode::ResourceNotFound, why);
+    }
     if older.is_empty() {
         let limit = match request.before_ms {
             _ if !request.end_offsets.is_empty() => " below these end offsets".to_owned(),
