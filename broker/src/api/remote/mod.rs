@@ -152,12 +152,15 @@ async fn propose(broker: &BrokerContext, proposal: TierProposal) -> Result<(), R
     let proposals = [proposal];
     let answer = broker.controller.propose_tier(&proposals, CONTROLLER_PATIENCE).await;
     let answer = answer.map_err(|error| match error {
-        // Version 0.4.0 says so of a restore that brings ACLs.
-        ChannelError::Refused(why) if why == "unreadable proposal" => Refusal::new(
-            ErrorCode::UnsupportedVersion,
-            "the active controller is too old for this request. Upgrade the controllers, and repeat the command",
+        // Version 0.4.0 cannot read a restore that brings ACLs.
+        ChannelError::Refused(why) => Refusal::new(
+            ErrorCode::PolicyViolation,
+            format!("the active controller has refused ({why}). If it is older than this broker, upgrade it"),
         ),
-        error => Refusal::new(ErrorCode::RequestTimedOut, format!("the active controller has not answered: {error}")),
+        error => Refusal::new(
+            ErrorCode::RequestTimedOut,
+            format!("the active controller has not answered: {error}"),
+        ),
     })?;
     broker.metadata.wait_for(answer.offset, METADATA_PATIENCE).await;
     answer.results.into_iter().try_for_each(|result| result.map_err(|it| Refusal::new(it.code, it.message)))
