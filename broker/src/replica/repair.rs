@@ -330,8 +330,9 @@ impl Partition {
             let has_hole = log.hole().is_some_and(|hole| hole < lost.end);
             let end = if has_hole { lost.end } else { lost.end.min(log.local_start_offset()) };
             let advice = format!(
-                ". Put the object back if the store has an older version. To accept the loss, delete the records \
-                 before offset {end}, which also deletes the readable ones before the gap"
+                ". Start the partition's stopped replicas, or put the object back if the store has an older version. \
+                 To accept the loss, delete the records before offset {end}, which also deletes the readable ones \
+                 before the gap"
             );
             let acceptance = (failure.is_some() && inner.writable && lost.start < end).then_some(advice);
             let (why, acceptance) = (why().unwrap_or_default(), acceptance.unwrap_or_default());

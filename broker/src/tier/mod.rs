@@ -24,6 +24,7 @@ pub mod paths;
 pub mod points;
 pub mod proposer;
 pub mod reader;
+mod rollback;
 pub mod serving;
 pub mod store;
 mod throttle;

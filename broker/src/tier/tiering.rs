@@ -11,6 +11,7 @@ use super::objects::Objects;
 use super::ownership::{OwnerCheck, Ownership};
 use super::proposer::Proposer;
 use super::reader::Reader;
+use super::rollback::RollbackWatch;
 use crate::metadata::store::SyncedImage;
 use crate::metadata::{ControllerChannel, MetadataCache};
 
@@ -26,6 +27,7 @@ pub struct Tiering {
     pub reader: Option<Arc<Reader>>,
     pub proposer: Proposer,
     pub ownership: Ownership,
+    pub rollbacks: RollbackWatch,
     /// `remote.log.object.bytes`, or less if the memory for uploads is smaller.
     pub object_bytes: u64,
     pub synced: Arc<SyncedImage>,
@@ -45,6 +47,7 @@ impl Tiering {
         Tiering {
             reader: objects.clone().map(|objects| Reader::new(objects, is_right_bucket)),
             objects,
+            rollbacks: RollbackWatch::new(applied.clone()),
             proposer: Proposer::new(applied),
             ownership,
             object_bytes: object_bytes.min(memory_bytes),
@@ -68,6 +71,11 @@ impl Tiering {
         tasks.spawn("tier-owner", async move {
             let store = this.objects.as_deref().map(Objects::store);
             shutdown.run_until_cancelled(this.ownership.run(store, &this.proposer, interval)).await;
+        });
+        let Some(objects) = self.objects.clone() else { return };
+        let (this, shutdown) = (self.clone(), tasks.shutdown_token());
+        tasks.spawn("tier-rollbacks", async move {
+            shutdown.run_until_cancelled(this.rollbacks.run(objects.store(), interval)).await;
         });
     }
 }

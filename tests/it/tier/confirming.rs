@@ -7,6 +7,7 @@ use anyhow::{Context, Result, ensure};
 use common::mirror::reason::ReasonCode;
 use common::process::clock::utc;
 use kagami_tests::cluster::copy_directory;
+use kagami_tests::eventually::eventually;
 use kagami_tests::s3::{Call, Fault, Rule, S3};
 use kagami_tests::transactional::{Producer, Version};
 use kagami_tests::{salvage, segments};
@@ -14,8 +15,8 @@ use protocol::ErrorCode;
 use protocol::record_batch::BatchBuilder;
 use uuid::Uuid;
 
-use super::mending::{LATEST_TIERED, await_line, await_reason, objects, pair, set};
-use super::restoring::start;
+use super::mending::{LATEST_TIERED, await_line, await_reason, copy_and_evict, objects, pair, set};
+use super::restoring::{await_point, start};
 use super::{
     TOPIC, await_eviction, committed_from, configure, fill, fill_and_evict, first_segment, spec, tiered_side,
 };
@@ -106,6 +107,36 @@ async fn a_follower_that_fell_behind_gives_its_last_copy_to_the_bucket_before_it
     let answers = side.client.fetch_all(TOPIC, 0, 0, Some(200), false).await?;
     let read = Vec::from_iter(answers.iter().map(|answer| &answer.records[..])).concat();
     ensure!(values_of(&read)? == written[..200]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_copy_notices_a_store_that_went_back_and_mends_it_before_anybody_reads() -> Result<()> {
+    let s3 = S3::start()?;
+    let mut pair = pair(&s3, &[]).await?;
+    let mut written = fill(&mut pair.source, TOPIC, "old", 10).await?;
+    copy_and_evict(&mut pair).await?;
+    let backup = s3.keys("/logs/");
+    written.extend(fill(&mut pair.source, TOPIC, "new", 10).await?);
+    await_eviction(&pair.here, 1, TOPIC, 200).await?;
+    await_point(&pair.here, TOPIC, |point| point["topic"]["offsets"] == 200).await?;
+    let looks = s3.requests(Call::Get, "/owner") + 2;
+    eventually("two looks", LIMIT, || async {
+        Ok((s3.requests(Call::Get, "/owner") >= looks).then_some(()))
+    })
+    .await?;
+
+    for key in [s3.keys("/logs/"), s3.keys("/points/")].concat().iter().filter(|key| !backup.contains(key)) {
+        // The sweep may have taken a point meanwhile.
+        let _ = s3.delete(key);
+    }
+    let is_mended = || objects(&s3).last().is_some_and(|(_, offsets)| offsets.end == 200);
+    eventually("the new upload", LIMIT, || async { Ok(is_mended().then_some(())) }).await?;
+    await_reason(&pair.here, ReasonCode::LogDamaged, None).await?;
+    pair.source.kill(1)?;
+    pair.here.remove(MIRROR, TOPIC).await?;
+    pair.here.await_partitions(MIRROR, TOPIC, 1, Wanted::Writable).await?;
+    ensure!(committed_from(&mut pair.here, TOPIC, 0).await? == written);
     Ok(())
 }
 

@@ -242,10 +242,26 @@ impl Partition {
 impl ReplicaManager {
     /// So the leaders notice archived objects although nobody reads them.
     pub(in crate::replica) fn ask_for_samples(&self) {
+        self.ask_leaders(|examiner| examiner.takes_samples = true);
+    }
+
+    /// So the leaders mend what a restored store lacks while a disk or the source still has it.
+    pub(super) fn list_after_rollbacks(self: &Arc<Self>) {
+        let (manager, token) = (Arc::downgrade(self), self.tasks.shutdown_token());
+        let tiering = self.context.config.tiering.clone();
+        self.tasks.spawn("rollback-listings", async move {
+            while token.run_until_cancelled(tiering.rollbacks.noticed()).await.is_some() {
+                let Some(manager) = manager.upgrade() else { return };
+                manager.ask_leaders(|examiner| examiner.lists_all = true);
+            }
+        });
+    }
+
+    fn ask_leaders(&self, ask: fn(&mut Examiner)) {
         for partition in self.partitions() {
             let mut inner = partition.lock_for_job();
             if inner.state.is_leader() && inner.tier.as_ref().is_some_and(|tier| tier.has_ranges()) {
-                inner.repair.examiner.takes_samples = true;
+                ask(&mut inner.repair.examiner);
                 partition.make_due(&mut inner);
             }
         }

@@ -32,6 +32,7 @@ impl ReplicaManager {
         let turns = Arc::new(Semaphore::new(AT_ONCE));
         let examinations = Arc::new(Semaphore::new(EXAMINATIONS_AT_ONCE));
         self.hear_readers();
+        self.list_after_rollbacks();
         self.tasks.spawn("replica-repairs", async move {
             while token.run_until_cancelled(tokio::time::sleep(LOOK_EVERY)).await.is_some() {
                 let Some(manager) = manager.upgrade() else { return };
