@@ -259,7 +259,8 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
         LogDamaged => [
             code.text(),
             "Consumers cannot read these records from this replica.",
-            "check the disk or the bucket. The records are copied again if another replica or the source has them.",
+            "check the disk or the bucket. The records are copied again if a running replica has them, or the source \
+             while the topic is a copy.",
         ],
         StartsAboveSource => [
             code.text(),
@@ -649,7 +650,7 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
             code.text(),
             "The metadata or the disks went back to an older state. The bucket may have the only copy of these \
              records, and keeps them for now.",
-            "restore them as a new topic, or give them up with `kagami remote adopt --accept-loss`.",
+            "restore them as a new topic. Do that before you adopt their owner.",
         ],
         SweepStopped => [
             code.text(),
