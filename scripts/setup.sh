@@ -26,6 +26,8 @@ for need in chromium:chromium chromedriver:chromium-driver promtool:prometheus d
   PATH=$PATH:/usr/sbin command -v "${need%:*}" >/dev/null 2>&1 || bare+=("${need#*:}")
 done
 dpkg-query --status libclang-dev >/dev/null 2>&1 || bare+=(libclang-dev)
+# For the benchmark that counts instructions.
+command -v valgrind >/dev/null 2>&1 || bare+=(valgrind)
 [ $((${#missing[@]} + ${#bare[@]})) -gt 0 ] || exit 0
 sudo=; [ "$(id -u)" = 0 ] || sudo=sudo
 $sudo apt-get update -qq

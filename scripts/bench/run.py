@@ -24,6 +24,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "kafka"))
 import bench
 import copying
 import dr
+import instructions
 import results
 import round_trip
 import scripted
@@ -95,6 +96,7 @@ GROUPS = {
         Part("broker", 115, 3, "One broker with and without TLS, beside Kafka", scripted.broker),
         Part("replicas", 65, 3, "Three brokers with three replicas", scripted.replicas, shows_peer=False),
         Part("lost-node", 130, 3, "The recovery from a lost node", scripted.lost_node, shows_peer=False),
+        Part("instructions", 120, 1, "The instructions of the nodes for fixed work", instructions.count),
     ],
     "scenarios": [
         Part("clients", 55, 1, "How soon running clients work again",
