@@ -31,6 +31,11 @@ pub fn is_secret(key: &str) -> bool {
     mirror_config_def(key).is_some_and(|def| def.sensitive)
 }
 
+/// Whether the key decides where the brokers connect, whom they trust, or how they authenticate.
+pub fn is_connection_key(key: &str) -> bool {
+    ["bootstrap.", "security.", "sasl.", "ssl."].iter().any(|prefix| key.starts_with(prefix))
+}
+
 /// The value in force, as the command may show it.
 pub fn in_force(stored: &Stored, key: &str) -> Option<String> {
     let set = stored.get(key).map(|value| value.as_deref().unwrap_or(HIDDEN));

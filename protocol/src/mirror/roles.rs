@@ -178,6 +178,10 @@ structure! {
         /// This site has taken over, and the old source has become its standby.
         has_failed_back: bool,
     }
+    tagged {
+        /// This site is production because it was so from the beginning, and not because it has taken over.
+        9 => is_first_source: bool,
+    }
 
     pub struct DescribedListener {
         name: StrBytes,

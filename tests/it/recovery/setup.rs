@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::json_schema;
 use kagami_tests::proxy::Link;
-use kagami_tests::sites::PARIS;
+use kagami_tests::sites::{BERLIN, PARIS};
 use protocol::record_batch::BatchBuilder;
 use serde_json::{Value, json};
 
@@ -134,4 +134,63 @@ async fn case_30_apply_finds_drift_and_leaves_alone_what_the_file_does_not_name(
     let again = stage.sites.kagami(&format!("{CREATE} --source paris --topic 'orders-.*'")).await?;
     ensure!(again.contains("Added 0 topics"), "{again}");
     Ok(())
+}
+
+fn write_file(stage: &Stage, source: &str, topic: &str, config: &str) -> Result<()> {
+    let text = format!("[dr]\nsource = '{source}'\ntopics = ['{topic}']\nconfig = {{ {config} }}");
+    Ok(std::fs::write(stage.sites.directory().join("mirrors.toml"), text)?)
+}
+
+async fn applied_stage() -> Result<Stage> {
+    let mut stage = Stage::small().await?;
+    stage.paris.client.create_topic("orders", 1, 1, &[]).await?;
+    write_file(&stage, "paris", "orders", "")?;
+    apply(&stage).await?;
+    stage.berlin.await_partitions(DR, "orders", 1, Wanted::State("MIRRORING")).await?;
+    Ok(stage)
+}
+
+#[tokio::test]
+async fn apply_does_not_create_the_deleted_mirror_of_a_site_that_took_over() -> Result<()> {
+    let stage = applied_stage().await?;
+    stage.sites.kagami("mirror failover --cluster berlin --all").await?;
+    stage.sites.kagami("mirror delete --cluster berlin").await?;
+    for link in [Link::Open, Link::Refused] {
+        stage.sites.set_link(link);
+        let said = stage.sites.kagami(&format!("{APPLY} --force")).await?;
+        ensure!(said.contains("Mirror dr is not created again"), "{said}");
+        assert_eq!(apply(&stage).await?, 0);
+        assert_eq!(stage.sites.json("mirror list --cluster berlin").await?, (0, json!([])));
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn apply_lets_a_first_source_create_a_mirror_with_the_name_of_its_role() -> Result<()> {
+    let mut stage = applied_stage().await?;
+    stage.sites.kagami("mirror failover --cluster berlin --all").await?;
+    comes_to(&stage, "status --cluster paris", 1, &["SUPERSEDED"]).await?;
+    stage.sites.kagami("mirror failover --cluster berlin --all --undo --yes").await?;
+    comes_to(&stage, "status --cluster paris", 0, &["dr: production"]).await?;
+    stage.berlin.client.create_topic("payments", 1, 1, &[]).await?;
+    write_file(&stage, "berlin", "payments", "")?;
+    stage.sites.kagami("mirror apply --cluster paris -f mirrors.toml").await?;
+    stage.paris.await_partitions(DR, "payments", 1, Wanted::State("MIRRORING")).await.map(drop)
+}
+
+#[tokio::test]
+async fn apply_sets_configs_without_the_source_but_refuses_an_address_that_stops_the_mirror() -> Result<()> {
+    let stage = applied_stage().await?;
+    // This address is the link to berlin, which first leads to a wrong cluster, and then to none.
+    write_file(&stage, &stage.sites.far_address(BERLIN), "orders", "")?;
+    for link in [Link::Open, Link::Refused] {
+        stage.sites.set_link_to(BERLIN, 1, link);
+        let refused = stage.sites.run(APPLY).await?;
+        ensure!(refused.code == 1 && refused.output.contains("FAILED"), "{refused:?}");
+    }
+
+    stage.sites.set_link(Link::Refused);
+    write_file(&stage, "paris", "orders", "'mirror.groups.exclude' = 'test-.*'")?;
+    assert_eq!(apply(&stage).await?, 1);
+    comes_to(&stage, &format!("{APPLY} --dry-run"), 0, &["could not be checked", "Nothing to change"]).await
 }

@@ -2,6 +2,7 @@
 //! a topic read-only that exists here. It checks all mirrors before it changes the first mirror.
 
 mod file;
+mod retired;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -10,17 +11,19 @@ use clap::Args;
 use common::config::mirror::synchronous::MODE;
 use serde_json::{Value, json};
 
+use self::retired::is_retired;
 use super::add::add_new_topics;
-use super::check::{Checks, check_source};
+use super::check::{Checks, check_source, reaches_source};
 use super::choice::list_mirrors;
 use super::create::{Purpose, create_mirror, stopped_patterns};
 use super::exclusion::{self, ConfigConsent, NewlyCopied};
 use super::selection::Selection;
 use super::synchronous::tell_of_mode;
-use super::wish::{Difference, Wish, in_force, is_secret};
+use super::wish::{Difference, Wish, in_force, is_connection_key, is_secret};
 use crate::admin::configs::Stored;
 use crate::admin::configs::configs_of;
 use crate::admin::gather::describe_all;
+use crate::command_config::BOOTSTRAP_SERVERS;
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::stakes::{AtStake, Stakes};
@@ -77,9 +80,39 @@ impl Row {
     }
 }
 
+/// The checks of the source that must pass. A deployment repeats the command, also while a source is lost.
+#[derive(Clone, Copy, PartialEq)]
+enum Required {
+    All,
+    /// The source answers, but some of its brokers may be down.
+    AllButConnections,
+    Nothing,
+}
+
+impl Required {
+    /// `is_stopped`: a failover has stopped the patterns, so the command adds no topic.
+    async fn of_existing(
+        session: &mut Session,
+        mirror: &str,
+        checks: &Checks,
+        changes: &Stored,
+        is_stopped: bool,
+    ) -> Required {
+        if checks.has_reached_source() {
+            return if is_stopped { Required::Nothing } else { Required::AllButConnections };
+        }
+        // If the stored settings work, the fault is in the file.
+        let is_file_wrong = (checks.has_found_other_cluster() && changes.contains_key(BOOTSTRAP_SERVERS))
+            || (changes.keys().any(|key| is_connection_key(key))
+                && reaches_source(session, mirror).await != Some(false));
+        if is_file_wrong { Required::All } else { Required::Nothing }
+    }
+}
+
 struct Plan {
     wish: Wish,
     checks: Checks,
+    required: Required,
     /// The keys to set. `None`: the mirror does not exist.
     changes: Option<BTreeMap<String, Option<String>>>,
     newly_copied: Option<NewlyCopied>,
@@ -89,9 +122,16 @@ struct Plan {
 impl Plan {
     async fn make(session: &mut Session, wish: Wish) -> Result<Plan, Failure> {
         let mirror = &wish.mirror;
-        let mut checks = check_source(session, mirror, Some(&wish.configs), &wish.patterns).await?;
-        let mut absent = BTreeSet::new();
-        let (mut rows, changes, topics) = match configs_of(session, mirror).await? {
+        let stored = configs_of(session, mirror).await?;
+        let mut checks = match check_source(session, mirror, Some(&wish.configs), &wish.patterns).await {
+            Err(Failure::TimedOut(why)) if stored.is_some() => {
+                session.renew();
+                Checks::not_made(why)
+            }
+            checks => checks?,
+        };
+        let (mut absent, mut required) = (BTreeSet::new(), Required::All);
+        let (mut rows, changes, topics) = match stored {
             None => (vec![Row::new(mirror, "mirror", mirror, "create")], None, BTreeMap::new()),
             Some(stored) => {
                 let differences = wish.differences(&stored, checks.has_same_login == Some(true));
@@ -100,6 +140,8 @@ impl Plan {
                     Box::pin(exclusion::check_alter(session, mirror, &changes)).await?;
                 }
                 let is_stopped = Box::pin(stopped_patterns(session, mirror)).await?.is_some();
+                required =
+                    Box::pin(Required::of_existing(session, mirror, &checks, &changes, is_stopped)).await;
                 absent = checks.leave_to_patterns(&stored, is_stopped)?;
                 let partitions = describe_all(session, Some(mirror)).await?;
                 let topics = partitions.into_iter().map(|partition| (partition.topic, partition.writable));
@@ -111,7 +153,7 @@ impl Plan {
             Some(changes) => NewlyCopied::ask(session, mirror, changes, ConfigConsent::default()).await?,
             None => None,
         };
-        Ok(Plan { wish, checks, changes, newly_copied, rows })
+        Ok(Plan { wish, checks, required, changes, newly_copied, rows })
     }
 
     fn actions(&self) -> impl Iterator<Item = &Row> {
@@ -205,17 +247,38 @@ fn topic_rows(
 pub async fn run(arguments: ApplyArguments) -> Result<(), Failure> {
     let wishes = file::read(&arguments.file)?;
     let mut session = arguments.target.session()?;
-    let mut plans = Vec::new();
+    let (mut plans, mut rows) = (Vec::new(), Vec::new());
     for wish in wishes {
-        plans.push(Plan::make(&mut session, wish).await?);
+        let mirror = &wish.mirror;
+        if Box::pin(is_retired(&mut session, mirror)).await? {
+            println!(
+                "Mirror {mirror} is not created again, because this cluster has taken over and is production for it. \
+                 Remove the mirror from the file. If you do need it, use `kagami mirror create`."
+            );
+            rows.push(Row {
+                in_cluster: Some("deleted".to_owned()),
+                ..Row::new(mirror, "mirror", mirror, LEFT_ALONE)
+            });
+        } else {
+            let plan = Plan::make(&mut session, wish).await?;
+            rows.extend(plan.rows.clone());
+            plans.push(plan);
+        }
     }
-    let mut rows: Vec<Row> = plans.iter().flat_map(|plan| plan.rows.clone()).collect();
     let names = list_mirrors(&mut session).await?.into_iter().map(|listed| listed.mirror_name.to_string());
     let unnamed = names.filter(|name| plans.iter().all(|plan| plan.wish.mirror != *name));
     rows.extend(unnamed.map(|name| Row::new(&name, "mirror", &name, LEFT_ALONE)));
     show(&plans, &rows);
     require_sources(&plans, arguments.force)?;
     for plan in &plans {
+        if plan.changes.is_some() && plan.checks.topics.is_none() {
+            eprintln!(
+                "warning: the source of mirror {} could not be checked, so the command compares only its configs. \
+                 To see whether the mirror copies, run: {}",
+                plan.wish.mirror,
+                session.site().status_command()
+            );
+        }
         let is_set = plan.changes.as_ref().is_none_or(|changes| changes.contains_key(MODE));
         if let Some(mode) = plan.wish.configs.get(MODE).filter(|_| is_set) {
             tell_of_mode(&session, Some(mode));
@@ -245,12 +308,19 @@ pub async fn run(arguments: ApplyArguments) -> Result<(), Failure> {
 }
 
 fn require_sources(plans: &[Plan], force: bool) -> Result<(), Failure> {
-    for plan in plans {
+    for plan in plans.iter().filter(|plan| plan.required == Required::All) {
         plan.checks.require_other_cluster(&plan.wish.mirror)?;
     }
     for plan in plans.iter().filter(|_| !force) {
         let unknown = || Failure::refused("the source could not be checked, nothing was changed");
-        let verdict = plan.checks.verdict().and_then(|()| plan.checks.topics.as_ref().ok_or_else(unknown));
+        let verdict = match plan.required {
+            Required::All => plan
+                .checks
+                .verdict()
+                .and_then(|()| plan.checks.topics.as_ref().map(|_| ()).ok_or_else(unknown)),
+            Required::AllButConnections => plan.checks.verdict_without_connections(),
+            Required::Nothing => Ok(()),
+        };
         let mirror = &plan.wish.mirror;
         verdict
             .map_err(|why| Failure::refused(format!("mirror {mirror}: {why}. To go on anyway: --force")))?;

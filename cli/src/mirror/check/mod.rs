@@ -67,9 +67,27 @@ impl Checks {
         self.rows.iter().any(|row| row.check == judge::COMPLETE)
     }
 
+    /// The brokers compare the secrets only after the source has accepted them.
+    pub fn has_reached_source(&self) -> bool {
+        self.has_same_login.is_some()
+    }
+
+    pub fn has_found_other_cluster(&self) -> bool {
+        self.rows.iter().any(|row| row.check == judge::IDENTITY && row.grade == Grade::Failed)
+    }
+
     /// An error if a check has failed. A check without an answer does not stop the operator.
     pub fn verdict(&self) -> Result<(), Failure> {
-        let failed: Vec<&Row> = self.rows.iter().filter(|row| row.grade == Grade::Failed).collect();
+        self.verdict_of(|_| true)
+    }
+
+    pub fn verdict_without_connections(&self) -> Result<(), Failure> {
+        self.verdict_of(|row| row.check != judge::REACHABLE)
+    }
+
+    fn verdict_of(&self, counts: fn(&Row) -> bool) -> Result<(), Failure> {
+        let failed: Vec<&Row> =
+            self.rows.iter().filter(|row| row.grade == Grade::Failed && counts(row)).collect();
         let Some(Row { check, detail, .. }) = failed.first() else { return Ok(()) };
         let count = words::count(failed.len(), "check");
         Err(Failure::refused(format!("{count} failed, nothing was changed. {check}: {detail}")))
@@ -178,6 +196,18 @@ pub async fn check_source(
     let (rows, remedies) = (facts.rows(), facts.remedies());
     let topics = facts.survey.map(|survey| survey.topics);
     Ok(Checks { rows, remedies, topics, has_same_login, is_own_source })
+}
+
+/// Whether a broker reaches the source with the mirror's stored settings. `None`: the cluster has refused to try.
+pub async fn reaches_source(session: &mut Session, mirror: &str) -> Option<bool> {
+    let answer =
+        session.call(CheckMirrorSourceRequest { mirror_name: text(mirror), ..Default::default() }).await;
+    session.renew();
+    match answer.and_then(|answer| accepted(mirror, answer)) {
+        Ok(answer) => Some(!answer.nodes.is_empty()),
+        Err(Failure::TimedOut(_)) => Some(false),
+        Err(_) => None,
+    }
 }
 
 /// Before an `alter` of the address. Refuses only if a wrong cluster answers: the source may not be at its new address

@@ -26,6 +26,7 @@ pub fn described(image: &MetadataImage) -> Vec<DescribedRole> {
             peer_address: text(role.notice.as_ref().map_or("", |notice| &*notice.address)),
             rival_cluster_id: text(role.rival.as_deref().or_else(heard).unwrap_or_default()),
             has_failed_back: role.role == Role::Production && role.has_failed_back,
+            is_first_source: role.role == Role::Production && !role.has_taken_over(),
         }
     };
     let mut all = Vec::from_iter(image.roles.own.values().map(|role| stored(role)));

@@ -15,6 +15,8 @@ use crate::config::mirror::topics::expressions;
 use crate::topic_patterns::{PatternError, TopicPatterns};
 use crate::words::{self, count, some_of};
 
+pub const REACHABLE: &str = "reachable";
+pub const IDENTITY: &str = "identity";
 /// The check with a row for each gap.
 pub const COMPLETE: &str = "complete";
 /// The released name in JSON.
@@ -133,11 +135,8 @@ impl Facts {
         };
         let wrong = self.told().find(|answer| is_other_cluster(answer));
         let mut findings = vec![
-            ("reachable", self.reachable()),
-            (
-                "identity",
-                wrong.map_or_else(|| of_survey(&identity), |answer| (Grade::Failed, reason(answer))),
-            ),
+            (REACHABLE, self.reachable()),
+            (IDENTITY, wrong.map_or_else(|| of_survey(&identity), |answer| (Grade::Failed, reason(answer)))),
             ("rights", of_survey(&|survey| Rights::of(survey).finding())),
         ];
         if self.has_patterns {
