@@ -26,5 +26,6 @@ pub mod source_fence;
 pub mod stand_in;
 pub mod status;
 pub mod synchronous;
+pub mod third_site;
 pub mod verification;
 pub mod withheld;

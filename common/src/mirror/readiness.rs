@@ -13,6 +13,7 @@ use protocol::mirror::reason::DescribedReason;
 
 use super::expiry::Expiry;
 use super::reason::{CLUSTER_FLAGS, Reason, ReasonCode, codes_of};
+use super::third_site::{is_truncation, source_follows_another};
 use crate::config::mirror::topics::{has_active_patterns, stopped_patterns};
 use crate::config::mirror::{GROUPS_WAIT_EXCLUDE, MirrorGroups, acls};
 use crate::ids::{BrokerId, TopicIdPartition};
@@ -54,6 +55,11 @@ pub fn judge(facts: Facts<'_>) -> Vec<DescribedReason> {
             if let Some(code) = of_partition(partition, is_paused) {
                 by_code.entry(code).and_modify(|(_, more)| *more += 1).or_insert((partition, 0));
             }
+        }
+        if by_code.keys().copied().any(is_truncation) {
+            let moved =
+                source_follows_another(facts.image, &facts.described.mirror_name, topic.topic_name.as_str());
+            reasons.extend(moved.as_ref().map(Reason::described));
         }
         for (code, (first, more)) in by_code {
             let detail = match first.partition_index {

@@ -125,6 +125,7 @@ reason_codes! {
     TopicNotPushed "topic_not_pushed" Warns "the topic is not pushed",
     GroupNotPushed "group_not_pushed" Fails "group offsets are not being copied to Kafka",
     ReadsTail "reads_tail" Warns "a group will read records that only Kafka has",
+    CopiesMustFollow "copies_must_follow" Warns "other clusters copy these topics from this cluster",
     StaysHere "stays_here" Warns "this does not go to Kafka",
     NotCarriedOver "not_carried_over" Warns "not carried over to Kafka",
     KafkaHasWriters "kafka_has_writers" Fails "a client writes at Kafka",

@@ -43,6 +43,10 @@ structure! {
         /// The groups of this coordinator with a member that subscribes to the topic.
         groups: Vec<StrBytes>,
     }
+    tagged {
+        /// The mirrors of other clusters that have fetched the topic during the push, in words for the operator.
+        0 => copies: Vec<StrBytes>,
+    }
 
     /// The records from `from` up to `to` lie `shift` offsets higher at Kafka.
     pub struct Stretch {

@@ -6,7 +6,7 @@ use common::security::acl::{Operation, Resource};
 use common::service::Call;
 use protocol::mirror::push_state::TopicConsumers;
 
-use super::stays;
+use super::{is_from_mirror, stays};
 use crate::api::BrokerContext;
 use crate::mirror::to_kafka::push::Fetching;
 use crate::replica::fetch::SessionMetadata;
@@ -20,7 +20,11 @@ pub fn note_fetch<'a>(
     partitions: &[FetchPartition],
 ) -> Option<Fetching<'a>> {
     let image = &*call.image;
-    if image.pushes.is_empty() || stays(call) {
+    if image.pushes.is_empty() {
+        return None;
+    }
+    let mirror = copying_mirror(call);
+    if mirror.is_none() && stays(call) {
         return None;
     }
     let mut topics = HashSet::new();
@@ -36,8 +40,19 @@ pub fn note_fetch<'a>(
             .topic_by_id(*id)
             .is_some_and(|topic| call.may_quietly(Operation::Read, Resource::Topic(&topic.name)))
     });
-    let client_id = call.header.client_id.as_deref().unwrap_or_default();
-    Some(broker.mirroring.manager.pushers().fetches.begin(readable, client_id))
+    let fetches = &broker.mirroring.manager.pushers().fetches;
+    if let Some(mirror) = mirror {
+        fetches.note_copy(readable, mirror, call.session.caller.address.ip());
+        return None;
+    }
+    Some(fetches.begin(readable, call.header.client_id.as_deref().unwrap_or_default()))
+}
+
+/// The name that the mirror has in its own cluster. Its other client only compares logs.
+fn copying_mirror(call: &Call) -> Option<&str> {
+    let (_, name) =
+        call.header.client_id.as_deref().filter(|_| is_from_mirror(call))?.split_once("-mirror-")?;
+    (!name.starts_with("metadata-manager-")).then_some(name)
 }
 
 /// `None`: a coordinator here does not know its groups yet.
@@ -46,9 +61,12 @@ pub async fn described(call: &Call, broker: &BrokerContext, mirror: &str) -> Opt
     let names = topics.iter().map(|topic| topic.name.clone()).collect();
     let groups = broker.groups.readers_of(names).await.ok()?;
     let told = topics.iter().zip(groups).map(|(topic, groups)| {
-        let (quiet_ms, client_id) = broker.mirroring.manager.pushers().fetches.quiet(topic.id);
+        let fetches = &broker.mirroring.manager.pushers().fetches;
+        let copies = fetches.copies(topic.id).into_iter();
+        let copies = copies.map(|(name, address)| format!("mirror '{name}' at {address}").into()).collect();
+        let (quiet_ms, client_id) = fetches.quiet(topic.id);
         let client_id = client_id.map(|id| id.to_string().into());
-        TopicConsumers { topic_id: topic.id.0, quiet_ms, client_id, groups }
+        TopicConsumers { topic_id: topic.id.0, quiet_ms, client_id, groups, copies }
     });
     Some(told.collect())
 }

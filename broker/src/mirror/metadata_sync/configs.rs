@@ -41,6 +41,8 @@ pub fn reasons(
     let mut by_cause = BTreeMap::<_, Vec<&str>>::new();
     for (key, obstacle) in plan.differing.iter().filter(|(key, _)| !is_safer_here(key, source, here)) {
         let cause = match obstacle {
+            // `third_site::fenced_by_another` reports it.
+            Obstacle::Fence if source.has_fence_of_mirror() => continue,
             Obstacle::Excluded if deleting::is_retention(key) => (ReasonCode::ConfigDiffers, OWN_RETENTION),
             Obstacle::Excluded if keeps_less(key, source, here) => (ReasonCode::ConfigDiffers, WOULD_DELETE),
             _ => cause(key, *obstacle, source),

@@ -14,6 +14,7 @@ use common::metadata::image::{ConfigMap, TopicImage};
 use common::metadata::record::ConfigResourceType;
 use common::mirror::borrowing::described_before;
 use common::mirror::reason::{Reason, ReasonCode};
+use common::mirror::third_site::fenced_by_another;
 use common::mirror::withheld::{are_configs_withheld, mark_for_copying};
 use common::mirror_state::SourceGone;
 use common::process::fault;
@@ -472,11 +473,10 @@ impl Refresh {
                 (!is_cut || !is_agreed).then(|| here.plan(source, is_excluded, MayKeepLess::NoValue));
             let is_settled = cautious.as_ref().is_none_or(|plan| plan.changes == full_plan.changes);
             let plan = cautious.unwrap_or(full_plan);
-            let compared = Compared {
-                settled_for: association(&image, name).filter(|_| is_settled),
-                reasons: configs::reasons(name, source, here, &plan, &tools),
-            };
-            memory.compared.insert(name.clone(), compared);
+            let settled_for = association(&image, name).filter(|_| is_settled);
+            let mut reasons = configs::reasons(name, source, here, &plan, &tools);
+            reasons.extend(fenced_by_another(&self.mirror, name, source));
+            memory.compared.insert(name.clone(), Compared { settled_for, reasons });
             if !plan.changes.is_empty() {
                 request.configs.push(self.proposal(topic, &plan));
                 changed.push(name.clone());

@@ -99,6 +99,11 @@ impl DescribedTopic {
         self.own.get(key).or_else(|| self.inherited.get(key))
     }
 
+    /// Whether the topic has exactly the configs with which a mirror fences Apache Kafka.
+    pub fn has_fence_of_mirror(&self) -> bool {
+        FENCE.iter().all(|(key, value)| self.own.get(*key).is_some_and(|own| own == value))
+    }
+
     /// Whether the key keeps the writers of the source away. On a copy it would do so after the take-over.
     pub fn is_fence_key(&self, key: &str) -> bool {
         let [(size, _), (codec, gzip)] = FENCE;

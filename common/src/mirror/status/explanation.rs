@@ -13,6 +13,8 @@ const PUSH_STOPPED: &str =
     "Kafka receives no newer records of these partitions, so you cannot switch back to it yet.";
 const REPEAT_FAILBACK: &str =
     "remove the cause, and run the failback again. Its dry run shows how the push would go on.";
+const ONLY_COPY: &str =
+    "This cluster may hold the only copy of these records. It keeps them, and copies nothing newer.";
 const READ_AGAIN: &str = "After a failover, consumers would read records again.";
 
 /// The problem, its consequence and the advice, worded as the fields of a finding say. The problem is the code's own
@@ -21,15 +23,18 @@ const READ_AGAIN: &str = "After a failover, consumers would read records again."
 pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
     use ReasonCode::*;
     match code {
-        SourceShorter | SourceCut => [
-            if code == SourceCut {
-                "the source has truncated records that were already copied"
-            } else {
-                "the source's log is shorter than the copy"
-            },
-            "This cluster may hold the only copy of these records. It keeps them, and copies nothing newer.",
+        SourceShorter => [
+            "the source's log is shorter than the copy",
+            ONLY_COPY,
             "to keep these records, fail the topic over and move its producers, because both clusters then \
              accept writes. To follow the source again, see the runbook.",
+        ],
+        SourceCut => [
+            "the source has truncated records that were already copied",
+            ONLY_COPY,
+            "if production has moved to another cluster, follow it with `kagami mirror change-source`. Otherwise, to \
+             keep these records, fail the topic over and move its producers, because both clusters then accept writes. \
+             To follow the source again, see the runbook.",
         ],
         SourceDiffers => [
             "the source log differs from the copy",
@@ -326,8 +331,8 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
         SourceSuperseded => [
             code.text(),
             "This copy gets nothing that production writes, so a failover to it would lose all those records.",
-            "change the source of this mirror to that cluster, or fail back at the source. If the command shows an \
-             address, first make sure that it is yours. A cluster that needs credentials needs its name there.",
+            "change the source of this mirror to that cluster. If the command shows an address, first make sure that \
+             it is yours. A cluster that needs credentials needs its name there.",
         ],
         ListenerFollowsNothing => [
             code.text(),

@@ -15,6 +15,7 @@ use crate::config::mirror::COPIES_NO_GROUPS;
 use crate::config::mirror::topics::INCLUDE;
 use crate::mirror::readiness::BEHIND_MS;
 use crate::mirror::reason::{Reason, ReasonCode};
+use crate::mirror::third_site::is_truncation;
 use crate::words::{clock, count, some_of};
 
 /// `patterns` is empty if the user may not read the mirror's configs. Such a user cannot change them either.
@@ -298,6 +299,7 @@ impl MirrorStatus {
     fn of_partitions(&self, here: &Access) -> Vec<Finding> {
         let (mut found, mut has_example) = (Vec::new(), BTreeSet::new());
         let has_own_reason = self.verdict.topics_with(ReasonCode::TopicNotFound);
+        let is_superseded = self.verdict.with_code(ReasonCode::SourceSuperseded).next().is_some();
         for group in self.joined_groups() {
             let cause = group.codes.iter().copied().find(|code| *code != ReasonCode::Paused);
             let failed = |problem: &str| match cause {
@@ -320,7 +322,11 @@ impl MirrorStatus {
                     });
                     first_step.into_iter().fold(failed(""), Finding::run)
                 }
-                Kind::Failed if matches!(cause, Some(ReasonCode::SourceShorter | ReasonCode::SourceCut)) => {
+                // A failover would make this cluster a second production site.
+                Kind::Failed if cause.is_some_and(is_truncation) && is_superseded => failed("")
+                    .so("This cluster keeps its records, and copies nothing newer.")
+                    .fix("production has moved, so follow it with `kagami mirror change-source`."),
+                Kind::Failed if cause.is_some_and(is_truncation) => {
                     let keep = group.topics.first().filter(|_| has_example.insert(cause)).map(|topic| {
                         let failover = self.command("failover").option("--topic", topic);
                         failover.with("--dry-run").to("shows what a failover of the topic would do")

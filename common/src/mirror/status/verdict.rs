@@ -68,7 +68,9 @@ impl Verdict {
         {
             match known.iter().find(|(id, _)| reason.text.contains(&format!("cluster {id}"))) {
                 Some((id, name)) => {
-                    *reason = source_superseded(mirror, &format!("{name} (cluster {id})"), name).described()
+                    let named =
+                        source_superseded(mirror, &format!("{name} (cluster {id})"), name).described();
+                    (reason.text, reason.command) = (named.text, named.command);
                 }
                 None => are_named = false,
             }

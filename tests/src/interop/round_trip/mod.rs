@@ -17,6 +17,7 @@ mod leaving;
 mod limits;
 mod odd_brokers;
 mod operations;
+mod other_copies;
 mod pushing;
 pub mod readme;
 mod relay;
@@ -116,6 +117,7 @@ fn all_cases() -> impl Iterator<Item = Case> {
         tails::cases(),
         operations::cases(),
         consumers::cases(),
+        other_copies::cases(),
         carrying::cases(),
         resting::cases(),
         salvaging::cases(),

@@ -1,6 +1,7 @@
-//! When applications have last fetched the pushed topics from this broker.
+//! When applications have last fetched the pushed topics from this broker, and which other clusters copy them.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use common::ids::TopicId;
@@ -9,17 +10,22 @@ use common::process::clock::Clock;
 use parking_lot::{Mutex, RwLock};
 
 const MOST_CLIENT_ID_CHARS: usize = 100;
+/// Of one topic. A client chooses the name of its mirror.
+const MOST_COPIES: usize = 16;
 
 pub struct Fetches {
     clock: Arc<dyn Clock>,
     topics: RwLock<HashMap<TopicId, Arc<Mutex<Watch>>>>,
 }
 
+#[derive(Default)]
 struct Watch {
     running: usize,
     /// When the last fetch has ended, or the watch has begun.
     since_ms: i64,
     client_id: Option<Arc<str>>,
+    /// The name of each mirror, with the address of its broker.
+    copies: VecDeque<(String, IpAddr)>,
 }
 
 /// A fetch counts for as long as it waits.
@@ -37,9 +43,7 @@ impl Fetches {
         let (mut topics, since_ms) = (self.topics.write(), self.clock.steady_ms());
         topics.retain(|id, _| image.pushes.contains_key(id));
         for id in image.pushes.keys() {
-            topics
-                .entry(*id)
-                .or_insert_with(|| Arc::new(Mutex::new(Watch { running: 0, since_ms, client_id: None })));
+            topics.entry(*id).or_insert_with(|| Arc::new(Mutex::new(Watch { since_ms, ..Watch::default() })));
         }
     }
 
@@ -53,6 +57,22 @@ impl Fetches {
             watch.client_id = Some(client_id.clone());
         }
         Fetching { clock: &*self.clock, watches }
+    }
+
+    pub fn note_copy(&self, topics: impl Iterator<Item = TopicId>, mirror: &str, address: IpAddr) {
+        let copy = (String::from_iter(mirror.chars().take(MOST_CLIENT_ID_CHARS)), address);
+        let watched = self.topics.read();
+        for watch in topics.filter_map(|id| watched.get(&id)) {
+            let copies = &mut watch.lock().copies;
+            if !copies.contains(&copy) {
+                copies.push_front(copy.clone());
+                copies.truncate(MOST_COPIES);
+            }
+        }
+    }
+
+    pub fn copies(&self, topic: TopicId) -> VecDeque<(String, IpAddr)> {
+        self.topics.read().get(&topic).map(|watch| watch.lock().copies.clone()).unwrap_or_default()
     }
 
     /// For how long no fetch has run, and the client of the newest one.

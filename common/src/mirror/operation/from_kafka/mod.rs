@@ -256,7 +256,11 @@ impl<'a> Leaving<'a> {
         let names = BTreeSet::from_iter(self.names());
         let mut verdict =
             answer(&answers.here.verdict, Question::Here(switchover::Question::Verdict))?.iter();
-        let obstacle = verdict.find(|reason| checks::stops_switchover(reason, |name| names.contains(name)));
+        let obstacle = verdict.find(|reason| {
+            // A second fence on top of that of another site would make two production sites.
+            ReasonCode::from_name(&reason.code) == Some(ReasonCode::SourceSuperseded)
+                || checks::stops_switchover(reason, |name| names.contains(name))
+        });
         if let Some(told) = obstacle.filter(|_| !self.operation.options.accept_differences) {
             // The details can name ACLs and groups, for which a client needs further rights.
             let words = ReasonCode::from_name(&told.code).map_or("", ReasonCode::text);

@@ -34,6 +34,8 @@ pub fn stops_switchover(reason: &DescribedReason, moves: impl Fn(&str) -> bool) 
                 | NameClash,
             ),
         ) => false,
+        // Before `--writers-stopped`, an operator may have set the same fence by hand.
+        (Some(_), Some(SourceSuperseded)) => false,
         // The way back counts these records, and asks for their own consent.
         (_, Some(StartsAboveSource)) => false,
         // The copy lacks nothing, but as production it would bring deleted records back.

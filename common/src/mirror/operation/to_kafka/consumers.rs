@@ -9,6 +9,7 @@ use super::preview::Preview;
 use super::{Answers, Homeward, Question, Turn, passing};
 use crate::metadata::image::TopicImage;
 use crate::mirror::reason::{Reason, ReasonCode, Refusal};
+use crate::words::some_of;
 
 /// A topic without a fetch for so long has no consumer. An idle fetch of franz-go waits 5 s.
 const QUIET_MS: i64 = 6_000;
@@ -17,11 +18,14 @@ const LAST_FETCH_MS: i64 = 2_000;
 const WAY_OUT: &str = "Stop them, and start them again at Kafka after the switchover. A member that was \
                        killed counts until its session time-out. With --force they go on, and can skip or \
                        repeat records";
+const FOLLOW: &str = "They stop copying when this cluster truncates the pushed records. Their `kagami status` then \
+                      prints the `kagami mirror change-source` that makes them follow Kafka";
 
 /// What all brokers tell of one topic.
 #[derive(Default)]
 struct Reading<'a> {
     groups: BTreeSet<&'a str>,
+    copies: BTreeSet<&'a str>,
     /// How long ago the newest fetch was, and its client. Only within `QUIET_MS`.
     fetch: Option<(i64, &'a str)>,
     /// A broker has not watched for `QUIET_MS` yet.
@@ -38,6 +42,7 @@ impl Homeward<'_> {
         for part in told {
             let reading = by_topic.entry(part.topic_id).or_default();
             reading.groups.extend(part.groups.iter().map(|group| group.as_str()));
+            reading.copies.extend(part.copies.iter().map(|copy| copy.as_str()));
             match part.client_id.as_deref() {
                 _ if part.quiet_ms >= QUIET_MS => {}
                 Some(client) => {
@@ -61,7 +66,12 @@ impl Homeward<'_> {
             }
             Err(refusal) => return Err(refusal.clone().into()),
         };
-        for (topic, reading) in self.readings(told) {
+        let readings = self.readings(told);
+        let copies = BTreeSet::from_iter(readings.iter().flat_map(|(_, reading)| &reading.copies));
+        if !copies.is_empty() {
+            preview.warn(Reason::new(ReasonCode::CopiesMustFollow, format!("{}. {FOLLOW}", some_of(copies))));
+        }
+        for (topic, reading) in readings {
             let (name, fails) = (&*topic.name, !self.is_forced());
             let reason = |code, detail: String| Reason::new(code, detail).of_topic(name);
             for group in &reading.groups {

@@ -1,0 +1,86 @@
+//! Kafka has a second copy: at a third site, or in another mirror of the same standby.
+
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+
+use super::trip::GO_HOME;
+use super::{Case, Kafka, LIMIT, Side, Trip};
+use crate::cluster::ClusterSpec;
+use crate::eventually::eventually;
+use crate::interop::mirroring::{self, caught_up};
+
+pub(super) fn cases() -> Vec<Case> {
+    cases![a_third_site_follows_production_from_kafka_and_back_by_its_advice]
+}
+
+/// Waits until rome fails its check with `source_superseded`, and gives the findings of that mirror.
+async fn await_superseded(trip: &Trip, mirror: &str) -> Result<Vec<Value>> {
+    eventually("rome reports source_superseded", LIMIT, || async {
+        let (code, status) = trip.sites.json("status --cluster rome").await?;
+        let all = status["findings"].as_array().into_iter().flatten();
+        let found = Vec::from_iter(all.filter(|one| one["mirror"] == mirror).cloned());
+        ensure!(code == 1 && found.iter().any(|one| one["code"] == "source_superseded"), "{status}");
+        Ok(Some(found))
+    })
+    .await
+}
+
+/// The only command that the status advises, without the name of the program.
+async fn advice(trip: &Trip) -> Result<String> {
+    let found = await_superseded(trip, "follows").await?;
+    let commands = Vec::from_iter(found.iter().filter_map(|one| one["remedy"].as_array()).flatten());
+    ensure!(commands.len() == 1, "{found:#?}");
+    Ok(commands[0]["command"]
+        .as_str()
+        .and_then(|line| line.strip_prefix("kagami "))
+        .context("no command")?
+        .to_owned())
+}
+
+async fn follow(trip: &Trip, dry_run: &str) -> Result<()> {
+    trip.succeed(dry_run).await?;
+    trip.succeed(&dry_run.replace("--dry-run", "--yes")).await.map(drop)
+}
+
+async fn await_same(source: &Side, copy: &Side, topic: &str) -> Result<()> {
+    caught_up(&mut source.client(), &mut copy.client(), topic, 1, LIMIT).await?;
+    let (wanted, found) = (source.records(topic, 0, 0).await?, copy.records(topic, 0, 0).await?);
+    ensure!(found == wanted, "{found:?} instead of {wanted:?}");
+    Ok(())
+}
+
+async fn a_third_site_follows_production_from_kafka_and_back_by_its_advice(kafka: Kafka) -> Result<()> {
+    let trip = Trip::start(&kafka).await?;
+    let (cluster, _) =
+        mirroring::start(ClusterSpec::new(1, 1).with("broker.session.timeout.ms", "9000")).await?;
+    let rome = Side::new(&cluster.bootstrap());
+    trip.name_cluster("rome", &rome.bootstrap)?;
+    let (orders, audit) = (trip.topic("orders", 1, &[]).await?, trip.topic("audit", 1, &[]).await?);
+    for (mirror, topic) in [("follows", orders), ("stays", audit)] {
+        trip.paris.write(topic, 0, "old", 3).await?;
+        trip.succeed(&format!(
+            "mirror create --cluster rome --mirror {mirror} --source paris --topic {topic}"
+        ))
+        .await?;
+    }
+    trip.mirror().await?;
+    trip.leave().await?;
+    for topic in [orders, audit] {
+        trip.berlin.write(topic, 0, "new", 2).await?;
+    }
+    follow(&trip, &advice(&trip).await?.replace("NAME", "berlin")).await?;
+    await_same(&trip.berlin, &rome, orders).await?;
+    await_superseded(&trip, "stays").await?;
+    let refusal = trip.refused("mirror switchover --cluster rome --mirror stays --from paris --yes").await?;
+    ensure!(refusal.contains("another cluster has taken over"), "{refusal}");
+
+    trip.fail_back("").await?;
+    let home = trip.sites.kagami(GO_HOME).await?;
+    ensure!(home.contains("mirror 'follows' at") && !home.contains("mirror 'stays'"), "{home}");
+    follow(&trip, &advice(&trip).await?).await?;
+    for topic in [orders, audit] {
+        trip.paris.write(topic, 0, "home", 1).await?;
+        await_same(&trip.paris, &rome, topic).await?;
+    }
+    trip.succeed("status --cluster rome --wait").await.map(drop)
+}
