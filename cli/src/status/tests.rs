@@ -391,7 +391,7 @@ fn a_push_is_healthy_until_a_partition_fails() {
     let failed = status(vec![pushed(PUSHING, 0), stray], |_| {});
     let page = page::text(&failed);
     assert!(!failed.is_healthy() && page.contains("orders-1 push FAILED: a stray"), "{page}");
-    assert!(page.contains("mirror failback --cluster paris --from berlin --dry-run"), "{page}");
+    assert!(page.contains("mirror failback --cluster paris --from berlin --mirror dr --dry-run"), "{page}");
 }
 
 #[test]

@@ -208,7 +208,12 @@ pub async fn cancel_push(
         let source = target::parse(&mirror.source_bootstrap, "the source", false);
         source.is_ok_and(|addresses| kafka.site().has_one_of(&addresses))
     };
-    let fitting: Vec<&ListedMirror> = mirrors.iter().filter(leads_there).collect();
+    // Two mirrors can know one Kafka by different addresses.
+    let ids =
+        Vec::from_iter(mirrors.iter().filter(leads_there).filter_map(|one| one.source_cluster_id.as_ref()));
+    let has_same_source =
+        |one: &ListedMirror| one.source_cluster_id.as_ref().is_some_and(|id| ids.contains(&id));
+    let fitting = Vec::from_iter(mirrors.iter().filter(|one| leads_there(one) || has_same_source(one)));
     let mirror = match (given, &fitting[..]) {
         (Some(name), _) => name,
         (None, [only]) => only.mirror_name.to_string(),

@@ -273,7 +273,10 @@ impl Switchover {
         let (kafka, kagami) = (self.kafka.name(), self.kagami.site().clone());
         if self.kind == Kind::SwitchoverFromKafka {
             let (flags, from) = (self.kafka.flags(), kagami.as_from());
-            let failback = output::next(format!("kagami mirror failback {flags} {from}"));
+            let choice =
+                self.arguments.choice.given().map(|name| format!(" {}", words::flag("--mirror", &name)));
+            let failback =
+                output::next(format!("kagami mirror failback {flags} {from}{}", choice.unwrap_or_default()));
             show_step(5, "-", &format!("{kafka} stays fenced. When the clients have moved: {failback}"));
             println!(
                 "Until you switch back to {kafka}, take {kafka}'s addresses out of the clients' bootstrap \

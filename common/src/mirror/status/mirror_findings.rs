@@ -342,7 +342,10 @@ impl MirrorStatus {
                     let failback = self.source.iter().map(|source| {
                         let command =
                             Command::kagami_at("mirror failback", source).option("--from", &here.name);
-                        command.with("--dry-run").to("shows how the push would go on")
+                        command
+                            .option("--mirror", &self.name)
+                            .with("--dry-run")
+                            .to("shows how the push would go on")
                     });
                     failback.fold(failed("the push to Kafka has stopped").run(self.describe()), Finding::run)
                 }

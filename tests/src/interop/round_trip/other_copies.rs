@@ -1,16 +1,20 @@
 //! Kafka has a second copy: at a third site, or in another mirror of the same standby.
 
 use anyhow::{Context, Result, ensure};
+use common::config::topic::copying::FENCE;
 use serde_json::Value;
 
-use super::trip::GO_HOME;
+use super::trip::{FAIL_BACK, FAIL_OVER, GO_HOME, LEAVE};
 use super::{Case, Kafka, LIMIT, Side, Trip};
 use crate::cluster::ClusterSpec;
 use crate::eventually::eventually;
 use crate::interop::mirroring::{self, caught_up};
 
 pub(super) fn cases() -> Vec<Case> {
-    cases![a_third_site_follows_production_from_kafka_and_back_by_its_advice]
+    cases![
+        a_third_site_follows_production_from_kafka_and_back_by_its_advice,
+        two_mirrors_of_one_kafka_leave_and_go_home_apart
+    ]
 }
 
 /// Waits until rome fails its check with `source_superseded`, and gives the findings of that mirror.
@@ -83,4 +87,47 @@ async fn a_third_site_follows_production_from_kafka_and_back_by_its_advice(kafka
         await_same(&trip.paris, &rome, topic).await?;
     }
     trip.succeed("status --cluster rome --wait").await.map(drop)
+}
+
+async fn two_mirrors_of_one_kafka_leave_and_go_home_apart(kafka: Kafka) -> Result<()> {
+    let trip = Trip::start(&kafka).await?;
+    let (shop, pay) = (trip.topic("shop", 1, &[]).await?, trip.topic("pay", 1, &[]).await?);
+    for (mirror, topic) in [("shop", shop), ("pay", pay)] {
+        trip.paris.write(topic, 0, "old", 3).await?;
+        trip.succeed(&format!(
+            "mirror create --cluster berlin --mirror {mirror} --source paris --topic '{topic}.*'"
+        ))
+        .await?;
+        await_same(&trip.paris, &trip.berlin, topic).await?;
+    }
+    trip.succeed(&format!("{FAIL_OVER} --mirror pay --fence-source")).await?;
+    trip.paris.await_configs(pay, &FENCE).await?;
+    trip.paris.write(shop, 0, "still", 1).await?;
+    let left = trip.succeed(&format!("{LEAVE} --mirror shop")).await?;
+    for topic in [shop, pay] {
+        trip.berlin.write(topic, 0, "new", 2).await?;
+    }
+
+    let refusal = trip.refused(&format!("{FAIL_BACK} --mirror shop --topic '{shop}|{pay}'")).await?;
+    ensure!(refusal.contains("belongs to mirror 'pay'"), "{refusal}");
+    let failback =
+        left["next"][0].as_str().and_then(|line| line.strip_prefix("kagami ")).context("no advice")?;
+    let pushed = trip.succeed(&format!("{failback} --yes")).await?;
+    ensure!(pushed["pushing"] == 1, "{pushed}");
+    trip.succeed(&format!("{GO_HOME} --mirror shop")).await?;
+    trip.paris.await_configs(pay, &FENCE).await?;
+    trip.berlin.write(pay, 0, "still", 1).await?;
+    trip.succeed("status --cluster berlin --wait").await?;
+
+    trip.fail_back("--mirror pay").await?;
+    trip.succeed(&format!("{GO_HOME} --mirror pay")).await?;
+    for (mirror, old) in [("shop", shop), ("pay", pay)] {
+        for topic in [old, trip.topic(&format!("{mirror}-late"), 1, &[]).await?] {
+            trip.paris.write(topic, 0, "home", 1).await?;
+            let rows = trip.await_state(topic, "MIRRORING").await?;
+            ensure!(rows[0]["mirror"] == mirror, "{rows:?}");
+            await_same(&trip.paris, &trip.berlin, topic).await?;
+        }
+    }
+    Ok(())
 }

@@ -30,11 +30,14 @@ impl<'a> Choice<'a> {
     }
 
     fn is_released(&self, topic: &TopicImage) -> bool {
+        topic.mirror.as_ref().is_some_and(|of| of.removed && *of.mirror == *self.mirror)
+    }
+
+    /// Another mirror of the same Kafka, which has the fence and the filters of the topic.
+    pub(super) fn sibling_of<'b>(&self, topic: &'b TopicImage) -> Option<&'b str> {
         let source = |mirror: &str| self.image.mirrors.get(mirror)?.source_cluster_id.as_deref();
-        let own = source(self.mirror);
-        topic.mirror.as_ref().is_some_and(|of| {
-            of.removed && (*of.mirror == *self.mirror || (own.is_some() && source(&of.mirror) == own))
-        })
+        let other = &*topic.mirror.as_ref().filter(|_| !self.is_pushed(topic))?.mirror;
+        (other != self.mirror && source(other)? == source(self.mirror)?).then_some(other)
     }
 
     /// Made here, and never pushed.

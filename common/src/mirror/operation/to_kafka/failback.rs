@@ -11,7 +11,7 @@ use protocol::mirror::push_plan::{PlannedPush, PushAsk, PushQuestion};
 use super::fitting::{LARGEST_BATCH, Wanted, restoring};
 use super::preview::{Preview, counted, uncounted};
 use super::{
-    Answers, Groups, Homeward, KafkaTopic, KafkaTopics, Memory, Question, Standings, Turn, answer,
+    Answers, Choice, Groups, Homeward, KafkaTopic, KafkaTopics, Memory, Question, Standings, Turn, answer,
     partitions, passing, refusals, require_none,
 };
 use crate::ids::{TopicId, TopicIdPartition};
@@ -105,6 +105,23 @@ impl Homeward<'_> {
         }
     }
 
+    /// After the switchover, the mirror that has pushed a topic copies it. So a push must not merge two mirrors. An
+    /// empty mirror may take the place of another one, for example with a user who may write.
+    fn require_own_topics(&self) -> Turn {
+        let mirror = &self.operation.mirror;
+        let mut mirrored = self.image.topics.by_id.values().filter_map(|topic| topic.mirror.as_ref());
+        if !mirrored.any(|of| of.mirror == *mirror) {
+            return Ok(());
+        }
+        let choice = Choice::of(self.image, mirror);
+        require_none(self.topics().filter_map(|topic| {
+            let other = choice.sibling_of(topic)?;
+            let why =
+                format!("topic '{}' belongs to mirror '{other}'. Fail it back with that mirror", topic.name);
+            Some(Refusal::from(Reason::new(ReasonCode::Refused, why).of_topic(topic.name.clone())))
+        }))
+    }
+
     pub(super) fn check_failback(
         &self,
         answers: &Answers,
@@ -112,6 +129,7 @@ impl Homeward<'_> {
         proposal: &mut StepProposal,
     ) -> Turn {
         let (kafka, rules) = (self.kafka(answers)?, self.rules(answers)?);
+        self.require_own_topics()?;
         let mut preview = Preview::new(rules);
         self.preview_creations(answers, kafka, &mut preview)?;
         for (topic, there) in self.topics().filter_map(|topic| Some((topic, kafka.get(&topic.name)?))) {
