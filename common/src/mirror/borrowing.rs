@@ -20,6 +20,9 @@ use crate::metadata::operations::MirrorOperation;
 /// Kafka's values reach the metadata log and the operator's terminal. All keys that a mirror borrows have short values.
 const LONGEST_VALUE: usize = 100;
 
+pub const TOO_OLD_TO_FENCE: &str =
+    "before Kafka 2.6, followers enforce max.message.bytes too, so the fence would stop a lagging follower";
+
 fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }

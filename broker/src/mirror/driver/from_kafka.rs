@@ -60,6 +60,7 @@ async fn ask_kafka(
         Question::IsKafka => {
             answers.is_kafka = told(client.serves(ApiKey::LastMirroredOffsets).await.map(|serves| !serves));
         }
+        Question::IsTooOld => answers.is_too_old = told(client.is_too_old_to_fence().await),
         Question::Configs => {
             let keys = FENCE.map(|(key, _)| key);
             answers.configs = told(configs::read_configs(client, &topics, &keys).await);

@@ -10,7 +10,7 @@ use common::ids::{BrokerEpoch, MetadataOffset};
 use common::metadata::MetadataImage;
 use common::metadata::borrowed::Purpose;
 use common::metadata::fence_orders::{FenceOrder, SourceKind};
-use common::mirror::borrowing::take;
+use common::mirror::borrowing::{TOO_OLD_TO_FENCE, take};
 use common::mirror::source_fence::{self, due_at_kafka, order, should_vouch, trouble_in};
 use common::process::task::spawn_on;
 use futures::StreamExt;
@@ -261,6 +261,10 @@ impl Fencer {
     }
 
     async fn at_kafka(&self, client: &SourceClient, seen: &Seen) -> Result<(), SourceFailure> {
+        if client.is_too_old_to_fence().await? {
+            self.tell(seen, finding(seen, SourceKind::Kafka, TOO_OLD_TO_FENCE), Vec::new()).await;
+            return Ok(());
+        }
         let due = due_at_kafka(&seen.image, &self.mirror, &seen.order, seen.epoch);
         let (due, keys) = (Vec::from_iter(due.map(|topic| topic.name.clone())), FENCE.map(|(key, _)| key));
         let (mut borrow, mut trouble) = (Vec::new(), String::new());

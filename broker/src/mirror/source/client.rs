@@ -332,6 +332,17 @@ impl SourceClient {
         Ok(self.version_at(&believed, key).await?.is_some())
     }
 
+    /// Whether the source is older than Kafka 2.6. No request tells a version, but the first of these came with 2.6.
+    /// A hosted service may hide quotas, so a request of 2.8 counts too.
+    pub async fn is_too_old_to_fence(&self) -> Result<bool, SourceFailure> {
+        for key in [ApiKey::DescribeClientQuotas, ApiKey::DescribeCluster] {
+            if Box::pin(self.serves(key)).await? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
     /// Fails if the node that answers lacks a request that mirroring needs.
     pub async fn require_abilities(&self) -> Result<(), SourceFailure> {
         let silent = || SourceFailure::CouldNotAsk("it has stopped answering".to_owned());

@@ -9,13 +9,34 @@ use anyhow::{Result, ensure};
 use self::recreation::{SURVIVORS, WATCH};
 use self::site::{Site, batch};
 use crate::eventually::eventually;
+use crate::sites::Sites;
 
 pub async fn kafka_2_1() -> Result<()> {
     let mut site =
         Site::start("2.1.1", &[("authorizer.class.name", "kafka.security.auth.SimpleAclAuthorizer")]).await?;
     Box::pin(verbs::each_verb_works(&mut site)).await?;
     Box::pin(recreation::only_a_topic_that_is_made_anew_fails(&mut site)).await?;
-    Box::pin(recreation::a_copy_that_starts_at_the_end_notices_a_new_topic(&mut site)).await
+    Box::pin(recreation::a_copy_that_starts_at_the_end_notices_a_new_topic(&mut site)).await?;
+    Box::pin(a_kafka_whose_followers_check_sizes_is_not_fenced(&mut site)).await
+}
+
+async fn a_kafka_whose_followers_check_sizes_is_not_fenced(site: &mut Site) -> Result<()> {
+    const NAME: &str = "unfenced";
+    site.create(NAME, 1, &[]).await?;
+    site.write(NAME, 0, batch("k")).await?;
+    site.create_mirror(NAME, &format!("--topic {NAME}")).await?;
+    site.await_equal(NAME).await?;
+    let switchover = format!("switchover --from {} --yes", site.kafka.bootstrap());
+    let outcome = site.mirror_verb(&switchover, NAME).await;
+    ensure!(outcome.as_ref().is_err_and(|why| why.to_string().contains("before Kafka 2.6")), "{outcome:?}");
+
+    site.mirror_verb("failover --all --fence-source --yes", NAME).await?;
+    let (sites, status) = (
+        Sites::without_clusters()?,
+        format!("status --bootstrap-server {} -o json", site.cluster.bootstrap()),
+    );
+    sites.run_until(&status, |told| told.output.contains("could not be fenced: before Kafka 2.6")).await?;
+    site.write(NAME, 0, batch("k")).await
 }
 
 pub async fn kafka_3_9_gains_ids() -> Result<()> {

@@ -51,6 +51,7 @@ pub enum Question {
     /// As in a switchover between two Kagami clusters.
     Here(switchover::Question),
     IsKafka,
+    IsTooOld,
     /// The keys of the fence.
     Configs,
     Rights,
@@ -84,6 +85,7 @@ pub type EpochEnds = BTreeMap<(Arc<str>, i32), i64>;
 pub struct Answers {
     pub here: switchover::Answers,
     pub is_kafka: Option<Result<bool, String>>,
+    pub is_too_old: Option<Result<bool, String>>,
     pub configs: Option<Result<ShownTopics, String>>,
     pub rights: Option<Result<Vec<MissingRight>, String>>,
     pub look: Option<Result<Look, String>>,
@@ -228,6 +230,13 @@ impl<'a> Leaving<'a> {
     fn check_kafka(&self, answers: &Answers, memory: &mut Memory, now_ms: i64) -> Turn<KafkaPreview> {
         if !*of_kafka(&answers.is_kafka, Question::IsKafka)? {
             let why = "the source is Kagami, which sets its own fence. Start both halves of a switchover";
+            return Err(self.fail(Reason::new(ReasonCode::Refused, why), None));
+        }
+        if *of_kafka(&answers.is_too_old, Question::IsTooOld)? {
+            let why = format!(
+                "{}. Stop all producers at Kafka, and use --writers-stopped",
+                borrowing::TOO_OLD_TO_FENCE
+            );
             return Err(self.fail(Reason::new(ReasonCode::Refused, why), None));
         }
         let look = of_kafka(&answers.look, Question::Look { probes: false })?;
