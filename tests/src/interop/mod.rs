@@ -165,6 +165,7 @@ fn release_scenarios() -> Vec<Scenario> {
         "security-users", 480, Shared, security::users::applications_keep_their_passwords_and_quotas, "SCRAM users and quotas of Kafka 4.4 and 3.9: the check fails until the import; after a failover Java clients have their passwords and quotas";
         "security-page", 300, Shared, security::page::run, "the commands of docs/run/secure.md: an open cluster is secured, and stolen keys are replaced";
         "standby-page", 600, Shared, manual::standby::run, "the commands of docs/run/standby.md: six nodes copy a secured Kafka 4.4, take over, and hand back";
+        "mirrormaker-page", 600, Shared, manual::mirrormaker::run, "the commands of docs/run/from-mirrormaker.md: MirrorMaker 2 copies no fence, and outlasts a switchover and a failback";
         "security-sasl", 480, Shared, security::sasl::run, "five stock clients and Kafka's tools log in with each mechanism";
         "security-sasl-kafka", 300, Shared, security::sasl::beside_kafka, "Kafka 4.4 and Kagami answer the same scripted logins";
         "security-strict", 500, Shared, security::beside_kafka::strict, "Java and openssl at Kafka 4.4 and at Kagami, with an authorizer and no ACL";
