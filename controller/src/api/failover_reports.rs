@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::ApiContext;
 use super::cluster_report::{OWN_PRINCIPAL, first_behind, own_envelope, report_in};
 use crate::control::ControllerResult;
-use crate::control::mirror::report::{Answers, Due};
+use crate::control::mirror::sides::failover_report::{Answers, Due};
 
 /// For a broker that has not answered, or has not heard of its release. Then its part counts as not known.
 const PATIENCE: Duration = Duration::from_secs(10);

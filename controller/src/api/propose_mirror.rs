@@ -14,15 +14,15 @@ use protocol::proto::controller as wire;
 use tonic::Status;
 
 use super::{ApiContext, sender, topic_id, uuid};
-use crate::control::mirror::acls::AclChanges;
-use crate::control::mirror::cut::{CutRequest, RaiseRequest};
-use crate::control::mirror::deletions::DeletionRequest;
-use crate::control::mirror::expiry::{Orphan, aged};
+use crate::control::mirror::access::acls::AclChanges;
 use crate::control::mirror::propose::{Proposal, propose};
-use crate::control::mirror::release::ReleaseRequest;
-use crate::control::mirror::source::SourceTopic;
-use crate::control::mirror::start_points::StartRequest;
-use crate::control::mirror::writer_epochs::{SourceChains, adopted};
+use crate::control::mirror::sides::writer_epochs::{SourceChains, adopted};
+use crate::control::mirror::topics::cut::{CutRequest, RaiseRequest};
+use crate::control::mirror::topics::from_source::SourceTopic;
+use crate::control::mirror::topics::orphan_expiry::{Orphan, aged};
+use crate::control::mirror::topics::record_deletions::DeletionRequest;
+use crate::control::mirror::topics::release::ReleaseRequest;
+use crate::control::mirror::topics::start_points::StartRequest;
 
 pub async fn propose_mirror(
     context: &ApiContext,

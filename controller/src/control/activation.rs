@@ -37,7 +37,7 @@ pub fn activate(
     }
     records.extend(min_isr::safety_records(image, settings));
     if !image.mirrors.is_empty() {
-        records.extend(mirror::create::mirror_state_topic(image, settings, random));
+        records.extend(mirror::state_topic::mirror_state_topic(image, settings, random));
     }
     // The file may allow by now what it did not when these lost their leaders.
     records.extend(elect_leaderless(image, settings));
@@ -82,7 +82,7 @@ pub fn raise_epochs(image: &MetadataImage, before: Term, term: Term) -> Vec<Meta
         let change = PartitionChange { leader_epoch: Some(leader_epoch), ..PartitionChange::default() };
         MetadataRecord::PartitionChange { topic_id, partition, change }
     });
-    raised.chain(mirror::writer_epochs::forgotten(image)).chain(order::lapsed(image)).collect()
+    raised.chain(mirror::sides::writer_epochs::forgotten(image)).chain(order::lapsed(image)).collect()
 }
 
 /// The cluster that a recovery or a restore has given up may still write into the bucket.

@@ -14,7 +14,7 @@ use common::security::acl::{Operation, Resource};
 use protocol::ErrorCode;
 use protocol::mirror::preview::{PreviewReason, PreviewSummary};
 
-use super::mirror::patterns::May;
+use super::mirror::permissions::May;
 use super::partition_change::PartitionChangeBuilder;
 use super::result::{ControlError, refuse};
 use super::settings::{ControlSettings, is_active};

@@ -7,7 +7,7 @@ use common::metadata::image::TopicImage;
 use common::metadata::{MetadataImage, MetadataRecord};
 use protocol::error_code::ErrorCode;
 
-use super::mirror::every_partition_writable;
+use super::mirror::lookup::every_partition_writable;
 use super::placement::{PlacementSpec, place};
 use super::reassignment::target_replication_factor;
 use super::result::{ControllerResult, refuse};

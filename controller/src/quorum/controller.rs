@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use common::ids::{MetadataOffset, Term};
-use common::metadata::{MetadataBatch, codec};
+use common::metadata::{MetadataBatch, MetadataImage, codec};
 use common::process::clock::Clock;
 use common::process::fault;
 use common::security::sealing::new_salt;
@@ -35,11 +35,13 @@ use crate::control::fast_detection::{self, Evidence, Suspect};
 use crate::control::hand_over::hand_over;
 use crate::control::health::Health;
 use crate::control::heartbeat::{ConnectionId, Heartbeats};
+use crate::control::mirror::hooks::{self, Hook};
+use crate::control::mirror::operation::Deciding;
 use crate::control::pulses::QUORUM_PATIENCE_MS;
 use crate::control::unclean::LogEnds;
 use crate::control::{
     ControlError, ControlSettings, ControllerResult, activation, broker, election, feature, fewer_replicas,
-    mirror, moves, secrets,
+    moves, secrets,
 };
 
 /// Requests that may wait for the writer.
@@ -270,7 +272,7 @@ impl Writer {
             }
             if self.draft.as_ref().is_some_and(|draft| draft.offset() != self.elected_at) {
                 self.work_around_brokers();
-                self.end_mirror_operations();
+                self.run_hooks(hooks::after_change);
                 self.elect_uncleanly();
             }
             self.append_entry();
@@ -420,14 +422,7 @@ impl Writer {
             }
             return;
         }
-        records.extend(mirror::new_topics::follow(
-            draft.image(),
-            &self.settings,
-            self.clock.now_ms(),
-            &records,
-        ));
-        records.extend(mirror::role::follow(draft.image(), &records));
-        records.extend(mirror::synchronous::follow(draft.image(), &records));
+        hooks::follow(draft.image(), &self.settings, self.clock.now_ms(), &mut records);
         match secrets::seal(&mut records, &self.settings, new_salt) {
             Ok(0) => {}
             Ok(credentials) => tracing::warn!(
@@ -572,29 +567,15 @@ impl Writer {
         }
     }
 
-    /// In the same entry as the last cut or release.
-    fn end_mirror_operations(&mut self) {
-        if self.draft.as_ref().is_some_and(|draft| draft.image().operations.running().next().is_some()) {
-            self.run_operation(Operation::internal("a switchover from Kafka goes on", |context| {
-                mirror::operation::from_kafka::settle(context.image, context.wall_ms)
-            }));
-            self.give_back_configs();
-            self.run_operation(Operation::internal("the leaders are done", |context| {
-                mirror::operation::settle(context.image, context.wall_ms)
-            }));
-        }
-    }
-
-    fn give_back_configs(&mut self) {
-        if self.draft.as_ref().is_some_and(|draft| !draft.image().fence_orders.is_empty()) {
-            self.run_operation(Operation::internal("an undo or a failback ends a fence", |context| {
-                common::mirror::source_fence::order::settle(context.image)
-            }));
-        }
-        if self.draft.as_ref().is_some_and(|draft| !draft.image().borrowed.is_empty()) {
-            self.run_operation(Operation::internal("their purpose has ended", |context| {
-                mirror::borrowed::settle(context.image, context.wall_ms)
-            }));
+    fn run_hooks(&mut self, hooks_of: fn(&MetadataImage) -> Vec<Hook>) {
+        let Some(draft) = &self.draft else { return };
+        for hook in hooks_of(draft.image()) {
+            if self.draft.as_ref().is_some_and(|draft| (hook.is_due)(draft.image())) {
+                self.run_operation(Operation::internal(hook.cause, move |context| {
+                    let (image, settings, wall_ms) = (context.image, context.settings, context.wall_ms);
+                    (hook.settle)(&mut Deciding { image, settings, random: context.random, wall_ms })
+                }));
+            }
         }
     }
 
@@ -610,31 +591,15 @@ impl Writer {
 
     /// Sessions that lapsed, and what could not be done before.
     fn tick(&mut self) {
-        if self.draft.as_ref().is_some_and(|draft| !draft.image().fences.is_empty()) {
-            self.run_operation(Operation::internal("its time is over", |context| {
-                mirror::fence::lift_expired(context.image, context.wall_ms)
-            }));
-        }
-        self.end_mirror_operations();
-        self.give_back_configs();
         self.elect_uncleanly();
         let Some(draft) = &self.draft else { return };
         let lapsed = self.heartbeats.lapsed(draft.image(), self.clock.monotonic_ms());
-        let wants_state_topic = !draft.image().mirrors.is_empty()
-            && !draft.image().topics.by_name.contains_key(common::mirror_state::MIRROR_STATE_TOPIC);
         for broker_id in lapsed {
             self.run_operation(Operation::internal("session lapsed", move |context| {
                 broker::fence(context.image, context.settings, broker_id)
             }));
         }
-        self.run_operation(Operation::internal("the pause is over", |context| {
-            mirror::overdue::time_passed(context.image, context.wall_ms)
-        }));
-        if wants_state_topic {
-            self.run_operation(Operation::internal("mirror state topic", |context| {
-                mirror::create::mirror_state_topic(context.image, context.settings, context.random)
-            }));
-        }
+        self.run_hooks(hooks::on_tick);
     }
 }
 

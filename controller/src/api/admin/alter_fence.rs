@@ -5,7 +5,7 @@ use protocol::mirror::{AlterFenceRequest, AlterFenceResponse};
 
 use super::{commands, failure};
 use crate::api::ApiContext;
-use crate::control::mirror::fence::{alter_fence, with_history};
+use crate::control::mirror::sides::fence::{alter_fence, with_history};
 
 pub async fn handle(call: &Call, context: &ApiContext, request: AlterFenceRequest) -> AlterFenceResponse {
     let asker = commands::noted_asker(call, &request.command);

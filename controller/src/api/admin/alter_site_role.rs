@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 use super::{commands, failure};
 use crate::api::ApiContext;
 use crate::control::ControllerResult;
-use crate::control::mirror::role::{alter_role, noted};
+use crate::control::mirror::sides::role::{alter_role, noted};
 use crate::quorum::WriteError;
 
 /// A site that has taken over asks once a second.

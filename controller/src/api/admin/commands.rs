@@ -26,8 +26,10 @@ use super::{failure, refusal, text};
 use crate::api::ApiContext;
 use crate::control::mirror::delete::delete_mirror;
 use crate::control::mirror::history::{self, Asker};
-use crate::control::mirror::report::is_due;
-use crate::control::mirror::{borrowed, mode, overdue};
+use crate::control::mirror::lookup::copied_or_pending;
+use crate::control::mirror::sides::failover_report::is_due;
+use crate::control::mirror::to_kafka::borrowed_configs;
+use crate::control::mirror::topics::{overdue_pause, pause_and_drill};
 use crate::control::{ControlError, ControllerResult};
 use crate::quorum::WriteError;
 
@@ -62,7 +64,7 @@ fn require_rights(call: &Call, request: &ControlMirrorRequest) -> Result<(), Den
     let verb = if request.action == action::CHECK_DELETE { Verb::Delete } else { Verb::Alter };
     call.require(verb, Kind::Mirror, mirror)?;
     if matches!(request.action, action::PAUSE | action::RESUME) {
-        for topic in mode::copied_or_pending(&call.image, mirror) {
+        for topic in copied_or_pending(&call.image, mirror) {
             call.require(Verb::AlterConfigs, Kind::Topic, topic)?;
         }
     }
@@ -85,10 +87,10 @@ pub async fn control(
         let records = match request.action {
             action::PAUSE => {
                 let duration_ms = Some(request.duration_ms).filter(|ms| *ms != -1);
-                let paused = match mode::pause(op.image, &asker, op.wall_ms, mirror, duration_ms) {
+                let paused = match pause_and_drill::pause(op.image, &asker, op.wall_ms, mirror, duration_ms) {
                     Ok(paused) => paused,
                     Err(error) => {
-                        let reason = mode::reason_against_pause(op.image, mirror, &error);
+                        let reason = pause_and_drill::reason_against_pause(op.image, mirror, &error);
                         response.reason_code = reason.map(|code| text(code.name()));
                         (response.error_code, response.error_message) = refusal(&error);
                         return Ok(ControllerResult::unchanged(response));
@@ -98,16 +100,18 @@ pub async fn control(
                 paused.records
             }
             action::RESUME if is_uncounted => {
-                overdue::resume_uncounted(op.image, &asker, op.wall_ms, mirror)?
+                overdue_pause::resume_uncounted(op.image, &asker, op.wall_ms, mirror)?
             }
-            action::RESUME => mode::resume(op.image, &asker, op.wall_ms, mirror)?,
+            action::RESUME => pause_and_drill::resume(op.image, &asker, op.wall_ms, mirror)?,
             action::REPORT_END => history::ended(op.image, &asker, &request)?,
-            action::CONFIRM_FAILOVER => mode::confirm_failover(op.image, &asker, op.wall_ms, mirror)?,
+            action::CONFIRM_FAILOVER => {
+                pause_and_drill::confirm_failover(op.image, &asker, op.wall_ms, mirror)?
+            }
             action::CHECK_DELETE => delete_mirror(op.image, mirror).map(|_| Vec::new())?,
             action::CHECK_DRILL => {
                 let sees = |topic: &str| call.sees(Resource::Topic(topic));
-                response.drill =
-                    mode::check_drill(op.image, mirror)?.map(|drill| drill.described(op.image, sees));
+                response.drill = pause_and_drill::check_drill(op.image, mirror)?
+                    .map(|drill| drill.described(op.image, sees));
                 Vec::new()
             }
             other => {
@@ -131,7 +135,10 @@ pub async fn report_loss(context: &ApiContext, request: ControlMirrorRequest) ->
     let short = |text: &str| text.chars().take(LONGEST_LOSS).collect();
     let found = Overdue { topic: short(&request.result), loss: short(&request.missing) };
     let written = context.controller.write("the pause is over", move |op| {
-        Ok(ControllerResult::new(overdue::counted(op.image, op.wall_ms, &request.mirror_name, found), ()))
+        Ok(ControllerResult::new(
+            overdue_pause::counted(op.image, op.wall_ms, &request.mirror_name, found),
+            (),
+        ))
     });
     let (error_code, error_message) = written.await.err().as_ref().map(failure).unwrap_or_default();
     ControlMirrorResponse { error_code, error_message, ..Default::default() }
@@ -151,7 +158,7 @@ pub async fn note_deletions(context: &ApiContext, request: ControlMirrorRequest)
 pub async fn borrow(context: &ApiContext, request: ControlMirrorRequest) -> ControlMirrorResponse {
     let written = context.controller.write("configs at Kafka", move |op| {
         Ok(ControllerResult::new(
-            borrowed::change(op.image, &request.mirror_name, &request.borrow, op.wall_ms)?,
+            borrowed_configs::change(op.image, &request.mirror_name, &request.borrow, op.wall_ms)?,
             (),
         ))
     });

@@ -13,8 +13,8 @@ use super::{acls, commands, failure, refusal};
 use crate::api::ApiContext;
 use crate::control::ControllerResult;
 use crate::control::config::{AlterResource, AlterResults, Change, incremental_alter, legacy_alter};
-use crate::control::mirror::acls::guard_change;
-use crate::control::mirror::{history, patterns};
+use crate::control::mirror::access::acls::guard_change;
+use crate::control::mirror::{config_checks, history};
 use crate::quorum::{Committed, OperationContext, WriteError};
 
 type Decided = ControllerResult<AlterResults>;
@@ -28,7 +28,7 @@ fn completion<C>(
         (commands::asker(call), commands::rights(call), acls::may_create(call));
     move |op, resources, decided| {
         let decided = guard_change(op.image, resources, decided, may_create_acls);
-        let mut decided = patterns::guard_change(op.image, resources, decided, &may);
+        let mut decided = config_checks::guard_change(op.image, resources, decided, &may);
         if validate_only {
             decided.records.clear();
         }

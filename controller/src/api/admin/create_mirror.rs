@@ -5,9 +5,10 @@ use protocol::mirror::{CreateMirrorRequest, CreateMirrorResponse};
 
 use super::{acls, commands, failure};
 use crate::api::ApiContext;
-use crate::control::mirror::acls::guard_creation;
+use crate::control::mirror::access::acls::guard_creation;
 use crate::control::mirror::create::{NewMirror, create_mirror};
-use crate::control::mirror::{history, mode, patterns};
+use crate::control::mirror::topics::pause_and_drill;
+use crate::control::mirror::{config_checks, history};
 
 pub async fn handle(call: &Call, context: &ApiContext, request: CreateMirrorRequest) -> CreateMirrorResponse {
     let way_back = request.way_back;
@@ -28,8 +29,8 @@ pub async fn handle(call: &Call, context: &ApiContext, request: CreateMirrorRequ
             let mirror = mirror?;
             let mut created = create_mirror(op.image, op.settings, &mirror, op.random)?;
             let name = mirror.name.unwrap_or_default();
-            patterns::check(op.image, &name, &created.records, &may)?;
-            created.records.extend(mode::of_reverse_mirror(op.image, &name).filter(|_| way_back));
+            config_checks::check(op.image, &name, &created.records, &may)?;
+            created.records.extend(pause_and_drill::of_reverse_mirror(op.image, &name).filter(|_| way_back));
             created.records.extend(history::done(op.image, &asker, op.wall_ms, &name, "create", detail));
             Ok(created)
         })

@@ -7,7 +7,7 @@ use super::{commands, failure};
 use crate::api::ApiContext;
 use crate::control::mirror::delete::delete_mirror;
 use crate::control::mirror::history;
-use crate::control::mirror::late::{Change, require_unopposed};
+use crate::control::mirror::topics::stale_requests::{Change, require_unopposed};
 
 pub async fn handle(call: &Call, context: &ApiContext, request: DeleteMirrorRequest) -> DeleteMirrorResponse {
     let mirror = request.mirror_name.to_string();

@@ -25,7 +25,7 @@ use super::text;
 use crate::api::mirror_reports::MirrorReport;
 use crate::api::{ApiContext, cluster_report};
 use crate::control::mirror::create::BOOTSTRAP_SERVERS_CONFIG;
-use crate::control::mirror::is_released;
+use crate::control::mirror::lookup::is_released;
 
 /// Shown instead of a state.
 const NOT_REPORTED: &str = "not reported yet";

@@ -14,7 +14,7 @@ use protocol::rights::{Kind, Verb};
 
 use super::text;
 use crate::api::ApiContext;
-use crate::control::mirror::last_mirrored::{Answer, Asker, Question, last_mirrored_offset, withheld};
+use crate::control::mirror::sides::last_mirrored::{Answer, Asker, Question, last_mirrored_offset, withheld};
 
 pub async fn handle(
     call: &Call,

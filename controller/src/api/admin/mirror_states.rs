@@ -14,7 +14,7 @@ use protocol::mirror::{
 
 use super::text;
 use crate::api::ApiContext;
-use crate::control::mirror::is_released;
+use crate::control::mirror::lookup::is_released;
 
 pub async fn read(
     _: &Call,

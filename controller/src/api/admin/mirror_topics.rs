@@ -19,10 +19,12 @@ use uuid::Uuid;
 use super::operations::deciding;
 use super::{commands, failure, refusal};
 use crate::api::ApiContext;
-use crate::control::mirror::before_add::{needed_state_topic, not_compared};
-use crate::control::mirror::mode::{after_removal, copied_or_pending, not_listed};
+use crate::control::mirror::lookup::copied_or_pending;
 use crate::control::mirror::operation::changes::{self, Addition};
-use crate::control::mirror::topics::{TopicResults, TopicState, remove_topics};
+use crate::control::mirror::state_topic::needed_state_topic;
+use crate::control::mirror::topics::add_checks::not_compared;
+use crate::control::mirror::topics::membership::{TopicResults, TopicState, remove_topics};
+use crate::control::mirror::topics::pause_and_drill::{after_removal, not_listed};
 use crate::control::result::ControllerResult;
 use crate::quorum::{Committed, WriteError};
 

@@ -5,7 +5,7 @@ use protocol::mirror::{ControlMirrorRequest, ControlMirrorResponse};
 use super::failure;
 use crate::api::ApiContext;
 use crate::control::ControllerResult;
-use crate::control::mirror::source_fence::noted;
+use crate::control::mirror::sides::source_fence::noted;
 
 /// Only from a broker itself.
 pub async fn note(context: &ApiContext, report: ControlMirrorRequest) -> ControlMirrorResponse {

@@ -1,19 +1,18 @@
-//! CreateMirror, and the topic in which the mirrors' states are kept.
+//! CreateMirror.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use common::metadata::record::{ConfigResource, ConfigResourceType};
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror_state::MIRROR_STATE_TOPIC;
 use protocol::error_code::ErrorCode;
 
-use super::validate_mirror_name;
+use super::lookup::validate_mirror_name;
+use super::state_topic::mirror_state_topic;
 use crate::control::config;
-use crate::control::placement::{PlacementSpec, place};
 use crate::control::result::{ControlError, ControllerResult, refuse};
 use crate::control::settings::ControlSettings;
-use crate::control::topic::{Randomness, topic_records};
+use crate::control::topic::Randomness;
 use crate::control::work::Work;
 
 pub const BOOTSTRAP_SERVERS_CONFIG: &str = "bootstrap.servers";
@@ -67,42 +66,11 @@ pub fn create_mirror(
     Ok(ControllerResult::new(records, ()))
 }
 
-/// Records of `__mirror_state` where it is absent. With fewer brokers than its replication factor it is
-/// left for later (a new active controller, a broker that comes back, the next mirror): a smaller
-/// factor would be kept for ever.
-pub fn mirror_state_topic(
-    image: &MetadataImage,
-    settings: &ControlSettings,
-    random: &mut dyn Randomness,
-) -> Vec<MetadataRecord> {
-    if image.topics.by_name.contains_key(MIRROR_STATE_TOPIC) {
-        return Vec::new();
-    }
-    let spec = PlacementSpec {
-        first_partition: 0,
-        partitions: settings.mirror_state_num_partitions,
-        replication_factor: settings.mirror_state_replication_factor,
-        only_active: true,
-    };
-    let Ok(replicas) = place(image, spec, random.placement()) else {
-        return Vec::new();
-    };
-    let configs: Vec<(String, String)> = [
-        ("cleanup.policy", "compact".to_owned()),
-        ("compression.type", "producer".to_owned()),
-        ("retention.ms", "-1".to_owned()),
-        ("min.insync.replicas", settings.mirror_state_min_isr.to_string()),
-    ]
-    .into_iter()
-    .map(|(key, value)| (key.to_owned(), value))
-    .collect();
-    topic_records(image, (random.topic_id(), false), &MIRROR_STATE_TOPIC.into(), replicas, &configs)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::control::testing::*;
+    use common::mirror_state::MIRROR_STATE_TOPIC;
 
     fn request(name: &str) -> NewMirror {
         NewMirror {

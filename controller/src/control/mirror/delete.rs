@@ -6,8 +6,10 @@ use common::metadata::{MetadataImage, MetadataRecord};
 use common::mirror::operation::{switchover, to_kafka};
 use protocol::error_code::ErrorCode;
 
+use super::lookup::{copied, every_partition_writable, validate_mirror_name};
 use super::synchronous::refusals::require_not_waited_for;
-use super::{every_partition_writable, validate_mirror_name};
+use super::to_kafka::borrowed_configs;
+use super::topics::pause_and_drill::require_no_drill;
 use crate::control::result::{ControlError, ControllerResult, refuse};
 
 /// Topics named in a refusal.
@@ -18,7 +20,7 @@ pub fn delete_mirror(image: &MetadataImage, name: &str) -> Result<ControllerResu
     let Some(mirror) = image.mirrors.get(name) else {
         return refuse(ErrorCode::UnknownMirror, format!("there is no mirror '{name}'"));
     };
-    super::mode::require_no_drill(mirror)?;
+    require_no_drill(mirror)?;
     // Without its mirror, an operation could neither lift its fence nor copy back.
     let needs_mirror =
         |kind| switchover::runs(kind) || to_kafka::runs(kind) || kind == Kind::SwitchoverFromKafka;
@@ -33,7 +35,7 @@ pub fn delete_mirror(image: &MetadataImage, name: &str) -> Result<ControllerResu
         );
         return refuse(ErrorCode::InvalidRequest, why);
     }
-    require_not_waited_for(image, super::mode::copied(image, name), "the deletion")?;
+    require_not_waited_for(image, copied(image, name), "the deletion")?;
     let held = held_topics(image, name);
     if !held.is_empty() {
         let more = held.len().saturating_sub(NAMED);
@@ -53,7 +55,7 @@ pub fn delete_mirror(image: &MetadataImage, name: &str) -> Result<ControllerResu
             ),
         );
     }
-    let mut records = super::borrowed::forget(image, &mirror.name);
+    let mut records = borrowed_configs::forget(image, &mirror.name);
     if image.settlements.transactions.contains_key(name) {
         records.push(MetadataRecord::SettledTransactions { mirror: mirror.name.clone(), transactions: None });
     }
@@ -77,7 +79,7 @@ mod tests {
     use common::mirror_state::REMOVED_SUFFIX;
 
     use super::*;
-    use crate::control::mirror::last_mirrored::{Answer, Asker, Question, last_mirrored_offset};
+    use crate::control::mirror::sides::last_mirrored::{Answer, Asker, Question, last_mirrored_offset};
     use crate::control::testing::*;
 
     const SOURCE: &str = "source-cluster";

@@ -16,6 +16,9 @@ use protocol::mirror::{AlterFenceRequest, CommandNote, ControlMirrorRequest};
 
 use crate::control::result::{ControlError, refuse};
 
+/// People see this principal in the entry of a pause that has ended in time, and of a copy that has expired.
+pub(super) const TIMER: &str = "(timer)";
+
 pub(super) const NAMED_TOPICS: usize = 10;
 /// The detail of a "create" whose patterns can copy topics before the failback has an entry of its own.
 pub const WAY_BACK: &str = "for the way back";
@@ -87,7 +90,7 @@ pub fn done(
 
 /// The entry of copies that the mirror has deleted, because the source had deleted their topics.
 pub fn of_expiry(image: &MetadataImage, at_ms: i64, mirror: &str, topics: &[&str]) -> Option<MetadataRecord> {
-    let timer = Asker { principal: super::mode::TIMER.to_owned(), ..Asker::default() };
+    let timer = Asker { principal: TIMER.to_owned(), ..Asker::default() };
     let command = MirrorCommand {
         detail: format!(
             "deleted {} that the source had deleted",
@@ -336,4 +339,8 @@ pub fn ended(
         first.took_ms = (end.duration_ms >= 0).then_some(end.duration_ms);
     }
     Ok(commands.into_iter().map(|command| MetadataRecord::MirrorCommand { command }).collect())
+}
+
+pub fn is_retry(image: &MetadataImage, asker: &Asker) -> bool {
+    !asker.note.id.is_nil() && image.commands.iter().any(|entry| entry.id == asker.note.id)
 }

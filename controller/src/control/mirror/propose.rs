@@ -13,13 +13,14 @@ use common::mirror::synchronous::report::SyncReport;
 use common::mirror_state::SourceGone;
 use protocol::error_code::ErrorCode;
 
-use super::acls::{self, AclChanges};
-use super::cut::{CutRequest, RaiseRequest, cut, raise};
-use super::deletions::{self, DeletionRequest};
-use super::release::{ReleaseRequest, release};
-use super::source::{self, SourceTopic};
-use super::start_points::{self, StartRequest};
+use super::access::acls::{self, AclChanges};
+use super::access::quotas;
 use super::synchronous;
+use super::topics::cut::{CutRequest, RaiseRequest, cut, raise};
+use super::topics::from_source::{self, SourceTopic};
+use super::topics::record_deletions::{self, DeletionRequest};
+use super::topics::release::{ReleaseRequest, release};
+use super::topics::start_points::{self, StartRequest};
 use crate::control::broker::{Sender, check_broker_epoch};
 use crate::control::heartbeat::Heartbeats;
 use crate::control::reassignment::complete_after_loss;
@@ -153,7 +154,7 @@ pub fn propose(
     let mut records: Vec<MetadataRecord> = Vec::new();
     let mut touched = HashSet::new();
     let mut created_ids = HashSet::new();
-    let mut patterns = source::CompiledPatterns::new();
+    let mut patterns = from_source::CompiledPatterns::new();
     let results = proposals
         .iter()
         .map(|proposal| {
@@ -181,7 +182,7 @@ pub fn propose(
                 Proposal::Release(request) => (release(image, broker, request)?, None),
                 Proposal::Raise(request) => (raise(image, broker, request)?, None),
                 Proposal::StartPoint(request) => (start_points::start_point(image, broker, request)?, None),
-                Proposal::Deletion(request) => (deletions::requested(image, broker, request)?, None),
+                Proposal::Deletion(request) => (record_deletions::requested(image, broker, request)?, None),
                 Proposal::FirstListing { mirror, topics } => (start_points::first_listing(image, mirror, topics), None),
                 Proposal::SyncReport { mirror, report } => (synchronous::report(image, mirror, *report), None),
                 Proposal::SyncLift { copy_cluster_id, mirror, hold_id } => {
@@ -189,27 +190,27 @@ pub fn propose(
                 }
                 Proposal::Settle { mirror, settlement } => (synchronous::settle(image, mirror, settlement), None),
                 Proposal::SourceDeleted { topic_id, association, gone } => {
-                    source::source_deleted(image, *topic_id, *association, *gone)?
+                    from_source::source_deleted(image, *topic_id, *association, *gone)?
                 }
                 Proposal::Source { mirror, source_cluster_id } => {
-                    source::source_cluster(image, settings, mirror, source_cluster_id)?
+                    from_source::source_cluster(image, settings, mirror, source_cluster_id)?
                 }
                 Proposal::SourceId { topic_id, association, source_id } => {
-                    source::source_id(image, *topic_id, *association, *source_id)?
+                    from_source::source_id(image, *topic_id, *association, *source_id)?
                 }
                 Proposal::Acls(changes) => acls::sync(image, settings, changes)?,
-                Proposal::Access { mirror, changes } => super::access::sync(image, settings, mirror, changes)?,
+                Proposal::Access { mirror, changes } => quotas::sync(image, settings, mirror, changes)?,
                 Proposal::Create(topic) => {
                     if !created_ids.insert(topic.topic_id) {
                         return refuse(ErrorCode::TopicAlreadyExists, "two topics with one id");
                     }
-                    source::create(image, settings, topic, &mut patterns, random)?
+                    from_source::create(image, settings, topic, &mut patterns, random)?
                 }
                 Proposal::Grow { mirror, topic_id, partitions } => {
-                    source::grow_topic(image, mirror, *topic_id, *partitions, random)?
+                    from_source::grow_topic(image, mirror, *topic_id, *partitions, random)?
                 }
                 Proposal::Configs { mirror, topic_id, set, unset } => {
-                    source::sync_configs(image, settings, mirror, *topic_id, set, unset)?
+                    from_source::sync_configs(image, settings, mirror, *topic_id, set, unset)?
                 }
             };
             records.extend(new);

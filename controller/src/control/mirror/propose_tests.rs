@@ -1,6 +1,7 @@
+use common::metadata::record::{CutKind, LeaderRecoveryState, PartitionChange};
+
 use super::*;
 use crate::control::testing::*;
-use common::metadata::record::{CutKind, LeaderRecoveryState, PartitionChange};
 
 const SENDER: Sender = Sender { broker_id: BrokerId(1), broker_epoch: BrokerEpoch(1) };
 

@@ -10,7 +10,7 @@ use common::metadata::{MetadataImage, MetadataRecord};
 use protocol::error_code::ErrorCode;
 
 use super::{Decided, configs, outdated};
-use crate::control::mirror::cut::raised_epoch;
+use crate::control::mirror::topics::cut::raised_epoch;
 use crate::control::partition::led_partition;
 use crate::control::result::{ControlError, refuse};
 use crate::control::settings::ControlSettings;

@@ -13,8 +13,8 @@ use raft_log::recovery::TERMS_SKIPPED;
 
 use super::*;
 use crate::control::config::{AlterResource, Change, incremental_alter};
-use crate::control::mirror::cut::{CutRequest, cut};
-use crate::control::mirror::source;
+use crate::control::mirror::topics::cut::{CutRequest, cut};
+use crate::control::mirror::topics::from_source;
 use crate::control::testing::{
     self, Numbers, add_mirror, add_topic, registration, set_config, set_mirror_name, topic_id, with_brokers,
 };
@@ -625,7 +625,7 @@ fn the_controllers_default_tiers_new_topics_and_copies_that_may_be_tiered() {
         [(ENABLE, "false"), ("local.retention.ms", "1")].map(|(k, v)| (k.to_owned(), v.to_owned())),
     );
     let (mirror, name) = ("m".to_owned(), "copy".to_owned());
-    let copy = source::SourceTopic {
+    let copy = from_source::SourceTopic {
         mirror,
         name,
         topic_id: topic_id(8),
@@ -634,14 +634,15 @@ fn the_controllers_default_tiers_new_topics_and_copies_that_may_be_tiered() {
         configs,
     };
     let (records, _) =
-        source::create(&site.image, &site.settings, &copy, &mut BTreeMap::new(), &mut site.random).unwrap();
+        from_source::create(&site.image, &site.settings, &copy, &mut BTreeMap::new(), &mut site.random)
+            .unwrap();
     site.apply(records);
     assert_eq!(
         (site.config("copy", ENABLE), site.config("copy", "local.retention.ms")),
         (Some("true"), None)
     );
     for (set, unset) in [(copy.configs, vec![]), (BTreeMap::new(), vec![ENABLE.to_owned()])] {
-        let synced = source::sync_configs(&site.image, &site.settings, "m", topic_id(8), &set, &unset);
+        let synced = from_source::sync_configs(&site.image, &site.settings, "m", topic_id(8), &set, &unset);
         assert_eq!(synced, Ok((Vec::new(), None)), "a mirror changes no key of the site");
     }
 }

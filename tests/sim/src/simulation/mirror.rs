@@ -11,9 +11,9 @@ use common::ids::*;
 use common::metadata::record::CutKind;
 use common::metadata::{MetadataDelta, MetadataImage};
 use common::mirror_state::MirrorState;
-use controller::control::mirror::cut::{CutRequest, RaiseRequest};
 use controller::control::mirror::propose::Proposal;
-use controller::control::mirror::release::ReleaseRequest;
+use controller::control::mirror::topics::cut::{CutRequest, RaiseRequest};
+use controller::control::mirror::topics::release::ReleaseRequest;
 
 use super::event::{AskKind, Event, Node, ProduceError, Timer};
 use super::mutation::Mutation;

@@ -3,7 +3,9 @@
 use common::metadata::MetadataRecord;
 use common::mirror_state::MirrorState;
 use controller::control::election::elect_preferred;
-use controller::control::mirror::topics::{AddPermissions, TopicState, add_topics, remove_topics};
+use controller::control::mirror::topics::membership::{
+    AddPermissions, TopicState, add_topics, remove_topics,
+};
 use controller::control::topic::{NewTopic, TopicRef, create_topics, delete_topics};
 
 use common::ids::*;

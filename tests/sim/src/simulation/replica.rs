@@ -8,8 +8,8 @@ use broker::replica::cut;
 use broker::replica::state::*;
 use common::ids::*;
 use common::metadata::record::CutKind;
-use controller::control::mirror::cut::CutRequest;
 use controller::control::mirror::propose::Proposal;
+use controller::control::mirror::topics::cut::CutRequest;
 
 use super::event::{Event, FollowerRequest, Node, Produce, ProduceError};
 use super::mutation::Mutation;

@@ -11,8 +11,8 @@ use broker::replica::state::LeaderState;
 use common::ids::*;
 use common::mirror_state::MirrorState;
 use controller::api::admin::last_mirrored_offsets::partition_answer;
-use controller::control::mirror::last_mirrored::{Asker, Question, last_mirrored_offset};
 use controller::control::mirror::propose::Proposal;
+use controller::control::mirror::sides::last_mirrored::{Asker, Question, last_mirrored_offset};
 
 use super::comparing::{marks_of, range_of};
 use super::event::{Ask, AskKind, Event, Node, Station, Timer};

@@ -11,7 +11,7 @@ use common::metadata::operations::{Kind, MirrorOperation, OperationTopic, Progre
 use common::mirror::operation::switchover::{
     Answers, Ends, Half, Memory, Next, Question, Side, named, partition_end, standings,
 };
-use controller::control::mirror::fence::alter_fence;
+use controller::control::mirror::sides::fence::alter_fence;
 use protocol::mirror::alter_fence::{FenceAction, FenceStage};
 use protocol::mirror::describe_drain::{PartitionEnd, SwitchoverView};
 use protocol::mirror::{AlterFenceRequest, DescribeDrainResponse};

@@ -5,8 +5,12 @@ use common::metadata::fences::FenceStage;
 use common::metadata::record::{CutKind, LeaderRecoveryState};
 use common::metadata::{MetadataImage, MetadataRecord};
 use controller::control::mirror::history::Asker;
-use controller::control::mirror::topics::{AddPermissions, TopicState, add_topics, remove_topics};
-use controller::control::mirror::{every_partition_writable, fence, mode};
+use controller::control::mirror::lookup::every_partition_writable;
+use controller::control::mirror::sides::fence;
+use controller::control::mirror::topics::membership::{
+    AddPermissions, TopicState, add_topics, remove_topics,
+};
+use controller::control::mirror::topics::pause_and_drill;
 use protocol::mirror::CommandNote;
 use uuid::Uuid;
 
@@ -86,7 +90,7 @@ impl World {
         self.check_sides();
         for cluster in 0..2 {
             self.decide(cluster, |image, now_ms| Some(fence::lift_expired(image, now_ms)));
-            self.decide(cluster, |image, now_ms| Some(mode::resume_lapsed(image, now_ms)));
+            self.decide(cluster, |image, now_ms| Some(pause_and_drill::resume_lapsed(image, now_ms)));
         }
         if self.healing {
             return;
@@ -103,10 +107,12 @@ impl World {
             160..166 => {
                 let duration_ms = self.random.chance(700).then(|| self.random.between(100, 1_500));
                 self.decide(copy, |image, now| {
-                    Some(mode::pause(image, &asker, now, &name, duration_ms).ok()?.records)
+                    Some(pause_and_drill::pause(image, &asker, now, &name, duration_ms).ok()?.records)
                 });
             }
-            166..190 => self.decide(copy, |image, now_ms| mode::resume(image, &asker, now_ms, &name).ok()),
+            166..190 => {
+                self.decide(copy, |image, now_ms| pause_and_drill::resume(image, &asker, now_ms, &name).ok())
+            }
             190..194 => self.start_rehearsal(copy),
             200..300 if is_drilled(&here) => self.end_rehearsal(copy),
             300..380 if is_sealed(&there) && !is_drilled(&here) => self.reverse(copy, &here),
@@ -134,7 +140,11 @@ impl World {
             if is_unmarked {
                 return Some(removed.records);
             }
-            Some(mode::after_removal(image, &asker, now_ms, (&name, &topics, false), removed).ok()?.records)
+            Some(
+                pause_and_drill::after_removal(image, &asker, now_ms, (&name, &topics, false), removed)
+                    .ok()?
+                    .records,
+            )
         });
     }
 
@@ -145,7 +155,7 @@ impl World {
             let asker = Asker { note: CommandNote { ends_drill, ..Default::default() }, ..Asker::default() };
             let undo = AddPermissions { undo: true, ..AddPermissions::NONE };
             let added = add_topics(image, &topics, undo);
-            Some(mode::after_addition(image, &asker, now_ms, (&topics, true), added).ok()?.records)
+            Some(pause_and_drill::after_addition(image, &asker, now_ms, (&topics, true), added).ok()?.records)
         });
     }
 

@@ -1,30 +1,29 @@
-//! The change for which an operation stands. The older requests make it with the same functions.
-
-use std::collections::HashSet;
+//! The changes that several kinds of operation share. The requests of KIP-1279 use the same functions.
 
 use common::ids::TopicId;
 use common::metadata::MetadataRecord;
-use common::metadata::operations::{Kind, MirrorOperation};
+use common::metadata::operations::MirrorOperation;
 use common::metadata::record::ConfigResourceType;
-use common::mirror::loss::{LossKind, LossKinds, Losses};
-use common::mirror::operation::source_change::{is_due, require_possible};
+use common::mirror::loss::{LossKinds, Losses};
 use common::mirror::operation::{kinds, shown};
-use common::mirror::reason::{Reason, ReasonCode, Refusal};
+use common::mirror::reason::Refusal;
 use common::security::acl::{Operation, Resource};
 use protocol::ErrorCode;
 
-use super::{Deciding, asker_of};
+use super::context::{Deciding, asker_of};
 use crate::control::config::{AlterResource, Change as ConfigChange, incremental_alter};
-use crate::control::mirror::before_add::needed_state_topic;
-use crate::control::mirror::cut_limits::cut_limits;
+use crate::control::mirror::access::acls;
+use crate::control::mirror::config_checks;
 use crate::control::mirror::history::{self, Asker};
-use crate::control::mirror::late::{Change, require_unopposed};
-use crate::control::mirror::mode::{after_addition, after_removal, known, resume};
-use crate::control::mirror::patterns::{self, May};
-use crate::control::mirror::repeated::add_again;
-use crate::control::mirror::synchronous::skip_settling;
-use crate::control::mirror::topics::{AddPermissions, TopicResults, TopicState, add_topics, remove_topics};
-use crate::control::mirror::{acls, every_partition_writable, source_change};
+use crate::control::mirror::permissions::May;
+use crate::control::mirror::state_topic::needed_state_topic;
+use crate::control::mirror::topics::cut_limits::cut_limits;
+use crate::control::mirror::topics::idempotent_add::add_again;
+use crate::control::mirror::topics::membership::{
+    AddPermissions, TopicResults, TopicState, add_topics, remove_topics,
+};
+use crate::control::mirror::topics::pause_and_drill::{after_addition, after_removal};
+use crate::control::mirror::topics::stale_requests::{Change, require_unopposed};
 use crate::control::result::{ControlError, ControllerResult};
 
 const SET: i8 = 0;
@@ -56,87 +55,48 @@ pub fn add(
     after_addition(image, asker, deciding.wall_ms, (topics, kinds.allows_a_cut()), added)
 }
 
-pub(super) fn of(
-    deciding: &mut Deciding<'_>,
-    operation: &MirrorOperation,
-    may: May<'_>,
-) -> Result<Vec<MetadataRecord>, Refusal> {
-    let (image, mirror, asker) = (deciding.image, &*operation.mirror, asker_of(operation));
-    let mut topics = Vec::from_iter(operation.topics.iter().map(|topic| TopicState {
+pub(super) fn topic_states(operation: &MirrorOperation) -> Vec<TopicState> {
+    Vec::from_iter(operation.topics.iter().map(|topic| TopicState {
         topic_id: TopicId(topic.topic_id),
         name: topic.name.to_string(),
-        mirror: Some(mirror.to_owned()),
-    }));
-    if operation.kind == Kind::ChangeSource {
-        require_possible(operation, image)?;
-    }
-    let decided = match operation.kind {
-        Kind::Failover | Kind::Drill => {
-            let is_real = operation.kind == Kind::Failover;
-            let is_orphan = |name: &str| image.topic(name).is_some_and(|topic| topic.is_orphan_in(mirror));
-            if let Some(orphan) = topics.iter().find(|asked| !is_real && is_orphan(&asked.name)) {
-                let why = "no undo could end a drill of this topic. Leave the topic out";
-                return Err(Reason::new(ReasonCode::SourceDeleted, why)
-                    .of_topic(orphan.name.as_str())
-                    .into());
-            }
-            // A topic of a drill takes writes already, but only this change makes its failover final.
-            let drilled: HashSet<_> =
-                known(image, mirror)?.mode.drill.iter().flat_map(|drill| &drill.topics).collect();
-            let is_done = |asked: &TopicState| {
-                image.topic_by_id(asked.topic_id).is_some_and(|topic| {
-                    let is_own = *topic.name == *asked.name
-                        && topic.mirror.as_ref().is_some_and(|of| *of.mirror == *mirror);
-                    is_own && every_partition_writable(topic) && !drilled.contains(&topic.id)
-                })
-            };
-            topics.retain(|asked| !(is_real && is_done(asked)));
-            let removed = remove_topics(image, mirror, &topics)?;
-            let mut decided = after_removal(
-                image,
-                &asker,
-                deciding.wall_ms,
-                (mirror, &topics, is_real && operation.is_all),
-                removed,
-            )?;
-            if operation.options.no_settle {
-                decided.records.extend(skip_settling(
-                    image,
-                    mirror,
-                    topics.iter().map(|it| it.name.as_str()),
-                )?);
-            }
-            decided
-        }
-        Kind::ChangeSource if is_due(operation, image) => {
-            return Ok(source_change::records(
-                image,
-                deciding.settings,
-                (&asker, deciding.wall_ms),
-                operation,
-            )?);
-        }
-        Kind::Add | Kind::Undo | Kind::Failback | Kind::SwitchoverSource | Kind::ChangeSource => {
-            let (mut kinds, mut shown) = (kinds(operation), shown(operation));
-            // The leaders know an undo by this kind. Without consent, its limit is no record.
-            if operation.kind == Kind::Undo && !kinds.has(LossKind::SinceFailover) {
-                (kinds, shown) = (kinds.with(LossKind::SinceFailover, true), Some(Losses::default()));
-            }
-            add(deciding, &asker, Addition { topics: &topics, kinds, shown, skip_mirrored: true })?
-        }
-        Kind::Resume => return Ok(resume(image, &asker, deciding.wall_ms, mirror)?),
-        Kind::Alter => return Ok(alter(deciding, operation, may)?),
-        // Their changes are those of a fence.
-        Kind::SwitchoverCopy | Kind::Unfence | Kind::SwitchoverFromKafka => return Ok(Vec::new()),
-        // Their proposals name the changes.
-        Kind::FailbackToKafka | Kind::SwitchoverToKafka | Kind::CancelPush => return Ok(Vec::new()),
-    };
+        mirror: Some(operation.mirror.to_string()),
+    }))
+}
+
+/// The records, unless a topic was refused.
+pub(super) fn accepted(
+    topics: &[TopicState],
+    decided: ControllerResult<TopicResults>,
+) -> Result<Vec<MetadataRecord>, Refusal> {
     for (topic, result) in topics.iter().zip(decided.response) {
         if let Some(error) = result.err().filter(|error| error.code != ErrorCode::OperationNotAttempted) {
             return Err(Refusal::from(error).of_topic(&topic.name));
         }
     }
     Ok(decided.records)
+}
+
+/// Makes the operation's topics read-only copies. Their leaders may truncate what the operator has consented to.
+pub(super) fn make_copies(
+    deciding: &mut Deciding<'_>,
+    operation: &MirrorOperation,
+) -> Result<Vec<MetadataRecord>, Refusal> {
+    let topics = topic_states(operation);
+    let addition =
+        Addition { topics: &topics, kinds: kinds(operation), shown: shown(operation), skip_mirrored: true };
+    accepted(&topics, add(deciding, &asker_of(operation), addition)?)
+}
+
+/// Tells the leaders to stop copying these topics, and to make them writable.
+pub(super) fn remove(
+    deciding: &Deciding<'_>,
+    operation: &MirrorOperation,
+    topics: &[TopicState],
+    is_whole_mirror: bool,
+) -> Result<ControllerResult<TopicResults>, ControlError> {
+    let (image, mirror) = (deciding.image, &*operation.mirror);
+    let removed = remove_topics(image, mirror, topics)?;
+    after_removal(image, &asker_of(operation), deciding.wall_ms, (mirror, topics, is_whole_mirror), removed)
 }
 
 pub(super) fn alter(
@@ -158,7 +118,8 @@ pub(super) fn alter(
     if guarded.response != decided.response && may(Operation::Alter, Resource::Cluster) {
         guarded = decided;
     }
-    let ControllerResult { mut records, response } = patterns::guard_change(image, &resources, guarded, may);
+    let ControllerResult { mut records, response } =
+        config_checks::guard_change(image, &resources, guarded, may);
     response.into_iter().collect::<Result<(), ControlError>>()?;
     history::note_alterations(image, &asker_of(operation), deciding.wall_ms, &mut records);
     Ok(records)

@@ -9,7 +9,7 @@ use common::mirror::operation::switchover;
 use protocol::mirror::alter_fence::FenceAction;
 use protocol::mirror::operations::OperationTopic;
 
-use crate::control::mirror::fence::alter_fence;
+use crate::control::mirror::sides::fence::alter_fence;
 use crate::control::testing::*;
 
 #[test]

@@ -8,8 +8,9 @@ use common::security::acl::{Operation, Resource};
 use protocol::ErrorCode;
 use protocol::mirror::create_mirror::MirrorConfig;
 
-use super::{Deciding, changes};
-use crate::control::mirror::patterns::rights_of;
+use super::changes;
+use super::context::Deciding;
+use crate::control::mirror::permissions::rights_of;
 use crate::control::result::refuse;
 
 const LONGEST_CAUSE: usize = 500;

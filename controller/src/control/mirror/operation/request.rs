@@ -1,26 +1,20 @@
 //! From a request to an operation: its limits, its topics and its rights.
 
-use std::collections::BTreeMap;
-
 use common::config::mirror::deleted_topics::retention_ms;
-use common::config::mirror::mirror_config_def;
 use common::metadata::MetadataImage;
-use common::metadata::image::TopicImage;
-use common::metadata::operations::{Kind, MirrorOperation, OperationConsent, OperationTopic};
-use common::mirror::operation::to_kafka::{Choice, runs as leads_to_kafka};
-use common::mirror::operation::{MOST_LOSS_BYTES, loss_bytes, source_change};
+use common::metadata::operations::{Kind, MirrorOperation, OperationConsent};
+use common::mirror::operation::{MOST_LOSS_BYTES, loss_bytes};
 use common::mirror::reason::{Reason, ReasonCode, Refusal};
 use common::security::acl::{Operation, Resource};
 use protocol::ErrorCode;
 use protocol::mirror::alter_fence::LONGEST_NAME;
 use protocol::mirror::{CommandNote, StartMirrorOperationRequest};
 
-use super::find;
+use super::store::{find, kept_configs};
 use crate::control::limits::at_most;
 use crate::control::mirror::history::Asker;
-use crate::control::mirror::patterns::{May, may_add_any, may_on_fitting, may_read_fitting};
-use crate::control::mirror::topics::INTERNAL_TOPICS;
-use crate::control::mirror::{every_partition_writable, validate_mirror_name};
+use crate::control::mirror::lookup::validate_mirror_name;
+use crate::control::mirror::permissions::{May, may_add_any, may_on_fitting, may_read_fitting};
 use crate::control::result::{ControlError, refuse};
 use crate::control::topic::validate_topic_name;
 
@@ -118,17 +112,6 @@ pub fn requested(
     })
 }
 
-/// Enough of an alter to know a repetition: no secret, and no long value.
-pub(super) fn kept_configs(operation: &MirrorOperation) -> BTreeMap<String, Option<String>> {
-    let mut configs = operation.configs.clone();
-    for (key, value) in &mut configs {
-        value.take_if(|value| {
-            value.len() > LONGEST_NAME || mirror_config_def(key).is_none_or(|def| def.sensitive)
-        });
-    }
-    configs
-}
-
 /// The operation that has this id already. A dry run that has ended leaves its id free.
 pub(super) fn repeated(
     image: &MetadataImage,
@@ -171,54 +154,6 @@ pub(super) fn repeated(
         return Err(Reason::new(ReasonCode::IdInUse, "give each new request a new id").into());
     }
     Ok(Some(old))
-}
-
-/// Settles what the operation means on this image. For "all", an add and a failback get each topic that they may take
-/// here, and their driver compares these topics with the source.
-pub(super) fn resolve(image: &MetadataImage, operation: &mut MirrorOperation) {
-    let (mirror, kind) = (operation.mirror.clone(), operation.kind);
-    if operation.is_all {
-        let drill = image.mirrors.get(&mirror).and_then(|known| known.mode.drill.as_ref());
-        let drill = drill.filter(|_| kind == Kind::Undo);
-        let choice = leads_to_kafka(kind).then(|| Choice::of(image, &mirror));
-        let is_meant = |topic: &TopicImage| match kind {
-            Kind::Failover | Kind::Undo => topic.mirror.as_ref().is_some_and(|of| of.mirror == mirror),
-            // No undo could make an orphan a copy again.
-            Kind::Drill => topic.is_copy_in(&mirror) && !topic.is_orphan_in(&mirror),
-            Kind::Resume => topic.is_copy_in(&mirror),
-            Kind::ChangeSource => source_change::is_taken(topic, &mirror),
-            Kind::Add | Kind::Failback => {
-                topic.is_copy_in(&mirror)
-                    || (every_partition_writable(topic) && !INTERNAL_TOPICS.contains(&&*topic.name))
-            }
-            _ => match &choice {
-                Some(choice) => super::to_kafka::is_meant(choice, kind, topic),
-                None => super::switchover::may_take(image, kind, &mirror, topic),
-            },
-        };
-        // Other topics than those of the drill may have had a real failover.
-        let ids = drill
-            .map_or_else(|| image.topics.by_name.values().copied().collect(), |drill| drill.topics.clone());
-        let existing = ids.iter().filter_map(|id| image.topic_by_id(*id)).filter(|topic| is_meant(topic));
-        let pending = image.pending_mirror_topics.iter();
-        let pending =
-            pending.filter(|(_, of)| **of == mirror && matches!(kind, Kind::Failover | Kind::Resume));
-        let names = existing.map(|topic| &topic.name).chain(pending.map(|(name, _)| name));
-        operation.topics = names
-            .map(|name| OperationTopic { name: name.to_string().into(), ..Default::default() })
-            .collect();
-        if let Some(drill) = drill.filter(|_| operation.note.ends_drill.is_nil()) {
-            operation.note.ends_drill = drill.id;
-        }
-    }
-    for asked in operation.topics.iter_mut().filter(|asked| asked.topic_id.is_nil()) {
-        asked.topic_id = image.topic(asked.name.as_str()).map(|topic| topic.id.0).unwrap_or_default();
-    }
-    // A request that comes during the check wins. The end of a drill and a switchover have their own conditions.
-    let has_check = matches!(kind, Kind::Add | Kind::Drill | Kind::Undo | Kind::Failback | Kind::Resume);
-    if has_check && operation.note.history_seen < 0 && operation.note.ends_drill.is_nil() {
-        operation.note.history_seen = image.commands.newest_number();
-    }
 }
 
 /// The rights on the topics, as the requests of KIP-1279 need them.
@@ -274,4 +209,17 @@ pub fn require_rights(
         ErrorCode::TopicAuthorizationFailed,
         format!("this needs {lacking} on each topic of the operation"),
     )
+}
+
+/// Adds the topic ids, and the newest entry of the history, where the request has left them out.
+pub(super) fn complete(image: &MetadataImage, operation: &mut MirrorOperation) {
+    let kind = operation.kind;
+    for asked in operation.topics.iter_mut().filter(|asked| asked.topic_id.is_nil()) {
+        asked.topic_id = image.topic(asked.name.as_str()).map(|topic| topic.id.0).unwrap_or_default();
+    }
+    // A request that comes during the check wins. The end of a drill and a switchover have their own conditions.
+    let has_check = matches!(kind, Kind::Add | Kind::Drill | Kind::Undo | Kind::Failback | Kind::Resume);
+    if has_check && operation.note.history_seen < 0 && operation.note.ends_drill.is_nil() {
+        operation.note.history_seen = image.commands.newest_number();
+    }
 }

@@ -1,12 +1,15 @@
 use common::ids::*;
 use common::metadata::features::METADATA_FEATURE;
+use common::metadata::operations::Kind;
 use common::metadata::record::{ConfigResourceType, CutKind};
 use common::metadata::snapshot;
 use protocol::mirror::StartMirrorOperationRequest;
+use uuid::Uuid;
 
 use super::*;
-use crate::control::mirror::cut::{CutRequest, cut};
-use crate::control::mirror::release::{ReleaseRequest, release};
+use crate::control::mirror::history::Asker;
+use crate::control::mirror::topics::cut::{CutRequest, cut};
+use crate::control::mirror::topics::release::{ReleaseRequest, release};
 use crate::control::testing::*;
 
 const LEADER: BrokerId = BrokerId(1);
@@ -183,7 +186,8 @@ fn a_third_cluster_gets_no_config_acl_or_log_start_of_a_drill() {
     let mut drilling = berlin.clone();
     let drill = Drill { id: Uuid::nil(), since_ms: 0, until_ms: 0, topics: vec![topic_id(1)] };
     let mode = MirrorMode { drill: Some(drill), ..MirrorMode::default() };
-    let records = crate::control::mirror::mode::changed(known(&berlin, "m").unwrap(), mode);
+    let records =
+        crate::control::mirror::topics::pause_and_drill::changed(known(&berlin, "m").unwrap(), mode);
     replay(&mut drilling, Vec::from_iter(records));
     assert_eq!([withholds(&drilling, "rome"), withholds(&drilling, "source")], [[true; 2], [false; 2]]);
 

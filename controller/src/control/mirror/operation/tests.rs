@@ -1,14 +1,20 @@
+use std::sync::Arc;
+
 use common::config::mirror::topics::{INCLUDE, has_active_patterns};
 use common::metadata::features::METADATA_FEATURE;
 use common::metadata::mirror_mode::MirrorMode;
+use common::metadata::operations::{Kind, OperationTopic, Progress};
 use common::metadata::record::ConfigResourceType;
 use common::metadata::snapshot;
 use common::mirror::operation::switchover::{named, standings};
+use common::mirror::operation::{Next, Observed, next};
 use common::security::acl::Resource;
 use protocol::mirror::alter_fence::FenceAction;
 use protocol::mirror::{AlterFenceRequest, StartMirrorOperationRequest};
+use uuid::Uuid;
 
 use super::*;
+use crate::control::mirror::history::Asker;
 use crate::control::testing::*;
 
 /// Mirror `m` copies `copy`, and `own` takes writes.
@@ -260,7 +266,8 @@ fn a_reverse_mirror_inherits_only_what_the_caller_could_have_set() {
 
     let mut image = mirrored(4);
     add_mirror(&mut image, "back", Some("copy"));
-    let mut records = Vec::from_iter(crate::control::mirror::mode::of_reverse_mirror(&image, "back"));
+    let mut records =
+        Vec::from_iter(crate::control::mirror::topics::pause_and_drill::of_reverse_mirror(&image, "back"));
     let acl = Acl::allow("User:ops", Operation::Create, Resource::Mirror("back"));
     records.push(MetadataRecord::Acl { acl, origin: Origin::operator() });
     replay(&mut image, records);

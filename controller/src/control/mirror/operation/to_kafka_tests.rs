@@ -9,7 +9,7 @@ use common::metadata::deletions::{Deletions, OwnRetention};
 use common::metadata::features::METADATA_FEATURE;
 use common::metadata::fences::FenceStage;
 use common::metadata::image::ConfigMap;
-use common::metadata::operations::OperationConsent;
+use common::metadata::operations::{Kind, OperationConsent, Progress};
 use common::metadata::pushes::{PushStage, PushStart};
 use common::metadata::record::ConfigResourceType;
 use common::metadata::snapshot;
@@ -26,11 +26,13 @@ use protocol::mirror::plan_mirror::{PlannedPartition, PlannedTopic};
 use protocol::mirror::push_plan::PlannedPush;
 use protocol::mirror::push_state::{DescribedPush, TopicConsumers};
 use protocol::mirror::{DescribeDrainResponse, PlanMirrorRequest, StartMirrorOperationRequest};
+use uuid::Uuid;
 
 use super::*;
-use crate::control::mirror::acls::{self, AclChanges};
-use crate::control::mirror::fence::lift_expired;
-use crate::control::mirror::topics::{TopicState, add_topics};
+use crate::control::mirror::access::acls::{self, AclChanges};
+use crate::control::mirror::history::Asker;
+use crate::control::mirror::sides::fence::lift_expired;
+use crate::control::mirror::topics::membership::{TopicState, add_topics};
 use crate::control::testing::*;
 
 const END: i64 = 10;

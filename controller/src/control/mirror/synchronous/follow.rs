@@ -9,13 +9,14 @@ use common::config::mirror::topics::{EXCLUDE, INCLUDE};
 use common::ids::TopicId;
 use common::metadata::record::{ConfigResource, ConfigResourceType, CutKind, LeaderRecoveryState};
 use common::metadata::synchronous::SyncMode;
-use common::metadata::{MetadataBatch, MetadataDelta, MetadataImage, MetadataRecord};
+use common::metadata::{MetadataImage, MetadataRecord};
 use common::mirror::fitting::{COVERAGE_LEVEL, patterns_of_request};
 use common::mirror_state::{MIRROR_NAME_CONFIG, MIRROR_STATE_TOPIC};
 use common::names::OFFSETS_TOPIC;
 
 use super::hold::pruned;
 use super::request::{Proof, renewed, wanted_topics};
+use crate::control::mirror::lookup::replayed;
 
 /// They have the journals, and the group offsets that a journal has given up.
 const SETTLING_TOPICS: [&str; 2] = [MIRROR_STATE_TOPIC, OFFSETS_TOPIC];
@@ -72,21 +73,6 @@ fn small_segments(image: &MetadataImage) -> Option<MetadataRecord> {
         key: key.to_owned(),
         value: Some(JOURNAL_SEGMENT_BYTES.to_string()),
     })
-}
-
-pub(in crate::control::mirror) fn replayed(
-    image: &MetadataImage,
-    records: &[MetadataRecord],
-) -> Option<MetadataImage> {
-    let batch = MetadataBatch {
-        term: image.term,
-        offset: image.offset.next(),
-        predecessor_term: image.term,
-        timestamp_ms: 0,
-        records: records.to_vec(),
-    };
-    let mut after = image.clone();
-    after.apply(&batch, &mut MetadataDelta::default()).ok().map(|()| after)
 }
 
 impl<'a> Touched<'a> {

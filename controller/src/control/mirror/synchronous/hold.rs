@@ -21,11 +21,9 @@ use protocol::mirror::synchronous::{HoldAction, WantedHold};
 use protocol::mirror::{AlterSyncHoldRequest, AlterSyncHoldResponse};
 
 use crate::control::limits::at_most;
-use crate::control::mirror::history::{self, Asker};
-use crate::control::mirror::mode::is_retry;
-use crate::control::mirror::patterns::May;
-use crate::control::mirror::topics::INTERNAL_TOPICS;
-use crate::control::mirror::{every_partition_writable, validate_mirror_name};
+use crate::control::mirror::history::{self, Asker, is_retry};
+use crate::control::mirror::lookup::{INTERNAL_TOPICS, every_partition_writable, validate_mirror_name};
+use crate::control::mirror::permissions::May;
 use crate::control::result::{ControlError, ControllerResult, refuse};
 
 const UNSYNC: &str = "unsync";

@@ -11,7 +11,6 @@ mod settle;
 mod tests;
 
 pub use follow::follow;
-pub(super) use follow::replayed;
 pub use hold::{alter_hold, lift_after_timeout};
 pub use request::report;
 pub use settle::{settle, skip_settling};

@@ -13,8 +13,8 @@ use protocol::mirror::AlterSyncHoldResponse;
 use protocol::mirror::synchronous::PatternState;
 
 use super::hold::stored;
-use crate::control::mirror::mode::copied;
-use crate::control::mirror::patterns::{may_on_fitting, may_overlap, rights_of};
+use crate::control::mirror::lookup::copied;
+use crate::control::mirror::permissions::{may_on_fitting, may_overlap, rights_of};
 use crate::control::settings::ControlSettings;
 
 const RIGHTS_OF_A_HOLD: [Operation; 2] = [Operation::Read, Operation::Alter];

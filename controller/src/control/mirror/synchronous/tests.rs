@@ -20,10 +20,13 @@ use uuid::Uuid;
 
 use super::*;
 use crate::control::mirror::history::Asker;
-use crate::control::mirror::operation::{self, Deciding};
-use crate::control::mirror::patterns::{self, May};
-use crate::control::mirror::topics::{AddPermissions, TopicState, add_topics, remove_topics};
-use crate::control::mirror::{delete, fence::alter_fence, mode, writer_epochs};
+use crate::control::mirror::operation::Deciding;
+use crate::control::mirror::permissions::May;
+use crate::control::mirror::sides::fence::alter_fence;
+use crate::control::mirror::sides::writer_epochs;
+use crate::control::mirror::topics::membership::{AddPermissions, TopicState, add_topics, remove_topics};
+use crate::control::mirror::topics::pause_and_drill;
+use crate::control::mirror::{config_checks, delete, operation};
 use crate::control::testing::*;
 use crate::control::topic::{TopicRef, delete_topics, topic_config};
 
@@ -359,7 +362,7 @@ fn what_stops_the_source_is_refused_until_off_is_accepted_or_the_topics_fail_ove
     let refused = |copy: &Cluster| {
         let deleted = delete_topics(&copy.0, &[TopicRef::Name("a".into())]).response.remove(0);
         let errors = [
-            mode::pause(&copy.0, &Asker::default(), 0, "m", None).err(),
+            pause_and_drill::pause(&copy.0, &Asker::default(), 0, "m", None).err(),
             delete::delete_mirror(&copy.0, "m").err(),
             deleted.err(),
         ];
@@ -405,9 +408,9 @@ fn synchronous_topics_change_sides_only_together() {
 #[test]
 fn a_paused_mirror_cannot_turn_the_mode_on() {
     let mut copy = Cluster::new();
-    copy.commit(mode::pause(&copy.0, &Asker::default(), 0, "m", None).unwrap().records);
+    copy.commit(pause_and_drill::pause(&copy.0, &Asker::default(), 0, "m", None).unwrap().records);
     let check = |value| {
-        patterns::check(&copy.0, "m", &[config(MODE, value)], &|_, _| true).map_err(|error| error.code)
+        config_checks::check(&copy.0, "m", &[config(MODE, value)], &|_, _| true).map_err(|error| error.code)
     };
     assert_eq!((check("strict"), check("off")), (Err(ErrorCode::InvalidConfig), Ok(false)));
 }

@@ -14,9 +14,9 @@ use common::mirror::fitting::{Fit, Fitting, OldSource, unmoved};
 use common::mirror_state::{MIRROR_NAME_CONFIG, MIRROR_STATE_TOPIC, SourceGone};
 use common::security::acl::{Acl, Operation, Origin, Policy, Resource};
 use controller::control::ControlSettings;
-use controller::control::mirror::fence::lift_expired;
 use controller::control::mirror::operation::{Deciding, settle, start};
-use controller::control::mirror::{new_topics, synchronous};
+use controller::control::mirror::sides::fence::lift_expired;
+use controller::control::mirror::{synchronous, topic_events};
 use uuid::Uuid;
 
 use super::{Mutation, Seed, require};
@@ -142,7 +142,7 @@ impl Site {
         if records.is_empty() {
             return;
         }
-        let mut following = new_topics::follow(&self.image, &self.settings, seed.now_ms(), &records);
+        let mut following = topic_events::follow(&self.image, &self.settings, seed.now_ms(), &records);
         if let Some(mutation) = seed.mutation {
             self.forge(mutation, &mut records, &mut following);
         }

@@ -18,7 +18,7 @@ use controller::control::mirror::history::Asker;
 use controller::control::mirror::operation::changes::{Addition, add};
 use controller::control::mirror::synchronous::new_topics::tell_pattern_state;
 use controller::control::mirror::synchronous::{alter_hold, report};
-use controller::control::mirror::topics::TopicState;
+use controller::control::mirror::topics::membership::TopicState;
 use controller::control::{ControlError, ControllerResult};
 use protocol::mirror::synchronous::{HoldAction, TopicProgress, WantedHold};
 use protocol::mirror::{AlterSyncHoldRequest, AlterSyncHoldResponse};

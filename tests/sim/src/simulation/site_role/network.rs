@@ -5,7 +5,7 @@ use common::metadata::{MetadataImage, MetadataRecord};
 use common::mirror::role::exchange::Circumstances;
 use common::mirror::role::{asking, listener};
 use controller::control::mirror::history::Asker;
-use controller::control::mirror::role::{alter_role, noted};
+use controller::control::mirror::sides::role::{alter_role, noted};
 use controller::control::{ControlError, ControllerResult};
 use kagami_tests::client::text;
 use protocol::mirror::roles::{ListenerState, RoleAction};

@@ -3,7 +3,7 @@
 use common::metadata::MetadataRecord;
 use common::metadata::roles::{Cause, Role};
 use common::mirror::role::{findings, inference, listener};
-use controller::control::mirror::role::{follow, noted};
+use controller::control::mirror::sides::role::{follow, noted};
 use protocol::mirror::ControlMirrorRequest;
 use protocol::mirror::roles::ListenerState;
 

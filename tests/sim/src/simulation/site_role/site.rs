@@ -12,11 +12,13 @@ use common::metadata::{MetadataDelta, MetadataImage};
 use common::mirror::role;
 use common::mirror_state::{MIRROR_NAME_CONFIG, SourceGone};
 use controller::control::ControlError;
-use controller::control::mirror::every_partition_writable;
-use controller::control::mirror::fence::{alter_fence, with_history};
 use controller::control::mirror::history::Asker;
-use controller::control::mirror::mode::{after_addition, after_removal};
-use controller::control::mirror::topics::{AddPermissions, TopicState, add_topics, remove_topics};
+use controller::control::mirror::lookup::every_partition_writable;
+use controller::control::mirror::sides::fence::{alter_fence, with_history};
+use controller::control::mirror::topics::membership::{
+    AddPermissions, TopicState, add_topics, remove_topics,
+};
+use controller::control::mirror::topics::pause_and_drill::{after_addition, after_removal};
 use controller::control::restore::Remains;
 use controller::control::topic::topic_config;
 use kagami_tests::client::{text, topic_name};

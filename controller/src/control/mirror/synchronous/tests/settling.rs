@@ -4,8 +4,8 @@ use common::mirror::synchronous::settling::{Settlement, unsettled};
 use protocol::mirror::commits::{SettledTransactions, TransactionRange};
 
 use super::*;
-use crate::control::mirror::release::{ReleaseRequest, release};
-use crate::control::mirror::source::grow_topic;
+use crate::control::mirror::topics::from_source::grow_topic;
+use crate::control::mirror::topics::release::{ReleaseRequest, release};
 use crate::control::partition_count::{NewPartitions, create_partitions};
 
 impl Cluster {

@@ -1,0 +1,51 @@
+//! Makes the topics of a former production site copies of the site that has taken over.
+
+use common::metadata::operations::MirrorOperation;
+use common::metadata::{MetadataImage, MetadataRecord};
+use common::mirror::reason::Refusal;
+use protocol::mirror::operations::StepProposal;
+
+use super::{Procedure, can_be_added, start_checks, topics_where};
+use crate::control::mirror::operation::changes::make_copies;
+use crate::control::mirror::operation::context::Deciding;
+use crate::control::mirror::operation::joining_topics;
+use crate::control::mirror::permissions::May;
+use crate::control::result::ControlError;
+
+pub struct Failback;
+
+impl Procedure for Failback {
+    /// The driver narrows this list when it has compared the topics with the source.
+    fn select_all(&self, image: &MetadataImage, operation: &mut MirrorOperation) {
+        operation.topics = topics_where(image, |topic| can_be_added(topic, &operation.mirror));
+    }
+
+    fn start(
+        &self,
+        deciding: &mut Deciding<'_>,
+        operation: &mut MirrorOperation,
+        may: May<'_>,
+    ) -> Result<Vec<MetadataRecord>, Refusal> {
+        let changes = if operation.is_all { Vec::new() } else { self.apply(deciding, operation, may)? };
+        start_checks(deciding, operation, changes)
+    }
+
+    fn step(
+        &self,
+        deciding: &Deciding<'_>,
+        before: &MirrorOperation,
+        operation: &mut MirrorOperation,
+        _: &mut StepProposal,
+    ) -> Result<Vec<MetadataRecord>, ControlError> {
+        Ok(joining_topics::forget_vanished(deciding.image, before, operation))
+    }
+
+    fn apply(
+        &self,
+        deciding: &mut Deciding<'_>,
+        operation: &MirrorOperation,
+        _: May<'_>,
+    ) -> Result<Vec<MetadataRecord>, Refusal> {
+        make_copies(deciding, operation)
+    }
+}

@@ -1,0 +1,59 @@
+//! The records of a site's role. `common::mirror::role` decides (ADR 89).
+
+use common::metadata::{MetadataImage, MetadataRecord};
+use common::mirror::role::exchange::{Circumstances, Judged, judge};
+use common::mirror::role::{asking, change, listener};
+use protocol::mirror::roles::RoleAction;
+use protocol::mirror::{AlterSiteRoleRequest, AlterSiteRoleResponse, ControlMirrorRequest};
+
+use crate::control::mirror::history::{self, Asker};
+use crate::control::mirror::lookup::replayed;
+use crate::control::result::{ControlError, ControllerResult};
+
+#[cfg(test)]
+mod addition_tests;
+
+/// The records that belong in one batch with `records`. `image` is the image before that batch.
+pub fn follow(image: &MetadataImage, records: &[MetadataRecord]) -> Vec<MetadataRecord> {
+    if !change::may_change(image, records) {
+        return Vec::new();
+    }
+    // The writer refuses records that do not fit.
+    replayed(image, records).map(|after| change::follow(image, &after, records)).unwrap_or_default()
+}
+
+pub fn alter_role(
+    image: &MetadataImage,
+    request: &AlterSiteRoleRequest,
+    circumstances: &Circumstances<'_>,
+    asker: &Asker,
+    wall_ms: i64,
+) -> Result<ControllerResult<AlterSiteRoleResponse>, ControlError> {
+    let Judged { record, mut response } = judge(image, request, circumstances)
+        .map_err(|refusal| ControlError::new(refusal.code, refusal.reason.detail))?;
+    let mut records = Vec::from_iter(record);
+    if request.action == RoleAction::Overrule && !records.is_empty() {
+        let (mirror, detail) = (response.answer.mirror_name.as_str(), "makes this cluster production again");
+        records.extend(history::done(image, asker, wall_ms, mirror, "overrule", detail));
+    }
+    records.extend(super::source_fence::at_source(
+        image,
+        request,
+        (asker, circumstances.may),
+        wall_ms,
+        &mut response,
+    )?);
+    Ok(ControllerResult::new(records, response))
+}
+
+/// What a broker has heard from a source, or knows of a listener.
+pub fn noted(image: &MetadataImage, report: ControlMirrorRequest) -> Vec<MetadataRecord> {
+    match (report.heard, report.listener) {
+        (Some(heard), _) => asking::store(image, &report.mirror_name, heard),
+        (None, facts) => Vec::from_iter(facts.and_then(|facts| listener::records(image, &facts))),
+    }
+}
+
+#[cfg(test)]
+#[path = "role_tests.rs"]
+mod tests;

@@ -1,0 +1,64 @@
+//! The records of `failover --fence-source` at both sites. `common::mirror::source_fence` decides (ADR 90).
+
+use std::collections::HashSet;
+
+use common::ids::BrokerEpoch;
+use common::metadata::borrowed::Purpose;
+use common::metadata::{MetadataImage, MetadataRecord};
+use common::mirror::role::keeps_roles;
+use common::mirror::source_fence::{due_at_kafka, order, receiving};
+use protocol::mirror::borrowed::BorrowAction;
+use protocol::mirror::{AlterSiteRoleRequest, AlterSiteRoleResponse, ControlMirrorRequest};
+
+use crate::control::mirror::history::{self, Asker};
+use crate::control::mirror::permissions::May;
+use crate::control::mirror::to_kafka::borrowed_configs;
+use crate::control::result::ControlError;
+
+#[cfg(test)]
+mod tests;
+
+/// At the old source. Adds the answer to `response`.
+pub fn at_source(
+    image: &MetadataImage,
+    request: &AlterSiteRoleRequest,
+    (asker, may): (&Asker, May<'_>),
+    wall_ms: i64,
+    response: &mut AlterSiteRoleResponse,
+) -> Result<Vec<MetadataRecord>, ControlError> {
+    let Some(asked) = request.fence.as_ref().filter(|_| keeps_roles(image) && !request.validate_only) else {
+        return Ok(Vec::new());
+    };
+    let (mut records, answer) = receiving::judge(image, (request, asked), may, wall_ms)
+        .map_err(|refusal| ControlError::new(refusal.code, refusal.reason.detail))?;
+    if !records.is_empty() {
+        let detail =
+            format!("topics fenced for cluster {}: {}", request.peer_cluster_id.as_str(), answer.fenced);
+        let mirror = response.answer.mirror_name.as_str();
+        records.extend(history::done(image, asker, wall_ms, mirror, "fence-source", detail));
+    }
+    response.fence = Some(answer);
+    Ok(records)
+}
+
+/// What a broker of the new site reports. It borrows only configs that are still due, because an undo or a failback
+/// may have come since it read them.
+pub fn noted(
+    image: &MetadataImage,
+    mut request: ControlMirrorRequest,
+    wall_ms: i64,
+) -> Result<Vec<MetadataRecord>, ControlError> {
+    let mirror = request.mirror_name.as_str();
+    let Some((report, known)) = request.fence.as_ref().zip(image.fence_orders.get(mirror)) else {
+        return Ok(Vec::new());
+    };
+    let due = due_at_kafka(image, mirror, known, BrokerEpoch(report.broker_epoch));
+    let due: HashSet<&str> = due.map(|topic| &*topic.name).collect();
+    request.borrow.retain(|change| {
+        (change.action, change.purpose) == (BorrowAction::Take, Purpose::PermanentFence)
+            && due.contains(change.topic.as_str())
+    });
+    let mut records = borrowed_configs::change(image, mirror, &request.borrow, wall_ms)?;
+    records.extend(order::reported(image, mirror, report));
+    Ok(records)
+}
