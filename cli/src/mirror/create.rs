@@ -15,7 +15,7 @@ use protocol::mirror::{CreateMirrorRequest, DescribeMirrorsRequest};
 use serde_json::json;
 
 use super::add::add_new_topics;
-use super::check::{Checks, check_source};
+use super::check::{Checks, check_source, require_kagami};
 use super::synchronous::tell_of_mode;
 use super::wish::Wish;
 use crate::admin::configs::{Stored, visible_configs, wire_configs};
@@ -97,6 +97,7 @@ pub async fn run(arguments: CreateArguments) -> Result<(), Failure> {
     output::fields(json!({ "mirror": mirror, "created": false }));
     let mut session = arguments.target.session()?;
     let stored = visible_configs(&mut session, mirror).await?;
+    require_kagami(&session)?;
     // A repeated call needs the source only for topics and secrets.
     let is_decided = stored.as_ref().is_some_and(|stored| {
         !wish.differences(stored, true).is_empty() || (wish.patterns.is_empty() && !wish.has_secrets())

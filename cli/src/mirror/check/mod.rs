@@ -14,11 +14,11 @@ use common::process::concurrent::join_all;
 use common::security::is_secret_key;
 use common::security::sealing::SealError;
 use common::topic_patterns::PatternError;
-use protocol::ErrorCode;
 use protocol::messages::CreateTopicsRequest;
 use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::mirror::check_mirror_source::{SourceSurvey, SurveyedTopic};
 use protocol::mirror::{CheckMirrorSourceRequest, CheckMirrorSourceResponse};
+use protocol::{ApiKey, ErrorCode};
 use serde_json::Value;
 
 use super::selection::Selection;
@@ -149,6 +149,18 @@ impl Checks {
         }
         Ok(left)
     }
+}
+
+/// Apache Kafka would pass for an older release that cannot check a source. The cluster must have answered before.
+pub fn require_kagami(session: &Session) -> Result<(), Failure> {
+    if !session.lacks(ApiKey::CreateMirror) {
+        return Ok(());
+    }
+    Err(Failure::refused(format!(
+        "{} is not a Kagami cluster, so it cannot have a mirror. Nothing was changed. Run the command at the Kagami \
+         cluster that gets the copy, and name Kafka as the source",
+        session.site().name()
+    )))
 }
 
 /// Without `configs` the brokers use the stored configs of the mirror.

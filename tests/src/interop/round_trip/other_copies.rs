@@ -13,7 +13,8 @@ use crate::interop::mirroring::{self, caught_up};
 pub(super) fn cases() -> Vec<Case> {
     cases![
         a_third_site_follows_production_from_kafka_and_back_by_its_advice,
-        two_mirrors_of_one_kafka_leave_and_go_home_apart
+        two_mirrors_of_one_kafka_leave_and_go_home_apart,
+        a_mirror_at_kafka_is_refused_also_in_a_dry_run
     ]
 }
 
@@ -130,4 +131,16 @@ async fn two_mirrors_of_one_kafka_leave_and_go_home_apart(kafka: Kafka) -> Resul
         }
     }
     Ok(())
+}
+
+async fn a_mirror_at_kafka_is_refused_also_in_a_dry_run(kafka: Kafka) -> Result<()> {
+    let trip = Trip::start(&kafka).await?;
+    for flags in ["--dry-run", "--dry-run --force", ""] {
+        let refusal = trip
+            .refused(&format!("mirror create --cluster paris --mirror dr --source berlin {flags}"))
+            .await?;
+        ensure!(refusal.contains("paris is not a Kagami cluster"), "{refusal}");
+    }
+    std::fs::write(trip.sites.directory().join("mirrors.toml"), "[dr]\nsource = 'berlin'")?;
+    trip.refused("mirror apply --cluster paris -f mirrors.toml --dry-run --force").await.map(drop)
 }
