@@ -9,15 +9,15 @@ use common::mirror::borrowing::lift_command;
 use protocol::mirror::{DeleteMirrorRequest, DescribeMirrorsRequest};
 use serde_json::json;
 
-use super::check::require_same_source;
+use super::check::connection::check_change;
 use super::choice::{MirrorChoice, list_mirrors};
 use super::exclusion::{self, ConfigConsent, EXCLUDE, NewlyCopied};
 use super::synchronous::tell_of_mode;
+use super::wish::is_connection_key;
 use crate::admin::configs::alter_mirror;
 use crate::admin::control::check_delete;
 use crate::admin::history::Command;
 use crate::admin::{text, was_found};
-use crate::command_config::BOOTSTRAP_SERVERS;
 use crate::failure::Failure;
 use crate::mirror::results::tell;
 use crate::session::Session;
@@ -79,19 +79,20 @@ pub async fn alter(arguments: AlterArguments) -> Result<(), Failure> {
     let mut changes: BTreeMap<_, _> = set.into_iter().map(|(key, value)| (key, Some(value))).collect();
     changes.extend(deleted.into_keys().map(|key| (key, None)));
     let mirror = arguments.mirror.name(&mut session).await?;
-    if changes.contains_key(BOOTSTRAP_SERVERS) || changes.contains_key(EXCLUDE) {
+    let consent = Consent { dry_run: arguments.dry_run, yes: arguments.yes };
+    let changes_connection = changes.keys().any(|key| is_connection_key(key));
+    if changes_connection || changes.contains_key(EXCLUDE) {
         // No broker tries an address or a list that the controller would refuse.
         alter_mirror(&mut session, &mirror, &changes, true).await?;
     }
-    if changes.contains_key(BOOTSTRAP_SERVERS) {
-        Box::pin(require_same_source(&mut session, &mirror, &changes)).await?;
+    if changes_connection {
+        Box::pin(check_change(&mut session, &mirror, &changes, consent)).await?;
     }
     let mut seen = None;
     if let Some(copied) = NewlyCopied::ask(&mut session, &mirror, &changes, arguments.consent).await? {
         copied.tell();
         copied.check(&mirror, arguments.consent)?;
-        let (consent, has_loss) =
-            (Consent { dry_run: arguments.dry_run, yes: arguments.yes }, copied.loss().is_some());
+        let has_loss = copied.loss().is_some();
         seen = Some(copied);
         if has_loss {
             let look_again = async |session: &mut Session, _: Option<NewlyCopied>| {

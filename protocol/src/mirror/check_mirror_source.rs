@@ -39,6 +39,8 @@ structure! {
         0 => is_own_cluster: bool,
         /// Empty if the client may not describe the cluster.
         1 => disks: Vec<BrokerDisk>,
+        /// TLS or SASL has failed at a node that answers.
+        2 => has_authentication_failed: bool,
     }
 
     /// A file system with log directories that are online.

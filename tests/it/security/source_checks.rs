@@ -4,6 +4,7 @@ use anyhow::{Result, ensure};
 use common::security::acl::{Operation, Resource};
 use kagami_tests::secured::mirror::SecuredMirror;
 use kagami_tests::secured::{Protocol, Secured, SecuredSpec, jaas};
+use kagami_tests::sites::Sites;
 use kagami_tests::{acls, json_schema};
 
 use crate::support::slots;
@@ -53,5 +54,45 @@ async fn case_02_a_missing_right_is_named_and_a_repeated_create_compares_the_pas
     let by_alice = format!("acl add {acl} --dry-run");
     let refused = source.kagami("alice", &by_alice.split(' ').collect::<Vec<_>>()).await?;
     ensure!(refused.errors.contains("lacks the permission ALTER"), "{refused:?}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn alter_asks_a_person_before_it_stores_a_password_that_the_source_rejects() -> Result<()> {
+    let (source, here) = (SecuredSpec::new(1, 1), SecuredSpec::new(1, 1));
+    let _room = slots::take(&[&source.cluster, &here.cluster]).await?;
+    let (source, here) = tokio::try_join!(Secured::start(source), Secured::start(here))?;
+    let mirror = SecuredMirror { source: &source, here: &here, name: "orders" };
+    mirror.create(Protocol::SaslSsl, "PLAIN").await?;
+    let good = source.scram_settings(Protocol::SaslSsl, "PLAIN", "alice")?;
+    let mut mistyped = good.clone();
+    mistyped.insert("sasl.jaas.config".to_owned(), jaas("PLAIN", "alice", "a-typo"));
+    let sites = Sites::without_clusters()?;
+    let alter = format!(
+        "mirror alter --mirror orders --bootstrap-server {} --command-config {} --mirror-config {}",
+        here.bootstrap(Protocol::SaslSsl),
+        here.command_config(Protocol::SaslSsl, "admin")?.display(),
+        mirror.file(&mistyped)?
+    );
+    let mut asking = sites.spawn_on_terminal(&alter)?;
+    asking.await_text("Type the mirror's name").await?;
+    asking.type_keys("no\n").await?;
+    assert_eq!(asking.finish().await?.code, 1);
+
+    // The first script still finds the old password, and the second one finds the typo.
+    for words in
+        ["accepts the present credentials. With this change, copying will stop", "present ones either"]
+    {
+        let told = sites.run(&alter).await?;
+        ensure!(told.code == 0 && told.errors.contains(words) && !told.errors.contains("a-typo"), "{told:?}");
+    }
+    mirror.file(&good)?;
+    let told = sites.run(&alter).await?;
+    ensure!(told.code == 0 && !told.errors.contains("warning"), "{told:?}");
+
+    mistyped.retain(|key, _| key == "sasl.jaas.config");
+    mirror.file(&mistyped)?;
+    let told = sites.run(&alter).await?;
+    ensure!(told.code == 0 && told.errors.contains("give the whole client file"), "{told:?}");
     Ok(())
 }

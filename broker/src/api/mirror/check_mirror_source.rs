@@ -264,8 +264,9 @@ async fn try_source(
         Ok(listing)
     };
     let listing = steps.await.unwrap_or_else(|failure: SourceFailure| {
-        response.is_own_cluster =
-            matches!(&failure, SourceFailure::Failed(reason) if reason.kind == FailureKind::OwnCluster);
+        let is = |kind| matches!(&failure, SourceFailure::Failed(reason) if reason.kind == kind);
+        response.is_own_cluster = is(FailureKind::OwnCluster);
+        response.has_authentication_failed = is(FailureKind::Authentication);
         response.source_error_code = source_code(&failure).code();
         response.source_error_message = Some(text(failure.to_string()));
         SourceMetadata::default()

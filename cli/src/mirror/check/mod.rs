@@ -1,6 +1,7 @@
 //! The checks of a source. The brokers try the source, because they must reach it and this machine need not. The
 //! command asks each broker itself, so no password travels between brokers.
 
+pub mod connection;
 #[cfg(test)]
 mod tests;
 
@@ -220,44 +221,6 @@ pub async fn reaches_source(session: &mut Session, mirror: &str) -> Option<bool>
         Err(Failure::TimedOut(_)) => Some(false),
         Err(_) => None,
     }
-}
-
-/// Before an `alter` of the address. Refuses only if a wrong cluster answers: the source may not be at its new address
-/// yet.
-pub async fn require_same_source(
-    session: &mut Session,
-    mirror: &str,
-    changes: &BTreeMap<String, Option<String>>,
-) -> Result<(), Failure> {
-    let answer = async {
-        if session.are_controllers() {
-            return Err(Failure::refused("only brokers can try the source"));
-        }
-        // The stored secrets have no value here, and the cluster would not give them to a new address anyway.
-        let mut configs = visible_configs(session, mirror).await?.unwrap_or_default();
-        configs.extend(changes.clone());
-        let configs = configs.into_iter().filter_map(|(key, value)| Some((key, value?))).collect();
-        let config = Some(wire_configs(&configs));
-        let request = CheckMirrorSourceRequest { mirror_name: text(mirror), config, ..Default::default() };
-        accepted(mirror, session.call(request).await?)
-    };
-    let answer = answer.await;
-    session.renew();
-    let why = match answer {
-        Ok(answer) if judge::is_other_cluster(&answer) => {
-            return Err(Failure::refused(format!(
-                "the new address does not lead to the source of mirror {mirror}: {}. Nothing was changed. If that \
-                 cluster has taken over from the source, run `kagami mirror change-source`. Otherwise create another \
-                 mirror",
-                judge::reason(&answer)
-            )));
-        }
-        Ok(answer) if answer.source_error_code == 0 => return Ok(()),
-        Ok(answer) => judge::reason(&answer),
-        Err(why) => why.to_string(),
-    };
-    eprintln!("warning: whether the new address leads to the source of mirror {mirror} is not known: {why}");
-    Ok(())
 }
 
 fn accepted(mirror: &str, answer: CheckMirrorSourceResponse) -> Result<CheckMirrorSourceResponse, Failure> {
