@@ -7,6 +7,7 @@ use clap::Args;
 use common::config::Properties;
 use common::config::broker::node_id_and_log_dirs;
 use common::metadata::scram::ScramUsers;
+use common::process::properties_file;
 use common::process::storage::{self, StorageError, first_users};
 use common::security::sealing;
 
@@ -66,7 +67,7 @@ impl FirstUsers {
             arguments.map(|(at, entry)| (format!("--add-scram number {at}"), entry)).collect();
         let Some(file) = &self.add_scram_file else { return Ok(entries) };
         let name = file.display();
-        let text = std::fs::read_to_string(file).map_err(|error| refused(format!("{name}: {error}")))?;
+        let text = properties_file::read_text(file).map_err(|error| refused(format!("{name}: {error}")))?;
         let lines =
             (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty() && !line.starts_with('#'));
         entries.extend(lines.map(|(at, line)| (format!("{name}, line {at}"), line.to_owned())));

@@ -13,8 +13,8 @@ use crate::failure::Failure;
 use crate::{interrupt, terminal};
 
 const LONGEST_BYTES: usize = 4_000;
-/// Leaves room for the end of a line, and shows that a text is too long.
-const READ_BYTES: u64 = LONGEST_BYTES as u64 + 3;
+/// Leaves room for a byte order mark and the end of a line, and shows that a text is too long.
+const READ_BYTES: u64 = LONGEST_BYTES as u64 + 6;
 
 #[derive(Args)]
 pub struct PasswordSource {
@@ -65,8 +65,12 @@ async fn checked(
 
 fn of_line(bytes: &[u8]) -> Option<Secret> {
     let text = str::from_utf8(bytes).ok()?;
-    let line = text.strip_suffix("\r\n").or_else(|| text.strip_suffix('\n')).unwrap_or(text);
-    ((1..=LONGEST_BYTES).contains(&line.len()) && !line.contains('\n')).then(|| Secret::new(line))
+    // Editors on Windows begin a file with this mark.
+    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+    let line = text.strip_suffix("\r\n").or_else(|| text.strip_suffix(['\n', '\r'])).unwrap_or(text);
+    // UTF-16 without a mark looks like UTF-8 with zero bytes.
+    ((1..=LONGEST_BYTES).contains(&line.len()) && !line.contains(['\n', '\r', '\0']))
+        .then(|| Secret::new(line))
 }
 
 /// Asks twice, because the terminal does not show what the person types.
@@ -113,10 +117,10 @@ mod tests {
 
     #[test]
     fn a_password_keeps_its_spaces_and_loses_only_the_end_of_its_line() {
-        for text in [" a b ", " a b \n", " a b \r\n"] {
+        for text in [" a b ", " a b \n", " a b \r\n", " a b \r", "\u{feff} a b \r\n"] {
             assert_eq!(of_line(text.as_bytes()), Some(Secret::new(" a b ")));
         }
-        for wrong in [&b""[..], b"\n", b"a\nb", b"\xff", &[b'a'; LONGEST_BYTES + 1]] {
+        for wrong in [&b""[..], b"\n", b"a\nb", b"a\0b\0", b"\xff", &[b'a'; LONGEST_BYTES + 1]] {
             assert_eq!(of_line(wrong), None);
         }
     }

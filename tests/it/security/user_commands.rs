@@ -51,6 +51,16 @@ async fn set_password(cluster: &Access, verb: &str, user: &str, password: &str) 
     await_login(cluster, user, password).await
 }
 
+#[tokio::test]
+async fn a_byte_order_mark_is_not_part_of_a_password() -> Result<()> {
+    let (_slots, here) = super::start(small_cluster()).await?;
+    let file = here.write("notepad.txt", "\u{feff}secret\r\n")?;
+    let (code, told) =
+        run(&here, "admin", &format!("user create --user shop --password-file {}", file.display())).await?;
+    ensure!(code == 0, "{told}");
+    await_login(&here, "shop", "secret").await
+}
+
 /// Kafka's UserScramCredentialRecord, with 8,192 iterations.
 fn kafka_record(user: &str, password: &str) -> Vec<u8> {
     let stretch = Stretch { hash: ScramHash::Sha512, salt: b"salt".to_vec(), iterations: 8192 };
