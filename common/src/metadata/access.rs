@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
-use super::features::METADATA_LEVEL;
 use super::fields::{Field, Reader, Writer, codes, fields};
 use super::quotas::{Entity, Quota};
 use super::record::MetadataRecord;
 use crate::security::sasl::ScramHash;
 
-/// The first metadata level that stores all this.
+/// The first metadata level that stores the gaps and the copied quotas.
 pub const ACCESS_LEVEL: i16 = 4;
+/// From this level on, the gaps include `own` and `users.other_iterations`.
+const OWN_GAPS_LEVEL: i16 = 5;
 
 /// What a mirror's coordinator has found when it last reached the source. The default means that nothing is missing.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -20,6 +21,27 @@ pub struct AccessGaps {
     pub quotas: QuotaGaps,
     pub quotas_hidden: Option<Hidden>,
     pub features: FeatureGaps,
+    pub own: OwnGaps,
+}
+
+impl AccessGaps {
+    pub fn storable_at(&self, level: i16) -> AccessGaps {
+        let mut gaps = self.clone();
+        if level < OWN_GAPS_LEVEL {
+            (gaps.own, gaps.users.other_iterations) = Default::default();
+        }
+        gaps
+    }
+}
+
+/// What the mirror itself could not do at its source.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct OwnGaps {
+    pub is_too_old_to_fence: bool,
+    /// The first few topics at Apache Kafka on which the mirror's user lacks ALTER_CONFIGS.
+    pub unfenceable_topics: Vec<Arc<str>>,
+    /// Invented topic names that match a pattern, and that the mirror's user may not describe.
+    pub hidden_examples: Vec<Arc<str>>,
 }
 
 /// Why the source has not listed something.
@@ -40,6 +62,15 @@ pub struct UserGaps {
     pub unoffered: Vec<ScramHash>,
     /// Decides the remedy. It is set only if a user is missing.
     pub source_is_kagami: bool,
+    /// This cluster has these credentials with another number of iterations.
+    pub other_iterations: Vec<SourceCredential>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct SourceCredential {
+    pub user: Arc<str>,
+    pub hash: ScramHash,
+    pub iterations: u32,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -86,8 +117,10 @@ pub struct AccessChanges {
 }
 
 codes!(Hidden { 0 Denied, 1 Untold });
-fields!(AccessGaps { users, users_hidden, quotas, quotas_hidden, features });
-fields!(UserGaps { missing, more, unoffered, source_is_kagami });
+fields!(AccessGaps { users, users_hidden, quotas, quotas_hidden, features, @5 own });
+fields!(OwnGaps { is_too_old_to_fence, unfenceable_topics, hidden_examples });
+fields!(UserGaps { missing, more, unoffered, source_is_kagami, @5 other_iterations });
+fields!(SourceCredential { user, hash, iterations });
 fields!(MissingUser { name, hashes, is_needed });
 fields!(QuotaGaps { differing, more, mirror_bytes_per_second });
 fields!(SourceQuota { entity, quota, per_second });
@@ -96,7 +129,8 @@ fields!(AccessChanges { gaps, quotas });
 
 impl AccessChanges {
     pub fn to_bytes(&self) -> Vec<u8> {
-        let mut out = Writer::new(METADATA_LEVEL);
+        // Later fields are written only if they are set, so an older controller can read the rest.
+        let mut out = Writer::new(ACCESS_LEVEL);
         self.put(&mut out);
         out.into_bytes()
     }

@@ -417,6 +417,11 @@ fn access_gaps() -> super::access::AccessGaps {
             more: 1,
             unoffered: vec![ScramHash::Sha256],
             source_is_kagami: true,
+            other_iterations: vec![SourceCredential {
+                user: "v".into(),
+                hash: ScramHash::Sha512,
+                iterations: 8192,
+            }],
         },
         users_hidden: Some(Hidden::Denied),
         quotas: QuotaGaps {
@@ -434,6 +439,11 @@ fn access_gaps() -> super::access::AccessGaps {
             streams_groups: vec!["g".into()],
             more_streams_groups: 5,
             issues_tokens: true,
+        },
+        own: OwnGaps {
+            is_too_old_to_fence: true,
+            unfenceable_topics: vec!["t".into()],
+            hidden_examples: vec!["h".into()],
         },
     }
 }

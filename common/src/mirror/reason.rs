@@ -182,7 +182,6 @@ reason_codes! {
     LeftBehind "left_behind" Fails "a topic has stayed at the old site, and has no copy",
     OtherAtOldSource "other_at_old_source" Warns "the old source has a different topic with the same name",
     NameClash "name_clash" Fails "production and the old site have different topics with the same name",
-    /// Only in the preview of a failover.
     CannotFence "cannot_fence" Warns "the source may stay writable, because it cannot be fenced",
     FenceDue "fence_due" Warns "the old source is not fenced yet",
     SourceNotFenced "source_not_fenced" Fails "the old source could not be fenced",
@@ -205,6 +204,7 @@ reason_codes! {
     TopicSkipped "topic_skipped" Fails "a topic matches a pattern of the mirror, but is not copied",
     TopicNotFound "topic_not_found" Fails "the source has no topic of this name",
     PatternFitsNothing "pattern_fits_nothing" Warns "a pattern matches no topic",
+    PatternTooWide "pattern_too_wide" Warns "a pattern is wider than what the mirror's user may see",
     TopicLeftOut "topic_left_out" Fails "mirror.topics.include leaves out a topic because its name looks internal",
     ConfigsUnreadable "configs_unreadable" Fails "the mirror cannot read the topic configs of the source",
     ConfigNotCopied "config_not_copied" Fails "a config that deletes or refuses records is not copied",

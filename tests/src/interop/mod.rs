@@ -163,6 +163,7 @@ fn release_scenarios() -> Vec<Scenario> {
         "security-rights", 400, Shared, security::rights::run, "every API with no, wrong and exact rights at Kafka 4.4 and at Kagami: the denials are equal";
         "security-acls", 300, Shared, security::acls::run, "ACLs with Kafka's tools, as on Kafka 4.4; a mirror copies Kafka's ACLs";
         "security-users", 480, Shared, security::users::applications_keep_their_passwords_and_quotas, "SCRAM users and quotas of Kafka 4.4 and 3.9: the check fails until the import; after a failover Java clients have their passwords and quotas";
+        "security-warnings", 300, Shared, security::early_warnings::status_drill_and_preview_warn_and_the_advice_works, "warnings while Kafka 4.4 still runs: no permission for a fence, a pattern that is too wide, other SCRAM iterations";
         "security-page", 300, Shared, security::page::run, "the commands of docs/run/secure.md: an open cluster is secured, and stolen keys are replaced";
         "standby-page", 600, Shared, manual::standby::run, "the commands of docs/run/standby.md: six nodes copy a secured Kafka 4.4, take over, and hand back";
         "mirrormaker-page", 600, Shared, manual::mirrormaker::run, "the commands of docs/run/from-mirrormaker.md: MirrorMaker 2 copies no fence, and outlasts a switchover and a failback";

@@ -113,7 +113,7 @@ impl AccessSync {
         let (client, stored) = (&self.client, standby.image.access.gaps(&self.client.mirror));
         let source = client.metadata(Some(&[])).await.ok()?;
         let operations = Box::pin(ClusterOperations::ask(client)).await;
-        let users = Box::pin(ask::users(client, operations, &standby, topics)).await;
+        let users = Box::pin(ask::users(client, operations, &standby, topics.clone())).await;
         let quotas = Box::pin(ask::quotas(client, operations)).await;
         memory.failures = if users.is_ok() && quotas.is_ok() { 0 } else { memory.failures.saturating_add(1) };
         if (1..MOST_FAILURES).contains(&memory.failures) {
@@ -140,9 +140,13 @@ impl AccessSync {
             let features =
                 Box::pin(ask::features(client, operations, &source, &standby.offered, &gaps.features)).await;
             (gaps.features, memory.features_asked) = (features, Some(Instant::now()));
+            if let Some(own) = Box::pin(ask::own_gaps(client, operations, &standby.configs, &topics)).await {
+                gaps.own = own;
+            }
         }
-        if gaps != *stored && standby.image.metadata_level() >= ACCESS_LEVEL {
-            self.propose(AccessChanges { gaps: Some(gaps.clone()), quotas: Vec::new() }, memory).await;
+        let storable = gaps.storable_at(standby.image.metadata_level());
+        if storable != *stored && standby.image.metadata_level() >= ACCESS_LEVEL {
+            self.propose(AccessChanges { gaps: Some(storable), quotas: Vec::new() }, memory).await;
         }
         memory.remarks.next_cycle();
         Some(gaps)

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use common::config::ConfigSource;
 use common::metadata::MetadataImage;
-use common::metadata::access::{FeatureGaps, Hidden, UserGaps};
+use common::metadata::access::{FeatureGaps, Hidden, OwnGaps, UserGaps};
 use common::metadata::image::ConfigMap;
 use common::metadata::record::ConfigResourceType;
 use common::mirror::access::quotas::{self, SourceQuotas};
 use common::mirror::access::users::{self, Permissions, Topics};
-use common::mirror::access::{Here, NAMED, counted, shown};
+use common::mirror::access::{Here, NAMED, counted, own, shown};
 use common::mirror::kafka_tools::KafkaTools;
 use common::process::concurrent::spawn_blocking;
 use common::security::acl::{Filter, Operation, wire};
@@ -28,7 +28,7 @@ use protocol::{ApiKey, ApiRequest, ErrorCode, StrBytes};
 use tokio::time::{Instant, timeout_at};
 
 use super::client::{SourceClient, unexpected};
-use super::metadata::SourceMetadata;
+use super::metadata::{self, SourceMetadata};
 use super::{sight, survey};
 use crate::mirror::state::SourceFailure;
 
@@ -130,6 +130,44 @@ pub async fn quotas(client: &SourceClient, operations: ClusterOperations) -> Tol
     let told =
         ask(client, operations.may(Operation::DescribeConfigs), request, |told| told.error_code).await?;
     Ok(told.map(|answer| SourceQuotas::of(&answer)))
+}
+
+/// `None`: the source has not answered.
+pub async fn own_gaps(
+    client: &SourceClient,
+    operations: ClusterOperations,
+    configs: &ConfigMap,
+    topics: &Topics,
+) -> Option<OwnGaps> {
+    let is_kafka = !client.serves(ApiKey::ListMirrors).await.ok()?;
+    let mut gaps =
+        OwnGaps { is_too_old_to_fence: client.is_too_old_to_fence().await.ok()?, ..OwnGaps::default() };
+    // A source without an authorizer needs no question for a topic that does not exist.
+    let is_restricted = client.settings().login().is_secured() || !operations.may(Operation::ClusterAction);
+    let examples = if is_restricted { own::examples(configs) } else { Vec::new() };
+    let names = Vec::from_iter(topics.iter().filter(|_| is_kafka && is_restricted).chain(&examples).cloned());
+    if names.is_empty() {
+        return Some(gaps);
+    }
+    let request = metadata::request(Some(&names)).with_include_topic_authorized_operations(true);
+    let asking = timeout_at(Instant::now() + PATIENCE, ask(client, true, request, |_| 0));
+    let Ok(Ok(Ok(answer))) = asking.await else { return None };
+    let (mut hidden, mut unfenceable) = (Topics::new(), Topics::new());
+    for topic in &answer.topics {
+        let name = topic.name.as_ref().map_or("", |name| name.as_str());
+        let may_fence =
+            wire::allows(topic.topic_authorized_operations, Operation::AlterConfigs) != Some(false);
+        match ErrorCode::from_peer(topic.error_code) {
+            ErrorCode::TopicAuthorizationFailed => {
+                hidden.extend(examples.iter().find(|one| ***one == *name).cloned())
+            }
+            ErrorCode::None if !may_fence => unfenceable.extend(topics.get(name).cloned()),
+            _ => {}
+        }
+    }
+    gaps.hidden_examples = hidden.into_iter().take(NAMED).collect();
+    gaps.unfenceable_topics = unfenceable.into_iter().take(NAMED).collect();
+    Some(gaps)
 }
 
 /// What a question leaves open stays as it is in `before`.

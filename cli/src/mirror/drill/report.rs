@@ -4,12 +4,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use common::mirror::reason::ReasonCode;
 use serde_json::json;
 
 use crate::admin::history::milliseconds;
 use crate::failure::Failure;
 use crate::mirror::results::tell;
-use crate::verdict::{Verdict, sentence};
+use crate::verdict::{Verdict, code, sentence};
 use crate::verify::totals::Totals;
 use crate::words;
 
@@ -112,8 +113,14 @@ impl Report {
             let codes = words::some_of(BTreeSet::from_iter(failed));
             Some(if verdict.is_ready()? { "yes".to_owned() } else { format!("NO: {codes}") })
         });
+        let warnings = self.readiness.iter().flat_map(Verdict::reasons).filter(|reason| !reason.fails);
+        // The status does not show this one, because groups come and go at a running source.
+        let warnings = warnings.filter(|reason| code(reason) != Some(ReasonCode::RemovedAtSource));
+        let warnings =
+            Vec::from_iter(BTreeSet::from_iter(warnings.map(|reason| reason.code.to_string()))).join(", ");
         let rows = [
             ("ready", ready),
+            ("warnings", (!warnings.is_empty()).then(|| format!("{warnings} (see `kagami status`)"))),
             ("failover", self.writable_after.map(|took| after("writable", took))),
             ("missing here", self.missing.clone()),
             ("test", self.tested.map(words::duration)),

@@ -3,6 +3,7 @@
 //! A survey of the source finds the gaps. The readiness check compares these gaps with the present metadata, so a gap
 //! closes at once, and without the source.
 
+pub mod own;
 pub mod quotas;
 #[cfg(test)]
 mod tests;
@@ -80,6 +81,7 @@ pub fn reasons(gaps: &AccessGaps, here: Here<'_>) -> Vec<Reason> {
     reasons.extend(groups.map(|groups| Reason::new(ReasonCode::StreamsGroups, groups)));
     reasons.extend(features.issues_tokens.then(|| Reason::new(ReasonCode::DelegationTokens, "")));
     reasons.extend(of_hidden(gaps, here));
+    reasons.extend(own::reasons(&gaps.own, here));
     reasons
 }
 

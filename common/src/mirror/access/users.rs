@@ -8,7 +8,7 @@ use protocol::messages::{DescribeAclsResponse, DescribeUserScramCredentialsRespo
 
 use super::{Here, NAMED, counted, listed, offers_scram, shown};
 use crate::config::mirror::users::{INCLUDE, copies_any, is_excluded};
-use crate::metadata::access::{MissingUser, UserGaps};
+use crate::metadata::access::{MissingUser, SourceCredential, UserGaps};
 use crate::mirror::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
 use crate::security::acl::{Acl, Operation, Permission, ResourceType, WILDCARD, wire};
 use crate::security::sasl::ScramHash;
@@ -45,6 +45,13 @@ fn lack(here: Here<'_>, user: &MissingUser) -> Option<Lack> {
     }
 }
 
+/// Kafka shows no more of a credential. An import keeps the number, so the password was set anew at one cluster.
+fn has_other_iterations(here: Here<'_>, there: &SourceCredential) -> bool {
+    here.image.scram.get(there.hash, &there.user).is_some_and(|own| own.iterations != there.iterations)
+        && here.offered.contains(&there.hash.mechanism())
+        && !is_excluded(here.configs, &there.user)
+}
+
 /// All users that this cluster lacks. The result has no limit until [`judge`] has seen it.
 pub fn compare(answer: &DescribeUserScramCredentialsResponse, here: Here<'_>) -> UserGaps {
     let (mut gaps, mut unoffered) = (UserGaps::default(), BTreeSet::new());
@@ -61,10 +68,18 @@ pub fn compare(answer: &DescribeUserScramCredentialsResponse, here: Here<'_>) ->
         if !user.hashes.iter().any(is_offered) && !is_excluded(here.configs, name) {
             unoffered.extend(user.hashes.iter().copied());
         }
+        let credentials = told.credential_infos.iter().filter_map(|info| {
+            let hash = ScramHash::ALL.into_iter().find(|hash| hash.wire_code() == info.mechanism)?;
+            let iterations = u32::try_from(info.iterations).ok().filter(|count| *count > 0)?;
+            Some(SourceCredential { user: user.name.clone(), hash, iterations })
+        });
+        gaps.other_iterations.extend(credentials.filter(|there| has_other_iterations(here, there)));
         if !user.hashes.is_empty() && lack(here, &user).is_some() {
             gaps.missing.push(user);
         }
     }
+    gaps.other_iterations.sort_by_key(|there| (there.user.clone(), there.hash));
+    gaps.other_iterations.truncate(MOST_STORED);
     UserGaps { unoffered: unoffered.into_iter().collect(), ..gaps }
 }
 
@@ -175,7 +190,15 @@ pub fn reasons(gaps: &UserGaps, here: Here<'_>) -> Vec<Reason> {
     let needed = listed(&needed, NAMED, ", ", more)
         .map(|names| Reason::new(ReasonCode::UsersMissing, names).mended_by(remedy(gaps, here)));
     let others = listed(&others, NAMED, ", ", 0).map(|names| Reason::new(ReasonCode::UsersDiffer, names));
-    needed.into_iter().chain(others).collect()
+    let differing = gaps.other_iterations.iter().filter(|there| has_other_iterations(here, there));
+    let differing = BTreeSet::from_iter(differing.map(|there| shown(&there.user)));
+    let differing = listed(&Vec::from_iter(differing), NAMED, ", ", 0).map(|names| {
+        Reason::new(
+            ReasonCode::PasswordsDiffer,
+            format!("the source has another number of iterations for {names}"),
+        )
+    });
+    needed.into_iter().chain(others).chain(differing).collect()
 }
 
 fn remedy(gaps: &UserGaps, here: Here<'_>) -> String {

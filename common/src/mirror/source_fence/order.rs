@@ -11,6 +11,8 @@ use crate::metadata::fence_orders::{FenceOrder, Mandate, SourceKind};
 use crate::metadata::operations::{Kind, MirrorOperation, Step};
 use crate::metadata::roles::{Cause, PeerKind, ROLES_LEVEL, Role};
 use crate::metadata::{MetadataImage, MetadataRecord};
+use crate::mirror::access::own::LACKS_ALTER_CONFIGS;
+use crate::mirror::borrowing::TOO_OLD_TO_FENCE;
 use crate::mirror::direction::is_copy;
 use crate::mirror::reason::{Reason, ReasonCode};
 use crate::mirror::role::asking::{notifies, present_answer};
@@ -77,8 +79,8 @@ pub fn given(
     Some(order.record(mirror))
 }
 
-/// For the preview of a failover: what would keep the fence from being set. The last answer of a Kagami source is in
-/// the metadata, so this needs no source. Apache Kafka has told nothing.
+/// For the preview of a failover: what would keep the fence from being set. The last answers of the source are in
+/// the metadata, so this needs no source.
 pub fn warnings(
     image: &MetadataImage,
     failover: &MirrorOperation,
@@ -104,6 +106,9 @@ pub fn warnings(
         }
         _ => {}
     }
+    let gaps = image.access.gaps(&failover.mirror);
+    causes.extend(gaps.own.is_too_old_to_fence.then(|| TOO_OLD_TO_FENCE.to_owned()));
+    causes.extend((!gaps.own.unfenceable_topics.is_empty()).then(|| LACKS_ALTER_CONFIGS.to_owned()));
     let warning = |cause: String| PreviewReason {
         reason: Reason::new(ReasonCode::CannotFence, cause).described(),
         may_pass: false,

@@ -417,6 +417,11 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
             "check the list, and that the mirror's user may describe the topics. To correct it, \
              give the whole list in place of LIST, and leave out --dry-run.",
         ],
+        PatternTooWide => [
+            code.text(),
+            "The source hides such topics without an error, so the mirror would neither copy nor report them.",
+            "at the source, grant READ and DESCRIBE_CONFIGS on all names that the pattern matches. Or narrow the pattern.",
+        ],
         TopicLeftOut => [
             code.text(),
             "A failover would lack this topic.",
@@ -518,7 +523,8 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
         PasswordsDiffer => [
             code.text(),
             "After a change of sides, these users may need another password than before.",
-            "set the password with `kagami user` in this cluster, and name the user in mirror.users.exclude.",
+            "set the password with `kagami user` in this cluster, and name the user in mirror.users.exclude. If the \
+             source is Apache Kafka, you can instead repeat `kagami user import` with --allow-user NAME.",
         ],
         NotChecked => [code.text(), "", ""],
         UsersMissing => [
@@ -566,6 +572,11 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
             "The broker refuses writes to the partitions on this disk, and mirrors cannot copy to them.",
             "add disk space, or shorten the retention of large topics. With tiered topics, first check the object \
              store.",
+        ],
+        CannotFence => [
+            code.text(),
+            "If it returns after a failover, it accepts records that never reach this cluster.",
+            "grant the missing permission, or upgrade the source. You cannot do that once the source is lost.",
         ],
         FenceDue => [
             code.text(),

@@ -3,6 +3,7 @@
 pub mod acls;
 mod attempts;
 pub mod beside_kafka;
+pub mod early_warnings;
 pub mod measured;
 pub mod mirror;
 mod openssl;
