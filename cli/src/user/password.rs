@@ -58,9 +58,14 @@ async fn checked(
     });
     let bytes = reading.await.unwrap_or_else(|error| Err(io::Error::other(error)));
     let bytes = bytes.map_err(|error| Failure::usage(format!("cannot read {place}: {error}")))?;
-    of_line(&bytes).ok_or_else(|| {
+    let password = of_line(&bytes).ok_or_else(|| {
         Failure::usage(format!("{place}: a password is one line of UTF-8, with 1 to {LONGEST_BYTES} bytes"))
-    })
+    })?;
+    // On Windows, `echo secret > file` writes the space too.
+    if password.expose().trim() != password.expose() {
+        eprintln!("warning: {place}: the password begins or ends with a space, which clients must send too");
+    }
+    Ok(password)
 }
 
 fn of_line(bytes: &[u8]) -> Option<Secret> {

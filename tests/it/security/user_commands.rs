@@ -52,13 +52,21 @@ async fn set_password(cluster: &Access, verb: &str, user: &str, password: &str) 
 }
 
 #[tokio::test]
-async fn a_byte_order_mark_is_not_part_of_a_password() -> Result<()> {
+async fn an_editor_changes_no_password_in_silence() -> Result<()> {
     let (_slots, here) = super::start(small_cluster()).await?;
     let file = here.write("notepad.txt", "\u{feff}secret\r\n")?;
     let (code, told) =
         run(&here, "admin", &format!("user create --user shop --password-file {}", file.display())).await?;
     ensure!(code == 0, "{told}");
-    await_login(&here, "shop", "secret").await
+    await_login(&here, "shop", "secret").await?;
+    for (text, password, warns) in [("second\r", "second", false), ("third \r\n", "third ", true)] {
+        let file = here.write("notepad.txt", text)?.display().to_string();
+        let told =
+            here.kagami("admin", &["user", "alter", "--user", "shop", "--password-file", &file]).await?;
+        ensure!(told.code == 0 && told.errors.contains("ends with a space") == warns, "{told:?}");
+        await_login(&here, "shop", password).await?;
+    }
+    Ok(())
 }
 
 /// Kafka's UserScramCredentialRecord, with 8,192 iterations.
