@@ -397,7 +397,7 @@ fn only_the_frozen_part_of_the_command_compares_the_words_of_a_history() {
     let comparisons = ["told.verb ==", "told.verb !=", "told.detail.", "told.detail ==", "DURING_FAILBACK"];
     let mut wrong = sources("cli");
     wrong.retain(|source| {
-        !source.path.starts_with("cli/src/mirror/level2/")
+        !source.path.starts_with("cli/src/mirror/history_order/")
             && comparisons.iter().any(|comparison| source.code.contains(comparison))
     });
     assert!(wrong.is_empty(), "{:?}", Vec::from_iter(wrong.iter().map(|source| &source.path)));
@@ -407,13 +407,25 @@ fn only_the_frozen_part_of_the_command_compares_the_words_of_a_history() {
 fn the_frozen_part_of_the_command_does_not_use_the_stored_switchover() {
     let mut wrong = sources("cli");
     wrong.retain(|source| {
-        let is_below =
-            ["level2", "pair"].iter().any(|name| source.path.starts_with(&format!("cli/src/mirror/{name}/")));
+        let is_below = ["level2", "preflight", "history_order", "pair"]
+            .iter()
+            .any(|name| source.path.starts_with(&format!("cli/src/mirror/{name}/")));
         let mut used =
             paths(&source.code).into_iter().filter_map(|path| from_the_root(&source.module, &path));
         is_below && used.any(|path| path.len() > 1 && path[..2] == ["mirror", "switchover"])
     });
     assert!(wrong.is_empty(), "{:?}", Vec::from_iter(wrong.iter().map(|source| &source.path)));
+}
+
+#[test]
+fn only_a_switchover_without_stored_operations_uses_the_code_for_level_2() {
+    let users_of = |module: &str| {
+        let mut users = sources("cli");
+        users.retain(|source| paths(&source.code).iter().flatten().any(|part| part == module));
+        Vec::from_iter(users.into_iter().map(|source| source.path))
+    };
+    assert_eq!(users_of("level2"), ["cli/src/mirror/switchover/by_command.rs"]);
+    assert_eq!(users_of("by_command"), ["cli/src/mirror/switchover/mod.rs"]);
 }
 
 /// The reader knows that an empty answer proves nothing (ADR 77).

@@ -18,7 +18,7 @@ use super::chart::Series;
 use super::surveys::Surveys;
 use crate::admin::history::read_if_kept;
 use crate::failure::Failure;
-use crate::mirror::level2::history;
+use crate::mirror::history_order::history;
 use crate::session::Session;
 use crate::site::Site;
 use crate::status::known_source;

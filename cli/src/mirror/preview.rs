@@ -16,7 +16,7 @@ use protocol::{ApiKey, ErrorCode};
 use serde_json::Value;
 use uuid::Uuid;
 
-use super::level2::plans;
+use super::legacy_preview;
 use crate::admin::metadata::metadata;
 use crate::admin::settling::Settling;
 use crate::admin::text;
@@ -48,7 +48,7 @@ pub fn request_by_name<'a>(
 pub async fn of_one_broker(session: &mut Session, request: &Request) -> Result<Preview, Failure> {
     let response = match Box::pin(session.call(request.clone())).await {
         Err(_) if session.lacks(ApiKey::PreviewMirrorOperation) => {
-            return Box::pin(plans::preview(session, request)).await;
+            return Box::pin(legacy_preview::preview(session, request)).await;
         }
         answer => answer?,
     };
@@ -133,7 +133,7 @@ async fn ask_leader(
     address: &str,
     request: Request,
 ) -> Result<Vec<PlannedTopic>, Failure> {
-    let older = plans::plan_request(&request);
+    let older = legacy_preview::plan_request(&request);
     let (code, message, plan) = match Box::pin(session.call_at(address, request, PATIENCE)).await {
         Ok(answer) => (answer.error_code, answer.error_message, answer.plan),
         // In a rolling upgrade, this leader may be older than the first broker.

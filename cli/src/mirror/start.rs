@@ -1,6 +1,6 @@
 //! The one place where a verb chooses between a stored operation and an older request.
 
-use super::level2::requests;
+use super::direct_requests;
 use crate::admin::operation::{Operation, stores_operations};
 use crate::failure::Failure;
 use crate::session::Session;
@@ -15,6 +15,6 @@ impl Operation {
     }
 
     pub async fn send_as_older_request(self, session: &mut Session) -> Result<(), Failure> {
-        Box::pin(requests::send(session, self)).await.map_err(session.open_end())
+        Box::pin(direct_requests::send(session, self)).await.map_err(session.open_end())
     }
 }

@@ -12,13 +12,13 @@ use protocol::mirror::alter_fence::{FenceAction, TopicStanding};
 use protocol::mirror::describe_drain::SwitchoverView;
 use tokio::time::{Instant, sleep};
 
-use super::acls;
-use super::configs::Comparison;
-use super::survey::{Progress, survey};
 use crate::failure::Failure;
 use crate::interrupt::Interrupts;
 use crate::mirror::pair::steps::{despite, drained_text, fenced_text, step_done};
 use crate::mirror::pair::{Pair, Stop, and, copies_groups, pause_since, require_normal_mode};
+use crate::mirror::preflight::acls;
+use crate::mirror::preflight::configs::Comparison;
+use crate::mirror::preflight::survey::{Progress, survey};
 use crate::{terminal, words};
 
 const LIFT_PATIENCE: Duration = Duration::from_secs(3);

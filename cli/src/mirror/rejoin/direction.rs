@@ -12,8 +12,10 @@ use crate::admin::gather::look_at;
 use crate::admin::history::{self, Entry};
 use crate::failure::Failure;
 use crate::mirror::choice::list_mirrors;
-use crate::mirror::level2::direction::{DOUBTS, Past, taken_over_here, unchecked, warn_of_unknown, writable};
-use crate::mirror::level2::hidden;
+use crate::mirror::history_order::direction::{
+    DOUBTS, Past, taken_over_here, unchecked, warn_of_unknown, writable,
+};
+use crate::mirror::history_order::hidden;
 use crate::mirror::preview;
 use crate::session::Session;
 use crate::{output, words};

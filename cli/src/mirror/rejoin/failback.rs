@@ -14,7 +14,7 @@ use super::{MayCut, Rejoin};
 use crate::admin::metadata::all_topics;
 use crate::failure::Failure;
 use crate::mirror::choice::{NameArgument, copies_from, list_mirrors};
-use crate::mirror::level2::direction::Past;
+use crate::mirror::history_order::direction::Past;
 use crate::mirror::older::OlderConsent;
 use crate::mirror::reverse::Filters;
 use crate::mirror::round_trip::{self, Failback};

@@ -7,8 +7,8 @@ use serde_json::json;
 
 use super::halves::{self, Found};
 use crate::failure::Failure;
-use crate::mirror::level2::survey::{Progress, survey};
 use crate::mirror::pair::{Pair, Stop, stranded, topic_names};
+use crate::mirror::preflight::survey::{Progress, survey};
 use crate::{output, words};
 
 pub async fn cancel(pair: &mut Pair) -> Result<(), Failure> {

@@ -1,18 +1,20 @@
 //! switchover: source and copy change roles, and no acknowledged record is lost (docs/run/switchover.md).
 
+mod by_command;
 mod cancel;
 mod check;
 mod halves;
 mod overrule;
 mod unfence;
+mod writers_stopped;
 
 use protocol::ApiKey;
 
 use self::halves::Found;
 pub use self::unfence::{UnfenceArguments, unfence};
-use super::level2::survey::{self, Progress};
 use super::pair::{Pair, SwitchoverArguments, require_normal_mode, stranded};
-use super::{level2, round_trip};
+use super::preflight::survey::{self, Progress};
+use super::round_trip;
 use crate::admin::history::newest_number;
 use crate::admin::operation::stores_operations;
 use crate::failure::Failure;
@@ -41,7 +43,7 @@ pub async fn switchover(arguments: SwitchoverArguments) -> Result<(), Failure> {
         return Box::pin(cancel::cancel(&mut pair)).await;
     }
     if pair.arguments.writers_stopped {
-        return Box::pin(level2::writers_stopped::switch(&mut pair)).await;
+        return Box::pin(writers_stopped::switch(&mut pair)).await;
     }
     pair.source_history_seen = newest_number(&mut pair.source).await;
     // The survey takes a drill for a failover, and would advise a failback.
@@ -69,7 +71,7 @@ pub async fn switchover(arguments: SwitchoverArguments) -> Result<(), Failure> {
     if is_stored && progress != Progress::Reversed {
         Box::pin(halves::run(&mut pair, found, &topics, &way_back, &mut interrupts)).await?;
     } else {
-        Box::pin(level2::switchover::run(&mut pair, progress, &topics, &way_back, &mut interrupts)).await?;
+        Box::pin(by_command::run(&mut pair, progress, &topics, &way_back, &mut interrupts)).await?;
     }
     stranded::require_none(&pair, &stranded)
 }

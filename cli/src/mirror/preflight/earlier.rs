@@ -8,9 +8,9 @@ use common::mirror::operation::switchover::named;
 use protocol::mirror::alter_fence::TopicStanding;
 use protocol::mirror::operations::Kind;
 
-use super::direction::{DOUBTS, Objections, Past, taken_over_here, warn_of_unknown};
 use crate::admin::history::{self, Entry};
 use crate::failure::Failure;
+use crate::mirror::history_order::direction::{DOUBTS, Objections, Past, taken_over_here, warn_of_unknown};
 use crate::mirror::pair::{Pair, topic_names};
 use crate::mirror::rejoin::direction;
 use crate::{output, words};

@@ -7,15 +7,15 @@ use protocol::mirror::AlterFenceRequest;
 use protocol::mirror::alter_fence::{FenceAction, TopicStanding};
 use tokio::time::{Instant, sleep};
 
-use super::fenced;
-use super::survey::Progress;
 use crate::admin::history::Ended;
 use crate::failure::Failure;
 use crate::interrupt::Interrupts;
+use crate::mirror::level2::fenced;
 use crate::mirror::pair::finish::{await_release, copied_back, create_way_back, tell_end};
 use crate::mirror::pair::steps::{DONE_BEFORE, despite, step_done};
 use crate::mirror::pair::way_back::WayBack;
 use crate::mirror::pair::{Pair, Stop, topic_names};
+use crate::mirror::preflight::survey::Progress;
 use crate::mirror::rejoin::fail_back;
 
 /// For so long a broker of either cluster may not have heard of the release or of the new mirror.

@@ -1,5 +1,5 @@
-//! Below metadata level 3, one older request stands for an operation. The broker that takes the request checks it, so
-//! this file decides nothing.
+//! One request stands for an operation: below metadata level 3, and for a change that is no operation of its own. The
+//! broker that takes the request checks it, so this file decides nothing.
 
 use protocol::ErrorCode;
 use protocol::messages::TopicName;

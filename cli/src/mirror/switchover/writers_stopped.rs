@@ -11,8 +11,6 @@ use protocol::mirror::alter_fence::{FenceAction, TopicStanding};
 use protocol::mirror::describe_drain::PartitionEnd;
 use tokio::time::{Instant, sleep};
 
-use super::health::copy_is_healthy;
-use super::survey::{mirrored_topics, require_open_source};
 use crate::admin::history::Ended;
 use crate::admin::metadata::all_topics;
 use crate::admin::offsets::{EARLIEST, LATEST, offsets};
@@ -23,6 +21,9 @@ use crate::mirror::pair::{
     Pair, Stop, and, copies_groups, left_behind, partition_count, pause_since, require_normal_mode,
     topic_names,
 };
+use crate::mirror::preflight::health::copy_is_healthy;
+use crate::mirror::preflight::survey::{mirrored_topics, require_open_source};
+use crate::mirror::preflight::{acls, configs, earlier};
 use crate::mirror::results::tell;
 use crate::session::Session;
 use crate::{interrupt, words};
@@ -40,7 +41,7 @@ pub async fn switch(pair: &mut Pair) -> Result<(), Failure> {
     let is_copying = topics.iter().any(|topic| topic.copied_from.is_some());
     topics.retain(|topic| topic.copied_from.is_some() == is_copying);
     if !is_copying {
-        Box::pin(super::earlier::keep_switched(pair, &mut topics)).await?;
+        Box::pin(earlier::keep_switched(pair, &mut topics)).await?;
     }
     tell!(Switchover { topics: topic_names(&topics), partitions: partition_count(&topics) });
     let mut compared = None;
@@ -95,8 +96,8 @@ async fn drain(pair: &mut Pair, topics: &[TopicStanding]) -> Result<Ends, Failur
         }
         pause_since(began).await;
     };
-    Box::pin(super::configs::await_equal(pair, topics)).await?;
-    Box::pin(super::acls::await_round(pair, topics)).await?;
+    Box::pin(configs::await_equal(pair, topics)).await?;
+    Box::pin(acls::await_round(pair, topics)).await?;
     let with_groups = copies_groups(&mut pair.copy, &pair.mirror).await?;
     if with_groups {
         copy_offsets(pair, topics).await?;

@@ -1,0 +1,8 @@
+//! What the command checks before a switchover stops any writes: how far an earlier run has come, and whether the copy
+//! could take over.
+
+pub(super) mod acls;
+pub(super) mod configs;
+pub(super) mod earlier;
+pub(super) mod health;
+pub(super) mod survey;
