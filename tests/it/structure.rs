@@ -67,7 +67,7 @@ const INNER_LAYERS: &[(&str, &[&str], Layers)] = &[
         &["control", "mirror"],
         &[
             &["hooks"],
-            &["topic_events", "propose"],
+            &["separation", "topic_events", "propose"],
             &["operation"],
             &["config_checks"],
             &["access"],

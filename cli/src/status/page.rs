@@ -1,5 +1,6 @@
 //! PURE: a status as text for people, and as JSON for programs.
 
+use common::mirror::reason::ReasonCode;
 use common::mirror::status::Status;
 use common::mirror::status::command::Access;
 use common::mirror::status::mirror::{Condition, Kind, MirrorStatus};
@@ -40,8 +41,9 @@ fn mirror_lines(status: &Status, mirror: &MirrorStatus) -> Vec<String> {
     let figure = headline::figure(mirror).map(|figure| format!(", {figure}")).unwrap_or_default();
     let mut lines = vec![format!("{}{figure}.", headline::headline(mirror))];
     lines.extend(headline::sentences(mirror));
+    let is_detached = mirror.verdict.with_code(ReasonCode::Detached).next().is_some();
     // The mirror stays like this after a failback. Only a stored role tells that one has run.
-    if mirror.condition() == Condition::FailedOver && !mirror.is_taken_back() {
+    if mirror.condition() == Condition::FailedOver && !mirror.is_taken_back() && !is_detached {
         let source = mirror.source_name();
         lines.push(match status.report.as_ref().is_some_and(|report| report.has_failed_back(&mirror.name)) {
             true => format!("The standby is now {source}. Its status shows how complete its copy is."),

@@ -259,6 +259,7 @@ fn samples() -> Vec<MetadataRecord> {
                 inherits: true,
                 source_change: Some(ASSOCIATION),
                 has_rejoined: true,
+                detachment: Some(super::detachment::Detachment::Clone),
             },
         },
         R::WriterChain {
@@ -590,6 +591,7 @@ fn operation() -> super::operations::MirrorOperation {
             no_settle: true,
             source_cluster_id: "id".into(),
             fence_source: true,
+            detach: true,
         },
         configs: [("key".into(), Some("value".into()))].into(),
         principal: "User:anna".into(),

@@ -8,6 +8,7 @@ use uuid::Uuid;
 use crate::ids::{Association, TopicId};
 
 use super::delta::MetadataDelta;
+use super::detachment::Detachment;
 use super::fields::fields;
 use super::image::{MetadataImage, TopicImage};
 use super::record::MetadataRecord;
@@ -33,9 +34,11 @@ pub struct MirrorMode {
     /// A failback or a switchover has made this cluster the copy. So a fitting topic that only this cluster has was
     /// left behind (ADR 91).
     pub has_rejoined: bool,
+    /// Ask `MetadataImage::is_detached`, which also knows a clone below level 5.
+    pub detachment: Option<Detachment>,
 }
 
-fields!(MirrorMode { pause, drill, patterns_stopped, @3 overdue, @4 inherits, @4 source_change, @4 has_rejoined });
+fields!(MirrorMode { pause, drill, patterns_stopped, @3 overdue, @4 inherits, @4 source_change, @4 has_rejoined, @5 detachment });
 
 /// Why a pause goes on. Both fields are empty until a broker has counted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

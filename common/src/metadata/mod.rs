@@ -15,6 +15,7 @@ mod configs;
 pub mod deleted_here;
 pub mod deletions;
 pub mod delta;
+pub mod detachment;
 pub mod failover_reports;
 pub mod features;
 pub mod fence_orders;

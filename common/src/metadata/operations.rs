@@ -93,7 +93,8 @@ fields!(OperationOptions {
     no_padding,
     no_settle,
     @4 source_cluster_id,
-    @4 fence_source
+    @4 fence_source,
+    @5 detach
 });
 fields!(CommandNote { id, verb, from_console, drill_ms, ends_drill, history_seen });
 fields!(Progress { state, step, reason, error_code, loss, fence_version, ticket, preview, sync, @4 plan, @4 inheritance, @4 coverage, @4 role_change });

@@ -197,6 +197,7 @@ reason_codes! {
     SourceStaysOpen "source_stays_open" Warns "a failover would not close the bootstrap listener of the source",
     OldSourceNotTold "old_source_not_told" Warns "the old source does not know of the failover",
     TopicOffRole "topic_off_role" Warns "a topic is not writable where production runs",
+    Detached "detached" Warns "the mirror is detached from its source",
 
     // Of topics and their configs.
     ListingFails "listing_fails" Fails "the mirror cannot list the topics of the source",

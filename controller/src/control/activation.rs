@@ -28,7 +28,6 @@ pub fn activate(
     if image.cluster_id.as_deref() != Some(settings.cluster_id.as_str()) {
         records.push(MetadataRecord::Cluster { cluster_id: settings.cluster_id.as_str().into() });
         records.extend(super::secrets::of_the_original(image, settings));
-        records.extend(order::forgotten(image));
         records.extend(tier::owners::new_owner(image, settings, random));
     }
     records.extend(feature::bootstrap(image));

@@ -29,6 +29,7 @@ use super::status::ask_brokers;
 use super::synchronous::Transactions;
 use super::verdict::{MirrorStatus, Reason};
 use super::{Client, incomplete, known};
+use crate::control::mirror::sides::detachment;
 
 pub const LONGEST_WAIT_MS: i32 = 10_000;
 const MAKES_DRILL_FINAL: &str = "the whole drill becomes a real failover. What its tests wrote stays, unless an `undo` \
@@ -99,6 +100,11 @@ pub struct NewOperation {
     #[serde(default, deserialize_with = "or_default")]
     #[schema(nullable)]
     fence_source: bool,
+    /// `failover`: make all topics of the mirror writable without claiming production, as for a staging cluster. The
+    /// source is not notified, and no bootstrap listener opens.
+    #[serde(default, deserialize_with = "or_default")]
+    #[schema(nullable)]
+    detach: bool,
     /// `drill`: its planned length. A switchover: its longest pause.
     #[serde(default, deserialize_with = "whole")]
     #[schema(value_type = Option<u64>, maximum = 4294967295_u32)]
@@ -251,6 +257,7 @@ impl NewOperation {
             ("no_padding", self.no_padding, self.kind == FailbackToKafka),
             ("no_settle", self.no_settle, self.kind == Failover),
             ("fence_source", self.fence_source, self.kind == Failover),
+            ("detach", self.detach, self.kind == Failover),
             ("duration_ms", self.duration_ms.is_some(), is_switchover || self.kind == Kind::Drill),
             ("move_clients", self.move_clients, is_half),
             ("accept_differences", self.accept_differences, is_switchover),
@@ -282,6 +289,7 @@ impl NewOperation {
                 no_padding: self.no_padding,
                 no_settle: self.no_settle,
                 fence_source: self.fence_source,
+                detach: self.detach,
                 source_cluster_id: self.source_cluster_id.unwrap_or_default().into(),
             },
             configs: wire_configs(self.configs),
@@ -346,6 +354,10 @@ pub(super) async fn start(
     client: &Client,
     request: wire::StartMirrorOperationRequest,
 ) -> Result<Operation, ApiError> {
+    if request.options.detach {
+        detachment::require_level(&client.context.image())
+            .map_err(|error| ApiError::new(error.code, error.message))?;
+    }
     let told = client.ask(request).await?.operation;
     Box::pin(completed(client, told)).await
 }

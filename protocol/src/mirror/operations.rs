@@ -186,6 +186,8 @@ structure! {
         92 => source_cluster_id: StrBytes,
         /// `Failover`: the old source is fenced as soon as it answers (ADR 90).
         96 => fence_source: bool,
+        /// `Failover`: it claims nothing (ADR 123). Older controllers ignore this, so check the metadata level first.
+        123 => detach: bool,
     }
 
     pub struct PartitionLoss {

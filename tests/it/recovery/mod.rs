@@ -3,6 +3,7 @@
 mod chain;
 pub mod console;
 mod cuts;
+mod detached;
 pub mod groups;
 mod invisible;
 mod lagging_controller;

@@ -34,7 +34,7 @@ async fn restart_with(side: &mut Side, key: &str, value: &str) -> Result<()> {
 }
 
 /// No wait after a start ends by its time.
-async fn add_listeners(stage: &mut Stage) -> Result<()> {
+pub(super) async fn add_listeners(stage: &mut Stage) -> Result<()> {
     for side in [&stage.paris, &stage.berlin] {
         bootstrap_listeners::add(&side.cluster, Some(&stage.paris.cluster))?;
     }
@@ -55,7 +55,7 @@ fn openings(side: &Side) -> usize {
 }
 
 /// Returns the exit code and the output of `status`.
-async fn await_role(stage: &Stage, site: &str, role: &str) -> Result<(i32, Value)> {
+pub(super) async fn await_role(stage: &Stage, site: &str, role: &str) -> Result<(i32, Value)> {
     let (code, status) = await_status(&stage.sites, site, |status| roles(status) == [role]).await?;
     json_schema::check("status", &status);
     Ok((code, status))

@@ -179,11 +179,13 @@ impl Findings {
             Some(Vec::from_iter(reasons.into_iter().map(|reason| reason.of_topic(topic.name.clone()))))
         });
         let skipped = self.skipped_before.iter().filter(|_| has_active_patterns(image, mirror));
+        // The source of a detached mirror is meant to accept writes.
+        let is_attached = !image.is_detached(mirror);
         chain
-            .chain(writes.flatten())
+            .chain(writes.flatten().filter(|_| is_attached))
             .chain(self.silence_in_drill(drill_of(image, mirror), now_ms))
             .chain(skipped.cloned())
-            .chain(self.left_behind.reasons(image, mirror, now_ms))
+            .chain(self.left_behind.reasons(image, mirror, now_ms).into_iter().filter(|_| is_attached))
             .chain(bounded(borrowing::reasons(image, mirror)))
             .collect()
     }

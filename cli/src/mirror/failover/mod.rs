@@ -57,6 +57,7 @@ pub struct Preview {
     /// The operator has accepted that.
     fewer_replicas: bool,
     fence_source: bool,
+    detach: bool,
     /// Why the source could not be fenced. Only a dry run asks for that.
     fence_warnings: Vec<String>,
     /// Of the whole mirror, because a FAILED partition asks the source nothing.
@@ -221,6 +222,7 @@ impl Preview {
             no_settle: false,
             fewer_replicas: false,
             fence_source: false,
+            detach: false,
             fence_warnings: Vec::new(),
             source,
             look,
@@ -241,6 +243,10 @@ impl Preview {
 
     fn with_fence_source(self, fence_source: bool) -> Preview {
         Preview { fence_source, ..self }
+    }
+
+    fn is_detached(&self) -> bool {
+        self.detach || self.look.verdict.with_code(ReasonCode::Detached).next().is_some()
     }
 
     /// A leader tells which transactions are open at its cut, and not which of them commit.

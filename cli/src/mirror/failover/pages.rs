@@ -72,7 +72,9 @@ impl Preview {
                 }
                 _ => None,
             };
-            return Vec::from_iter(self.missing.switchover_hint(source).or(lately));
+            return Vec::from_iter(
+                self.missing.switchover_hint(source).filter(|_| !self.is_detached()).or(lately),
+            );
         }
         let asking = self.look.partitions.iter().filter(|one| asks_source(one));
         let state = match asking.filter_map(|one| one.source_answered_ms_ago).min() {
@@ -212,7 +214,7 @@ impl Preview {
         let is_told = |reason: &DescribedReason| match ReasonCode::from_name(&reason.code) {
             Some(
                 Paused | Drill | FailingOver | Behind | CatchingUp | GroupOffsetsOld | GroupOffsetsAwaited
-                | GroupOffsetsAhead | TooFewReplicas | LeaderImpaired,
+                | GroupOffsetsAhead | TooFewReplicas | LeaderImpaired | Detached,
             ) => true,
             Some(GroupHeldBack | GroupOffsetsDiffer) => has_own_offsets,
             Some(BelowMinIsr) => self.fewer_replicas,
@@ -253,6 +255,11 @@ impl Preview {
 
     /// What the failover means for the clients of a source that still runs. A drill leaves them alone.
     pub fn client_rows(&self, source: &str) -> Rows {
+        if self.is_detached() {
+            let text =
+                format!("Production stays at {source}. A detached mirror neither notifies nor fences it.");
+            return labelled("Clients", [text]);
+        }
         let mut texts = Vec::new();
         if self.look.sync.mode == SyncMode::Strict && !self.claim.topics.is_empty() {
             let wait = if self.claim.nothing_lost { "WAIT" } else { "MAY WAIT" };
@@ -312,6 +319,14 @@ fn next_steps(before: &Preview, places: &Places) -> Vec<String> {
             "The copy then gets all that {source} has, whatever this report calls missing or not known."
         );
         return repair_steps(places).into_iter().chain([kept]).collect();
+    }
+    if before.is_detached() {
+        return vec![
+            format!(
+                "Leave the clients of production at {source}. Point only test clients to {here}{servers}"
+            ),
+            format!("To discard what they write, and copy from {source} again: {undo} --dry-run"),
+        ];
     }
     if before.may_leave_production() {
         return vec![

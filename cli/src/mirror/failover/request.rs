@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use common::metadata::detachment::DETACHMENT_LEVEL;
 use common::metadata::fence_orders::FENCE_ORDERS_LEVEL;
 use common::metadata::min_isr::FEWER_REPLICAS_LEVEL;
 use common::mirror::reason::ReasonCode;
@@ -56,6 +57,17 @@ pub async fn require_fewer_replicas_level(session: &mut Session) -> Result<(), F
     )))
 }
 
+/// An older controller would ignore the option, and claim production.
+pub async fn require_detachment_level(session: &mut Session) -> Result<(), Failure> {
+    if has_level(session, DETACHMENT_LEVEL).await? {
+        return Ok(());
+    }
+    Err(Failure::refused(format!(
+        "--detach needs metadata level {DETACHMENT_LEVEL}. Nothing was changed. When all nodes run the new version, \
+         run `kagami quorum upgrade`"
+    )))
+}
+
 /// A lower level must not stop the failover.
 pub async fn can_fence_source(session: &mut Session) -> Result<bool, Failure> {
     let can = has_level(session, FENCE_ORDERS_LEVEL).await?;
@@ -94,11 +106,12 @@ pub async fn validate(
     command: &Command,
 ) -> Result<(), Failure> {
     let left = if seen.fewer_replicas { all_topics(&seen.look) } else { not_done(&seen.look) };
-    if left.is_empty() {
+    if left.is_empty() && !seen.detach {
         return Ok(());
     }
     let mut operation = Operation::new(Kind::Failover, mirror, command.note());
     operation.request.consent.fewer_replicas = seen.fewer_replicas;
+    operation.request.options.detach = seen.detach;
     operation.is_all = seen.is_all;
     operation.of_topics(left.iter().map(|(name, id)| (name, *id))).validate(session).await
 }
@@ -112,7 +125,7 @@ pub async fn remove(
     let (look, all, fewer_replicas) = (&before.look, before.is_all, before.fewer_replicas);
     let command = command.having_seen(look.head.newest_number);
     // A topic that is writable already may need the consent or the fence too.
-    let takes_writable = fewer_replicas || before.fence_source;
+    let takes_writable = fewer_replicas || before.fence_source || before.detach;
     let mut left = if takes_writable { all_topics(look) } else { to_ask(look, &command) };
     let stops_patterns = all && look.head.patterns_active;
     let kind = if command.begins_drill() { Kind::Drill } else { Kind::Failover };
@@ -121,6 +134,7 @@ pub async fn remove(
             Operation::new(kind, mirror, command.note()).of_topics(left.iter().map(|(name, id)| (name, *id)));
         operation.request.options.no_settle = before.no_settle;
         operation.request.options.fence_source = before.fence_source;
+        operation.request.options.detach = before.detach;
         operation.request.consent.fewer_replicas = fewer_replicas;
         match (Operation { is_all: all, ..operation }).start(session).await {
             // One topic that is stopped already refuses an older request. Another command, or this one's unanswered

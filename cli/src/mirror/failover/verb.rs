@@ -51,6 +51,10 @@ pub struct FailoverArguments {
     /// failover does not wait for that. You can also give this flag after a failover.
     #[arg(long, conflicts_with = "undo")]
     fence_source: bool,
+    /// Make the copies writable without claiming production, for example to seed a staging cluster. The source is not
+    /// notified, and no bootstrap listener opens.
+    #[arg(long, conflicts_with_all = ["undo", "topic", "fence_source", "no_settle"])]
+    detach: bool,
     /// Reverse a failover: save the records written since then to salvage files, truncate them, and copy from the same
     /// source again.
     #[arg(long, conflicts_with = "bootstrap_controller")]
@@ -75,6 +79,7 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
         no_settle,
         accept_fewer_replicas,
         fence_source,
+        detach,
         undo,
         no_salvage,
         delete_older_records,
@@ -100,17 +105,24 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
     if accept_fewer_replicas {
         Box::pin(request::require_fewer_replicas_level(&mut session)).await?;
     }
+    if detach {
+        Box::pin(request::require_detachment_level(&mut session)).await?;
+    }
     let fence_source = fence_source && Box::pin(request::can_fence_source(&mut session)).await?;
     let command = Command::new("failover");
+    let with_flags = |seen: Preview| {
+        Preview { detach, ..seen }
+            .with_no_settle(no_settle)
+            .with_fewer_replicas(accept_fewer_replicas)
+            .with_fence_source(fence_source)
+    };
     let (mut confirmed, mut drill_seen) = (None, None);
     if consent.dry_run || consent.will_ask() {
         let mut seen = preview_for(&mut session, &mirror, &selection, (!consent.dry_run).then_some(&command))
-            .await?
-            .with_no_settle(no_settle)
-            .with_fewer_replicas(accept_fewer_replicas)
-            .with_fence_source(fence_source);
+            .await
+            .map(with_flags)?;
         // The cluster refuses to take only some of the synchronous topics, and checks who may accept fewer replicas.
-        if consent.dry_run && (accept_fewer_replicas || (seen.knows_sync() && !seen.is_all)) {
+        if consent.dry_run && (detach || accept_fewer_replicas || (seen.knows_sync() && !seen.is_all)) {
             Box::pin(request::validate(&mut session, &mirror, &seen, &command)).await?;
         }
         // A real failover must not wait for one more request.
@@ -131,11 +143,7 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
         if !seen.is_done() || fence_source || seen.stops_patterns || seen.look.head.drill.is_some() {
             let look_again = async |session: &mut Session, _| {
                 let seen = Preview::last(session, &mirror, &selection, &command).await;
-                seen.map(|seen| {
-                    seen.with_no_settle(no_settle)
-                        .with_fewer_replicas(accept_fewer_replicas)
-                        .with_fence_source(fence_source)
-                })
+                seen.map(with_flags)
             };
             confirmed =
                 Some(consent.ask(&mut session, ("the mirror's name", &mirror), seen, look_again).await?);
@@ -149,11 +157,7 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
     ));
     let mut before = match confirmed {
         Some(before) => before,
-        None => Preview::last(&mut session, &mirror, &selection, &command)
-            .await?
-            .with_no_settle(no_settle)
-            .with_fewer_replicas(accept_fewer_replicas)
-            .with_fence_source(fence_source),
+        None => Preview::last(&mut session, &mirror, &selection, &command).await.map(with_flags)?,
     };
     submit(&mut session, &mirror, &before, &command).await?;
     let missing = shown::sentence(&before.report());

@@ -113,6 +113,12 @@ async fn require_ready(pair: &mut Pair, moved: &BTreeSet<String>) -> Result<(), 
     let verdict =
         settled_verdict(&mut pair.copy, &pair.mirror, |verdict| !obstacles(verdict).fails()).await?;
     pair.renew();
+    if verdict.with_code(ReasonCode::Detached).next().is_some() {
+        return Err(Failure::refused(format!(
+            "mirror {} is detached, so it cannot take over from its source. Nothing was changed",
+            pair.mirror
+        )));
+    }
     tell!(Switchover { readiness: verdict.as_value() });
     let found = verdict.findings();
     if !found.is_empty() {

@@ -50,7 +50,7 @@ pub fn request(image: &MetadataImage, mirror: &str, asker: Asker<'_>) -> AlterSi
     let is_standby =
         role.is_none() || paired_role(image, mirror).is_some_and(|role| role.role == Role::Standby);
     let action = match () {
-        () if source.is_empty() => RoleAction::Look,
+        () if source.is_empty() || image.is_detached(mirror) => RoleAction::Look,
         () if notifies(image, mirror) => RoleAction::Notice,
         () if is_standby && copies(image, mirror).next().is_some() => RoleAction::Confirm,
         () => RoleAction::Look,

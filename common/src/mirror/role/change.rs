@@ -105,6 +105,7 @@ pub fn follow(
     let (mut changed, mut lifted) = (BTreeMap::new(), BTreeSet::new());
     for event in records.iter().filter_map(|record| event(before, record)) {
         let roles = match event {
+            Event::TakeOver(entry) if after.is_detached(&entry.mirror) => Vec::new(),
             Event::TakeOver(entry) => batch.take_over(entry),
             Event::Addition(entry) => batch.addition(entry),
             Event::Recreation(id) => Vec::from_iter(batch.recreation(id)),
@@ -125,10 +126,11 @@ pub fn follow(
     changed.into_values().map(SiteRole::record).collect()
 }
 
-/// A clone is not the first cluster, and nothing that was said to the original is true of it.
+/// A clone is not the first cluster, its mirrors are detached, and nothing that was said to the original is true of it.
 fn forgotten(image: &MetadataImage) -> Vec<MetadataRecord> {
-    let of_original =
-        image.roles.own.values().filter(|role| matches!(role.cause, Cause::First | Cause::Notice));
+    let of_original = image.roles.own.values().filter(|role| {
+        matches!(role.cause, Cause::First | Cause::Notice) || mirrors_of(image, role).next().is_some()
+    });
     let own = of_original.map(|role| MetadataRecord::SiteRole { name: role.name.clone(), role: None });
     let heard = image.roles.heard.keys();
     own.chain(heard.map(|mirror| MetadataRecord::HeardRole { mirror: mirror.clone(), heard: None })).collect()

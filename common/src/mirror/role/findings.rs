@@ -40,6 +40,9 @@ pub fn described(image: &MetadataImage) -> Vec<DescribedRole> {
             });
         }
     }
+    let is_contested =
+        |role: &DescribedRole| role.role == Role::Superseded || !role.rival_cluster_id.is_empty();
+    all.retain(|role| is_contested(role) || !image.is_detached(&role.mirror_name));
     all
 }
 
@@ -61,6 +64,9 @@ pub fn grant(operation: &str, resource: &str, name: &str) -> String {
 
 /// `listeners` are the bootstrap listeners of this broker.
 pub fn reasons(image: &MetadataImage, mirror: &str, listeners: &[ListenerFacts]) -> Vec<Reason> {
+    if image.is_detached(mirror) {
+        return vec![Reason::new(ReasonCode::Detached, "")];
+    }
     if !keeps_roles(image) {
         return Vec::new();
     }

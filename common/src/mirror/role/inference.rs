@@ -36,6 +36,9 @@ fn mirror_in_force<'a>(image: &'a MetadataImage, listener: &'a ListenerFacts) ->
 
 /// `None`: nothing shows that this site has a part in the mirror.
 fn infer(image: &MetadataImage, mirror: &str, listener: &ListenerFacts) -> Option<(Role, Cause)> {
+    if image.is_detached(mirror) {
+        return Some((Role::Standby, Cause::First));
+    }
     let own = || {
         let topics = image.topics.by_id.values();
         topics.filter_map(|topic| Some((topic, topic.mirror.as_ref().filter(|of| *of.mirror == *mirror)?)))

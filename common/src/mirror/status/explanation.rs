@@ -356,6 +356,11 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
             "Its status does not show that production has moved, and its bootstrap listener can be open.",
             "grant that permission. Until then, keep the clients away from the old source.",
         ],
+        Detached => [
+            code.text(),
+            "This cluster is no standby. A failover does not notify or fence the source, and opens no bootstrap listener.",
+            "none for a staging cluster or a clone. To reverse `failover --detach`, undo that failover.",
+        ],
         TopicOffRole => [
             code.text(),
             "Clients that use a bootstrap listener cannot write to such a topic.",

@@ -10,7 +10,7 @@ use super::sides::{fence, role};
 use super::state_topic::mirror_state_topic;
 use super::to_kafka::borrowed_configs;
 use super::topics::overdue_pause;
-use super::{synchronous, topic_events};
+use super::{separation, synchronous, topic_events};
 use crate::control::settings::ControlSettings;
 
 /// Completes a batch with the records that must be committed together with it. `image` is the image before the batch,
@@ -21,6 +21,7 @@ pub fn follow(
     wall_ms: i64,
     records: &mut Vec<MetadataRecord>,
 ) {
+    records.extend(separation::follow(image, wall_ms, records));
     records.extend(topic_events::follow(image, settings, wall_ms, records));
     records.extend(role::follow(image, records));
     records.extend(synchronous::follow(image, records));
@@ -46,7 +47,7 @@ pub fn after_change(image: &MetadataImage) -> Vec<Hook> {
 pub fn on_tick(image: &MetadataImage) -> Vec<Hook> {
     let mut hooks = vec![LIFT_EXPIRED_FENCES];
     hooks.extend(after_change(image));
-    hooks.extend([END_FENCE_ORDERS, RETURN_BORROWED_CONFIGS, END_PAUSES, CREATE_STATE_TOPIC]);
+    hooks.extend([END_FENCE_ORDERS, RETURN_BORROWED_CONFIGS, END_PAUSES, CREATE_STATE_TOPIC, MARK_CLONES]);
     hooks
 }
 
@@ -94,4 +95,10 @@ const CREATE_STATE_TOPIC: Hook = Hook {
     cause: "mirror state topic",
     is_due: |image| !image.mirrors.is_empty() && image.topic(MIRROR_STATE_TOPIC).is_none(),
     settle: |deciding| mirror_state_topic(deciding.image, deciding.settings, deciding.random),
+};
+
+const MARK_CLONES: Hook = Hook {
+    cause: "this clone was upgraded",
+    is_due: |image| !image.mirrors.is_empty(),
+    settle: |deciding| separation::mark_after_upgrade(deciding.image),
 };

@@ -13,7 +13,7 @@ mod request;
 mod salvage_waiver;
 #[cfg(test)]
 mod source_change_tests;
-mod store;
+pub(super) mod store;
 mod switchover;
 #[cfg(test)]
 mod tests;
@@ -38,12 +38,13 @@ use self::store::store;
 use super::history;
 use super::lookup::known;
 use super::permissions::May;
+use super::sides::detachment;
 use crate::control::result::{ControlError, ControllerResult, refuse};
 
 /// `operation` comes from [`requested`].
 pub fn start(deciding: &mut Deciding<'_>, mut operation: MirrorOperation, may: May<'_>) -> Decided {
     let (image, kind) = (deciding.image, procedure(operation.kind));
-    let warning = kind.adapt_to_level(image, &mut operation);
+    let warning = kind.drop_unsupported(image, &mut operation);
     if let Some(earlier) = request::repeated(image, &operation)? {
         return Ok(ControllerResult::unchanged(earlier));
     }
@@ -57,6 +58,7 @@ pub fn start(deciding: &mut Deciding<'_>, mut operation: MirrorOperation, may: M
         require_level(image)?;
     }
     operation.progress.role_change = role::change::of_switchover(image, &operation);
+    detachment::require_allowed(image, &operation)?;
     require_fitting_mode(image, known(image, &operation.mirror)?, &operation)?;
     require_fitting_sync(image, &operation, may)?;
     replaced_by(image, &operation)?;

@@ -76,6 +76,12 @@ pub fn requested(
         ),
         (options.no_settle && kind != Kind::Failover, "only a failover takes no_settle"),
         (options.fence_source && kind != Kind::Failover, "only a failover takes fence_source"),
+        (options.detach && kind != Kind::Failover, "only a failover takes detach"),
+        (
+            options.detach && options.fence_source,
+            "detach leaves the source alone, so it takes no fence_source",
+        ),
+        (options.detach && topics.is_some(), "detach takes the whole mirror, so give no list of topics"),
         (options.duration_ms < 0, "a duration is not negative"),
     ];
     if let Some((_, why)) = mistakes.into_iter().find(|(is_made, _)| *is_made) {
@@ -142,6 +148,7 @@ pub(super) fn repeated(
                 operation.options.force,
                 operation.options.no_settle,
                 operation.options.fence_source,
+                operation.options.detach,
                 operation.options.source_cluster_id.clone(),
             ),
             kept_configs(operation),

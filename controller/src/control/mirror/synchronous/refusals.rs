@@ -84,7 +84,9 @@ pub fn require_able_to_confirm(
     let may_take_topics = mode_in(after) != SyncMode::Off
         && (mode_in(before) != mode_in(after) || before.get(TOPICS) != after.get(TOPICS));
     let Some(known) = image.mirrors.get(mirror).filter(|_| may_take_topics) else { return Ok(()) };
-    let obstacle = if known.mode.pause.is_some() {
+    let obstacle = if image.is_detached(mirror) {
+        "is detached, so its source must not wait for it"
+    } else if known.mode.pause.is_some() {
         "is paused. Resume it first"
     } else if known.mode.drill.is_some() {
         "is in a drill. End the drill first"

@@ -6,6 +6,7 @@ use std::time::Duration;
 use common::config::mirror::topics::has_active_patterns;
 use common::ids::TopicId;
 use common::metadata::commands::{DURING_FAILBACK, Effect};
+use common::metadata::detachment::Detachment;
 use common::metadata::failover_reports::FAILOVER_REPORTS_LEVEL;
 use common::metadata::fences::FenceStage;
 use common::metadata::image::{MirrorImage, TopicImage};
@@ -14,6 +15,7 @@ use common::metadata::{MetadataImage, MetadataRecord};
 use common::mirror::fitting::COVERAGE_LEVEL;
 use common::mirror::reason::ReasonCode;
 use common::mirror::reverse::INHERITANCE_LEVEL;
+use common::mirror::role::taken_over;
 use protocol::ErrorCode;
 
 use super::membership::{TopicResults, TopicState};
@@ -373,6 +375,10 @@ pub fn after_addition(
         if let Some(topics) = by_mirror.remove(&*mirror.name) {
             require_no_pause(mirror)?;
             mode.inherits = false;
+            mode.detachment.take_if(|cause| {
+                *cause == Detachment::Failover
+                    && taken_over(image, &mirror.name).all(|topic| returning.contains(&topic.id))
+            });
             mode.has_rejoined |=
                 matches!(verb, "failback" | "switchover") && image.metadata_level() >= COVERAGE_LEVEL;
             mode.patterns_stopped &=

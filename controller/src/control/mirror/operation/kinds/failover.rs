@@ -15,6 +15,7 @@ use crate::control::mirror::lookup::{every_partition_writable, known};
 use crate::control::mirror::operation::changes::{accepted, remove, topic_states};
 use crate::control::mirror::operation::context::Deciding;
 use crate::control::mirror::permissions::May;
+use crate::control::mirror::sides::detachment::detach;
 use crate::control::mirror::synchronous::skip_settling;
 use crate::control::mirror::topics::membership::TopicState;
 
@@ -28,12 +29,14 @@ impl Procedure for Failover {
         operation.topics.extend(pending_topics(image, &operation.mirror));
     }
 
-    fn adapt_to_level(&self, image: &MetadataImage, operation: &mut MirrorOperation) -> Option<Reason> {
-        if !operation.options.fence_source || image.metadata_level() >= FENCE_ORDERS_LEVEL {
-            return None;
-        }
+    fn drop_unsupported(&self, image: &MetadataImage, operation: &mut MirrorOperation) -> Option<Reason> {
+        let why = match () {
+            () if !operation.options.fence_source => return None,
+            () if image.is_detached(&operation.mirror) => "the mirror is detached".to_owned(),
+            () if image.metadata_level() >= FENCE_ORDERS_LEVEL => return None,
+            () => format!("this cluster is below metadata level {FENCE_ORDERS_LEVEL}"),
+        };
         operation.options.fence_source = false;
-        let why = format!("this cluster is below metadata level {FENCE_ORDERS_LEVEL}");
         Some(Reason::new(ReasonCode::SourceNotFenced, why))
     }
 
@@ -91,6 +94,9 @@ impl Procedure for Failover {
         let mut decided = remove(deciding, operation, &topics, operation.is_all)?;
         if operation.options.no_settle {
             decided.records.extend(skip_settling(image, mirror, topics.iter().map(|it| it.name.as_str()))?);
+        }
+        if operation.options.detach {
+            decided.records.extend(detach(image, mirror, &decided.records)?);
         }
         accepted(&topics, decided)
     }

@@ -38,8 +38,8 @@ pub(super) trait Procedure {
     /// Chooses the topics for a request that names none.
     fn select_all(&self, _image: &MetadataImage, _operation: &mut MirrorOperation) {}
 
-    /// Drops the options that the metadata level does not support, and returns a warning for the client.
-    fn adapt_to_level(&self, _image: &MetadataImage, _operation: &mut MirrorOperation) -> Option<Reason> {
+    /// Drops the options that the metadata level or the mirror does not support, and returns a warning for the client.
+    fn drop_unsupported(&self, _image: &MetadataImage, _operation: &mut MirrorOperation) -> Option<Reason> {
         None
     }
 

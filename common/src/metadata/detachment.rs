@@ -1,0 +1,35 @@
+//! PURE: a detached mirror only reads its source. It never claims production, sets a fence, or makes the source wait
+//! (ADR 123).
+
+use super::fields::codes;
+use super::image::MetadataImage;
+
+/// The first metadata level with `MirrorMode::detachment`.
+pub const DETACHMENT_LEVEL: i16 = 5;
+/// The verb of the history entry that a clone writes for each of its mirrors.
+pub const SEPARATE: &str = "separate";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Detachment {
+    /// By `failover --detach`. It ends when all topics are copies again.
+    Failover,
+    /// The mirror came with the disks of another cluster. It stays detached until it is deleted.
+    Clone,
+}
+
+codes!(Detachment { 0 Failover, 1 Clone });
+
+impl MetadataImage {
+    pub fn is_detached(&self, mirror: &str) -> bool {
+        self.mirrors
+            .get(mirror)
+            .is_some_and(|known| known.mode.detachment.is_some() || self.history_shows_clone(mirror))
+    }
+
+    /// A clone that rehearses an upgrade starts below `DETACHMENT_LEVEL`, where only the history can store the mark.
+    fn history_shows_clone(&self, mirror: &str) -> bool {
+        let mut origins =
+            self.commands.iter().filter(|entry| matches!(entry.verb.as_str(), "create" | SEPARATE));
+        origins.rfind(|entry| entry.mirror == mirror).is_some_and(|entry| entry.verb == SEPARATE)
+    }
+}

@@ -1,0 +1,89 @@
+//! The mirrors of a clone, which `kagami storage separate` has made a new cluster (ADR 123). What the original has asked
+//! of its sources belongs to the original, so the clone forgets it without telling them.
+
+use std::sync::Arc;
+
+use common::config::mirror::synchronous::{MODE, mode_of};
+use common::metadata::detachment::{DETACHMENT_LEVEL, Detachment, SEPARATE};
+use common::metadata::fences::FenceStage;
+use common::metadata::image::MirrorImage;
+use common::metadata::mirror_mode::MirrorMode;
+use common::metadata::operations::{MirrorOperation, State};
+use common::metadata::record::{ConfigResource, ConfigResourceType};
+use common::metadata::synchronous::SyncMode;
+use common::metadata::{MetadataImage, MetadataRecord};
+use common::mirror::reason::{Reason, ReasonCode};
+use common::mirror::source_fence::order;
+
+use super::history::{self, Asker};
+use super::operation::store::store;
+use super::sides::detachment::affects_source;
+use super::to_kafka::borrowed_configs;
+use super::topics::pause_and_drill::changed;
+
+/// These records join the batch with the new cluster id, so no broker of the clone acts without them.
+pub fn follow(image: &MetadataImage, wall_ms: i64, batch: &[MetadataRecord]) -> Vec<MetadataRecord> {
+    let is_new_id = |record: &MetadataRecord| matches!(record, MetadataRecord::Cluster { .. });
+    let Some(original) = image.cluster_id.as_deref().filter(|_| batch.iter().any(is_new_id)) else {
+        return Vec::new();
+    };
+    let asker = Asker { principal: "(controller)".to_owned(), ..Asker::default() };
+    let detail = format!("detaches the mirror in this clone of cluster {original}");
+    let mut records = order::forgotten(image);
+    for name in image.mirrors.keys() {
+        records.extend(history::done(image, &asker, wall_ms, name, SEPARATE, &detail));
+        records.extend(make_asynchronous(image, name));
+        records.extend(borrowed_configs::forget(image, name));
+    }
+    history::renumber(image, &mut records);
+    records.extend(image.pushes.keys().map(|id| MetadataRecord::TopicPush { topic_id: *id, push: None }));
+    records.extend(cancel_switchovers(image, wall_ms));
+    records.extend(image.mirrors.values().filter_map(|mirror| mark(image, mirror)));
+    records
+}
+
+/// The history forgets its oldest entries, so each mirror gets its own mark as soon as the metadata level allows it.
+pub fn mark_after_upgrade(image: &MetadataImage) -> Vec<MetadataRecord> {
+    let unmarked = image.mirrors.values().filter(|mirror| mirror.mode.detachment.is_none());
+    unmarked
+        .filter(|mirror| image.is_detached(&mirror.name))
+        .filter_map(|mirror| mark(image, mirror))
+        .collect()
+}
+
+fn mark(image: &MetadataImage, mirror: &MirrorImage) -> Option<MetadataRecord> {
+    let mode = MirrorMode { detachment: Some(Detachment::Clone), ..mirror.mode.clone() };
+    changed(mirror, mode).filter(|_| image.metadata_level() >= DETACHMENT_LEVEL)
+}
+
+fn make_asynchronous(image: &MetadataImage, mirror: &Arc<str>) -> Vec<MetadataRecord> {
+    let mut records = Vec::new();
+    if mode_of(image, mirror) != SyncMode::Off {
+        let resource = ConfigResource { resource_type: ConfigResourceType::Mirror, name: mirror.clone() };
+        records.push(MetadataRecord::Config { resource, key: MODE.to_owned(), value: None });
+    }
+    if image.synchronous.requests.contains_key(mirror) {
+        records.push(MetadataRecord::SyncRequest { mirror: mirror.clone(), request: None });
+        records.push(MetadataRecord::InSync { mirror: mirror.clone(), in_sync: None });
+    }
+    records
+}
+
+/// An ordinary cancellation would lift the original's fence at Kafka.
+fn cancel_switchovers(image: &MetadataImage, wall_ms: i64) -> Vec<MetadataRecord> {
+    let tickets = image.fences.iter().filter(|(_, fence)| fence.stage == FenceStage::Expected);
+    let mut records =
+        Vec::from_iter(tickets.map(|(id, _)| MetadataRecord::Fence { topic_id: *id, fence: None }));
+    for running in image.operations.running().filter(|running| affects_source(running.kind)) {
+        let mut operation = MirrorOperation::clone(running);
+        operation.progress.state = State::Cancelled;
+        operation.progress.reason =
+            Some(Reason::new(ReasonCode::Detached, "this cluster is a clone").described());
+        records.extend(store(image, &mut operation, wall_ms));
+    }
+    records
+}
+
+#[cfg(test)]
+#[path = "separation_tests.rs"]
+mod tests;
