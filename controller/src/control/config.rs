@@ -14,7 +14,7 @@ use common::metadata::{MetadataImage, MetadataRecord};
 use common::mirror_state::{MIRROR_NAME_CONFIG, MIRROR_STATE_TOPIC};
 use protocol::error_code::ErrorCode;
 
-use super::mirror::create::BOOTSTRAP_SERVERS_CONFIG;
+use super::mirror::lookup::BOOTSTRAP_SERVERS_CONFIG;
 use super::partition::{Scope, after_config_change};
 use super::result::{ControllerResult, refuse};
 use super::settings::{ControlSettings, MIN_INSYNC_REPLICAS_CONFIG};

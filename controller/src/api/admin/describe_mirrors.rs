@@ -24,8 +24,7 @@ use protocol::mirror::{DescribeMirrorsRequest, DescribeMirrorsResponse};
 use super::text;
 use crate::api::mirror_reports::MirrorReport;
 use crate::api::{ApiContext, cluster_report};
-use crate::control::mirror::create::BOOTSTRAP_SERVERS_CONFIG;
-use crate::control::mirror::lookup::is_released;
+use crate::control::mirror::lookup::{BOOTSTRAP_SERVERS_CONFIG, is_released};
 
 /// Shown instead of a state.
 const NOT_REPORTED: &str = "not reported yet";

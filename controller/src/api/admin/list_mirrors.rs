@@ -12,7 +12,7 @@ use protocol::mirror::{ListMirrorsRequest, ListMirrorsResponse};
 
 use super::text;
 use crate::api::ApiContext;
-use crate::control::mirror::create::BOOTSTRAP_SERVERS_CONFIG;
+use crate::control::mirror::lookup::BOOTSTRAP_SERVERS_CONFIG;
 
 pub async fn handle(call: &Call, context: &ApiContext, _: ListMirrorsRequest) -> ListMirrorsResponse {
     let mut response = ListMirrorsResponse::default();

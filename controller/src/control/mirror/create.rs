@@ -7,15 +7,13 @@ use common::metadata::record::{ConfigResource, ConfigResourceType};
 use common::metadata::{MetadataImage, MetadataRecord};
 use protocol::error_code::ErrorCode;
 
-use super::lookup::validate_mirror_name;
+use super::lookup::{BOOTSTRAP_SERVERS_CONFIG, validate_mirror_name};
 use super::state_topic::mirror_state_topic;
 use crate::control::config;
 use crate::control::result::{ControlError, ControllerResult, refuse};
 use crate::control::settings::ControlSettings;
 use crate::control::topic::Randomness;
 use crate::control::work::Work;
-
-pub const BOOTSTRAP_SERVERS_CONFIG: &str = "bootstrap.servers";
 
 /// A mirror to be created.
 #[derive(Clone, Debug, PartialEq)]

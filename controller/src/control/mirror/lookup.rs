@@ -10,6 +10,8 @@ use protocol::error_code::ErrorCode;
 use crate::control::result::{ControlError, refuse};
 use crate::control::topic::{MAX_TOPIC_NAME_LENGTH, has_legal_characters};
 
+pub const BOOTSTRAP_SERVERS_CONFIG: &str = "bootstrap.servers";
+
 /// Topics that Kafka and we keep for ourselves are never mirrored.
 pub const INTERNAL_TOPICS: &[&str] =
     &[OFFSETS_TOPIC, TRANSACTION_TOPIC, SHARE_STATE_TOPIC, "__cluster_metadata", MIRROR_STATE_TOPIC];

@@ -18,8 +18,7 @@ use common::mirror::synchronous::claim::failover_claim;
 use protocol::mirror::describe_mirrors::DescribedMirror;
 use protocol::mirror::failover_report::{FailoverReport, SyncsAtFailover};
 
-use crate::control::mirror::create::BOOTSTRAP_SERVERS_CONFIG;
-use crate::control::mirror::lookup::every_partition_writable;
+use crate::control::mirror::lookup::{BOOTSTRAP_SERVERS_CONFIG, every_partition_writable};
 
 /// A failover that has ended, and has no report yet.
 pub struct Due {
