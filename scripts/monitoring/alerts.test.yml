@@ -724,3 +724,174 @@ tests:
       - eval_time: 122m
         alertname: KagamiSweepStopped
         exp_alerts: []
+
+  - name: KagamiQuorumWithoutLeader fires beside a healthy cluster of the same name
+    interval: 1m
+    input_series:
+      - series: kagami_node_info{job="kagami",namespace="kafka",cluster="berlin",instance="a"}
+        values: 1x5
+      - series: kagami_node_info{job="kagami",namespace="test",cluster="berlin",instance="a"}
+        values: 1x5
+      - series: kagami_controller_active{job="kagami",namespace="test",cluster="berlin",instance="a"}
+        values: 1x5
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: KagamiQuorumWithoutLeader
+        exp_alerts:
+          - exp_labels: {severity: page, namespace: kafka, cluster: berlin}
+            exp_annotations:
+              summary: berlin has no active controller. No leader can change, and no failover is possible.
+              next: kagami status --cluster berlin
+              runbook: quorum-lost
+
+  - name: KagamiNodeMissing fires for a pod that stays pending, and not for a restart
+    interval: 1m
+    input_series:
+      - series: kagami_controller_active{job="kagami",namespace="kafka",cluster="berlin",instance="c1"}
+        values: 1x20
+      - series: kagami_quorum_voters{job="kagami",namespace="kafka",cluster="berlin",instance="c1"}
+        values: 3x20
+      - series: kagami_cluster_brokers{job="kagami",namespace="kafka",cluster="berlin",instance="c1",state="active"}
+        values: 1x20
+      - series: kagami_cluster_brokers{job="kagami",namespace="kafka",cluster="berlin",instance="c1",state="fenced"}
+        values: 0x20
+      - series: up{job="kagami",namespace="kafka",cluster="berlin",instance="b1"}
+        values: 1x20
+      - series: up{job="kagami",namespace="kafka",cluster="berlin",instance="c1"}
+        values: 1x20
+      - series: up{job="kagami",namespace="kafka",cluster="berlin",instance="c2"}
+        values: 1x20
+      - series: up{job="kagami",namespace="kafka",cluster="berlin",instance="c3"}
+        values: 1x4 stale _ 1x4 stale
+      - series: up{job="kagami",namespace="test",cluster="berlin",instance="c3"}
+        values: 1x20
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: KagamiNodeMissing
+        exp_alerts: []
+      - eval_time: 16m
+        alertname: KagamiNodeMissing
+        exp_alerts:
+          - exp_labels: {severity: page, namespace: kafka, cluster: berlin}
+            exp_annotations:
+              summary: berlin has a voter or a broker that Prometheus does not find. Its pod may be pending.
+              next: kagami status --cluster berlin
+              runbook: node-down
+
+  - name: KagamiClusterGone fires once the last target is gone
+    interval: 1m
+    input_series:
+      - series: up{job="kagami",namespace="kafka",cluster="berlin",instance="a"}
+        values: 1 stale
+      - series: up{job="kagami",namespace="kafka",cluster="berlin",instance="b"}
+        values: 1x9 stale
+      - series: up{job="kagami",namespace="test",cluster="berlin",instance="a"}
+        values: 1x60
+    alert_rule_test:
+      - eval_time: 9m
+        alertname: KagamiClusterGone
+        exp_alerts: []
+      - eval_time: 60m
+        alertname: KagamiClusterGone
+        exp_alerts:
+          - exp_labels: {severity: page, namespace: kafka, cluster: berlin}
+            exp_annotations:
+              summary: Prometheus finds no node of berlin. If that is a standby, no failover is possible.
+              next: kagami status --cluster berlin
+              runbook: node-down
+
+  - name: KagamiClusterGone fires for a release that has never run
+    interval: 1m
+    input_series:
+      - series: kagami:installed{namespace="kafka",cluster="berlin",scraped="true",backup="true"}
+        values: 1x5
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: KagamiClusterGone
+        exp_alerts:
+          - exp_labels: {severity: page, namespace: kafka, cluster: berlin}
+            exp_annotations:
+              summary: Prometheus finds no node of berlin. If that is a standby, no failover is possible.
+              next: kagami status --cluster berlin
+              runbook: node-down
+
+  - name: KagamiBackupFailed fires after a failed Job, and not for another application's
+    interval: 1m
+    input_series:
+      - series: up{job="kagami",namespace="kafka",cluster="berlin",instance="a"}
+        values: 1x90
+      - series: kube_cronjob_status_last_schedule_time{namespace="kafka",cronjob="berlin-backup"}
+        values: 0x59 3600x30
+      - series: kube_cronjob_status_last_successful_time{namespace="kafka",cronjob="berlin-backup"}
+        values: 5x90
+      - series: kube_cronjob_status_last_schedule_time{namespace="kafka",cronjob="database-backup"}
+        values: 0x90
+    alert_rule_test:
+      - eval_time: 59m
+        alertname: KagamiBackupFailed
+        exp_alerts: []
+      - eval_time: 85m
+        alertname: KagamiBackupFailed
+        exp_alerts:
+          - exp_labels: {severity: ticket, namespace: kafka, cluster: berlin}
+            exp_annotations:
+              summary: The last backup of the metadata of berlin has failed, or its CronJob is suspended.
+              next: kubectl describe cronjob berlin-backup --namespace kafka
+              runbook: quorum-lost
+
+  - name: KagamiBackupFailed fires if no Job has ever succeeded
+    interval: 1m
+    input_series:
+      - series: up{job="kagami",namespace="kafka",cluster="berlin",instance="a"}
+        values: 1x30
+      - series: kube_cronjob_status_last_schedule_time{namespace="kafka",cronjob="berlin-backup"}
+        values: 0x30
+    alert_rule_test:
+      - eval_time: 25m
+        alertname: KagamiBackupFailed
+        exp_alerts:
+          - exp_labels: {severity: ticket, namespace: kafka, cluster: berlin}
+            exp_annotations:
+              summary: The last backup of the metadata of berlin has failed, or its CronJob is suspended.
+              next: kubectl describe cronjob berlin-backup --namespace kafka
+              runbook: quorum-lost
+
+  - name: KagamiBackupFailed fires for a suspended CronJob
+    interval: 1m
+    input_series:
+      - series: up{job="kagami",namespace="kafka",cluster="berlin",instance="a"}
+        values: 1x60
+      - series: kube_cronjob_spec_suspend{namespace="kafka",cronjob="berlin-backup"}
+        values: 0x29 1x30
+    alert_rule_test:
+      - eval_time: 29m
+        alertname: KagamiBackupFailed
+        exp_alerts: []
+      - eval_time: 55m
+        alertname: KagamiBackupFailed
+        exp_alerts:
+          - exp_labels: {severity: ticket, namespace: kafka, cluster: berlin}
+            exp_annotations:
+              summary: The last backup of the metadata of berlin has failed, or its CronJob is suspended.
+              next: kubectl describe cronjob berlin-backup --namespace kafka
+              runbook: quorum-lost
+
+  - name: KagamiBackupUnknown fires once nothing reports the CronJob
+    interval: 1m
+    input_series:
+      - series: kagami:installed{namespace="kafka",cluster="berlin",scraped="true",backup="true"}
+        values: 1x60
+      - series: kube_cronjob_spec_suspend{namespace="kafka",cronjob="berlin-backup"}
+        values: 0x29 stale
+    alert_rule_test:
+      - eval_time: 29m
+        alertname: KagamiBackupUnknown
+        exp_alerts: []
+      - eval_time: 55m
+        alertname: KagamiBackupUnknown
+        exp_alerts:
+          - exp_labels: {severity: ticket, namespace: kafka, cluster: berlin}
+            exp_annotations:
+              summary: The backup CronJob of berlin is gone, or Prometheus lacks kube-state-metrics.
+              next: kubectl describe cronjob berlin-backup --namespace kafka
+              runbook: quorum-lost

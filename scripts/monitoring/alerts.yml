@@ -1,4 +1,5 @@
 # Alert rules for Prometheus (docs/run/monitor.md). The scrape job must be called `kagami` and set the label `cluster`.
+# On Kubernetes, the label `namespace` tells clusters of the same name apart. Elsewhere it may be absent.
 # `severity: page` wakes somebody. `severity: ticket` can wait for the morning.
 # `kagami runbook NAME` prints the runbook that an alert names.
 groups:
@@ -6,7 +7,7 @@ groups:
     rules:
       # A broker calls its source silent after about 5 s without an answer.
       - alert: KagamiSourceSilent
-        expr: min by (cluster, mirror) (kagami_mirror_source_up) == 0
+        expr: min by (namespace, cluster, mirror) (kagami_mirror_source_up) == 0
         for: 25s
         labels: {severity: page}
         annotations:
@@ -19,9 +20,9 @@ groups:
       # A pause has an alert of its own.
       - alert: KagamiCopyBehind
         expr: >-
-          time() - min by (cluster, mirror) (kagami_mirror_complete_timestamp_seconds) > 60
-          unless on (cluster, mirror)
-          (kagami_mirror_paused == 1 and on (cluster, instance) kagami_quorum_has_leader == 1)
+          time() - min by (namespace, cluster, mirror) (kagami_mirror_complete_timestamp_seconds) > 60
+          unless on (namespace, cluster, mirror)
+          (kagami_mirror_paused == 1 and on (namespace, cluster, instance) kagami_quorum_has_leader == 1)
         for: 1m
         labels: {severity: page}
         annotations:
@@ -33,7 +34,7 @@ groups:
 
       # At the source. A record has already waited for mirror.sync.timeout.ms.
       - alert: KagamiSyncBlocked
-        expr: sum by (cluster, mirror) (kagami_mirror_sync_blocked_partitions) > 0
+        expr: sum by (namespace, cluster, mirror) (kagami_mirror_sync_blocked_partitions) > 0
         for: 15s
         labels: {severity: page}
         annotations:
@@ -45,7 +46,7 @@ groups:
 
       # At the source. A copy that returns joins again within seconds.
       - alert: KagamiSyncLifted
-        expr: max by (cluster, mirror) (kagami_mirror_sync_lifted) == 1
+        expr: max by (namespace, cluster, mirror) (kagami_mirror_sync_lifted) == 1
         for: 1m
         labels: {severity: page}
         annotations:
@@ -56,7 +57,7 @@ groups:
           runbook: copy-lost
 
       - alert: KagamiTwoProductionSites
-        expr: max by (cluster, mirror) (kagami_mirror_role_conflict) == 1
+        expr: max by (namespace, cluster, mirror) (kagami_mirror_role_conflict) == 1
         for: 30s
         labels: {severity: page}
         annotations:
@@ -67,7 +68,7 @@ groups:
 
       # At the old source, from the failover until its failback.
       - alert: KagamiSuperseded
-        expr: max by (cluster, mirror) (kagami_mirror_role{role="superseded"}) == 1
+        expr: max by (namespace, cluster, mirror) (kagami_mirror_role{role="superseded"}) == 1
         for: 5m
         labels: {severity: ticket}
         annotations:
@@ -78,7 +79,7 @@ groups:
 
       # At the copy. Each broker knows only its own part.
       - alert: KagamiNotInSync
-        expr: max by (cluster, mirror) (kagami_mirror_sync_state{state=~"joining|unknown|leaving"}) == 1
+        expr: max by (namespace, cluster, mirror) (kagami_mirror_sync_state{state=~"joining|unknown|leaving"}) == 1
         for: 2m
         labels: {severity: ticket}
         annotations:
@@ -90,10 +91,10 @@ groups:
       # The verdict of `kagami status`. A pause and a drill have alerts of their own.
       - alert: KagamiCopyNotReady
         expr: >-
-          min by (cluster, mirror) (kagami_mirror_ready) == 0
-          unless on (cluster, mirror)
+          min by (namespace, cluster, mirror) (kagami_mirror_ready) == 0
+          unless on (namespace, cluster, mirror)
           ((kagami_mirror_paused == 1 or kagami_mirror_drill_active == 1)
-          and on (cluster, instance) kagami_quorum_has_leader == 1)
+          and on (namespace, cluster, instance) kagami_quorum_has_leader == 1)
         for: 5m
         labels: {severity: ticket}
         annotations:
@@ -104,7 +105,8 @@ groups:
 
       # A controller that knows no leader may have old metadata.
       - alert: KagamiPartitionWithoutLeader
-        expr: max by (cluster) (kagami_cluster_partitions_without_leader and kagami_quorum_has_leader == 1) > 0
+        expr: >-
+          max by (namespace, cluster) (kagami_cluster_partitions_without_leader and kagami_quorum_has_leader == 1) > 0
         for: 15s
         labels: {severity: page}
         annotations:
@@ -115,7 +117,8 @@ groups:
 
       # Also fires if brokers answer and all controllers are down.
       - alert: KagamiQuorumWithoutLeader
-        expr: count by (cluster) (kagami_node_info) unless on (cluster) kagami_controller_active == 1
+        expr: >-
+          count by (namespace, cluster) (kagami_node_info) unless on (namespace, cluster) kagami_controller_active == 1
         for: 15s
         labels: {severity: page}
         annotations:
@@ -154,8 +157,62 @@ groups:
           next: kagami status --cluster {{ $labels.cluster }}
           runbook: node-down
 
+      # Service discovery drops a pod that is pending or deleted, so `up` does not become 0.
+      - alert: KagamiNodeMissing
+        expr: >-
+          max by (namespace, cluster)
+          (kagami_quorum_voters + sum without (state) (kagami_cluster_brokers) and kagami_controller_active == 1)
+          > count by (namespace, cluster) (up{job="kagami"})
+        for: 3m
+        labels: {severity: page}
+        annotations:
+          summary: >-
+            {{ $labels.cluster }} has a voter or a broker that Prometheus does not find. Its pod may be pending.
+          next: kagami status --cluster {{ $labels.cluster }}
+          runbook: node-down
+
+      # The Helm chart records kagami:installed. Any other cluster is forgotten after a day.
+      - alert: KagamiClusterGone
+        expr: >-
+          count by (namespace, cluster) (count_over_time(up{job="kagami"}[1d]) or kagami:installed{scraped="true"})
+          unless on (namespace, cluster) up{job="kagami"}
+        for: 3m
+        labels: {severity: page}
+        annotations:
+          summary: >-
+            Prometheus finds no node of {{ $labels.cluster }}. If that is a standby, no failover is possible.
+          next: kagami status --cluster {{ $labels.cluster }}
+          runbook: node-down
+
+      # The Helm chart's CronJob, as kube-state-metrics shows it. A Job has 15 minutes.
+      - alert: KagamiBackupFailed
+        expr: >-
+          count by (namespace, cluster) (label_replace(
+          (kube_cronjob_status_last_schedule_time{cronjob=~".+-backup"}
+          unless kube_cronjob_status_last_successful_time >= kube_cronjob_status_last_schedule_time)
+          or kube_cronjob_spec_suspend{cronjob=~".+-backup"} == 1,
+          "cluster", "$1", "cronjob", "(.+)-backup"))
+          and on (namespace, cluster) up{job="kagami"}
+        for: 20m
+        labels: {severity: ticket}
+        annotations:
+          summary: The last backup of the metadata of {{ $labels.cluster }} has failed, or its CronJob is suspended.
+          next: kubectl describe cronjob {{ $labels.cluster }}-backup --namespace {{ $labels.namespace }}
+          runbook: quorum-lost
+
+      - alert: KagamiBackupUnknown
+        expr: >-
+          count by (namespace, cluster) (kagami:installed{backup="true"}) unless on (namespace, cluster)
+          label_replace(kube_cronjob_spec_suspend{cronjob=~".+-backup"}, "cluster", "$1", "cronjob", "(.+)-backup")
+        for: 20m
+        labels: {severity: ticket}
+        annotations:
+          summary: The backup CronJob of {{ $labels.cluster }} is gone, or Prometheus lacks kube-state-metrics.
+          next: kubectl describe cronjob {{ $labels.cluster }}-backup --namespace {{ $labels.namespace }}
+          runbook: quorum-lost
+
       - alert: KagamiMirrorPartitionFailed
-        expr: sum by (cluster, mirror) (kagami_mirror_partitions{state="FAILED"}) > 0
+        expr: sum by (namespace, cluster, mirror) (kagami_mirror_partitions{state="FAILED"}) > 0
         for: 5m
         labels: {severity: ticket}
         annotations:
@@ -165,7 +222,7 @@ groups:
           runbook: partition-failed
 
       - alert: KagamiSmallIsr
-        expr: sum by (cluster) (kagami_broker_under_replicated_partitions) > 0
+        expr: sum by (namespace, cluster) (kagami_broker_under_replicated_partitions) > 0
         for: 10m
         labels: {severity: ticket}
         annotations:
@@ -197,7 +254,7 @@ groups:
           runbook: certificate-expired
 
       - alert: KagamiLongDrill
-        expr: max by (cluster, mirror) (kagami_mirror_drill_active) == 1
+        expr: max by (namespace, cluster, mirror) (kagami_mirror_drill_active) == 1
         for: 2h
         labels: {severity: ticket}
         annotations:
@@ -207,7 +264,7 @@ groups:
           runbook: drill
 
       - alert: KagamiLongPause
-        expr: max by (cluster, mirror) (kagami_mirror_paused) == 1
+        expr: max by (namespace, cluster, mirror) (kagami_mirror_paused) == 1
         for: 2h
         labels: {severity: ticket}
         annotations:
@@ -217,7 +274,7 @@ groups:
           runbook: drill
 
       - alert: KagamiMixedVersions
-        expr: count by (cluster) (count by (cluster, version) (kagami_node_info)) > 1
+        expr: count by (namespace, cluster) (count by (namespace, cluster, version) (kagami_node_info)) > 1
         for: 1d
         labels: {severity: ticket}
         annotations:
@@ -228,7 +285,7 @@ groups:
 
       # The brokers report the findings of `kagami status`. They have already waited a minute for a store that is down.
       - alert: KagamiRemoteUnreachable
-        expr: max by (cluster) (kagami_remote_finding{code="remote_unreachable"}) == 1
+        expr: max by (namespace, cluster) (kagami_remote_finding{code="remote_unreachable"}) == 1
         for: 1m
         labels: {severity: page}
         annotations:
@@ -239,7 +296,7 @@ groups:
           runbook: not-ready
 
       - alert: KagamiLeaderCannotSalvage
-        expr: max by (cluster) (kagami_remote_finding{code="leader_impaired"}) == 1
+        expr: max by (namespace, cluster) (kagami_remote_finding{code="leader_impaired"}) == 1
         for: 1m
         labels: {severity: page}
         annotations:
@@ -248,7 +305,7 @@ groups:
           runbook: not-ready
 
       - alert: KagamiUploadBehind
-        expr: max by (cluster) (kagami_remote_finding{code="upload_behind"}) == 1
+        expr: max by (namespace, cluster) (kagami_remote_finding{code="upload_behind"}) == 1
         for: 10m
         labels: {severity: ticket}
         annotations:
@@ -258,7 +315,7 @@ groups:
           runbook: not-ready
 
       - alert: KagamiUploadsOff
-        expr: max by (cluster) (kagami_remote_finding{code="uploads_off"}) == 1
+        expr: max by (namespace, cluster) (kagami_remote_finding{code="uploads_off"}) == 1
         for: 10m
         labels: {severity: ticket}
         annotations:
@@ -267,7 +324,7 @@ groups:
           runbook: not-ready
 
       - alert: KagamiRestorePointOld
-        expr: max by (cluster) (kagami_remote_finding{code="restore_point_old"}) == 1
+        expr: max by (namespace, cluster) (kagami_remote_finding{code="restore_point_old"}) == 1
         for: 10m
         labels: {severity: ticket}
         annotations:
@@ -277,7 +334,7 @@ groups:
           runbook: not-ready
 
       - alert: KagamiRecordsForgotten
-        expr: max by (cluster) (kagami_remote_finding{code="records_forgotten"}) == 1
+        expr: max by (namespace, cluster) (kagami_remote_finding{code="records_forgotten"}) == 1
         for: 10m
         labels: {severity: ticket}
         annotations:
@@ -288,7 +345,7 @@ groups:
 
       # After a restore, `kagami remote adopt` is refused for an hour.
       - alert: KagamiSweepStopped
-        expr: max by (cluster) (kagami_remote_finding{code="sweep_stopped"}) == 1
+        expr: max by (namespace, cluster) (kagami_remote_finding{code="sweep_stopped"}) == 1
         for: 2h
         labels: {severity: ticket}
         annotations:
