@@ -1,10 +1,12 @@
-"""The ten cases. Each begins and ends with a healthy release `paris`, to which a producer writes."""
+"""The cases. Each begins and ends with a healthy release `paris`, to which a producer writes."""
 
 import hashlib
 import json
 import re
+import socket
 import time
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 from api import CORE
@@ -17,6 +19,7 @@ from waiting import Failure, attempt, expect, run, stays, until
 MANUAL = Path(__file__).resolve().parents[2] / "docs/run/kubernetes.md"
 # Longer than a stop takes that does not wait, and longer than an election.
 OBSERVATION_S = 20
+DNS_CACHE_S = 30
 
 
 def volume_of(release: Release, node_id: int) -> Path:
@@ -235,6 +238,30 @@ def two_sites(paris: Release, traffic: Traffic) -> None:
     berlin.kagami("status", "--wait", "--copying", "dr")
 
 
+def dns_cache(paris: Release, traffic: Traffic) -> None:
+    """This case comes last, because it leaves pods that are slow to become ready."""
+    paris.node.dns.cache_seconds = DNS_CACHE_S
+    del paris.values["dnsCacheSeconds"]
+    traffic.longest_wait_s = 0
+    rollout(paris, traffic)
+
+    evicted = [paris.pod(node) for node in (1, 101)]
+    for node in (1, 101):
+        until(f"node {node} is evicted", partial(paris.evict, node))
+    until("the evicted pods have ended", lambda: all(pod.ended and pod.removed for pod in evicted))
+    following = [paris.pod(node) for node in (2, 102)]
+    for node in (1, 101):
+        until(f"node {node + 1} is evicted", partial(paris.evict, node + 1))
+        is_known = socket.gethostbyname(paris.host(node)) == paris.pod(node).address
+        expect(is_known, f"node {node + 1} was evicted before the new address of node {node} was known")
+    until("the next pods have ended", lambda: all(pod.ended and pod.removed for pod in following))
+    paris.await_health()
+    traffic.await_progress()
+    print(f"the slowest write took {traffic.longest_wait_s:.1f} s")
+    expect(traffic.longest_wait_s < DNS_CACHE_S / 2, "a write has waited for the DNS cache")
+    paris.node.dns.cache_seconds = 0
+
+
 CASES: dict[str, Callable[[Release, Traffic], None]] = {
     case.__name__.replace("_", "-"): case
     for case in (
@@ -248,5 +275,6 @@ CASES: dict[str, Callable[[Release, Traffic], None]] = {
         changed_cluster_id,
         grow_and_shrink,
         two_sites,
+        dns_cache,
     )
 }

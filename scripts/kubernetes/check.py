@@ -81,6 +81,7 @@ class Site:
             return not self.node.pods.items and not self.node.claims.items
 
         until("the namespace is empty", lambda: empty() and all(pod.ended for pod in self.node.history))
+        self.node.dns.cache_seconds = 0
         self.node.held.clear()
         self.node.cut_off.clear()
         self.node.history = []

@@ -3,6 +3,8 @@
 import ipaddress
 import itertools
 import subprocess
+import time
+from collections import deque
 from collections.abc import Iterable
 from pathlib import Path
 
@@ -87,12 +89,24 @@ def names_of(pod: Object, service: Object) -> list[str]:
     return [stem + ending for stem in stems for ending in endings] + external
 
 
-def write_hosts(file: Path, pods: Iterable[Object], services: list[Object]) -> None:
-    lines = ["127.0.0.1 localhost\n"]
-    for pod in pods:
-        if pod["status"].get("podIP") and pod["status"]["phase"] in ("Pending", "Running"):
-            names = [pod["metadata"]["name"], *(name for service in services for name in names_of(pod, service))]
-            lines += [f"{pod['status']['podIP']} {name}\n" for name in dict.fromkeys(names)]
-    draft = file.with_suffix(".new")
-    draft.write_text("".join(lines))
-    draft.replace(file)
+class Dns:
+    """The hosts file. It shows each change `cache_seconds` late, which is the worst that a cache can do."""
+
+    def __init__(self, file: Path) -> None:
+        self.file = file
+        self.cache_seconds = 0
+        self.changes: deque[tuple[float, str]] = deque()
+
+    def note(self, pods: Iterable[Object], services: list[Object]) -> None:
+        lines = ["127.0.0.1 localhost\n"]
+        for pod in pods:
+            if pod["status"].get("podIP") and pod["status"]["phase"] in ("Pending", "Running"):
+                names = [pod["metadata"]["name"], *(name for service in services for name in names_of(pod, service))]
+                lines += [f"{pod['status']['podIP']} {name}\n" for name in dict.fromkeys(names)]
+        self.changes.append((time.monotonic(), "".join(lines)))
+
+    def publish(self) -> None:
+        while self.changes and self.changes[0][0] + self.cache_seconds <= time.monotonic():
+            draft = self.file.with_suffix(".new")
+            draft.write_text(self.changes.popleft()[1])
+            draft.replace(self.file)

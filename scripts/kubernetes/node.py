@@ -27,6 +27,7 @@ class Node:
     def __init__(self, api: Api, work: Path) -> None:
         self.api = api
         self.work = work
+        self.dns = network.Dns(work / "dns/hosts")
         # New pods with these names stay pending, as if their machine were down.
         self.held: set[str] = set()
         # New pods with these names cannot reach the listed addresses.
@@ -51,8 +52,9 @@ class Node:
             self.follow_pods()
             if changed:
                 services = list(self.services.items.values())
-                network.write_hosts(self.work / "dns/hosts", self.pods.items.values(), services)
+                self.dns.note(self.pods.items.values(), services)
                 self.provide()
+            self.dns.publish()
 
     def follow_pods(self) -> None:
         items = {item["metadata"]["uid"]: item for item in self.pods.items.values()}

@@ -39,6 +39,7 @@ class Release:
         self.values: dict[str, Any] = {
             "clusterId": run("kagami", "storage", "random-uuid").strip(),
             "image": {"repository": "registry.example.test/kagami"},
+            "dnsCacheSeconds": 0,
             "controller": {"replicas": len(CONTROLLERS)},
             "broker": {"replicas": 3},
             "external": {"enabled": True, "address": f"{self.external_host('{id}')}:9094"},
@@ -194,9 +195,12 @@ class Release:
         return [self.pod(node_id) for node_id in node_ids]
 
     def may_evict(self, node_id: int) -> bool:
-        """Asks as `kubectl drain` does, but in a dry run."""
+        return self.evict(node_id, "?dryRun=All")
+
+    def evict(self, node_id: int, query: str = "") -> bool:
+        """Asks as `kubectl drain` does."""
         name = self.pod_name(node_id)
         eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}}
-        status = self.node.api.status_of("POST", f"{CORE}/pods/{name}/eviction?dryRun=All", eviction)
+        status = self.node.api.status_of("POST", f"{CORE}/pods/{name}/eviction{query}", eviction)
         expect(status in (201, 429), f"the eviction of {name} has the unexpected status {status}")
         return status == 201

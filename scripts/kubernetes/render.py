@@ -12,7 +12,9 @@ import socket
 import subprocess
 import sys
 import tempfile
+from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 HERE = Path(__file__).resolve().parent
 TREE = HERE.parent.parent
@@ -34,6 +36,10 @@ REFUSED = [
     (r"broker.replicas=5,controller.config.min\.insync\.replicas=4", "more than the replicas"),
     ("external.enabled=true,external.address=b-{id}:9094", "external.allowPlaintext"),
     ("image.repository=", "repository"),
+    ("image.repository=null", "repository"),
+    ("clusterId=null", "clusterId"),
+    ("enabled=false", "parent chart"),
+    ("broker.extraEnv[0].value=x", "name"),
     ("brokers.replicas=3", "brokers"),
     ("broker.replica=3", "replica"),
     ("controller.replicas=4", "replicas"),
@@ -124,6 +130,7 @@ class Secrets:
             "users": {"users": "SCRAM-SHA-512=[name=operator,password=only-for-this-test]\n"},
             "broker-config": {"secret.properties": "num.partitions=7\n"},
             "store": {"store.properties": "remote.log.store.access.key.id=a\nremote.log.store.secret.access.key=b\n"},
+            "kerberos": {"krb5.conf": "[libdefaults]\n", "mirror.keytab": ""},
             "store-ca": {"ca.pem": authority},
         }[name]
 
@@ -143,6 +150,8 @@ class Pod:
         return re.sub(r"/(etc|var/lib)/kagami", lambda path: f"{self.root}{path[0]}", text)
 
     def files(self, volume):
+        if "emptyDir" in volume:
+            return {}
         if "configMap" in volume:
             return self.objects["ConfigMap", volume["configMap"]["name"]]["data"]
         if "secret" in volume:
@@ -214,6 +223,76 @@ def check_monitoring():
     require(alerts == re.findall(r"- alert: (\w+)", (source / "alerts.yml").read_text()), "the alert rules differ")
     dashboard = json.loads(objects["ConfigMap", "berlin-dashboard"]["data"]["kagami.json"])
     require(dashboard == json.loads((source / "dashboard.json").read_text()), "the dashboard differs")
+    labels = {"namespace": "default", "cluster": "berlin", "scraped": "true", "backup": "true"}
+    require(groups[-1]["rules"][0]["labels"] == labels, "the alerts do not know of the release")
+    merging = re.findall(r"\b(?:by|on) \((?!namespace)[^)]*\)", json.dumps(groups))
+    require(not merging, f"alerts mix the releases of several namespaces: {merging}")
+    with tempfile.TemporaryDirectory() as folder:
+        rules = Path(folder) / "alerts.yml"
+        rules.write_text(json.dumps({"groups": groups}))
+        run("promtool", "check", "rules", rules)
+
+
+def emptied(defaults: dict[str, Any], depth: int) -> dict[str, Any]:
+    """Values in which each optional key at this depth is empty."""
+    optional = {key: value for key, value in defaults.items() if key not in ("resources", "labels", "repository")}
+    if depth == 0:
+        return dict.fromkeys(optional.keys() - {"clusterId", "image"})
+    return {key: emptied(value, depth - 1) for key, value in optional.items() if isinstance(value, dict)}
+
+
+def check_empty_values() -> None:
+    (defaults,) = parse((CHART / "values.yaml").read_text() + "kind: Values\nmetadata: {name: all}\n").values()
+    del defaults["kind"], defaults["metadata"]
+    options = ["--set=console.enabled=true,backup.enabled=true,backup.claim=backups"]
+    with tempfile.TemporaryDirectory() as folder:
+        file = Path(folder) / "empty.json"
+        for depth, settings in enumerate([[], options, options]):
+            file.write_text(json.dumps(emptied(defaults, depth)))
+            usual, empty = (render(VALUES / "defaults.yaml", *more, *settings) for more in ([], ["--values", file]))
+            require(usual == empty, f"empty values at depth {depth} change the release")
+    require("2Gi" not in render(VALUES / "defaults.yaml", "--set=broker.resources=null"), "requests cannot be removed")
+
+
+def pod_templates(objects: dict[tuple[str, str], Any]) -> Iterator[tuple[str, Any]]:
+    for (kind, name), found in objects.items():
+        if kind in ("StatefulSet", "Job", "CronJob", "Deployment"):
+            yield name, found["spec"].get("jobTemplate", found)["spec"]["template"]
+
+
+def check_own_pod_fields() -> None:
+    objects = parse(render(VALUES / "everything.yaml", "--values", VALUES / "own-pod-fields.yaml"))
+    for (_, name), found in objects.items():
+        require(found["metadata"]["labels"]["site"] == "berlin", f"{name} lacks commonLabels")
+    for name, pod in pod_templates(objects):
+        labels, spec = pod["metadata"]["labels"], pod["spec"]
+        wanted = {"site": "berlin", "team": "streams", "app.kubernetes.io/name": "kagami"}
+        require(wanted.items() <= labels.items(), f"{name} has the labels {labels}")
+        require("example.org/mesh" in pod["metadata"]["annotations"], f"{name} lacks podAnnotations")
+        context = spec["securityContext"]
+        require(not context.keys() & {"runAsUser", "runAsGroup", "fsGroup"}, f"{name} has a fixed user")
+        require(context["runAsNonRoot"] and context["supplementalGroups"] == [5], f"{name} has the context {context}")
+        volumes = {volume["name"]: volume for volume in spec["volumes"]}
+        for container in spec["containers"] + spec.get("initContainers", []):
+            mounts = {mount["mountPath"]: volumes[mount["name"]] for mount in container["volumeMounts"]
+                      if mount["name"] != "data"}
+            require("emptyDir" in mounts["/tmp"] and "secret" in mounts["/etc/kagami/kerberos"], f"{name}: {mounts}")
+            require(any(entry["name"] == "KRB5_CONFIG" for entry in container["env"]), f"{name} lacks extraEnv")
+            context = container["securityContext"]
+            require(context["capabilities"] and not context["readOnlyRootFilesystem"], f"{name}: {context}")
+
+
+def check_as_subchart() -> None:
+    with tempfile.TemporaryDirectory() as folder:
+        parent = Path(folder)
+        run("helm", "package", CHART, "--destination", parent / "charts")
+        dependency = "{name: kagami, version: '*', condition: kagami.enabled}"
+        chart = f"{{apiVersion: v2, name: site, version: 1.0.0, dependencies: [{dependency}]}}"
+        (parent / "Chart.yaml").write_text(chart)
+        lines = ["kagami:", "enabled: true", *(VALUES / "defaults.yaml").read_text().splitlines()]
+        (parent / "values.yaml").write_text("\n  ".join(lines))
+        objects = parse(run("helm", "template", "berlin", parent).stdout)
+    require(objects == parse(render(VALUES / "defaults.yaml")), "the chart renders other objects as a subchart")
 
 
 def check_growth():
@@ -301,6 +380,9 @@ def main():
         check_commands(objects)
         print(f"{values.name}: {len(objects)} objects, and the programs accept their configs", flush=True)
     check_monitoring()
+    check_empty_values()
+    check_own_pod_fields()
+    check_as_subchart()
     check_growth()
     check_placement()
     check_tiering()

@@ -25,6 +25,7 @@ class Traffic:
         self.numbers = itertools.count()
         self.acknowledged: list[int] = []
         self.failures: list[str] = []
+        self.longest_wait_s = 0.0
         self.stopping = threading.Event()
         self.writer: threading.Thread | None = None
 
@@ -58,6 +59,7 @@ class Traffic:
             self.failures.append(f"{time.strftime('%T')} partition {message.partition()}: {error.str()}")
         else:
             self.acknowledged.append(int(message.value()))
+            self.longest_wait_s = max(self.longest_wait_s, message.latency() or 0)
 
     def await_progress(self) -> None:
         """Waits until each partition has acknowledged a record that was sent after this call."""

@@ -1,4 +1,5 @@
 # docs/run/kubernetes.md explains these values. Secrets are only named here: create them before you install.
+# A key without a value keeps its default. Only in `resources` and `labels` does it remove the default.
 
 # Required. Make it once with `kagami storage random-uuid`, and never change it.
 clusterId: ""
@@ -10,6 +11,19 @@ image:
   tag: ""
   pullPolicy: IfNotPresent
   pullSecrets: []
+
+# For how long the DNS of your Kubernetes caches an answer. A node becomes ready 5 s later than that at the earliest, so
+# that its new address is known before the next pod stops. 0 turns the wait off.
+dnsCacheSeconds: 30
+
+# For all objects and pods of the release.
+commonLabels: {}
+
+# Run all pods with the user and group 9092. Turn this off on OpenShift, which assigns these ids itself.
+fixedUser: true
+# Fields for all pods, and for all containers. Each wins over the chart's field of the same name.
+podSecurityContext: {}
+containerSecurityContext: {}
 
 controller:
   # An odd number. The node ids begin at 101.
@@ -34,6 +48,10 @@ controller:
   priorityClassName: ""
   podAnnotations: {}
   podLabels: {}
+  # Further entries of env, volumes and volumeMounts, as in a pod's spec.
+  extraEnv: []
+  extraVolumes: []
+  extraVolumeMounts: []
 
 broker:
   # At most 100. The node ids begin at 1.
@@ -63,6 +81,9 @@ broker:
   priorityClassName: ""
   podAnnotations: {}
   podLabels: {}
+  extraEnv: []
+  extraVolumes: []
+  extraVolumeMounts: []
 
 # One Service for each broker, for the other site and for clients outside Kubernetes.
 external:
@@ -142,6 +163,11 @@ jobs:
     requests: {cpu: 50m, memory: 64Mi}
   nodeSelector: {}
   tolerations: []
+  podAnnotations: {}
+  podLabels: {}
+  extraEnv: []
+  extraVolumes: []
+  extraVolumeMounts: []
 
 console:
   enabled: false
@@ -157,6 +183,11 @@ console:
     requests: {cpu: 50m, memory: 64Mi}
   nodeSelector: {}
   tolerations: []
+  podAnnotations: {}
+  podLabels: {}
+  extraEnv: []
+  extraVolumes: []
+  extraVolumeMounts: []
 
 backup:
   enabled: false

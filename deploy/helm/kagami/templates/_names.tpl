@@ -6,14 +6,20 @@ app.kubernetes.io/instance: {{ (index . 0).Release.Name | quote }}
 app.kubernetes.io/component: {{ index . 1 }}
 {{- end }}
 
-{{/* The metadata of the object RELEASE-SUFFIX: (list $ COMPONENT SUFFIX). */}}
+{{/* (list $ COMPONENT LABELS). The selector wins over LABELS, and those win over commonLabels. */}}
+{{- define "kagami.labels" -}}
+{{- $selector := include "kagami.selector" . | fromYaml -}}
+{{ mergeOverwrite dict (index . 0).Values.commonLabels (index . 2) $selector | toYaml }}
+{{- end }}
+
+{{/* The metadata of the object RELEASE-SUFFIX: (list $ COMPONENT SUFFIX), and perhaps further labels. */}}
 {{- define "kagami.metadata" -}}
 {{- $ := index . 0 -}}
 name: {{ $.Release.Name }}-{{ index . 2 }}
 namespace: {{ $.Release.Namespace | quote }}
 labels:
-  {{- include "kagami.selector" . | nindent 2 }}
-  app.kubernetes.io/managed-by: {{ $.Release.Service }}
+  {{- $labels := merge (dict "app.kubernetes.io/managed-by" $.Release.Service) (slice . 3 | first | default dict) }}
+  {{- include "kagami.labels" (list $ (index . 1) $labels) | nindent 2 }}
 {{- end }}
 
 {{- define "kagami.firstId" -}}

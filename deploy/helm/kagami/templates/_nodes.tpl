@@ -41,12 +41,14 @@
   valueFrom:
     fieldRef: {fieldPath: "metadata.labels['{{ . }}']"}
 {{- end }}
+{{- include "kagami.entries" (get $.Values (index . 1)).extraEnv }}
 {{- end }}
 
 {{- define "kagami.nodeMounts" -}}
 {{- $ := index . 0 -}}
 - {name: data, mountPath: /var/lib/kagami}
 - {name: config, mountPath: /etc/kagami/config, readOnly: true}
+{{- include "kagami.entries" (get $.Values (index . 1)).extraVolumeMounts }}
 {{- if (get $.Values (index . 1)).configSecret }}
 - {name: secret-config, mountPath: /etc/kagami/secret-config, readOnly: true}
 {{- end }}
@@ -69,6 +71,7 @@
 {{- $role := index . 1 -}}
 - name: config
   configMap: {name: {{ $.Release.Name }}-{{ $role }}}
+{{- include "kagami.entries" (get $.Values $role).extraVolumes }}
 {{- with (get $.Values $role).configSecret }}
 {{ include "kagami.secretVolume" (list "secret-config" .) }}
 {{- end }}

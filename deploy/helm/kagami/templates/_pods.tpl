@@ -6,13 +6,11 @@
 automountServiceAccountToken: false
 # A release named kagami would otherwise get variables that begin with KAGAMI_.
 enableServiceLinks: false
-securityContext:
-  runAsNonRoot: true
-  runAsUser: 9092
-  runAsGroup: 9092
-  fsGroup: 9092
-  fsGroupChangePolicy: OnRootMismatch
-  seccompProfile: {type: RuntimeDefault}
+{{- $context := dict "runAsNonRoot" true "fsGroupChangePolicy" "OnRootMismatch" "seccompProfile" (dict "type" "RuntimeDefault") }}
+{{- if $.Values.fixedUser }}
+{{- $context = merge $context (dict "runAsUser" 9092 "runAsGroup" 9092 "fsGroup" 9092) }}
+{{- end }}
+securityContext: {{ mergeOverwrite $context $.Values.podSecurityContext | toJson }}
 {{- with $.Values.image.pullSecrets }}
 imagePullSecrets:
   {{- range . }}
@@ -32,11 +30,16 @@ tolerations: {{ toJson . }}
 {{- $ := index . 0 -}}
 image: {{ printf "%s:%s" $.Values.image.repository ($.Values.image.tag | default $.Chart.AppVersion) | quote }}
 imagePullPolicy: {{ $.Values.image.pullPolicy }}
-securityContext:
-  allowPrivilegeEscalation: false
-  readOnlyRootFilesystem: true
-  capabilities: {drop: [ALL]}
+{{- $context := dict "allowPrivilegeEscalation" false "readOnlyRootFilesystem" true "capabilities" (dict "drop" (list "ALL")) }}
+securityContext: {{ mergeOverwrite $context $.Values.containerSecurityContext | toJson }}
 resources: {{ (index . 1).resources | default dict | toJson }}
+{{- end }}
+
+{{/* Further entries of a list, each on a new line. */}}
+{{- define "kagami.entries" -}}
+{{- range . }}
+- {{ toJson . }}
+{{- end }}
 {{- end }}
 
 {{/* The volume for a Secret: (list VOLUME SECRET). 288 is the mode 0440. */}}
@@ -79,7 +82,10 @@ resources: {{ (index . 1).resources | default dict | toJson }}
 {{- $root := .root -}}
 metadata:
   labels:
-    {{- include "kagami.selector" (list $root .component) | nindent 4 }}
+    {{- include "kagami.labels" (list $root .component $root.Values.jobs.podLabels) | nindent 4 }}
+  {{- with $root.Values.jobs.podAnnotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
 spec:
   restartPolicy: Never
   {{- include "kagami.pod" (list $root $root.Values.jobs) | nindent 2 }}
@@ -89,12 +95,15 @@ spec:
       command: {{ toJson .command }}
       env:
         {{- include "kagami.commandVariables" $root | nindent 8 }}
+        {{- include "kagami.entries" $root.Values.jobs.extraEnv | indent 8 }}
       volumeMounts:
+        {{- include "kagami.entries" $root.Values.jobs.extraVolumeMounts | indent 8 }}
         {{- include "kagami.commandMounts" $root | nindent 8 }}
         {{- with .mount }}
         - {{ toJson . }}
         {{- end }}
   volumes:
+    {{- include "kagami.entries" $root.Values.jobs.extraVolumes | indent 4 }}
     {{- include "kagami.commandVolumes" (list $root .sourcesSecret) | nindent 4 }}
     {{- with .volume }}
     - {{ toJson . }}

@@ -1,3 +1,4 @@
+{{- include "kagami.defaults" . -}}
 {{- if .Values.backup.enabled }}
 {{- $command := list "kagami" "quorum" "backup" "--to" (printf "/var/backups/kagami/%s.snapshot" .Release.Name) }}
 apiVersion: batch/v1

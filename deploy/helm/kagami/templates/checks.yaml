@@ -1,7 +1,12 @@
+{{- include "kagami.defaults" . -}}
 {{- /* Rules between values, for which a schema would give no readable message. This file renders nothing. */ -}}
 
 {{- if or (gt (len .Release.Name) 40) (not (regexMatch "^[a-z][a-z0-9-]*$" .Release.Name)) }}
 {{- fail "The release name becomes part of host names. Begin it with a letter, and use at most 40 characters, without dots." }}
+{{- end }}
+
+{{- if eq (toString .Values.enabled) "false" }}
+{{- fail "enabled is false, but only a parent chart can leave this chart out. Give its dependency a condition, such as kagami.enabled." }}
 {{- end }}
 
 {{- if not (regexMatch "^[A-Za-z0-9_-]{22}$" .Values.clusterId) }}

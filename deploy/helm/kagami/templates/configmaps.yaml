@@ -1,3 +1,4 @@
+{{- include "kagami.defaults" . -}}
 apiVersion: v1
 kind: ConfigMap
 metadata:

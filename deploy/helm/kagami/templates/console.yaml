@@ -1,3 +1,4 @@
+{{- include "kagami.defaults" . -}}
 {{- if .Values.console.enabled }}
 {{- $console := .Values.console }}
 apiVersion: apps/v1
@@ -13,9 +14,12 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "kagami.selector" (list . "console") | nindent 8 }}
+        {{- include "kagami.labels" (list . "console" $console.podLabels) | nindent 8 }}
       annotations:
         checksum/config: {{ include "kagami.clusterFile" . | sha256sum | quote }}
+        {{- with $console.podAnnotations }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
     spec:
       {{- include "kagami.pod" (list . $console) | nindent 6 }}
       containers:
@@ -42,13 +46,18 @@ spec:
           readinessProbe:
             tcpSocket: {port: https}
             {{- end }}
+          {{- with $console.extraEnv }}
+          env: {{ toJson . }}
+          {{- end }}
           volumeMounts:
+            {{- include "kagami.entries" $console.extraVolumeMounts | indent 12 }}
             {{- include "kagami.commandMounts" . | nindent 12 }}
             {{- if $console.tlsSecret }}
             - {name: console-tls, mountPath: /etc/kagami/console-tls, readOnly: true}
             - {name: console-password, mountPath: /etc/kagami/console-password, readOnly: true}
             {{- end }}
       volumes:
+        {{- include "kagami.entries" $console.extraVolumes | indent 8 }}
         {{- include "kagami.commandVolumes" (list . .Values.mirrors.sourcesSecret) | nindent 8 }}
         {{- if $console.tlsSecret }}
         {{- include "kagami.secretVolume" (list "console-tls" $console.tlsSecret) | nindent 8 }}

@@ -1,3 +1,4 @@
+{{- include "kagami.defaults" . -}}
 {{- if .Values.mirrors.file }}
 {{- $command := list "kagami" "mirror" "apply" "--file" "/etc/kagami/mirrors/mirrors.toml" }}
 {{- if .Values.mirrors.force }}

@@ -1,3 +1,4 @@
+{{- include "kagami.defaults" . -}}
 {{- range $role := list "controller" "broker" }}
 ---
 apiVersion: v1

@@ -1,3 +1,4 @@
+{{- include "kagami.defaults" . -}}
 {{- if .Values.jobs.shrinkCheck }}
 {{- $command := list "kagami" "quorum" "check-shrink"
   "--keep-brokers" (include "kagami.ids" (list . "broker"))

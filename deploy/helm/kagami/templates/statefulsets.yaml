@@ -1,3 +1,4 @@
+{{- include "kagami.defaults" . -}}
 {{- range $role := list "controller" "broker" }}
 {{- $node := list $ $role }}
 {{- $values := get $.Values $role }}
@@ -21,7 +22,7 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "kagami.selector" $node | fromYaml | mergeOverwrite (deepCopy $values.podLabels) | toYaml | nindent 8 }}
+        {{- include "kagami.labels" (list $ $role $values.podLabels) | nindent 8 }}
       annotations:
         # A node reads its file only at its start.
         checksum/config: {{ include (printf "kagami.%s.properties" $role) $ | sha256sum | quote }}
@@ -99,6 +100,10 @@ spec:
             - {name: metrics, containerPort: {{ include "kagami.metricsPort" $role }}}
           readinessProbe:
             httpGet: {path: /insyncz, port: metrics}
+            {{- with $.Values.dnsCacheSeconds }}
+            # Unlike minReadySeconds, this also holds up evictions.
+            initialDelaySeconds: {{ add . 5 }}
+            {{- end }}
             periodSeconds: 2
             timeoutSeconds: 2
           livenessProbe:
