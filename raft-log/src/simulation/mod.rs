@@ -73,6 +73,13 @@ mod tests {
         assert_eq!((first.digest, first.steps), (second.digest, second.steps));
     }
 
+    /// One of two voters crashes before it has answered the last entries, and no write follows them.
+    #[test]
+    fn an_idle_leader_notices_that_its_stream_to_a_restarted_voter_is_dead() {
+        let outcome = Run::of(3_064_724).go();
+        assert!(outcome.violation.is_none(), "{:?}", outcome.violation);
+    }
+
     #[test]
     fn a_rule_that_is_taken_out_is_found() {
         let outcome = Run { mutation: Some(Mutation::VoteNotDurable), ..run(1) }.go();

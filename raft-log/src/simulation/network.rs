@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::{Either, select};
 use futures::stream::{self, Stream, StreamExt as _};
 use openraft::async_runtime::{AsyncRuntime as _, Select2};
 use openraft::base::{BoxFuture, BoxStream};
@@ -248,7 +249,18 @@ impl Carrier {
         S: Stream<Item = AppendEntriesRequest<Simulated>> + Send + Unpin,
     {
         let mut stream: Option<mpsc::UnboundedSender<Bytes>> = None;
-        while let Some(request) = input.next().await {
+        loop {
+            let keep_alive = Sleep::truly(KEEP_ALIVE);
+            let request = match select(input.next(), keep_alive).await {
+                Either::Left((Some(request), _)) => request,
+                Either::Left((None, _)) => return,
+                // As the product's pings do. openraft sends unanswered entries again only after their stream has ended.
+                Either::Right(_) if stream.as_ref().is_some_and(|messages| messages.is_closed()) => {
+                    drop(answers.send(Err("the other side has ended".into())));
+                    return;
+                }
+                Either::Right(_) => continue,
+            };
             if let Err(reason) = check_entries(request.prev_log_id, &request.entries) {
                 drop(answers.send(Err(reason)));
                 return;

@@ -261,3 +261,24 @@ async fn q09_calls_that_no_voter_makes_change_nothing() {
     assert_eq!(quorum.leader().await, (leader, term), "the quorum was disturbed");
     quorum.all_saw(&[payloads("a", 3), payloads("b", 3)].concat()).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_entry_whose_connection_broke_is_sent_again_without_a_further_write() {
+    let mut quorum = Quorum::steady(2);
+    let own = quorum.addresses[1];
+    let cutter = Cutter::start(own).await;
+    quorum.addresses[1] = cutter.address;
+    quorum.start(0).await;
+    quorum.voters[1] = Some(crate::quorum::Voter::start(quorum.config(1), own).await);
+    quorum.hand_over(0).await;
+    // Heartbeats still pass, so no election comes to help.
+    cutter.limit_bytes.store(100_000, Ordering::Relaxed);
+    let expected = ["x".repeat(200_000)];
+    let repair = async {
+        eventually("the broken connection", || (cutter.cuts.load(Ordering::Relaxed) > 0).then_some(())).await;
+        cutter.limit_bytes.store(u64::MAX, Ordering::Relaxed);
+    };
+    tokio::join!(quorum.append_all(expected.clone()), repair);
+    quorum.all_saw(&expected).await;
+    quorum.stop_all().await;
+}
