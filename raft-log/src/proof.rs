@@ -2,6 +2,7 @@
 //! hold after each, and what it does hold. The programs that kill, tear and damage it are in `tests`.
 
 pub mod decoding;
+pub mod folder;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -270,7 +271,7 @@ pub async fn fill(directory: &Path, entries: u64, every: u64, batch: u64) -> io:
         if index % every < batch && index > every {
             store.note_committed(Some(log_id(1, index - 1)))?;
             store.drop_upto(log_id(1, index - every / 2)).await?;
-            let size = size(directory)?;
+            let size: u64 = folder::files(directory)?.iter().map(|(_, length)| length).sum();
             largest = largest.max(size);
             if index <= entries / 5 {
                 early = largest;
@@ -279,14 +280,4 @@ pub async fn fill(directory: &Path, entries: u64, every: u64, batch: u64) -> io:
     }
     store.close();
     Ok((early, largest))
-}
-
-fn size(directory: &Path) -> io::Result<u64> {
-    let mut bytes = 0;
-    for entry in std::fs::read_dir(directory)? {
-        let entry = entry?;
-        let metadata = entry.metadata()?;
-        bytes += if metadata.is_dir() { size(&entry.path())? } else { metadata.len() };
-    }
-    Ok(bytes)
 }

@@ -17,6 +17,7 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::Parser;
+use raft_log::proof::folder::{copy, files};
 use raft_log::proof::{self, Contents, Random, Script, Writing};
 use tempfile::TempDir;
 
@@ -193,30 +194,4 @@ async fn flips(seed: u64, flips: u64) -> Result<(u64, u64)> {
         }
     }
     Ok((refused, kept))
-}
-
-fn files(directory: &Path) -> Result<Vec<(std::path::PathBuf, u64)>> {
-    let mut found = Vec::new();
-    for entry in fs::read_dir(directory)? {
-        let entry = entry?;
-        match entry.metadata()? {
-            metadata if metadata.is_dir() => found.extend(files(&entry.path())?),
-            metadata => found.push((entry.path(), metadata.len())),
-        }
-    }
-    found.sort();
-    Ok(found)
-}
-
-fn copy(from: &Path, to: &Path) -> Result<()> {
-    fs::create_dir_all(to)?;
-    for entry in fs::read_dir(from)? {
-        let entry = entry?;
-        let target = to.join(entry.file_name());
-        match entry.file_type()?.is_dir() {
-            true => copy(&entry.path(), &target)?,
-            false => drop(fs::copy(entry.path(), target)?),
-        }
-    }
-    Ok(())
 }
