@@ -7,6 +7,7 @@
 mod access;
 mod actions;
 mod background;
+mod certificate;
 mod chart;
 mod pages;
 mod reading;
@@ -21,12 +22,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use common::config::Properties;
 use common::network::Entrance;
 use common::network::http::{self, HttpLimits};
 use common::process::concurrent::join_all;
-use common::security::tls::{TlsContext, TlsSettings};
-use common::security::{Secret, Settings};
+use common::security::Secret;
+use common::security::tls::TlsContext;
 use futures::future::try_join_all;
 use protocol::mirror::describe_mirrors::DescribedMirror;
 use serde_json::json;
@@ -131,15 +131,7 @@ impl ConsoleCommand {
 
     fn tls(&self) -> Result<Option<TlsContext>, Failure> {
         let (Some(certificate), Some(key)) = (&self.certificate, &self.key) else { return Ok(None) };
-        let mut properties = Properties::from_iter([("ssl.keystore.type", "PEM")]);
-        if certificate == key {
-            properties.set("ssl.keystore.location", key.to_string_lossy());
-        } else {
-            properties.set("ssl.keystore.certificate.chain", read(certificate)?);
-            properties.set("ssl.keystore.key", read(key)?);
-        }
-        let context = TlsSettings::read(&Settings::bare(&properties)).and_then(TlsContext::server);
-        context.map(Some).map_err(|error| Failure::usage(format!("--certificate and --key: {error}")))
+        certificate::load(certificate, key).map(Some)
     }
 
     fn entry_key(&self) -> Result<Key, Failure> {
@@ -184,6 +176,7 @@ pub async fn run(command: ConsoleCommand) -> Result<(), Failure> {
     let (failovers, login_turn) = Default::default();
     let console =
         Arc::new(Console { access, is_read_only: command.read_only, clusters, failovers, login_turn });
+    let renewals = certificate::follow_files(tls.clone());
     let looking = console.clusters.iter().zip(observers);
     let looking = join_all(looking.map(|(watched, observer)| keep_looking(&console, watched, observer)));
     let operations = join_all(console.clusters.iter().map(background::follow_operations));
@@ -193,6 +186,7 @@ pub async fn run(command: ConsoleCommand) -> Result<(), Failure> {
         tls.map_or_else(|| Entrance::plaintext("console"), |tls| Entrance::with_tls("console", tls));
     tokio::select! {
         () = http::serve(socket, entrance, server::router(console.clone()), LIMITS) => Ok(()),
+        () = renewals => Ok(()),
         _ = looking => Ok(()),
         _ = operations => Ok(()),
         _ = sources => Ok(()),

@@ -1,6 +1,7 @@
 //! Asks all nodes of a cluster at once, with one time limit, so that a node that hangs hides nothing but itself.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use common::client::{ClientError, Connection, Dialer, Staggered, find_current};
@@ -58,6 +59,8 @@ pub struct Observer {
     idle: Mutex<BTreeMap<String, Vec<Connection>>>,
     /// These addresses have refused TLS or the login.
     distrusting: Mutex<BTreeSet<String>>,
+    /// Since the credentials were read.
+    was_refused: AtomicBool,
     /// The names of the cluster files that have answered, by cluster id.
     known_clusters: BTreeMap<String, String>,
 }
@@ -72,12 +75,19 @@ impl Observer {
             addresses: site.addresses().addresses.clone(),
             idle: Mutex::default(),
             distrusting: Mutex::default(),
+            was_refused: AtomicBool::new(false),
             known_clusters: BTreeMap::new(),
         })
     }
 
     /// `source_of` finds the cluster that a mirror copies from.
     pub async fn look(&mut self, source_of: &(dyn Fn(&DescribedMirror) -> Option<Site> + Sync)) -> Status {
+        // The console outlives certificates and passwords, so its files may have newer ones.
+        if self.was_refused.swap(false, Ordering::Relaxed)
+            && let Ok(security) = self.site.security()
+        {
+            self.dialer.security = security;
+        }
         self.deadline = Instant::now() + self.limit;
         let are_controllers = self.site.addresses().are_controllers;
         let seen = match are_controllers {
@@ -216,6 +226,7 @@ impl Observer {
     ) -> Asked<T> {
         let ended = timeout_at(self.deadline, work).await.map_err(|_| format!("{address}: timed out"))?;
         if ended.as_ref().is_err_and(ClientError::is_distrust) {
+            self.was_refused.store(true, Ordering::Relaxed);
             self.distrusting.lock().await.insert(address.to_owned());
         }
         ended.map_err(|error| error.to_string())

@@ -1,18 +1,22 @@
 //! `kagami console` as a client without JavaScript sees it. The scenario `console` uses a browser.
 
+use std::fs;
+
 use anyhow::{Context, Result};
 use kagami_tests::eventually::eventually;
 use kagami_tests::http::{self, Answer};
-use kagami_tests::json_schema;
 use kagami_tests::proxy::Link;
-use kagami_tests::sites::Running;
+use kagami_tests::secured::{Protocol, Secured, SecuredSpec};
+use kagami_tests::sites::{BERLIN, Running, Sites};
 use kagami_tests::transactional::{Producer, Version};
+use kagami_tests::{json_schema, process};
 use serde_json::Value;
+use tokio::process::Command;
 
 use super::Stage;
 use super::groups::with_groups;
 use super::status::steady_stage;
-use crate::support::LIMIT;
+use crate::support::{LIMIT, slots};
 
 pub(super) fn between<'a>(text: &'a str, before: &str, after: &str) -> Result<&'a str> {
     let found = text.split_once(before).and_then(|(_, rest)| rest.split_once(after));
@@ -28,8 +32,11 @@ pub struct Visitor {
 
 impl Visitor {
     pub async fn of(stage: &Stage, flags: &str) -> Result<Visitor> {
-        let mut console =
-            stage.sites.spawn(&format!("console --cluster berlin --listen 127.0.0.1:0 {flags}"))?;
+        Visitor::at(&stage.sites, flags).await
+    }
+
+    async fn at(sites: &Sites, flags: &str) -> Result<Visitor> {
+        let mut console = sites.spawn(&format!("console --cluster berlin --listen 127.0.0.1:0 {flags}"))?;
         let said = console.await_text("Ctrl-C").await?;
         let address = between(&said, "http://", "/")?.to_owned();
         let Answer { head, .. } = http::get(&address, between(&said, &address, "\n")?).await?;
@@ -185,4 +192,57 @@ async fn the_console_offers_a_switchover_that_works_and_shows_it_while_it_runs()
     producer.send("orders", 0, &["open".to_owned()]).await?;
     let _switchover = stage.sites.spawn("mirror switchover --cluster berlin --from paris")?;
     visitor.await_page("/", "The switchover to this cluster that User:ANONYMOUS began at").await.map(drop)
+}
+
+#[tokio::test]
+async fn the_console_serves_a_renewed_certificate_once_its_key_has_arrived() -> Result<()> {
+    let stage = Stage::small().await?;
+    let (sites, folder) = (&stage.sites, stage.sites.directory());
+    let id = sites.kagami("storage random-uuid").await?;
+    for ca in ["old", "new"] {
+        sites.kagami(&format!("certificate ca --dir {ca}")).await?;
+        let flags = format!("--dir {ca} --cluster-id={} --host 127.0.0.1", id.trim());
+        sites.kagami(&format!("certificate node broker-1 {flags}")).await?;
+    }
+    let install = |ca: &str, label: &str, file: &str| -> Result<()> {
+        let store = fs::read_to_string(folder.join(ca).join("broker-1.pem"))?;
+        let (begin, end) = (format!("-----BEGIN {label}-----"), format!("-----END {label}-----"));
+        Ok(fs::write(folder.join(file), format!("{begin}{}{end}\n", between(&store, &begin, &end)?))?)
+    };
+    install("old", "CERTIFICATE", "tls.crt")?;
+    install("old", "PRIVATE KEY", "tls.key")?;
+    let mut console =
+        sites.spawn("console --cluster berlin --listen 127.0.0.1:0 --certificate tls.crt --key tls.key")?;
+    let url = format!("https://{}/icon.svg", between(&console.await_text("Ctrl-C").await?, "https://", "/")?);
+    let visit = |ca: &str| {
+        let mut curl = Command::new("curl");
+        curl.args(["-q", "-sSf", "--noproxy", "*", &url, "--cacert"]).arg(folder.join(ca).join("ca.pem"));
+        async { process::run("curl", curl, LIMIT).await?.success("curl").map(Some) }
+    };
+
+    install("new", "CERTIFICATE", "tls.crt")?;
+    let has_warned = || async { Ok(console.errors().contains("keeps its old certificate").then_some(())) };
+    eventually("the warning", LIMIT, has_warned).await?;
+    visit("old").await?;
+    install("new", "PRIVATE KEY", "tls.key")?;
+    eventually("the new certificate", LIMIT, || visit("new")).await.map(drop)
+}
+
+#[tokio::test]
+async fn the_console_presents_a_renewed_certificate_to_its_cluster() -> Result<()> {
+    let spec = SecuredSpec::new(1, 1);
+    let _room = slots::take(&[&spec.cluster]).await?;
+    let (secured, sites) = (Secured::start(spec).await?, Sites::without_clusters()?);
+    sites.kagami("certificate ca --dir retired").await?;
+    sites.kagami("certificate client admin --dir retired").await?;
+    let lines = format!(
+        "{}\nsecurity.protocol=SSL\nssl.keystore.location=retired/admin.pem\nssl.truststore.location={}",
+        secured.bootstrap(Protocol::Ssl),
+        secured.path("ca.pem").display()
+    );
+    sites.write_cluster_file(BERLIN, BERLIN, &lines)?;
+    let visitor = Visitor::at(&sites, "").await?;
+    visitor.await_page("/clusters", "NO NODE ANSWERS").await?;
+    fs::copy(secured.path("admin.pem"), sites.directory().join("retired/admin.pem"))?;
+    visitor.await_page("/clusters", "Nodes of berlin").await.map(drop)
 }
