@@ -9,6 +9,7 @@ use tokio::time::sleep;
 use tracing::warn;
 
 use super::points::catalog::is_listed;
+use super::points::folders::written_ms;
 use super::points::format::PointName;
 use super::store::{Store, StoreError};
 use crate::metadata::MetadataCache;
@@ -42,9 +43,9 @@ impl RollbackWatch {
             };
             if let Some(point) = earlier.as_ref().filter(is_due) {
                 let key = point.key();
-                match store.get_range(&key, 0..1).await {
-                    Ok(_) => {}
-                    Err(StoreError::Missing(_)) => {
+                match exists(store, &key).await {
+                    Ok(true) => {}
+                    Ok(false) => {
                         warn!(
                             key,
                             "the bucket has lost a restore point, so the leaders list all their objects"
@@ -62,5 +63,14 @@ impl RollbackWatch {
 
     fn newest_point(&self) -> Option<PointName> {
         self.applied.image().tiers.points.back().map(PointName::from)
+    }
+}
+
+/// A store still lists an object that it refuses to read. The read comes first, because a listing costs more.
+async fn exists(store: &Store, key: &str) -> Result<bool, StoreError> {
+    match store.get_range(key, 0..1).await {
+        Ok(_) => Ok(true),
+        Err(StoreError::Missing(_)) => Ok(false),
+        Err(_) => Ok(written_ms(store, key).await?.is_some()),
     }
 }

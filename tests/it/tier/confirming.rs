@@ -112,7 +112,16 @@ async fn a_follower_that_fell_behind_gives_its_last_copy_to_the_bucket_before_it
 
 #[tokio::test]
 async fn a_copy_notices_a_store_that_went_back_and_mends_it_before_anybody_reads() -> Result<()> {
-    let s3 = S3::start()?;
+    go_back_and_await_the_mend(S3::start()?, None).await
+}
+
+#[tokio::test]
+async fn refused_reads_of_restore_points_do_not_hide_that_the_store_went_back() -> Result<()> {
+    let refusal = Rule::of(Fault::Deny).call(Call::Get).keys_with("/points/");
+    go_back_and_await_the_mend(S3::start()?, Some(refusal)).await
+}
+
+async fn go_back_and_await_the_mend(s3: S3, fault: Option<Rule>) -> Result<()> {
     let mut pair = pair(&s3, &[]).await?;
     let mut written = fill(&mut pair.source, TOPIC, "old", 10).await?;
     copy_and_evict(&mut pair).await?;
@@ -120,6 +129,9 @@ async fn a_copy_notices_a_store_that_went_back_and_mends_it_before_anybody_reads
     written.extend(fill(&mut pair.source, TOPIC, "new", 10).await?);
     await_eviction(&pair.here, 1, TOPIC, 200).await?;
     await_point(&pair.here, TOPIC, |point| point["topic"]["offsets"] == 200).await?;
+    if let Some(fault) = fault {
+        s3.inject(fault);
+    }
     let looks = s3.requests(Call::Get, "/owner") + 2;
     eventually("two looks", LIMIT, || async {
         Ok((s3.requests(Call::Get, "/owner") >= looks).then_some(()))

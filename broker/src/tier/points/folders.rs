@@ -30,7 +30,7 @@ async fn folders_in(store: &Store, folder: &str) -> Result<Vec<String>, StoreErr
     Ok(folders)
 }
 
-async fn owners_of(store: &Store, cluster_id: &str) -> Result<Vec<Owner>, StoreError> {
+pub async fn owners_of(store: &Store, cluster_id: &str) -> Result<Vec<Owner>, StoreError> {
     let folders = folders_in(store, &format!("{cluster_id}/")).await?;
     Ok(folders.iter().filter_map(|folder| owner_of(folder)).collect())
 }
@@ -125,18 +125,25 @@ pub async fn release_of(
     })
 }
 
+/// By the store's clock. `None`: the listing lacks the object.
+pub async fn written_ms(store: &Store, key: &str) -> Result<Option<i64>, StoreError> {
+    let folder = key.trim_end_matches(|letter| letter != '/');
+    let mut listing = store.list(folder).after(&key[..key.len() - 1]);
+    while let Some(page) = next_page(&mut listing).await? {
+        if let Some(entry) = page.objects.iter().find(|entry| entry.key == key) {
+            return Ok(Some(entry.modified_ms));
+        }
+    }
+    Ok(None)
+}
+
 /// The store tells its time only as that of an object.
 async fn now_ms(store: &Store) -> Result<i64, StoreError> {
     let key = format!("{PROBES}{}", Uuid::new_v4());
     store
         .put(&key, vec![Bytes::from_static(b"Kagami has read the store's clock. You can delete this.\n")])
         .await?;
-    let (mut listing, mut found) = (store.list(PROBES).after(&key[..key.len() - 1]), None);
-    while found.is_none()
-        && let Some(page) = next_page(&mut listing).await?
-    {
-        found = page.objects.iter().find(|entry| entry.key == key).map(|entry| entry.modified_ms);
-    }
+    let found = written_ms(store, &key).await?;
     store.delete(&[key]).await?;
     found.ok_or_else(|| {
         StoreError::Unexpected("its listing lacks an object that it has just stored".to_owned())
