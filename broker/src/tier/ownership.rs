@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use common::ids::OwnerId;
 use common::metadata::MetadataImage;
-use common::metadata::tier::{Owner, TierProposal};
+use common::metadata::tier::{Owner, TIER_LEVEL, TierProposal};
 use common::process::fault;
 use thiserror::Error;
 use tokio::sync::watch;
@@ -16,6 +16,7 @@ use tracing::{info, warn};
 
 use super::owner_object::OwnerObject;
 use super::paths::owner_key;
+use super::points::folders::owners_of;
 use super::proposer::{ProposalError, Proposer};
 use super::store::{Store, StoreError};
 use crate::metadata::MetadataCache;
@@ -121,6 +122,7 @@ impl Ownership {
         tokio::select! {
             _ = images.wait_for(|image| image.tiers.owner.is_some()) => {}
             _ = wanted.wait_for(|is_wanted| *is_wanted) => {}
+            Some(()) = self.find_forgotten_owner(store) => {}
         }
         let Some(store) = store else { return self.set(Err(OwnerProblem::NoStore)) };
         self.set(Err(OwnerProblem::Unchecked));
@@ -139,6 +141,21 @@ impl Ownership {
             pauses.reset();
             let replaced = images.wait_for(|image| image.tiers.confirmed_owner() != Some(&owner));
             let _ = timeout(interval, replaced).await;
+        }
+    }
+
+    /// A backup from before the first upload knows no owner. With a new one, the cluster looks for forgotten records.
+    /// `None`: the bucket has nothing of this cluster.
+    async fn find_forgotten_owner(&self, store: Option<&Store>) -> Option<()> {
+        let (store, mut images) = (store?, self.applied.watch());
+        let at_level = images.wait_for(|image| image.metadata_level() >= TIER_LEVEL);
+        let cluster_id = at_level.await.ok()?.cluster_id.clone()?;
+        let mut pauses = store.pauses();
+        loop {
+            match owners_of(store, &cluster_id).await {
+                Ok(owners) => return (!owners.is_empty()).then_some(()),
+                Err(_) => sleep(pauses.after_failure()).await,
+            }
         }
     }
 

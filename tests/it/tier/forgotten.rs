@@ -237,6 +237,34 @@ async fn records_from_after_the_backup_are_named_and_restored_and_then_outlive_t
 }
 
 #[tokio::test]
+async fn records_are_named_although_the_backup_is_older_than_their_owner() -> Result<()> {
+    let (s3, files) = (S3::start()?, tempfile::tempdir()?);
+    let side = Side::start(super::spec(&s3, 1)).await?;
+    let mut site = Site { s3, side, files, owner: String::new(), written: Vec::new() };
+    site.back_up().await?;
+    site.side.client.create_topic(TOPIC, 1, 1, EVICTING).await?;
+    let written = fill_and_evict(&mut site.side, TOPIC, "forgotten", 20).await?;
+    site.await_saved().await?;
+    site.kill()?;
+    site.s3.age("/", HOUR);
+    site.side.cluster.wipe(1)?;
+    restore(&site.side, &site.backup(), "--lost-broker 1").await?;
+    start(&mut site.side, &[101, 1]).await?;
+
+    let status = await_status(&site.side, "offsets 0 to 199 of orders-0").await?;
+    follow_advice(&site.side, &status, "restore").await?;
+    ensure!(committed_from(&mut site.side, "orders-restored", 0).await? == written);
+    await_no_finding(&site.side).await?;
+
+    // The advice for a rehearsal ends the finding too.
+    site.side.delete_topic("orders-restored").await?;
+    let told = await_status(&site.side, "adopt it with --accept-loss").await?.to_string();
+    let owner = told.split("If owner ").nth(1).and_then(|rest| rest.split(' ').next()).context("no owner")?;
+    await_answer(&site.side, &format!("remote adopt --owner={owner} --accept-loss --yes"), None).await?;
+    await_no_finding(&site.side).await
+}
+
+#[tokio::test]
 async fn an_adoption_waits_for_a_long_interval_and_deletes_records_in_no_point_only_with_its_flag()
 -> Result<()> {
     let mut site = Site::start(&[(INTERVAL, "7200000")]).await?;
@@ -366,7 +394,7 @@ async fn a_cluster_that_only_seemed_to_have_stopped_ends_the_adoption_of_its_fol
 }
 
 #[tokio::test]
-async fn the_points_of_a_rehearsal_do_not_pass_for_a_deletion() -> Result<()> {
+async fn the_points_of_a_rehearsal_pass_neither_for_a_deletion_nor_for_forgotten_records() -> Result<()> {
     let s3 = S3::start()?;
     let spec = super::spec(&s3, 1);
     let room = slots::take(&[&spec, &spec]).await?;
@@ -385,7 +413,8 @@ async fn the_points_of_a_rehearsal_do_not_pass_for_a_deletion() -> Result<()> {
     // A copy has each text replaced that begins like the original's address.
     rehearsal.cluster.set_properties(1, &[("remote.log.store.endpoint", s3.endpoint.as_str())])?;
     start(&mut rehearsal, &[101, 1]).await?;
-    await_point(&rehearsal, TOPIC, |point| point["owner"] != owner).await?;
+    fill_and_evict(&mut rehearsal, TOPIC, "rehearsed", 1).await?;
+    await_point(&rehearsal, TOPIC, |point| point["topic"]["offsets"] == 90).await?;
     [1, 101].into_iter().try_for_each(|node| rehearsal.kill(node))?;
 
     start(&mut living, &[101, 1]).await?;
@@ -401,6 +430,21 @@ async fn the_points_of_a_rehearsal_do_not_pass_for_a_deletion() -> Result<()> {
     );
     let newest = await_point(&living, TOPIC, |_| true).await?;
     ensure!(newest["listed"] == true, "{newest}");
+    await_no_finding(&living).await?;
+
+    // The rehearsal's last point still has this topic when the cluster gets a new owner.
+    living.delete_topic(TOPIC).await?;
+    await_fresh_point(&s3, &format!("/{owner}/points/")).await?;
+    [1, 101].into_iter().try_for_each(|node| living.stop(node))?;
+    let snapshot = living.cluster.data_directory(1).join("metadata.snapshot").display().to_string();
+    restore(&living, &snapshot, &format!("--broker 1={snapshot}")).await?;
+    let audits = || s3.requests(Call::List, &format!("/{owner}/logs/"));
+    let enough = audits() + 4;
+    start(&mut living, &[101, 1]).await?;
+    eventually("looks for forgotten records", LIMIT, || async { Ok((audits() >= enough).then_some(())) })
+        .await?;
+    let status = status(&living).await?;
+    ensure!(!status.to_string().contains("records_forgotten"), "{status}");
     Ok(())
 }
 

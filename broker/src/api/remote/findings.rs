@@ -17,6 +17,7 @@ use crate::tier::ownership::OwnerProblem;
 use crate::tier::points::audit::{self, Audit};
 use crate::tier::points::catalog::Catalog;
 use crate::tier::points::folders::{catalog, is_adopted};
+use crate::tier::points::rehearsals::{is_known, without_rehearsals};
 
 /// Of one folder.
 const MOST_TOPICS: usize = 100;
@@ -67,14 +68,21 @@ pub(super) async fn audit(broker: &BrokerContext) -> Result<Vec<Reason>, Refusal
     let changes = expired_term_changes(store, &image, &catalog, &present).await?;
     let found = audit::of_term_changes(&objects, &image, &present, &changes).await?;
     reasons.extend(of_records(&found, &catalog, &image, present.id));
-    for earlier in &image.tiers.earlier_owners {
-        let (owner, id) = (&earlier.owner, earlier.owner.id);
-        if owner.cluster_id != present.cluster_id || is_adopted(store, &image, &catalog, owner).await? {
+    let own = without_rehearsals(store, &image, &catalog).await?;
+    for owner in own.0.keys() {
+        let id = owner.id;
+        if *owner == present || is_adopted(store, &image, &catalog, owner).await? {
             continue;
         }
-        let found = audit::of_folder(&objects, &image, &catalog, owner).await?;
-        reasons.extend(of_records(&found, &catalog, &image, id));
-        if earlier.adopted_ms.is_some() {
+        let found = audit::of_folder(&objects, &image, &own, owner).await?;
+        for mut reason in of_records(&found, &catalog, &image, id) {
+            if !is_known(&image, owner) {
+                reason.detail +=
+                    &format!(". If owner {id} was only a rehearsal, adopt it with --accept-loss");
+            }
+            reasons.push(reason);
+        }
+        if image.tiers.adopted_ms(owner).is_some() {
             let detail = format!(
                 "the adoption of owner {id} does not count. Version 0.4.0 made it without a check, or another cluster \
                  with this id has run since, or the bucket has lost the folder's object `owner` or `adoption`. If no \

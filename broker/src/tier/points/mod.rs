@@ -5,6 +5,7 @@
 //! - `sweep` decides what may go, and `sweeping` deletes it. `folders` looks at the owners of a bucket.
 //! - `catalog`: all points of the bucket, listed or not. `anchor`: when an unlisted one is safe from the sweep.
 //! - `forgotten` and `audit`: the records that only unused objects still have. `release`: the note of an adoption.
+//! - `rehearsals`: the owners whose records the cluster does not miss.
 
 pub mod anchor;
 pub mod audit;
@@ -17,6 +18,7 @@ mod history;
 pub mod offsets;
 pub mod older;
 pub mod reading;
+pub mod rehearsals;
 pub mod release;
 mod sweep;
 pub mod sweeping;

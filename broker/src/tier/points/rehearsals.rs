@@ -1,0 +1,51 @@
+//! An owner that the metadata does not know is a rehearsal, or a past that a restored backup has forgotten. The store's
+//! times tell which. They prove nothing, so only the status relies on them, and no deletion does.
+
+use std::ops::Range;
+
+use common::metadata::MetadataImage;
+use common::metadata::tier::Owner;
+
+use super::catalog::Catalog;
+use super::folders::written_ms;
+use crate::tier::paths::owner_key;
+use crate::tier::store::{Store, StoreError};
+
+/// Leaves out each unknown owner before and after which one of the cluster's own owners ran.
+pub async fn without_rehearsals(
+    store: &Store,
+    image: &MetadataImage,
+    catalog: &Catalog,
+) -> Result<Catalog, StoreError> {
+    let mut kept = catalog.0.clone();
+    let (known, unknown): (Vec<_>, Vec<_>) = catalog.0.keys().partition(|owner| is_known(image, owner));
+    if unknown.is_empty() {
+        return Ok(Catalog(kept));
+    }
+    let mut own_lives = Vec::new();
+    for owner in known {
+        let runs = image.tiers.owner.as_ref() == Some(owner);
+        let life = life_ms(store, catalog, owner).await?;
+        own_lives.extend(life.map(|life| if runs { life.start..i64::MAX } else { life }));
+    }
+    for owner in unknown {
+        if let Some(life) = life_ms(store, catalog, owner).await?
+            && own_lives.iter().any(|own| own.start < life.start && life.end < own.end)
+        {
+            kept.remove(owner);
+        }
+    }
+    Ok(Catalog(kept))
+}
+
+pub fn is_known(image: &MetadataImage, owner: &Owner) -> bool {
+    let mut known = image.tiers.earlier_owners.iter().map(|earlier| &earlier.owner).chain(&image.tiers.owner);
+    known.any(|known| known == owner)
+}
+
+/// From the owner's first trace in the bucket to its last point.
+async fn life_ms(store: &Store, catalog: &Catalog, owner: &Owner) -> Result<Option<Range<i64>>, StoreError> {
+    let drawn_ms = written_ms(store, &owner_key(owner)).await?;
+    let points_ms = || catalog.0.get(owner).into_iter().flatten().map(|(_, modified_ms)| *modified_ms);
+    Ok(points_ms().chain(drawn_ms).min().map(|first_ms| first_ms..points_ms().max().unwrap_or(first_ms)))
+}
