@@ -13,6 +13,7 @@ mod mutation;
 mod network;
 mod node;
 mod oracle;
+mod pings;
 mod profile;
 mod random;
 mod run;

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::{Either, select};
 use futures::stream::{self, Stream, StreamExt as _};
 use openraft::async_runtime::{AsyncRuntime as _, Select2};
 use openraft::base::{BoxFuture, BoxStream};
@@ -30,6 +29,7 @@ use super::Simulated;
 use super::executor;
 use super::handler::{self, Caller, Incoming, Request};
 use super::mutation::Mutation;
+use super::pings::{KEEP_ALIVE, Pinged};
 use super::runtime::{SimulatedRuntime, Sleep, spawn_as};
 use super::world::World;
 use crate::config::VoterId;
@@ -39,8 +39,6 @@ use crate::snapshot::SnapshotFile;
 use crate::type_config::Vote;
 
 const CHUNK_BYTES: usize = 1_000;
-/// A connection that has died without a word is noticed by then.
-const KEEP_ALIVE: Duration = Duration::from_secs(3);
 
 /// What happens to a message.
 #[derive(Clone, Copy, Debug)]
@@ -249,18 +247,7 @@ impl Carrier {
         S: Stream<Item = AppendEntriesRequest<Simulated>> + Send + Unpin,
     {
         let mut stream: Option<mpsc::UnboundedSender<Bytes>> = None;
-        loop {
-            let keep_alive = Sleep::truly(KEEP_ALIVE);
-            let request = match select(input.next(), keep_alive).await {
-                Either::Left((Some(request), _)) => request,
-                Either::Left((None, _)) => return,
-                // As the product's pings do. openraft sends unanswered entries again only after their stream has ended.
-                Either::Right(_) if stream.as_ref().is_some_and(|messages| messages.is_closed()) => {
-                    drop(answers.send(Err("the other side has ended".into())));
-                    return;
-                }
-                Either::Right(_) => continue,
-            };
+        while let Some(request) = input.next().await {
             if let Err(reason) = check_entries(request.prev_log_id, &request.entries) {
                 drop(answers.send(Err(reason)));
                 return;
@@ -284,6 +271,7 @@ impl Carrier {
                         drop(answers.send(Err(reason)));
                         return;
                     }
+                    self.world.inner.streams.lock().push(Pinged::new(&messages, &answers));
                     messages
                 }
             };

@@ -145,6 +145,7 @@ pub async fn last_write(world: &World) -> bool {
 pub async fn tick(world: &World) -> bool {
     Sleep::truly(TICK).await;
     faults::tend(world);
+    world.ping_streams();
     world.oracle.violation().is_none()
 }
 

@@ -16,6 +16,7 @@ use super::mutation::Mutation;
 use super::network::Fate;
 use super::node::{self, Life};
 use super::oracle::{Oracle, Position, Voters, name};
+use super::pings::Pinged;
 use super::profile::Profile;
 use super::runtime::spawn_as;
 use crate::config::VoterId;
@@ -46,6 +47,7 @@ pub(super) struct Inner {
     disks: Mutex<BTreeMap<VoterId, Disk>>,
     /// Pairs of sender and receiver between which no message arrives.
     pub(super) cut: Mutex<BTreeSet<(u64, u64)>>,
+    pub(super) streams: Mutex<Vec<Pinged>>,
     founded: AtomicBool,
     healed: AtomicBool,
     next_owner: AtomicU32,
@@ -71,6 +73,7 @@ impl World {
             nodes: Mutex::default(),
             disks: Mutex::default(),
             cut: Mutex::default(),
+            streams: Mutex::default(),
             founded: AtomicBool::new(false),
             healed: AtomicBool::new(false),
             next_owner: AtomicU32::new(1),
@@ -314,6 +317,10 @@ impl World {
         }
         drop(cut);
         self.oracle.trace(|| format!("{side:?} is cut off{}", if one_way { ", one way" } else { "" }));
+    }
+
+    pub fn ping_streams(&self) {
+        self.inner.streams.lock().retain_mut(Pinged::ping);
     }
 
     pub fn uncut(&self) {
