@@ -146,7 +146,8 @@ impl ConsoleCommand {
 }
 
 fn read(path: &Path) -> Result<String, Failure> {
-    std::fs::read_to_string(path).map_err(|error| Failure::usage(format!("{}: {error}", path.display())))
+    common::process::properties_file::read_text(path)
+        .map_err(|error| Failure::usage(format!("{}: {error}", path.display())))
 }
 
 fn random() -> Secret {
