@@ -217,6 +217,7 @@ impl Preview {
                 | GroupOffsetsAhead | TooFewReplicas | LeaderImpaired | Detached,
             ) => true,
             Some(GroupHeldBack | GroupOffsetsDiffer) => has_own_offsets,
+            Some(CannotFence) => !self.fence_warnings.is_empty(),
             Some(BelowMinIsr) => self.fewer_replicas,
             Some(NotKnown) => names_untold || self.is_source_unreachable(),
             Some(SyncJoining | SyncRefused | SyncUnknown | SyncLeaving) => self.claim.nothing_lost,
