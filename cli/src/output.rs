@@ -147,6 +147,10 @@ pub fn fields(object: Value) {
     }
 }
 
+pub fn forget(names: &[&str]) {
+    action().fields.retain(|name, _| !names.contains(&name.as_str()));
+}
+
 /// Adds a command to the field `next`, and gives the command back for the text.
 pub fn next(command: String) -> String {
     action().next.push(command.clone());

@@ -41,7 +41,7 @@ impl Mirroring {
             found.extend(self.manager.mirrors().awaited_first_answer(name, image));
             found.extend(self.manager.mirrors().access_reasons(name, image, sees(Resource::Cluster)));
         }
-        found.extend(self.manager.mirrors().source_role(name, image));
+        found.extend(self.manager.mirrors().source_role(name, image, &|topic| sees(Resource::Topic(topic))));
         found.extend(role::findings::reasons(image, name, &self.listeners));
         if let Some(own) = image.brokers.get(&broker).filter(|_| coordinator == Some(broker)) {
             found.extend(bounded(source_fence::reasons(image, name, own.broker_epoch)));

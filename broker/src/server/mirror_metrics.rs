@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use common::metadata::MetadataImage;
 use common::mirror::expiry::only_warns;
 use common::process::telemetry::Page;
-use protocol::mirror::roles::{DescribedSite, ListenerState, Role};
+use protocol::mirror::roles::{DescribedRole, DescribedSite, ListenerState, Role};
 use protocol::mirror::synchronous::SyncState;
 
 use crate::api::mirror::describe_mirrors::standing;
@@ -77,13 +77,22 @@ pub(super) fn write(page: &mut Page<'_>, mirroring: &Mirroring, image: &Metadata
     .set(mirroring.coordinator.records_left_out() as f64);
 }
 
+/// Two series must not have the same labels. The id is added only then, so that all other series keep their labels.
+fn pair_labels<'a>(site: &DescribedSite, own: &'a DescribedRole) -> Vec<(&'static str, &'a str)> {
+    let has_namesake = site.roles.iter().filter(|other| other.mirror_name == own.mirror_name).count() > 1;
+    [("mirror", own.mirror_name.as_str())]
+        .into_iter()
+        .chain(has_namesake.then(|| ("pair", own.id())))
+        .collect()
+}
+
 pub(super) fn write_site(page: &mut Page<'_>, site: &DescribedSite) {
     let mut samples =
         page.gauge("mirror_role", "1 for the role of this cluster for a mirror, and 0 for the other roles");
     for own in &site.roles {
         for &role in Role::ALL {
             samples.add(
-                &[("mirror", own.mirror_name.as_str()), ("role", role.name())],
+                &[pair_labels(site, own), vec![("role", role.name())]].concat(),
                 f64::from(role == own.role),
             );
         }
@@ -91,7 +100,7 @@ pub(super) fn write_site(page: &mut Page<'_>, site: &DescribedSite) {
     let help = "1 while this cluster knows of two sites that claim production for a mirror, else 0";
     let mut samples = page.gauge("mirror_role_conflict", help);
     for own in &site.roles {
-        samples.add(&[("mirror", own.mirror_name.as_str())], f64::from(!own.rival_cluster_id.is_empty()));
+        samples.add(&pair_labels(site, own), f64::from(!own.rival_cluster_id.is_empty()));
     }
     let help = "1 while this bootstrap listener of the broker is open, else 0";
     let mut samples = page.gauge("mirror_bootstrap_listener_open", help);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use protocol::mirror::DescribeMirrorsRequest;
-use protocol::mirror::roles::{DescribedRole, DescribedSite, ListenerState, Role};
+use protocol::mirror::roles::{DescribedListener, DescribedSite, ListenerState, Role};
 use tokio::time::{Instant, sleep};
 
 use crate::admin::printable;
@@ -20,9 +20,14 @@ pub async fn open_listener(session: &mut Session, mirror: &str) -> Option<String
         let mut is_due = false;
         for site in Box::pin(sites(session)).await? {
             // A listener may have the name of the mirror in the other direction.
-            let role = site.roles.iter().find(|role| has_name(role, mirror));
-            let follows = |name: &str| name == mirror || role.is_some_and(|role| has_name(role, name));
-            for listener in site.listeners.iter().filter(|one| follows(one.mirror_name.as_str())) {
+            let role = site.roles.iter().find(|role| role.has_local(mirror));
+            let follows = |one: &&DescribedListener| match one.pair_id.as_deref() {
+                Some(id) => role.is_some_and(|role| role.id() == id),
+                None => {
+                    *one.mirror_name == *mirror || role.is_some_and(|role| role.has_name(&one.mirror_name))
+                }
+            };
+            for listener in site.listeners.iter().filter(follows) {
                 if listener.state == ListenerState::Open {
                     return Some(printable(listener.name.as_str()));
                 }
@@ -43,10 +48,6 @@ async fn sites(session: &mut Session) -> Option<Vec<DescribedSite>> {
     let of_brokers =
         told.cluster.into_iter().flat_map(|cluster| cluster.brokers).filter_map(|broker| broker.site);
     Some(told.site.into_iter().chain(of_brokers).collect())
-}
-
-fn has_name(role: &DescribedRole, mirror: &str) -> bool {
-    role.mirror_name.as_str() == mirror || role.reverse_name.as_deref() == Some(mirror)
 }
 
 /// Names no address: the command knows only the one that it uses itself, which may not be meant for applications.

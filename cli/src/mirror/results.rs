@@ -113,6 +113,8 @@ results! {
         plan: Value => "plan.json",
         sync: Value => "sync.json",
         mirror: String,
+        /// If several mirrors fail back: their reverse mirrors, in place of mirror, plan and sync.
+        mirrors: Vec<String>,
         /// The chosen topics.
         topics: Vec<String>,
         partitions: i64,

@@ -58,7 +58,7 @@ pub fn headline(mirror: &MirrorStatus) -> String {
         Condition::NotInSync => format!("NOT IN SYNC with {source}"),
         Condition::Copying => format!("Copying from {source}"),
         Condition::Pushing => format!("Production runs in this cluster, and is pushed to {source}"),
-        Condition::FailedOver if mirror.is_taken_back() => {
+        Condition::FailedOver if mirror.production.is_taken_back() => {
             format!("TAKEN OVER by {source}: keep the clients away from this cluster")
         }
         Condition::FailedOver => format!("Writable in this cluster: nothing is copied from {source}"),

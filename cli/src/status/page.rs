@@ -4,6 +4,7 @@ use common::mirror::reason::ReasonCode;
 use common::mirror::status::Status;
 use common::mirror::status::command::Access;
 use common::mirror::status::mirror::{Condition, Kind, MirrorStatus};
+use common::mirror::status::production::Production;
 use common::mirror::status::report::Node;
 use serde_json::{Map, Value, json};
 
@@ -17,7 +18,7 @@ pub fn text(status: &Status) -> String {
         [headline::summary(status).join(" · ")].into_iter().chain(headline::below_summary(status));
     let mut blocks = vec![(status.access.name.clone(), Vec::from_iter(of_cluster))];
     blocks.extend(
-        status.mirrors.iter().map(|mirror| (format!("mirror {}", mirror.name), mirror_lines(status, mirror))),
+        status.mirrors.iter().map(|mirror| (format!("mirror {}", mirror.name), mirror_lines(mirror))),
     );
     let width = blocks.iter().map(|(label, _)| label.len()).max().unwrap_or(0);
     let mut page = Vec::new();
@@ -37,15 +38,15 @@ pub fn text(status: &Status) -> String {
     page.join("\n")
 }
 
-fn mirror_lines(status: &Status, mirror: &MirrorStatus) -> Vec<String> {
+fn mirror_lines(mirror: &MirrorStatus) -> Vec<String> {
     let figure = headline::figure(mirror).map(|figure| format!(", {figure}")).unwrap_or_default();
     let mut lines = vec![format!("{}{figure}.", headline::headline(mirror))];
     lines.extend(headline::sentences(mirror));
     let is_detached = mirror.verdict.with_code(ReasonCode::Detached).next().is_some();
     // The mirror stays like this after a failback. Only a stored role tells that one has run.
-    if mirror.condition() == Condition::FailedOver && !mirror.is_taken_back() && !is_detached {
+    if mirror.condition() == Condition::FailedOver && !mirror.production.is_taken_back() && !is_detached {
         let source = mirror.source_name();
-        lines.push(match status.report.as_ref().is_some_and(|report| report.has_failed_back(&mirror.name)) {
+        lines.push(match mirror.production == (Production::ThisCluster { has_standby: true }) {
             true => format!("The standby is now {source}. Its status shows how complete its copy is."),
             false => format!(
                 "These topics have no standby, unless {source} copies them already. See `kagami runbook failback`."

@@ -19,7 +19,7 @@ use protocol::mirror::describe_mirrors::{
     DescribedMirror, GroupOffsets, PartitionDetail, SkippedTopic, TopicPartitions,
 };
 use protocol::mirror::push_state::{DescribedPush, PUSHING};
-use protocol::mirror::roles::{DescribedRole, DescribedSite};
+use protocol::mirror::roles::{DescribedRole, DescribedSite, Role as SiteRole};
 use protocol::mirror::tier::DescribedTier;
 
 use super::page;
@@ -331,10 +331,35 @@ fn a_cluster_whose_old_source_has_taken_over_again_sends_its_clients_away() {
 }
 
 #[test]
+fn a_superseded_mirror_shows_the_finding_of_its_role_and_calls_no_producer_here() {
+    let reasons = [Reason::new(ReasonCode::SourceTakesWrites, "").of_topic("orders")];
+    let mut part = with_reasons(vec![PartitionDetail { writable: true, ..copying() }], &reasons);
+    part.mirror.source_cluster_id = Some("paris".into());
+    let mut report = report(&[part]);
+    let role = DescribedRole {
+        mirror_name: "dr".into(),
+        role: SiteRole::Superseded,
+        peer_cluster_id: "paris".into(),
+        ..Default::default()
+    };
+    report.nodes[0].site = Some(DescribedSite { roles: vec![role], ..Default::default() });
+    let status = judged(report);
+    assert_eq!(finding_codes(&status), ["superseded"]);
+    let of_mirror = status.mirrors[0].findings(&status.access);
+    assert_eq!(Vec::from_iter(of_mirror.into_iter().map(|found| found.code)), ["superseded"]);
+    assert!(page::text(&status).contains("TAKEN OVER by paris"));
+}
+
+#[test]
 fn production_names_its_standby_once_the_old_source_has_failed_back() {
     for has_failed_back in [false, true] {
         let page = page::text(&status(vec![PartitionDetail { writable: true, ..copying() }], |report| {
-            let role = DescribedRole { mirror_name: "dr".into(), has_failed_back, ..Default::default() };
+            let role = DescribedRole {
+                mirror_name: "dr".into(),
+                role: SiteRole::Production,
+                has_failed_back,
+                ..Default::default()
+            };
             report.nodes[0].site = Some(DescribedSite { roles: vec![role], ..Default::default() });
         }));
         assert_eq!(page.contains("The standby is now paris"), has_failed_back, "{page}");

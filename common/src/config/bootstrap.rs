@@ -17,6 +17,8 @@ pub struct BootstrapListener {
     pub mirror: String,
     /// The cluster that is production until it stores another role.
     pub first_cluster_id: Option<String>,
+    /// The listener's own entry names that cluster, and not the key that holds for all listeners.
+    pub names_first_cluster: bool,
 }
 
 pub(super) fn read(
@@ -27,10 +29,14 @@ pub(super) fn read(
     let mut all: Vec<BootstrapListener> = Vec::new();
     for item in reader.list(LISTENERS)? {
         let parts: Vec<&str> = item.split(':').map(str::trim).collect();
-        let (name, hands_out, mirror) = match parts[..] {
-            [name, hands_out, mirror] if is_valid_topic_name(mirror) => (name, hands_out, mirror),
+        let (name, hands_out, mirror, own_first) = match parts[..] {
+            [name, hands_out, mirror] if is_valid_topic_name(mirror) => (name, hands_out, mirror, None),
+            [name, hands_out, mirror, first] if is_valid_topic_name(mirror) && !first.is_empty() => {
+                (name, hands_out, mirror, Some(first))
+            }
             _ => {
-                let allowed = "allowed is a list of BOOTSTRAP_LISTENER:ORDINARY_LISTENER:MIRROR";
+                let allowed =
+                    "allowed is a list of BOOTSTRAP_LISTENER:ORDINARY_LISTENER:MIRROR[:FIRST_CLUSTER_ID]";
                 return Err(ConfigError::invalid(LISTENERS, item, allowed));
             }
         };
@@ -49,11 +55,18 @@ pub(super) fn read(
         if own.name == ordinary.name || all.iter().any(is_taken) {
             return Err(refused("a listener is named twice"));
         }
+        if all.iter().any(|other| other.mirror == mirror && other.names_first_cluster != own_first.is_some())
+        {
+            return Err(refused(
+                "of the listeners with one mirror name, all or none must name their first cluster",
+            ));
+        }
         all.push(BootstrapListener {
             name: own.name.clone(),
             hands_out: ordinary.name.clone(),
             mirror: mirror.to_owned(),
-            first_cluster_id: first_cluster_id.clone(),
+            first_cluster_id: own_first.map(str::to_owned).or_else(|| first_cluster_id.clone()),
+            names_first_cluster: own_first.is_some(),
         });
     }
     Ok(all)
@@ -95,6 +108,7 @@ mod tests {
         for (setting, reason) in [
             ((key, "BOOT:APPS"), "allowed is a list"),
             ((key, "BOOT:APPS:"), "allowed is a list"),
+            ((key, "BOOT:APPS:dr:"), "allowed is a list"),
             ((key, "BOOT:OTHER:dr"), "none of the name OTHER"),
             ((key, "BOOT:BOOT:dr"), "named twice"),
             ((key, "BOOT:APPS:dr,PLAINTEXT:APPS:other"), "named twice"),

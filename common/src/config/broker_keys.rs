@@ -646,7 +646,7 @@ const KEYS: &[ConfigDef] = &[
         super::bootstrap::LISTENERS,
         ValueType::List,
         Some(""),
-        "Listeners that serve only bootstrap, each as BOOTSTRAP_LISTENER:ORDINARY_LISTENER:MIRROR. Such a listener is \
+        "Listeners that serve only bootstrap, each as BOOTSTRAP_LISTENER:ORDINARY_LISTENER:MIRROR[:FIRST_CLUSTER_ID]. Such a listener is \
          open only while this cluster takes the writes of the mirror.",
     ),
     ConfigDef::new(

@@ -662,6 +662,12 @@ fn site_role() -> super::roles::SiteRole {
         has_failed_back: true,
         has_handed_over: true,
         took_over_earlier: true,
+        pair: Some(super::pairs::MirrorPair {
+            id: "m1#2".into(),
+            local: Some("back".into()),
+            remote: Some("m1".into()),
+            first_source: super::roles::FirstSource::ThisCluster,
+        }),
         confirmed_at: MetadataOffset(5),
         rival: Some("rome".into()),
         notice: Some(Notice {
@@ -704,6 +710,7 @@ fn heard_role() -> super::roles::HeardRole {
             lacks_alter_configs: true,
             wants_topics: true,
             listener: PeerListener::OtherName,
+            partner: Some("back".into()),
         },
         asked_since: 4,
         highest_generation: 5,

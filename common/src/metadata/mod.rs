@@ -33,6 +33,7 @@ mod mirrors;
 pub mod moves;
 pub mod operations;
 pub mod orphans;
+pub mod pairs;
 mod producer_ids;
 pub mod pushes;
 pub mod quotas;

@@ -68,7 +68,10 @@ impl MetadataImage {
         match record {
             R::Cluster { cluster_id } => self.cluster_id = Some(cluster_id.clone()),
             R::SkipOffsets { .. } => {}
-            R::FeatureLevel { name, level } => self.set_feature_level(name, *level, delta),
+            R::FeatureLevel { name, level } => {
+                self.set_feature_level(name, *level, delta);
+                self.identify_pairs();
+            }
 
             R::RegisterBroker {
                 broker_id,

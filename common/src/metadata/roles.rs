@@ -4,9 +4,12 @@
 use std::sync::Arc;
 
 use protocol::mirror::roles::Successor;
-pub use protocol::mirror::roles::{HeardRole, PeerKind, PeerListener, Role, RoleAnswer, RoleChange};
+pub use protocol::mirror::roles::{
+    FirstSource, HeardRole, PeerKind, PeerListener, Role, RoleAnswer, RoleChange,
+};
 
 use super::fields::{codes, fields};
+use super::pairs::MirrorPair;
 use super::record::MetadataRecord;
 use crate::ids::{MetadataOffset, TopicId};
 
@@ -34,6 +37,7 @@ pub enum Cause {
 /// For one mirror and its reverse mirror. It outlives both.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SiteRole {
+    /// The first mirror. Permissions, listeners and people know the pair by this name, but it need not be unique.
     pub name: Arc<str>,
     /// The mirror of the other direction, if it has another name.
     pub reverse: Option<Arc<str>>,
@@ -56,6 +60,8 @@ pub struct SiteRole {
     pub notice: Option<Notice>,
     /// Before its present cause this site took over, and it has not become a copy since.
     pub took_over_earlier: bool,
+    /// `None` below metadata level 5. Each of the two names then counts at both sites.
+    pub pair: Option<MirrorPair>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -81,7 +87,8 @@ fields!(SiteRole {
     confirmed_at,
     rival,
     notice,
-    took_over_earlier
+    took_over_earlier,
+    @5 pair
 });
 fields!(Notice { address, keeps_listener, topics });
 fields!(HeardRole { answer, asked_since, highest_generation, successor });
@@ -97,7 +104,8 @@ fields!(RoleAnswer {
     may_alter,
     wants_topics,
     listener,
-    lacks_alter_configs
+    lacks_alter_configs,
+    @5 partner
 });
 fields!(Successor { cluster_id, address, topics });
 codes!(Role { 0 Standby, 1 Production, 2 Superseded });
@@ -117,22 +125,28 @@ impl SiteRole {
     }
 
     pub fn record(self) -> MetadataRecord {
-        MetadataRecord::SiteRole { name: self.name.clone(), role: Some(Arc::new(self)) }
+        MetadataRecord::SiteRole { name: self.key().clone(), role: Some(Arc::new(self)) }
     }
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Roles {
-    /// By `SiteRole::name`.
+    /// By `SiteRole::key`.
     pub own: imbl::OrdMap<Arc<str>, Arc<SiteRole>>,
     /// By the mirror here that has asked. An entry ends with that mirror.
     pub heard: imbl::OrdMap<Arc<str>, Arc<HeardRole>>,
 }
 
 impl Roles {
-    /// In either direction.
+    /// The pairs that have this name in either direction. Those whose first mirror has it come first.
+    pub fn all_named(&self, mirror: &str) -> Vec<&SiteRole> {
+        let mut all = Vec::from_iter(self.own.values().map(Arc::as_ref).filter(|role| role.has_name(mirror)));
+        all.sort_by_key(|role| *role.name != *mirror);
+        all
+    }
+
     pub fn named(&self, mirror: &str) -> Option<&SiteRole> {
-        self.own.get(mirror).or_else(|| self.own.values().find(|role| role.has_name(mirror))).map(Arc::as_ref)
+        self.all_named(mirror).first().copied()
     }
 
     pub(super) fn set(&mut self, name: &Arc<str>, role: Option<&Arc<SiteRole>>) {

@@ -12,6 +12,7 @@ pub mod history;
 pub mod kafka_tools;
 pub mod loss;
 pub mod operation;
+pub mod pairs;
 pub mod partitions;
 pub mod pause;
 pub mod preview;

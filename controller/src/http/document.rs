@@ -7,8 +7,8 @@ use utoipa::openapi::{Ref, RefOr, Schema};
 use utoipa::{OpenApi, PartialSchema, ToSchema};
 
 use super::{
-    checks, groups, history, mirrors, operations, partitions, pause, reports, restores, roles, status,
-    synchronous, verify,
+    checks, groups, history, mirrors, operations, partitions, pause, reports, restores, reverse_mirror,
+    roles, status, synchronous, verify,
 };
 
 const SCHEMAS: &str = "#/components/schemas/";
@@ -78,6 +78,7 @@ json_of_the_command! {
         operations::get_operation,
         operations::cancel_operation,
         synchronous::unsync,
+        reverse_mirror::choose_reverse_mirror,
         roles::unfence,
         restores::list_points,
         restores::restore_topic,

@@ -19,6 +19,7 @@ mod partitions;
 mod pause;
 mod reports;
 mod restores;
+mod reverse_mirror;
 mod roles;
 mod status;
 mod synchronous;
@@ -72,6 +73,7 @@ pub fn router(context: Arc<ApiContext>, listener: AdminListener) -> Router {
         .route("/v1/mirrors/{name}/source-topics", get(checks::list_source_topics))
         .route("/v1/mirrors/{name}/pause", post(pause::pause_mirror))
         .route("/v1/mirrors/{name}/operations", post(operations::start_operation))
+        .route("/v1/reverse-mirror", post(reverse_mirror::choose_reverse_mirror))
         .route("/v1/operations/{id}", get(operations::get_operation).delete(operations::cancel_operation))
         .route("/v1/holds/{name}/unsync", post(synchronous::unsync))
         .route("/v1/roles/{name}/unfence", post(roles::unfence))

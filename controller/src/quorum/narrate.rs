@@ -209,8 +209,9 @@ fn line(record: &MetadataRecord, after: &MetadataImage) -> Option<String> {
             },
             settled.commits.len()
         ),
-        R::SiteRole { name, role: Some(role) } if role.since == after.offset => format!(
-            "the role of this cluster for mirror {name} is {}, generation {}",
+        R::SiteRole { role: Some(role), .. } if role.since == after.offset => format!(
+            "the role of this cluster for mirror {} is {}, generation {}",
+            role.name,
             role.role.name(),
             role.generation
         ),

@@ -122,6 +122,13 @@ structure! {
     tagged {
         /// The mirror whose drill has the topic.
         0 => drilled_by: Option<StrBytes>,
+        /// Also after a failover, and after the deletion of that mirror.
+        122 => last_mirror: Option<LastMirror>,
+    }
+
+    pub struct LastMirror {
+        name: StrBytes,
+        source_cluster_id: StrBytes,
     }
 
     pub struct DescribedFence {

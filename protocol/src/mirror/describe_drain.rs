@@ -41,6 +41,10 @@ structure! {
         /// The topics of the operation.
         moved: Vec<Uuid>,
     }
+    tagged {
+        /// False: the broker is too old to tell `last_mirror` of the topics.
+        122 => names_last_mirrors: bool,
+    }
 
     pub struct DescribeDrainResponse {
         throttle_time_ms: i32,

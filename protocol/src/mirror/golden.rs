@@ -190,7 +190,7 @@ fn last_mirrored_offsets() {
 
 #[test]
 fn list_mirrors() {
-    request(ListMirrorsRequest {}, 0, "00");
+    request(ListMirrorsRequest::default(), 0, "00");
     response(
         ListMirrorsResponse {
             mirrors: vec![list_mirrors::ListedMirror {
@@ -486,7 +486,7 @@ fn unknown_tagged_fields_are_skipped() {
         }
         bytes.freeze()
     };
-    let empty = Request::from(ListMirrorsRequest {});
+    let empty = Request::from(ListMirrorsRequest::default());
     assert_eq!(decode_request(ApiKey::ListMirrors, 0, tagged(256)), Ok(empty));
     assert!(decode_request(ApiKey::ListMirrors, 0, tagged(257)).is_err());
     // A known tag that is longer than its value.

@@ -59,6 +59,15 @@ coded! {
         NotTold = 3,
     }
 
+    /// The site from which the first mirror of a pair copies, as the site that tells or stores it sees that.
+    FirstSource {
+        /// Both mirrors have the same name, and the pair has changed sides below metadata level 5.
+        #[default]
+        Unknown = 0,
+        ThisCluster = 1,
+        Peer = 2,
+    }
+
     /// What a switchover does to the roles of both sites.
     RoleChange {
         /// The copy is below metadata level 4.
@@ -95,6 +104,18 @@ structure! {
     tagged {
         /// With `Look`: what a failover at the asker has ordered (ADR 90).
         90 => fence: Option<super::source_fence::SourceFenceRequest>,
+        /// Null: the asker is an operator, or a broker of version 0.4.0.
+        122 => asking: Option<AskingMirror>,
+    }
+
+    /// Tells at which site each name of a request belongs (ADR 122).
+    pub struct AskingMirror {
+        name: StrBytes,
+        /// The receiver's mirror of the same pair.
+        partner: Option<StrBytes>,
+        first_source: FirstSource,
+        /// Another mirror of the asker copies from the receiver, and has the name of this pair.
+        has_namesake: bool,
     }
 
     pub struct AlterSiteRoleResponse {
@@ -131,6 +152,10 @@ structure! {
         /// The asker lacks ALTER_CONFIGS on one of its `sample_topics`, so it could not fence that topic (ADR 90).
         lacks_alter_configs: bool,
     }
+    tagged {
+        /// The receiver's mirror of the same pair. Empty: it has none. Null: not told.
+        122 => partner: Option<StrBytes>,
+    }
 
     pub struct Successor {
         cluster_id: StrBytes,
@@ -162,6 +187,10 @@ structure! {
         /// This process need not wait any more after its start.
         has_waited: bool,
     }
+    tagged {
+        /// The listener's own entry in `mirror.bootstrap.listeners` names the first cluster.
+        122 => names_first_cluster: bool,
+    }
 
     /// One role, as one broker knows it.
     pub struct DescribedRole {
@@ -181,6 +210,16 @@ structure! {
     tagged {
         /// This site is production because it was so from the beginning, and not because it has taken over.
         9 => is_first_source: bool,
+        /// Null below metadata level 5, where only the names tell the pairs apart.
+        122 => pair: Option<DescribedPair>,
+    }
+
+    pub struct DescribedPair {
+        /// Unique in this cluster.
+        id: StrBytes,
+        local_mirror: Option<StrBytes>,
+        remote_mirror: Option<StrBytes>,
+        first_source: FirstSource,
     }
 
     pub struct DescribedListener {
@@ -192,10 +231,47 @@ structure! {
         /// A copy has lately asked this broker under the name of the listener's mirror.
         has_copy: bool,
     }
+    tagged {
+        /// The id of the pair whose role the listener follows.
+        122 => pair_id: Option<StrBytes>,
+    }
 
     pub struct DescribedSite {
         /// This list and the next have only the mirrors that the client may see.
         roles: Vec<DescribedRole>,
         listeners: Vec<DescribedListener>,
+    }
+}
+
+impl FirstSource {
+    pub fn as_seen_by_peer(self) -> FirstSource {
+        match self {
+            FirstSource::Unknown => FirstSource::Unknown,
+            FirstSource::ThisCluster => FirstSource::Peer,
+            FirstSource::Peer => FirstSource::ThisCluster,
+        }
+    }
+
+    pub fn may_be(self, other: FirstSource) -> bool {
+        self == other || self == FirstSource::Unknown || other == FirstSource::Unknown
+    }
+}
+
+impl DescribedRole {
+    pub fn id(&self) -> &str {
+        self.pair.as_ref().map_or(&self.mirror_name, |pair| &pair.id).as_str()
+    }
+
+    /// An operator may use the name of either direction.
+    pub fn has_name(&self, mirror: &str) -> bool {
+        self.mirror_name.as_str() == mirror || self.reverse_name.as_deref() == Some(mirror)
+    }
+
+    /// Whether this mirror of the described cluster belongs to the pair.
+    pub fn has_local(&self, mirror: &str) -> bool {
+        match &self.pair {
+            Some(pair) => pair.local_mirror.as_deref() == Some(mirror),
+            None => self.has_name(mirror),
+        }
     }
 }

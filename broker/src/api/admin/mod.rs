@@ -107,7 +107,7 @@ pub async fn handle(call: &Call, broker: &BrokerContext, mut body: Bytes) -> Ans
                 && let Ok(Response::AlterSiteRole(mut told)) =
                     decode_response_body(call.spec.key, version, response.body.clone())
             {
-                broker.moving.complete(&broker.metadata.image(), asked.action, &mut told.answer);
+                broker.moving.complete(&broker.metadata.image(), asked, &mut told.answer);
                 call.session.mute(told.throttle_time_ms);
                 return Answer::Response(told.into());
             }

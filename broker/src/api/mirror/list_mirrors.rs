@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use common::metadata::MetadataImage;
+use common::mirror::pairs::choice;
 use common::security::acl::Resource;
 use common::service::Call;
 use protocol::mirror::list_mirrors::ListedMirror;
@@ -11,10 +12,11 @@ use protocol::mirror::{ListMirrorsRequest, ListMirrorsResponse};
 use super::{bootstrap_of, text};
 use crate::api::BrokerContext;
 
-pub async fn handle(call: &Call, broker: &BrokerContext, _: ListMirrorsRequest) -> ListMirrorsResponse {
+pub async fn handle(call: &Call, broker: &BrokerContext, request: ListMirrorsRequest) -> ListMirrorsResponse {
     let mut response = list(&broker.mirroring.cache.image());
     response.fences = call.image.listed_fences(|resource| call.sees(resource));
     response.mirrors.retain(|mirror| call.sees(Resource::Mirror(&mirror.mirror_name)));
+    choice::answer(&call.image, request.reverse_of, &mut response);
     response
 }
 

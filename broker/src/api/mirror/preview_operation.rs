@@ -2,6 +2,7 @@
 
 use common::metadata::operations::Kind;
 use common::mirror::operation::{Observed, Question, preview, source_change};
+use common::mirror::pairs::guard;
 use common::mirror::preview::{Preview, unstored};
 use common::security::acl::Resource;
 use common::service::Call;
@@ -12,6 +13,7 @@ use protocol::rights::{self, Verb};
 use super::{plan_mirror, text};
 use crate::api::BrokerContext;
 use crate::mirror::driver::plain;
+use crate::mirror::driver::reverse::{self, PartnerAnswer};
 
 pub async fn handle(
     call: &Call,
@@ -76,6 +78,13 @@ async fn answer(
     }
     for asked in operation.topics.iter_mut().filter(|asked| asked.topic_id.is_nil()) {
         asked.topic_id = image.topic(asked.name.as_str()).map(|topic| topic.id.0).unwrap_or_default();
+    }
+    if guard::applies_to(&operation)
+        && request.new_mirror.is_empty()
+        && let PartnerAnswer::WouldMerge(reason) =
+            Box::pin(reverse::ask(&broker.mirroring, &operation, &image)).await
+    {
+        return Err((ErrorCode::InvalidRequest, reason.to_string()));
     }
     loop {
         match preview(&operation, &image, &seen) {

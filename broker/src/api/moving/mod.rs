@@ -11,12 +11,12 @@ use common::config::BrokerConfig;
 use common::ids::TopicId;
 use common::metadata::MetadataImage;
 use common::metadata::fences::FenceStage;
-use common::mirror::role::{findings, listener};
+use common::mirror::role::{findings, listener, lookup};
 use common::service::Call;
 use common::service::api_versions::STATUS_SOFTWARE;
 use protocol::ApiKey;
 use protocol::api::CLIENT_SOFTWARE_NAME;
-use protocol::mirror::roles::{DescribedSite, ListenerState, RoleAction, RoleAnswer};
+use protocol::mirror::roles::{AlterSiteRoleRequest, DescribedSite, ListenerState, RoleAction, RoleAnswer};
 
 use self::changing::is_changing_sides;
 pub use self::pair::ListenerPair;
@@ -56,11 +56,16 @@ impl Moving {
     }
 
     /// Adds to the controller's answer to another site what only a broker knows.
-    pub(super) fn complete(&self, image: &MetadataImage, asked: RoleAction, answer: &mut RoleAnswer) {
+    pub(super) fn complete(
+        &self,
+        image: &MetadataImage,
+        asked: &AlterSiteRoleRequest,
+        answer: &mut RoleAnswer,
+    ) {
         let facts = Vec::from_iter(self.0.iter().map(|pair| pair.facts()));
-        answer.listener = listener::for_peer(image, &facts, &answer.mirror_name);
+        answer.listener = listener::for_peer(image, &facts, &lookup::of_request(image, asked).role);
         let own = self.0.iter().filter(|pair| *pair.config.mirror == *answer.mirror_name);
-        own.filter(|_| asked == RoleAction::Confirm).for_each(|pair| pair.note_copy());
+        own.filter(|_| asked.action == RoleAction::Confirm).for_each(|pair| pair.note_copy());
     }
 
     pub fn with_bootstrap_listener(&self, name: &str) -> Option<&Arc<ListenerPair>> {

@@ -86,6 +86,8 @@ impl ListenerPair {
             state: known.state,
             follows_nothing: keeps_roles(image) && listener::follows_nothing(image, &known.facts),
             has_copy: known.copy_asked.is_some_and(|at| at.elapsed() < COPY_IS_REMEMBERED),
+            pair_id: listener::followed(image, &known.facts)
+                .and_then(|role| Some(role.pair.as_ref()?.id.to_string().into())),
         }
     }
 

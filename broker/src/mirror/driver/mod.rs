@@ -3,7 +3,7 @@
 
 mod from_kafka;
 pub mod plain;
-mod reverse;
+pub mod reverse;
 pub mod role;
 pub mod source_fence;
 mod steps;

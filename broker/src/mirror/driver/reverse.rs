@@ -1,100 +1,118 @@
-//! Reads the keys of the first mirror from the other cluster. `common::mirror::reverse` decides what the reverse mirror
-//! inherits.
+//! The first step of a failback or a switchover at the old source: finds the other cluster's mirror of the pair, and reads
+//! its keys. `common::mirror::pairs` and `common::mirror::reverse` decide.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use common::metadata::MetadataImage;
-use common::metadata::operations::MirrorOperation;
-use common::mirror::reverse::{Heir, Keys, inheritable, inheritance, keys_of, without_keys};
-use protocol::mirror::describe_mirrors::DescribedMirror;
-use protocol::mirror::{DescribeMirrorsRequest, ListMirrorsRequest};
-use protocol::{ApiKey, Response};
+use common::metadata::operations::{Kind, MirrorOperation, OperationTopic, State};
+use common::mirror::pairs::guard::{self, Pairing};
+use common::mirror::reason::Reason;
+use common::mirror::reverse::{Heir, Keys, inheritable, inheritance, is_due, keys_of, without_keys};
+use protocol::mirror::DescribeMirrorsRequest;
+use protocol::mirror::operations::StepProposal;
+use protocol::{ErrorCode, Response};
 use tokio::time::timeout;
 
-use super::Driver;
-use super::steps::Turn;
-use crate::mirror::source::SourceClient;
+use crate::mirror::Mirroring;
+use crate::mirror::source::client::unexpected;
+use crate::mirror::source::{SourceClient, pairs};
 use crate::mirror::state::SourceFailure;
 
 const PATIENCE: Duration = Duration::from_secs(5);
+const NO_MIRROR: &str = "the other cluster shows no mirror that has copied these topics. The user of this mirror needs \
+                         DESCRIBE on that mirror";
 
-pub enum Told {
-    Keys(Keys),
-    /// The source is Apache Kafka.
-    NoMirrors,
-    /// Why the other cluster does not tell the keys.
-    Withheld(&'static str),
+pub enum PartnerAnswer {
+    Found {
+        /// An error says why the other cluster does not tell them.
+        keys: Result<Keys, &'static str>,
+        topics: Option<Vec<OperationTopic>>,
+    },
+    WouldMerge(Reason),
+    SourceIsKafka,
     NoAnswer,
 }
 
-pub(super) async fn ask(driver: &Driver, operation: &MirrorOperation, image: &MetadataImage) -> Told {
-    let Some(client) = driver.mirroring.manager.source(&operation.mirror, image) else {
-        return Told::NoAnswer;
+pub async fn ask(mirroring: &Mirroring, operation: &MirrorOperation, image: &MetadataImage) -> PartnerAnswer {
+    let Some(client) = mirroring.manager.source(&operation.mirror, image) else {
+        return PartnerAnswer::NoAnswer;
     };
-    let told = timeout(PATIENCE, Box::pin(first_mirror(&client, operation, image))).await;
-    told.ok().and_then(Result::ok).unwrap_or(Told::NoAnswer)
+    let answer = timeout(PATIENCE, Box::pin(find_partner(&client, operation, image))).await;
+    answer.ok().and_then(Result::ok).unwrap_or(PartnerAnswer::NoAnswer)
 }
 
-async fn first_mirror(
+async fn find_partner(
     client: &SourceClient,
     operation: &MirrorOperation,
     image: &MetadataImage,
-) -> Result<Told, SourceFailure> {
-    if !client.serves(ApiKey::ListMirrors).await? {
-        return Ok(Told::NoMirrors);
-    }
-    let (Response::ListMirrors(listed), _) = client.call(ListMirrorsRequest::default().into()).await? else {
-        return Ok(Told::NoAnswer);
+) -> Result<PartnerAnswer, SourceFailure> {
+    let topics = guard::topics_to_ask(image, &operation.mirror, &operation.topics);
+    let Some(source) = Box::pin(pairs::ask(client, operation.id, topics)).await? else {
+        return Ok(PartnerAnswer::SourceIsKafka);
     };
-    let from_here = listed
-        .mirrors
-        .into_iter()
-        .filter(|one| one.source_cluster_id.as_deref() == image.cluster_id.as_deref());
-    let names = Vec::from_iter(from_here.map(|one| one.mirror_name));
-    let unseen = Told::Withheld(
-        "the other cluster shows no mirror that has copied these topics. The user of this mirror needs DESCRIBE on \
-         that mirror",
-    );
-    if names.is_empty() {
-        return Ok(unseen);
+    // Only the other half knows what "all topics" means.
+    let needs_half = operation.kind == Kind::SwitchoverSource && operation.is_all && !operation.validate_only;
+    if needs_half && source.other_half.is_none() {
+        return Ok(PartnerAnswer::NoAnswer);
     }
-    // Only a choice between several mirrors needs their topics.
-    let is_alone = names.len() == 1;
+    Ok(match guard::check(operation, image, &source.mirrors, source.other_half.as_deref()) {
+        Err(reason) => PartnerAnswer::WouldMerge(reason),
+        Ok(Pairing { partner, topics }) => {
+            let keys = match partner.as_ref().filter(|name| source.mirrors.names.contains(*name)) {
+                Some(name) => read_keys(client, name).await?,
+                None => Err(NO_MIRROR),
+            };
+            PartnerAnswer::Found { keys, topics }
+        }
+    })
+}
+
+async fn read_keys(client: &SourceClient, mirror: &str) -> Result<Result<Keys, &'static str>, SourceFailure> {
     let request = DescribeMirrorsRequest {
-        mirror_names: Some(names),
-        summary_only: is_alone,
-        include_led_elsewhere: !is_alone,
+        mirror_names: Some(vec![mirror.to_owned().into()]),
+        summary_only: true,
         include_inheritable: true,
         ..Default::default()
     };
     let (Response::DescribeMirrors(described), _) = client.call(request.into()).await? else {
-        return Ok(Told::NoAnswer);
+        return Err(unexpected("DescribeMirrors"));
     };
-    let topics = BTreeSet::from_iter(operation.topics.iter().map(|topic| topic.name.as_str()));
-    let has_topics =
-        |one: &DescribedMirror| one.topics.iter().any(|topic| topics.contains(topic.topic_name.as_str()));
-    let first =
-        described.mirrors.into_iter().find(|one| one.error_code == 0 && (is_alone || has_topics(one)));
-    Ok(match first.map(|first| first.inheritable) {
-        None => unseen,
-        Some(None) => Told::Withheld("the brokers of the other cluster are too old to tell these keys"),
-        Some(Some(configs)) => Told::Keys(inheritable(
-            configs.iter().filter_map(|one| Some((one.name.as_str(), one.value.as_deref()?))),
-        )),
+    Ok(match described.mirrors.into_iter().find(|one| one.error_code == 0).map(|one| one.inheritable) {
+        None => Err(NO_MIRROR),
+        Some(None) => Err("the brokers of the other cluster are too old to tell these keys"),
+        Some(Some(configs)) => {
+            Ok(inheritable(configs.iter().filter_map(|one| Some((one.name.as_str(), one.value.as_deref()?)))))
+        }
     })
 }
 
-/// Changes no mirror yet. The controller sets the keys together with the operation's own change.
-pub(super) fn turn(operation: &MirrorOperation, image: &MetadataImage, told: Told) -> Turn {
+/// Changes no mirror yet. The controller sets the keys together with the operation's own change. `None`: there is
+/// nothing to store.
+pub(super) fn proposal(
+    operation: &MirrorOperation,
+    image: &MetadataImage,
+    answer: PartnerAnswer,
+) -> Option<StepProposal> {
     let mirror = &*operation.mirror;
     let (heir, own, mut proposal) =
         (Heir::in_image(image, mirror), keys_of(image, mirror), operation.proposal());
-    proposal.progress.inheritance = Some(match told {
-        Told::Keys(first) => inheritance(mirror, heir, &first, &own),
-        Told::NoMirrors => Default::default(),
-        Told::Withheld(why) => without_keys(mirror, heir, &own, why),
-        Told::NoAnswer => without_keys(mirror, heir, &own, "the other cluster has not answered"),
-    });
-    Turn::Propose(Box::new(proposal))
+    let inherited = match answer {
+        PartnerAnswer::WouldMerge(reason) => {
+            let progress = &mut proposal.progress;
+            (progress.state, progress.error_code) = (State::Failed, ErrorCode::InvalidRequest.code());
+            progress.reason = Some(reason.described());
+            return Some(proposal);
+        }
+        PartnerAnswer::Found { keys, topics } => {
+            proposal.topics = topics;
+            keys.map_or_else(
+                |why| without_keys(mirror, heir, &own, why),
+                |keys| inheritance(mirror, heir, &keys, &own),
+            )
+        }
+        PartnerAnswer::SourceIsKafka => Default::default(),
+        PartnerAnswer::NoAnswer => without_keys(mirror, heir, &own, "the other cluster has not answered"),
+    };
+    proposal.progress.inheritance = is_due(operation, image).then_some(inherited);
+    (proposal.topics.is_some() || proposal.progress.inheritance.is_some()).then_some(proposal)
 }

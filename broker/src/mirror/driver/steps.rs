@@ -5,8 +5,8 @@ use std::time::Duration;
 use common::metadata::MetadataImage;
 use common::metadata::operations::{Kind, MirrorOperation, State, Step};
 use common::mirror::operation::{from_kafka, switchover, to_kafka};
+use common::mirror::pairs::guard;
 use common::mirror::reason::{Reason, ReasonCode};
-use common::mirror::reverse::is_due;
 use common::process::fault;
 use protocol::mirror::operations::StepProposal;
 use tokio::time::{Instant, sleep};
@@ -14,7 +14,7 @@ use tracing::info;
 use uuid::Uuid;
 
 use super::Driver;
-use super::reverse::{self, Told};
+use super::reverse::{self, PartnerAnswer};
 use super::switchover::questions::Questions;
 use crate::mirror::metadata_sync::findings::printable;
 
@@ -94,11 +94,12 @@ impl<'a> Steps<'a> {
 
     /// Asks all that the next step needs, and stores nothing.
     pub async fn turn(&mut self, operation: &MirrorOperation, image: &MetadataImage) -> Turn {
-        if !is_due(operation, image) {
+        // Below metadata level 4 no operation stores that it has found its pair, so each turn asks.
+        if !guard::applies_to(operation) || operation.progress.inheritance.is_some() {
             return self.by_rules(operation, image).await;
         }
-        let told = Box::pin(reverse::ask(self.driver, operation, image)).await;
-        if matches!(told, Told::NoAnswer) {
+        let answer = Box::pin(reverse::ask(&self.driver.mirroring, operation, image)).await;
+        if matches!(answer, PartnerAnswer::NoAnswer) {
             // The check needs the other cluster too. The keys are given up only if it keeps passing without them.
             match self.by_rules(operation, image).await {
                 Turn::Propose(proposal) if proposal.apply || proposal.progress.step != Step::Checking => {}
@@ -109,7 +110,10 @@ impl<'a> Steps<'a> {
                 return Turn::Wait(None);
             }
         }
-        reverse::turn(operation, image, told)
+        match reverse::proposal(operation, image, answer) {
+            Some(proposal) => Turn::Propose(Box::new(proposal)),
+            None => self.by_rules(operation, image).await,
+        }
     }
 
     async fn by_rules(&mut self, operation: &MirrorOperation, image: &MetadataImage) -> Turn {

@@ -15,6 +15,7 @@ use common::config::mirror::topics::has_active_patterns;
 use common::metadata::MetadataImage;
 use common::metadata::image::ConfigMap;
 use common::metadata::record::ConfigResourceType;
+use common::mirror::pairs::merged;
 use common::mirror::reason::{Reason, ReasonCode};
 use common::process::task::spawn_on;
 use parking_lot::Mutex;
@@ -363,12 +364,19 @@ impl Mirrors {
     }
 
     /// Empty if another broker coordinates the mirror.
-    pub fn source_role(&self, mirror: &str, image: &MetadataImage) -> Vec<Reason> {
+    pub fn source_role(
+        &self,
+        mirror: &str,
+        image: &MetadataImage,
+        sees_topic: &dyn Fn(&str) -> bool,
+    ) -> Vec<Reason> {
         let findings =
             self.running.lock().get(mirror).and_then(|one| Some(one.role.as_ref()?.findings.clone()));
-        findings
-            .map(|found| found.lock().reasons(image, mirror, self.deps.clock.steady_ms()))
-            .unwrap_or_default()
+        let Some(found) = findings else { return Vec::new() };
+        let source_mirrors = found.lock().source_mirrors.clone();
+        let mut reasons = merged::reasons(image, mirror, &source_mirrors, sees_topic);
+        reasons.extend(found.lock().reasons(image, mirror, self.deps.clock.steady_ms()));
+        reasons
     }
 
     /// What the jobs have not checked yet. `None`: as for `differences`.

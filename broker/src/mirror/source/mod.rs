@@ -15,6 +15,7 @@ pub mod log_start;
 pub mod metadata;
 pub mod misses;
 pub mod old_format;
+pub mod pairs;
 pub mod policy;
 pub mod position;
 pub mod reader;

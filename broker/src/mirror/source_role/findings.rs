@@ -8,6 +8,7 @@ use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::mirror::borrowing;
+use common::mirror::pairs::SourceMirrors;
 use common::mirror::reason::{Reason, ReasonCode};
 use common::mirror::role::role_of;
 use common::mirror::source_fence::is_ordered;
@@ -42,6 +43,7 @@ fn release_of(topic: &TopicImage, partition: i32) -> Option<Offset> {
 #[derive(Default)]
 pub struct Findings {
     pub checked: Checked,
+    pub source_mirrors: Arc<SourceMirrors>,
     chain: Vec<(Key, Reason)>,
     /// The topics that fit a pattern here, and that the middle of a chain does not copy.
     skipped_before: Vec<Reason>,

@@ -13,6 +13,7 @@ use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::mirror::direction::{Direction, direction};
+use common::mirror::pairs::guard::topics_to_ask;
 use common::process::clock::Clock;
 use common::process::concurrent::join_all;
 use common::process::fault;
@@ -21,6 +22,7 @@ use parking_lot::Mutex;
 use protocol::mirror::DescribeMirrorsRequest;
 use protocol::mirror::describe_mirrors::DescribedMirror;
 use protocol::{ApiKey, ErrorCode, Request, Response};
+use uuid::Uuid;
 
 pub use self::findings::Findings;
 use self::left_behind::{Seen, Stage};
@@ -30,7 +32,7 @@ use super::metadata_sync::runner::SyncJob;
 use super::source::client::unexpected;
 use super::source::metadata::by_leader;
 use super::source::position::{self, Asked};
-use super::source::{SourceClient, SourceMetadata, ends, writer_epochs};
+use super::source::{SourceClient, SourceMetadata, ends, pairs, writer_epochs};
 use super::state::{LastMirrored, SourceFailure};
 use crate::metadata::MetadataCache;
 
@@ -166,7 +168,14 @@ impl RoleWatch {
             true => Box::pin(left_behind::look(client, image, stage)).await?,
             false => Seen::default(),
         };
+        let paired = match asked.iter().any(|topic| !topic.is_failover_accepted()) {
+            true => {
+                Box::pin(pairs::ask(client, Uuid::nil(), topics_to_ask(image, &client.mirror, &[]))).await?
+            }
+            false => None,
+        };
         let mut found = self.findings.lock();
+        found.source_mirrors = Arc::new(paired.unwrap_or_default().mirrors);
         found.left_behind.note(left, self.clock.steady_ms());
         found.note_chain(&chained, verdicts.as_deref(), &client.identity().own_cluster_id);
         found.note_skipped(image, &client.mirror, verdicts.as_deref().unwrap_or_default());

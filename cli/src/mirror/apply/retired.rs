@@ -9,11 +9,10 @@ use crate::session::Session;
 
 pub async fn is_retired(session: &mut Session, mirror: &str) -> Result<bool, Failure> {
     let described = session.call(DescribeMirrorsRequest { summary_only: true, ..Default::default() }).await?;
-    let exists = |name: &str| described.mirrors.iter().any(|one| *one.mirror_name == *name);
     let has_lost_mirror = |role: &DescribedRole| {
-        let names = || std::iter::once(role.mirror_name.as_str()).chain(role.reverse_name.as_deref());
-        // If one name has a mirror in this cluster, the other name is that of the other site's mirror.
-        has_taken_over(role) && names().any(|name| name == mirror) && !names().any(exists)
+        has_taken_over(role)
+            && role.has_local(mirror)
+            && !described.mirrors.iter().any(|one| role.has_local(&one.mirror_name))
     };
     Ok(described.site.iter().flat_map(|site| &site.roles).any(has_lost_mirror))
 }

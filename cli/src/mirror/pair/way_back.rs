@@ -1,11 +1,20 @@
-//! The reverse mirror of a switchover.
+//! The reverse mirror of a switchover or a failback. The old source chooses it (ADR 122).
 
 use std::collections::BTreeMap;
 
+use common::mirror::pairs::choice::{Relation, choose};
+use common::mirror::role::MOST_SAMPLES;
+use protocol::mirror::ListMirrorsRequest;
+use protocol::mirror::list_mirrors::{ListedMirror, PeerMirror};
+
 use super::Pair;
+use crate::admin::gather::describe_all;
+use crate::admin::text;
 use crate::failure::Failure;
 use crate::mirror::choice::{copies_from, list_mirrors};
 use crate::mirror::reverse::Filters;
+use crate::session::Session;
+use crate::site::Site;
 
 /// The mirror with which the old source will copy.
 pub struct WayBack {
@@ -14,20 +23,64 @@ pub struct WayBack {
     pub filters: Filters,
 }
 
-pub async fn way_back(pair: &mut Pair) -> Result<WayBack, Failure> {
+pub async fn way_back(pair: &mut Pair, topics: &[String]) -> Result<WayBack, Failure> {
     let filters = Filters::of(&mut pair.copy, &pair.mirror).await?;
-    let mirrors = list_mirrors(&mut pair.source).await?.into_iter();
-    let (fitting, others): (Vec<_>, Vec<_>) =
-        mirrors.partition(|listed| copies_from(listed, &pair.copy_id, pair.copy.site()));
-    if let Some(found) = fitting.iter().find(|listed| *listed.mirror_name == *pair.mirror).or(fitting.first())
-    {
-        filters.compare(&mut pair.source, &found.mirror_name).await?;
-        return Ok(WayBack { mirror: found.mirror_name.to_string(), exists: true, filters });
+    let others = list_mirrors(&mut pair.copy).await?.into_iter().filter(|other| {
+        *other.mirror_name != *pair.mirror && other.source_cluster_id.as_ref() == Some(&pair.source_id)
+    });
+    let peer = PeerMirror {
+        name: text(&pair.mirror),
+        cluster_id: pair.copy_id.clone(),
+        topics: topics.iter().map(|topic| text(topic)).collect(),
+        other_mirrors: others.map(|other| other.mirror_name).collect(),
+        ..Default::default()
+    };
+    let (mirror, exists) = Box::pin(reverse_mirror(&mut pair.source, pair.copy.site(), peer)).await?;
+    if exists {
+        filters.compare(&mut pair.source, &mirror).await?;
+    } else {
+        filters.announce(&mirror, &BTreeMap::new());
     }
-    let mut mirror = pair.mirror.clone();
-    while others.iter().any(|listed| *listed.mirror_name == *mirror) {
-        mirror.push_str("-back");
+    Ok(WayBack { mirror, exists, filters })
+}
+
+/// Returns its name, and whether it exists.
+pub async fn reverse_mirror(
+    old_source: &mut Session,
+    peer_site: &Site,
+    mut peer: PeerMirror,
+) -> Result<(String, bool), Failure> {
+    peer.bootstrap_servers = peer_site.bootstrap().to_string().into();
+    peer.topics.truncate(MOST_SAMPLES);
+    let listed = old_source.call(ListMirrorsRequest { reverse_of: Some(peer.clone()) }).await?;
+    Failure::check("the reverse mirror", listed.error_code, listed.error_message.as_deref())?;
+    let name = match &listed.reverse_mirror {
+        Some(name) => name.to_string(),
+        None => Box::pin(choose_for_older_cluster(old_source, &listed.mirrors, peer_site, &peer)).await?,
+    };
+    let exists = listed.mirrors.iter().any(|mirror| *mirror.mirror_name == *name);
+    Ok((name, exists))
+}
+
+async fn choose_for_older_cluster(
+    old_source: &mut Session,
+    mirrors: &[ListedMirror],
+    peer_site: &Site,
+    peer: &PeerMirror,
+) -> Result<String, Failure> {
+    let mut related = Vec::new();
+    for mirror in mirrors {
+        let name = mirror.mirror_name.as_str();
+        let relation = if !copies_from(mirror, &peer.cluster_id, peer_site) {
+            Relation::Unrelated
+        } else if mirror.topic_count == 0 {
+            Relation::Unused
+        } else {
+            let partitions = describe_all(old_source, Some(name)).await?;
+            let shares = partitions.iter().any(|one| peer.topics.iter().any(|topic| **topic == *one.topic));
+            if shares { Relation::SharesTopics } else { Relation::Unrelated }
+        };
+        related.push((name, relation));
     }
-    filters.announce(&mirror, &BTreeMap::new());
-    Ok(WayBack { mirror, exists: false, filters })
+    Ok(choose(peer, &related))
 }

@@ -10,9 +10,11 @@ use protocol::mirror::list_mirrors::ListedMirror;
 use uuid::Uuid;
 
 use super::direction::Sides;
+use super::pairs::{OtherCluster, Totals, default_name};
 use super::{MayCut, Rejoin};
+use crate::admin::gather::MirrorLook;
 use crate::admin::metadata::all_topics;
-use crate::failure::Failure;
+use crate::failure::{Failure, and};
 use crate::mirror::choice::{NameArgument, copies_from, list_mirrors};
 use crate::mirror::history_order::direction::Past;
 use crate::mirror::older::OlderConsent;
@@ -38,8 +40,8 @@ pub struct FailbackArguments {
     from: FromTarget,
     #[command(flatten)]
     argument: NameArgument,
-    /// The reverse mirror at the old source [default: the mirror that copies from the other cluster, or a new mirror
-    /// from-NAME].
+    /// The reverse mirror at the old source [default: the cluster chooses one for each mirror that has failed over. A
+    /// single new one is called from-NAME].
     #[arg(long, value_name = "NAME")]
     mirror: Option<String>,
     /// A topic of the other cluster, or a regular expression over whole names; may be repeated [default: the topics
@@ -129,42 +131,127 @@ pub async fn run(arguments: FailbackArguments) -> Result<(), Failure> {
         }
         past => past?,
     };
-    let mut topics = match &selection {
-        Some(selection) => {
-            let names = theirs.topics.keys().map(String::as_str);
-            selection.require_matches(names.clone(), &format!("of {}", from.name()))?;
-            selection.choose(names)
-        }
-        None => failed_over(&there, &their_past)?,
-    };
-    if topics.is_empty() && selection.is_none() {
-        topics = their_past.reopened(&Box::pin(Past::read(&mut here, &theirs.cluster_id, force)).await?);
+    let names = || theirs.topics.keys().map(String::as_str);
+    if let Some(selection) = &selection {
+        selection.require_matches(names(), &format!("of {}", from.name()))?;
     }
-    let name = mirror_name(mirror, &mirrors, &from, &theirs.cluster_id)?;
+    let selected = selection.map(|selection| selection.choose(names()));
+    let other = OtherCluster { site: &from, id: &theirs.cluster_id, mirrors: &their_past.mirrors };
+    let pairs = Box::pin(other.pairs(&mut here, selected.as_ref(), mirror.as_deref())).await?;
+    let (is_all, are_several) = (selected.is_none(), pairs.len() > 1);
+    if force && is_all && are_several {
+        return Err(other.choose_one(&pairs, "--force must not hit one that you did not mean"));
+    }
+    let mut parts = Vec::new();
+    for pair in pairs {
+        if is_all {
+            require_failed_over(pair.first, from.name())?;
+        }
+        parts.push((Some(pair.first), mirror.clone().or(Some(pair.reverse)), pair.topics));
+    }
+    if parts.is_empty() {
+        let topics = match selected {
+            Some(selected) => selected,
+            None => their_past.reopened(&Box::pin(Past::read(&mut here, &theirs.cluster_id, force)).await?),
+        };
+        parts.push((None, mirror, topics));
+    }
+    let clusters = Clusters {
+        site: &site,
+        from: &from,
+        ours: &ours,
+        theirs: &theirs,
+        mirrors: &mirrors,
+        their_past: &their_past,
+    };
+    let configs = configs.into_iter().collect();
+    let flags = Flags { configs: &configs, is_all, are_several, no_salvage, older, force, consent };
+    let (mut totals, mut failures) = (Totals::default(), Vec::new());
+    for (first, name, topics) in parts {
+        let name = mirror_name(name, &mirrors, &from, &theirs.cluster_id)?;
+        if let Some(first) = first.filter(|_| are_several) {
+            println!(
+                "\nMirror {} of {}, with the reverse mirror {name}:",
+                first.head.mirror_name.as_str(),
+                from.name()
+            );
+            here.renew();
+            there.renew();
+        }
+        let sessions = (&mut here, &mut there);
+        match Box::pin(fail_back_pair(clusters, flags, sessions, (first, &name), topics, &mut totals)).await {
+            // One team's obstacle must not leave the other teams without a copy.
+            Err(Failure::Refused(why)) if are_several => {
+                failures.push(Failure::Refused(format!("mirror {name}: {why}")))
+            }
+            Err(failure) => {
+                failures.insert(0, failure);
+                break;
+            }
+            Ok(()) => {}
+        }
+    }
+    if are_several {
+        totals.tell(consent.dry_run, failures.is_empty());
+    }
+    failures.into_iter().reduce(|first, next| and(first, &next.to_string())).map_or(Ok(()), Err)
+}
+
+#[derive(Clone, Copy)]
+struct Clusters<'a> {
+    site: &'a Site,
+    from: &'a Site,
+    ours: &'a Contents,
+    theirs: &'a Contents,
+    /// Of this cluster.
+    mirrors: &'a [ListedMirror],
+    their_past: &'a Past,
+}
+
+#[derive(Clone, Copy)]
+struct Flags<'a> {
+    configs: &'a BTreeMap<String, String>,
+    /// No `--topic` was given.
+    is_all: bool,
+    /// The command fails back more than one pair.
+    are_several: bool,
+    no_salvage: bool,
+    older: OlderConsent,
+    force: bool,
+    consent: Consent,
+}
+
+/// `first` is the mirror of the other cluster, and `name` its reverse mirror.
+async fn fail_back_pair(
+    Clusters { site, from, ours, theirs, mirrors, their_past }: Clusters<'_>,
+    Flags { configs, is_all, are_several, no_salvage, older, force, consent }: Flags<'_>,
+    (here, there): (&mut Session, &mut Session),
+    (first, name): (Option<&MirrorLook>, &str),
+    topics: BTreeSet<String>,
+    totals: &mut Totals,
+) -> Result<(), Failure> {
     let exists = mirrors.iter().any(|mirror| *mirror.mirror_name == *name);
     let new_configs: BTreeMap<String, String> = if exists {
         BTreeMap::new()
     } else {
-        from.mirror_configs_for(&site)?.into_iter().chain(configs.clone()).collect()
+        from.mirror_configs_for(site)?.into_iter().chain(configs.clone()).collect()
     };
     let mut sides = Sides {
-        here: &mut here,
+        here,
         topics_here: ours.topics.keys().map(String::as_str).collect(),
-        there: &there,
+        there,
         their_cluster_id: &theirs.cluster_id,
-        their_past: &their_past,
+        their_past,
     };
     let force =
-        if force { Force::Always } else { Box::pin(sides.check(&name, &new_configs, &topics)).await? };
-    check_ids(&topics, &ours, &theirs, from.name())?;
-    let first =
-        their_past.mirrors.iter().find(|look| look.partitions.iter().any(|one| topics.contains(&one.topic)));
+        if force { Force::Always } else { Box::pin(sides.check(name, &new_configs, &topics)).await? };
+    check_ids(&topics, ours, theirs, from.name())?;
     let filters = match first {
-        Some(look) => Filters::of(&mut there, &look.head.mirror_name).await?,
+        Some(look) => Filters::of(there, &look.head.mirror_name).await?,
         None => Filters::default(),
     };
     let (mut patterns, mut arriving) = (BTreeMap::new(), BTreeSet::new());
-    if selection.is_none() {
+    if is_all {
         patterns = filters.patterns(&new_configs);
         let new =
             theirs.topics.keys().filter(|name| !ours.topics.contains_key(*name) && !topics.contains(*name));
@@ -178,21 +265,21 @@ pub async fn run(arguments: FailbackArguments) -> Result<(), Failure> {
         older,
         filters,
         force,
-        ..Rejoin::new(&name, topics, MayCut::WhatTheSourceLacks)
+        ..Rejoin::new(name, topics, MayCut::WhatTheSourceLacks)
     };
     if exists {
-        rejoin.filters.compare(&mut here, &name).await?;
+        rejoin.filters.compare(here, name).await?;
         if !configs.is_empty() {
             eprintln!("warning: mirror {name} exists, so --config has no effect. Use `kagami mirror alter`");
         }
     } else {
         rejoin.configs = new_configs;
-        rejoin.filters.announce(&name, &rejoin.configs);
+        rejoin.filters.announce(name, &rejoin.configs);
     }
     rejoin.filters.tell_of_waiting(from.name());
-    rejoin.run(&mut here, from.name(), consent, ("this cluster's name", site.name())).await?;
+    rejoin.run_and_count(totals, here, from.name(), consent, ("this cluster's name", site.name())).await?;
     if !consent.dry_run {
-        let has_others = mirrors.iter().any(|mirror| *mirror.mirror_name != *name);
+        let has_others = are_several || mirrors.iter().any(|mirror| *mirror.mirror_name != *name);
         let choice = if has_others { format!(" --mirror {name}") } else { String::new() };
         let home =
             output::next(format!("kagami mirror switchover {} {}{choice}", site.flags(), from.as_from()));
@@ -226,23 +313,17 @@ fn tell_of_new_topics(
     fitting.into_iter().cloned().collect()
 }
 
-/// The topics that the other cluster has copied from this cluster.
-fn failed_over(there: &Session, past: &Past) -> Result<BTreeSet<String>, Failure> {
-    let mut topics = BTreeSet::new();
-    for partitions in past.mirrors.iter().map(|look| &look.partitions) {
-        let read_only: BTreeSet<_> =
-            partitions.iter().filter(|one| !one.writable).map(|one| &one.topic).collect();
-        if !read_only.is_empty() {
-            return Err(Failure::refused(format!(
-                "these topics are still read-only at {}: {}. A failback is only for topics that were failed over. \
-                 Nothing was changed. Choose such topics with --topic",
-                there.site().name(),
-                words::some_of(read_only)
-            )));
-        }
-        topics.extend(partitions.iter().map(|one| one.topic.clone()));
+fn require_failed_over(mirror: &MirrorLook, other: &str) -> Result<(), Failure> {
+    let read_only: BTreeSet<_> =
+        mirror.partitions.iter().filter(|one| !one.writable).map(|one| &one.topic).collect();
+    if read_only.is_empty() {
+        return Ok(());
     }
-    Ok(topics)
+    Err(Failure::refused(format!(
+        "these topics are still read-only at {other}: {}. A failback is only for topics that were failed over. Nothing \
+         was changed. Choose such topics with --topic",
+        words::some_of(read_only)
+    )))
 }
 
 fn check_ids(
@@ -280,8 +361,7 @@ pub fn mirror_name(
     let name = match (given, &fitting[..]) {
         (Some(name), _) => name,
         (None, [only]) => (*only).to_owned(),
-        (None, []) if from.name().contains(':') => "back".to_owned(),
-        (None, []) => format!("from-{}", from.name()),
+        (None, []) => default_name(from),
         (None, several) => {
             let (names, from) = (several.join(", "), from.name());
             return Err(Failure::usage(format!(

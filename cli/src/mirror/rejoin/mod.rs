@@ -5,6 +5,7 @@ pub mod change_source;
 pub(super) mod direction;
 pub mod failback;
 mod obstacles;
+mod pairs;
 mod screen;
 pub mod verb;
 

@@ -4,6 +4,7 @@ use common::mirror::status::command::Access;
 use common::process::clock::{Clock, SystemClock};
 
 use super::direction::check_undo;
+use super::pairs::Totals;
 use super::screen::{self, Screen};
 use super::{Rejoin, Rejoined};
 use crate::admin::control::check_drill;
@@ -56,7 +57,18 @@ impl Rejoin {
 
     /// `source` names the cluster that takes the writes. `question`: what a person must type, and that text.
     pub(super) async fn run(
+        self,
+        session: &mut Session,
+        source: &str,
+        consent: Consent,
+        question: (&str, &str),
+    ) -> Result<(), Failure> {
+        Box::pin(self.run_and_count(&mut Totals::default(), session, source, consent, question)).await
+    }
+
+    pub(super) async fn run_and_count(
         mut self,
+        totals: &mut Totals,
         session: &mut Session,
         source: &str,
         consent: Consent,
@@ -86,6 +98,9 @@ impl Rejoin {
             older: older.as_value(),
             plan: preview::value(&request, &told, &access),
         });
+        totals.mirrors.push(mirror.clone());
+        totals.topics.extend(self.topics.iter().cloned());
+        totals.preview.plan.extend(told.plan.iter().cloned());
         older.check(&access.name, self.older)?;
         preview::require_none(&request, told.obstacles(), &access)?;
         if let Some(warnings) = preview::warnings(&request, &told, &access) {
@@ -123,6 +138,10 @@ impl Rejoin {
             .into_iter()
             .partition(|one| cut_earlier.contains(&(one.topic.as_str(), one.partition)));
         let (earlier, cuts) = (Cuts::of(&earlier), Cuts::of(&own));
+        totals.topics.extend(topics.iter().cloned());
+        totals.rejoined.extend(own);
+        totals.mirroring += standing.done;
+        totals.took_ms += milliseconds(took);
         tell!(Failback {
             topics: topics,
             partitions: counted(standing.partitions),

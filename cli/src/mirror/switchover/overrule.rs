@@ -50,9 +50,7 @@ impl Overruling<'_> {
     async fn chosen(&self, session: &mut Session) -> Result<Vec<DescribedRole>, Failure> {
         let mut chosen = Vec::new();
         for role in roles(session).await? {
-            let has_name =
-                |name: &str| *role.mirror_name == *name || role.reverse_name.as_deref() == Some(name);
-            if !self.mirror.is_none_or(has_name) {
+            if !self.mirror.is_none_or(|name| role.has_name(name)) {
                 continue;
             }
             let is_contested = role.role == Role::Superseded || !role.rival_cluster_id.is_empty();

@@ -4,15 +4,18 @@
 use std::sync::Arc;
 
 use protocol::mirror::alter_fence::LONGEST_NAME;
-use protocol::mirror::roles::{AlterSiteRoleRequest, AlterSiteRoleResponse, RoleAction, Successor};
+use protocol::mirror::roles::{
+    AlterSiteRoleRequest, AlterSiteRoleResponse, AskingMirror, RoleAction, Successor,
+};
 
 use super::exchange::MOST_TOPICS;
 use super::{
     HIGHEST_GENERATION, MOST_SAMPLES, copies, heard_by, highest_generation, keeps_roles, living, own_id,
-    role_of, source_of, taken_over, text,
+    partner_of, role_of, source_of, taken_over, text,
 };
 use crate::ids::TopicId;
-use crate::metadata::roles::{Cause, HeardRole, PeerKind, Role, RoleAnswer, SiteRole};
+use crate::metadata::pairs::PAIRS_LEVEL;
+use crate::metadata::roles::{Cause, FirstSource, HeardRole, PeerKind, Role, RoleAnswer, SiteRole};
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::names::is_valid_topic_name;
 
@@ -41,7 +44,7 @@ fn paired_role<'a>(image: &'a MetadataImage, mirror: &str) -> Option<&'a SiteRol
 /// A failover or a switchover has made this site production in place of the mirror's source.
 pub fn notifies(image: &MetadataImage, mirror: &str) -> bool {
     paired_role(image, mirror)
-        .is_some_and(|role| role.role == Role::Production && role.has_taken_over() && role.has_name(mirror))
+        .is_some_and(|role| role.role == Role::Production && role.has_taken_over() && role.has_local(mirror))
 }
 
 pub fn request(image: &MetadataImage, mirror: &str, asker: Asker<'_>) -> AlterSiteRoleRequest {
@@ -80,6 +83,14 @@ pub fn request(image: &MetadataImage, mirror: &str, asker: Asker<'_>) -> AlterSi
         taken_topics: wants_topics
             .then(|| taken_over(image, mirror).take(MOST_TOPICS).map(|topic| topic.id.0).collect()),
         sample_topics: samples.take(MOST_SAMPLES).map(text).collect(),
+        asking: Some(AskingMirror {
+            name: text(mirror),
+            partner: partner_of(image, mirror).map(text),
+            first_source: role.map_or(FirstSource::Peer, SiteRole::first_source),
+            has_namesake: role.is_some_and(|role| !role.has_local(name))
+                && name != mirror
+                && source_of(image, name) == source,
+        }),
         ..Default::default()
     }
 }
@@ -125,6 +136,7 @@ pub fn is_sound(heard: &HeardRole) -> bool {
         .chain(of_successor);
     texts.all(|text| text.len() <= LONGEST_NAME && !text.contains(char::is_control))
         && is_valid_topic_name(&answer.mirror_name)
+        && answer.partner.as_deref().is_none_or(|name| name.is_empty() || is_valid_topic_name(name))
         && [answer.generation, heard.highest_generation]
             .iter()
             .all(|one| (0..=HIGHEST_GENERATION).contains(one))
@@ -136,6 +148,12 @@ pub fn store(image: &MetadataImage, mirror: &str, mut heard: HeardRole) -> Vec<M
         return Vec::new();
     };
     if known.source_cluster_id.as_deref().is_some_and(|id| *id != *heard.answer.cluster_id) {
+        return Vec::new();
+    }
+    heard.answer.partner.take_if(|_| image.metadata_level() < PAIRS_LEVEL);
+    // Only the question before a failback names the topics of a new mirror. An earlier question must not undo its answer.
+    let loses_partner = heard.answer.partner.as_deref() == Some("") && partner_of(image, mirror).is_some();
+    if loses_partner && image.roles.of_local(mirror).is_none() && living(image, mirror).next().is_none() {
         return Vec::new();
     }
     let old = image.roles.heard.get(mirror);

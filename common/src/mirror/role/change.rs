@@ -5,14 +5,15 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
 use super::{
-    copies, heard_by, highest_generation, keeps_roles, mirrors_of, name_at_source, next_generation,
-    source_of, taken_over, unstored,
+    copies, heard_by, highest_generation, keeps_roles, living, mirrors_of, name_at_source, next_generation,
+    partner_of, presumed_partner, source_of, taken_over, unstored,
 };
 use crate::ids::{MetadataOffset, TopicId};
 use crate::metadata::commands::{Effect, MirrorCommand, is_release};
 use crate::metadata::fences::{Fence, FenceStage};
 use crate::metadata::operations::{Kind, MirrorOperation, Step};
-use crate::metadata::roles::{Cause, PeerKind, Role, RoleChange, SiteRole};
+use crate::metadata::pairs::MirrorPair;
+use crate::metadata::roles::{Cause, FirstSource, PeerKind, Role, RoleChange, SiteRole};
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::mirror::fitting::means_whole_mirror;
 use crate::mirror_state::MIRROR_NAME_CONFIG;
@@ -79,7 +80,7 @@ fn event<'a>(before: &'a MetadataImage, record: &'a MetadataRecord) -> Option<Ev
         MetadataRecord::Fence { topic_id, fence: None } => {
             before.fences.get(topic_id).filter(|fence| fence.stage == FenceStage::Permanent).map(Event::Lift)
         }
-        MetadataRecord::MirrorSource { name, source_cluster_id } if before.roles.named(name).is_some() => {
+        MetadataRecord::MirrorSource { name, source_cluster_id } if before.roles.of_local(name).is_some() => {
             Some(Event::Source(name, source_cluster_id))
         }
         MetadataRecord::Cluster { .. } if before.cluster_id.is_some() => Some(Event::Separation),
@@ -115,13 +116,15 @@ pub fn follow(
             Event::Source(mirror, source) => {
                 let copy = before
                     .roles
-                    .named(mirror)
+                    .of_local(mirror)
                     .filter(|role| role.role == Role::Standby && role.cause != Cause::Seal);
-                Vec::from_iter(copy.map(|role| paired(role.clone(), mirror, source)))
+                Vec::from_iter(
+                    copy.map(|role| paired(role.clone(), Ends { local: mirror, peer: source, remote: None })),
+                )
             }
             Event::Separation => return forgotten(after),
         };
-        changed.extend(roles.into_iter().map(|role| (role.name.clone(), role)));
+        changed.extend(roles.into_iter().map(|role| (role.key().clone(), role)));
     }
     changed.into_values().map(SiteRole::record).collect()
 }
@@ -131,7 +134,7 @@ fn forgotten(image: &MetadataImage) -> Vec<MetadataRecord> {
     let of_original = image.roles.own.values().filter(|role| {
         matches!(role.cause, Cause::First | Cause::Notice) || mirrors_of(image, role).next().is_some()
     });
-    let own = of_original.map(|role| MetadataRecord::SiteRole { name: role.name.clone(), role: None });
+    let own = of_original.map(|role| MetadataRecord::SiteRole { name: role.key().clone(), role: None });
     let heard = image.roles.heard.keys();
     own.chain(heard.map(|mirror| MetadataRecord::HeardRole { mirror: mirror.clone(), heard: None })).collect()
 }
@@ -158,20 +161,32 @@ pub(super) fn changed(
     }
 }
 
-/// `mirror` is another name of the pair, and `peer` is its other site.
-fn paired(mut role: SiteRole, mirror: &str, peer: &str) -> SiteRole {
-    if *role.name != *mirror {
-        role.reverse = Some(mirror.into());
+/// The two mirrors with which the sides change.
+#[derive(Clone, Copy)]
+struct Ends<'a> {
+    local: &'a str,
+    /// The other cluster. Empty: not known.
+    peer: &'a str,
+    remote: Option<&'a str>,
+}
+
+fn paired(mut role: SiteRole, Ends { local, peer, remote }: Ends<'_>) -> SiteRole {
+    if *role.name != *local {
+        role.reverse = Some(local.into());
     }
-    if !peer.is_empty() {
+    let has_new_peer = !peer.is_empty() && *role.peer_cluster_id != *peer;
+    if let Some(pair) = &mut role.pair {
+        pair.local = Some(local.into());
+        pair.remote = remote.map(Arc::from).or(pair.remote.take().filter(|_| !has_new_peer));
+    }
+    if has_new_peer {
         role.peer_cluster_id = peer.into();
     }
     role
 }
 
 fn has_taken_topics(image: &MetadataImage, role: &SiteRole) -> bool {
-    let mut names = [Some(&*role.name), role.reverse.as_deref()].into_iter().flatten();
-    names.any(|name| taken_over(image, name).next().is_some())
+    role.local_names().any(|name| taken_over(image, name).next().is_some())
 }
 
 struct Batch<'a> {
@@ -181,22 +196,37 @@ struct Batch<'a> {
 }
 
 impl Batch<'_> {
-    /// The records with one of these names. If none exists, one with the first name stands for the unstored role.
-    fn roles(&self, first: Option<&str>, mirror: &str, is_also: impl Fn(&SiteRole) -> bool) -> Vec<SiteRole> {
-        let fits = |role: &&Arc<SiteRole>| {
-            role.has_name(mirror) || first.is_some_and(|name| role.has_name(name)) || is_also(role)
-        };
-        let stored =
-            Vec::from_iter(self.before.roles.own.values().filter(fits).map(|role| SiteRole::clone(role)));
+    fn ends<'a>(&'a self, mirror: &'a str) -> Ends<'a> {
+        Ends { local: mirror, peer: source_of(self.after, mirror), remote: partner_of(self.after, mirror) }
+    }
+
+    /// The records that have one of these ends. If none exists, a new one stands for the unstored role.
+    fn roles(&self, ends: Ends<'_>, is_also: impl Fn(&SiteRole) -> bool) -> Vec<SiteRole> {
+        let (before, mirror) = (self.before, ends.local);
+        let remote = ends.remote.or_else(|| presumed_partner(self.after, mirror));
+        let of_remote =
+            remote.and_then(|remote| before.roles.of_remote(ends.peer, remote)).map(SiteRole::key);
+        let fits =
+            |role: &&Arc<SiteRole>| role.has_local(mirror) || of_remote == Some(role.key()) || is_also(role);
+        let stored = Vec::from_iter(before.roles.own.values().filter(fits).map(|role| SiteRole::clone(role)));
         if !stored.is_empty() {
             return stored;
         }
-        let name = first.unwrap_or(mirror).into();
-        vec![SiteRole { name, role: unstored(self.before, mirror), ..SiteRole::default() }]
+        let answered =
+            name_at_source(self.after, mirror).filter(|_| remote == presumed_partner(self.after, mirror));
+        let name = answered.or(remote).unwrap_or(mirror);
+        let first_source = match () {
+            () if name != mirror => FirstSource::ThisCluster,
+            () if remote != Some(mirror) => FirstSource::Peer,
+            () if living(before, mirror).next().is_none() => FirstSource::ThisCluster,
+            () => FirstSource::Unknown,
+        };
+        let pair = MirrorPair::begin(before, name, first_source);
+        vec![SiteRole { name: name.into(), role: unstored(before, mirror), pair, ..SiteRole::default() }]
     }
 
     fn is_stored(&self, role: &SiteRole) -> bool {
-        self.before.roles.own.contains_key(&role.name)
+        self.before.roles.own.contains_key(role.key())
     }
 
     /// A source that has not answered may well be production. Apache Kafka takes over only in a switchover.
@@ -205,32 +235,25 @@ impl Batch<'_> {
             .is_none_or(|heard| heard.answer.kind != PeerKind::Kafka && heard.answer.role == Role::Production)
     }
 
-    /// The record of a take-over from `peer` whose mirror was deleted, if `topics` came with it. No name leads to that
-    /// record any more, but a listener may follow it. The topics do not tell which of two such records is theirs.
-    fn orphan(&self, peer: &str, mut topics: impl Iterator<Item = TopicId>) -> Option<&SiteRole> {
-        let before = self.before;
-        let mut emptied = before.roles.own.values().filter(|role| {
-            role.has_taken_over()
-                && *role.peer_cluster_id == *peer
-                && mirrors_of(before, role).all(|mirror| taken_over(before, mirror).next().is_none())
-        });
-        let (Some(role), None) = (emptied.next(), emptied.next()) else { return None };
-        let has_outlived_its_mirror = |id: TopicId| {
-            before.topic_by_id(id).is_some_and(|topic| {
-                let release = topic.partitions.front().and_then(|first| first.mirror.release.as_ref());
-                topic.mirror.as_ref().is_none_or(|of| !before.mirrors.contains_key(&of.mirror))
-                    && release.is_some_and(|release| *release.source_cluster_id == *peer)
-            })
+    /// Whether the role goes with these topics into another mirror of this cluster: they are the last that it has taken
+    /// over, its mirror was deleted, or a third site takes them under the pair's name.
+    fn moves_with(&self, role: &SiteRole, topics: &HashSet<TopicId>, ends: Ends<'_>) -> bool {
+        let taken = role.local_names().flat_map(|mirror| taken_over(self.before, mirror));
+        let (moving, staying): (Vec<_>, Vec<_>) = taken.partition(|topic| topics.contains(&topic.id));
+        let is_ended = staying.is_empty() || mirrors_of(self.before, role).next().is_none();
+        let is_same_pair = match *role.peer_cluster_id == *ends.peer {
+            true => role.has_taken_over() && is_ended,
+            false => ends.remote.is_some_and(|remote| role.has_name(remote)),
         };
-        (mirrors_of(before, role).next().is_none() && topics.any(has_outlived_its_mirror)).then_some(&**role)
+        !moving.is_empty() && is_same_pair
     }
 
     /// A first source without listeners has no record, and would count as a copy once some topics have failed back.
     fn remaining_source(&self, old: &SiteRole, mirror: &str) -> Option<SiteRole> {
         let after = self.after;
-        name_at_source(after, mirror).filter(|_| !self.is_stored(old) && old.role == Role::Production)?;
+        presumed_partner(after, mirror).filter(|_| !self.is_stored(old) && old.role == Role::Production)?;
         heard_by(after, mirror).filter(|heard| heard.answer.role == Role::Standby)?;
-        let old = paired(old.clone(), mirror, source_of(after, mirror));
+        let old = paired(old.clone(), self.ends(mirror));
         Some(changed(&old, Role::Production, Cause::First, highest_generation(after, &old), after.offset))
     }
 
@@ -254,12 +277,12 @@ impl Batch<'_> {
             }
             _ => true,
         };
-        let peer = source_of(after, mirror);
-        let roles = self.roles(name_at_source(after, mirror), mirror, |_| false).into_iter().filter(changes);
+        let (ends, peer) = (self.ends(mirror), source_of(after, mirror));
+        let roles = self.roles(ends, |_| false).into_iter().filter(changes);
         let taken = |old: SiteRole| {
             let has_failed_back =
                 old.role == Role::Production && old.has_failed_back && *old.peer_cluster_id == *peer;
-            let old = paired(old, mirror, peer);
+            let old = paired(old, ends);
             let new =
                 changed(&old, Role::Production, Cause::TakeOver, next_generation(after, &old), after.offset);
             SiteRole { has_failed_back, ..new }
@@ -307,19 +330,17 @@ impl Batch<'_> {
             let mut topics = role.notice.iter().filter_map(|notice| notice.topics.as_deref()).flatten();
             *role.peer_cluster_id == *peer && topics.any(|id| given_up.contains(id))
         };
-        // The last topics of a failover go into a mirror with another name.
-        let is_emptied = |role: &SiteRole| {
-            let mut former = given_up.iter().filter_map(|id| before.topic_by_id(*id)?.mirror.as_ref());
-            role.cause == Cause::TakeOver
-                && *role.peer_cluster_id == *peer
-                && former.any(|of| role.has_name(&of.mirror))
-                && !has_taken_topics(after, role)
-        };
-        let orphan = self.orphan(peer, given_up.iter().copied());
+        // If the source has not named the partner, a fence does. Or a new reverse mirror has its partner's name.
+        let mut ends = self.ends(mirror);
+        let mut fences = given_up.iter().filter_map(|id| before.fences.get(id));
+        let fence = fences.find(|fence| *fence.peer_cluster_id == *peer && !fence.is_of_failover());
+        ends.remote = fence.map(|fence| &*fence.mirror).or(ends.remote);
+        let is_new = fails_back && ends.remote.is_none() && living(before, mirror).next().is_none();
+        let namesake = before.roles.of_remote(peer, mirror).filter(|_| is_new).map(SiteRole::key);
         let is_also = |role: &SiteRole| {
-            is_told_of(role) || is_emptied(role) || orphan.is_some_and(|orphan| orphan.name == role.name)
+            is_told_of(role) || self.moves_with(role, &given_up, ends) || namesake == Some(role.key())
         };
-        let roles = self.roles(name_at_source(after, mirror), mirror, is_also).into_iter();
+        let roles = self.roles(ends, is_also).into_iter();
         let standby = |old: SiteRole| {
             let has_taken_over = old.has_taken_over() || !self.is_stored(&old);
             let is_due = match (old.role, old.cause) {
@@ -330,12 +351,20 @@ impl Batch<'_> {
                 (Role::Superseded, _) => fails_back && is_production,
                 (Role::Production, _) => (has_taken_over && takes_back_last) || (fails_back && is_production),
             };
+            if !is_due
+                && fails_back
+                && old.role == Role::Standby
+                && !old.has_local(mirror)
+                && self.is_stored(&old)
+            {
+                return Some(paired(old, ends));
+            }
             if !is_due {
                 return self.remaining_source(&old, mirror).filter(|_| fails_back && !given_up.is_empty());
             }
             // Its notice may be on its way, or may stand at the source.
             let withdraws = old.role == Role::Production && old.has_taken_over();
-            let mut old = paired(old, mirror, peer);
+            let mut old = paired(old, ends);
             old.has_handed_over |= fails_back;
             let generation =
                 if withdraws { next_generation(after, &old) } else { highest_generation(after, &old) };
@@ -348,7 +377,7 @@ impl Batch<'_> {
     fn recreation(&self, id: TopicId) -> Option<SiteRole> {
         let after = self.after;
         let mirror = &*after.topic_by_id(id)?.mirror.as_ref()?.mirror;
-        let old = self.before.roles.named(mirror)?;
+        let old = self.before.roles.of_local(mirror)?;
         let undoes = old.cause == Cause::TakeOver
             && !old.has_failed_back
             && *old.peer_cluster_id == *source_of(after, mirror)
@@ -363,11 +392,15 @@ impl Batch<'_> {
         let Some(fence) = fences.find(|fence| fence.stage == FenceStage::Permanent) else {
             return Vec::new();
         };
-        let topics = operation.topics.iter().map(|topic| TopicId(topic.topic_id));
-        let orphan = self.orphan(&fence.peer_cluster_id, topics).cloned();
-        let roles = self.roles(Some(&*fence.mirror), &operation.mirror, |_| false).into_iter().chain(orphan);
-        let sealed = |old: SiteRole| {
-            let old = paired(paired(old, &fence.mirror, ""), &operation.mirror, &fence.peer_cluster_id);
+        let topics = operation.topics.iter().map(|topic| TopicId(topic.topic_id)).collect();
+        let ends =
+            Ends { local: &operation.mirror, peer: &fence.peer_cluster_id, remote: Some(&fence.mirror) };
+        let roles = self.roles(ends, |role| self.moves_with(role, &topics, ends)).into_iter();
+        let sealed = |mut old: SiteRole| {
+            if old.name != fence.mirror {
+                old.reverse = Some(fence.mirror.clone());
+            }
+            let old = paired(old, ends);
             changed(&old, Role::Standby, Cause::Seal, highest_generation(self.after, &old), self.after.offset)
         };
         roles.filter(|role| role.role == Role::Production).map(sealed).collect()
@@ -394,10 +427,12 @@ impl Batch<'_> {
             .filter(|role| role.cause == Cause::Seal && role.peer_cluster_id == lifted.peer_cluster_id);
         // The first record of an upgrade may lack the name that the mirror has at the copy.
         let is_last = after.fences.values().all(|fence| fence.stage != FenceStage::Permanent);
-        let reopened = sealed.filter(|role| is_last || role.has_name(&lifted.mirror)).map(|old| {
-            let generation = if is_forced { next_generation(after, old) } else { old.generation };
-            changed(old, Role::Production, Cause::Return, generation, after.offset)
-        });
+        let reopened = sealed
+            .filter(|role| is_last || role.has_remote(&lifted.peer_cluster_id, &lifted.mirror))
+            .map(|old| {
+                let generation = if is_forced { next_generation(after, old) } else { old.generation };
+                changed(old, Role::Production, Cause::Return, generation, after.offset)
+            });
         reopened.collect()
     }
 }

@@ -8,9 +8,9 @@ use protocol::mirror::roles::{AlterSiteRoleRequest, AlterSiteRoleResponse, RoleA
 
 use super::change::changed;
 use super::listener::has_unconfirmed_broker;
+use super::lookup::{self, AskedPair};
 use super::{
-    HIGHEST_GENERATION, MOST_SAMPLES, copies, keeps_roles, mirrors_of, next_generation, own_id, source_of,
-    text, unstored,
+    HIGHEST_GENERATION, MOST_SAMPLES, copies, keeps_roles, mirrors_of, next_generation, own_id, text,
 };
 use crate::ids::TopicId;
 use crate::metadata::roles::{Cause, Notice, PeerKind, ROLES_LEVEL, Role, RoleAnswer, SiteRole};
@@ -41,7 +41,9 @@ fn invalid<T>(why: impl Into<String>) -> Result<T, Refusal> {
 
 fn validate(image: &MetadataImage, request: &AlterSiteRoleRequest) -> Result<(), Refusal> {
     let is_claim = matches!(request.action, RoleAction::Confirm | RoleAction::Notice);
-    if ![Some(&request.mirror_name), request.reverse_name.as_ref()]
+    let asking = request.asking.as_ref();
+    let (own, partner) = (asking.map(|one| &one.name), asking.and_then(|one| one.partner.as_ref()));
+    if ![Some(&request.mirror_name), request.reverse_name.as_ref(), own, partner]
         .into_iter()
         .flatten()
         .all(|name| is_valid_topic_name(name))
@@ -72,47 +74,31 @@ fn validate(image: &MetadataImage, request: &AlterSiteRoleRequest) -> Result<(),
     Ok(())
 }
 
-/// The name under which this site knows the mirror of the request.
-pub fn name_here<'a>(image: &'a MetadataImage, request: &'a AlterSiteRoleRequest) -> &'a str {
-    let asker = request.peer_cluster_id.as_str();
-    let is_paired = |name: &&str| {
-        !asker.is_empty()
-            && (source_of(image, name) == asker
-                || image.roles.named(name).is_some_and(|role| *role.peer_cluster_id == *asker))
-    };
-    let asked = request.mirror_name.as_str();
-    let is_known = image.roles.named(asked).is_some() || is_paired(&asked);
-    let samples = request.sample_topics.iter().filter_map(|name| image.topic(name.as_str())?.mirror.as_ref());
-    let mut others = request.reverse_name.as_deref().into_iter().chain(samples.map(|of| &*of.mirror));
-    let name = if is_known { asked } else { others.find(is_paired).unwrap_or(asked) };
-    image.roles.named(name).map_or(name, |role| &*role.name)
-}
-
-/// Without ALTER on the mirror, a notice or a confirmation only reads the role.
+/// Without ALTER on the mirror, a notice or a confirmation changes no role.
 pub fn judge(
     image: &MetadataImage,
     request: &AlterSiteRoleRequest,
     circumstances: &Circumstances<'_>,
 ) -> Result<Judged, Refusal> {
-    let (name, may) = (name_here(image, request), circumstances.may);
+    let AskedPair { role: old, is_stored, partner } = lookup::of_request(image, request);
+    let (name, may) = (&*old.name, circumstances.may);
     let may_alter = may(Operation::Alter, Resource::Mirror(name));
     if !may_alter && (request.action == RoleAction::Overrule || !may(Operation::Describe, Resource::Cluster))
     {
         return Err(Refusal::new(ErrorCode::MirrorAuthorizationFailed, "this needs ALTER on the mirror"));
     }
     validate(image, request)?;
-    let stored = image.roles.named(name);
-    let old = stored.cloned().unwrap_or_else(|| SiteRole {
-        name: name.into(),
-        role: unstored(image, name),
-        peer_cluster_id: source_of(image, name).into(),
-        ..SiteRole::default()
-    });
+    let stored = is_stored.then_some(&old);
+    let reads_topics =
+        || request.sample_topics.iter().any(|topic| may(Operation::Read, Resource::Topic(topic.as_str())));
     let new = match request.action {
         RoleAction::Overrule => overruled(image, stored, request, circumstances.is_claimed)?,
+        RoleAction::Confirm if !may_alter && reads_topics() => {
+            stored.map(|old| with_copy(old.clone(), request))
+        }
         _ if !may_alter || !keeps_roles(image) => None,
         RoleAction::Look => None,
-        RoleAction::Confirm => stored.map(|old| confirmed(image, old, request)),
+        RoleAction::Confirm => stored.map(|old| with_copy(confirmed(image, old, request), request)),
         RoleAction::Notice => noticed(image, &old, stored.is_some(), request),
     };
     let new = new.filter(|new| Some(new) != stored);
@@ -141,11 +127,33 @@ pub fn judge(
             .sample_topics
             .iter()
             .any(|name| !may(Operation::AlterConfigs, Resource::Topic(name.as_str()))),
+        partner: Some(text(partner.as_deref().unwrap_or_default())),
         ..RoleAnswer::default()
     };
     let response =
         AlterSiteRoleResponse { answer, successors: successors(image, request, may), ..Default::default() };
     Ok(Judged { record: new.filter(|_| !request.validate_only).map(SiteRole::record), response })
+}
+
+/// The first copy that asks becomes the other end of the pair. No other mirror then stands in for the pair's listener.
+fn with_copy(mut role: SiteRole, request: &AlterSiteRoleRequest) -> SiteRole {
+    if role.role == Role::Production && role.peer_cluster_id.is_empty() {
+        role.peer_cluster_id = request.peer_cluster_id.as_str().into();
+    }
+    let is_peer = *role.peer_cluster_id == *request.peer_cluster_id;
+    if let Some((pair, asking)) = role.pair.as_mut().filter(|_| is_peer).zip(request.asking.as_ref()) {
+        pair.remote.get_or_insert_with(|| asking.name.as_str().into());
+    }
+    role
+}
+
+/// Version 0.4.0 sends both names of a pair. The sender has the one that this cluster does not have.
+fn senders_mirror<'a>(role: &SiteRole, request: &'a AlterSiteRoleRequest) -> &'a str {
+    match (&request.asking, &request.reverse_name) {
+        (Some(asking), _) => &asking.name,
+        (None, Some(reverse)) if role.has_local(&request.mirror_name) => reverse,
+        (None, _) => &request.mirror_name,
+    }
 }
 
 fn noticed(
@@ -167,7 +175,10 @@ fn noticed(
     }
     if request.generation > old.generation {
         let notice = Notice { address: request.peer_address.as_str().into(), keeps_listener, topics };
-        let new = changed(old, Role::Superseded, Cause::Notice, request.generation, image.offset.next());
+        let mut new = changed(old, Role::Superseded, Cause::Notice, request.generation, image.offset.next());
+        if let Some(pair) = &mut new.pair {
+            pair.remote = Some(senders_mirror(old, request).into());
+        }
         // The first sender of two still claims production, and says so with its next notice.
         return Some(SiteRole {
             peer_cluster_id: sender,
@@ -280,8 +291,8 @@ fn successors(
 }
 
 /// Why `unsync` needs `--despite-failover`.
-pub fn refusal_to_unsync(image: &MetadataImage, mirror: &str) -> Option<String> {
-    let role = image.roles.named(mirror).filter(|role| role.role == Role::Superseded)?;
+pub fn refusal_to_unsync(image: &MetadataImage, copy_id: &str, mirror: &str) -> Option<String> {
+    let role = image.roles.of_remote(copy_id, mirror).filter(|role| role.role == Role::Superseded)?;
     Some(format!(
         "cluster {} has taken over mirror '{mirror}', so both clusters would take writes. Move the clients there, and \
          fail back. If production must stay here, undo that failover, or add --despite-failover",

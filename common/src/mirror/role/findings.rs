@@ -1,14 +1,15 @@
 //! PURE: what one broker tells of the roles of its cluster, and what they mean for the readiness check of a mirror.
 
-use protocol::mirror::roles::{DescribedRole, ListenerFacts, ListenerState};
+use protocol::mirror::roles::{DescribedPair, DescribedRole, ListenerFacts, ListenerState};
 
 use super::asking::{notifies, present_answer, rival};
 use super::{
-    copies, heard_by, keeps_roles, listener, living, mirrors_of, role_of, source_of, taken_over, text,
-    unstored,
+    copies, heard_by, keeps_roles, listener, living, mirrors_of, partner_of, role_of, source_of, taken_over,
+    text, unstored,
 };
 use crate::metadata::MetadataImage;
-use crate::metadata::roles::{PeerKind, PeerListener, ROLES_LEVEL, Role, SiteRole};
+use crate::metadata::pairs::PAIRS_LEVEL;
+use crate::metadata::roles::{Cause, FirstSource, PeerKind, PeerListener, ROLES_LEVEL, Role, SiteRole};
 use crate::mirror::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
 use crate::mirror_summary::NAMED;
 use crate::words::flag;
@@ -16,6 +17,10 @@ use crate::words::flag;
 /// The stored roles, and the role of each other mirror that has topics.
 pub fn described(image: &MetadataImage) -> Vec<DescribedRole> {
     let stored = |role: &SiteRole| {
+        let joining = || {
+            let mut all = image.mirrors.keys().map(|mirror| &**mirror);
+            all.find(|mirror| role_of(image, mirror).is_some_and(|its| its.key() == role.key()))
+        };
         let heard = || mirrors_of(image, role).find_map(|mirror| rival(image, mirror));
         DescribedRole {
             mirror_name: text(&role.name),
@@ -27,6 +32,12 @@ pub fn described(image: &MetadataImage) -> Vec<DescribedRole> {
             rival_cluster_id: text(role.rival.as_deref().or_else(heard).unwrap_or_default()),
             has_failed_back: role.role == Role::Production && role.has_failed_back,
             is_first_source: role.role == Role::Production && !role.has_taken_over(),
+            pair: role.pair.as_ref().map(|pair| DescribedPair {
+                id: text(&pair.id),
+                local_mirror: pair.local.as_deref().or_else(joining).map(text),
+                remote_mirror: pair.remote.as_deref().map(text),
+                first_source: pair.first_source,
+            }),
         }
     };
     let mut all = Vec::from_iter(image.roles.own.values().map(|role| stored(role)));
@@ -36,13 +47,20 @@ pub fn described(image: &MetadataImage) -> Vec<DescribedRole> {
                 mirror_name: text(mirror),
                 role: unstored(image, mirror),
                 peer_cluster_id: text(source_of(image, mirror)),
+                pair: (image.metadata_level() >= PAIRS_LEVEL).then(|| DescribedPair {
+                    id: text(mirror),
+                    local_mirror: Some(text(mirror)),
+                    remote_mirror: partner_of(image, mirror).map(text),
+                    first_source: FirstSource::Peer,
+                }),
                 ..DescribedRole::default()
             });
         }
     }
     let is_contested =
         |role: &DescribedRole| role.role == Role::Superseded || !role.rival_cluster_id.is_empty();
-    all.retain(|role| is_contested(role) || !image.is_detached(&role.mirror_name));
+    let detached = Vec::from_iter(image.mirrors.keys().filter(|mirror| image.is_detached(mirror)));
+    all.retain(|role| is_contested(role) || !detached.iter().any(|mirror| role.has_local(mirror)));
     all
 }
 
@@ -71,14 +89,12 @@ pub fn reasons(image: &MetadataImage, mirror: &str, listeners: &[ListenerFacts])
         return Vec::new();
     }
     let role = role_of(image, mirror);
-    let has_listener = listeners.iter().any(|one| {
-        *one.mirror_name == *mirror
-            || role.is_some_and(|role| {
-                listener::followed(image, one).is_some_and(|other| other.name == role.name)
-            })
+    let has_listener = listeners.iter().any(|one| match listener::followed(image, one) {
+        Some(followed) => role.is_some_and(|role| role.key() == followed.key()),
+        None => *one.mirror_name == *mirror,
     });
     let is_copy = copies(image, mirror).next().is_some();
-    let mut reasons = Vec::new();
+    let mut reasons = Vec::from_iter(ambiguous_listeners(image, mirror, listeners, has_listener));
     let astray = listeners.iter().filter(|one| {
         !has_listener
             && listener::follows_nothing(image, one)
@@ -109,6 +125,35 @@ pub fn reasons(image: &MetadataImage, mirror: &str, listeners: &[ListenerFacts])
     }
     reasons.extend(role.into_iter().flat_map(|role| of_other_topics(image, mirror, role)));
     reasons
+}
+
+/// The listeners have the name of this copy, but `mirror.bootstrap.first.cluster.id` says that they mean a mirror of
+/// which this cluster is the source.
+fn ambiguous_listeners(
+    image: &MetadataImage,
+    mirror: &str,
+    listeners: &[ListenerFacts],
+    has_listener: bool,
+) -> Option<Reason> {
+    let is_vague = |one: &&ListenerFacts| {
+        *one.mirror_name == *mirror && one.is_first_cluster && !one.names_first_cluster
+    };
+    let vague = listeners.iter().filter(is_vague).count();
+    let answer = &heard_by(image, mirror)
+        .filter(|heard| vague > 0 && heard.answer.kind == PeerKind::KeepsRoles)?
+        .answer;
+    let are_all_open = !has_listener && vague > 1;
+    let are_all_closed = has_listener
+        && answer.listener != PeerListener::Follows
+        && role_of(image, mirror)
+            .is_some_and(|role| (role.role, role.cause) == (Role::Standby, Cause::First));
+    let detail = format!(
+        "the bootstrap listeners for '{mirror}' can mean the mirror of either cluster. In mirror.bootstrap.listeners, \
+         end each of them with the id of the cluster from which its mirror first copied, as in \
+         BOOT:APPS:{mirror}:CLUSTER_ID, and restart the brokers"
+    );
+    ((are_all_open || (are_all_closed && vague == listeners.len())) && listener::is_first_copy(image, mirror))
+        .then(|| Reason::new(ReasonCode::PairsMerged, detail))
 }
 
 pub fn lacking_permission(code: ReasonCode, mirror: &str) -> Reason {

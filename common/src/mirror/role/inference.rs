@@ -2,12 +2,13 @@
 
 use protocol::mirror::roles::{ListenerFacts, ListenerState};
 
-use super::listener::has_drill;
-use super::source_of;
+use super::listener::{first_source, has_drill, is_first_copy};
+use super::{partner_of, source_of};
 use crate::metadata::MetadataImage;
 use crate::metadata::fences::{Fence, FenceStage};
 use crate::metadata::image::TopicImage;
 use crate::metadata::operations::Kind;
+use crate::metadata::pairs::{MirrorPair, PAIRS_LEVEL};
 use crate::metadata::roles::{Cause, Role, SiteRole};
 
 /// The command chooses the name of a reverse mirror. If the listener's mirror does not exist, a mirror that takes this
@@ -17,7 +18,7 @@ fn mirror_in_force<'a>(image: &'a MetadataImage, listener: &'a ListenerFacts) ->
     // Beside a mirror of that name with other addresses, a switchover makes NAME-back.
     let may_stand_in = |mirror: &str| {
         (!image.mirrors.contains_key(named) || mirror.strip_prefix(named) == Some("-back"))
-            && image.roles.named(mirror).is_none()
+            && image.roles.of_local(mirror).is_none()
     };
     if !image.mirrors.keys().any(|mirror| may_stand_in(mirror)) {
         return named;
@@ -36,6 +37,16 @@ fn mirror_in_force<'a>(image: &'a MetadataImage, listener: &'a ListenerFacts) ->
 
 /// `None`: nothing shows that this site has a part in the mirror.
 fn infer(image: &MetadataImage, mirror: &str, listener: &ListenerFacts) -> Option<(Role, Cause)> {
+    // The mirror of this cluster only has the same name as the mirror that the listener means.
+    let is_of_other_pair = || {
+        image.roles.of_local(mirror).is_some()
+            || (listener.is_first_cluster
+                && is_first_copy(image, mirror)
+                && partner_of(image, mirror).is_none())
+    };
+    if listener.names_first_cluster && image.metadata_level() >= PAIRS_LEVEL && is_of_other_pair() {
+        return listener.is_first_cluster.then_some((Role::Production, Cause::First));
+    }
     if image.is_detached(mirror) {
         return Some((Role::Standby, Cause::First));
     }
@@ -92,7 +103,7 @@ pub fn first_role(image: &MetadataImage, listener: &ListenerFacts) -> Option<Sit
     let (role, cause) = infer(image, mirror, listener)?;
     let is_first_source = (role, cause) == (Role::Production, Cause::First);
     let peer = if is_first_source { "" } else { source_of(image, mirror) };
-    Some(SiteRole {
+    let mut first = SiteRole {
         name: name.into(),
         reverse: (mirror != name && !is_first_source).then(|| mirror.into()),
         role,
@@ -100,7 +111,15 @@ pub fn first_role(image: &MetadataImage, listener: &ListenerFacts) -> Option<Sit
         since: image.offset.next(),
         peer_cluster_id: peer.into(),
         ..SiteRole::default()
-    })
+    };
+    if image.metadata_level() >= PAIRS_LEVEL {
+        let mut pair = MirrorPair::of_names(image, &first, image.offset.next());
+        if listener.names_first_cluster {
+            pair.first_source = first_source(listener);
+        }
+        first.pair = Some(pair);
+    }
+    Some(first)
 }
 
 pub(super) fn has_writable_partition(topic: &TopicImage) -> bool {

@@ -2,10 +2,10 @@
 
 use protocol::mirror::roles::{ListenerFacts, ListenerState};
 
-use super::{inference, keeps_roles, mirrors_of, taken_over, text};
+use super::{copies, heard_by, inference, keeps_roles, living, mirrors_of, role_of, taken_over, text};
 use crate::config::bootstrap::BootstrapListener;
 use crate::ids::BrokerEpoch;
-use crate::metadata::roles::{Cause, PeerListener, Role, SiteRole};
+use crate::metadata::roles::{Cause, FirstSource, PeerListener, Role, SiteRole};
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::mirror::source_fence::receiving::is_fenced_by_successor;
 use crate::names::is_valid_topic_name;
@@ -16,15 +16,59 @@ pub fn facts(listeners: &[BootstrapListener], cluster_id: &str) -> Vec<ListenerF
         mirror_name: text(&listener.mirror),
         all_mirrors: listeners.iter().map(|one| text(&one.mirror)).collect(),
         is_first_cluster: listener.first_cluster_id.as_deref() == Some(cluster_id),
+        names_first_cluster: listener.names_first_cluster,
         ..ListenerFacts::default()
     };
     listeners.iter().map(facts).collect()
 }
 
-/// The cluster has a mirror of that name, or has changed sides under it.
+/// The cluster has a mirror of that name, or knows another site under it.
 fn is_known(image: &MetadataImage, name: &str) -> bool {
     image.mirrors.contains_key(name)
-        || image.roles.named(name).is_some_and(|role| !role.peer_cluster_id.is_empty())
+        || image.roles.all_named(name).iter().any(|role| !role.peer_cluster_id.is_empty())
+}
+
+pub(super) fn first_source(listener: &ListenerFacts) -> FirstSource {
+    if listener.is_first_cluster { FirstSource::ThisCluster } else { FirstSource::Peer }
+}
+
+/// The record with the listener's name. If each site has a mirror of that name, the first cluster tells which is meant.
+fn named_role<'a>(image: &'a MetadataImage, listener: &ListenerFacts) -> Option<&'a SiteRole> {
+    let (name, wanted) = (listener.mirror_name.as_str(), first_source(listener));
+    let is_of_other_pair = |role: &SiteRole| {
+        let has_other_mirror = || {
+            role_of(image, name).map(SiteRole::key) != Some(role.key())
+                && living(image, name).next().is_some()
+        };
+        *role.name == *name
+            && !role.first_source().may_be(wanted)
+            && (listener.names_first_cluster || (!listener.is_first_cluster && has_other_mirror()))
+    };
+    let all = image.roles.all_named(name).into_iter().filter(|role| !is_of_other_pair(role));
+    all.min_by_key(|role| (*role.name != *name, role.first_source() != wanted))
+}
+
+/// The mirror copies topics, and none of them was ever written in this cluster.
+pub(super) fn is_first_copy(image: &MetadataImage, mirror: &str) -> bool {
+    copies(image, mirror).next().is_some()
+        && copies(image, mirror)
+            .all(|topic| !image.writer_chain(topic).iter().any(|one| image.is_own_epoch(one)))
+}
+
+/// `mirror.bootstrap.first.cluster.id` holds for all listeners of a broker. So a site that produces for one mirror
+/// begins as production for the others too. This shows that it is the copy of such a mirror.
+fn is_disproved(image: &MetadataImage, listener: &ListenerFacts, role: &SiteRole) -> bool {
+    let name = listener.mirror_name.as_str();
+    let is_presumed = (role.role, role.cause) == (Role::Production, Cause::First)
+        && role.peer_cluster_id.is_empty()
+        && !listener.names_first_cluster;
+    let is_source_open = heard_by(image, name).map(|heard| &heard.answer).is_some_and(|answer| {
+        (answer.role, answer.listener) == (Role::Production, PeerListener::Follows)
+            && answer.generation == 0
+            && !answer.peer_cluster_id.is_empty()
+    });
+    let has_own_role = || image.roles.of_local(name).is_some_and(|own| own.key() != role.key());
+    is_presumed && (has_own_role() || (is_source_open && is_first_copy(image, name)))
 }
 
 /// The record that the listener follows. If its name is unknown here, a mirror that has taken this cluster's writes
@@ -36,7 +80,7 @@ pub fn followed<'a>(image: &'a MetadataImage, listener: &ListenerFacts) -> Optio
             && listener.all_mirrors.iter().all(|other| !role.has_name(other))
     };
     let roles = image.roles.own.values().map(|role| &**role);
-    roles.filter(|_| !is_known(image, name)).find(stands_in).or_else(|| image.roles.named(name))
+    roles.filter(|_| !is_known(image, name)).find(stands_in).or_else(|| named_role(image, listener))
 }
 
 pub fn follows_nothing(image: &MetadataImage, listener: &ListenerFacts) -> bool {
@@ -105,22 +149,33 @@ pub fn records(image: &MetadataImage, listener: &ListenerFacts) -> Option<Metada
     if !keeps_roles(image) || !is_valid_topic_name(&listener.mirror_name) {
         return None;
     }
-    let Some(role) = followed(image, listener) else {
+    let Some(role) = named_role(image, listener) else {
         return inference::first_role(image, listener).map(SiteRole::record);
     };
+    if is_disproved(image, listener, role) {
+        return Some(MetadataRecord::SiteRole { name: role.key().clone(), role: None });
+    }
     let vouches = listener.has_waited
         && has_unconfirmed_broker(image, role)
         && by_role(image, listener) == ListenerState::Open;
     vouches.then(|| SiteRole { confirmed_at: image.offset.next(), ..role.clone() }.record())
 }
 
-/// What a notice under this name would do to these listeners.
-pub fn for_peer(image: &MetadataImage, listeners: &[ListenerFacts], name: &str) -> PeerListener {
-    let role = image.roles.named(name);
-    let follows = |one: &ListenerFacts| {
-        *one.mirror_name == *name || role.is_some_and(|role| role.has_name(&one.mirror_name))
-    };
-    if listeners.iter().any(follows) {
+/// Whether the listener is one of this pair, whose role need not be stored yet.
+pub fn serves(image: &MetadataImage, listener: &ListenerFacts, role: &SiteRole) -> bool {
+    match named_role(image, listener) {
+        Some(named) => named.key() == role.key(),
+        None => {
+            role.has_name(&listener.mirror_name)
+                && (role.has_local(&listener.mirror_name)
+                    || living(image, &listener.mirror_name).next().is_none())
+        }
+    }
+}
+
+/// What a notice for this pair would do to these listeners.
+pub fn for_peer(image: &MetadataImage, listeners: &[ListenerFacts], role: &SiteRole) -> PeerListener {
+    if listeners.iter().any(|one| serves(image, one, role)) {
         PeerListener::Follows
     } else if listeners.iter().any(|one| !is_known(image, &one.mirror_name)) {
         PeerListener::OtherName
@@ -131,6 +186,6 @@ pub fn for_peer(image: &MetadataImage, listeners: &[ListenerFacts], name: &str) 
 
 /// Whether this site has an open listener for a mirror of its own, as a notice tells it.
 pub fn is_open_for(image: &MetadataImage, listeners: &[ListenerFacts], mirror: &str) -> bool {
-    let Some(role) = image.roles.named(mirror) else { return false };
-    listeners.iter().any(|one| role.has_name(&one.mirror_name) && by_role(image, one) == ListenerState::Open)
+    let Some(role) = image.roles.of_local(mirror) else { return false };
+    listeners.iter().any(|one| serves(image, one, role) && by_role(image, one) == ListenerState::Open)
 }

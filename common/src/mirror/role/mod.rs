@@ -5,6 +5,7 @@
 //! | the controller, for each batch | [`change::follow`] | which event gives which role and generation |
 //! | the mirror's coordinator | [`asking::request`], [`asking::heard`] | what it asks its source, and what it keeps |
 //! | its controller | [`asking::store`] | the records of an answer |
+//! | the controller of the source | [`lookup::of_request`] | the pair to which the asking mirror belongs |
 //! | the controller of the source | [`exchange::judge`] | a notice, its withdrawal, a confirmation, an overruling |
 //! | each broker | [`listener::state`], [`listener::records`] | whether a listener is open, and what is due for it |
 
@@ -14,6 +15,7 @@ pub mod exchange;
 pub mod findings;
 pub mod inference;
 pub mod listener;
+pub mod lookup;
 
 use protocol::StrBytes;
 
@@ -39,7 +41,7 @@ fn own_id(image: &MetadataImage) -> &str {
 }
 
 /// No change of sides takes a topic that the source has deleted.
-fn living<'a>(image: &'a MetadataImage, mirror: &'a str) -> impl Iterator<Item = &'a TopicImage> {
+pub fn living<'a>(image: &'a MetadataImage, mirror: &'a str) -> impl Iterator<Item = &'a TopicImage> {
     image.topics.by_id.values().map(|topic| &**topic).filter(move |topic| {
         topic.mirror.as_ref().is_some_and(|of| *of.mirror == *mirror && of.source_gone.is_none())
     })
@@ -72,7 +74,7 @@ pub fn heard_by<'a>(image: &'a MetadataImage, mirror: &str) -> Option<&'a HeardR
 }
 
 /// The cluster from which the mirror copies. Empty: not known.
-fn source_of<'a>(image: &'a MetadataImage, mirror: &str) -> &'a str {
+pub fn source_of<'a>(image: &'a MetadataImage, mirror: &str) -> &'a str {
     let stored = image.mirrors.get(mirror).and_then(|known| known.source_cluster_id.as_deref());
     stored.or_else(|| Some(heard_by(image, mirror)?.answer.cluster_id.as_str())).unwrap_or_default()
 }
@@ -84,15 +86,42 @@ fn name_at_source<'a>(image: &'a MetadataImage, mirror: &str) -> Option<&'a str>
     is_paired.then_some(answer.mirror_name.as_str())
 }
 
-/// The record that a mirror of this cluster belongs to.
+/// The source's mirror of the same pair. `None` also below metadata level 5, and beside a source of version 0.4.0.
+pub fn partner_of<'a>(image: &'a MetadataImage, mirror: &str) -> Option<&'a str> {
+    let answered = heard_by(image, mirror).and_then(|heard| heard.answer.partner.as_deref());
+    answered.filter(|name| !name.is_empty()).or_else(|| {
+        let role =
+            image.roles.of_local(mirror).filter(|role| *role.peer_cluster_id == *source_of(image, mirror))?;
+        role.pair.as_ref()?.remote.as_deref()
+    })
+}
+
+/// If the stored answer cannot name the partner, the name of the pair stands for it.
+pub fn presumed_partner<'a>(image: &'a MetadataImage, mirror: &str) -> Option<&'a str> {
+    let is_untold = heard_by(image, mirror).is_some_and(|heard| heard.answer.partner.is_none());
+    partner_of(image, mirror).or_else(|| name_at_source(image, mirror).filter(|_| is_untold))
+}
+
+/// The record that a mirror of this cluster belongs to. A reverse mirror joins it with the first change of sides, and
+/// until then its partner leads to the record.
 pub fn role_of<'a>(image: &'a MetadataImage, mirror: &str) -> Option<&'a SiteRole> {
-    image.roles.named(mirror).or_else(|| image.roles.named(name_at_source(image, mirror)?))
+    let of_partner = || image.roles.of_remote(source_of(image, mirror), presumed_partner(image, mirror)?);
+    image.roles.of_local(mirror).or_else(of_partner)
+}
+
+/// The mirror that has last copied the topic, and that mirror's source. A release outlives its mirror.
+pub fn last_mirror<'a>(image: &'a MetadataImage, topic: &'a TopicImage) -> Option<(&'a str, &'a str)> {
+    let mirror = &*topic.mirror.as_ref()?.mirror;
+    let release = topic.partitions.front().and_then(|first| first.mirror.release.as_ref());
+    match source_of(image, mirror) {
+        "" => Some((mirror, release?.source_cluster_id.as_str())),
+        source => Some((mirror, source)),
+    }
 }
 
 /// Of this site's record, and of all that the mirror's source has shown (rules.md#generations).
 pub fn highest_generation(image: &MetadataImage, role: &SiteRole) -> i64 {
-    let names = [Some(&role.name), role.reverse.as_ref()].into_iter().flatten();
-    let heard = names.filter_map(|name| image.roles.heard.get(name));
+    let heard = role.local_names().filter_map(|name| image.roles.heard.get(name));
     heard.map(|heard| heard.highest_generation).fold(role.generation, i64::max)
 }
 
@@ -102,6 +131,5 @@ fn next_generation(image: &MetadataImage, role: &SiteRole) -> i64 {
 
 /// The mirrors of this cluster that belong to a record.
 fn mirrors_of<'a>(image: &'a MetadataImage, role: &'a SiteRole) -> impl Iterator<Item = &'a str> {
-    let names = [Some(&*role.name), role.reverse.as_deref()].into_iter().flatten();
-    names.filter(move |name| image.mirrors.contains_key(*name))
+    role.local_names().filter(move |name| image.mirrors.contains_key(*name))
 }

@@ -12,7 +12,8 @@ use crate::metadata::image::TopicImage;
 use crate::metadata::roles::{Role, SiteRole};
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::mirror::reason::Refusal;
-use crate::mirror::role::exchange::{MOST_TOPICS, name_here};
+use crate::mirror::role::exchange::MOST_TOPICS;
+use crate::mirror::role::lookup;
 use crate::mirror_state::MIRROR_STATE_TOPIC;
 use crate::names::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_TOPIC};
 use crate::security::acl::{Operation, Resource};
@@ -24,7 +25,7 @@ pub fn is_fenced_by_successor(image: &MetadataImage, role: &SiteRole) -> bool {
     image.fences.values().any(|fence| {
         fence.is_of_failover()
             && fence.peer_cluster_id == role.peer_cluster_id
-            && role.has_name(&fence.mirror)
+            && (role.has_name(&fence.mirror) || role.has_remote(&fence.peer_cluster_id, &fence.mirror))
     })
 }
 
@@ -54,8 +55,14 @@ pub fn judge(
     if asked.topics.is_none() {
         return Ok((Vec::new(), answer));
     }
-    let name = name_here(image, request);
-    let role = image.roles.named(name);
+    let pair = lookup::of_request(image, request);
+    let (name, role) = (&*pair.role.name, pair.is_stored.then_some(&pair.role));
+    // Two mirrors of one sender must not lift each other's fences.
+    let fence_names = match &request.asking {
+        Some(asking) if asking.has_namesake => vec![asking.name.as_str()],
+        Some(asking) => vec![name, request.mirror_name.as_str(), asking.name.as_str()],
+        None => vec![name, request.mirror_name.as_str()],
+    };
     let own_generation = role.map_or(0, |role| role.generation);
     let is_superseded =
         role.is_some_and(|role| role.role == Role::Superseded && *role.peer_cluster_id == *sender);
@@ -63,14 +70,14 @@ pub fn judge(
     let may_fence =
         |topic: &TopicImage| may_alter && may(Operation::AlterConfigs, Resource::Topic(&topic.name));
     let is_senders = |fence: &Fence| {
-        let is_named = [name, request.mirror_name.as_str()].contains(&&*fence.mirror);
+        let is_named = fence_names.contains(&&*fence.mirror);
         fence.is_of_failover() && *fence.peer_cluster_id == *sender && is_named
     };
     let new = Fence {
         stage: FenceStage::Permanent,
         version: image.offset.next(),
         ticket: Some(FAILOVER_TICKET),
-        mirror: name.into(),
+        mirror: fence_names[0].into(),
         peer_cluster_id: sender.into(),
         peer_name: request.peer_address.as_str().into(),
         since_ms: wall_ms,

@@ -361,6 +361,12 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
             "This cluster is no standby. A failover does not notify or fence the source, and opens no bootstrap listener.",
             "none for a staging cluster or a clone. To reverse `failover --detach`, undo that failover.",
         ],
+        PairsMerged => [
+            code.text(),
+            "A failover or a switchover of one pair would also act on the other, or would miss it. A topic in the wrong \
+             mirror also lacks its patterns and its synchronous mode.",
+            "take the step that this finding names. Then check the status again, which shows the next step.",
+        ],
         TopicOffRole => [
             code.text(),
             "Clients that use a bootstrap listener cannot write to such a topic.",

@@ -7,6 +7,8 @@ use protocol::mirror::describe_mirrors::{DescribedMirror, PartitionGroup, Skippe
 use protocol::mirror::push_state::PUSHING;
 
 use super::command::Access;
+use super::finding::Finding;
+use super::production::Production;
 use super::report::Told;
 use super::synchronous;
 use super::verdict::{Verdict, code};
@@ -278,6 +280,9 @@ pub struct MirrorStatus {
     is_complete: bool,
     pub verdict: Verdict,
     pub sync: SyncStatus,
+    pub production: Production,
+    /// The findings of its pair's role, if they name the source.
+    pub(super) of_role: Vec<Finding>,
 }
 
 impl MirrorStatus {
@@ -340,6 +345,8 @@ impl MirrorStatus {
         let of_groups = groups.iter().flat_map(|group| group.codes.clone());
         let is_wrong_cluster = errors().flat_map(codes_in).chain(of_groups).any(ReasonCode::is_wrong_cluster);
         MirrorStatus {
+            production: Production::Unknown,
+            of_role: Vec::new(),
             name,
             at_ms,
             source: source.filter(|_| !is_wrong_cluster),
@@ -446,11 +453,6 @@ impl MirrorStatus {
             && self.verdict.with_code(ReasonCode::SourceSilent).next().is_some()
     }
 
-    /// This cluster has once taken over, but production runs at the source again.
-    pub fn is_taken_back(&self) -> bool {
-        self.verdict.with_code(ReasonCode::TakenBack).next().is_some()
-    }
-
     /// The mirror copies records and should copy group offsets, but no broker knows of a full round.
     pub fn lacks_first_round(&self) -> bool {
         let is_settled = self.described.group_offsets.as_ref().is_some_and(|told| {
@@ -478,6 +480,7 @@ impl MirrorStatus {
     pub fn differences(&self) -> Verdict {
         use ReasonCode::*;
         self.verdict.clone().only(|reason| match code(reason) {
+            code if self.production.explains(code) => false,
             _ if synchronous::is_told(reason) => !synchronous::needs_person(&self.sync),
             Some(Paused | Drill | SourceSilent | Preparing | FailingOver | CatchingUp | Behind) => false,
             Some(PatternsStopped | TopicSkipped) => false,

@@ -13,6 +13,7 @@ use super::synchronous;
 use super::verdict::{code, open_transaction};
 use crate::config::mirror::COPIES_NO_GROUPS;
 use crate::config::mirror::topics::INCLUDE;
+use crate::mirror::pairs::merged::SOURCE_NAME;
 use crate::mirror::readiness::BEHIND_MS;
 use crate::mirror::reason::{Reason, ReasonCode};
 use crate::mirror::third_site::is_truncation;
@@ -42,6 +43,10 @@ impl MirrorStatus {
 
     /// `here` is the cluster of the mirror.
     pub fn findings(&self, here: &Access) -> Vec<Finding> {
+        [self.of_role.clone(), self.own_findings(here)].concat()
+    }
+
+    pub(super) fn own_findings(&self, here: &Access) -> Vec<Finding> {
         let cause = self.of_lost_contact();
         let is_cut_off = cause.is_some() && !self.hears_source();
         let replaced = self.replaced_topics();
@@ -73,7 +78,7 @@ impl MirrorStatus {
         others.retain(|found| !(is_cut_off && found.follows_from(ReasonCode::SourceSilent)));
         let mut all = Vec::from_iter(cause.into_iter().chain(others));
         // A reason may be newer than the states of the partitions.
-        if self.verdict.fails() && are_calm(&all) {
+        if self.verdict.fails() && are_calm(&all) && self.of_role.is_empty() {
             all.extend(self.verdict.clone().only(|reason| reason.fails).findings());
         }
         self.add_group_offsets(&mut all);
@@ -92,6 +97,11 @@ impl MirrorStatus {
     fn with_next_step(&self, found: Finding, here: &Access) -> Finding {
         let is_pushed = self.count(Kind::Pushing) + self.count(Kind::PushFailed) > 0;
         let step = match ReasonCode::from_name(&found.code) {
+            // Its advice is for a cluster that is production.
+            Some(ReasonCode::LeftAtSource) if self.production.has_finding() => {
+                return Finding { advice: String::new(), remedy: Vec::new(), ..found };
+            }
+            Some(ReasonCode::PairsMerged) => return self.with_source_name(found),
             Some(ReasonCode::TakenBack) => return self.of_taken_back(found, here),
             Some(
                 ReasonCode::SourceStaysOpen | ReasonCode::OldSourceNotTold | ReasonCode::SourceNotFenced,
@@ -117,6 +127,18 @@ impl MirrorStatus {
             _ => None,
         };
         step.into_iter().fold(found, Finding::run)
+    }
+
+    fn with_source_name(&self, mut found: Finding) -> Finding {
+        let name = self.source.as_ref().map(|source| source.name.as_str());
+        let Some(source) = name.or(self.described.source_bootstrap.as_deref()) else { return found };
+        let placeholder = Command::parse("").option("--from", SOURCE_NAME).arguments;
+        for command in &mut found.remedy {
+            if let Some(at) = command.arguments.windows(2).position(|words| *words == placeholder[..]) {
+                command.arguments.splice(at..at + 2, Command::parse("").option("--from", source).arguments);
+            }
+        }
+        found
     }
 
     /// Only the command knows how its user reaches the source.

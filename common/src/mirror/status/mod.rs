@@ -8,6 +8,7 @@ mod fences;
 pub mod finding;
 pub mod mirror;
 pub mod mirror_findings;
+pub mod production;
 pub mod report;
 pub mod roles;
 pub mod synchronous;
@@ -15,6 +16,7 @@ pub mod tier;
 pub mod verdict;
 
 use protocol::mirror::describe_mirrors::DescribedMirror;
+use protocol::mirror::roles::DescribedRole;
 
 use self::command::{Access, Command};
 use self::finding::{Finding, Severity};
@@ -42,10 +44,22 @@ impl Status {
         source_of: &dyn Fn(&DescribedMirror) -> Option<Access>,
     ) -> Status {
         let of_cluster = cluster::findings(&report, &access, at_ms);
+        let with_findings =
+            |role: &DescribedRole| (role.clone(), report.findings_of_role(role, &access, at_ms));
+        let roles: Vec<(DescribedRole, _)> = report.roles().into_iter().map(with_findings).collect();
         let mirrors = std::mem::take(&mut report.mirrors).into_iter().map(|(name, told)| {
             let source = told.first().and_then(|first| source_of(&first.mirror));
             let missing = report.missing_parts(|node| told.iter().any(|part| part.broker == node.id));
-            MirrorStatus::of(name, &told, missing, source, at_ms)
+            let mut mirror = MirrorStatus::of(name, &told, missing, source, at_ms);
+            let role = roles.iter().find(|(role, _)| role.has_local(&mirror.name));
+            let is_taken_back = mirror.verdict.with_code(ReasonCode::TakenBack).next().is_some();
+            let source_id = mirror.described.source_cluster_id.as_deref();
+            mirror.production =
+                production::Production::of(role.map(|(role, _)| role), source_id, is_taken_back);
+            if let Some((_, findings)) = role.filter(|_| mirror.production.has_finding()) {
+                mirror.of_role.clone_from(findings);
+            }
+            mirror
         });
         let mirrors = mirrors.collect();
         Status { access, at_ms, report: Some(report), of_cluster, mirrors }
@@ -68,20 +82,12 @@ impl Status {
         all
     }
 
-    /// If the source claims production, a finding of the cluster says so, and what to do. That also holds for the tier.
+    /// The findings of the cluster have those of each role, and those of the tier.
     fn findings_of(&self, mirror: &MirrorStatus) -> Vec<Finding> {
-        let mut all = mirror.findings(&self.access);
+        let mut all = mirror.own_findings(&self.access);
         for code in ReasonCode::OF_THE_TIER {
             if self.of_cluster.iter().any(|found| found.is(code)) {
                 all.retain(|found| !found.is(code));
-            }
-        }
-        let known = self.report.as_ref().zip(mirror.described.source_cluster_id.as_deref());
-        if known.is_some_and(|(report, source)| report.is_claimed_by(&mirror.name, source)) {
-            all.retain(|found| !found.is(ReasonCode::SourceTakesWrites));
-            for found in all.iter_mut().filter(|found| found.is(ReasonCode::LeftAtSource)) {
-                found.advice.clear();
-                found.remedy.clear();
             }
         }
         all

@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 
 use protocol::mirror::alter_fence::ListedFence;
-use protocol::mirror::roles::{DescribedListener, DescribedRole, DescribedSite, ListenerState, Role};
+use protocol::mirror::roles::{
+    DescribedListener, DescribedRole, DescribedSite, FirstSource, ListenerState, Role,
+};
 use serde_json::{Value, json};
 
 use super::command::{Access, Command};
@@ -18,10 +20,6 @@ fn not_empty(text: &str) -> Option<&str> {
     Some(text).filter(|text| !text.is_empty())
 }
 
-fn has_name(role: &DescribedRole, mirror: &str) -> bool {
-    role.mirror_name.as_str() == mirror || role.reverse_name.as_deref() == Some(mirror)
-}
-
 impl ClusterReport {
     fn sites(&self) -> impl Iterator<Item = (i32, &DescribedSite)> {
         self.nodes.iter().filter_map(|node| Some((node.id, node.site.as_ref()?)))
@@ -30,21 +28,18 @@ impl ClusterReport {
     /// A broker may be a moment behind, so the highest generation counts.
     pub fn roles(&self) -> Vec<&DescribedRole> {
         let mut newest: BTreeMap<&str, &DescribedRole> = BTreeMap::new();
-        for role in self.sites().flat_map(|(_, site)| &site.roles) {
-            let known = newest.entry(role.mirror_name.as_str()).or_insert(role);
+        let all = || self.sites().flat_map(|(_, site)| &site.roles);
+        let is_outdated = |role: &&DescribedRole| {
+            role.generation < 0
+                && all().any(|stored| stored.generation >= 0 && stored.has_local(&role.mirror_name))
+        };
+        for role in all().filter(|role| !is_outdated(role)) {
+            let known = newest.entry(role.id()).or_insert(role);
             if role.generation > known.generation {
                 *known = role;
             }
         }
         newest.into_values().collect()
-    }
-
-    /// Whether the old source of this mirror is known to be the standby now.
-    pub fn has_failed_back(&self, mirror: &str) -> bool {
-        self.roles().into_iter().any(|role| {
-            role.has_failed_back
-                && (role.mirror_name.as_str() == mirror || role.reverse_name.as_deref() == Some(mirror))
-        })
     }
 
     /// Each with its broker.
@@ -62,23 +57,29 @@ impl ClusterReport {
         ids.chain(fences.map(|listed| listed.fence.peer_cluster_id.as_str())).collect()
     }
 
-    /// The other site of `role` has fenced this cluster. The finding of that fence then tells of the failover.
-    pub(super) fn is_told_by_fence(&self, role: &DescribedRole) -> bool {
-        let is_of_role = |listed: &ListedFence| {
-            let mirror = listed.fence.mirror_name.as_str();
+    /// The fences that the failover of this pair has set here. Their findings tell of that failover.
+    fn fences_of<'a>(&'a self, role: &'a DescribedRole) -> impl Iterator<Item = &'a ListedFence> {
+        self.fences.iter().filter(move |listed| {
+            let remote = role.pair.as_ref().and_then(|pair| pair.remote_mirror.as_ref());
             fences::is_of_failover(listed)
                 && listed.fence.peer_cluster_id == role.peer_cluster_id
-                && has_name(role, mirror)
-        };
-        self.fences.iter().any(is_of_role)
+                && (role.has_name(&listed.fence.mirror_name) || remote == Some(&listed.fence.mirror_name))
+        })
     }
 
-    /// A finding of the cluster tells that `source`, the source of `mirror`, claims production.
-    pub(super) fn is_claimed_by(&self, mirror: &str, source: &str) -> bool {
-        self.roles().into_iter().filter(|role| has_name(role, mirror)).any(|role| {
-            (role.role == Role::Superseded && role.peer_cluster_id.as_str() == source)
-                || not_empty(&role.rival_cluster_id) == Some(source)
-        })
+    fn claims(&self, role: &DescribedRole, here: &Access) -> Vec<(Reason, Option<Finding>)> {
+        let superseded = (role.role == Role::Superseded).then(|| self.superseded(role, here));
+        let is_fenced = self.fences_of(role).next().is_some();
+        let rival = not_empty(&role.rival_cluster_id).map(|rival| self.two_sites(role, rival, here));
+        let superseded = superseded.map(|(reason, finding)| (reason, (!is_fenced).then_some(finding)));
+        superseded.into_iter().chain(rival.map(|(reason, finding)| (reason, Some(finding)))).collect()
+    }
+
+    /// Those findings of the cluster that are about this pair.
+    pub(super) fn findings_of_role(&self, role: &DescribedRole, here: &Access, now_ms: i64) -> Vec<Finding> {
+        let known = self.known_clusters.get(role.peer_cluster_id.as_str()).map(String::as_str);
+        let fenced = self.fences_of(role).map(|listed| fences::finding(listed, known, here, now_ms));
+        fenced.chain(self.claims(role, here).into_iter().filter_map(|(_, finding)| finding)).collect()
     }
 
     fn name_of(&self, cluster_id: &str) -> String {
@@ -87,12 +88,20 @@ impl ClusterReport {
 
     /// One sentence for each role, and one for each listener in each of its states.
     pub fn role_lines(&self) -> Vec<String> {
-        let roles = self.roles().into_iter().map(|role| {
+        let known = self.roles();
+        let roles = known.iter().map(|role| {
+            let has_namesake =
+                known.iter().any(|other| other.mirror_name == role.mirror_name && other.id() != role.id());
+            let site = match role.pair.as_ref().filter(|_| has_namesake).map(|pair| pair.first_source) {
+                Some(FirstSource::ThisCluster) => " of the other site",
+                Some(FirstSource::Peer) => " of this site",
+                _ => "",
+            };
             let what = match role.role {
                 Role::Superseded => format!("SUPERSEDED by {}", self.name_of(&role.peer_cluster_id)),
                 other => other.name().to_owned(),
             };
-            format!("Role for mirror {}: {what}.", role.mirror_name.as_str())
+            format!("Role for mirror {}{site}: {what}.", role.mirror_name.as_str())
         });
         let (all, mut alike) = (self.listeners(), BTreeMap::<_, Vec<String>>::new());
         for (broker, one) in &all {
@@ -134,17 +143,7 @@ impl ClusterReport {
 
     /// Each reason with its finding, unless another finding tells of it.
     pub(super) fn role_findings(&self, here: &Access) -> Vec<(Reason, Option<Finding>)> {
-        let mut all = Vec::new();
-        for role in self.roles() {
-            if role.role == Role::Superseded {
-                let (reason, finding) = self.superseded(role, here);
-                all.push((reason, (!self.is_told_by_fence(role)).then_some(finding)));
-            }
-            if let Some(rival) = not_empty(&role.rival_cluster_id) {
-                let (reason, finding) = self.two_sites(role, rival, here);
-                all.push((reason, Some(finding)));
-            }
-        }
+        let mut all = Vec::from_iter(self.roles().into_iter().flat_map(|role| self.claims(role, here)));
         let listeners = self.listeners();
         let unopened = listeners
             .iter()
@@ -207,21 +206,24 @@ impl ClusterReport {
         let known = self.known_clusters.get(rival);
         let at_rival =
             |verb: &str| Some(Command::parse(&format!("kagami {verb}")).option("--cluster", known?));
-        let undo = |failover: Command| failover.option("--mirror", mirror).with("--all --undo --dry-run");
+        let own = role.pair.as_ref().map_or(Some(mirror), |pair| pair.local_mirror.as_deref());
+        let theirs = role.pair.as_ref().and_then(|pair| pair.remote_mirror.as_deref()).unwrap_or(mirror);
+        let undo = |failover: Command, mirror: &str| {
+            failover.option("--mirror", mirror).with("--all --undo --dry-run")
+        };
         let failback = |failback: Command, from: &str| failback.option("--from", from).with("--dry-run");
-        let copies_rival = self
-            .mirrors
-            .get(mirror)
+        let copies_rival = own
+            .and_then(|own| self.mirrors.get(own))
             .into_iter()
             .flatten()
             .any(|told| told.mirror.source_cluster_id.as_deref() == Some(rival));
         let (name, is_peer) = (here.name.as_str(), role.peer_cluster_id.as_str() == rival);
         let keep_here = match is_peer && !copies_rival {
-            true => at_rival("mirror failover").map(undo),
+            true => at_rival("mirror failover").map(|command| undo(command, theirs)),
             false => at_rival("mirror failback").map(|command| failback(command, name)),
         };
         let keep_rival = match copies_rival {
-            true => undo(Command::kagami("mirror failover")),
+            true => undo(Command::kagami("mirror failover"), own.unwrap_or(mirror)),
             false => failback(Command::kagami("mirror failback"), known.map_or("HOST:PORT", String::as_str)),
         };
         let unfence = Command::kagami("mirror unfence").option("--mirror", mirror).with("--force --dry-run");
@@ -238,5 +240,7 @@ pub fn role_value(role: &DescribedRole) -> Value {
         "mirror": role.mirror_name.as_str(), "reverse_mirror": role.reverse_name.as_deref(), "role": role.role.name(),
         "generation": (role.generation >= 0).then_some(role.generation),
         "peer_cluster_id": not_empty(&role.peer_cluster_id), "rival_cluster_id": not_empty(&role.rival_cluster_id),
+        "local_mirror": role.pair.as_ref().and_then(|pair| pair.local_mirror.as_deref()),
+        "remote_mirror": role.pair.as_ref().and_then(|pair| pair.remote_mirror.as_deref()),
     })
 }

@@ -3,7 +3,8 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use common::mirror::role::exchange::{Circumstances, name_here};
+use common::mirror::role::exchange::Circumstances;
+use common::mirror::role::lookup;
 use common::security::acl::{Operation, Resource};
 use common::service::Call;
 use parking_lot::Mutex;
@@ -69,7 +70,7 @@ async fn answer(
         return Err(WriteError::NotController);
     }
     let image = context.image();
-    let name = name_here(&image, &request).to_owned();
+    let name = lookup::of_request(&image, &request).role.name;
     let trial = AlterSiteRoleRequest { validate_only: false, ..request.clone() };
     let is_claimed = context.claims.is_recent(&name);
     let tried = alter_role(&image, &trial, &Circumstances { may: &may, is_claimed }, &asker, 0)?;

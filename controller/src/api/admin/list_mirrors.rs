@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use common::metadata::record::ConfigResourceType;
+use common::mirror::pairs::choice;
 use common::security::acl::Resource;
 use common::service::Call;
 use protocol::error_code::ErrorCode;
@@ -14,7 +15,7 @@ use super::text;
 use crate::api::ApiContext;
 use crate::control::mirror::lookup::BOOTSTRAP_SERVERS_CONFIG;
 
-pub async fn handle(call: &Call, context: &ApiContext, _: ListMirrorsRequest) -> ListMirrorsResponse {
+pub async fn handle(call: &Call, context: &ApiContext, request: ListMirrorsRequest) -> ListMirrorsResponse {
     let mut response = ListMirrorsResponse::default();
     if !context.controller.is_active() {
         let code = ErrorCode::NotController;
@@ -49,5 +50,6 @@ pub async fn handle(call: &Call, context: &ApiContext, _: ListMirrorsRequest) ->
             source_cluster_id: mirror.source_cluster_id.clone().map(text),
         })
         .collect();
+    choice::answer(&image, request.reverse_of, &mut response);
     response
 }

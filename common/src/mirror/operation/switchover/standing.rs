@@ -2,13 +2,14 @@
 
 use protocol::StrBytes;
 use protocol::messages::TopicName;
-use protocol::mirror::alter_fence::{DescribedFence, LONGEST_NAME, TopicStanding, TopicToFence};
+use protocol::mirror::alter_fence::{DescribedFence, LONGEST_NAME, LastMirror, TopicStanding, TopicToFence};
 use protocol::mirror::describe_drain::{SwitchoverQuestion, SwitchoverView};
 use protocol::mirror::patterns::Coverage;
 
 use crate::metadata::MetadataImage;
 use crate::metadata::fences::Fence;
 use crate::metadata::operations::{OperationTopic, Progress};
+use crate::mirror::role::last_mirror;
 
 fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
@@ -29,6 +30,8 @@ pub fn standing(image: &MetadataImage, name: &StrBytes, topic_id: uuid::Uuid) ->
         copied_from: mirror.map(|mirror| text(mirror.source_cluster_id.as_deref().unwrap_or_default())),
         fence: image.fences.get(&topic.id).map(Fence::described),
         drilled_by: image.drilled_by(topic).map(text),
+        last_mirror: last_mirror(image, topic)
+            .map(|(name, source)| LastMirror { name: text(name), source_cluster_id: text(source) }),
         ..absent
     }
 }
@@ -50,6 +53,7 @@ pub fn view(
         cluster_id: text(image.cluster_id.as_deref().unwrap_or_default()),
         metadata_offset: image.offset.0,
         topics: topics.collect(),
+        names_last_mirrors: true,
         ..Default::default()
     };
     if let Some(half) =

@@ -335,7 +335,7 @@ impl HoldCall<'_> {
         }
         if self.request.despite_failover != 1
             && !old.topics.is_empty()
-            && let Some(why) = refusal_to_unsync(image, &old.mirror)
+            && let Some(why) = refusal_to_unsync(image, &old.copy_cluster_id, &old.mirror)
         {
             return refuse(ErrorCode::PolicyViolation, why);
         }

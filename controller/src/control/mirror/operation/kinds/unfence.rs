@@ -6,6 +6,7 @@ use common::metadata::fences::FenceStage;
 use common::metadata::image::TopicImage;
 use common::metadata::operations::{Kind, MirrorOperation, Step};
 use common::metadata::{MetadataImage, MetadataRecord};
+use common::mirror::pairs::guard::is_fence_of_other_pair;
 use common::mirror::reason::Refusal;
 use common::security::acl::{Operation, Resource};
 use protocol::ErrorCode;
@@ -51,6 +52,7 @@ fn is_fenced_for(image: &MetadataImage, mirror: &str, topic: &TopicImage) -> boo
     let peer_id = image.mirrors.get(mirror).and_then(|known| known.source_cluster_id.as_deref());
     image.fences.get(&topic.id).is_some_and(|fence| {
         Some(&*fence.peer_cluster_id) == peer_id
+            && !is_fence_of_other_pair(image, mirror, fence)
             && !matches!(fence.stage, FenceStage::Moved | FenceStage::Expected)
     })
 }

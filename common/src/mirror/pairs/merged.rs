@@ -1,0 +1,127 @@
+//! PURE: the readiness check of a mirror that has the topics of another pair, as version 0.4.0 or an add can leave it.
+//!
+//! A topic leaves a mirror only by a failover. So the repair has two steps, and the reason names the one that is due.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use protocol::mirror::list_mirrors::PeerMirror;
+
+use super::{SourceMirrors, choice, shared_name};
+use crate::config::mirror::topics::{StandingPatterns, stopped_patterns};
+use crate::metadata::MetadataImage;
+use crate::metadata::image::TopicImage;
+use crate::metadata::pairs::PAIRS_LEVEL;
+use crate::mirror::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
+use crate::mirror::role::{MOST_SAMPLES, copies, keeps_roles, living, partner_of, source_of};
+use crate::words::{flag, quoted};
+
+/// The status puts the user's name for the source in its place, or else the source's address.
+pub const SOURCE_NAME: &str = "SOURCE";
+
+/// `sees` tells whether the client may see a topic.
+pub fn reasons(
+    image: &MetadataImage,
+    mirror: &str,
+    source: &SourceMirrors,
+    sees: &dyn Fn(&str) -> bool,
+) -> Vec<Reason> {
+    // Only the standby can part two pairs without stopping production.
+    if copies(image, mirror).next().is_none() {
+        return Vec::new();
+    }
+    let repair = Repair { image, mirror, sees };
+    let mut all = [repair.of_other_partners(source), repair.of_emptied_mirrors()].concat();
+    let has_namesake = source.names.contains(mirror) && source.topics.is_empty();
+    let is_reverse =
+        image.mirrors.get(mirror).is_some_and(|known| known.mode.has_rejoined || known.mode.inherits);
+    if keeps_roles(image) && image.metadata_level() < PAIRS_LEVEL && has_namesake && !is_reverse {
+        all.push(shared_name(mirror));
+    }
+    all
+}
+
+struct Repair<'a> {
+    image: &'a MetadataImage,
+    mirror: &'a str,
+    sees: &'a dyn Fn(&str) -> bool,
+}
+
+impl Repair<'_> {
+    /// The source has taken these topics over with several mirrors.
+    fn of_other_partners(&self, source: &SourceMirrors) -> Vec<Reason> {
+        let (image, mirror) = (self.image, self.mirror);
+        let mut by_partner = BTreeMap::<&str, Vec<&TopicImage>>::new();
+        for topic in living(image, mirror) {
+            if let Some(there) = source.topics.get(&*topic.name).filter(|there| there.is_writable) {
+                by_partner.entry(&there.mirror).or_default().push(topic);
+            }
+        }
+        // The mirror has inherited its patterns from its own partner.
+        let patterns = StandingPatterns::configured(image, mirror);
+        let fits = |topic: &&TopicImage| patterns.as_ref().is_some_and(|patterns| patterns.fits(&topic.name));
+        let own = by_partner.iter().min_by_key(|(name, topics)| {
+            (!topics.iter().any(fits), **name != mirror, partner_of(image, mirror) != Some(**name))
+        });
+        let Some(own) = own.map(|(name, _)| *name) else { return Vec::new() };
+        let others = by_partner.iter().filter(|(name, _)| **name != own).map(|(name, topics)| {
+            let peer = PeerMirror {
+                name: (*name).to_owned().into(),
+                cluster_id: source_of(image, mirror).to_owned().into(),
+                topics: topics.iter().take(MOST_SAMPLES).map(|topic| topic.name.to_string().into()).collect(),
+                ..Default::default()
+            };
+            let reverse = flag("--mirror", &choice::in_image(image, &peer, |other| other != mirror));
+            let cause = format!("mirror '{mirror}' is the reverse mirror of both '{own}' and '{name}'");
+            self.next_step(
+                &cause,
+                topics,
+                &format!("failback {CLUSTER_FLAGS} --from {SOURCE_NAME} {reverse} --force"),
+            )
+        });
+        others.collect()
+    }
+
+    /// Merged pairs have changed sides again, so one mirror of this cluster has got the topics of another.
+    fn of_emptied_mirrors(&self) -> Vec<Reason> {
+        let (image, mirror) = (self.image, self.mirror);
+        let idle = image.mirrors.keys().filter(|other| {
+            stopped_patterns(image, other).is_some()
+                && source_of(image, other) == source_of(image, mirror)
+                && living(image, other).next().is_none()
+        });
+        let of_idle = idle.filter_map(|other| {
+            let (own, its) =
+                (StandingPatterns::configured(image, mirror)?, StandingPatterns::configured(image, other)?);
+            let (foreign, rest): (Vec<_>, Vec<_>) =
+                living(image, mirror).partition(|topic| its.fits(&topic.name) && !own.fits(&topic.name));
+            let cause = format!("mirror '{mirror}' has the topics of mirror '{other}'");
+            let add = format!("add {CLUSTER_FLAGS} {}", flag("--mirror", other));
+            (!foreign.is_empty() && !rest.is_empty()).then(|| self.next_step(&cause, &foreign, &add))
+        });
+        of_idle.collect()
+    }
+
+    /// `join` is the verb, with its flags, that takes the topics into their own mirror.
+    fn next_step(&self, cause: &str, topics: &[&TopicImage], join: &str) -> Reason {
+        let (left, copied): (Vec<&TopicImage>, Vec<&TopicImage>) =
+            topics.iter().partition(|topic| topic.is_failover_accepted());
+        let leave = format!("failover {CLUSTER_FLAGS} {}", flag("--mirror", self.mirror));
+        let (due, verb, step) = match copied.is_empty() {
+            true => (left, join, "Step 2 of 2: copy these topics again, in their own mirror"),
+            false => (
+                copied,
+                &*leave,
+                "Step 1 of 2: take these topics out. Keep their producers away from this cluster",
+            ),
+        };
+        let reason = Reason::new(ReasonCode::PairsMerged, format!("{cause}. {step}"));
+        // The flag takes regular expressions, and a dot must not match a topic of the other pair.
+        let seen = due.iter().filter(|topic| (self.sees)(&topic.name));
+        let names = BTreeSet::from_iter(seen.map(|topic| quoted(&topic.name.replace('.', "[.]"))));
+        if names.is_empty() {
+            return reason;
+        }
+        reason
+            .mended_by(format!("kagami mirror {verb} --topic {} --dry-run", Vec::from_iter(names).join(" ")))
+    }
+}
