@@ -2,6 +2,7 @@
 # chaos.sh [--minutes N | --faults N] [--seed S] [--no-full-disks] [--money]
 # chaos.sh --money --lost-sites N [--sync] [--old-site] [--seed S]
 # chaos.sh --dance [--small] [--sync | --kafka] [--old-site] [--rounds N | --minutes N] [--seed S]
+# chaos.sh --teams --dance [--rounds N] [--seed S]
 # chaos.sh --sick-nodes [--case NAME,...] [--jobs N] [--seed S]
 #
 # Breaks a cluster of three controllers and three brokers under load: kill -9 of one process or of all brokers at once,
@@ -18,6 +19,7 @@
 # otherwise (docs/development/testing.md). The seed draws the features, such as a start point or strict mirrors. --sync
 # forces strict mirrors, --small gives each cluster one controller and one broker, and --kafka makes one site Apache Kafka.
 # With --old-site, one site runs the programs in the folder KAGAMI_OLD_BIN, also with --lost-sites.
+# With --teams, up to three mirrors change sides between two small clusters.
 #
 # With --sick-nodes, a ready standby loses its source, and one of its nodes is dead, frozen, full or cut off. The failover
 # must end all the same. Each case prints the time until the last partition took a write (docs/development/testing.md).
@@ -25,7 +27,7 @@
 # KAGAMI_BIN is a folder with the built programs, `chaos` among them. Without it, the script makes a release build.
 set -euo pipefail
 here=$(cd -- "$(dirname -- "${BASH_SOURCE[0]}")" && pwd -P)
-case ${1:-} in -h | --help) sed -n '2,25s/^# \{0,1\}//p' "$0"; exit ;; esac
+case ${1:-} in -h | --help) sed -n '2,27s/^# \{0,1\}//p' "$0"; exit ;; esac
 [ -z "${KAGAMI_BIN:-}" ] || KAGAMI_BIN=$(realpath "$KAGAMI_BIN")
 cd "$here/.."
 if [ -z "${KAGAMI_BIN:-}" ]; then

@@ -16,19 +16,31 @@ const LIMIT: Duration = Duration::from_secs(90);
 
 /// For a cluster that does not run yet. Without a first cluster, the source is Apache Kafka.
 pub fn add(cluster: &Cluster, first: Option<&Cluster>) -> Result<()> {
+    bind(cluster, "", 0)?;
+    configure(cluster, "BOOT:APPS:dr", first)
+}
+
+/// Adds the listeners `BOOT` and `APPS` with this suffix. Each `place` has ports of its own.
+pub fn bind(cluster: &Cluster, suffix: &str, place: i32) -> Result<()> {
     for id in cluster.brokers() {
-        let [apps, boot] = [APPS_PORT, BOOT_PORT].map(|port| format!("{}:{}", cluster.host(), port + id));
+        let [apps, boot] = [APPS_PORT, BOOT_PORT].map(|port| address(cluster, port, place, id));
         let file = fs::read_to_string(cluster.properties(id))?;
         for (key, more) in [
-            ("listeners", format!("APPS://{apps},BOOT://{boot}")),
-            ("advertised.listeners", format!("APPS://{apps}")),
-            ("listener.security.protocol.map", "APPS:PLAINTEXT,BOOT:PLAINTEXT".to_owned()),
+            ("listeners", format!("APPS{suffix}://{apps},BOOT{suffix}://{boot}")),
+            ("advertised.listeners", format!("APPS{suffix}://{apps}")),
+            ("listener.security.protocol.map", format!("APPS{suffix}:PLAINTEXT,BOOT{suffix}:PLAINTEXT")),
         ] {
             if let Some(old) = file.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('=')) {
                 cluster.set_properties(id, &[(key, &format!("{old},{more}"))])?;
             }
         }
-        cluster.set_properties(id, &[("mirror.bootstrap.listeners", "BOOT:APPS:dr")])?;
+    }
+    Ok(())
+}
+
+pub fn configure(cluster: &Cluster, listeners: &str, first: Option<&Cluster>) -> Result<()> {
+    for id in cluster.brokers() {
+        cluster.set_properties(id, &[("mirror.bootstrap.listeners", listeners)])?;
         if let Some(first) = first {
             cluster.set_properties(id, &[("mirror.bootstrap.first.cluster.id", first.cluster_id())])?;
         }
@@ -36,8 +48,17 @@ pub fn add(cluster: &Cluster, first: Option<&Cluster>) -> Result<()> {
     Ok(())
 }
 
+fn address(cluster: &Cluster, port: i32, place: i32, broker: i32) -> String {
+    format!("{}:{}", cluster.host(), port + 5 * place + broker)
+}
+
+/// At broker 1.
+pub async fn is_open_at(cluster: &Cluster, place: i32) -> bool {
+    is_open(&address(cluster, BOOT_PORT, place, 1)).await
+}
+
 pub fn addresses(cluster: &Cluster) -> Vec<String> {
-    cluster.brokers().into_iter().map(|id| format!("{}:{}", cluster.host(), BOOT_PORT + id)).collect()
+    cluster.brokers().into_iter().map(|id| address(cluster, BOOT_PORT, 0, id)).collect()
 }
 
 async fn is_open(address: &str) -> bool {

@@ -11,6 +11,7 @@ mod mistakes;
 mod monitoring;
 mod moving_clients;
 mod operations;
+mod pairs;
 pub mod restore;
 mod roles;
 mod runbooks;

@@ -63,6 +63,9 @@ struct Arguments {
     /// One site of the dance is a real Apache Kafka.
     #[arg(long, requires = "dance", conflicts_with = "sync")]
     kafka: bool,
+    /// Up to three teams dance, each with a mirror of its own.
+    #[arg(long, requires = "dance", conflicts_with_all = ["sync", "small", "kafka", "old_site", "minutes"])]
+    teams: bool,
     /// One of the two sites runs the programs in the folder KAGAMI_OLD_BIN.
     #[arg(long, requires = "two_sites", conflicts_with = "kafka")]
     old_site: bool,
@@ -115,6 +118,7 @@ fn main() -> Result<ExitCode> {
                     let jobs = arguments.jobs.map_or(1, NonZeroUsize::get);
                     chaos::sick::run(options.seed, &arguments.case, jobs).await
                 }
+                None if arguments.teams => dance::teams::run(options.seed, arguments.rounds).await,
                 None if arguments.dance => dance::run(options.seed, options.until, choice).await,
                 None => Ok(chaos::run(&options).await?.line()),
             }

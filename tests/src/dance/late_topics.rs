@@ -27,7 +27,7 @@ pub struct LateTopic {
     site: Site,
 }
 
-async fn probe(client: &mut Client, topic: &str) -> Result<Produced> {
+pub async fn probe(client: &mut Client, topic: &str) -> Result<Produced> {
     let batch = batch_of(BatchBuilder::new(), &["probe".to_owned()]);
     client.produce_with(topic, 0, batch, -1, PROBE_TIMEOUT_MS).await
 }

@@ -22,6 +22,7 @@ mod roles;
 mod round_trip;
 mod small_disks;
 mod survey;
+pub mod teams;
 
 use std::collections::HashSet;
 use std::fmt::Debug;

@@ -194,7 +194,7 @@ impl Script {
 }
 
 /// Asks one controller after the other, until the outcome is known.
-async fn ask(apis: &[Vec<String>; 2], site: Site, line: &str, body: &str) -> Result<(u16, Value)> {
+pub async fn ask(apis: &[Vec<String>; 2], site: Site, line: &str, body: &str) -> Result<(u16, Value)> {
     let began = Instant::now();
     for address in apis[site].iter().cycle() {
         let host = format!("Host: {address}");

@@ -12,6 +12,7 @@ mod idle_groups;
 mod logins;
 mod manual;
 mod matrix;
+mod merged_pairs;
 mod mirror_kafka;
 mod mirror_kagami;
 pub(crate) mod mirroring;
@@ -200,6 +201,7 @@ fn upgrade_scenarios() -> Vec<Scenario> {
     scenarios! {
         "rolling-upgrade", 900, Whole, upgrade::case_39_two_clusters_are_upgraded_under_load, "two clusters that mirror each other leave the previous version";
         "released-verbs", 600, Shared, released_verbs::each_verb_of_the_last_release_works, "the previous version's command and metadata level with these daemons";
+        "released-merged-pairs", 400, Shared, merged_pairs::the_status_parts_pairs_that_the_last_release_has_merged, "two pairs of mirrors that the previous version has merged are parted as the status advises";
         "released-way-home", 300, Shared, round_trip::salvaging::a_copy_that_the_last_release_has_left_waiting_goes_on, "a copy that the previous version has left without room after a switchover to Kafka 4.4 goes on";
     }
 }

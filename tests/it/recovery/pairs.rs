@@ -1,0 +1,139 @@
+//! Several mirrors between the same sites stay apart (ADR 122).
+
+use anyhow::{Result, ensure};
+use kagami_tests::cluster::ClusterSpec;
+use kagami_tests::dance::teams::Interface::{Command, Http};
+use kagami_tests::dance::teams::{Company, Listener, Move, Team};
+use kagami_tests::json_schema;
+use kagami_tests::proxy::Link;
+use serde_json::{Value, json};
+use tokio::sync::OwnedSemaphorePermit;
+
+use crate::support::slots;
+
+const PARIS: usize = 0;
+const BERLIN: usize = 1;
+const SHOP: Team =
+    Team { name: "shop", mirror: "shop", home: PARIS, is_strict: false, listener: Listener::ByName };
+const PAY: Team = Team { name: "pay", mirror: "pay", is_strict: true, listener: Listener::None, ..SHOP };
+const SEARCH: Team = Team { name: "search", mirror: "search", home: BERLIN, ..SHOP };
+const FAILBACK: &str = "mirror failback --cluster paris --from berlin";
+
+async fn room() -> Result<OwnedSemaphorePermit> {
+    slots::take(&[&ClusterSpec::new(2, 2)]).await
+}
+
+fn both_called_dr(listener: Listener) -> [Team; 2] {
+    [SHOP, SEARCH].map(|team| Team { mirror: "dr", listener, ..team })
+}
+
+#[tokio::test]
+async fn each_switchover_moves_only_its_own_topics_mode_and_listener() -> Result<()> {
+    let (_room, mut company) = (room().await?, Company::start(&[SHOP, PAY]).await?);
+    for team in [1, 0] {
+        company.carry_out(Move::Switchover, team, Command).await?;
+        company.check().await?;
+    }
+    company.sites.set_link(Link::Refused);
+    assert_eq!(company.write(BERLIN, "shop-0").await?, 0);
+    assert_ne!(company.write(BERLIN, "pay-0").await?, 0);
+    company.sites.set_link(Link::Open);
+    company.check().await?;
+    company.go_home(Http).await
+}
+
+#[tokio::test]
+async fn one_failback_gives_each_mirror_its_own_reverse_mirror() -> Result<()> {
+    let (_room, mut company) = (room().await?, Company::start(&[SHOP, PAY]).await?);
+    company.check().await?;
+    for team in [0, 1] {
+        company.fail_over(team, false, Command).await?;
+    }
+    assert_eq!(company.write(PARIS, "shop-0").await?, 0);
+    let (code, told) = company.sites.json(&format!("{FAILBACK} --yes")).await?;
+    json_schema::check("mirror-failback", &told);
+    ensure!(code == 0 && told["mirrors"] == json!(["pay", "shop"]), "{told}");
+    ensure!(told["mirroring"] == 4 && told["cut"]["records"] == 1, "{told}");
+    company.check().await
+}
+
+#[tokio::test]
+async fn a_failback_into_the_mirror_of_another_pair_is_refused() -> Result<()> {
+    let (_room, mut company) = (room().await?, Company::start(&[SHOP, PAY, SEARCH]).await?);
+    company.check().await?;
+    company.carry_out(Move::Switchover, 0, Http).await?;
+    company.fail_over(1, true, Http).await?;
+    company.await_superseded(&[1], true).await?;
+    let unfence = json!({"kind": "unfence", "force": true});
+    let refused = company.operate(&[(PARIS, "shop", unfence)]).await.unwrap_err().to_string();
+    ensure!(refused.contains("no topic is fenced"), "{refused}");
+    for other in ["shop", "search"] {
+        let told =
+            company.sites.run(&format!("{FAILBACK} --mirror {other} --topic 'pay-.*' --dry-run")).await?;
+        ensure!(told.code == 1 && told.errors.contains("a reverse mirror of its own"), "{told:?}");
+        let failback = json!({"kind": "failback", "topics": ["pay-0", "pay-1"]});
+        let refused = company.operate(&[(PARIS, other, failback)]).await.unwrap_err().to_string();
+        ensure!(refused.contains("pairs_merged"), "{refused}");
+    }
+    company.fail_back(&[1], Http).await?;
+    company.check().await
+}
+
+#[tokio::test]
+async fn a_returned_site_hears_of_a_failover_although_its_own_mirror_has_the_same_name() -> Result<()> {
+    let (_room, mut company) = (room().await?, Company::start(&both_called_dr(Listener::None)).await?);
+    company.check().await?;
+    company.carry_out(Move::LoseSite { fences: false }, 0, Command).await?;
+    company.check().await?;
+    // Two mirrors of paris now fence berlin, both for a pair with the name dr.
+    company.carry_out(Move::LoseSite { fences: true }, 0, Http).await?;
+    company.go_home(Command).await
+}
+
+#[tokio::test]
+async fn listeners_that_could_mean_either_mirror_fail_the_status_until_they_name_their_first_cluster()
+-> Result<()> {
+    let (_room, mut company) = (room().await?, Company::start(&both_called_dr(Listener::ByName)).await?);
+    let advises =
+        |status: &Value| status["ready"] == false && status.to_string().contains("BOOT:APPS:dr:CLUSTER_ID");
+    company.await_status(PARIS, "names its listeners", advises).await?;
+    company.teams = both_called_dr(Listener::WithFirstCluster).into();
+    company.restart().await?;
+    company.check().await?;
+    company.carry_out(Move::Switchover, 1, Command).await?;
+    company.check().await
+}
+
+#[tokio::test]
+async fn equal_names_need_level_5_and_the_upgrade_keeps_the_other_pairs() -> Result<()> {
+    let [shop, search] = both_called_dr(Listener::None);
+    let pay = Team { listener: Listener::ByName, ..PAY };
+    let (_room, mut company) = (room().await?, Company::start_at_level(&[shop, search, pay], 4, None).await?);
+    company.fail_over(2, false, Command).await?;
+    company.fail_back(&[2], Command).await?;
+    let told = company
+        .sites
+        .run("mirror switchover --cluster berlin --from paris --mirror dr --accept-differences")
+        .await?;
+    ensure!(told.code == 1 && told.errors.contains("needs metadata level 5"), "{told:?}");
+    for site in [PARIS, BERLIN] {
+        company.follow_remedy(site, "quorum upgrade").await?;
+    }
+    company.check().await?;
+    company.carry_out(Move::Switchover, 0, Command).await?;
+    company.go_home(Http).await
+}
+
+#[tokio::test]
+async fn merged_pairs_fail_the_status_and_its_commands_part_them() -> Result<()> {
+    let (_room, mut company) = (room().await?, Company::start(&[SHOP, PAY]).await?);
+    company.check().await?;
+    company.carry_out(Move::Switchover, 0, Command).await?;
+    company.fail_over(1, false, Command).await?;
+    company.sites.kagami("mirror add --cluster paris --mirror shop --topic 'pay-.*' --wait").await?;
+    assert_eq!(company.write(BERLIN, "pay-0").await?, 0);
+    company.follow_remedy(PARIS, "mirror failover").await?;
+    company.follow_remedy(PARIS, "mirror failback").await?;
+    company.check().await?;
+    company.go_home(Command).await
+}
