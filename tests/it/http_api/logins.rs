@@ -76,13 +76,16 @@ async fn each_route_needs_its_right_at_each_controller_and_no_secret_comes_back(
                 "post" if path.ends_with("unsync") || path.ends_with("unfence") => json!({"force": true}),
                 "post" if path.ends_with("operations") => json!({"kind": "failover"}),
                 "post" if path.ends_with("restore") => json!({"point": 1, "as": "other"}),
+                "post" if path.ends_with("reverse-mirror") => {
+                    json!({"name": "dr", "cluster_id": "other", "topics": []})
+                }
                 "post" => json!({}),
                 _ => Null,
             };
             routes.push((format!("{} {path}", method.to_uppercase()), body));
         }
     }
-    assert_eq!(routes.len(), 25);
+    assert_eq!(routes.len(), 26);
     for controller in secured.cluster.controllers() {
         let stranger = over_tls(&secured, controller);
         for (line, body) in &routes {
