@@ -1,9 +1,8 @@
 //! The reverse mirror of a switchover or a failback. The old source chooses it (ADR 122).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use common::mirror::pairs::choice::{Relation, choose};
-use common::mirror::role::MOST_SAMPLES;
 use protocol::mirror::ListMirrorsRequest;
 use protocol::mirror::list_mirrors::{ListedMirror, PeerMirror};
 
@@ -23,11 +22,14 @@ pub struct WayBack {
     pub filters: Filters,
 }
 
-pub async fn way_back(pair: &mut Pair, topics: &[String]) -> Result<WayBack, Failure> {
+pub async fn way_back(pair: &mut Pair) -> Result<WayBack, Failure> {
     let filters = Filters::of(&mut pair.copy, &pair.mirror).await?;
     let others = list_mirrors(&mut pair.copy).await?.into_iter().filter(|other| {
         *other.mirror_name != *pair.mirror && other.source_cluster_id.as_ref() == Some(&pair.source_id)
     });
+    // A later wave has only topics that the reverse mirror lacks. Those of the earlier waves lead to that mirror.
+    let partitions = describe_all(&mut pair.copy, Some(&pair.mirror)).await?;
+    let topics = BTreeSet::from_iter(partitions.into_iter().map(|one| one.topic));
     let peer = PeerMirror {
         name: text(&pair.mirror),
         cluster_id: pair.copy_id.clone(),
@@ -51,7 +53,6 @@ pub async fn reverse_mirror(
     mut peer: PeerMirror,
 ) -> Result<(String, bool), Failure> {
     peer.bootstrap_servers = peer_site.bootstrap().to_string().into();
-    peer.topics.truncate(MOST_SAMPLES);
     let listed = old_source.call(ListMirrorsRequest { reverse_of: Some(peer.clone()) }).await?;
     Failure::check("the reverse mirror", listed.error_code, listed.error_message.as_deref())?;
     let name = match &listed.reverse_mirror {
@@ -68,7 +69,8 @@ async fn choose_for_older_cluster(
     peer_site: &Site,
     peer: &PeerMirror,
 ) -> Result<String, Failure> {
-    let mut related = Vec::new();
+    let (topics, mut related) =
+        (BTreeSet::from_iter(peer.topics.iter().map(|topic| topic.as_str())), Vec::new());
     for mirror in mirrors {
         let name = mirror.mirror_name.as_str();
         let relation = if !copies_from(mirror, &peer.cluster_id, peer_site) {
@@ -77,7 +79,7 @@ async fn choose_for_older_cluster(
             Relation::Unused
         } else {
             let partitions = describe_all(old_source, Some(name)).await?;
-            let shares = partitions.iter().any(|one| peer.topics.iter().any(|topic| **topic == *one.topic));
+            let shares = partitions.iter().any(|one| topics.contains(one.topic.as_str()));
             if shares { Relation::SharesTopics } else { Relation::Unrelated }
         };
         related.push((name, relation));

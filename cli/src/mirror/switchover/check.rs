@@ -31,7 +31,7 @@ pub async fn check(
 ) -> Result<WayBack, Failure> {
     let (source, _) = pair.names();
     tell!(Switchover { topics: topic_names(topics), partitions: partition_count(topics) });
-    let way_back = way_back(pair, &topic_names(topics)).await?;
+    let way_back = way_back(pair).await?;
     tell!(Switchover { reverse_mirror: Some(way_back.mirror.clone()) });
     // Also a switchover that has begun must hear of a refusal now, and not in its last step.
     let configs =

@@ -9,6 +9,7 @@ use crate::config::mirror::topics::{StandingPatterns, filter_of};
 use crate::metadata::MetadataImage;
 use crate::metadata::pairs::PAIRS_LEVEL;
 use crate::metadata::record::ConfigResourceType;
+use crate::mirror::role::exchange::MOST_TOPICS;
 use crate::mirror::role::{MOST_SAMPLES, living, partner_of, presumed_partner, source_of};
 use crate::names::is_valid_topic_name;
 
@@ -106,7 +107,7 @@ pub(super) fn collides(image: &MetadataImage, (peer_id, first): (&str, &str), re
 /// Adds the choice to a response that lists the mirrors which the client may see.
 pub fn answer(image: &MetadataImage, peer: Option<PeerMirror>, response: &mut ListMirrorsResponse) {
     let Some(mut peer) = peer else { return };
-    peer.topics.truncate(MOST_SAMPLES);
+    peer.topics.truncate(MOST_TOPICS);
     peer.other_mirrors.truncate(MOST_SAMPLES);
     let has_names =
         is_valid_topic_name(&peer.name) && (peer.new_name.is_empty() || is_valid_topic_name(&peer.new_name));
