@@ -44,7 +44,11 @@ impl MirrorPair {
         let reverse_here = role.reverse.as_ref().filter(copies_from_peer);
         let has_first_mirror = image.mirrors.contains_key(&name) || !role.has_handed_over;
         if was_only_source || reverse_here.is_some() || (role.reverse.is_some() && !has_first_mirror) {
-            let (local, first_source) = (role.reverse.clone(), FirstSource::ThisCluster);
+            // This cluster has both names only if two pairs are merged.
+            let has_both =
+                reverse_here.is_some() && image.roles.is_merged(role) && image.mirrors.contains_key(&name);
+            let first_source = if has_both { FirstSource::Unknown } else { FirstSource::ThisCluster };
+            let local = role.reverse.clone();
             return MirrorPair { id, local, remote: Some(name), first_source };
         }
         let has_equal_names = role.reverse.is_none() && (role.has_handed_over || role.cause == Cause::Seal);
@@ -83,6 +87,14 @@ impl SiteRole {
         self.local_names().any(|name| name == mirror)
     }
 
+    pub fn leave_local(&mut self) {
+        let Some(pair) = &mut self.pair else { return };
+        let left = pair.local.take();
+        if self.reverse == left && pair.remote != left {
+            self.reverse = None;
+        }
+    }
+
     pub fn has_remote(&self, cluster_id: &str, mirror: &str) -> bool {
         *self.peer_cluster_id == *cluster_id
             && self.pair.as_ref().map_or(self.has_name(mirror), |pair| pair.remote.as_deref() == Some(mirror))
@@ -90,10 +102,15 @@ impl SiteRole {
 }
 
 impl Roles {
-    /// The role of a mirror of this cluster. Two roles share a mirror only if version 0.4.0 has merged their pairs.
+    /// The role of a mirror of this cluster. Two roles share a mirror only if their pairs are merged.
     pub fn of_local(&self, mirror: &str) -> Option<&SiteRole> {
         let all = self.own.values().map(Arc::as_ref).filter(|role| role.has_local(mirror));
         all.min_by_key(|role| *role.name != *mirror)
+    }
+
+    /// The role's mirror in this cluster is that of another pair.
+    pub fn is_merged(&self, role: &SiteRole) -> bool {
+        role.local_names().filter_map(|mirror| self.of_local(mirror)).any(|its| its.key() != role.key())
     }
 
     /// The role of a mirror of another cluster. Several copies of this cluster share a role by the mirror's name.

@@ -129,6 +129,7 @@ structure! {
     pub struct LastMirror {
         name: StrBytes,
         source_cluster_id: StrBytes,
+        is_detached: bool,
     }
 
     pub struct DescribedFence {

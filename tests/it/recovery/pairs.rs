@@ -137,3 +137,51 @@ async fn merged_pairs_fail_the_status_and_its_commands_part_them() -> Result<()>
     company.check().await?;
     company.go_home(Command).await
 }
+
+#[tokio::test]
+async fn merged_pairs_do_not_switch_over_and_stay_named_after_a_failback() -> Result<()> {
+    let (_room, mut company) = (room().await?, Company::start(&[SHOP, PAY]).await?);
+    company.check().await?;
+    company.carry_out(Move::Switchover, 0, Command).await?;
+    company.fail_over(1, false, Command).await?;
+    company.sites.kagami("mirror add --cluster paris --mirror shop --topic 'pay-.*' --wait").await?;
+    let home = "mirror switchover --cluster paris --from berlin --accept-differences";
+    company.sites.run_until(home, |told| told.code == 1 && told.errors.contains("First part them")).await?;
+    company.fail_over(0, false, Command).await?;
+    company.production.fill(PARIS);
+    company.fail_back(&[0], Command).await?;
+    let set_patterns = "mirror alter --cluster berlin --mirror pay --config mirror.topics.include=";
+    company.sites.kagami(set_patterns).await?;
+    company.follow_remedy(BERLIN, "mirror failover").await?;
+    company.follow_remedy(BERLIN, "mirror add").await?;
+    company.sites.kagami(&format!("{set_patterns}'pay-.*'")).await?;
+    company.check().await?;
+    company.carry_out(Move::Switchover, 1, Command).await?;
+    company.go_home(Command).await
+}
+
+#[tokio::test]
+async fn a_failback_names_a_deleted_mirror_and_refuses_a_detached_one() -> Result<()> {
+    let staging = Team { name: "staging", mirror: "staging", listener: Listener::None, ..SHOP };
+    let (_room, mut company) =
+        (room().await?, Company::start(&[SHOP, Team { is_strict: false, ..PAY }, staging]).await?);
+    for team in [0, 1] {
+        company.fail_over(team, false, Command).await?;
+    }
+    company.await_superseded(&[0, 1], false).await?;
+    company.sites.kagami("mirror delete --cluster berlin --mirror pay").await?;
+    let told = company.sites.run(&format!("{FAILBACK} --yes")).await?;
+    ensure!(told.code == 1 && told.errors.contains("with --mirror pay and --topic"), "{told:?}");
+    company.sites.kagami(&format!("{FAILBACK} --yes --mirror pay --topic pay-0")).await?;
+    company.await_status(PARIS, "is ready", |status| status["ready"] == true).await?;
+
+    company.sites.kagami("mirror failover --cluster berlin --mirror staging --all --detach --yes").await?;
+    company.production[2] = BERLIN;
+    let told = company.sites.run(&format!("{FAILBACK} --yes")).await?;
+    let over_http = company.fail_back(&[2], Http).await.unwrap_err().to_string();
+    for refusal in [told.errors, over_http] {
+        ensure!(refusal.contains("has not claimed production"), "{refusal}");
+    }
+    assert_eq!(company.write(PARIS, "staging-0").await?, 0);
+    Ok(())
+}

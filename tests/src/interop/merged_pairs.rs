@@ -1,6 +1,6 @@
 //! Version 0.4.0 merges two pairs of mirrors. After the upgrade the status fails, and its commands part them.
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 
 use super::upgrade::old_programs;
 use crate::dance::teams::{Company, Interface, Listener, Move, Team};
@@ -8,7 +8,7 @@ use crate::sites::{BERLIN, PARIS};
 
 pub async fn the_status_parts_pairs_that_the_last_release_has_merged() -> Result<()> {
     for goes_home in [false, true] {
-        Box::pin(merge_and_part(goes_home)).await?;
+        Box::pin(merge_and_part(goes_home)).await.with_context(|| format!("goes home: {goes_home}"))?;
     }
     Ok(())
 }
@@ -38,7 +38,7 @@ async fn merge_and_part(goes_home: bool) -> Result<()> {
     company.check().await?;
     for team in [1, 0] {
         company.carry_out(Move::Switchover, team, Interface::Command).await?;
-        company.check().await?;
+        company.check().await.with_context(|| format!("after the switchover of team {team}"))?;
     }
     Ok(())
 }

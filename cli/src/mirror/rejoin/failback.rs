@@ -5,14 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use clap::Args;
 use common::config::mirror::topics::{EXCLUDE, INCLUDE, StandingPatterns};
 use common::mirror::direction::Force;
+use common::mirror::pairs::guard::not_production;
+use common::mirror::reason::ReasonCode;
 use protocol::ApiKey;
+use protocol::mirror::cut_detail::NO_CUTS;
 use protocol::mirror::list_mirrors::ListedMirror;
 use uuid::Uuid;
 
 use super::direction::Sides;
 use super::pairs::{OtherCluster, Totals, default_name};
 use super::{MayCut, Rejoin};
-use crate::admin::gather::MirrorLook;
+use crate::admin::gather::{MirrorLook, look_with_verdict};
 use crate::admin::metadata::all_topics;
 use crate::failure::{Failure, and};
 use crate::mirror::choice::{NameArgument, copies_from, list_mirrors};
@@ -142,11 +145,8 @@ pub async fn run(arguments: FailbackArguments) -> Result<(), Failure> {
     if force && is_all && are_several {
         return Err(other.choose_one(&pairs, "--force must not hit one that you did not mean"));
     }
-    let mut parts = Vec::new();
+    let (mut parts, is_unnamed, has_pairs) = (Vec::new(), mirror.is_none(), !pairs.is_empty());
     for pair in pairs {
-        if is_all {
-            require_failed_over(pair.first, from.name())?;
-        }
         parts.push((Some(pair.first), mirror.clone().or(Some(pair.reverse)), pair.topics));
     }
     if parts.is_empty() {
@@ -194,6 +194,9 @@ pub async fn run(arguments: FailbackArguments) -> Result<(), Failure> {
     if are_several {
         totals.tell(consent.dry_run, failures.is_empty());
     }
+    if is_all && is_unnamed && failures.is_empty() && has_pairs {
+        return Box::pin(other.require_none_deleted(&mut here)).await;
+    }
     failures.into_iter().reduce(|first, next| and(first, &next.to_string())).map_or(Ok(()), Err)
 }
 
@@ -230,6 +233,19 @@ async fn fail_back_pair(
     topics: BTreeSet<String>,
     totals: &mut Totals,
 ) -> Result<(), Failure> {
+    if let Some(first) = first {
+        if is_all {
+            require_failed_over(first, from.name())?;
+        }
+        // The cluster refuses too, but only once the reverse mirror exists.
+        let look = Box::pin(look_with_verdict(there, &first.head.mirror_name, NO_CUTS)).await;
+        if !force && look.is_ok_and(|look| look.verdict.with_code(ReasonCode::Detached).next().is_some()) {
+            return Err(Failure::refused(format!(
+                "{} with --force",
+                not_production(&first.head.mirror_name)
+            )));
+        }
+    }
     let exists = mirrors.iter().any(|mirror| *mirror.mirror_name == *name);
     let new_configs: BTreeMap<String, String> = if exists {
         BTreeMap::new()

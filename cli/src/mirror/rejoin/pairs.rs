@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use common::mirror::preview::Preview;
+use protocol::mirror::DescribeMirrorsRequest;
 use protocol::mirror::list_mirrors::PeerMirror;
+use protocol::mirror::roles::{DescribedRole, Role};
 
 use super::screen;
 use crate::admin::gather::{DescribedPartition, MirrorLook, copied_by};
@@ -111,6 +113,31 @@ impl<'a> OtherCluster<'a> {
             name,
             ..Default::default()
         }
+    }
+
+    /// A mirror that was deleted after its failover lists no topics, so the failback has left them out.
+    pub async fn require_none_deleted(&self, here: &mut Session) -> Result<(), Failure> {
+        here.renew();
+        let described =
+            here.call(DescribeMirrorsRequest { summary_only: true, ..Default::default() }).await?;
+        let has_lost_mirror = |role: &&DescribedRole| {
+            let remote = role.pair.as_ref().and_then(|pair| pair.remote_mirror.as_ref());
+            role.role == Role::Superseded
+                && *role.peer_cluster_id == *self.id
+                && remote
+                    .is_some_and(|remote| self.mirrors.iter().all(|look| look.head.mirror_name != *remote))
+        };
+        let Some(role) = described.site.iter().flat_map(|site| &site.roles).find(has_lost_mirror) else {
+            return Ok(());
+        };
+        let local = role.pair.as_ref().and_then(|pair| pair.local_mirror.as_ref());
+        Err(Failure::refused(format!(
+            "{} has also taken over mirror {}, but no longer shows it. For its topics, repeat the failback with {} and \
+             --topic",
+            self.site.name(),
+            role.mirror_name.as_str(),
+            common::words::flag("--mirror", local.unwrap_or(&role.mirror_name))
+        )))
     }
 
     pub fn choose_one(&self, pairs: &[PairTopics<'_>], why: &str) -> Failure {

@@ -30,8 +30,15 @@ pub enum Relation {
 /// `mirrors` has each name that is taken in this cluster.
 pub fn choose(peer: &PeerMirror, mirrors: &[(&str, Relation)]) -> String {
     let is_reserved = |name: &str| peer.other_mirrors.iter().any(|other| other.as_str() == name);
+    // Of several unused mirrors, only the name tells for which pair an operator has created one.
+    let is_named_after = |name: &str, first: &str| format!("-{name}-").contains(&format!("-{first}-"));
+    let is_only_unused = mirrors.iter().filter(|(_, relation)| *relation == Relation::Unused).count() == 1;
+    let is_meant = |name: &str| {
+        let is_for_other = peer.other_mirrors.iter().any(|other| is_named_after(name, other));
+        is_named_after(name, &peer.name) || *name == *peer.new_name || (is_only_unused && !is_for_other)
+    };
     let usable = mirrors.iter().filter(|(name, relation)| match relation {
-        Relation::Unused => !is_reserved(name),
+        Relation::Unused => !is_reserved(name) && is_meant(name),
         other => *other != Relation::Unrelated,
     });
     let best =
@@ -140,6 +147,10 @@ mod tests {
         };
         for (mirrors, chosen) in [
             (&[][..], "back"),
+            (&[("any", Unused)], "any"),
+            (&[("any", Unused), ("other", Unused)], "back"),
+            (&[("a-back", Unused), ("pay-back", Unused)], "pay-back"),
+            (&[("shop-back", Unused)], "back"),
             (&[("shop", Unused)], "back"),
             (&[("back", Unrelated)], "pay"),
             (&[("back", Unrelated), ("pay", Unrelated)], "pay-back"),

@@ -8,6 +8,7 @@ use crate::metadata::MetadataImage;
 use crate::metadata::fences::Fence;
 use crate::metadata::operations::{Kind, MirrorOperation, OperationTopic, Step};
 use crate::metadata::pairs::PAIRS_LEVEL;
+use crate::mirror::direction::Force;
 use crate::mirror::reason::{Reason, ReasonCode};
 use crate::mirror::role::{living, partner_of, presumed_partner, role_of, source_of};
 use crate::words::some_of;
@@ -46,11 +47,47 @@ pub fn check(
         return Ok(Pairing::default());
     };
     require_own_pair(&operation.mirror, partner, image, source)?;
+    if operation.kind == Kind::SwitchoverSource {
+        require_parted(operation, partner, image, source)?;
+    } else if source.detached.contains(partner) && Force::from_code(operation.options.force) != Force::Always
+    {
+        return Err(not_production(partner));
+    }
     // The source of a real switchover takes its topics from the other half.
     let narrows = operation.is_all && other_half.is_none();
     let topics = narrows.then(|| topics_of_pair(operation, partner, image, source));
     let topics = topics.filter(|topics| topics.len() < operation.topics.len());
     Ok(Pairing { partner: Some(partner.to_owned()), topics })
+}
+
+pub fn not_production(detached: &str) -> Reason {
+    let why = format!(
+        "the failover of the other cluster's mirror '{detached}' has not claimed production, so this failback would \
+         truncate the records of production. If production has moved there all the same, force the failback"
+    );
+    Reason::new(ReasonCode::Detached, why)
+}
+
+/// A planned move can wait for the repair, and would merge the pairs in this cluster too.
+fn require_parted(
+    operation: &MirrorOperation,
+    partner: &str,
+    image: &MetadataImage,
+    source: &SourceMirrors,
+) -> Result<(), Reason> {
+    let moving = operation.topics.iter().filter(|topic| source.mirror_of(&topic.name) == Some(partner));
+    let here = moving.filter_map(|topic| Some(&*image.topic(topic.name.as_str())?.mirror.as_ref()?.mirror));
+    let mut mirrors = BTreeSet::from_iter(here);
+    mirrors.retain(|mirror| source_of(image, mirror) == source_of(image, &operation.mirror));
+    if mirrors.len() < 2 {
+        return Ok(());
+    }
+    let why = format!(
+        "the other cluster's mirror '{partner}' has the topics of the mirrors {}. First part them, as the status of that \
+         cluster says",
+        some_of(mirrors)
+    );
+    Err(Reason::new(ReasonCode::PairsMerged, why))
 }
 
 fn mirrors_of_own_topics<'a>(
@@ -107,13 +144,13 @@ fn require_own_pair(
 ) -> Result<(), Reason> {
     let refuse = |what: String| {
         let why = format!(
-            "mirror '{mirror}' {what}. Give the other cluster's mirror '{partner}' a reverse mirror of its own"
+            "mirror '{mirror}' {what}. Give the other cluster's mirror '{partner}' a reverse mirror of its own, under a new name (--mirror in a failback)"
         );
         Err(Reason::new(ReasonCode::PairsMerged, why))
     };
     let own = mirrors_of_own_topics(image, mirror, source);
     let stored = partner_of(image, mirror);
-    // Pairs that are merged already may still change sides, because a disaster does not wait for their repair.
+    // Pairs that are merged already may still fail back, because a disaster does not wait for their repair.
     if own.contains(partner) || stored == Some(partner) {
         return Ok(());
     }

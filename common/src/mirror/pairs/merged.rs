@@ -30,7 +30,10 @@ pub fn reasons(
         return Vec::new();
     }
     let repair = Repair { image, mirror, sees };
-    let mut all = [repair.of_other_partners(source), repair.of_emptied_mirrors()].concat();
+    let mut all = repair.of_other_partners(source);
+    if all.is_empty() {
+        all = repair.of_emptied_mirrors();
+    }
     let has_namesake = source.names.contains(mirror) && source.topics.is_empty();
     let is_reverse =
         image.mirrors.get(mirror).is_some_and(|known| known.mode.has_rejoined || known.mode.inherits);
@@ -84,16 +87,30 @@ impl Repair<'_> {
     /// Merged pairs have changed sides again, so one mirror of this cluster has got the topics of another.
     fn of_emptied_mirrors(&self) -> Vec<Reason> {
         let (image, mirror) = (self.image, self.mirror);
+        let has_lost_role = |other: &str| {
+            image
+                .roles
+                .all_named(other)
+                .iter()
+                .any(|role| role.has_local(mirror) && image.roles.is_merged(role))
+        };
+        let is_emptied =
+            |other: &str| stopped_patterns(image, other).is_some() && living(image, other).next().is_none();
         let idle = image.mirrors.keys().filter(|other| {
-            stopped_patterns(image, other).is_some()
+            ***other != *mirror
                 && source_of(image, other) == source_of(image, mirror)
-                && living(image, other).next().is_none()
+                && (has_lost_role(other) || is_emptied(other))
+                && image.roles.of_local(mirror).is_none_or(|own| !own.has_local(other))
         });
         let of_idle = idle.filter_map(|other| {
             let (own, its) =
                 (StandingPatterns::configured(image, mirror)?, StandingPatterns::configured(image, other)?);
-            let (foreign, rest): (Vec<_>, Vec<_>) =
-                living(image, mirror).partition(|topic| its.fits(&topic.name) && !own.fits(&topic.name));
+            let entries =
+                image.commands.iter().filter(|entry| *entry.mirror == **other && has_lost_role(other));
+            let taken_over = BTreeSet::from_iter(entries.flat_map(|entry| entry.released.iter().flatten()));
+            let (foreign, rest): (Vec<_>, Vec<_>) = living(image, mirror).partition(|topic| {
+                taken_over.contains(&topic.id) || (its.fits(&topic.name) && !own.fits(&topic.name))
+            });
             let cause = format!("mirror '{mirror}' has the topics of mirror '{other}'");
             let add = format!("add {CLUSTER_FLAGS} {}", flag("--mirror", other));
             (!foreign.is_empty() && !rest.is_empty()).then(|| self.next_step(&cause, &foreign, &add))
@@ -107,14 +124,27 @@ impl Repair<'_> {
             topics.iter().partition(|topic| topic.is_failover_accepted());
         let leave = format!("failover {CLUSTER_FLAGS} {}", flag("--mirror", self.mirror));
         let (due, verb, step) = match copied.is_empty() {
-            true => (left, join, "Step 2 of 2: copy these topics again, in their own mirror"),
+            true => {
+                (left, join, "Step 2 of 2: copy these topics again, in their own mirror. Do not undo step 1")
+            }
             false => (
                 copied,
                 &*leave,
                 "Step 1 of 2: take these topics out. Keep their producers away from this cluster",
             ),
         };
-        let reason = Reason::new(ReasonCode::PairsMerged, format!("{cause}. {step}"));
+        let request = self.image.synchronous.requests.get(self.mirror);
+        let is_held = |topic: &&TopicImage| {
+            !topic.is_failover_accepted()
+                && request.is_some_and(|request| request.topics.contains_key(&topic.id))
+        };
+        let first = match due.iter().any(is_held) {
+            true => {
+                ". Before that, limit mirror.sync.topics of this mirror to its own topics. Never add --all"
+            }
+            false => "",
+        };
+        let reason = Reason::new(ReasonCode::PairsMerged, format!("{cause}. {step}{first}"));
         // The flag takes regular expressions, and a dot must not match a topic of the other pair.
         let seen = due.iter().filter(|topic| (self.sees)(&topic.name));
         let names = BTreeSet::from_iter(seen.map(|topic| quoted(&topic.name.replace('.', "[.]"))));

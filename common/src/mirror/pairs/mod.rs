@@ -23,6 +23,8 @@ use crate::names::is_valid_topic_name;
 pub struct SourceMirrors {
     /// Those that have topics, as far as the mirror's user may see them.
     pub names: BTreeSet<String>,
+    /// Their failover has not made the source production.
+    pub detached: BTreeSet<String>,
     /// By the topic's name. It has only topics for which this cluster has asked.
     pub topics: BTreeMap<String, SourceTopic>,
 }
@@ -47,6 +49,7 @@ impl SourceMirrors {
                 topic.last_mirror.as_ref().filter(|last| *last.source_cluster_id == *own_cluster_id)
             {
                 self.note(topic.name.as_str(), &last.name, topic.released);
+                self.detached.extend(last.is_detached.then(|| last.name.to_string()));
             }
         }
     }

@@ -171,6 +171,7 @@ struct Ends<'a> {
 }
 
 fn paired(mut role: SiteRole, Ends { local, peer, remote }: Ends<'_>) -> SiteRole {
+    role.leave_local();
     if *role.name != *local {
         role.reverse = Some(local.into());
     }
@@ -204,8 +205,14 @@ impl Batch<'_> {
     fn roles(&self, ends: Ends<'_>, is_also: impl Fn(&SiteRole) -> bool) -> Vec<SiteRole> {
         let (before, mirror) = (self.before, ends.local);
         let remote = ends.remote.or_else(|| presumed_partner(self.after, mirror));
-        let of_remote =
-            remote.and_then(|remote| before.roles.of_remote(ends.peer, remote)).map(SiteRole::key);
+        // While two pairs are merged, the partner can lead to the role of the other pair.
+        let is_of_other_pair = |role: &SiteRole| {
+            let mut others = role.local_names().filter(|other| *other != mirror);
+            before.roles.of_local(mirror).is_some()
+                && others.any(|other| living(self.after, other).next().is_some())
+        };
+        let of_remote = remote.and_then(|remote| before.roles.of_remote(ends.peer, remote));
+        let of_remote = of_remote.filter(|role| !is_of_other_pair(role)).map(SiteRole::key);
         let fits =
             |role: &&Arc<SiteRole>| role.has_local(mirror) || of_remote == Some(role.key()) || is_also(role);
         let stored = Vec::from_iter(before.roles.own.values().filter(fits).map(|role| SiteRole::clone(role)));
@@ -338,7 +345,10 @@ impl Batch<'_> {
         let is_new = fails_back && ends.remote.is_none() && living(before, mirror).next().is_none();
         let namesake = before.roles.of_remote(peer, mirror).filter(|_| is_new).map(SiteRole::key);
         let is_also = |role: &SiteRole| {
-            is_told_of(role) || self.moves_with(role, &given_up, ends) || namesake == Some(role.key())
+            is_told_of(role)
+                || self.moves_with(role, &given_up, ends)
+                || namesake == Some(role.key())
+                || (fails_back && *role.name == *mirror && before.roles.is_merged(role))
         };
         let roles = self.roles(ends, is_also).into_iter();
         let standby = |old: SiteRole| {

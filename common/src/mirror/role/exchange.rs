@@ -208,6 +208,11 @@ fn confirmed(image: &MetadataImage, old: &SiteRole, request: &AlterSiteRoleReque
         Role::Production => {
             // So a notice that was withdrawn before it arrived loses.
             new.generation = old.generation.max(request.generation);
+            // The standby has parted two merged pairs, and the mirror of this cluster stays with the other pair.
+            if is_peer && image.roles.is_merged(old) {
+                new.leave_local();
+                new.pair.iter_mut().for_each(|pair| pair.remote = None);
+            }
             new.has_failed_back |= is_peer && old.cause == Cause::TakeOver;
             if has_unconfirmed_broker(image, old) {
                 new.confirmed_at = now;

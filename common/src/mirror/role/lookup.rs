@@ -1,5 +1,6 @@
 //! PURE: the pair to which a mirror of another cluster belongs (rules.md#pairs-stay-apart).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use protocol::mirror::roles::AlterSiteRoleRequest;
@@ -28,13 +29,21 @@ pub fn of_request(image: &MetadataImage, request: &AlterSiteRoleRequest) -> Aske
         return lookup.of_operator();
     }
     let local = lookup.mirror_of_topics().or_else(|| lookup.named_mirror());
-    let stored = (lookup.stored_for_asker())
-        .or_else(|| role_of(image, local?))
+    // The stored end and the topics disagree only while two pairs are merged. The name of the pair then decides.
+    let parted = image.roles.named(&request.mirror_name).filter(|role| image.roles.is_merged(role));
+    let found = [lookup.stored_for_asker(), local.and_then(|mirror| role_of(image, mirror)), parted]
+        .into_iter()
+        .flatten();
+    let stored = (found.min_by_key(|role| *role.name != *request.mirror_name))
         .or_else(|| image.roles.begun_as(&request.mirror_name, lookup.first_source()))
         .or_else(|| lookup.owner_of_new_topics());
     let role = stored.cloned().unwrap_or_else(|| lookup.new_role(local));
     let own = role.pair.as_ref().and_then(|pair| pair.local.as_deref());
-    let partner = own.into_iter().chain(local).find(|mirror| lookup.copies_from_asker(mirror)).map(Arc::from);
+    let is_partner = |mirror: &&str| {
+        lookup.copies_from_asker(mirror)
+            && image.roles.of_local(mirror).is_none_or(|its| its.key() == role.key())
+    };
+    let partner = own.into_iter().chain(local).find(is_partner).map(Arc::from);
     AskedPair { role, is_stored: stored.is_some(), partner }
 }
 
@@ -80,13 +89,13 @@ impl<'a> Lookup<'a> {
     /// A third site joins a pair only under one of its names.
     fn mirror_of_topics(&self) -> Option<&'a str> {
         let (image, name) = (self.image, self.request.mirror_name.as_str());
-        let mut mirrors = self.samples.iter().filter_map(|&topic| last_mirror(image, topic));
-        let found = mirrors.find(|&(mirror, source)| {
-            source == self.asker
-                || mirror == name
-                || image.roles.of_local(mirror).is_some_and(|role| role.has_name(name))
-        });
-        found.map(|(mirror, _)| mirror)
+        let has_name = |mirror: &str| {
+            mirror == name || image.roles.of_local(mirror).is_some_and(|role| role.has_name(name))
+        };
+        let mirrors = BTreeSet::from_iter(self.samples.iter().filter_map(|&topic| last_mirror(image, topic)));
+        let fitting =
+            mirrors.into_iter().filter(|(mirror, source)| *source == self.asker || has_name(mirror));
+        fitting.map(|(mirror, _)| mirror).min_by_key(|mirror| !has_name(mirror))
     }
 
     /// The asker's word counts only where no topic decides, as at a site that was formatted anew.

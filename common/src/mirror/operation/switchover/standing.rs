@@ -30,8 +30,11 @@ pub fn standing(image: &MetadataImage, name: &StrBytes, topic_id: uuid::Uuid) ->
         copied_from: mirror.map(|mirror| text(mirror.source_cluster_id.as_deref().unwrap_or_default())),
         fence: image.fences.get(&topic.id).map(Fence::described),
         drilled_by: image.drilled_by(topic).map(text),
-        last_mirror: last_mirror(image, topic)
-            .map(|(name, source)| LastMirror { name: text(name), source_cluster_id: text(source) }),
+        last_mirror: last_mirror(image, topic).map(|(name, source)| LastMirror {
+            name: text(name),
+            source_cluster_id: text(source),
+            is_detached: image.is_detached(name),
+        }),
         ..absent
     }
 }
