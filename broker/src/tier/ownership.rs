@@ -148,8 +148,11 @@ impl Ownership {
     /// `None`: the bucket has nothing of this cluster.
     async fn find_forgotten_owner(&self, store: Option<&Store>) -> Option<()> {
         let (store, mut images) = (store?, self.applied.watch());
-        let at_level = images.wait_for(|image| image.metadata_level() >= TIER_LEVEL);
-        let cluster_id = at_level.await.ok()?.cluster_id.clone()?;
+        // Any other cluster without a tiered topic must leave the store alone.
+        let restored = images.wait_for(|image| {
+            image.metadata_level() >= TIER_LEVEL && image.writer_chains.forgotten_at().is_some()
+        });
+        let cluster_id = restored.await.ok()?.cluster_id.clone()?;
         let mut pauses = store.pauses();
         loop {
             match owners_of(store, &cluster_id).await {
