@@ -1,6 +1,7 @@
 //! PURE: a detached mirror only reads its source. It never claims production, sets a fence, or makes the source wait
 //! (ADR 123).
 
+use super::delta::MetadataDelta;
 use super::fields::codes;
 use super::image::MetadataImage;
 
@@ -24,6 +25,20 @@ impl MetadataImage {
         self.mirrors
             .get(mirror)
             .is_some_and(|known| known.mode.detachment.is_some() || self.history_shows_clone(mirror))
+    }
+
+    /// The topics outlive their mirror, and a failback from them would still truncate the records of production.
+    pub(super) fn keep_detachment_in_topics(
+        &mut self,
+        mirror: &str,
+        delta: &mut MetadataDelta,
+    ) -> Result<(), String> {
+        for topic in self.topics.by_id.clone().values() {
+            if let Some(of) = topic.mirror.as_ref().filter(|of| *of.mirror == *mirror) {
+                self.mark_association(topic.id, of.association, |of| of.was_detached = true, delta)?;
+            }
+        }
+        Ok(())
     }
 
     /// A clone that rehearses an upgrade starts below `DETACHMENT_LEVEL`, where only the history can store the mark.

@@ -382,6 +382,7 @@ fn samples() -> Vec<MetadataRecord> {
                 delete_local: true,
                 undo: true,
                 no_salvage: true,
+                was_detached: true,
                 source_gone: Some(SourceGone::Deleted),
             },
         },
@@ -940,7 +941,7 @@ fn a_batch_and_a_snapshot_keep_their_bytes() {
     // Both files are of level 1, which lacks these fields.
     for record in &mut records {
         if let MetadataRecord::TopicMirror { mirror, .. } = record {
-            (mirror.undo, mirror.no_salvage) = (false, false);
+            (mirror.undo, mirror.no_salvage, mirror.was_detached) = (false, false, false);
         }
         if let MetadataRecord::PartitionMirror { mirror, .. } = record {
             (mirror.cut_limit, mirror.start, mirror.deletions) = (None, None, Default::default());

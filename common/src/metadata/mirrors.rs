@@ -53,9 +53,11 @@ pub struct TopicMirror {
     pub undo: bool,
     /// `--no-salvage` was accepted for this association.
     pub no_salvage: bool,
+    /// The mirror was detached when it was deleted, so this cluster has never claimed the topic (ADR 123).
+    pub was_detached: bool,
 }
 
-fields!(TopicMirror { mirror, removed, association, recopy, delete_local, source_gone, @2 undo, @2 no_salvage });
+fields!(TopicMirror { mirror, removed, association, recopy, delete_local, source_gone, @2 undo, @2 no_salvage, @5 was_detached });
 codes!(SourceGone { 0 Deleted, 1 MadeAnew });
 
 /// Why a partition was cut.
@@ -282,6 +284,7 @@ impl TopicImage {
             delete_local: false,
             undo: false,
             no_salvage: false,
+            was_detached: false,
             source_gone: None,
         }));
         // In one atomic step with the new association.
@@ -330,7 +333,10 @@ impl MetadataImage {
     }
 
     pub(super) fn remove_mirror(&mut self, name: &Arc<str>, delta: &mut MetadataDelta) -> Result<(), String> {
-        self.mirrors.remove(name).ok_or_else(|| format!("no mirror {name}"))?;
+        let removed = self.mirrors.remove(name).ok_or_else(|| format!("no mirror {name}"))?;
+        if removed.mode.detachment.is_some() {
+            self.keep_detachment_in_topics(name, delta)?;
+        }
         self.remove_configs(ConfigResourceType::Mirror, name, delta);
         self.adopt_acls_of(name);
         self.access.forget_mirror(name);

@@ -179,7 +179,10 @@ async fn a_failback_names_a_deleted_mirror_and_refuses_a_detached_one() -> Resul
     company.production[2] = BERLIN;
     let told = company.sites.run(&format!("{FAILBACK} --yes")).await?;
     let over_http = company.fail_back(&[2], Http).await.unwrap_err().to_string();
-    for refusal in [told.errors, over_http] {
+    company.sites.kagami("mirror delete --cluster berlin --mirror staging").await?;
+    let after_deletion =
+        company.sites.run(&format!("{FAILBACK} --yes --mirror staging --topic staging-0")).await?;
+    for refusal in [told.errors, over_http, after_deletion.errors] {
         ensure!(refusal.contains("has not claimed production"), "{refusal}");
     }
     assert_eq!(company.write(PARIS, "staging-0").await?, 0);

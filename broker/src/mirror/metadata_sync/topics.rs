@@ -240,6 +240,7 @@ mod tests {
                 delete_local: false,
                 undo: false,
                 no_salvage: false,
+                was_detached: false,
                 source_gone: None,
             })),
         };

@@ -161,6 +161,7 @@ impl MirrorFacts {
             delete_local: false,
             undo: false,
             no_salvage: false,
+            was_detached: false,
             source_gone: None,
         };
         let topic = TopicImage { mirror: Some(Arc::new(added)), ..topic.clone() };

@@ -54,6 +54,7 @@ fn copy(request: SyncRequest, proven: Option<i64>) -> MetadataImage {
         source_gone: None,
         undo: false,
         no_salvage: false,
+        was_detached: false,
     };
     let topic = TopicImage {
         id: ORDERS,

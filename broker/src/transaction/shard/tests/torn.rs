@@ -24,6 +24,7 @@ pub(super) fn with_copy(writable: &MetadataImage) -> Arc<MetadataImage> {
         source_gone: None,
         undo: false,
         no_salvage: false,
+        was_detached: false,
     }));
     Arc::new(image)
 }

@@ -33,7 +33,7 @@ pub fn standing(image: &MetadataImage, name: &StrBytes, topic_id: uuid::Uuid) ->
         last_mirror: last_mirror(image, topic).map(|(name, source)| LastMirror {
             name: text(name),
             source_cluster_id: text(source),
-            is_detached: image.is_detached(name),
+            is_detached: image.is_detached(name) || topic.mirror.as_ref().is_some_and(|of| of.was_detached),
         }),
         ..absent
     }

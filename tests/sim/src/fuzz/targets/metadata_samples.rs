@@ -183,6 +183,7 @@ pub fn batches() -> Vec<MetadataBatch> {
         delete_local: false,
         undo: false,
         no_salvage: false,
+        was_detached: false,
         source_gone: Some(SourceGone::MadeAnew),
     };
     let registration_of_broker = BrokerRegistration {
