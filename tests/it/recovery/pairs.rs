@@ -188,3 +188,23 @@ async fn a_failback_names_a_deleted_mirror_and_refuses_a_detached_one() -> Resul
     assert_eq!(company.write(PARIS, "staging-0").await?, 0);
     Ok(())
 }
+
+#[tokio::test]
+async fn a_failback_waits_until_it_has_checked_its_pair() -> Result<()> {
+    let (_room, mut company) = (room().await?, Company::start(&[SHOP, PAY]).await?);
+    company.check().await?;
+    company.carry_out(Move::Switchover, 0, Command).await?;
+    company.fail_over(1, false, Command).await?;
+    let faults = company.clusters[PARIS].faults(1);
+    faults.hold("mirror.pair.ask")?;
+    let answer_late = async {
+        let list = "mirror operations --cluster paris --mirror shop -o json";
+        company.sites.run_until(list, |told| told.output.contains("which of its mirrors")).await?;
+        faults.release("mirror.pair.ask")
+    };
+    let failback = [(PARIS, "shop", json!({"kind": "failback", "topics": ["pay-0"]}))];
+    let (ended, released) = tokio::join!(company.operate(&failback), answer_late);
+    let refusal = ended.unwrap_err().to_string();
+    ensure!(refusal.contains("pairs_merged"), "{refusal}");
+    released
+}

@@ -81,8 +81,8 @@ async fn answer(
     }
     if guard::applies_to(&operation)
         && request.new_mirror.is_empty()
-        && let PartnerAnswer::WouldMerge(reason) =
-            Box::pin(reverse::ask(&broker.mirroring, &operation, &image)).await
+        && let Some(PartnerAnswer::WouldMerge(reason)) =
+            Box::pin(reverse::ask(&broker.mirroring, &operation, &image, reverse::PATIENCE)).await
     {
         return Err((ErrorCode::InvalidRequest, reason.to_string()));
     }

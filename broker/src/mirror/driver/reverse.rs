@@ -8,6 +8,7 @@ use common::metadata::operations::{Kind, MirrorOperation, OperationTopic, State}
 use common::mirror::pairs::guard::{self, Pairing};
 use common::mirror::reason::Reason;
 use common::mirror::reverse::{Heir, Keys, inheritable, inheritance, is_due, keys_of, without_keys};
+use common::process::fault;
 use protocol::mirror::DescribeMirrorsRequest;
 use protocol::mirror::operations::StepProposal;
 use protocol::{ErrorCode, Response};
@@ -18,7 +19,7 @@ use crate::mirror::source::client::unexpected;
 use crate::mirror::source::{SourceClient, pairs};
 use crate::mirror::state::SourceFailure;
 
-const PATIENCE: Duration = Duration::from_secs(5);
+pub const PATIENCE: Duration = Duration::from_secs(5);
 const NO_MIRROR: &str = "the other cluster shows no mirror that has copied these topics. The user of this mirror needs \
                          DESCRIBE on that mirror";
 
@@ -30,32 +31,35 @@ pub enum PartnerAnswer {
     },
     WouldMerge(Reason),
     SourceIsKafka,
-    NoAnswer,
 }
 
-pub async fn ask(mirroring: &Mirroring, operation: &MirrorOperation, image: &MetadataImage) -> PartnerAnswer {
-    let Some(client) = mirroring.manager.source(&operation.mirror, image) else {
-        return PartnerAnswer::NoAnswer;
-    };
-    let answer = timeout(PATIENCE, Box::pin(find_partner(&client, operation, image))).await;
-    answer.ok().and_then(Result::ok).unwrap_or(PartnerAnswer::NoAnswer)
+/// `None`: the other cluster has not answered, or has not begun its half of the switchover.
+pub async fn ask(
+    mirroring: &Mirroring,
+    operation: &MirrorOperation,
+    image: &MetadataImage,
+    patience: Duration,
+) -> Option<PartnerAnswer> {
+    let client = mirroring.manager.source(&operation.mirror, image)?;
+    timeout(patience, Box::pin(find_partner(&client, operation, image))).await.ok()?.ok()?
 }
 
 async fn find_partner(
     client: &SourceClient,
     operation: &MirrorOperation,
     image: &MetadataImage,
-) -> Result<PartnerAnswer, SourceFailure> {
+) -> Result<Option<PartnerAnswer>, SourceFailure> {
+    fault::point("mirror.pair.ask", &operation.mirror).await;
     let topics = guard::topics_to_ask(image, &operation.mirror, &operation.topics);
     let Some(source) = Box::pin(pairs::ask(client, operation.id, topics)).await? else {
-        return Ok(PartnerAnswer::SourceIsKafka);
+        return Ok(Some(PartnerAnswer::SourceIsKafka));
     };
     // Only the other half knows what "all topics" means.
     let needs_half = operation.kind == Kind::SwitchoverSource && operation.is_all && !operation.validate_only;
     if needs_half && source.other_half.is_none() {
-        return Ok(PartnerAnswer::NoAnswer);
+        return Ok(None);
     }
-    Ok(match guard::check(operation, image, &source.mirrors, source.other_half.as_deref()) {
+    Ok(Some(match guard::check(operation, image, &source.mirrors, source.other_half.as_deref()) {
         Err(reason) => PartnerAnswer::WouldMerge(reason),
         Ok(Pairing { partner, topics }) => {
             let keys = match partner.as_ref().filter(|name| source.mirrors.names.contains(*name)) {
@@ -64,7 +68,7 @@ async fn find_partner(
             };
             PartnerAnswer::Found { keys, topics }
         }
-    })
+    }))
 }
 
 async fn read_keys(client: &SourceClient, mirror: &str) -> Result<Result<Keys, &'static str>, SourceFailure> {
@@ -111,7 +115,6 @@ pub(super) fn proposal(
             )
         }
         PartnerAnswer::SourceIsKafka => Default::default(),
-        PartnerAnswer::NoAnswer => without_keys(mirror, heir, &own, "the other cluster has not answered"),
     };
     proposal.progress.inheritance = is_due(operation, image).then_some(inherited);
     (proposal.topics.is_some() || proposal.progress.inheritance.is_some()).then_some(proposal)

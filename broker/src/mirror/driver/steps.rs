@@ -14,7 +14,7 @@ use tracing::info;
 use uuid::Uuid;
 
 use super::Driver;
-use super::reverse::{self, PartnerAnswer};
+use super::reverse;
 use super::switchover::questions::Questions;
 use crate::mirror::metadata_sync::findings::printable;
 
@@ -22,7 +22,7 @@ use crate::mirror::metadata_sync::findings::printable;
 const ASK_LEADERS_AFTER: Duration = Duration::from_secs(5);
 /// Each new reason costs a commit, so a short wait tells none, and a long wait tells few.
 const TELLS_AFTER: Duration = Duration::from_millis(500);
-const MOST_PASSES_WITHOUT_KEYS: u32 = 3;
+const LONGEST_PARTNER_PATIENCE: Duration = Duration::from_secs(60);
 
 pub enum Turn {
     Propose(Box<StepProposal>),
@@ -76,7 +76,8 @@ pub struct Steps<'a> {
     switchover: switchover::Memory,
     from_kafka: from_kafka::Memory,
     to_kafka: to_kafka::Memory,
-    passes_without_keys: u32,
+    /// Grows if only this question times out, because the answer for many topics takes long.
+    partner_patience: Duration,
 }
 
 impl<'a> Steps<'a> {
@@ -88,7 +89,7 @@ impl<'a> Steps<'a> {
             switchover: Default::default(),
             from_kafka: Default::default(),
             to_kafka: Default::default(),
-            passes_without_keys: 0,
+            partner_patience: reverse::PATIENCE,
         }
     }
 
@@ -98,18 +99,17 @@ impl<'a> Steps<'a> {
         if !guard::applies_to(operation) || operation.progress.inheritance.is_some() {
             return self.by_rules(operation, image).await;
         }
-        let answer = Box::pin(reverse::ask(&self.driver.mirroring, operation, image)).await;
-        if matches!(answer, PartnerAnswer::NoAnswer) {
-            // The check needs the other cluster too. The keys are given up only if it keeps passing without them.
+        let asking = reverse::ask(&self.driver.mirroring, operation, image, self.partner_patience);
+        let Some(answer) = Box::pin(asking).await else {
+            // The other checks can tell why the cluster is silent, but must not let an unchecked pair pass.
             match self.by_rules(operation, image).await {
                 Turn::Propose(proposal) if proposal.apply || proposal.progress.step != Step::Checking => {}
                 turn => return turn,
             }
-            self.passes_without_keys += 1;
-            if self.passes_without_keys < MOST_PASSES_WITHOUT_KEYS {
-                return Turn::Wait(None);
-            }
-        }
+            self.partner_patience = (self.partner_patience * 2).min(LONGEST_PARTNER_PATIENCE);
+            let why = "it has not told which of its mirrors has these topics";
+            return Turn::Wait(Some(Reason::new(ReasonCode::SourceSilent, why)));
+        };
         match reverse::proposal(operation, image, answer) {
             Some(proposal) => Turn::Propose(Box::new(proposal)),
             None => self.by_rules(operation, image).await,
