@@ -208,3 +208,31 @@ async fn a_failback_waits_until_it_has_checked_its_pair() -> Result<()> {
     ensure!(refusal.contains("pairs_merged"), "{refusal}");
     released
 }
+
+#[tokio::test]
+async fn a_repeated_forced_failback_does_not_go_on_to_another_pair() -> Result<()> {
+    let (_room, mut company) = (room().await?, Company::start(&[SHOP, PAY]).await?);
+    company.check().await?;
+    let forced = format!("{FAILBACK} --force --yes");
+    company.fail_over(0, false, Command).await?;
+    company.sites.kagami(&forced).await?;
+    company.fail_over(1, false, Command).await?;
+    let told = company.sites.run(&forced).await?;
+    ensure!(told.code == 1 && told.errors.contains("with --mirror and one of: pay, shop"), "{told:?}");
+    company.sites.kagami(&format!("{forced} --mirror pay")).await?;
+    company.check().await
+}
+
+#[tokio::test]
+async fn a_partial_failover_of_one_pair_does_not_keep_another_from_failing_back() -> Result<()> {
+    let (_room, mut company) =
+        (room().await?, Company::start(&[SHOP, Team { is_strict: false, ..PAY }]).await?);
+    company.check().await?;
+    company.fail_over(0, false, Command).await?;
+    company.sites.kagami("mirror failover --cluster berlin --mirror pay --topic pay-0 --yes").await?;
+    let told = company.sites.run(&format!("{FAILBACK} --yes")).await?;
+    ensure!(told.code == 1 && told.errors.contains("still read-only at berlin: pay-1"), "{told:?}");
+    assert_ne!(company.write(PARIS, "shop-0").await?, 0);
+    assert_eq!(company.write(PARIS, "pay-0").await?, 0);
+    Ok(())
+}

@@ -140,7 +140,7 @@ pub async fn run(arguments: FailbackArguments) -> Result<(), Failure> {
     }
     let selected = selection.map(|selection| selection.choose(names()));
     let other = OtherCluster { site: &from, id: &theirs.cluster_id, mirrors: &their_past.mirrors };
-    let pairs = Box::pin(other.pairs(&mut here, selected.as_ref(), mirror.as_deref())).await?;
+    let pairs = Box::pin(other.pairs(&mut here, selected.as_ref(), mirror.as_deref(), force)).await?;
     let (is_all, are_several) = (selected.is_none(), pairs.len() > 1);
     if force && is_all && are_several {
         return Err(other.choose_one(&pairs, "--force must not hit one that you did not mean"));

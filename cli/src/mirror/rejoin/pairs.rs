@@ -45,6 +45,7 @@ impl<'a> OtherCluster<'a> {
         here: &mut Session,
         selected: Option<&BTreeSet<String>>,
         named: Option<&str>,
+        is_forced: bool,
     ) -> Result<Vec<PairTopics<'a>>, Failure> {
         let (mut pairs, mut ranks) = (Vec::<PairTopics<'a>>::new(), Vec::new());
         let mut refusals = Vec::new();
@@ -65,8 +66,11 @@ impl<'a> OtherCluster<'a> {
                     chosen => chosen?,
                 };
             let has_choice = selected.is_none() && self.mirrors.len() > 1;
-            let is_done =
-                has_choice && exists && topics.is_subset(&Box::pin(copied_by(here, &reverse)).await?);
+            // The repetition of a forced failback must not go on to the next pair.
+            let is_done = has_choice
+                && !is_forced
+                && exists
+                && topics.is_subset(&Box::pin(copied_by(here, &reverse)).await?);
             let still_copies = has_choice
                 && (first.head.drill.is_some() || !first.partitions.iter().any(|one| one.writable));
             let is_unnamed = named != Some(&*reverse) && named != Some(first.head.mirror_name.as_str());
