@@ -24,6 +24,10 @@ pub struct OtherMirror {
     #[serde(default, deserialize_with = "or_default")]
     #[schema(nullable)]
     bootstrap_servers: String,
+    /// The names of that cluster's other mirrors. The choice leaves these names to their own reverse mirrors.
+    #[serde(default, deserialize_with = "or_default")]
+    #[schema(nullable)]
+    other_mirrors: Vec<String>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -53,6 +57,7 @@ pub(super) async fn choose_reverse_mirror(
         cluster_id: other.cluster_id.into(),
         bootstrap_servers: other.bootstrap_servers.into(),
         topics: other.topics.into_iter().map(Into::into).collect(),
+        other_mirrors: other.other_mirrors.into_iter().map(Into::into).collect(),
         ..Default::default()
     });
     let listed = client.ask(ListMirrorsRequest { reverse_of }).await?;

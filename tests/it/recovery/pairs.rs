@@ -9,6 +9,7 @@ use kagami_tests::proxy::Link;
 use serde_json::{Value, json};
 use tokio::sync::OwnedSemaphorePermit;
 
+use crate::http_api::Api;
 use crate::support::slots;
 
 const PARIS: usize = 0;
@@ -234,5 +235,21 @@ async fn a_partial_failover_of_one_pair_does_not_keep_another_from_failing_back(
     ensure!(told.code == 1 && told.errors.contains("still read-only at berlin: pay-1"), "{told:?}");
     assert_ne!(company.write(PARIS, "shop-0").await?, 0);
     assert_eq!(company.write(PARIS, "pay-0").await?, 0);
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_choice_over_http_leaves_a_prepared_mirror_to_its_pair() -> Result<()> {
+    let (_room, company) = (room().await?, Company::start(&[SHOP, PAY]).await?);
+    company.sites.kagami("mirror create shop-back --cluster paris --source berlin").await?;
+    for (name, other, chosen) in [("pay", "shop", "pay"), ("shop", "pay", "shop-back")] {
+        let question = json!({
+            "cluster_id": company.clusters[BERLIN].cluster_id(), "bootstrap_servers": company.sites.far_address("berlin"),
+            "name": name, "topics": [format!("{name}-0")], "other_mirrors": [other],
+        });
+        let answer =
+            Api::of(&company.clusters[PARIS], 101).expect(200, "POST /v1/reverse-mirror", question).await?;
+        assert_eq!(answer["name"], chosen);
+    }
     Ok(())
 }
