@@ -253,3 +253,19 @@ async fn the_choice_over_http_leaves_a_prepared_mirror_to_its_pair() -> Result<(
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn the_commands_of_the_status_take_topics_out_of_the_strict_mirror_of_another_pair() -> Result<()> {
+    let (_room, mut company) = (room().await?, Company::start(&[SHOP, PAY]).await?);
+    company.check().await?;
+    company.carry_out(Move::Switchover, 1, Command).await?;
+    company.fail_over(0, false, Command).await?;
+    company.sites.kagami("mirror add --cluster paris --mirror pay --topic 'shop-.*' --wait").await?;
+    let limit = company.remedy(PARIS, "mirror.sync.topics=LIST").await?;
+    company.sites.kagami(&limit.replace("LIST --dry-run", "'pay-.*'")).await?;
+    let leave = company.remedy(PARIS, "mirror failover").await?.replace("--dry-run", "--yes");
+    let told = company.sites.run_until(&leave, |told| told.code == 0).await?;
+    ensure!(told.output.contains("parts two mirrors") && !told.output.contains("--undo"), "{told:?}");
+    company.follow_remedy(PARIS, "mirror failback").await?;
+    company.check().await
+}

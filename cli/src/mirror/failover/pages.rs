@@ -329,6 +329,14 @@ fn next_steps(before: &Preview, places: &Places) -> Vec<String> {
             format!("To discard what they write, and copy from {source} again: {undo} --dry-run"),
         ];
     }
+    if before.may_leave_production()
+        && before.look.verdict.with_code(ReasonCode::PairsMerged).next().is_some()
+    {
+        return vec![
+            format!("If this failover parts two mirrors, leave the clients at {source}."),
+            format!("For the next step, run: kagami status {broker_flags}"),
+        ];
+    }
     if before.may_leave_production() {
         return vec![
             format!(

@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use protocol::mirror::list_mirrors::PeerMirror;
 
 use super::{SourceMirrors, choice, shared_name};
-use crate::config::mirror::topics::{StandingPatterns, stopped_patterns};
+use crate::config::mirror::synchronous::TOPICS as SYNC_TOPICS;
+use crate::config::mirror::topics::{INCLUDE, StandingPatterns, stopped_patterns};
 use crate::metadata::MetadataImage;
 use crate::metadata::image::TopicImage;
 use crate::metadata::pairs::PAIRS_LEVEL;
@@ -41,6 +42,10 @@ pub fn reasons(
         all.push(shared_name(mirror));
     }
     all
+}
+
+fn set_list(mirror: &str, key: &str) -> String {
+    format!("kagami mirror alter {CLUSTER_FLAGS} {} --config {key}=LIST --dry-run", flag("--mirror", mirror))
 }
 
 struct Repair<'a> {
@@ -112,6 +117,15 @@ impl Repair<'_> {
                 taken_over.contains(&topic.id) || (its.fits(&topic.name) && !own.fits(&topic.name))
             });
             let cause = format!("mirror '{mirror}' has the topics of mirror '{other}'");
+            // The history is bounded, and the pairs stay merged after it has dropped the take-over.
+            let is_lost = has_lost_role(other) && living(image, other).next().is_none();
+            if is_lost && foreign.is_empty() && taken_over.is_empty() {
+                let step = format!(
+                    "List the topics of '{other}' in place of LIST. If it has none left, delete that mirror"
+                );
+                let reason = Reason::new(ReasonCode::PairsMerged, format!("{cause}. {step}"));
+                return Some(reason.mended_by(set_list(other, INCLUDE)));
+            }
             let add = format!("add {CLUSTER_FLAGS} {}", flag("--mirror", other));
             (!foreign.is_empty() && !rest.is_empty()).then(|| self.next_step(&cause, &foreign, &add))
         });
@@ -138,13 +152,12 @@ impl Repair<'_> {
             !topic.is_failover_accepted()
                 && request.is_some_and(|request| request.topics.contains_key(&topic.id))
         };
-        let first = match due.iter().any(is_held) {
-            true => {
-                ". Before that, limit mirror.sync.topics of this mirror to its own topics. Never add --all"
-            }
-            false => "",
-        };
-        let reason = Reason::new(ReasonCode::PairsMerged, format!("{cause}. {step}{first}"));
+        if due.iter().any(is_held) {
+            let step = "A synchronous topic cannot leave, so first list only this mirror's own topics in place of LIST";
+            let reason = Reason::new(ReasonCode::PairsMerged, format!("{cause}. {step}"));
+            return reason.mended_by(set_list(self.mirror, SYNC_TOPICS));
+        }
+        let reason = Reason::new(ReasonCode::PairsMerged, format!("{cause}. {step}"));
         // The flag takes regular expressions, and a dot must not match a topic of the other pair.
         let seen = due.iter().filter(|topic| (self.sees)(&topic.name));
         let names = BTreeSet::from_iter(seen.map(|topic| quoted(&topic.name.replace('.', "[.]"))));

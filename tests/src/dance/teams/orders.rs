@@ -193,6 +193,12 @@ impl Company {
 
     /// Waits until the status prints a command with these words for merged pairs. Runs it, and then without `--dry-run`.
     pub async fn follow_remedy(&self, site: usize, words: &str) -> Result<()> {
+        let line = self.remedy(site, words).await?;
+        self.sites.kagami(&line).await?;
+        self.sites.kagami(&line.replace("--dry-run", "--yes")).await.map(drop)
+    }
+
+    pub async fn remedy(&self, site: usize, words: &str) -> Result<String> {
         let remedy = |status: &Value| {
             let merged = list(&status["findings"]).iter().filter(|finding| finding["code"] == "pairs_merged");
             let mut commands =
@@ -202,8 +208,6 @@ impl Company {
         let (code, status) =
             crate::status::await_status(&self.sites, NAMES[site], |status| remedy(status).is_some()).await?;
         ensure!(code == 1, "{status}");
-        let line = remedy(&status).context("no remedy")?;
-        self.sites.kagami(&line).await?;
-        self.sites.kagami(&line.replace("--dry-run", "--yes")).await.map(drop)
+        remedy(&status).context("no remedy")
     }
 }
