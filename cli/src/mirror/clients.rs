@@ -41,7 +41,7 @@ pub async fn open_listener(session: &mut Session, mirror: &str) -> Option<String
     }
 }
 
-async fn sites(session: &mut Session) -> Option<Vec<DescribedSite>> {
+pub async fn sites(session: &mut Session) -> Option<Vec<DescribedSite>> {
     let ask_brokers = session.are_controllers();
     let request = DescribeMirrorsRequest { summary_only: true, ask_brokers, ..Default::default() };
     let told = session.call(request).await.ok()?;

@@ -269,3 +269,19 @@ async fn the_commands_of_the_status_take_topics_out_of_the_strict_mirror_of_anot
     company.follow_remedy(PARIS, "mirror failback").await?;
     company.check().await
 }
+
+#[tokio::test]
+async fn a_repeated_failover_calls_no_clients_to_a_superseded_site() -> Result<()> {
+    let (_room, mut company) = (room().await?, Company::start(&[SHOP]).await?);
+    company.carry_out(Move::Failback { fences: false }, 0, Command).await?;
+    company.fail_over(0, false, Command).await?;
+    company.await_superseded(&[0], false).await?;
+    for consent in ["--dry-run", "--yes"] {
+        let told = company.sites.run(&format!("mirror failover --cluster berlin --all {consent}")).await?;
+        ensure!(
+            told.output.contains("paris has taken over again") && !told.output.contains("Point the"),
+            "{told:?}"
+        );
+    }
+    company.await_superseded(&[0], false).await
+}

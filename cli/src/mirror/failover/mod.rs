@@ -5,6 +5,7 @@ pub mod account;
 pub mod claim;
 mod fence;
 mod pages;
+mod production;
 mod request;
 pub mod screen;
 #[cfg(test)]
@@ -18,6 +19,7 @@ use common::mirror::reason::{ReasonCode, codes_in};
 use common::mirror::report::claim::Moment;
 use common::mirror::report::compose;
 use common::mirror::report::facts::{Facts, PartitionFacts, copied_metadata};
+use common::mirror::status::production::Production;
 use common::process::clock::{Clock, SystemClock};
 use common::process::fault;
 use protocol::messages::BrokerId;
@@ -62,6 +64,8 @@ pub struct Preview {
     fence_warnings: Vec<String>,
     /// Of the whole mirror, because a FAILED partition asks the source nothing.
     source: Heard,
+    /// Known only if nothing is left to fail over, because the question must not delay a real failover.
+    production: Production,
     /// Holds only the chosen topics.
     look: MirrorLook,
 }
@@ -193,7 +197,11 @@ impl Preview {
                 false => format!("no topic of mirror {mirror} matches"),
             }));
         }
-        Ok(Preview::of(look, chosen, selection.is_all(), cuts == FAILOVER_PREVIEW))
+        let mut seen = Preview::of(look, chosen, selection.is_all(), cuts == FAILOVER_PREVIEW);
+        if seen.is_done() {
+            seen.production = Box::pin(production::ask(session, &seen.look)).await;
+        }
+        Ok(seen)
     }
 
     fn of(mut look: MirrorLook, chosen: BTreeSet<String>, is_all: bool, is_counted: bool) -> Preview {
@@ -225,6 +233,7 @@ impl Preview {
             detach: false,
             fence_warnings: Vec::new(),
             source,
+            production: Production::Unknown,
             look,
         };
         seen.leave_open_transactions_to_settling();

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::mirror::reason::{Reason, ReasonCode};
 use common::mirror::report::shown::{Keeping, how_many, nothing_lost};
 use common::mirror::status::finding::Finding;
+use common::mirror::status::production::Production;
 use common::mirror_state::MirrorState;
 use protocol::mirror::reason::DescribedReason;
 use protocol::mirror::synchronous::SyncMode;
@@ -221,7 +222,7 @@ impl Preview {
             Some(BelowMinIsr) => self.fewer_replicas,
             Some(NotKnown) => names_untold || self.is_source_unreachable(),
             Some(SyncJoining | SyncRefused | SyncUnknown | SyncLeaving) => self.claim.nothing_lost,
-            _ => false,
+            code => self.production.explains(code),
         };
         let mut reasons = self.look.verdict.reasons();
         reasons.retain(|reason| !is_told(reason));
@@ -254,8 +255,23 @@ impl Preview {
         rows
     }
 
+    /// A repeated failover changes no role, so it must not call the clients to a site that has lost production.
+    fn claim_of_source(&self, source: &str) -> Option<String> {
+        let claim = match self.production {
+            Production::SourceByNotice | Production::SourceByTopics => {
+                "has taken over again, and is production"
+            }
+            Production::BothClaimIt => "claims production too",
+            Production::Unknown | Production::Source | Production::ThisCluster { .. } => return None,
+        };
+        Some(format!("{source} {claim}. This failover does not change that, so move no clients."))
+    }
+
     /// What the failover means for the clients of a source that still runs. A drill leaves them alone.
     pub fn client_rows(&self, source: &str) -> Rows {
+        if let Some(claim) = self.claim_of_source(source) {
+            return labelled("Clients", [claim]);
+        }
         if self.is_detached() {
             let text =
                 format!("Production stays at {source}. A detached mirror neither notifies nor fences it.");
@@ -320,6 +336,9 @@ fn next_steps(before: &Preview, places: &Places) -> Vec<String> {
             "The copy then gets all that {source} has, whatever this report calls missing or not known."
         );
         return repair_steps(places).into_iter().chain([kept]).collect();
+    }
+    if let Some(claim) = before.claim_of_source(source) {
+        return vec![claim, format!("For the next step, run: kagami status {broker_flags}")];
     }
     if before.is_detached() {
         return vec![

@@ -1,0 +1,20 @@
+//! Which site is production for a mirror whose topics are writable already.
+
+use common::mirror::reason::ReasonCode;
+use common::mirror::status::production::Production;
+
+use crate::admin::gather::MirrorLook;
+use crate::mirror::clients::sites;
+use crate::session::Session;
+
+pub async fn ask(session: &mut Session, look: &MirrorLook) -> Production {
+    let sites = Box::pin(sites(session)).await.unwrap_or_default();
+    let roles =
+        sites.iter().flat_map(|site| &site.roles).filter(|role| role.has_local(&look.head.mirror_name));
+    let is_taken_back = look.verdict.with_code(ReasonCode::TakenBack).next().is_some();
+    Production::of(
+        roles.max_by_key(|role| role.generation),
+        look.head.source_cluster_id.as_deref(),
+        is_taken_back,
+    )
+}
