@@ -207,6 +207,7 @@ reason_codes! {
     TopicNotFound "topic_not_found" Fails "the source has no topic of this name",
     PatternFitsNothing "pattern_fits_nothing" Warns "a pattern matches no topic",
     PatternTooWide "pattern_too_wide" Warns "a pattern is wider than what the mirror's user may see",
+    PatternsOverlap "patterns_overlap" Warns "a topic matches the patterns, but another mirror copies it",
     TopicLeftOut "topic_left_out" Fails "mirror.topics.include leaves out a topic because its name looks internal",
     ConfigsUnreadable "configs_unreadable" Fails "the mirror cannot read the topic configs of the source",
     ConfigNotCopied "config_not_copied" Fails "a config that deletes or refuses records is not copied",

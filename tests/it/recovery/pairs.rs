@@ -4,13 +4,14 @@ use anyhow::{Result, ensure};
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::dance::teams::Interface::{Command, Http};
 use kagami_tests::dance::teams::{Company, Listener, Move, Team};
+use kagami_tests::eventually::eventually;
 use kagami_tests::json_schema;
 use kagami_tests::proxy::Link;
 use serde_json::{Value, json};
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::http_api::Api;
-use crate::support::slots;
+use crate::support::{LIMIT, slots};
 
 const PARIS: usize = 0;
 const BERLIN: usize = 1;
@@ -198,16 +199,22 @@ async fn a_failback_waits_until_it_has_checked_its_pair() -> Result<()> {
     company.fail_over(1, false, Command).await?;
     let faults = company.clusters[PARIS].faults(1);
     faults.hold("mirror.pair.ask")?;
-    let answer_late = async {
-        let list = "mirror operations --cluster paris --mirror shop -o json";
-        company.sites.run_until(list, |told| told.output.contains("which of its mirrors")).await?;
-        faults.release("mirror.pair.ask")
-    };
-    let failback = [(PARIS, "shop", json!({"kind": "failback", "topics": ["pay-0"]}))];
-    let (ended, released) = tokio::join!(company.operate(&failback), answer_late);
-    let refusal = ended.unwrap_err().to_string();
-    ensure!(refusal.contains("pairs_merged"), "{refusal}");
-    released
+    let paris = Api::of(&company.clusters[PARIS], 101);
+    let failback = json!({"kind": "failback", "topics": ["pay-0"]});
+    let begun = paris.expect(202, "POST /v1/mirrors/shop/operations", failback).await?;
+    let look = format!("GET /v1/operations/{}", begun["id"].as_str().unwrap());
+    for code in ["source_silent", "pairs_merged"] {
+        eventually(code, LIMIT, || async {
+            let operation = paris.expect(200, &look, Value::Null).await?;
+            ensure!(operation["reason"]["code"] == code, "{operation}");
+            Ok(Some(()))
+        })
+        .await?;
+        if faults.is_reached("mirror.pair.ask") {
+            faults.release("mirror.pair.ask")?;
+        }
+    }
+    Ok(())
 }
 
 #[tokio::test]
@@ -284,4 +291,25 @@ async fn a_repeated_failover_calls_no_clients_to_a_superseded_site() -> Result<(
         );
     }
     company.await_superseded(&[0], false).await
+}
+
+#[tokio::test]
+async fn overlapping_patterns_warn_until_the_topic_is_in_the_right_mirror() -> Result<()> {
+    let (_room, mut company) = (room().await?, Company::start(&[SHOP, PAY]).await?);
+    company.check().await?;
+    let warns = |status: &Value| status.to_string().contains("patterns_overlap");
+    company
+        .sites
+        .kagami("mirror alter --cluster berlin --mirror pay --config 'mirror.topics.include=pay-.*,shop-0'")
+        .await?;
+    company.await_status(BERLIN, "names the overlap", warns).await?;
+    for step in [
+        "alter --mirror shop --config mirror.topics.exclude=shop-0",
+        "failover --mirror shop --topic shop-0 --yes",
+        "add --mirror pay --topic shop-0 --wait",
+    ] {
+        company.sites.kagami(&format!("mirror {step} --cluster berlin")).await?;
+    }
+    company.await_status(BERLIN, "is ready", |status| status["ready"] == true && !warns(status)).await?;
+    Ok(())
 }

@@ -112,6 +112,14 @@ pub fn of_patterns(
         let command = format!("kagami mirror add {CLUSTER_FLAGS} --mirror {mirror} --topic {name}");
         reasons.push(reason.of_topic(*name).mended_by(command));
     }
+    // A new topic goes to whichever mirror sees it first.
+    reasons.extend(bounded(names.iter().filter_map(|name| {
+        let other = image.topic(name)?.mirror.as_ref().filter(|of| *of.mirror != *mirror && !of.removed)?;
+        (patterns.fits(name) && is_added(name)).then(|| {
+            Reason::new(ReasonCode::PatternsOverlap, format!("mirror '{}' has it", other.mirror))
+                .of_topic(*name)
+        })
+    })));
     for (place, name) in unmatched(list(INCLUDE), &names) {
         // A client may see the reasons of a mirror without the right to read its patterns.
         let reason = match name {

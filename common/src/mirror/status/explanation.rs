@@ -433,6 +433,12 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
             "The source hides such topics without an error, so the mirror would neither copy nor report them.",
             "at the source, grant READ and DESCRIBE_CONFIGS on all names that the pattern matches. Or narrow the pattern.",
         ],
+        PatternsOverlap => [
+            code.text(),
+            "The topic has the other mirror's synchronous mode, and fails over only with that mirror.",
+            "name the topic in mirror.topics.exclude of the mirror that should not have it. To move it to this mirror, \
+             then fail over only that topic, and add it here.",
+        ],
         TopicLeftOut => [
             code.text(),
             "A failover would lack this topic.",
