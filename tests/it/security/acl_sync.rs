@@ -333,6 +333,32 @@ async fn two_clusters_that_mirror_each_other_bring_no_deleted_acl_back() -> Resu
 }
 
 #[tokio::test]
+async fn an_acl_that_production_has_revoked_does_not_return_through_another_mirror() -> Result<()> {
+    let _slots = slots::take(&[&small_cluster().cluster; 2]).await?;
+    let (source, here) = tokio::try_join!(Secured::start(small_cluster()), Secured::start(small_cluster()))?;
+    let (from, login) = (source.bootstrap(SASL), source.command_config(SASL, "admin")?);
+    let all = ["pay", "shop"].map(|topic| Acl::allow("User:alice", Read, Resource::Topic(topic)));
+    acls::set(&source, &all[..1]).await?;
+    for team in ["pay", "shop"] {
+        source.client(SASL, "admin")?.create_topic(team, 1, 1, &[]).await?;
+        kagami(
+            &here,
+            &format!(
+                "mirror create {team} --source {from} --mirror-config {} --topic {team}",
+                login.display()
+            ),
+        )
+        .await?;
+    }
+    kagami(&here, "status --wait").await?;
+    await_exactly(&here, &all[..1]).await?;
+    kagami(&here, "mirror failover --mirror pay --all --yes").await?;
+    kagami(&here, "acl remove --topic pay").await?;
+    acls::set(&source, &all).await?;
+    await_exactly(&here, &all[1..]).await
+}
+
+#[tokio::test]
 async fn a_switchover_moves_the_newest_acls_and_names_those_that_stay() -> Result<()> {
     // Only a round that the command asks for can bring an ACL. With a short session, step 1 refuses on a busy machine.
     let spec = || {

@@ -47,7 +47,7 @@ pub fn living<'a>(image: &'a MetadataImage, mirror: &'a str) -> impl Iterator<It
     })
 }
 
-fn is_taken_over(image: &MetadataImage, topic: &TopicImage) -> bool {
+pub fn is_taken_over(image: &MetadataImage, topic: &TopicImage) -> bool {
     topic.is_failover_accepted() && image.drilled_by(topic).is_none()
 }
 

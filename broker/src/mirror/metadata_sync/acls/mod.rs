@@ -5,6 +5,7 @@ pub mod plan;
 pub mod uncopied;
 mod unknown;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -14,6 +15,7 @@ use common::ids::MetadataOffset;
 use common::metadata::MetadataImage;
 use common::metadata::record::ConfigResourceType;
 use common::mirror::reason::{Reason, ReasonCode};
+use common::mirror::role::is_taken_over;
 use common::mirror::withheld::are_acls_of_test;
 use common::mirror_state::MirrorState;
 use common::process::concurrent::spawn_blocking;
@@ -92,7 +94,20 @@ pub fn planner(
     if client.identity().source_cluster_id.is_none() {
         return Err("the source has not told its cluster id yet".to_owned());
     }
-    Ok(Planner { mirror: client.mirror.to_string(), config, policy: own.policy.clone() })
+    Ok(Planner {
+        mirror: client.mirror.to_string(),
+        config,
+        policy: own.policy.clone(),
+        taken_over: BTreeSet::new(),
+    })
+}
+
+/// A topic remembers its mirror even if that mirror was deleted.
+fn taken_over_by_others(image: &MetadataImage, mirror: &str) -> BTreeSet<String> {
+    let topics = image.topics.by_id.values().filter(|topic| {
+        topic.mirror.as_ref().is_some_and(|of| *of.mirror != *mirror) && is_taken_over(image, topic)
+    });
+    topics.map(|topic| topic.name.to_string()).collect()
 }
 
 pub struct AclSync {
@@ -223,6 +238,8 @@ impl AclSync {
         // A long listing must not hold up the fetchers, which share these threads.
         let planning = spawn_blocking(move || {
             let topics = mirrored(&image, &planner.mirror).map(|topic| &*topic.name).collect();
+            let taken_over = taken_over_by_others(&image, &planner.mirror);
+            let planner = Planner { taken_over, ..Planner::clone(&planner) };
             (planner.plan(&listing, &image.acls, &topics, &mut lent, now_ms), lent)
         });
         let plan;

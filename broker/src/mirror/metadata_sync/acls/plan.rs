@@ -1,6 +1,7 @@
 //! PURE: from a listing of the source's ACLs to the changes here.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 
 use common::config::mirror::acls::MirrorAcls;
 use common::mirror::reason::Reason;
@@ -52,6 +53,8 @@ pub struct Planner {
     pub mirror: String,
     pub config: MirrorAcls,
     pub policy: Policy,
+    /// Other mirrors have made this cluster production for these topics.
+    pub taken_over: BTreeSet<String>,
 }
 
 impl Planner {
@@ -154,6 +157,15 @@ impl Planner {
 
     fn manages(&self, acl: &Acl, topics: &BTreeSet<&str>) -> bool {
         self.config.include.admits_or_closes(acl, &self.policy, |name| topics.contains(name))
+            && !self.is_of_other_pair(acl, topics)
+    }
+
+    /// The source no longer decides on such an ACL. Copying it would bring back what production has revoked.
+    fn is_of_other_pair(&self, acl: &Acl, topics: &BTreeSet<&str>) -> bool {
+        let mut later = self.taken_over.range::<str, _>((Bound::Included(&*acl.name), Bound::Unbounded));
+        acl.resource_type == ResourceType::Topic
+            && later.next().is_some_and(|name| acl.fits_name(name))
+            && fitting(acl, topics).next().is_none()
     }
 
     /// The ACLs to copy, and the ACLs that the source has from this cluster.
@@ -186,7 +198,9 @@ impl Planner {
             plan.skipped.extend(unknown.placeholder);
             unknown.reason
         }));
-        for listed in wire::listed(listing).flatten() {
+        for listed in
+            wire::listed(listing).flatten().filter(|listed| !self.is_of_other_pair(&listed.acl, topics))
+        {
             if listed.came_from_asker {
                 plan.round.came_from_here += 1;
                 from_here.insert(listed.acl);
@@ -243,7 +257,7 @@ mod tests {
         let topic = DescribeAclsResource::default().with_resource_type(2).with_resource_name("t".into());
         let listing = DescribeAclsResponse::default().with_resources(vec![topic.with_acls(entries)]);
         let config = MirrorAcls::of(&BTreeMap::new()).unwrap();
-        Planner { mirror: "m".to_owned(), config, policy: Policy::default() }
+        Planner { mirror: "m".to_owned(), config, policy: Policy::default(), taken_over: BTreeSet::new() }
             .plan(&listing, here, &BTreeSet::new(), missing, now_ms)
             .unwrap()
     }
@@ -294,6 +308,7 @@ mod tests {
                 config: MirrorAcls::of(&[("mirror.acl.include".to_owned(), rules.to_owned())].into())
                     .unwrap(),
                 policy: Policy { super_users: vec!["User:admin".into()], allow_if_no_acl: true },
+                taken_over: BTreeSet::new(),
             };
             let mut here = Acls::default();
             let plan = planner.plan(&listing, &here, &["t"].into(), &mut Missing::default(), 0).unwrap();

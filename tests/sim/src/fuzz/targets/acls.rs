@@ -78,7 +78,12 @@ impl Target for PeerAcls {
             trail.result(decode_response_body(ApiKey::DescribeAcls, VERSION, body))
         {
             let config = MirrorAcls::of(&BTreeMap::new()).expect("the defaults are valid");
-            let planner = Planner { mirror: "m".to_owned(), config, policy: Policy::default() };
+            let planner = Planner {
+                mirror: "m".to_owned(),
+                config,
+                policy: Policy::default(),
+                taken_over: ["t".to_owned()].into(),
+            };
             if let Ok(plan) = planner.plan(&listing, &acls, &Default::default(), &mut Missing::default(), 0) {
                 trail.accept();
                 trail.size(plan.copy.len());
