@@ -246,6 +246,7 @@ reason_codes! {
 
     // Of the cluster.
     DiskFull "disk_full" Fails "a disk is full",
+    NoTransactionCoordinator "no_transaction_coordinator" Fails "this cluster cannot create its transaction coordinators",
     NoLeader "no_leader" Fails "some partitions have no leader",
     TooFewReplicas "too_few_replicas" Fails "too few replicas are in sync",
     LeaderImpaired "leader_impaired" Fails "a leader cannot work, and no in-sync replica can take over",

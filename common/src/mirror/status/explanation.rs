@@ -621,6 +621,12 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
             "Producers can write to the old source again, and their records do not reach this cluster.",
             "check who has changed the topic's configs at the old source, and stop its producers there.",
         ],
+        NoTransactionCoordinator => [
+            code.text(),
+            "The mirrored topics contain transactions, and their producers would hang in this cluster.",
+            "add brokers. Or lower transaction.state.log.replication.factor and transaction.state.log.min.isr in \
+             the properties files of all brokers, and restart them.",
+        ],
         NoLeader => [
             code.text(),
             "Clients can neither read nor write these partitions, and mirrors do not copy them.",
