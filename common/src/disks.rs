@@ -26,6 +26,11 @@ pub fn spread(disks: &[Room], logs: u64) -> Vec<u64> {
     after.iter().zip(disks).map(|(after, before)| after.new_logs - before.new_logs).collect()
 }
 
+/// The room that a moving replica leaves to the logs that are on its new disk already (ADR 127).
+pub fn left_by_moves_bytes(size_bytes: u64) -> u64 {
+    (size_bytes / 20).min(1 << 30)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -6,15 +6,17 @@ use std::path::Path;
 use std::sync::Arc;
 
 use common::ids::*;
+use common::process::concurrent::spawn_blocking;
 use common::service::Call;
 use protocol::messages::describe_log_dirs_response::{
-    DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
+    DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic, INCLUDE_MOVES_TAG,
+    INCLUDE_SET_ASIDE_TAG,
 };
 use protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse, TopicName};
 use protocol::{ErrorCode, StrBytes};
 
 use super::BrokerContext;
-use crate::replica::Partition;
+use crate::replica::{Partition, ReplicaManager};
 
 const UNKNOWN_BYTES: i64 = -1;
 
@@ -26,7 +28,16 @@ pub async fn handle(
     broker: &BrokerContext,
     request: DescribeLogDirsRequest,
 ) -> DescribeLogDirsResponse {
-    let replicas = &broker.replicas;
+    let mut response = describe(&broker.replicas, &request);
+    if request.unknown_tagged_fields.contains_key(&INCLUDE_SET_ASIDE_TAG) {
+        let replicas = broker.replicas.clone();
+        response.set_aside = spawn_blocking(move || replicas.set_aside_files()).await.ok();
+    }
+    response
+}
+
+fn describe(replicas: &ReplicaManager, request: &DescribeLogDirsRequest) -> DescribeLogDirsResponse {
+    let includes_moves = request.unknown_tagged_fields.contains_key(&INCLUDE_MOVES_TAG);
     let wanted: Option<Wanted<'_>> = request.topics.as_ref().map(|topics| {
         let topic = |topic: &'_ protocol::messages::describe_log_dirs_request::DescribableLogDirTopic| {
             topic.partitions.iter().copied().collect::<HashSet<i32>>()
@@ -43,7 +54,11 @@ pub async fn handle(
     };
     for partition in replicas.partitions() {
         if is_wanted(partition.topic(), partition.id().partition) {
-            put(partition.directory_id(), partition.topic(), described(&partition));
+            let mut replica = described(&partition);
+            if includes_moves && let Some(obstacle) = partition.move_obstacle() {
+                replica.move_obstacle = obstacle as i8;
+            }
+            put(partition.directory_id(), partition.topic(), replica);
         }
     }
     for (future, lag) in replicas.moving_replicas() {
@@ -56,6 +71,7 @@ pub async fn handle(
             put(future.directory().id(), future.topic(), described);
         }
     }
+    let disks = if includes_moves { replicas.log_manager().disks() } else { Vec::new() };
     let directories = replicas.log_manager().directories().iter();
     let results = directories.map(|directory| {
         let path = StrBytes::from_string(directory.path().display().to_string());
@@ -65,7 +81,9 @@ pub async fn handle(
         }
         let (total_bytes, usable_bytes) = volume(directory.path());
         let topics = by_directory.remove(&directory.id()).unwrap_or_default();
-        result
+        let disk =
+            disks.iter().position(|disk| disk.directories.iter().any(|one| one.id() == directory.id()));
+        DescribeLogDirsResult { disk: disk.map_or(-1, |number| number as i32), ..result }
             .with_total_bytes(total_bytes)
             .with_usable_bytes(usable_bytes)
             .with_topics(topics.into_iter().map(topic).collect())

@@ -59,7 +59,7 @@ impl ReplicaManager {
         self.fetchers.set_image(after.clone());
         let stays = |replica: &LocalReplica| after.topic_by_id(replica.topic.id).is_some();
         *self.leaving.write() = changes.removed.iter().map(|replica| (replica.id, stays(replica))).collect();
-        let removed = self.remove(&changes.removed);
+        let removed = self.remove(&changes.removed, after);
 
         let local: Vec<LocalReplica> = changes.leaders.into_iter().chain(changes.followers).collect();
         let mut settings = SettingsByTopic::new();
@@ -103,7 +103,7 @@ impl ReplicaManager {
         }
     }
 
-    fn remove(&self, removed: &[LocalReplica]) -> Vec<Arc<Partition>> {
+    fn remove(&self, removed: &[LocalReplica], after: &MetadataImage) -> Vec<Arc<Partition>> {
         let mut partitions = Vec::new();
         self.fetchers.remove(removed.iter().map(|replica| replica.id));
         for replica in removed {
@@ -114,7 +114,11 @@ impl ReplicaManager {
                 partitions.push(partition);
             }
             self.context.due.forget(replica.id);
-            match self.log_manager.delete(replica.id) {
+            let deleted = match after.topic_by_id(replica.topic.id) {
+                Some(_) => self.log_manager.delete_unless_last_copy(replica.id),
+                None => self.log_manager.delete(replica.id),
+            };
+            match deleted {
                 Ok(true) => {
                     info!(topic = %replica.topic.name, partition = replica.id.partition, "log deleted")
                 }

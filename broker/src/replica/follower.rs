@@ -141,10 +141,15 @@ impl Partition {
         self.watch_for_cleaning(inner, answer.high_watermark, records)?;
         let mut progress = Progress::Continue;
         if !records.is_empty() {
-            let room = inner.log.directory().check_room(records.len(), RoomFor::ClusterWork);
+            let room = match self.is_moving_in(inner) {
+                true => inner.log.directory().check_room_for_move(records.len()),
+                false => inner.log.directory().check_room(records.len(), RoomFor::ClusterWork),
+            };
             let appended = room
                 .map_err(AppendError::Storage)
                 .and_then(|()| inner.log.write().append_as_follower(records, self.context.clock.now_ms()));
+            inner.lacks_room =
+                matches!(&appended, Err(AppendError::Storage(error)) if error.is_out_of_space());
             match appended {
                 Ok(_) => {}
                 // The eviction that makes room needs the leader's high watermark.

@@ -33,6 +33,7 @@ pub mod position;
 pub mod purgatory;
 pub mod read;
 mod read_replica;
+mod reassignment;
 pub mod repair;
 pub mod resuming;
 pub mod salvage;

@@ -103,6 +103,8 @@ pub(super) struct Inner {
     pub(super) compares_for: Option<CutId>,
     /// The salvage file that a follower's next truncation waits for.
     pub(super) saving: Option<Saving>,
+    /// The disk has refused the records that this follower fetched last.
+    pub(super) lacks_room: bool,
     pub(super) repair: Repair,
     /// As the newest applied image has it.
     pub(super) tier: Option<Arc<PartitionTier>>,
@@ -149,6 +151,7 @@ impl Partition {
             tenure: LeaderEpoch::UNKNOWN,
             compares_for: None,
             saving: None,
+            lacks_room: false,
             repair,
             tier: None,
             tiered: Tiered::default(),

@@ -28,7 +28,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// Where the followers of one broker save.
 #[derive(Clone)]
 pub struct FollowerSalvage {
-    directory: PathBuf,
+    pub(super) directory: PathBuf,
     turns: Arc<Semaphore>,
 }
 

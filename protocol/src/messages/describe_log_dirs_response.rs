@@ -5,11 +5,44 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::wire::{setters, structure};
 
+/// An empty tagged field of the request. It asks for `disk` and `move_obstacle`. Kafka's clients get neither.
+pub const INCLUDE_MOVES_TAG: i32 = 126;
+/// The same for `set_aside`, for which the broker lists folders.
+pub const INCLUDE_SET_ASIDE_TAG: i32 = 127;
+
+/// Why a replica holds up the reassignment of its partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum MoveObstacle {
+    NoRoom = 1,
+    LostObject = 2,
+    AwaitsStore = 3,
+    LogOffline = 4,
+}
+
+impl MoveObstacle {
+    pub fn from_code(code: i8) -> Option<MoveObstacle> {
+        let all = [Self::NoRoom, Self::LostObject, Self::AwaitsStore, Self::LogOffline];
+        all.into_iter().find(|obstacle| *obstacle as i8 == code)
+    }
+}
+
 structure! {
     pub struct DescribeLogDirsResponse {
         throttle_time_ms: i32,
         error_code: i16 [since 3],
         results: Vec<DescribeLogDirsResult>,
+    } tagged {
+        /// Null: the broker has not looked.
+        127 => set_aside: Option<Vec<SetAsideFiles>>,
+    }
+
+    /// Files with records that belong to no replica, so that no reassignment moves them.
+    pub struct SetAsideFiles {
+        /// A folder of salvage files, or `LOG-DIRECTORY/*-stray`.
+        path: StrBytes,
+        /// -1: the broker cannot read the folder.
+        files: i64,
+        bytes: i64,
     }
 
     pub struct DescribeLogDirsResult {
@@ -21,6 +54,9 @@ structure! {
         /// -1: not known.
         usable_bytes: i64 [since 4] = -1,
         is_cordoned: bool [since 5],
+    } tagged {
+        /// Directories with the same number share a file system. -1: not known.
+        126 => disk: i32 = -1,
     }
 
     pub struct DescribeLogDirsTopic {
@@ -33,6 +69,9 @@ structure! {
         partition_size: i64,
         offset_lag: i64,
         is_future_key: bool,
+    } tagged {
+        /// A `MoveObstacle`, or 0.
+        126 => move_obstacle: i8,
     }
 }
 

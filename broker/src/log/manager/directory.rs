@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use common::disks::left_by_moves_bytes;
 use common::ids::{DirectoryId, TopicIdPartition};
 use parking_lot::Mutex;
 
@@ -155,6 +156,15 @@ impl LogDirectory {
         }
         let why = "the disk is full, apart from the room that tiered topics need to evict";
         Err(LogError::io("write", &self.path, io::Error::new(io::ErrorKind::StorageFull, why)))
+    }
+
+    /// As `check_room`, for a replica that moves here. A move can wait, and the producers of the other logs cannot.
+    pub fn check_room_for_move(&self, bytes: usize) -> Result<(), LogError> {
+        if disk::has_less_free(&self.path, |space| left_by_moves_bytes(space.size_bytes()) + bytes as u64) {
+            let why = "the move waits, because the other logs need the rest of the disk";
+            return Err(LogError::io("write", &self.path, io::Error::new(io::ErrorKind::StorageFull, why)));
+        }
+        self.check_room(bytes, RoomFor::NewRecords)
     }
 
     /// Blocks on the disk. The free space does not show a quota, so after a refused write a small file is tried.

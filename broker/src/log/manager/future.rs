@@ -19,7 +19,6 @@ use common::ids::{DirectoryId, Offset, TopicIdPartition, TopicPartition};
 
 use super::directory::LogDirectory;
 use super::partition_metadata::PartitionMetadata;
-use super::reserve::RoomFor;
 use super::startup::{MAX_NAME_BYTES, aside_name, parse_name};
 use super::{FoundLog, LogManager};
 use crate::log::disk;
@@ -370,7 +369,7 @@ impl LogManager {
             return Ok(CopyStep::Copied { bytes: 0 });
         }
         let bytes = current.reporting(read).map_err(MoveError::Current)?;
-        written(future.directory().check_room(bytes.len(), RoomFor::NewRecords))?;
+        written(future.directory().check_room_for_move(bytes.len()))?;
         match future.write().append_as_follower(&bytes, now_ms) {
             Ok(_) => {}
             Err(AppendError::Storage(error)) => return written(Err(error)).map(|()| CopyStep::CaughtUp),

@@ -8,6 +8,7 @@ mod lost_base;
 pub(super) mod partition_metadata;
 pub(super) mod placement;
 pub(super) mod reserve;
+mod set_aside;
 pub(super) mod startup;
 pub(super) mod take_over;
 pub(super) mod upkeep;

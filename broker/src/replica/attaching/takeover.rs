@@ -5,6 +5,7 @@ use std::sync::Arc;
 use common::ids::*;
 use common::metadata::tier::{Mark, PartitionTier};
 use common::mirror::reason::{Reason, ReasonCode};
+use protocol::messages::describe_log_dirs_response::MoveObstacle;
 use tracing::info;
 
 use super::decisions::{Need, OwnLog, attached_log_end, doubts_transactions, leader_need};
@@ -136,6 +137,14 @@ impl Partition {
         Some(format!("the leader has to bring its log in line with the object store first{why}"))
     }
 
+    pub(in crate::replica) fn attach_obstacle(&self) -> Option<MoveObstacle> {
+        self.attach_trouble().map(|(trouble, _)| match trouble {
+            Trouble::LostObject(_) | Trouble::FollowerLacksObject => MoveObstacle::LostObject,
+            Trouble::Salvage => MoveObstacle::NoRoom,
+            Trouble::Leader | Trouble::Follower => MoveObstacle::AwaitsStore,
+        })
+    }
+
     /// `None`: the replica has not waited in vain.
     fn attach_trouble(&self) -> Option<(Trouble, String)> {
         let why = self.context.attaches.trouble(self.id)?;
@@ -146,6 +155,9 @@ impl Partition {
                 return Some((Trouble::Salvage, format!("{self} cannot lead: {why}")));
             }
             (None, Some(_)) => (Trouble::Leader, "lead"),
+            (None, None) if inner.takeover.obstacle == Some(Obstacle::LostObject) => {
+                (Trouble::FollowerLacksObject, "follow")
+            }
             (None, None) => (Trouble::Follower, "follow"),
         };
         Some((
@@ -163,6 +175,8 @@ enum Trouble {
     Salvage,
     Leader,
     Follower,
+    /// The examination reports the same loss with its repair, so this hides no other trouble.
+    FollowerLacksObject,
 }
 
 impl ReplicaManager {
@@ -185,6 +199,7 @@ impl ReplicaManager {
                 let fix = format!("delete the records below offset {end} with kafka-delete-records.sh");
                 Reason::new(ReasonCode::LogDamaged, format!("{text}. Put the object back, or {fix}{others}"))
             }
+            Trouble::FollowerLacksObject => Reason::new(ReasonCode::LogDamaged, format!("{text}{others}")),
             Trouble::Salvage => Reason::new(
                 ReasonCode::LeaderImpaired,
                 format!("broker {}: {text}{others}", self.broker_id().0),

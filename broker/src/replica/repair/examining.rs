@@ -8,6 +8,7 @@ use std::time::Duration;
 use common::ids::*;
 use common::metadata::tier::PartitionTier;
 use common::process::concurrent::join_all;
+use protocol::messages::describe_log_dirs_response::MoveObstacle;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tracing::{debug, error, info, warn};
@@ -130,7 +131,22 @@ impl Inner {
             (examiner.lists_all, examiner.move_waits) = (true, true);
             return false;
         }
-        self.log.read().remote_losses().iter().all(|lost| lost.end <= local_start)
+        !self.has_what_bucket_lost()
+    }
+
+    /// Why `may_move_away` refuses. This asks for no listing.
+    pub(in crate::replica) fn obstacle_to_moving_away(&self, steady_ms: i64) -> Option<MoveObstacle> {
+        let examiner = &self.repair.examiner;
+        let is_listed = examiner.move_allowed_until_ms >= Some(steady_ms);
+        if (is_listed || examiner.move_waits) && self.has_what_bucket_lost() {
+            return Some(MoveObstacle::LostObject);
+        }
+        (examiner.move_waits && !is_listed).then_some(MoveObstacle::AwaitsStore)
+    }
+
+    fn has_what_bucket_lost(&self) -> bool {
+        let log = self.log.read();
+        log.remote_losses().iter().any(|lost| lost.end > log.local_start_offset())
     }
 
     /// A read that was for the offset `at` has failed.
