@@ -1,8 +1,12 @@
 //! `kagami broker`: shows the brokers, empties one, and spreads the replicas over all (ADR 100).
 
+mod disks;
+mod leaders;
 mod moves;
 mod plan;
 pub mod preview;
+pub mod set_aside;
+mod stalls;
 pub mod survey;
 
 use std::collections::BTreeSet;
@@ -15,6 +19,7 @@ use tokio::time::sleep;
 
 use self::moves::Edit;
 use self::plan::{Goal, Plan};
+use self::set_aside::SetAside;
 use self::survey::{Key, Survey};
 use crate::failure::{self, Failure};
 use crate::session::Session;
@@ -128,17 +133,36 @@ async fn drain(id: i32, options: &Options) -> Result<(), Failure> {
             eprintln!("warning: new partitions can still be placed on broker {id}: {too_old}");
         }
     }
+    let address = survey.addresses.get(&id);
     if options.dry_run {
+        SetAside::ask(&session, id, address).await.report();
         return dry_run::done(&format!("Broker {id} would be drained."), json!({}));
     }
     carry_out(&mut session, &survey, &plan, options).await?;
     require_empty(&mut session, id).await?;
     println!("Broker {id} has no replicas.");
-    if broker.is_registered {
+    let set_aside = left_behind(&session, id, address).await;
+    set_aside.report();
+    if broker.is_registered && set_aside.warning().is_some() {
+        let next = output::next(format!("kagami broker drain {flags} --node-id {id}"));
+        println!("Keep its disks for now. To check them again while the broker runs: {next}");
+    } else if broker.is_registered {
+        println!("Its disks have no salvage files and no stray logs.");
         let next = output::next(format!("kagami quorum unregister-broker {flags} --node-id {id}"));
         println!("To remove it for good, stop it and run: {next}");
     }
     Ok(())
+}
+
+async fn left_behind(session: &Session, id: i32, address: Option<&String>) -> SetAside {
+    for _ in 0..LAST_LOOKS {
+        let set_aside = SetAside::ask(session, id, address).await;
+        if !set_aside.has_replicas {
+            return set_aside;
+        }
+        sleep(PAUSE).await;
+    }
+    SetAside::unknown(id, "it has not yet removed its replicas")
 }
 
 async fn require_empty(session: &mut Session, id: i32) -> Result<(), Failure> {
@@ -178,7 +202,7 @@ async fn balance(options: &Options) -> Result<(), Failure> {
                 "warning: broker {id} is drained, and gets no replicas. To change that, run: kagami broker drain \
                  {flags} --node-id {id} --undo"
             );
-        } else if broker.free_bytes.is_none() {
+        } else if broker.room_bytes.is_empty() {
             eprintln!(
                 "warning: broker {id} is left as it is, because it is stopped or has not reported its free space"
             );
@@ -213,6 +237,7 @@ async fn carry_out(
     if watched.is_empty() {
         return Ok(());
     }
+    moves::choose_directories(session, survey, &plan.moves).await?;
     interrupt::last_line(format!("interrupted. {GOES_ON}"));
     let goes_on = |failure| failure::and(failure, GOES_ON);
     moves::start(session, survey, &plan.moves, options.throttle).await.map_err(goes_on)?;

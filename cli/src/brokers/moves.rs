@@ -5,17 +5,19 @@ use std::time::Duration;
 
 use common::metadata::moves::REASSIGNMENT_RATE;
 use protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+use protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use protocol::messages::elect_leaders_request::TopicPartitions;
 use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use protocol::messages::{
-    AlterPartitionReassignmentsRequest, BrokerId, ElectLeadersRequest, IncrementalAlterConfigsRequest,
-    TopicName,
+    AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, BrokerId, ElectLeadersRequest,
+    IncrementalAlterConfigsRequest, TopicName,
 };
 use protocol::{ErrorCode, StrBytes};
 use tokio::time::{Instant, sleep};
 
 use super::plan::Move;
 use super::survey::{self, BROKER_RESOURCE, Key, Survey};
+use super::{disks, stalls};
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::terminal::Progress;
@@ -74,6 +76,52 @@ pub async fn end_throttle(session: &mut Session) -> Result<(), Failure> {
     configure(session, (REASSIGNMENT_RATE, Edit::Delete, ""), false).await?
 }
 
+/// A broker does not know how large a new replica will become, so it is told the disks that the plan has counted on.
+pub async fn choose_directories(
+    session: &mut Session,
+    survey: &Survey,
+    moves: &[Move],
+) -> Result<(), Failure> {
+    let mut by_broker: BTreeMap<i32, Vec<AlterReplicaLogDir>> = BTreeMap::new();
+    // Empty replicas would all get the same disk. The broker spreads them better.
+    for one in moves.iter().filter(|one| one.bytes > 0) {
+        let partition = &survey.partitions[one.partition];
+        for new in &one.new_replicas {
+            let Some(disks) = survey.disks.get(&new.broker).filter(|disks| disks.online.len() > 1) else {
+                continue;
+            };
+            let directories = &disks.online[new.disk].directories;
+            let topic = AlterReplicaLogDirTopic::default()
+                .with_name(TopicName(text(&partition.topic)))
+                .with_partitions(vec![partition.index]);
+            let directory = AlterReplicaLogDir::default()
+                .with_path(text(&directories[one.partition % directories.len()]))
+                .with_topics(vec![topic]);
+            by_broker.entry(new.broker).or_default().push(directory);
+        }
+    }
+    // The replica does not exist yet, its topic was deleted meanwhile, or its name is too long for this request.
+    let harmless = [
+        ErrorCode::ReplicaNotAvailable,
+        ErrorCode::UnknownTopicOrPartition,
+        ErrorCode::InvalidTopicException,
+    ]
+    .map(|error| error.code());
+    for (broker, directories) in by_broker {
+        let what = format!("the log directories of broker {broker}");
+        for some in directories.chunks(MOVES_PER_REQUEST) {
+            session.renew();
+            let request = AlterReplicaLogDirsRequest::default().with_dirs(some.to_vec());
+            let response = session.call_at(&survey.addresses[&broker], request, session.time_left()).await?;
+            let codes = response.results.iter().flat_map(|topic| &topic.partitions).map(|one| one.error_code);
+            codes
+                .filter(|code| !harmless.contains(code))
+                .try_for_each(|code| Failure::check(&what, code, None))?;
+        }
+    }
+    Ok(())
+}
+
 pub async fn start(
     session: &mut Session,
     survey: &Survey,
@@ -129,10 +177,10 @@ pub async fn watch(
         if left.is_empty() {
             return Ok(());
         }
-        let disks = survey::disks(session, &survey.addresses).await;
+        let disks = disks::ask(session, &survey.addresses).await;
         let (mut copied, mut missing) = (0_u64, Some(0_u64));
         for (key, one) in &left {
-            let size_at = |id: &BrokerId| disks.get(&id.0)?.sizes.get(key).copied();
+            let size_at = |id: &BrokerId| disks.get(&id.0)?.size_of(key);
             let whole = one.replicas.iter().filter_map(size_at).max();
             for size in one.adding_replicas.iter().map(|id| size_at(id).unwrap_or(0)) {
                 copied = copied.saturating_add(size);
@@ -143,12 +191,7 @@ pub async fn watch(
         if last.replace((left.len(), copied)) != Some((left.len(), copied)) {
             advanced = Instant::now();
         } else if advanced.elapsed() >= patience {
-            return Err(Failure::timed_out(format!(
-                "the moves of {} have not advanced for {}. Check that their brokers run, and that the throttle is not \
-                 too low",
-                words::some_of(left.keys().map(|(topic, index)| format!("{topic}-{index}"))),
-                words::duration(patience)
-            )));
+            return Err(Box::pin(stalled(session, watched, patience)).await);
         }
         progress.show(&format!(
             "{} of {} moved{}",
@@ -159,6 +202,16 @@ pub async fn watch(
         sleep(pause).await;
         pause = (pause * 2).min(LONGEST_PAUSE);
     }
+}
+
+async fn stalled(session: &mut Session, watched: &BTreeSet<Key>, patience: Duration) -> Failure {
+    session.renew();
+    let causes = match Survey::take(session).await {
+        Ok(survey) => stalls::explain(&survey, |key| watched.contains(key)).join("\n"),
+        Err(failure) => format!("  The cause is not known: {failure}."),
+    };
+    let time = words::duration(patience);
+    Failure::timed_out(format!("the moves have not advanced for {time}.\n{causes}\nNo move was cancelled"))
 }
 
 /// Lets the preferred leaders lead. One that is not in sync gets its turn at the controller's own next election.

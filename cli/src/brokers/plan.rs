@@ -3,6 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use super::leaders;
+
 /// Brokers whose bytes differ by at most a tenth of the average, or by this much, count as even.
 const LEAST_TOLERANCE_BYTES: u64 = 1_000_000;
 /// Evening out the bytes can disturb the counts, and the reverse. This bounds the work.
@@ -16,8 +18,8 @@ pub struct Broker {
     pub is_registered: bool,
     pub is_running: bool,
     pub is_drained: bool,
-    /// Without the bytes that running moves will still bring. `None`: not known.
-    pub free_bytes: Option<u64>,
+    /// What further moves may bring to each of its disks. Empty: not known.
+    pub room_bytes: Vec<u64>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -49,9 +51,16 @@ pub struct Move {
     /// The place among the given partitions.
     pub partition: usize,
     pub replicas: Vec<i32>,
-    /// 0 if only the preferred leader changes.
-    pub new_replicas: usize,
+    /// Empty if only the preferred leader changes.
+    pub new_replicas: Vec<NewReplica>,
     pub bytes: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NewReplica {
+    pub broker: i32,
+    /// The place among the broker's disks.
+    pub disk: usize,
 }
 
 /// Why a replica cannot leave its broker.
@@ -78,12 +87,12 @@ pub fn plan(brokers: &[Broker], partitions: &[Partition], goal: Goal) -> Plan {
     let emptied = layout.empty(goal, &mut plan);
     if goal == Goal::Balance {
         for _ in 0..MOST_ROUNDS {
+            let mut has_moved = layout.spread_topics();
             // Straight from above the average to below it first, so that no broker gets bytes and gives others away.
-            let steps = [(true, true), (true, false), (false, true), (false, false)];
-            if !steps
-                .map(|(by_bytes, across_average)| layout.even_out(by_bytes, across_average))
-                .contains(&true)
-            {
+            for (by_bytes, across_average) in [(true, true), (true, false), (false, true), (false, false)] {
+                has_moved |= layout.even_out(by_bytes, across_average);
+            }
+            if !has_moved {
                 break;
             }
         }
@@ -95,8 +104,10 @@ pub fn plan(brokers: &[Broker], partitions: &[Partition], goal: Goal) -> Plan {
     for (at, (partition, places)) in partitions.iter().zip(&layout.replicas).enumerate() {
         let replicas: Vec<i32> = places.iter().map(|place| brokers[*place].id).collect();
         if replicas != partition.replicas {
-            let new_replicas = replicas.iter().filter(|id| !partition.replicas.contains(id)).count();
-            let bytes = layout.size(at).saturating_mul(new_replicas as u64);
+            let new_replicas = Vec::from_iter(places.iter().filter_map(|place| {
+                Some(NewReplica { broker: brokers[*place].id, disk: *layout.new_disks.get(&(at, *place))? })
+            }));
+            let bytes = layout.size(at).saturating_mul(new_replicas.len() as u64);
             plan.moves.push(Move { partition: at, replicas, new_replicas, bytes });
         }
     }
@@ -107,11 +118,16 @@ pub fn plan(brokers: &[Broker], partitions: &[Partition], goal: Goal) -> Plan {
 struct Load {
     bytes: u64,
     replicas: u64,
-    /// All moves run at once, so a replica that leaves makes no room.
-    room_bytes: u64,
     rack: usize,
     /// It may get replicas.
     is_open: bool,
+}
+
+/// What one broker has of one topic.
+#[derive(Clone, Copy, Default)]
+struct TopicLoad {
+    bytes: u64,
+    replicas: u64,
 }
 
 /// The cluster as the plan leaves it. Brokers and partitions are known by their places in the input.
@@ -120,6 +136,14 @@ struct Layout<'a> {
     partitions: &'a [Partition],
     loads: Vec<Load>,
     replicas: Vec<Vec<usize>>,
+    /// The number of each partition's topic.
+    topics: Vec<usize>,
+    /// By topic and broker.
+    topic_loads: Vec<Vec<TopicLoad>>,
+    /// By broker and disk. All moves run at once, so a replica that leaves makes no room.
+    room_bytes: Vec<Vec<u64>>,
+    /// The disk of each new replica, by partition and broker.
+    new_disks: BTreeMap<(usize, usize), usize>,
     tolerance_bytes: u64,
 }
 
@@ -127,23 +151,31 @@ impl<'a> Layout<'a> {
     fn new(brokers: &'a [Broker], partitions: &'a [Partition]) -> Layout<'a> {
         let places: BTreeMap<i32, usize> = brokers.iter().enumerate().map(|(at, one)| (one.id, at)).collect();
         let load = |broker: &Broker| Load {
-            room_bytes: broker.free_bytes.map_or(0, |free| free - free / 10),
             rack: brokers.iter().position(|other| other.rack == broker.rack).unwrap_or_default(),
-            is_open: broker.is_running && !broker.is_drained && broker.free_bytes.is_some(),
+            is_open: broker.is_running && !broker.is_drained && !broker.room_bytes.is_empty(),
             ..Load::default()
         };
-        let mut loads: Vec<Load> = brokers.iter().map(load).collect();
-        let mut replicas = Vec::with_capacity(partitions.len());
-        for partition in partitions {
-            let own: Vec<usize> =
-                partition.replicas.iter().filter_map(|id| places.get(id).copied()).collect();
-            for place in &own {
-                loads[*place].bytes = loads[*place].bytes.saturating_add(partition.bytes.unwrap_or(0));
-                loads[*place].replicas += 1;
-            }
-            replicas.push(own);
+        let mut numbers: BTreeMap<&str, usize> = BTreeMap::new();
+        let topics = Vec::from_iter(partitions.iter().map(|partition| {
+            let next = numbers.len();
+            *numbers.entry(&partition.topic).or_insert(next)
+        }));
+        let mut layout = Layout {
+            brokers,
+            partitions,
+            loads: brokers.iter().map(load).collect(),
+            replicas: Vec::with_capacity(partitions.len()),
+            topics,
+            topic_loads: vec![vec![TopicLoad::default(); brokers.len()]; numbers.len()],
+            room_bytes: brokers.iter().map(|broker| broker.room_bytes.clone()).collect(),
+            new_disks: BTreeMap::new(),
+            tolerance_bytes: 0,
+        };
+        for (at, partition) in partitions.iter().enumerate() {
+            let own = Vec::from_iter(partition.replicas.iter().filter_map(|id| places.get(id).copied()));
+            own.iter().for_each(|place| layout.count(at, *place, u64::saturating_add));
+            layout.replicas.push(own);
         }
-        let mut layout = Layout { brokers, partitions, loads, replicas, tolerance_bytes: 0 };
         layout.tolerance_bytes = (layout.average(|load| load.bytes) / 10).max(LEAST_TOLERANCE_BYTES);
         layout
     }
@@ -176,22 +208,47 @@ impl<'a> Layout<'a> {
             .count()
     }
 
-    fn has_room(&self, at: usize, to: usize) -> bool {
-        self.loads[to].room_bytes > self.size(at)
+    fn topic_load(&self, at: usize, place: usize) -> TopicLoad {
+        self.topic_loads[self.topics[at]][place]
     }
 
+    /// A replica lies on one disk, so the sum over a broker's disks says nothing.
+    fn has_room(&self, at: usize, to: usize) -> bool {
+        self.room_bytes[to].iter().any(|room| *room > self.size(at))
+    }
+
+    fn may_shift(&self, at: usize, from: usize, to: usize) -> bool {
+        !self.replicas[at].contains(&to)
+            && self.has_room(at, to)
+            && self.neighbours(at, from, to) <= self.neighbours(at, from, from)
+    }
+
+    /// `change` adds the replica to the loads of a broker, or subtracts it.
+    fn count(&mut self, at: usize, place: usize, change: fn(u64, u64) -> u64) {
+        let size = self.size(at);
+        let (all, topic) = (&mut self.loads[place], &mut self.topic_loads[self.topics[at]][place]);
+        (all.bytes, all.replicas) = (change(all.bytes, size), change(all.replicas, 1));
+        (topic.bytes, topic.replicas) = (change(topic.bytes, size), change(topic.replicas, 1));
+    }
+
+    /// A new replica gets the disk with the most room.
     fn shift(&mut self, at: usize, from: usize, to: usize) {
         let size = self.size(at);
         for place in self.replicas[at].iter_mut().filter(|place| **place == from) {
             *place = to;
         }
-        let giver = &mut self.loads[from];
-        giver.bytes = giver.bytes.saturating_sub(size);
-        giver.replicas -= 1;
-        let taker = &mut self.loads[to];
-        taker.bytes = taker.bytes.saturating_add(size);
-        taker.replicas += 1;
-        taker.room_bytes -= size;
+        self.count(at, from, u64::saturating_sub);
+        self.count(at, to, u64::saturating_add);
+        if let Some(disk) = self.new_disks.remove(&(at, from)) {
+            self.room_bytes[from][disk] += size;
+        }
+        if !self.partitions[at].replicas.contains(&self.brokers[to].id)
+            && let Some((disk, room)) =
+                self.room_bytes[to].iter_mut().enumerate().max_by_key(|(_, room)| **room)
+        {
+            *room -= size;
+            self.new_disks.insert((at, to), disk);
+        }
     }
 
     /// Takes the replicas off the brokers that must have none, the largest first. Gives the partitions that have lost
@@ -210,7 +267,7 @@ impl<'a> Layout<'a> {
         affected.sort_by_key(|at| Reverse(self.size(*at)));
         let mut without_preferred = Vec::new();
         for at in affected {
-            let (before, loads) = (self.replicas[at].clone(), self.loads.clone());
+            let before = self.replicas[at].clone();
             let mut loses_rack = false;
             let mut leaving =
                 before.iter().filter(|place| must_go(**place) || !brokers[**place].is_registered);
@@ -223,8 +280,9 @@ impl<'a> Layout<'a> {
                 Ok(())
             });
             if let Err(obstacle) = outcome {
-                self.replicas[at] = before;
-                self.loads = loads;
+                for (now, old) in self.replicas[at].clone().into_iter().zip(before) {
+                    self.shift(at, now, old);
+                }
                 plan.stuck.push((at, obstacle));
                 continue;
             }
@@ -254,9 +312,62 @@ impl<'a> Layout<'a> {
         let burden = |to: &usize| {
             let load = &self.loads[*to];
             let bytes = if size < LEAST_TOLERANCE_BYTES { 0 } else { load.bytes };
-            (self.neighbours(at, from, *to), bytes, load.replicas)
+            (self.neighbours(at, from, *to), self.topic_load(at, *to).replicas, bytes, load.replicas)
         };
         homes.into_iter().filter(|to| self.has_room(at, *to)).min_by_key(burden).ok_or(Obstacle::NoRoom)
+    }
+
+    /// Moves replicas, the smallest first, from brokers that have more of a topic to those that have fewer. True if
+    /// something moved.
+    fn spread_topics(&mut self) -> bool {
+        let open = Vec::from_iter((0..self.loads.len()).filter(|place| self.loads[*place].is_open));
+        let fair_share = |loads: &Vec<TopicLoad>| {
+            open.iter().map(|place| loads[*place].replicas).sum::<u64>().div_ceil(open.len().max(1) as u64)
+        };
+        let fair_shares = Vec::from_iter(self.topic_loads.iter().map(fair_share));
+        let most_bytes = self.average(|load| load.bytes).saturating_add(self.tolerance_bytes);
+        let mut order = Vec::from_iter((0..self.replicas.len()).filter(|at| self.may_change(*at)));
+        order.sort_by_cached_key(|at| (self.size(*at), self.partitions[*at].index));
+        let mut has_moved = false;
+        // The brokers above their share give first, so that no broker gives a replica and gets another one back.
+        for only_above_share in [true, false] {
+            for &at in &order {
+                let kept = if only_above_share { fair_shares[self.topics[at]] } else { 1 };
+                let mut givers = self.replicas[at].clone();
+                givers.retain(|from| self.loads[*from].is_open && self.topic_load(at, *from).replicas > kept);
+                let burden = |place: &usize| (self.topic_load(at, *place).replicas, self.loads[*place].bytes);
+                givers.sort_by_key(|from| Reverse(burden(from)));
+                let found = givers.into_iter().find_map(|from| {
+                    let takers = open.iter().copied().filter(|to| {
+                        self.improves_topic_spread(at, from, *to)
+                            && (self.loads[*to].bytes <= most_bytes || self.size(at) < LEAST_TOLERANCE_BYTES)
+                            && self.may_shift(at, from, *to)
+                    });
+                    Some((from, takers.min_by_key(burden)?))
+                });
+                if let Some((from, to)) = found {
+                    self.shift(at, from, to);
+                    has_moved = true;
+                }
+            }
+        }
+        has_moved
+    }
+
+    /// If a topic's partitions differ much in size, its bytes count more than its number of replicas.
+    fn improves_topic_spread(&self, at: usize, from: usize, to: usize) -> bool {
+        let (giver, taker) = (self.topic_load(at, from), self.topic_load(at, to));
+        giver.replicas > taker.replicas + 1
+            && taker.bytes.saturating_add(self.size(at).saturating_mul(2))
+                <= giver.bytes.saturating_add(self.tolerance_bytes)
+    }
+
+    /// The limit on the bytes fits that of `improves_topic_spread`, so that neither step undoes the other.
+    fn keeps_topic_spread(&self, at: usize, from: usize, to: usize) -> bool {
+        let (giver, taker, size) = (self.topic_load(at, from), self.topic_load(at, to), self.size(at));
+        let surplus_bytes = giver.bytes.saturating_sub(taker.bytes);
+        giver.replicas > taker.replicas
+            || (size > 0 && surplus_bytes > self.tolerance_bytes && surplus_bytes / 2 >= size)
     }
 
     /// The fullest broker gives a replica to the emptiest one that may have it, again and again. Each replica is
@@ -298,9 +409,8 @@ impl<'a> Layout<'a> {
                     giver.bytes.saturating_add(if by_bytes { 0 } else { self.tolerance_bytes });
                 let fits = |to: &usize| {
                     (twice == 0 || self.loads[*to].bytes.saturating_add(twice) <= allowed_bytes)
-                        && !self.replicas[at].contains(to)
-                        && self.has_room(at, *to)
-                        && self.neighbours(at, from, *to) <= self.neighbours(at, from, from)
+                        && self.keeps_topic_spread(at, from, *to)
+                        && self.may_shift(at, from, *to)
                 };
                 if let Some(to) = takers.iter().copied().find(fits) {
                     self.shift(at, from, to);
@@ -311,24 +421,9 @@ impl<'a> Layout<'a> {
         }
     }
 
-    /// Changes only the order of replicas, which copies nothing.
     fn spread_leaders(&mut self, changeable: &[usize]) {
-        let mut leads = vec![0_usize; self.loads.len()];
-        for first in self.replicas.iter().filter_map(|replicas| replicas.first()) {
-            leads[*first] += 1;
-        }
-        for _ in 0..MOST_ROUNDS {
-            for at in changeable {
-                let replicas = &mut self.replicas[*at];
-                let open = (0..replicas.len()).filter(|slot| self.loads[replicas[*slot]].is_open);
-                let Some(best) = open.min_by_key(|slot| leads[replicas[*slot]]) else { continue };
-                if leads[replicas[0]] > leads[replicas[best]] + 1 {
-                    leads[replicas[0]] -= 1;
-                    leads[replicas[best]] += 1;
-                    replicas.swap(0, best);
-                }
-            }
-        }
+        let is_open = Vec::from_iter(self.loads.iter().map(|load| load.is_open));
+        leaders::spread(&mut self.replicas, &self.topics, &is_open, changeable);
     }
 }
 

@@ -6,8 +6,8 @@ use super::*;
 const GB: u64 = 1_000_000_000;
 
 fn broker(id: i32, rack: &str) -> Broker {
-    let (rack, free_bytes) = (Some(rack.to_owned()), Some(1_000_000 * GB));
-    Broker { id, rack, is_registered: true, is_running: true, is_drained: false, free_bytes }
+    let (rack, room_bytes) = (Some(rack.to_owned()), vec![1_000_000 * GB]);
+    Broker { id, rack, is_registered: true, is_running: true, is_drained: false, room_bytes }
 }
 
 fn partition(index: i32, replicas: &[i32], bytes: u64) -> Partition {
@@ -25,6 +25,10 @@ fn after(partitions: &[Partition], plan: &Plan) -> Vec<Partition> {
 
 fn held(partitions: &[Partition], id: i32) -> usize {
     partitions.iter().filter(|partition| partition.replicas.contains(&id)).count()
+}
+
+fn led(partitions: &[Partition], id: i32) -> usize {
+    partitions.iter().filter(|partition| partition.replicas[0] == id).count()
 }
 
 struct Seeded(u64);
@@ -57,9 +61,56 @@ fn a_new_broker_gets_its_share_and_no_more() {
     let now = after(&partitions, &made);
     for id in 1..=4 {
         assert_eq!(held(&now, id), 9);
-        assert!((2..=4).contains(&now.iter().filter(|one| one.replicas[0] == id).count()), "{now:?}");
+        assert_eq!(led(&now, id), 3);
     }
     assert_eq!(plan(&brokers, &now, Goal::Balance), Plan::default());
+}
+
+#[test]
+fn a_balance_spreads_the_replicas_and_the_leaders_of_each_topic() {
+    let brokers = [1, 2, 3, 4].map(|id| broker(id, "a"));
+    for seed in 0..60 {
+        let (mut seeded, factor) = (Seeded(seed), 1 + seed as i32 % 3);
+        let mut partitions = Vec::new();
+        for topic in ["orders", "payments", "clicks"] {
+            let bytes = seeded.below(3) * seeded.below(GB);
+            partitions.extend((0..12).map(|index| {
+                let replicas = Vec::from_iter((0..factor).map(|slot| 1 + (index + slot) % 3));
+                Partition {
+                    topic: topic.to_owned(),
+                    ..partition(index, &replicas, bytes + seeded.below(1_000))
+                }
+            }));
+        }
+        let made = plan(&brokers, &partitions, Goal::Balance);
+        assert!(
+            made.moves.iter().flat_map(|one| &one.new_replicas).all(|new| new.broker == 4),
+            "seed {seed}"
+        );
+        let now = after(&partitions, &made);
+        for topic in now.chunks(12) {
+            let shares = [1, 2, 3, 4].map(|id| (held(topic, id), led(topic, id)));
+            assert_eq!(shares, [(3 * factor as usize, 3); 4], "seed {seed}");
+        }
+        assert_eq!(plan(&brokers, &now, Goal::Balance), Plan::default(), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_leader_reaches_an_idle_broker_through_a_third_one() {
+    let brokers = [1, 2, 3].map(|id| broker(id, "a"));
+    let partitions = [partition(0, &[1, 2], 0), partition(1, &[1, 2], 0), partition(2, &[2, 3], 0)];
+    let without_room = brokers.map(|one| Broker { room_bytes: vec![0], ..one });
+    let now = after(&partitions, &plan(&without_room, &partitions, Goal::Balance));
+    assert_eq!([1, 2, 3].map(|id| led(&now, id)), [1, 1, 1]);
+}
+
+#[test]
+fn a_drain_does_not_put_a_whole_topic_on_the_emptiest_broker() {
+    let mut partitions = Vec::from_iter((0..4).map(|index| partition(index, &[1], GB)));
+    partitions.push(Partition { topic: "archive".to_owned(), ..partition(0, &[2], 10 * GB) });
+    let now = after(&partitions, &plan(&[1, 2, 3].map(|id| broker(id, "a")), &partitions, Goal::Drain(1)));
+    assert_eq!([2, 3].map(|id| held(&now[..4], id)), [2, 2]);
 }
 
 #[test]
@@ -86,7 +137,7 @@ fn a_drain_names_what_keeps_a_replica_and_gives_up_a_rack_only_if_none_is_left()
     let (spare, one) = (broker(4, "a"), partition(0, &[1, 2], GB));
     assert_eq!(drain(spare.clone(), one.clone()).moves[0].replicas, [4, 2]);
     for (last, one, obstacle) in [
-        (Broker { free_bytes: Some(GB), ..spare.clone() }, one.clone(), Obstacle::NoRoom),
+        (Broker { room_bytes: vec![GB, GB], ..spare.clone() }, one.clone(), Obstacle::NoRoom),
         (Broker { is_running: false, ..spare.clone() }, one.clone(), Obstacle::NoBroker),
         (spare.clone(), Partition { leader: None, ..one.clone() }, Obstacle::NoLeader),
         (spare.clone(), Partition { bytes: None, ..one.clone() }, Obstacle::UnknownSize),
@@ -107,7 +158,7 @@ fn each_plan_keeps_replication_factors_racks_and_free_space() {
         let one = |id| Broker {
             is_running: seeded.below(8) > 0,
             is_drained: seeded.below(10) == 0,
-            free_bytes: Some(seeded.below(30) * GB),
+            room_bytes: (0..=seeded.below(3)).map(|_| seeded.below(10) * GB).collect(),
             ..broker(id, &seeded.below(racks).to_string())
         };
         let brokers: Vec<Broker> = (1..=count as i32).map(one).collect();
@@ -116,7 +167,7 @@ fn each_plan_keeps_replication_factors_racks_and_free_space() {
         let partitions = seeded.partitions(60, count - 1, 1 + seed as usize % 3);
         for goal in [Goal::Drain(1), Goal::Balance] {
             let made = plan(&brokers, &partitions, goal);
-            let mut arriving: BTreeMap<i32, u64> = BTreeMap::new();
+            let mut arriving: BTreeMap<(i32, usize), u64> = BTreeMap::new();
             for one in &made.moves {
                 let old = &partitions[one.partition];
                 assert_eq!(BTreeSet::from_iter(&one.replicas).len(), old.replicas.len(), "seed {seed}");
@@ -124,14 +175,18 @@ fn each_plan_keeps_replication_factors_racks_and_free_space() {
                 assert!(keeps_racks || made.fewer_racks.contains(&one.partition), "seed {seed}");
                 for id in one.replicas.iter().filter(|id| !old.replicas.contains(id)) {
                     assert!(of(id).is_running && !of(id).is_drained, "seed {seed}");
-                    *arriving.entry(*id).or_default() += old.bytes.unwrap();
+                    let new = one.new_replicas.iter().find(|new| new.broker == *id).unwrap();
+                    *arriving.entry((*id, new.disk)).or_default() += old.bytes.unwrap();
                 }
                 assert!(
-                    goal == Goal::Balance || (old.replicas.contains(&1) && one.new_replicas == 1),
+                    goal == Goal::Balance || (old.replicas.contains(&1) && one.new_replicas.len() == 1),
                     "seed {seed}"
                 );
             }
-            assert!(arriving.iter().all(|(id, bytes)| Some(*bytes) < of(id).free_bytes), "seed {seed}");
+            assert!(
+                arriving.iter().all(|((id, disk), bytes)| *bytes < of(id).room_bytes[*disk]),
+                "seed {seed}"
+            );
             assert!(
                 goal == Goal::Balance || held(&after(&partitions, &made), 1) == made.stuck.len(),
                 "seed {seed}"

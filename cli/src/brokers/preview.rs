@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
+use super::disks::Disks;
 use super::plan::{Broker, Obstacle, Plan};
+use super::stalls;
 use super::survey::Survey;
 use crate::failure::Failure;
 use crate::{output, words};
@@ -36,8 +38,9 @@ pub fn list(survey: &Survey) -> Result<(), Failure> {
         let held = survey.held_by(broker.id);
         let leaders = held.iter().filter(|at| survey.partitions[**at].leader == Some(broker.id)).count();
         let disks = survey.disks.get(&broker.id);
-        let used = disks.map(|disks| disks.sizes.values().copied().fold(0, u64::saturating_add));
-        let free = disks.and_then(|disks| disks.free_bytes);
+        let used = disks
+            .map(|disks| disks.replicas.values().map(|replica| replica.bytes).fold(0, u64::saturating_add));
+        let free = disks.and_then(Disks::free_bytes);
         let mark = match (broker.is_drained, held.is_empty()) {
             (false, _) => "",
             (true, false) => ", draining",
@@ -69,6 +72,9 @@ pub fn list(survey: &Survey) -> Result<(), Failure> {
     output::print_table(&["node", "rack", "state", "replicas", "leaders", "size", "free"], rows);
     if !survey.moving.is_empty() {
         println!("Moving now: {}.", words::count(survey.moving.len(), "partition"));
+        for cause in stalls::explain(survey, |_| false) {
+            println!("{cause}");
+        }
     }
     Ok(())
 }
@@ -105,7 +111,7 @@ pub fn obstacles(survey: &Survey, plan: &Plan, flags: &str) -> String {
                 "Start or add a broker, or lower the replication factor.".to_owned(),
             ),
             (Obstacle::NoRoom, _) => {
-                ("No suitable broker has enough free space", "Add a broker or disk space.".to_owned())
+                ("No suitable broker has a disk with enough free space", "Add a broker or disk space.".to_owned())
             }
         };
         format!("  {cause} ({}).\n  {fix}", survey.names(partitions))
@@ -190,7 +196,7 @@ pub fn show(survey: &Survey, plan: &Plan) {
     println!(
         "The plan changes {}, and copies {} with {}.",
         words::count(plan.moves.len(), "partition"),
-        words::count(plan.moves.iter().map(|one| one.new_replicas).sum::<usize>(), "replica"),
+        words::count(plan.moves.iter().map(|one| one.new_replicas.len()).sum::<usize>(), "replica"),
         words::bytes(total)
     );
     if !plan.fewer_racks.is_empty() {

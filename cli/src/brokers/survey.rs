@@ -9,30 +9,24 @@ use protocol::StrBytes;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::list_partition_reassignments_response::OngoingPartitionReassignment;
 use protocol::messages::{
-    BrokerId, DescribeClusterRequest, DescribeConfigsRequest, DescribeLogDirsRequest,
-    DescribeLogDirsResponse, ListPartitionReassignmentsRequest, MetadataRequest, MetadataResponse,
+    BrokerId, DescribeClusterRequest, DescribeConfigsRequest, ListPartitionReassignmentsRequest,
+    MetadataRequest, MetadataResponse,
 };
 use tokio::time::{Instant, sleep};
 
+use super::disks::{self, Disks};
 use super::plan::{Broker, Partition};
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::words;
 
 pub const BROKER_RESOURCE: i8 = 4;
-const DISK_PATIENCE: Duration = Duration::from_secs(10);
 /// Brokers learn of a new or deleted topic one after the other, so a survey that does not add up is repeated.
 const TRIES: usize = 8;
 const PAUSE: Duration = Duration::from_millis(250);
 
 /// A topic's name and a partition's number.
 pub type Key = (String, i32);
-
-#[derive(Default)]
-pub struct Disks {
-    pub sizes: BTreeMap<Key, u64>,
-    pub free_bytes: Option<u64>,
-}
 
 #[derive(Default)]
 pub struct Survey {
@@ -44,6 +38,8 @@ pub struct Survey {
     /// Of the brokers that have answered.
     pub disks: BTreeMap<i32, Disks>,
     pub moving: BTreeMap<Key, OngoingPartitionReassignment>,
+    /// For each moving partition, the brokers that have yet to join its ISR.
+    pub awaited: BTreeMap<usize, Vec<i32>>,
     pub knows_moves: bool,
     /// The partitions of each broker, also those that it is about to give away.
     pub held: BTreeMap<i32, Vec<usize>>,
@@ -99,10 +95,9 @@ impl Survey {
             }
         }
         let topics = topics(session).await?.topics;
-        survey.disks = disks(session, &survey.addresses).await;
+        survey.disks = disks::ask(session, &survey.addresses).await;
         session.renew();
         let mut names = BTreeSet::new();
-        let mut awaited_bytes: BTreeMap<i32, u64> = BTreeMap::new();
         for topic in &topics {
             let Some(name) = &topic.name else { continue };
             names.insert(name.0.as_str());
@@ -114,13 +109,20 @@ impl Survey {
                     brokers.entry(*id).or_insert_with(|| Broker { id: *id, ..Broker::default() });
                     survey.held.entry(*id).or_default().push(survey.partitions.len());
                 }
-                let size_at = |id: &i32| survey.disks.get(id)?.sizes.get(&key).copied();
+                let size_at = |id: &i32| survey.disks.get(id)?.size_of(&key);
                 let bytes = replicas.iter().filter_map(size_at).max();
                 if let Some(running) = running {
                     replicas.retain(|id| !running.removing_replicas.contains(&BrokerId(*id)));
+                    let behind = replicas.iter().copied().filter(|id| {
+                        let is_needed = running.adding_replicas.len() < running.removing_replicas.len()
+                            || running.adding_replicas.contains(&BrokerId(*id));
+                        is_needed && !one.isr_nodes.contains(&BrokerId(*id))
+                    });
+                    survey.awaited.insert(survey.partitions.len(), behind.collect());
                     for id in ids(&running.adding_replicas) {
-                        let missing = bytes.unwrap_or(0).saturating_sub(size_at(&id).unwrap_or(0));
-                        *awaited_bytes.entry(id).or_default() += missing;
+                        if let Some(disks) = survey.disks.get_mut(&id) {
+                            disks.await_replica(&key, bytes.unwrap_or(0));
+                        }
                     }
                 }
                 let (leader, is_moving) = (Some(one.leader_id.0).filter(|id| *id >= 0), running.is_some());
@@ -137,12 +139,10 @@ impl Survey {
         survey.has_hidden_topics = survey
             .disks
             .values()
-            .flat_map(|disks| disks.sizes.keys())
+            .flat_map(|disks| disks.replicas.keys())
             .any(|key| !names.contains(key.0.as_str()));
         for (id, broker) in &mut brokers {
-            let free = survey.disks.get(id).and_then(|disks| disks.free_bytes);
-            broker.free_bytes =
-                free.map(|free| free.saturating_sub(awaited_bytes.get(id).copied().unwrap_or(0)));
+            broker.room_bytes = survey.disks.get(id).map(Disks::room_bytes).unwrap_or_default();
         }
         survey.brokers = brokers.into_values().collect();
         Ok(survey)
@@ -209,35 +209,4 @@ pub async fn moving(session: &mut Session) -> Result<BTreeMap<Key, OngoingPartit
         }
     }
     Ok(moving)
-}
-
-/// Leaves out a broker that does not answer.
-pub async fn disks(session: &Session, addresses: &BTreeMap<i32, String>) -> BTreeMap<i32, Disks> {
-    let request = DescribeLogDirsRequest::default().with_topics(None);
-    let list: Vec<String> = addresses.values().cloned().collect();
-    let answers = session.call_each(&list, &request, DISK_PATIENCE).await;
-    addresses
-        .keys()
-        .zip(answers)
-        .filter_map(|(id, answer)| Some((*id, read_disks(&answer.ok()?.0)?)))
-        .collect()
-}
-
-fn read_disks(response: &DescribeLogDirsResponse) -> Option<Disks> {
-    if response.error_code != 0 {
-        return None;
-    }
-    let mut disks = Disks::default();
-    for directory in response.results.iter().filter(|directory| directory.error_code == 0) {
-        if let Ok(free) = u64::try_from(directory.usable_bytes) {
-            disks.free_bytes = Some(disks.free_bytes.unwrap_or(0).saturating_add(free));
-        }
-        for topic in &directory.topics {
-            for one in topic.partitions.iter().filter(|one| !one.is_future_key) {
-                let key = (topic.name.0.to_string(), one.partition_index);
-                disks.sizes.insert(key, u64::try_from(one.partition_size).unwrap_or(0));
-            }
-        }
-    }
-    Some(disks)
 }

@@ -1,11 +1,13 @@
 //! What would be lost with a node: `kagami quorum check-shrink`, and the look before a broker is unregistered.
 
 use clap::Args;
+use common::config::HostPort;
 use serde_json::json;
 use tokio::time::Instant;
 
 use super::describe;
 use crate::brokers::preview::without_leader;
+use crate::brokers::set_aside::SetAside;
 use crate::brokers::survey::{self, Survey};
 use crate::failure::Failure;
 use crate::session::Session;
@@ -40,7 +42,7 @@ pub async fn check(arguments: ShrinkArgs) -> Result<(), Failure> {
     if !leaving.is_empty() {
         survey.require_all_topics()?;
     }
-    let brokers = Vec::from_iter(leaving.into_iter().filter(|id| !survey.held_by(*id).is_empty()));
+    let brokers = Vec::from_iter(leaving.iter().copied().filter(|id| !survey.held_by(*id).is_empty()));
     let voters = quorum.current_voters.iter().map(|voter| voter.replica_id.0);
     let controllers = Vec::from_iter(voters.filter(|id| !arguments.keep_controllers.contains(id)));
     output::fields(json!({ "brokers": brokers, "controllers": controllers }));
@@ -59,6 +61,21 @@ pub async fn check(arguments: ShrinkArgs) -> Result<(), Failure> {
             reasons.push(without_leader(&flags));
         }
     }
+    let mut disks_to_keep = Vec::new();
+    for broker in survey.brokers.iter().filter(|one| one.is_registered && leaving.contains(&one.id)) {
+        let id = broker.id;
+        let set_aside = SetAside::ask(&session, id, survey.addresses.get(&id)).await;
+        let Some(warning) = set_aside.warning() else { continue };
+        disks_to_keep.push(id);
+        reasons.push(warning);
+        if set_aside.unknown.is_some() && survey.held_by(id).is_empty() {
+            reasons.push(format!(
+                "To go on without this check, run while the broker is stopped: kagami quorum unregister-broker {flags} \
+                 --node-id {id}"
+            ));
+        }
+    }
+    output::fields(json!({ "disks_to_keep": disks_to_keep }));
     for id in controllers {
         let next = output::next(format!("kagami quorum remove {flags} --node-id {id}"));
         reasons.push(format!("Controller {id} still votes. First run: {next}"));
@@ -72,7 +89,7 @@ pub async fn check(arguments: ShrinkArgs) -> Result<(), Failure> {
     )))
 }
 
-/// The partitions that name a broker.
+/// The partitions that name a broker, and the other records on its disks.
 pub struct Replicas {
     all: Vec<String>,
     /// No other replica is in sync.
@@ -80,6 +97,7 @@ pub struct Replicas {
     /// Why the lists are not known.
     unknown: Option<String>,
     is_running: bool,
+    set_aside: SetAside,
 }
 
 impl AtStake for Replicas {
@@ -91,6 +109,9 @@ impl AtStake for Replicas {
         if self.unknown.is_some() {
             stakes.fact("the broker's replicas are not known".to_owned());
         }
+        if self.set_aside.warning().is_some() {
+            stakes.fact("the broker's disks may have the only copy of some records".to_owned());
+        }
         stakes
     }
 }
@@ -98,7 +119,6 @@ impl AtStake for Replicas {
 impl Replicas {
     /// This never fails: the key of a stolen broker must be revoked even if no broker answers.
     pub async fn of(session: &mut Session, id: i32) -> Replicas {
-        let mut replicas = Replicas { all: Vec::new(), only: Vec::new(), unknown: None, is_running: false };
         let answer = if session.are_controllers() {
             Err(Failure::refused("only brokers list them, so give --bootstrap-server to see them"))
         } else {
@@ -106,8 +126,18 @@ impl Replicas {
             survey::topics(session).await
         };
         session.renew();
-        replicas.unknown = answer.as_ref().err().map(Failure::to_string);
-        replicas.is_running = answer.iter().flat_map(|answer| &answer.brokers).any(|one| one.node_id.0 == id);
+        let address =
+            answer.iter().flat_map(|answer| &answer.brokers).find(|one| one.node_id.0 == id).map(|one| {
+                HostPort::new(one.host.to_string(), u16::try_from(one.port).unwrap_or_default()).to_string()
+            });
+        let unknown = answer.as_ref().err().map(Failure::to_string);
+        let set_aside = match unknown {
+            Some(_) => SetAside::unknown(id, "this command has not learned its address"),
+            None => SetAside::ask(session, id, address.as_ref()).await,
+        };
+        session.renew();
+        let mut replicas =
+            Replicas { all: Vec::new(), only: Vec::new(), unknown, is_running: address.is_some(), set_aside };
         for topic in answer.iter().flat_map(|answer| &answer.topics) {
             let Some(name) = &topic.name else { continue };
             for one in topic.partitions.iter().filter(|one| survey::ids(&one.replica_nodes).contains(&id)) {
@@ -122,10 +152,11 @@ impl Replicas {
     }
 
     pub fn may_lose_records(&self) -> bool {
-        self.unknown.is_some() || !self.only.is_empty()
+        self.unknown.is_some() || !self.only.is_empty() || self.set_aside.warning().is_some()
     }
 
     pub fn warn(&self, session: &Session, id: i32) {
+        self.set_aside.report();
         if let Some(why) = &self.unknown {
             eprintln!("warning: it is not known whether broker {id} still has replicas: {why}");
             return;

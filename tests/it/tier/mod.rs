@@ -5,6 +5,7 @@ mod buckets;
 mod configs;
 mod confirming;
 mod cuts;
+mod draining;
 mod elections;
 mod forgotten;
 mod full_disks;
