@@ -157,7 +157,7 @@ mirrors:
 
 # The Jobs for mirrors, backups and the check before an upgrade.
 jobs:
-  # Refuse an upgrade that would remove a broker with replicas, or a controller that votes.
+  # Refuse an upgrade that would remove a broker that may have records, or a controller that votes.
   shrinkCheck: true
   resources:
     requests: {cpu: 50m, memory: 64Mi}
