@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::MetadataImage;
+use super::record::BrokerRegistration;
 use super::record::ConfigResourceType;
 use crate::ids::{BrokerId, TopicIdPartition};
 
@@ -23,6 +24,12 @@ impl MetadataImage {
     /// New partitions are not placed on these brokers.
     pub fn drained_brokers(&self) -> BTreeSet<i32> {
         broker_ids(self.cluster_config(DRAINED_BROKERS).unwrap_or_default())
+    }
+
+    /// The brokers that can get new replicas, also while they are stopped.
+    pub fn undrained_brokers(&self) -> impl Iterator<Item = &BrokerRegistration> {
+        let drained = self.drained_brokers();
+        self.brokers.iter().filter(move |(id, _)| !drained.contains(&id.0)).map(|(_, broker)| &**broker)
     }
 
     /// In bytes a second.

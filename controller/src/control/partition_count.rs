@@ -76,7 +76,7 @@ pub fn create_partitions(
                     "Excessively large number of partitions per request.",
                 );
             }
-            records.extend(grow(image, topic, wanted.count, wanted.assignments.as_deref(), false, random)?);
+            records.extend(grow(image, topic, wanted.count, wanted.assignments.as_deref(), random)?);
             Ok(())
         })
         .collect();
@@ -89,7 +89,6 @@ pub fn grow(
     topic: &TopicImage,
     count: i32,
     assignments: Option<&[Vec<BrokerId>]>,
-    only_active: bool,
     random: &mut dyn Randomness,
 ) -> Result<Vec<MetadataRecord>, ControlError> {
     let current = topic.partitions.len() as i32;
@@ -107,7 +106,7 @@ pub fn grow(
                     ),
                 );
             }
-            validate_assignment(image, given, Some(replication_factor), current, only_active)?;
+            validate_assignment(image, given, Some(replication_factor), current, false)?;
             given.to_vec()
         }
         None => {
@@ -115,7 +114,7 @@ pub fn grow(
                 first_partition: current,
                 partitions: added,
                 replication_factor: replication_factor as i16,
-                only_active,
+                only_active: false,
             };
             place(image, spec, random.placement())?
         }

@@ -26,8 +26,8 @@ pub struct PlacementSpec {
     pub first_partition: i32,
     pub partitions: i32,
     pub replication_factor: i16,
-    /// Only unfenced brokers that are not shutting down (mirror topics, KAFKA-16234); else fenced ones
-    /// fill up, as in Kafka.
+    /// Only unfenced brokers that are not shutting down (CreateTopics with a given id, KAFKA-16234); else
+    /// fenced ones fill up, as in Kafka.
     pub only_active: bool,
 }
 
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn fenced_brokers_only_fill_up_and_never_for_mirrors() {
+    fn fenced_brokers_only_fill_up_and_only_where_allowed() {
         let mut image = with_brokers(&[1, 2]);
         replay(&mut image, vec![register(3, None)]);
         let seed = PlacementSeed { start: 0, shift: 0 };

@@ -56,7 +56,7 @@ mod tests {
         let mut image = image.clone();
         let records = topic_records(&image, (topic_id(id), true), &"t".into(), vec![ids(&[1])], &[]);
         replay(&mut image, records);
-        let records = grow(&image, image.topic("t").unwrap(), 2, None, true, &mut Numbers::default());
+        let records = grow(&image, image.topic("t").unwrap(), 2, None, &mut Numbers::default());
         replay(&mut image, records.unwrap());
         image.topic("t").unwrap().partitions.iter().map(|one| one.registration.leader_epoch.0).collect()
     }

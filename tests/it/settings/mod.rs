@@ -4,3 +4,4 @@ mod configs;
 mod differences;
 mod first_use;
 mod quotas;
+mod replicas;

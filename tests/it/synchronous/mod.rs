@@ -13,6 +13,7 @@ mod lost_in_commit;
 mod lost_site;
 mod refusals;
 mod settling;
+mod stopped_broker;
 mod teller;
 mod unclean_elections;
 

@@ -67,8 +67,9 @@ pub(super) async fn handle(
     let mut restore = TopicRestore::of(&snapshot, saved, new_name, new_id);
     restore.acls = acls(broker, &snapshot, saved, new_name)?;
     drop(snapshot);
-    restore.replication_factor =
-        restore.replication_factor.min(i16::try_from(image.brokers.len()).unwrap_or(i16::MAX));
+    restore.replication_factor = restore
+        .replication_factor
+        .min(i16::try_from(image.undrained_brokers().count().max(1)).unwrap_or(i16::MAX));
 
     let in_point = restore.partitions.clone();
     let ends = wanted_ends(&objects, &in_point, request).await?;

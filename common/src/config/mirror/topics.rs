@@ -58,7 +58,7 @@ pub fn stopped_patterns<'a>(image: &'a MetadataImage, mirror: &str) -> Option<&'
 
 /// The replicas of a new copy: as at the source, as far as there are brokers. `None`: the node's file decides.
 pub fn replication_factor(image: &MetadataImage, file: &Properties, at_source: usize) -> Option<i16> {
-    let brokers = image.brokers.values().filter(|broker| broker.is_active()).count();
+    let brokers = image.undrained_brokers().count();
     let replicas = i16::try_from(at_source.min(brokers).max(1)).ok();
     replicas.filter(|_| file.get("default.replication.factor").is_none())
 }

@@ -20,11 +20,18 @@ pub fn mirror_state_topic(
     if image.topics.by_name.contains_key(MIRROR_STATE_TOPIC) {
         return Vec::new();
     }
+    // A stopped broker can get a replica, but the running ones must be able to record a state.
+    let running = image.undrained_brokers().filter(|broker| broker.is_active()).count();
+    let needed =
+        i64::from(settings.mirror_state_min_isr).min(settings.mirror_state_replication_factor.into());
+    if (running as i64) < needed {
+        return Vec::new();
+    }
     let spec = PlacementSpec {
         first_partition: 0,
         partitions: settings.mirror_state_num_partitions,
         replication_factor: settings.mirror_state_replication_factor,
-        only_active: true,
+        only_active: false,
     };
     let Ok(replicas) = place(image, spec, random.placement()) else {
         return Vec::new();

@@ -60,6 +60,17 @@ mod tests {
     }
 
     #[test]
+    fn the_state_topic_is_created_while_a_broker_is_stopped_if_the_others_can_write_to_it() {
+        for (running, is_created) in [(&[1, 2][..], true), (&[1][..], false)] {
+            let mut image = with_brokers(running);
+            for stopped in (1..=3).filter(|id| !running.contains(id)) {
+                replay(&mut image, vec![register(stopped, None)]);
+            }
+            assert_eq!(needed_state_topic(&image, &settings(), &mut Numbers::default()).is_ok(), is_created);
+        }
+    }
+
+    #[test]
     fn a_topic_that_takes_writes_is_added_by_way_of_a_broker() {
         let mut image = with_brokers(&[1]);
         add_mirror(&mut image, "m", Some("source"));

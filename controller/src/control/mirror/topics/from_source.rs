@@ -191,7 +191,7 @@ pub fn create(
         partitions: request.partitions,
         replication_factor: replication_factor(image, &settings.properties, request.replication_factor)
             .unwrap_or(settings.default_replication_factor),
-        only_active: true,
+        only_active: false,
     };
     let replicas = place(image, spec, random.placement())?;
     let (mut configs, remark) = usable_configs(&request.configs);
@@ -251,7 +251,7 @@ pub fn grow_topic(
     if (partitions - current) as usize > MAX_PARTITIONS_PER_REQUEST {
         return refuse(ErrorCode::InvalidPartitions, format!("{partitions} partitions"));
     }
-    done(grow(image, topic, partitions, None, true, random)?)
+    done(grow(image, topic, partitions, None, random)?)
 }
 
 /// The source's configs changed. What follows from them here is the same as if an operator had set them.
