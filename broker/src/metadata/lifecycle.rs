@@ -20,10 +20,13 @@ use tracing::{debug, error, info, warn};
 
 use super::cache::MetadataCache;
 use super::controller_channel::{ChannelError, ControllerChannel};
+use super::refusals::Refusals;
 use super::session::Session;
 
 const REGISTER_ATTEMPT: Duration = Duration::from_secs(10);
 const REGISTER_PAUSE: Duration = Duration::from_millis(200);
+/// If a registration takes longer, no controller was active for a while.
+const LONGEST_ANSWER: Duration = Duration::from_secs(2);
 /// Between heartbeats of a broker that waits to be unfenced, or for its leaderships to move.
 const EAGER_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -138,11 +141,17 @@ impl Lifecycle {
 
     async fn register(&self) -> Result<BrokerEpoch, LifecycleError> {
         let request = self.register_request();
-        let mut duplicate_since: Option<Instant> = None;
+        let mut duplicates = Refusals::default();
         let begin = Instant::now();
         loop {
             let left = self.registration_timeout.saturating_sub(begin.elapsed());
-            let response = match self.channel.register(request.clone(), REGISTER_ATTEMPT.min(left)).await {
+            let asked = Instant::now();
+            let answer = self.channel.register(request.clone(), REGISTER_ATTEMPT.min(left)).await;
+            // Each controller that becomes active waits anew for the earlier process.
+            if asked.elapsed() > LONGEST_ANSWER {
+                duplicates = Refusals::default();
+            }
+            let response = match answer {
                 Ok(response) => response,
                 // A quorum that is not there yet is waited for, as long as Kafka's brokers do.
                 Err(last @ ChannelError::NoActiveController { .. })
@@ -170,8 +179,11 @@ impl Lifecycle {
                 }
                 ErrorCode::DuplicateBrokerRegistration => {
                     // The other one may be our own earlier life that the controller has not given up yet.
-                    let since = *duplicate_since.get_or_insert_with(Instant::now);
-                    if since.elapsed() > self.session_timeout + self.session_timeout / 2 {
+                    let lasted = duplicates.note(begin.elapsed());
+                    if lasted.is_zero() {
+                        info!("not registered yet: waiting for the session of an earlier process to end");
+                    }
+                    if lasted > self.session_timeout + self.session_timeout / 2 {
                         return Err(LifecycleError::DuplicateRegistration {
                             broker_id: self.broker_id,
                             message: response.error_message,

@@ -31,6 +31,7 @@ use tracing::{debug, info, warn};
 use super::controller_channel::ControllerChannel;
 use super::controllers::Controller;
 use super::publisher::MetadataPublisher;
+use super::refusals::Refusals;
 use super::store::{Learned, MetadataStore};
 
 /// Far above any cluster's image; a bound, so that a broken peer cannot fill the memory.
@@ -130,7 +131,7 @@ impl MetadataLoader {
     ) -> Result<(), LoaderError> {
         let mut next = 0_usize;
         let mut retry_interval = RETRY_INTERVAL;
-        let mut ahead_since: Option<Instant> = None;
+        let (began, mut ahead) = (Instant::now(), Refusals::default());
         let mut ahead_in_a_row = 0_usize;
         // Without a quorum this goes on for hours: each controller's failure is told once until one serves.
         let mut told: HashSet<String> = HashSet::new();
@@ -154,7 +155,7 @@ impl MetadataLoader {
             // Only the quorum's leader can say that this broker is ahead of it. Refusals of other controllers come in
             // between, and say nothing about that.
             if progress.accepted {
-                ahead_since = None;
+                ahead = Refusals::default();
                 ahead_in_a_row = 0;
             }
             match ended {
@@ -172,9 +173,9 @@ impl MetadataLoader {
                 ),
                 Ended::Ahead(refusal) => {
                     ahead_in_a_row += 1;
-                    let since = *ahead_since.get_or_insert_with(Instant::now);
+                    let lasted = ahead.note(began.elapsed());
                     let majority = controllers.len() / 2 + 1;
-                    if ahead_in_a_row >= majority && since.elapsed() >= self.ahead_patience {
+                    if ahead_in_a_row >= majority && lasted >= self.ahead_patience {
                         let path = self.store.path().display().to_string();
                         return Err(LoaderError::AheadOfQuorum {
                             offset: progress.image.offset,

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use kagami_tests::cluster::{ClusterSpec, binary};
+use kagami_tests::eventually::eventually;
 use kagami_tests::process::{self, Outcome};
 use tempfile::TempDir;
 use tokio::process::Command;
 
-use crate::support::{Side, batch};
+use crate::support::{LIMIT, Side, batch};
 
 /// Runs a broker with the properties of broker 1, but a directory and a port of its own, to its end.
 async fn intruder(side: &Side, node_id: i32, cluster_id: &str) -> Result<Outcome> {
@@ -58,4 +59,21 @@ async fn a_broker_of_another_cluster_and_one_with_a_controllers_id_are_refused()
     let last = outcome.errors.lines().last().unwrap_or_default();
     ensure!(last.contains("101"), "{last}");
     Ok(())
+}
+
+#[tokio::test]
+async fn a_broker_that_waits_for_its_old_session_outlasts_an_outage_of_the_controller() -> Result<()> {
+    // A new controller waits 2 s for the killed process, and the broker gives up after 3 s of refusals.
+    let mut side = Side::start(ClusterSpec::new(1, 1).with("broker.session.timeout.ms", "6000")).await?;
+    side.cluster.set_properties(1, &[("broker.session.timeout.ms", "2000")])?;
+    side.client.create_topic("orders", 1, 1, &[]).await?;
+    [101, 1].into_iter().try_for_each(|node| side.kill(node))?;
+    [1, 101].into_iter().try_for_each(|node| side.restart(node))?;
+    eventually("the first refusal", LIMIT, || async { Ok(side.lines(1, &["an earlier process"]).pop()) })
+        .await?;
+    side.kill(101)?;
+    // The length of the outage is the fault.
+    tokio::time::sleep(Duration::from_millis(3_200)).await;
+    side.restart(101)?;
+    side.write("orders", 0, batch(&["goes on"])).await.map(drop)
 }
