@@ -18,7 +18,7 @@ use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt};
 use protocol::proto::controller::ReportMirrorRequest;
 use protocol::proto::controller::report_mirror_request::Health;
-use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -115,7 +115,7 @@ impl HealthWatch {
                 let client = self.mirroring.manager.source(mirror, image);
                 let task = spawn_on(&self.mirroring.runtime, "source-probe", async move {
                     let Some(client) = client else { return false };
-                    matches!(timeout(PROBE_TIMEOUT, client.metadata(Some(&[]))).await, Ok(Ok(_)))
+                    client.any_broker_answers(PROBE_TIMEOUT).await
                 });
                 AbortOnDropHandle::new(task).map(|ended| ended.unwrap_or(false)).boxed()
             }

@@ -24,3 +24,28 @@ async fn new_topics_and_partitions_take_writes_while_a_standby_broker_is_stopped
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn one_silent_broker_of_the_source_impairs_no_standby_broker() -> Result<()> {
+    /// A source is silent after 2 s, and the controller then waits for 6 s.
+    const MARKED_WITHIN: Duration = Duration::from_secs(13);
+    let mut stage = Stage::start(ClusterSpec::new(1, 2), ClusterSpec::new(1, 3)).await?;
+    synchronise(&mut stage, &[(ORDERS, 1)], PATIENT).await?;
+    stage.paris.reassign(ORDERS, &[2]).await?;
+    stage.paris.await_replicas(ORDERS, &[2]).await?;
+    ensure_synchronous(&mut stage.paris, &mut stage.berlin, ORDERS).await?;
+    // Each broker of berlin asks the first configured address, and at least one has no other work at paris.
+    for broker in stage.berlin.cluster.brokers() {
+        let pid = stage.berlin.cluster.pid(broker)?;
+        let first = stage.sites.far_address(PARIS).split(',').next().context("no address")?.parse()?;
+        eventually("a connection to broker 1 of paris", LIMIT, || async {
+            Ok(kagami_tests::proxy::connections(pid, first).filter(|open| !open.is_empty()))
+        })
+        .await?;
+    }
+    stage.sites.set_link_to(PARIS, 1, Link::Silent);
+    let marked =
+        tokio::time::timeout(MARKED_WITHIN, stage.berlin.await_told("cannot reach the source")).await;
+    ensure!(marked.is_err(), "{}", stage.berlin.cluster.log(101));
+    ensure_synchronous(&mut stage.paris, &mut stage.berlin, ORDERS).await
+}

@@ -2,6 +2,7 @@
 //! lead to the cluster it is meant for before anything else is said (rules.md#source-identity).
 
 pub mod naming;
+mod probe;
 mod remembered;
 pub mod watch;
 mod witnesses;
@@ -79,6 +80,8 @@ pub struct SourceClient {
     /// are reused.
     nodes: Mutex<HashMap<String, i32>>,
     belief: Mutex<Belief>,
+    /// The address that has answered the last probe.
+    probed: Mutex<Option<String>>,
     remembered: remembered::Remembered,
     copies: Option<Copies>,
     /// What the source has told for copies whose source id is not recorded, by the id of the copy.
@@ -129,6 +132,7 @@ impl SourceClient {
             replacements: Mutex::default(),
             nodes: Mutex::new(HashMap::new()),
             belief: Mutex::default(),
+            probed: Mutex::default(),
             remembered: Default::default(),
             copies: None,
             gained_ids: Mutex::default(),

@@ -22,7 +22,7 @@ const LEAST_PATIENCE: Duration = Duration::from_millis(750);
 /// Less than the time after which a question counts as trouble.
 const MOST_PATIENCE: Duration = Duration::from_secs(4);
 /// The source chooses the addresses, so their number needs a limit.
-const MOST_WITNESSES: usize = 16;
+pub(super) const MOST_WITNESSES: usize = 16;
 /// Brokers can deny each other.
 const MOST_MOVES: usize = 2;
 
@@ -232,7 +232,7 @@ impl SourceClient {
         has_decided
     }
 
-    fn patience(&self) -> Duration {
+    pub(super) fn patience(&self) -> Duration {
         (LEAST_PATIENCE + *self.last_opening.lock() * 2).min(MOST_PATIENCE)
     }
 
