@@ -1,7 +1,10 @@
 //! How many replicas a copy gets, if the controllers have no default.
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
+use common::mirror::reason::ReasonCode;
 use kagami_tests::cluster::ClusterSpec;
+use kagami_tests::sites::BERLIN;
+use kagami_tests::status::await_status;
 
 use crate::recovery::{DR, Stage};
 use crate::support::{LIMIT, Wanted};
@@ -37,5 +40,28 @@ async fn a_stopped_broker_counts_for_the_replicas_of_a_copy_and_a_drained_one_do
     stage.berlin.await_isr_of("orders", 0, &[1, 2]).await?;
     stage.berlin.set_config(4, "", common::metadata::moves::DRAINED_BROKERS, "2").await?;
     assert_eq!(replicas_of_new_copy(&mut stage, "payments").await?, 1);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_reassignment_at_the_source_gives_no_copy_more_replicas_and_no_warning() -> Result<()> {
+    let mut stage = without_default().await?;
+    // A move to a stopped broker does not end.
+    stage.paris.stop(2)?;
+    stage.paris.client.await_brokers(1, LIMIT).await?;
+    for topic in ["old", "new", "growing"] {
+        stage.paris.client.create_topic(topic, 1, 1, &[]).await?;
+    }
+    assert_eq!(replicas_of_new_copy(&mut stage, "old").await?, 1);
+    for (topic, replicas) in [("old", &[2][..]), ("new", &[2][..]), ("growing", &[1, 2][..])] {
+        stage.paris.reassign(topic, replicas).await?;
+    }
+    assert_eq!(replicas_of_new_copy(&mut stage, "new").await?, 1);
+    assert_eq!(replicas_of_new_copy(&mut stage, "growing").await?, 2);
+    let (_, status) =
+        await_status(&stage.sites, BERLIN, |status| status["mirrors"][0]["readiness"]["ready"] == true)
+            .await?;
+    let reasons = status["mirrors"][0]["readiness"]["reasons"].to_string();
+    ensure!(!reasons.contains(ReasonCode::FewerReplicas.name()), "{reasons}");
     Ok(())
 }

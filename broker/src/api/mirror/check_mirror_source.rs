@@ -41,6 +41,7 @@ use crate::metadata::topic_config_sources;
 use crate::mirror::metadata_sync::acls::uncopied::{not_checked, source_has_acls};
 use crate::mirror::metadata_sync::{coverage, findings, topics};
 use crate::mirror::source::access::{self, ClusterOperations, Standby};
+use crate::mirror::source::reassignments::count_staying_replicas;
 use crate::mirror::source::{SourceClient, SourceMetadata, SourceSettings, policy, start_survey, survey};
 use crate::mirror::state::{FailureKind, SourceFailure};
 use crate::mirror::subsystem::Mirroring;
@@ -294,7 +295,9 @@ async fn survey_topics(
             wanted.filters.as_ref().map(|filters| coverage::of_patterns(&image, &mirror, filters, &listing));
         (wanted.among(&listing, has_time), findings::bounded(gaps.unwrap_or_default()), listing)
     });
-    let (names, mut gaps, listing) = chosen.await.ok_or_else(|| SourceFailure::CouldNotAsk(too_slow().1))?;
+    let (names, mut gaps, mut listing) =
+        chosen.await.ok_or_else(|| SourceFailure::CouldNotAsk(too_slow().1))?;
+    Box::pin(count_staying_replicas(client, &mut listing, names.clone())).await;
     let mut survey = survey::survey(client, nodes, &names, &*mirroring.clock).await?;
     let counting =
         start_survey::count_from_start(client, &known, given.as_ref(), &listing, &mut survey.topics);

@@ -74,11 +74,23 @@ fn not_found(name: &str) -> Reason {
         .of_topic(name)
 }
 
+/// The topics for which a count that is too high at the source would give a wrong copy or a false warning.
+pub fn needing_replica_count(
+    image: &MetadataImage,
+    listing: &SourceMetadata,
+    plan: &TopicPlan,
+) -> Vec<Arc<str>> {
+    let warned = plan.present.iter().filter(|name| fewer_replicas(image, listing, name).is_some());
+    plan.creates.iter().map(|(name, ..)| name).chain(warned).cloned().collect()
+}
+
 fn fewer_replicas(image: &MetadataImage, listing: &SourceMetadata, name: &Arc<str>) -> Option<Reason> {
     let there = listing.topics.get(name)?.replication_factor();
-    let here = image.topic(name)?.partitions.iter().map(|one| one.registration.replicas.len()).min()?;
+    let registrations = image.topic(name)?.partitions.iter().map(|partition| &partition.registration);
+    let here =
+        registrations.map(|one| one.replicas.len().saturating_sub(one.removing_replicas.len())).min()?;
     (here < there).then(|| {
-        let first = if image.brokers.len() < there { "Add brokers. " } else { "" };
+        let first = if image.undrained_brokers().count() < there { "Add brokers. " } else { "" };
         let detail = format!(
             "{here} in this cluster, {there} at the source. {first}List {there} brokers for each partition in replicas.json"
         );

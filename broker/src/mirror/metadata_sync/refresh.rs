@@ -27,7 +27,7 @@ use crate::metadata::MetadataCache;
 use crate::mirror::coordinator::MirrorStateService;
 use crate::mirror::local::MirrorController;
 use crate::mirror::metrics::MirrorMetrics;
-use crate::mirror::source::{SourceClient, SourceMetadata, log_start};
+use crate::mirror::source::{SourceClient, SourceMetadata, log_start, reassignments};
 use crate::mirror::state::SourceFailure;
 
 use super::APPLY_TIMEOUT;
@@ -107,7 +107,7 @@ impl SyncJob for Refresh {
         }
         let Memory { missing, orphans, remarks, files, .. } = memory;
         let began_with = self.metadata.image();
-        let listing = self.listing(remarks).await.inspect_err(|_| {
+        let mut listing = self.listing(remarks).await.inspect_err(|_| {
             missing.no_listing();
             self.metrics.of(&self.mirror).topic_metadata_refresh_errors.fetch_add(1, Ordering::Relaxed);
         })?;
@@ -140,6 +140,8 @@ impl SyncJob for Refresh {
         Box::pin(self.record_gained_ids(&image, remarks)).await;
         let defaults = self.defaults.distinct(&image, files).await;
         Box::pin(self.leave_out_test(&image, &mut plan)).await;
+        let counted = coverage::needing_replica_count(&image, &listing, &plan);
+        Box::pin(reassignments::count_staying_replicas(&self.client, &mut listing, counted)).await;
         let has_configs = self.create_and_grow(&plan, &listing, &defaults, remarks).await;
         self.waiting.tried(&plan, |name| image.pending_mirror_topics.contains_key(name));
         // The new topics belong to this round. Otherwise their differences would show only after the interval.

@@ -253,8 +253,13 @@ mod tests {
     }
 
     fn topic(name: &str, topic_id: Option<TopicId>, partitions: i32) -> SourceTopic {
-        let partition =
-            SourcePartition { leader: Some(1), epoch: Some(LeaderEpoch(0)), replicas: 1, error: None };
+        let partition = SourcePartition {
+            leader: Some(1),
+            epoch: Some(LeaderEpoch(0)),
+            replicas: 1,
+            in_sync: 1,
+            error: None,
+        };
         SourceTopic {
             name: name.into(),
             id: topic_id,

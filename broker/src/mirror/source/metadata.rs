@@ -42,7 +42,9 @@ pub struct SourcePartition {
     pub leader: Option<i32>,
     /// `None`: not told (Metadata below 7).
     pub epoch: Option<LeaderEpoch>,
+    /// During a reassignment the old and the new ones, until `reassignments` has corrected the count.
     pub replicas: usize,
+    pub in_sync: usize,
     pub error: Option<ErrorCode>,
 }
 
@@ -100,7 +102,13 @@ pub fn parse(response: &MetadataResponse, version: i16) -> Result<SourceMetadata
             let error = error(partition.error_code);
             (
                 partition.partition_index,
-                SourcePartition { leader, epoch, replicas: partition.replica_nodes.len(), error },
+                SourcePartition {
+                    leader,
+                    epoch,
+                    replicas: partition.replica_nodes.len(),
+                    in_sync: partition.isr_nodes.len(),
+                    error,
+                },
             )
         });
         let id = (version >= 10 && !topic.topic_id.is_nil()).then_some(TopicId(topic.topic_id));

@@ -20,6 +20,7 @@ pub mod policy;
 pub mod position;
 pub mod reader;
 mod reading;
+pub mod reassignments;
 mod remote_bytes;
 pub mod replicated;
 pub mod settings;

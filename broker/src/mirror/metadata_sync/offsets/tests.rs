@@ -259,8 +259,13 @@ fn a_given_up_copy_that_catches_up_in_an_idle_time_is_waited_for_again() {
 
 /// The offsets topic has one partition.
 fn view((leader, epoch): (i32, i32)) -> SourceMetadata {
-    let partition =
-        SourcePartition { leader: Some(leader), epoch: Some(LeaderEpoch(epoch)), replicas: 1, error: None };
+    let partition = SourcePartition {
+        leader: Some(leader),
+        epoch: Some(LeaderEpoch(epoch)),
+        replicas: 1,
+        in_sync: 1,
+        error: None,
+    };
     let (name, partitions) = (OFFSETS_TOPIC.into(), [(0, partition)].into());
     let topic = SourceTopic { name, id: None, internal: true, error: None, partitions };
     SourceMetadata { topics: [(topic.name.clone(), topic)].into(), ..SourceMetadata::default() }
