@@ -5,7 +5,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::census::BERLIN;
 use super::check::Record;
-use super::features::{HOUR_MS, OLD_AGE_MS};
+use super::features::{HOUR_MS, Mode, OLD_AGE_MS};
 use super::load::{PAUSE, RECORDS_PER_BATCH};
 use super::logs::{self, ORDERS, Partition};
 use super::plan::Chore;
@@ -14,7 +14,22 @@ use crate::eventually::eventually;
 use crate::interop::round_trip::Side;
 
 impl Dance {
-    pub(super) async fn do_chore(&mut self, chore: Chore) -> Result<()> {
+    /// A strict source must take writes to new topics and partitions while that broker of its standby is stopped.
+    pub(super) async fn do_chore(&mut self, chore: Chore, broker: i32) -> Result<()> {
+        let (features, standby) = (self.floor.features, 1 - self.floor.source);
+        // The last release places copies only on running brokers.
+        let can_spare_broker = !features.small && (standby == BERLIN || !features.old_site);
+        let creates = matches!(chore, Chore::NewTopic | Chore::NewPartition);
+        if !(creates && can_spare_broker && features.mode == Mode::Strict) {
+            return self.carry_out(chore).await;
+        }
+        self.floor.stop_broker(standby, broker).await?;
+        self.carry_out(chore).await?;
+        self.load.await_writes(self.floor.source).await.context("while a standby broker is stopped")?;
+        self.floor.start_broker(standby, broker)
+    }
+
+    async fn carry_out(&mut self, chore: Chore) -> Result<()> {
         let (production, place) = (self.floor.source, self.floor.partitions.len());
         match chore {
             Chore::NewTopic => {

@@ -86,6 +86,8 @@ pub struct Features {
     pub store_goes_back: bool,
     /// Only if `tiered`. The history outgrows the disks of berlin.
     pub small_disks: bool,
+    /// No producer and no group comes to berlin before it first takes writes.
+    pub unused_standby: bool,
 }
 
 impl Features {
@@ -117,6 +119,7 @@ impl Features {
             // The last release evicts without a look at the bucket.
             store_goes_back: tiered && goes_back && !choice.old_site,
             small_disks,
+            unused_standby: Random::new(seed.rotate_left(12)).chance(333) && !choice.kafka,
         }
     }
 
@@ -134,6 +137,7 @@ impl Features {
             format!("interface {:?}", self.interface),
             with(self.resting_group, "a resting group"),
             with(self.tiered, "tiered topics"),
+            with(self.unused_standby, "an unused standby"),
         ];
         words.extend(self.store_goes_back.then(|| "a store that goes back in time".to_owned()));
         words.extend(self.small_disks.then(|| "small disks at berlin".to_owned()));

@@ -190,6 +190,17 @@ impl Floor {
         nodes(cluster).into_iter().try_for_each(|id| cluster.start_node(id))
     }
 
+    /// Returns when the controller has fenced the broker.
+    pub async fn stop_broker(&mut self, site: Site, broker: i32) -> Result<()> {
+        note(&format!("  broker {broker} of {} is stopped", NAMES[site]));
+        self.cluster_mut(site)?.kill(broker)?;
+        self.client(site).await_brokers(REPLICAS as usize - 1, LIMIT).await
+    }
+
+    pub fn start_broker(&mut self, site: Site, broker: i32) -> Result<()> {
+        self.cluster_mut(site)?.start_node(broker)
+    }
+
     pub fn strike(&mut self, disaster: Disaster) -> Result<()> {
         self.disaster = disaster;
         self.restore_link();

@@ -25,7 +25,7 @@ use crate::transactional::{Producer, Version, batch_of};
 pub const RECORDS_PER_BATCH: u64 = 3;
 pub const PAUSE: Duration = Duration::from_millis(10);
 /// A kill can leave a transaction open. The copy then waits for this time-out.
-const TRANSACTION_TIMEOUT_MS: i32 = 1_500;
+pub const TRANSACTION_TIMEOUT_MS: i32 = 1_500;
 /// Of a fence at Kagami, and at Apache Kafka.
 const FENCE_ERRORS: [ErrorCode; 2] = [ErrorCode::NotEnoughReplicas, ErrorCode::MessageTooLarge];
 
@@ -298,7 +298,8 @@ impl Shared {
         mut random: Random,
     ) {
         let name = format!("dancer-{version:?}");
-        while self.goes_on() {
+        // The start of a producer would make a site that is held create its coordinators.
+        while self.pass_gate(site).await.is_some() {
             let life = async {
                 let mut producer =
                     Producer::start(client.another(), &name, version, TRANSACTION_TIMEOUT_MS).await?;

@@ -23,6 +23,7 @@ mod round_trip;
 mod small_disks;
 mod survey;
 pub mod teams;
+mod unused_standby;
 
 use std::collections::HashSet;
 use std::fmt::Debug;
@@ -42,6 +43,7 @@ use load::{Hold, Load, PAUSE, RECORDS_PER_BATCH};
 use logs::{IDLE, TRANSACTIONAL};
 use operator::Verb;
 use plan::{Chore, Disaster, Figure, Round, Trouble};
+use unused_standby::UnusedStandby;
 
 use crate::bootstrap_listeners;
 use crate::chaos::Until;
@@ -65,6 +67,7 @@ struct Dance {
     hold: Option<Hold>,
     /// Of this round.
     late_topic: Option<LateTopic>,
+    unused_standby: Option<UnusedStandby>,
 }
 
 /// Each round counts as one fault. Returns a line that sums up the dance. An error names the broken promise.
@@ -84,6 +87,7 @@ pub async fn run(seed: u64, until: Until, choice: Choice) -> Result<String> {
         tails: HashSet::new(),
         hold: None,
         late_topic: None,
+        unused_standby: None,
     };
     let outcome = Box::pin(dance.all(seed, until)).await;
     if outcome.is_err() {
@@ -132,6 +136,9 @@ impl Dance {
     /// Paris gets its history, berlin begins to copy, and the clients start.
     async fn begin(&mut self, seed: u64) -> Result<()> {
         let features = self.floor.features;
+        if features.unused_standby {
+            self.keep_standby_unused().await?;
+        }
         for partition in &mut self.floor.partitions {
             for age_ms in HISTORY_AGES_MS {
                 partition.old_end = self.load.write_old(0, *partition, age_ms).await?;
@@ -169,6 +176,7 @@ impl Dance {
 
     /// Stops the clients, and judges what lies on the disks.
     async fn finish(&mut self) -> Result<String> {
+        self.unused_standby = None;
         let hold = self.hold.take();
         self.load.finish(hold).await?;
         self.expect_writes_at_copy();
@@ -212,7 +220,7 @@ impl Dance {
             Box::pin(self.take_store_back()).await.context("after the store has gone back")?;
         }
         if let Some(chore) = round.chore {
-            self.do_chore(chore).await?;
+            self.do_chore(chore, round.broker).await?;
             self.settle().await.with_context(|| format!("after {chore:?}"))?;
             if chore == Chore::DeleteRecords {
                 self.repeat_waiting_deletion().await?;
@@ -252,6 +260,7 @@ impl Dance {
                     self.floor.order(Verb::Switchover { max_pause_s: 30 }, None).await?;
                 }
                 self.became_copy(source, &[]);
+                self.use_standby().await?;
                 self.load.await_writes(copy).await?;
                 self.journal.switchovers.push((source, began..self.load.now()));
                 if let Some(creation) = creation {
@@ -262,6 +271,7 @@ impl Dance {
                 let readable = self.floor.ends(copy, true, &[]).await?;
                 let undecided = self.floor.read(copy, &readable).await?;
                 let began = self.expect_writes_at_copy();
+                self.unused_standby = None;
                 self.floor.order(Verb::Drill, Some(round)).await?;
                 // The command has undone its failover already, so only the writes tell where the cut was.
                 let bounds = self.load.lowest_offsets(copy, readable.len(), began);
@@ -321,6 +331,7 @@ impl Dance {
         let failover = Verb::Failover { fences_source: round.fences_source };
         self.floor.begin_outage(round);
         self.floor.order(failover, trouble).await?;
+        self.use_standby().await?;
         self.load.await_writes(copy).await?;
         self.floor.end_outage();
         self.floor.await_take_over().await?;
@@ -400,7 +411,7 @@ impl Dance {
         let (source, standby) = (self.floor.client(production), self.floor.client(1 - production));
         let mut groups = Vec::new();
         for group in &self.groups {
-            if !self.floor.is_pushing() {
+            if !self.floor.is_pushing() && self.unused_standby.is_none() {
                 group.await_copied(&source, &standby, partitions).await?;
             }
             groups.push(Progress {
