@@ -54,6 +54,7 @@ use self::health::HealthWatch;
 use self::opening::{Bound, Storage, open_logs};
 use self::serving::{StatusPages, serve_listeners, serve_metrics};
 use crate::api::BrokerContext;
+use crate::api::admin::coordinator_topics::prepare_for_transactions;
 use crate::api::mirror::resume::count_overdue_pauses;
 use crate::api::moving::Moving;
 use crate::api::remote::keeper;
@@ -349,6 +350,10 @@ impl BrokerServer {
         listeners
             .spawn("source-fences", source_fence::run(mirrors, to_controller, listeners.shutdown_token()));
         listeners.spawn("overdue-pauses", count_overdue_pauses(context.clone(), listeners.shutdown_token()));
+        listeners.spawn(
+            "transaction-topic",
+            prepare_for_transactions(context.clone(), listeners.shutdown_token()),
+        );
         listeners.spawn("restore-points", keeper::run(context.clone(), listeners.shutdown_token()));
         let health = HealthWatch {
             mirroring: mirroring.clone(),

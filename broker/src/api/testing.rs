@@ -44,6 +44,7 @@ pub fn broker(id: BrokerId, cluster_id: &str, replicas: &Arc<ReplicaManager>) ->
         fetch_memory_bytes: 1 << 20,
         refresh_interval: Duration::from_secs(3600),
         offsets_retention_ms: 60_000,
+        transaction_topic_replicas: 1,
         master_keys: Default::default(),
         source_hosts: Default::default(),
         between_brokers: Default::default(),

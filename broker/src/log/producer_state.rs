@@ -430,6 +430,11 @@ impl ProducerState {
         active.sort_by_key(|producer| producer.producer_id);
         active
     }
+
+    /// Whether a producer that has not expired has ended a transaction.
+    pub fn knows_transactions(&self) -> bool {
+        self.entries().any(|(_, entry)| entry.coordinator_epoch != NO_COORDINATOR_EPOCH)
+    }
 }
 
 #[cfg(test)]

@@ -78,6 +78,8 @@ pub struct MirrorManagerConfig {
     pub refresh_interval: Duration,
     /// `offsets.retention.minutes`.
     pub offsets_retention_ms: i64,
+    /// `transaction.state.log.replication.factor`.
+    pub transaction_topic_replicas: usize,
     /// `None`: this broker has no authorizer.
     pub own_rights: Option<Arc<crate::own_rights::OwnRights>>,
     /// What the listeners of this broker offer.

@@ -2,6 +2,7 @@
 
 mod deletions;
 mod synchronous;
+mod transactions;
 
 use common::config::mirror::start::{SKIP_OLD_FORMAT, skipping_topics};
 use common::ids::*;
@@ -48,6 +49,7 @@ impl Mirroring {
         }
         found.extend(self.manager.pushers().reasons(name));
         found.extend(hindrance::of_mirror(image, name));
+        found.extend(self.too_few_brokers_for_transactions(image, name));
         found.extend(self.push_findings.reasons(name, sees));
         for topic in image.topics.by_id.values() {
             if topic.mirror.as_ref().is_some_and(|of| *of.mirror == *name) {

@@ -40,6 +40,7 @@ pub struct Mirroring {
     pub clock: Arc<dyn Clock>,
     /// The bootstrap listeners of this broker, as they are at its start.
     pub listeners: Vec<ListenerFacts>,
+    pub transaction_topic_replicas: usize,
     pub tail_jobs: super::to_kafka::prepare::Jobs,
     /// Long comparisons for the check of a switchover, which must not hold up the other questions.
     pub room_jobs: super::to_kafka::prepare::Jobs,
@@ -83,6 +84,7 @@ impl Mirroring {
             connector: Arc::new(NetworkConnector(config.source_hosts.clone())),
         };
         let listeners = listener::facts(&config.bootstrap_listeners, &config.cluster_id);
+        let transaction_topic_replicas = config.transaction_topic_replicas;
         let manager = MirrorManager::start(runtime, config, deps);
         let runtime = runtime.clone();
         Arc::new(Mirroring {
@@ -97,6 +99,7 @@ impl Mirroring {
             runtime,
             clock,
             listeners,
+            transaction_topic_replicas,
             tail_jobs: Default::default(),
             room_jobs: Default::default(),
             push_findings: Default::default(),

@@ -350,6 +350,10 @@ impl Partition {
         self.lock().log.read().active_producers()
     }
 
+    pub fn knows_transactions(&self) -> bool {
+        self.lock_for_job().log.read().producer_state().knows_transactions()
+    }
+
     /// Size and distance from the high watermark to the log end, for DescribeLogDirs.
     pub fn size_and_lag(&self) -> (u64, i64) {
         let inner = self.lock_for_job();

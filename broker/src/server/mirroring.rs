@@ -70,6 +70,7 @@ pub fn start(
             u64::try_from(config.mirror_metadata_refresh_interval_ms).unwrap_or(5_000),
         ),
         offsets_retention_ms: i64::from(config.groups.offsets_retention_minutes) * 60_000,
+        transaction_topic_replicas: config.transactions.topic_replication_factor.unsigned_abs().into(),
         master_keys: config.security.master_keys.clone(),
         source_hosts: config.security.outgoing.source_hosts.clone(),
         between_brokers,

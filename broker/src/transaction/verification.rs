@@ -51,8 +51,6 @@ pub struct Verifier<'a> {
     pub image: &'a MetadataImage,
     pub coordinator: &'a TransactionCoordinator,
     pub peers: &'a Peers,
-    /// `transaction.partition.verification.enable`
-    pub is_enabled: bool,
     pub ability: ClientAbility,
 }
 
@@ -65,9 +63,6 @@ impl Verifier<'_> {
         partitions: &[Arc<Partition>],
     ) -> Vec<Result<(), Unverified>> {
         let verify_only = self.ability != ClientAbility::AddsByWriting;
-        if partitions.is_empty() || (verify_only && !self.is_enabled) {
-            return vec![Ok(()); partitions.len()];
-        }
         let question = AddPartitionsToTxnTransaction::default()
             .with_transactional_id(TransactionalId(id.clone()))
             .with_producer_id(messages::ProducerId(producer.id.0))

@@ -1,16 +1,17 @@
-//! Topics that come into being because a client asked for their metadata.
+//! Topics that come into being because a client asked for their metadata, or because a coordinator needs them.
 
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::service::{Call, forwarding};
+use common::service::{Call, Principal, forwarding};
 use parking_lot::Mutex;
 use protocol::StrBytes;
 use protocol::api::ApiKey;
 use protocol::error_code::ErrorCode;
 use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::messages::{CreateTopicsRequest, TopicName};
+use protocol::proto::controller::ForwardRequest;
 use protocol::{Request, Response};
 use tracing::{debug, info, warn};
 
@@ -63,13 +64,13 @@ pub async fn create_topics(call: &Call, broker: &BrokerContext, wanted: Vec<Arc<
         ..CreatableTopic::default()
     };
     let wanted = broker.auto_creation.reserved.free(&broker.mirroring, &call.image, wanted).await;
-    create(call, broker, wanted, default).await;
+    create(Some(call), broker, wanted, default).await;
 }
 
 /// Asks the controller to create the topics, and waits a little for them. What comes of it shows in the image; a name
-/// that is refused stays unknown.
+/// that is refused stays unknown. Without a `call`, the broker asks in its own name.
 pub async fn create(
-    call: &Call,
+    call: Option<&Call>,
     broker: &BrokerContext,
     wanted: Vec<Arc<str>>,
     topic: impl Fn(&Arc<str>) -> CreatableTopic,
@@ -85,7 +86,7 @@ pub async fn create(
     let _ = tokio::time::timeout(APPEAR_TIMEOUT, all_here).await;
 }
 
-async fn request(call: &Call, broker: &BrokerContext, topics: Vec<CreatableTopic>) {
+async fn request(call: Option<&Call>, broker: &BrokerContext, topics: Vec<CreatableTopic>) {
     let for_the_broker = topics.iter().all(|topic| topic_names::is_internal(&topic.name));
     let request = CreateTopicsRequest { topics, timeout_ms: 30_000, ..CreateTopicsRequest::default() };
     let body = match protocol::message::encode_request_body(&Request::CreateTopics(request), VERSION) {
@@ -95,13 +96,23 @@ async fn request(call: &Call, broker: &BrokerContext, topics: Vec<CreatableTopic
             return;
         }
     };
-    let client = call.session.caller.address;
-    let mut envelope = forwarding::envelope(call, ApiKey::CreateTopics, VERSION, body);
+    let client = call.map(|call| tracing::field::display(call.session.caller.address));
+    let mut envelope = match call {
+        Some(call) => forwarding::envelope(call, ApiKey::CreateTopics, VERSION, body),
+        None => ForwardRequest {
+            api_key: ApiKey::CreateTopics.code().into(),
+            api_version: VERSION.into(),
+            principal: Principal::anonymous().to_string(),
+            client_address: "0.0.0.0:0".to_owned(),
+            body,
+            ..Default::default()
+        },
+    };
     envelope.for_the_broker = for_the_broker;
     let answer = match broker.controller.forward(envelope, FORWARD_TIMEOUT).await {
         Ok(answer) => answer.body,
         Err(error) => {
-            warn!(%client, %error, "auto-creation not forwarded");
+            warn!(client, %error, "auto-creation not forwarded");
             return;
         }
     };
@@ -114,7 +125,7 @@ async fn request(call: &Call, broker: &BrokerContext, topics: Vec<CreatableTopic
         let name = topic.name.0;
         match topic.error_code {
             0 => {
-                info!(topic = %name.as_str(), %client, "topic created on first use")
+                info!(topic = %name.as_str(), client, "topic created on first use")
             }
             // Most clients show only a time-out, so the operator needs the reason here.
             error_code

@@ -1,6 +1,8 @@
 //! The topics in which coordinators keep their state. The first request that needs such a topic creates the topic.
+//! A standby does not wait for that request: it creates each topic when it sees that the source's applications use it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use common::config::BrokerConfig;
 use common::metadata::MetadataImage;
@@ -9,6 +11,7 @@ use common::service::Call;
 use protocol::StrBytes;
 use protocol::messages::TopicName;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use tokio_util::sync::CancellationToken;
 
 use super::auto_create;
 use crate::api::BrokerContext;
@@ -47,11 +50,15 @@ impl CoordinatorTopic {
         if call.image.topic(self.name()).is_some() {
             return call.image.clone();
         }
+        self.create(Some(call), broker).await;
+        broker.metadata.image()
+    }
+
+    async fn create(self, call: Option<&Call>, broker: &BrokerContext) {
         let config = broker.config.current();
         let topic = |_: &_| self.definition(&config);
         // Boxed: a call to the controller is large, and every request allocates the size of the largest handler.
         Box::pin(auto_create::create(call, broker, vec![self.name().into()], topic)).await;
-        broker.metadata.image()
     }
 
     fn definition(self, config: &BrokerConfig) -> CreatableTopic {
@@ -98,6 +105,25 @@ impl CoordinatorTopic {
             .with_replication_factor(replicas)
             .with_configs(configs)
     }
+}
+
+/// The offset sync creates the topics of groups by writing to them. No mirror writes to the topic of transactions.
+/// The controller refuses while too few brokers are registered, so the topic never gets fewer replicas than configured.
+pub async fn prepare_for_transactions(broker: Arc<BrokerContext>, shutdown: CancellationToken) {
+    let mut images = broker.metadata.watch();
+    let may_be_due =
+        |image: &Arc<MetadataImage>| !image.mirrors.is_empty() && image.topic(TRANSACTION_TOPIC).is_none();
+    let preparing = async {
+        loop {
+            let Ok(image) = images.wait_for(may_be_due).await.map(|image| image.clone()) else { return };
+            if broker.mirroring.leads_copied_transactions(&image, None) {
+                CoordinatorTopic::Transactions.create(None, &broker).await;
+            }
+            let pause_ms = broker.config.current().mirror_metadata_refresh_interval_ms;
+            tokio::time::sleep(Duration::from_millis(pause_ms.unsigned_abs())).await;
+        }
+    };
+    shutdown.run_until_cancelled(preparing).await;
 }
 
 fn setting(name: &'static str, value: impl ToString) -> CreatableTopicConfig {

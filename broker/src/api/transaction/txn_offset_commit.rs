@@ -11,7 +11,7 @@ use protocol::messages::{
 };
 use protocol::{ErrorCode, StrBytes};
 
-use super::writes::verifier;
+use super::writes::ask_coordinator;
 use crate::api::BrokerContext;
 use crate::api::group::offset_commit::commit_known;
 use crate::replica::AppendFailure;
@@ -67,7 +67,7 @@ async fn commit(
         failure => failure.code(),
     })?;
     if permit.opens_transaction() {
-        for result in verifier(call, broker, ability).verify(id, producer, &[partition]).await {
+        for result in ask_coordinator(call, broker, ability, id, producer, &[partition]).await {
             result.map_err(|why| match why {
                 Unverified::Unknown(_) => ErrorCode::CoordinatorLoadInProgress,
                 Unverified::Refused(code) => code,

@@ -1,6 +1,7 @@
 //! What a Produce with a transactional id needs before its batches are appended.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use common::ids::*;
 use common::process::fault;
@@ -9,28 +10,40 @@ use protocol::record_batch::BatchHeader;
 use protocol::{ErrorCode, StrBytes};
 
 use crate::api::BrokerContext;
+use crate::api::admin::coordinator_topics::CoordinatorTopic;
 use crate::api::error::ApiError;
 use crate::log::AppendError;
-use crate::replica::AppendFailure;
 use crate::replica::permits::{Intent, Permit, Producer};
+use crate::replica::{AppendFailure, Partition};
 use crate::transaction::verification::{ClientAbility, Unverified, Verifier};
 
 /// For each partition that gets a transactional batch.
 pub type Verified = HashMap<TopicIdPartition, Result<Permit, ApiError>>;
 
-pub(super) fn verifier<'a>(
-    call: &'a Call,
-    broker: &'a BrokerContext,
+/// One result for each partition in which the producer opens its transaction.
+pub(super) async fn ask_coordinator(
+    call: &Call,
+    broker: &BrokerContext,
     ability: ClientAbility,
-) -> Verifier<'a> {
-    Verifier {
+    transactional_id: &StrBytes,
+    producer: Producer,
+    partitions: &[Arc<Partition>],
+) -> Vec<Result<(), Unverified>> {
+    let must_ask = ability == ClientAbility::AddsByWriting
+        || broker.config.current().transactions.partition_verification_enable;
+    if partitions.is_empty() || !must_ask {
+        return vec![Ok(()); partitions.len()];
+    }
+    // A producer that comes from another cluster writes before it looks for its coordinator.
+    let image = CoordinatorTopic::Transactions.create_if_missing(call, broker).await;
+    let verifier = Verifier {
         broker: BrokerId(broker.node.id),
-        image: &call.image,
+        image: &image,
         coordinator: &broker.transactions,
         peers: &broker.peers,
-        is_enabled: broker.config.current().transactions.partition_verification_enable,
         ability,
-    }
+    };
+    verifier.verify(transactional_id, producer, partitions).await
 }
 
 /// Waits only if a batch opens the transaction in its partition. An error refuses the whole request.
@@ -72,7 +85,7 @@ pub async fn verify(
         let refusal = |failure: AppendFailure| ApiError::new(failure.code(), failure.to_string());
         verified.entry(id).or_insert_with(|| permit().map_err(refusal));
     }
-    let results = verifier(call, broker, ability).verify(transactional_id, producer, &opened).await;
+    let results = ask_coordinator(call, broker, ability, transactional_id, producer, &opened).await;
     for (partition, result) in opened.iter().zip(results) {
         fault::point("produce.verified", partition.id()).await;
         let Err(why) = result else { continue };
