@@ -6,6 +6,7 @@
 program=$INTEROP_DIR/frameworks/$1.java
 case $1 in
   FlinkCopy) pom=$INTEROP_DIR/frameworks/flink.xml base='' ;;
+  SpringCopy) pom=$INTEROP_DIR/frameworks/spring.xml base='' ;;
   StreamsCount) need_fetched kafka; pom=$INTEROP_DIR/streams/pom.xml base=$(kafka_cp): ;;
   # Like MirrorMaker 2, the file connectors are not served for the newest release.
   ConnectFiles) need_fetched mm2; pom=$INTEROP_DIR/frameworks/connect.xml base=$(mm2_cp): KAFKA_VERSION=$MM2_VERSION ;;

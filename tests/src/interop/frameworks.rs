@@ -1,5 +1,7 @@
 //! Flink, Kafka Streams and distributed Connect die with their Kafka, and go on at the copy from their own state.
 
+pub mod spring;
+
 use std::fs::OpenOptions;
 use std::io::Write;
 use std::time::Duration;

@@ -153,6 +153,8 @@ fn release_scenarios() -> Vec<Scenario> {
         "tools-replication", 600, Shared, tools_replication::replication, "Kafka's tools move replicas, elect leaders, change configurations";
         "tools-quorum", 300, Shared, tools_quorum::run, "Kafka's tools for controllers, features and brokers";
         "nearest-replica", 180, Shared, nearest_replica::run_all, "kcat and Kafka's consumer read from the follower in their rack";
+        "spring-failover", 420, Shared, frameworks::spring::failover, "a running transactional listener of Spring Kafka follows a failover to a standby that no client has used; Maven fetches it";
+        "spring-switchover", 420, Shared, frameworks::spring::switchover, "the same in a switchover";
         "old-site-returns", 420, Shared, matrix::old_site::kagami, "after a failover the old site returns with its disks, from a snapshot and formatted anew: no producer of Java or librdkafka gets in";
         "old-kafka-returns", 420, Shared, matrix::old_site::kafka, "Kafka 4.4 returns after `failover --fence-source`: its writes stop, and the failback saves the stray records";
         "dump-tool", 180, Shared, dump_tool::run, "Kafka's dump tool reads our files";
