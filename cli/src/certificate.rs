@@ -1,11 +1,12 @@
 //! `kagami certificate`: a certificate authority (CA) in a directory, for people who have none.
 
-use std::fs::{self, DirBuilder, OpenOptions};
+use std::fs::{DirBuilder, OpenOptions};
 use std::io::{ErrorKind, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand, value_parser};
+use common::process::properties_file;
 use common::process::storage::check_cluster_id;
 use common::security::authority::{Authority, AuthorityError, Holder};
 use common::security::node_name::NodeName;
@@ -176,7 +177,7 @@ fn as_fields(files: &[&Path]) -> Value {
 }
 
 fn read(file: &Path) -> Result<String, Failure> {
-    fs::read_to_string(file).map_err(|error| {
+    properties_file::read_text(file).map_err(|error| {
         Failure::refused(format!(
             "cannot read {}: {error}. `kagami certificate ca` makes a CA",
             file.display()

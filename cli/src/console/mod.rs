@@ -137,7 +137,14 @@ impl ConsoleCommand {
     fn entry_key(&self) -> Result<Key, Failure> {
         let Some(path) = &self.password_file else { return Ok(Key::Token(random())) };
         match read(path)?.lines().next() {
-            Some(password) if password.len() >= SHORTEST_PASSWORD => Ok(Key::Password(Secret::new(password))),
+            Some(password) if password.len() >= SHORTEST_PASSWORD => {
+                if password.trim() != password {
+                    eprintln!(
+                        "warning: --password-file: the password begins or ends with a space, which visitors must type too"
+                    );
+                }
+                Ok(Key::Password(Secret::new(password)))
+            }
             _ => Err(Failure::usage(format!(
                 "--password-file: the first line needs {SHORTEST_PASSWORD} characters"
             ))),

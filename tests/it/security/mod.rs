@@ -13,6 +13,7 @@ mod rights;
 mod rights_of_brokers;
 mod sasl;
 mod sealing;
+mod secret_files;
 mod secured_source;
 mod slips;
 mod source_checks;

@@ -44,7 +44,14 @@ impl Aws {
         let (is_throttled, token) = (Arc::new(AtomicBool::new(false)), NamedTempFile::new()?);
         std::fs::write(&token, "token-of-the-pod")?;
         let of_server = is_throttled.clone();
-        let sts = Web::start("http", move |_, _| {
+        let sts = Web::start("http", move |head, body| {
+            if ![head, body].iter().any(|part| part.contains("WebIdentityToken=token-of-the-pod")) {
+                return Ok((
+                    400,
+                    "<ErrorResponse><Error><Code>InvalidIdentityToken</Code></Error></ErrorResponse>"
+                        .to_owned(),
+                ));
+            }
             if of_server.load(SeqCst) {
                 let error = "<Error><Code>Throttling</Code><Message>Rate exceeded</Message></Error>";
                 return Ok((400, format!("<ErrorResponse>{error}</ErrorResponse>")));
@@ -163,6 +170,9 @@ async fn a_source_that_fails_leads_to_no_other_identity() -> Result<()> {
     for (text, words) in [
         ("[default", "the AWS profiles are unreadable"),
         ("[default]\naws_access_key_id = half", "the AWS profile default gives no keys: it needs"),
+        ("[default]\naws_access_key_id = a\naws_secret_access_key = \"b\"", "a key is in quotes"),
+        ("[default]\naws_access_key_id = a # new\naws_secret_access_key = b", "a comment follows it"),
+        ("#\0 \0", "Save it as UTF-8"),
         ("[default]\ncredential_process = /bin/false", "Kagami runs no credential_process"),
     ] {
         check.write("profiles", text)?;
@@ -189,12 +199,29 @@ async fn a_profile_counts_in_each_spelling_that_amazons_tools_accept() -> Result
     for (variable, text, name) in [
         ("AWS_SHARED_CREDENTIALS_FILE", capitals, "Berlin"),
         ("AWS_SHARED_CREDENTIALS_FILE", format!("\u{feff}{}", profile("default")), "default"),
+        (
+            "AWS_SHARED_CREDENTIALS_FILE",
+            format!("# new\n{}", profile("default")).replace('\n', "\r"),
+            "default",
+        ),
         ("AWS_CONFIG_FILE", profile("profile default"), "default"),
         ("AWS_CONFIG_FILE", profile("profile berlin"), "berlin"),
     ] {
         check.write("profiles", &text)?;
         let variables = [aws.variables(2), vec![(variable, "profiles"), ("AWS_PROFILE", name)]].concat();
         check.ends_with_variables(&OF_MACHINE, &variables, 0, &[]).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_byte_order_mark_is_no_part_of_a_token() -> Result<()> {
+    let (s3, aws) = (S3::start()?, Aws::start().await?);
+    let check = StoreCheck::new(&s3.properties()).await?;
+    let text = "\u{feff}token-of-the-pod\r\n";
+    for saved in [text.as_bytes().to_vec(), text.encode_utf16().flat_map(u16::to_le_bytes).collect()] {
+        std::fs::write(&aws.token, saved)?;
+        check.ends_with_variables(&OF_MACHINE, &aws.variables(3), 0, &[]).await?;
     }
     Ok(())
 }

@@ -2,10 +2,13 @@
 //! keys only in lower case. So it gets both files from here, as they were at one moment.
 
 use std::fmt;
+use std::io;
 use std::io::ErrorKind::{NotADirectory, NotFound};
 use std::sync::Arc;
 
 use reqsign_core::{Context, Error, FileRead, Result};
+
+use crate::config::properties::decode;
 
 /// Each variable, the path that counts without it, and what the name of a profile's section begins with.
 const PROFILE_FILES: [(&str, &str, &str); 2] = [
@@ -29,7 +32,7 @@ impl Files {
         for (variable, usual, section_prefix) in PROFILE_FILES {
             let named = context.env_var(variable);
             let Some(path) = context.expand_home_dir(named.as_deref().unwrap_or(usual)) else { continue };
-            let text = match tokio::fs::read_to_string(&path).await {
+            let text = match read_text(&path).await {
                 Ok(text) => normalised(&text),
                 Err(error) if matches!(error.kind(), NotFound | NotADirectory) => String::new(),
                 // A service often has a home directory that it may not enter.
@@ -49,10 +52,19 @@ impl Files {
     }
 }
 
+async fn read_text(path: &str) -> io::Result<String> {
+    let text = decode(&tokio::fs::read(path).await?);
+    // UTF-16 without a byte order mark would look like a file without profiles.
+    if text.contains('\0') {
+        return Err(io::Error::other("the file has zero bytes in its text. Save it as UTF-8"));
+    }
+    Ok(text)
+}
+
 /// In the one spelling that reqsign knows, of the several that Amazon's tools accept.
 fn normalised(text: &str) -> String {
     let mut normal = String::new();
-    for line in text.trim_start_matches('\u{feff}').lines() {
+    for line in text.lines() {
         match line.find(['=', ':']) {
             Some(end) if !line.trim_start().starts_with('[') => {
                 normal.push_str(&line[..end].to_ascii_lowercase());
@@ -70,7 +82,7 @@ impl FileRead for Files {
     async fn file_read(&self, path: &str) -> Result<Vec<u8>> {
         match self.0.iter().find(|file| file.path == path) {
             Some(file) => Ok(file.text.clone().into_bytes()),
-            None => Ok(tokio::fs::read(path).await?),
+            None => Ok(read_text(path).await?.into_bytes()),
         }
     }
 }

@@ -97,7 +97,13 @@ fn read_text(path: &Path) -> Result<Zeroizing<String>, KeyFileError> {
     if !is_private(mode, metadata.uid(), is_own_group) {
         return Err(KeyFileError::NotPrivate(mode));
     }
-    Ok(Zeroizing::new(fs::read_to_string(path)?))
+    let saved = Zeroizing::new(fs::read_to_string(path)?);
+    // A comment must end at each kind of line end, or it would hide the keys after it.
+    let mut text = Zeroizing::new(String::with_capacity(saved.len() + 1));
+    for line in saved.trim_start_matches('\u{feff}').lines().flat_map(|line| line.split('\r')) {
+        text.extend([line, "\n"]);
+    }
+    Ok(text)
 }
 
 /// Kubernetes mounts a Secret as a file of root that the pod's group can read.
