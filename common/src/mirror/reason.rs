@@ -192,6 +192,7 @@ reason_codes! {
     Superseded "superseded" Fails "another cluster has taken over from this one",
     TwoProductionSites "two_production_sites" Fails "two clusters claim production",
     SourceSuperseded "source_superseded" Fails "another cluster has taken over from the source",
+    FailoverForgotten "failover_forgotten" Fails "the controllers have forgotten a failover to this cluster",
     ListenerFollowsNothing "listener_follows_nothing" Fails "a bootstrap listener names a mirror that this cluster does not have",
     SourceListenerClosed "source_listener_closed" Fails "this cluster is a source, but its bootstrap listener is closed",
     SourceStaysOpen "source_stays_open" Warns "a failover would not close the bootstrap listener of the source",

@@ -336,7 +336,7 @@ fn led(
         detail.since_ms = entry.report.since_ms;
         detail.attempt = i32::try_from(entry.report.attempt).unwrap_or(i32::MAX);
         detail.next_retry_ms = entry.report.next_retry_ms;
-        if entry.report.state == MirrorState::Stopped && !topic.is_writable(index) {
+        if entry.report.state == MirrorState::Stopped && topic.is_failover_accepted() {
             detail.reason = Some(text("not writable yet: the release is not committed"));
         }
     }

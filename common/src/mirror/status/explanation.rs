@@ -334,6 +334,13 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
             "change the source of this mirror to that cluster. If the command shows an address, first make sure that \
              it is yours. A cluster that needs credentials needs its name there.",
         ],
+        FailoverForgotten => [
+            code.text(),
+            "They were restored or recovered to an earlier state, so the topics are read-only again. Waiting does not \
+             change that.",
+            "repeat the failover, which keeps the records of this cluster. If production should run at the source, as \
+             after a drill, undo the failover afterwards.",
+        ],
         ListenerFollowsNothing => [
             code.text(),
             "That listener would stay closed after a failover or a switchover, so clients could not move here.",
