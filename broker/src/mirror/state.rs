@@ -370,7 +370,8 @@ impl MirrorPartition {
             (true, _) => self.save(MirrorState::Stopping, at, out),
             // A stop is recorded that the image does not ask for: not yet, or no longer.
             (false, state @ (MirrorState::Stopping | MirrorState::Stopped)) => {
-                self.show(state, REMOVAL_UNKNOWN.to_owned(), at, out);
+                let code = Some(FailureKind::FailoverForgotten);
+                self.show_with_code(state, REMOVAL_UNKNOWN.to_owned(), code, at, out);
                 self.phase = Phase::ImageBehind;
             }
             (false, _) if own_epoch => {

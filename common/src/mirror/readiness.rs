@@ -84,7 +84,9 @@ pub fn of_partition(partition: &PartitionDetail, is_paused: bool) -> Option<Reas
         // A leader that cannot record STOPPING still shows the state before.
         () if partition.failover_accepted => FailingOver,
         () if is(MirrorState::Failed) => told_or(NotKnown),
-        () if is(MirrorState::Stopping) || is(MirrorState::Stopped) => FailingOver,
+        () if is(MirrorState::Stopping) || is(MirrorState::Stopped) => {
+            if codes_of(partition).contains(&FailoverForgotten) { FailoverForgotten } else { FailingOver }
+        }
         () if is(MirrorState::Preparing) || partition.partition_index < 0 => Preparing,
         () if !is(MirrorState::Mirroring) || partition.leader_id.0 < 0 => NotKnown,
         () if is_paused => Paused,

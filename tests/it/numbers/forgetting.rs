@@ -3,9 +3,11 @@
 use std::fs;
 use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use kagami_tests::cluster::{Cluster, ClusterSpec};
 use kagami_tests::eventually::eventually;
+use kagami_tests::sites::{BERLIN, PARIS};
+use kagami_tests::status::{STATUS, await_status, roles};
 use kagami_tests::transactional::{Producer, Version, batch_of, read_to_end};
 use protocol::record_batch::BatchBuilder;
 
@@ -165,4 +167,60 @@ async fn after_a_recovery_new_producers_and_new_cuts_take_effect() -> Result<()>
 #[tokio::test]
 async fn after_a_controller_went_back_to_a_snapshot_new_cuts_take_effect() -> Result<()> {
     cut_again(1, None).await
+}
+
+/// These nodes of berlin go back to before its failover of `topics`. The operator then does what the status prints.
+async fn repeat_forgotten_failover(nodes: &[i32], topics: &str) -> Result<Stage> {
+    let mut stage = Stage::small().await?;
+    stage.mirror(&[(TOPIC, 1), ("payments", 1)]).await?;
+    stage.paris.write(TOPIC, 0, batch(&["copied"])).await?;
+    stage.caught_up(TOPIC, 0).await?;
+    let disks = snapshot(&mut stage.berlin, &NODES).await?;
+    stage.sites.kagami(&format!("mirror failover --cluster berlin {topics}")).await?;
+    stage.berlin.write(TOPIC, 0, batch(&["after the failover"])).await?;
+    if topics == "--all" {
+        await_status(&stage.sites, PARIS, |status| roles(status) == ["superseded"]).await?;
+    }
+    stop(&mut stage.berlin, &NODES)?;
+    fs::remove_file(stage.berlin.cluster.data_directory(1).join("metadata.snapshot"))?;
+    nodes.iter().try_for_each(|node| put_back(&disks, &stage.berlin, *node))?;
+    start(&mut stage.berlin, &NODES).await?;
+
+    let wanted = format!("{topics} --dry-run");
+    let is_told = |page: &str| page.contains("forgotten a failover") && page.contains(&wanted);
+    let page = stage.sites.run_until(STATUS, |told| told.code == 1 && is_told(&told.output)).await?.output;
+    ensure!(!page.contains("change-source") && !page.contains("finishes the failover by itself"), "{page}");
+    let mut commands = page.lines().filter_map(|line| line.trim().strip_prefix("kagami "));
+    let (advised, _) = commands.find_map(|line| line.split_once(" --dry-run")).context("no command")?;
+    stage.sites.kagami(&format!("{advised} --dry-run")).await?;
+    stage.sites.kagami(advised).await?;
+    await_status(&stage.sites, BERLIN, |status| !status.to_string().contains("failover_forgotten")).await?;
+    Ok(stage)
+}
+
+#[tokio::test]
+async fn the_source_tells_of_a_forgotten_failover_and_an_undo_ends_the_repeated_one() -> Result<()> {
+    let Stage { sites, .. } = &repeat_forgotten_failover(&NODES, "--all").await?;
+    await_status(sites, BERLIN, |status| roles(status) == ["production"]).await?;
+    sites.kagami("mirror failover --cluster berlin --undo --yes").await?;
+    let page = sites.run(STATUS).await?.output;
+    ensure!(!page.contains("change-source") && !page.contains("forgotten"), "{page}");
+    await_status(sites, PARIS, |status| roles(status) == ["production"]).await.map(drop)
+}
+
+#[tokio::test]
+async fn the_brokers_tell_of_a_forgotten_failover_and_the_repeated_one_keeps_their_records() -> Result<()> {
+    let mut stage = repeat_forgotten_failover(&[101], "--topic orders").await?;
+    assert_eq!(stage.berlin.write(TOPIC, 0, batch(&["after the restore"])).await?, 2);
+    stage.paris.write("payments", 0, batch(&["still copied"])).await?;
+    stage.caught_up("payments", 0).await?;
+    // What berlin has accepted between the two failovers passes for copied, so its deletion needs a consent.
+    let undo = stage.sites.run("mirror failover --cluster berlin --topic orders --undo --yes").await?;
+    ensure!(undo.code == 1 && undo.errors.contains("an add with --delete-local-records"), "{undo:?}");
+    stage.sites.kagami("mirror add --cluster berlin --topic orders --delete-local-records --wait").await?;
+    stage.paris.write(TOPIC, 0, batch(&["copied later"])).await?;
+    let are_equal = || async {
+        Ok((stage.berlin.replica(1, TOPIC, 0)? == stage.paris.replica(1, TOPIC, 0)?).then_some(()))
+    };
+    eventually("the copy equals its source", LIMIT, are_equal).await
 }

@@ -4,8 +4,8 @@ use protocol::mirror::roles::{DescribedPair, DescribedRole, ListenerFacts, Liste
 
 use super::asking::{notifies, present_answer, rival};
 use super::{
-    copies, heard_by, keeps_roles, listener, living, mirrors_of, partner_of, role_of, source_of, taken_over,
-    text, unstored,
+    copies, heard_by, keeps_roles, listener, living, mirrors_of, own_id, partner_of, role_of, source_of,
+    taken_over, text, unstored,
 };
 use crate::metadata::MetadataImage;
 use crate::metadata::pairs::PAIRS_LEVEL;
@@ -108,7 +108,9 @@ pub fn reasons(image: &MetadataImage, mirror: &str, listeners: &[ListenerFacts])
         Reason::new(ReasonCode::ListenerFollowsNothing, detail)
     }));
     if is_copy {
-        reasons.extend(heard_by(image, mirror).and_then(|heard| heard.successor.as_ref()).map(|successor| {
+        reasons.extend(forgotten_failover(image, mirror));
+        let successor = heard_by(image, mirror).and_then(|heard| heard.successor.as_ref());
+        reasons.extend(successor.filter(|one| *one.cluster_id != *own_id(image)).map(|successor| {
             let detail =
                 format!("cluster {} at {}", successor.cluster_id.as_str(), successor.address.as_str());
             source_superseded(mirror, &detail, &successor.address)
@@ -125,6 +127,15 @@ pub fn reasons(image: &MetadataImage, mirror: &str, listeners: &[ListenerFacts])
     }
     reasons.extend(role.into_iter().flat_map(|role| of_other_topics(image, mirror, role)));
     reasons
+}
+
+/// The source has a notice from this cluster that is newer than the role here. After an undo, the role is the newer one.
+fn forgotten_failover(image: &MetadataImage, mirror: &str) -> Option<Reason> {
+    let answer = &heard_by(image, mirror)?.answer;
+    let is_own_notice = answer.role == Role::Superseded && *answer.peer_cluster_id == *own_id(image);
+    (is_own_notice && answer.generation > role_of(image, mirror).map_or(0, |role| role.generation)).then(
+        || Reason::new(ReasonCode::FailoverForgotten, "the source reports that this cluster has taken over"),
+    )
 }
 
 /// The listeners have the name of this copy, but `mirror.bootstrap.first.cluster.id` says that they mean a mirror of

@@ -87,7 +87,7 @@ impl Kind {
             None | Some(ReasonCode::Behind | ReasonCode::Stalled | ReasonCode::AwaitsEviction) => {
                 Kind::Copying
             }
-            Some(ReasonCode::FailingOver) => Kind::Stopping,
+            Some(ReasonCode::FailingOver | ReasonCode::FailoverForgotten) => Kind::Stopping,
             Some(_) if *like.state == *MirrorState::Failed.name() => Kind::Failed,
             Some(ReasonCode::Preparing) => Kind::Preparing,
             Some(ReasonCode::Paused) => Kind::Paused,

@@ -120,6 +120,7 @@ impl MirrorStatus {
             Some(ReasonCode::TooFewReplicas | ReasonCode::LeaderImpaired) => {
                 Some(Command::runbook("failover-waits"))
             }
+            Some(ReasonCode::FailoverForgotten) => Some(self.repeated_failover()),
             Some(ReasonCode::CopyExpires) => found.topics.first().map(|topic| {
                 let failover = self.command("failover").option("--topic", topic);
                 failover.with("--dry-run").to("shows the failover that keeps the records")
@@ -127,6 +128,18 @@ impl MirrorStatus {
             _ => None,
         };
         step.into_iter().fold(found, Finding::run)
+    }
+
+    /// If the forgotten failover took only some topics, the others must stay copies. The next status names the next one.
+    fn repeated_failover(&self) -> Command {
+        let reasons = || self.verdict.with_code(ReasonCode::FailoverForgotten);
+        let was_whole = reasons().any(|reason| reason.topic.is_none())
+            || self.read_only().all(|group| group.kind == Kind::Stopping);
+        let failover = match reasons().find_map(|reason| reason.topic.as_deref()).filter(|_| !was_whole) {
+            Some(topic) => self.command("failover").option("--topic", topic),
+            None => self.command("failover").with("--all"),
+        };
+        failover.with("--dry-run").to("shows what the failover would do")
     }
 
     fn with_source_name(&self, mut found: Finding) -> Finding {
@@ -373,6 +386,8 @@ impl MirrorStatus {
                 }
                 Kind::Unknown if group.reason.is_none() && self.count(Kind::Silent) > 0 => continue,
                 Kind::Unknown => explained(cause.unwrap_or(ReasonCode::NotKnown)).run(self.describe()),
+                // The readiness check has this reason too, with all its topics.
+                Kind::Stopping if cause == Some(ReasonCode::FailoverForgotten) => continue,
                 Kind::Stopping => explained(ReasonCode::FailingOver).run(self.describe()),
                 Kind::Preparing if group.is_within(&has_own_reason) => continue,
                 Kind::Preparing => explained(ReasonCode::Preparing).run(self.describe()),

@@ -186,7 +186,7 @@ fn detail(
         detail.source_silent = false;
         detail.last_mirrored_offset =
             release.and_then(|release| release.offset).map_or(-1, |offset| offset.0);
-    } else if report.as_ref().is_some_and(|report| report.state == MirrorState::Stopped) {
+    } else if of.removed && report.as_ref().is_some_and(|report| report.state == MirrorState::Stopped) {
         detail.reason = Some(text("not writable yet: the release is not committed"));
     }
     detail
