@@ -15,6 +15,7 @@ pub fn register(metrics: &Metrics, context: &Arc<ApiContext>) {
     metrics.on_scrape(move |page| {
         let image = context.image();
         quorum(page, &context);
+        disk(page, &context);
         cluster(page, &image);
         page.gauge("acls_limit", "The most ACLs that the cluster may have (max.acls)")
             .set(context.settings.acl.max_acls as f64);
@@ -47,6 +48,26 @@ fn quorum(page: &mut Page<'_>, context: &ApiContext) {
         ),
     ] {
         page.gauge(name, help).set(value);
+    }
+}
+
+/// These are the brokers' gauges, so the same alerts and panels cover both kinds of nodes.
+fn disk(page: &mut Page<'_>, context: &ApiContext) {
+    let disk = context.disk.report();
+    for (name, help, bytes) in [
+        (
+            "log_directory_size_bytes",
+            "Bytes that the disk of a log directory can hold. Absent while offline",
+            disk.total_bytes,
+        ),
+        (
+            "log_directory_free_bytes",
+            "Free bytes on the disk of a log directory. Absent while offline",
+            disk.usable_bytes,
+        ),
+    ] {
+        page.gauge(name, help)
+            .add(&[("directory", disk.path.as_str())], (bytes >= 0).then_some(bytes as f64));
     }
 }
 

@@ -46,6 +46,7 @@ use crate::api::service::Services;
 use crate::control::ControlSettings;
 use crate::metrics;
 use crate::quorum::controller::MAX_PAYLOAD_BYTES;
+use crate::quorum::disk::LogDisk;
 use crate::quorum::{ControllerStatus, MetadataListener, QuorumController};
 
 const MAX_MESSAGE_BYTES: usize = 64 << 20;
@@ -168,6 +169,7 @@ impl ControllerServer {
         let founding = FoundingWatch::new(&config.founding_brokers);
         let mut raft_config = raft_config(&config, &meta, &transport);
         raft_config.founding_obstacle = Some(founding.obstacle());
+        let disk = LogDisk::open(config.log_dir.clone());
         migrate_first_release(raft_config.clone()).await?;
         let raft = RaftLog::open(raft_config, listener.clone()).await?;
         until_opened.disarm();
@@ -203,6 +205,7 @@ impl ControllerServer {
             controller,
             listener: listener.clone(),
             raft: raft.clone(),
+            disk: disk.clone(),
             reports: MirrorReports::default(),
             questions: Default::default(),
             claims: Default::default(),
@@ -226,6 +229,7 @@ impl ControllerServer {
         tasks.spawn("quorum certificates", transport.watch_files(shutdown.clone()));
 
         tasks.spawn_critical("metadata writer", writer);
+        tasks.spawn("disk reserve", disk.keep_watching(listener.clone(), shutdown.clone()));
         tasks.spawn("master key rotation", crate::api::master_keys::rotate(context.clone()));
         tasks.spawn("pulses of brokers", crate::api::pulses::keep_watching(context.clone()));
         tasks.spawn("failover reports", crate::api::failover_reports::keep_reporting(context.clone()));

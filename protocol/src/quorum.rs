@@ -1,5 +1,5 @@
 //! TransferQuorumLeader (ours): the leader of the controller quorum hands its leadership to a voter, for example before
-//! maintenance of the leader's machine. Also BackUpMetadata (ours), and our tagged field in the answer to
+//! maintenance of the leader's machine. Also BackUpMetadata (ours), and our tagged fields in the answer to
 //! DescribeQuorum.
 
 use std::collections::BTreeMap;
@@ -8,6 +8,7 @@ use bytes::{Bytes, BytesMut};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::error::{DecodeError, EncodeError};
+use crate::mirror::cluster_report::DiskReport;
 use crate::wire::{Field, Reader, Writer, structure};
 
 /// Kafka counts its tags from 0, so this number stays free.
@@ -75,6 +76,20 @@ pub fn certificate_tags(ends_ms: Option<i64>) -> BTreeMap<i32, Bytes> {
 pub fn certificate_ends_ms(tagged_fields: &BTreeMap<i32, Bytes>) -> Option<i64> {
     let content = tagged_fields.get(&CERTIFICATE_ENDS_TAG)?;
     <[u8; 8]>::try_from(&content[..]).ok().map(i64::from_be_bytes)
+}
+
+/// Of a node in an answer to DescribeQuorum.
+const DISK_TAG: i32 = 125;
+
+/// Tells how full the disk of a controller's log directory is.
+pub fn disk_tag(disk: &DiskReport) -> Option<(i32, Bytes)> {
+    let mut out = BytesMut::new();
+    disk.write(&mut Writer::new(&mut out, 0, true)).ok()?;
+    Some((DISK_TAG, out.freeze()))
+}
+
+pub fn controller_disk(tagged_fields: &BTreeMap<i32, Bytes>) -> Option<DiskReport> {
+    DiskReport::read(&mut Reader::new(tagged_fields.get(&DISK_TAG)?, 0, true)).ok()
 }
 
 impl SealedValues {

@@ -402,6 +402,42 @@ tests:
         alertname: KagamiSmallIsr
         exp_alerts: []
 
+  - name: KagamiControllerDiskFull fires
+    interval: 1m
+    input_series:
+      - series: kagami_log_directory_free_bytes{cluster="berlin",instance="c",directory="/d"}
+        values: 0x3
+      - series: kagami_log_directory_size_bytes{cluster="berlin",instance="c",directory="/d"}
+        values: 1000x3
+      - series: kagami_controller_active{cluster="berlin",instance="c"}
+        values: 0x3
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: KagamiControllerDiskFull
+        exp_alerts:
+          - exp_labels: {severity: page, cluster: berlin, instance: c, directory: /d}
+            exp_annotations:
+              summary: The disk of the controller c is full. It exits when its reserve is used up.
+              next: kagami status --cluster berlin
+              runbook: disk-full
+  - name: KagamiControllerDiskFull is quiet for a controller with room, and for a broker
+    interval: 1m
+    input_series:
+      - series: kagami_log_directory_free_bytes{cluster="berlin",instance="c",directory="/d"}
+        values: 30x3
+      - series: kagami_log_directory_size_bytes{cluster="berlin",instance="c",directory="/d"}
+        values: 1000x3
+      - series: kagami_controller_active{cluster="berlin",instance="c"}
+        values: 0x3
+      - series: kagami_log_directory_free_bytes{cluster="berlin",instance="b",directory="/d"}
+        values: 0x3
+      - series: kagami_log_directory_size_bytes{cluster="berlin",instance="b",directory="/d"}
+        values: 1000x3
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: KagamiControllerDiskFull
+        exp_alerts: []
+
   - name: KagamiDiskFillsUp fires
     interval: 5m
     input_series:

@@ -136,6 +136,19 @@ groups:
           next: kagami status --cluster {{ $labels.cluster }}
           runbook: disk-full
 
+      # Each controller has the gauge kagami_controller_active, and no broker has it.
+      - alert: KagamiControllerDiskFull
+        expr: >-
+          kagami_log_directory_free_bytes / kagami_log_directory_size_bytes <= 0.02
+          and ignoring (directory) kagami_controller_active
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: >-
+            The disk of the controller {{ $labels.instance }} is full. It exits when its reserve is used up.
+          next: kagami status --cluster {{ $labels.cluster }}
+          runbook: disk-full
+
       - alert: KagamiCoordinatorPartitionFailing
         expr: kagami_coordinator_partitions_failing > 0
         for: 2m

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::mirror::status::report::Role;
 use common::process::concurrent::join_all;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -96,7 +97,9 @@ fn chosen_place<'a>(places: &'a [Place], wish: &Wish) -> Option<&'a Place> {
 fn is_foreign(watched: &Watched) -> bool {
     let seen = watched.seen();
     let mut nodes = seen.status.report.iter().flat_map(|facts| &facts.nodes);
-    nodes.any(|node| !node.disks.is_empty() && node.program.highest_level.is_none())
+    nodes.any(|node| {
+        node.role == Role::Broker && !node.disks.is_empty() && node.program.highest_level.is_none()
+    })
 }
 
 async fn partitions(watched: &Watched) -> pages::Answer<DescribedPartition> {

@@ -38,6 +38,7 @@ use common::network::Entrances;
 use common::network::grpc::Transport;
 use common::service::Node;
 use protocol::error_code::ErrorCode;
+use protocol::mirror::cluster_report::DiskReport;
 use raft_log::RaftLog;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
@@ -45,6 +46,7 @@ use uuid::Uuid;
 
 use crate::control::ControlSettings;
 use crate::control::broker::Sender;
+use crate::quorum::disk::LogDisk;
 use crate::quorum::{MetadataListener, QuorumController, WriteError};
 use clients::Forwarded;
 use mirror_reports::MirrorReports;
@@ -67,6 +69,7 @@ pub struct ApiContext {
     pub controller: QuorumController,
     pub listener: Arc<MetadataListener>,
     pub raft: RaftLog,
+    pub disk: Arc<LogDisk>,
     pub reports: MirrorReports,
     pub questions: Questions,
     pub pulses: PulseWatch,
@@ -122,6 +125,11 @@ impl ApiContext {
         } else {
             self.peers.certificate_ends_ms(id)
         }
+    }
+
+    /// Call `controller_endpoints` first, which asks.
+    fn disk_of(&self, id: i32) -> Option<DiskReport> {
+        if id == self.node.id { Some(self.disk.report()) } else { self.peers.disk(id) }
     }
 
     /// Every RPC carries the cluster id: a node of another cluster is told so before anything else.

@@ -1,5 +1,5 @@
-//! Where the other controllers listen for Kafka's protocol, and which levels of features they know. Asked when a
-//! client wants to know, kept for a while: both rarely change.
+//! Where the other controllers listen for Kafka's protocol, which levels of features they know, and how full their
+//! disks are. Asked when a client wants to know, and kept for a while.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -10,6 +10,7 @@ use common::network::grpc::{self, Transport};
 use common::process::concurrent::join_all;
 use common::security::sealing::KeyId;
 use parking_lot::Mutex;
+use protocol::mirror::cluster_report::DiskReport;
 use protocol::proto::controller::peers_client::PeersClient;
 use protocol::proto::controller::{IdentifyRequest, IdentifyResponse};
 use raft_log::QuorumReplica;
@@ -30,6 +31,7 @@ pub struct Peer {
     pub features: KnownLevels,
     pub master_keys: Vec<KeyId>,
     certificate_ends_ms: Option<i64>,
+    disk: Option<DiskReport>,
 }
 
 /// Channels to the other controllers, and what they last said.
@@ -74,7 +76,13 @@ impl Peers {
                 let features = features::from_wire(answer.features);
                 let master_keys = answer.master_key_ids.into_iter().map(KeyId).collect();
                 let certificate_ends_ms = Some(answer.certificate_ends_ms).filter(|at_ms| *at_ms > 0);
-                known.insert(id, (now, Peer { endpoints, features, master_keys, certificate_ends_ms }));
+                let disk = answer.disk.map(|disk| DiskReport {
+                    path: disk.path.into(),
+                    is_online: true,
+                    total_bytes: disk.total_bytes,
+                    usable_bytes: disk.usable_bytes,
+                });
+                known.insert(id, (now, Peer { endpoints, features, master_keys, certificate_ends_ms, disk }));
             } else if is_answered {
                 // The name may have a new address by now, and only a new connection finds it.
                 self.channels
@@ -110,6 +118,11 @@ impl Peers {
     /// As that controller last said.
     pub(super) fn certificate_ends_ms(&self, id: i32) -> Option<i64> {
         self.known.lock().get(&id)?.1.certificate_ends_ms
+    }
+
+    /// As that controller last said.
+    pub(super) fn disk(&self, id: i32) -> Option<DiskReport> {
+        self.known.lock().get(&id)?.1.disk.clone()
     }
 
     pub(super) fn channel(&self, address: &str) -> Option<Channel> {

@@ -244,6 +244,7 @@ impl Peers for Services {
             self.check_broker(connection_of(&request)?, broker.0)?;
             self.context.founding.note(broker, has_metadata);
         }
+        let disk = self.context.disk.report();
         Ok(Response::new(wire::IdentifyResponse {
             node_id: self.context.node.id,
             cluster_id: self.context.node.cluster_id.to_string(),
@@ -251,6 +252,11 @@ impl Peers for Services {
             features: features::to_wire(features::known_levels()),
             master_key_ids: self.context.settings.master_keys.ids().map(|id| id.0).collect(),
             certificate_ends_ms: self.context.entrances.certificate_ends_ms().unwrap_or(0),
+            disk: Some(wire::ControllerDisk {
+                path: disk.path.to_string(),
+                total_bytes: disk.total_bytes,
+                usable_bytes: disk.usable_bytes,
+            }),
             is_leaving: self.context.stops.is_leaving(),
             hears_brokers: self.context.pulses.hears_brokers(),
             endpoints: self

@@ -3,6 +3,7 @@
 
 pub mod controller;
 mod dial;
+pub mod disk;
 pub mod listener;
 mod narrate;
 pub mod operation;

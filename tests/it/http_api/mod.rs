@@ -1,6 +1,7 @@
 //! The controllers' HTTP API, as `curl` sees it.
 
 mod bodies;
+mod controller_disks;
 mod deleted_topics;
 mod fence_source;
 mod fewer_replicas;

@@ -69,7 +69,7 @@ async fn a_controller_gives_the_verdict_of_the_brokers_and_silence_is_not_ready(
 }
 
 /// Waits until both interfaces have the same findings that need attention, among them `wanted`. Gives `ready`.
-async fn await_one_answer(side: &Side, wanted: Option<&str>) -> Result<bool> {
+pub(super) async fn await_one_answer(side: &Side, wanted: Option<&str>) -> Result<bool> {
     let codes = |status: &Value| {
         let findings = status["findings"].as_array().into_iter().flatten();
         Vec::from_iter(

@@ -347,7 +347,7 @@ async fn restore_controller(side: &mut Side, node: i32) -> Result<()> {
 }
 
 /// The kinds of a controller's files, by the beginnings of their paths. The store numbers some files anew at a start.
-const OF_CONTROLLER: [&str; 10] = [
+const OF_CONTROLLER: [&str; 12] = [
     "quorum/store/blobs/",
     "quorum/snapshots/",
     "quorum/store/snap.",
@@ -358,6 +358,8 @@ const OF_CONTROLLER: [&str; 10] = [
     "quorum-created",
     "meta.properties",
     ".lock",
+    "disk.reserve",
+    "failover.reserve",
 ];
 
 #[tokio::test]

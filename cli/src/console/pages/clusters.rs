@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use common::mirror::status::Status;
-use common::mirror::status::report::{Node, Role};
+use common::mirror::status::report::Node;
 use maud::{Markup, html};
 
 use super::{Next, Page, Tone, commands, list_of_findings, marked, or_not_known, table};
@@ -66,7 +66,7 @@ fn row(node: &Node, now_ms: i64) -> Markup {
                         } @else if disk.is_online { (or_not_known(None)) } @else { (marked(Tone::Bad, "offline")) }
                     }
                 }
-                @if node.disks.is_empty() { (or_not_known((node.role != Role::Broker).then(String::new))) }
+                @if node.disks.is_empty() { (or_not_known(None)) }
             }
             td { (or_not_known(node.program.certificate_ends_ms.map(|at_ms| clock(at_ms, now_ms)).or(without_tls))) }
         }

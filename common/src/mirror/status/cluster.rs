@@ -206,7 +206,16 @@ fn of_disk(node: &Node, disk: &Disk) -> Option<Finding> {
             .so("When it is full, the broker refuses writes and mirrors stop copying to it.")
             .fix("add disk space, or shorten the retention of large topics."),
     };
+    let finding = if node.role == Role::Broker { finding } else { at_controller(finding) };
     Some(finding.run(Command::runbook("disk-full")))
+}
+
+/// The problem has its own words, so that the finding is not merged with that of a broker's disk.
+fn at_controller(finding: Finding) -> Finding {
+    let state = if finding.is(ReasonCode::DiskFull) { "full" } else { "filling up" };
+    Finding { problem: format!("a controller's disk is {state}"), ..finding }
+        .so("On a full disk a controller has only a small reserve, and then exits. A failover needs a majority of them.")
+        .fix("add disk space, or remove other programs' files from that disk. Remove none of the controller's files.")
 }
 
 /// Only a warning, because no command ends it. Flink only logs such a refusal.

@@ -13,7 +13,7 @@ use protocol::mirror::roles::DescribedSite;
 use protocol::mirror::synchronous::DescribedHold;
 use protocol::mirror::tier::DescribedTier;
 use protocol::mirror::transactions::RefusedCommits;
-use protocol::quorum::certificate_ends_ms;
+use protocol::quorum::{certificate_ends_ms, controller_disk};
 use protocol::{ErrorCode, StrBytes};
 
 use crate::config::HostPort;
@@ -262,13 +262,16 @@ fn texts(names: &[StrBytes]) -> Vec<String> {
     names.iter().map(|name| name.to_string()).collect()
 }
 
-fn node_of(report: BrokerReport, level: i16) -> Node {
-    let disks = report.disks.iter().map(|disk| Disk {
+fn disk_of(disk: &wire::DiskReport) -> Disk {
+    Disk {
         path: disk.path.to_string(),
         is_online: disk.is_online,
         size_bytes: u64::try_from(disk.total_bytes).ok(),
         free_bytes: u64::try_from(disk.usable_bytes).ok(),
-    });
+    }
+}
+
+fn node_of(report: BrokerReport, level: i16) -> Node {
     Node {
         trouble: report.trouble.as_deref().map(str::to_owned),
         program: Program {
@@ -277,7 +280,7 @@ fn node_of(report: BrokerReport, level: i16) -> Node {
             highest_level: Some(report.highest_metadata_level).filter(|level| *level >= 0),
             certificate_ends_ms: Some(report.certificate_ends_ms).filter(|at_ms| *at_ms >= 0),
         },
-        disks: disks.collect(),
+        disks: report.disks.iter().map(disk_of).collect(),
         failing_coordinator_partitions: report.failing_coordinator_partitions.as_deref().map(texts),
         log_damage: report.log_damage,
         login_trouble: report.login_trouble.as_deref().map(str::to_owned),
@@ -315,7 +318,10 @@ pub fn voters(answer: &DescribeQuorumResponse) -> Result<Vec<Node>, QuorumError>
         let is_away = !leads && newest_ms.saturating_sub(voter.last_fetch_timestamp) > VOTER_AWAY_MS;
         let role = if leads { Role::ActiveController } else { Role::Controller };
         let certificate_ends_ms = known.and_then(|node| certificate_ends_ms(&node.unknown_tagged_fields));
+        // The last report of a voter that is away may be very old.
+        let disk = known.filter(|_| !is_away).and_then(|node| controller_disk(&node.unknown_tagged_fields));
         Node {
+            disks: disk.iter().map(disk_of).collect(),
             program: Program { certificate_ends_ms, ..Program::default() },
             trouble: is_away.then(|| "the active controller does not hear this voter".to_owned()),
             ..Node::new(voter.replica_id.0, role, at.unwrap_or_default())

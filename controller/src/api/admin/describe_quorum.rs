@@ -12,7 +12,7 @@ use common::service::Call;
 use protocol::error_code::ErrorCode;
 use protocol::messages::describe_quorum_response::{Listener, Node, PartitionData, ReplicaState, TopicData};
 use protocol::messages::{BrokerId, DescribeQuorumRequest, DescribeQuorumResponse, TopicName};
-use protocol::quorum::certificate_tags;
+use protocol::quorum::{certificate_tags, disk_tag};
 use raft_log::{QuorumReplica, QuorumStatus, VoterId};
 use uuid::Uuid;
 
@@ -92,10 +92,12 @@ pub async fn handle(
                         .with_host(text(endpoint.host))
                         .with_port(endpoint.port)
                 });
+                let mut tags = certificate_tags(context.certificate_ends_ms(id));
+                tags.extend(context.disk_of(id).as_ref().and_then(disk_tag));
                 Node::default()
                     .with_node_id(BrokerId(id))
                     .with_listeners(listeners.collect())
-                    .with_unknown_tagged_fields(certificate_tags(context.certificate_ends_ms(id)))
+                    .with_unknown_tagged_fields(tags)
             })
             .collect();
     }
