@@ -152,19 +152,25 @@ pub fn of_mirror(image: &MetadataImage, mirror: &str) -> Vec<Reason> {
     }
     // The advice to repeat the failover would make a drill final.
     let is_production = |topic: &&TopicImage| !is_read_only(topic) && image.drilled_by(topic).is_none();
-    for topic in own().filter(is_production) {
+    // The applications that have moved to this cluster also use topics that no mirror has, such as new ones.
+    let has_production = own().any(|topic| is_production(&topic));
+    let is_ordinary = |topic: &&TopicImage| {
+        has_production && topic.mirror.is_none() && !COORDINATOR_TOPICS.contains(&&*topic.name)
+    };
+    let ordinary = || image.topics.by_id.values().map(Arc::as_ref).filter(is_ordinary);
+    for topic in own().filter(is_production).chain(ordinary()) {
         let found = of_topic(image, topic).into_iter().filter_map(in_production);
         reasons.extend(found.map(|reason| reason.of_topic(topic.name.clone())));
     }
     let coordinators = COORDINATOR_TOPICS.into_iter().flat_map(|name| of_coordinators(image, name));
     if own().any(|topic| is_read_only(&topic)) {
         reasons.extend(coordinators);
-    } else if own().any(|topic| is_production(&topic)) {
+    } else if has_production {
         reasons.extend(coordinators.filter_map(in_production));
     }
     let impaired = image.impairments.iter().map(|(broker, impairment)| impairment.sentence(*broker));
     reasons.extend(impaired.map(|why| Reason::new(ReasonCode::BrokerImpaired, why)));
-    let lowered = lowered(image, own().map(|topic| &*topic.name));
+    let lowered = lowered(image, own().chain(ordinary()).map(|topic| &*topic.name));
     reasons.extend(lowered.into_iter().map(|name| Reason::new(ReasonCode::MinIsrLowered, "").of_topic(name)));
     reasons
 }

@@ -14,6 +14,7 @@ use common::security::acl::{Operation, Resource};
 use protocol::ErrorCode;
 use protocol::mirror::preview::{PreviewReason, PreviewSummary};
 
+use super::mirror::lookup::replayed;
 use super::mirror::permissions::May;
 use super::partition_change::PartitionChangeBuilder;
 use super::result::{ControlError, refuse};
@@ -40,20 +41,24 @@ fn is_below(partition: &PartitionImage, min_isr: usize) -> bool {
     partition.registration.isr.len() < min_isr.min(partition.registration.replicas.len())
 }
 
-/// By topic, the smallest ISR that is below the minimum in force. No minimum helps a partition without a leader.
+/// The smallest ISR that is below the minimum in force. No minimum helps a partition without a leader.
+fn smallest_short_isr(image: &MetadataImage, settings: &ControlSettings, topic: &str) -> Option<usize> {
+    let min_isr = settings.min_insync_replicas(image, topic);
+    let partitions = image.topic(topic)?.partitions.iter();
+    let short = partitions.filter(|it| it.registration.leader.is_some() && is_below(it, min_isr));
+    short.map(|it| it.registration.isr.len()).min()
+}
+
+/// The minimum that each topic needs to accept writes.
 fn needed<'a>(
     image: &MetadataImage,
     settings: &ControlSettings,
     operations: &[&'a MirrorOperation],
 ) -> BTreeMap<&'a str, usize> {
     let own = operations.iter().flat_map(|operation| &operation.topics).map(|topic| topic.name.as_str());
-    let smallest = |name: &str| {
-        let min_isr = settings.min_insync_replicas(image, name);
-        let partitions = image.topic(name)?.partitions.iter();
-        let short = partitions.filter(|it| it.registration.leader.is_some() && is_below(it, min_isr));
-        short.map(|it| it.registration.isr.len()).min()
-    };
-    own.chain(COORDINATOR_TOPICS).filter_map(|name| Some((name, smallest(name)?))).collect()
+    own.chain(COORDINATOR_TOPICS)
+        .filter_map(|name| Some((name, smallest_short_isr(image, settings, name)?)))
+        .collect()
 }
 
 /// For the dry run.
@@ -111,6 +116,31 @@ pub fn lower_for_running(image: &MetadataImage, settings: &ControlSettings) -> V
     let running = image.operations.running().map(|operation| &**operation);
     let consenting = Vec::from_iter(running.filter(|it| it.consent.fewer_replicas && !it.validate_only));
     if consenting.is_empty() { Vec::new() } else { lower(image, settings, &consenting) }
+}
+
+/// Applications create topics when they start, so the consent covers a new topic while any minimum is lowered. It never
+/// goes below what the operator has accepted, and leaves out copies, whose failover needs its own consent.
+pub fn lower_for_new_topics(
+    image: &MetadataImage,
+    settings: &ControlSettings,
+    records: &[MetadataRecord],
+) -> Vec<MetadataRecord> {
+    let created = Vec::from_iter(records.iter().filter_map(|record| match record {
+        MetadataRecord::Topic { topic_id, .. } => Some(*topic_id),
+        _ => None,
+    }));
+    if created.is_empty() {
+        return Vec::new();
+    }
+    let Some(accepted) = image.lowered_min_isr.values().copied().min() else { return Vec::new() };
+    let Some(after) = replayed(image, records) else { return Vec::new() };
+    let lowered = created.into_iter().filter_map(|id| {
+        let topic = after.topic_by_id(id).filter(|topic| topic.mirror.is_none())?;
+        let replicas = u16::try_from(smallest_short_isr(&after, settings, &topic.name)?).ok()?;
+        (replicas >= accepted)
+            .then(|| MetadataRecord::LoweredMinIsr { topic: topic.name.clone(), replicas: Some(replicas) })
+    });
+    lowered.collect()
 }
 
 /// The configured minimum holds again for each topic whose partitions all meet it.
@@ -201,6 +231,23 @@ mod tests {
             assert_eq!(in_force(&image), expected);
         }
         assert!(image.lowered_min_isr.is_empty());
+    }
+
+    #[test]
+    fn a_new_topic_gets_no_lower_minimum_than_an_operator_has_accepted() {
+        let (mut image, _) = waiting();
+        let registration = registration(&[1, 2, 3], &[1], Some(1));
+        let creation = [
+            MetadataRecord::Topic { topic_id: topic_id(9), name: "new".into() },
+            MetadataRecord::Partition { topic_id: topic_id(9), partition: 0, registration },
+        ];
+        let lowered = |topic: &str, replicas| MetadataRecord::LoweredMinIsr { topic: topic.into(), replicas };
+        for (accepted, expected) in
+            [(None, vec![]), (Some(2), vec![]), (Some(1), vec![lowered("new", Some(1))])]
+        {
+            replay(&mut image, vec![lowered("t", accepted)]);
+            assert_eq!(lower_for_new_topics(&image, &settings(), &creation), expected);
+        }
     }
 
     #[test]

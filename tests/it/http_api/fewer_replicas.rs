@@ -6,6 +6,11 @@ use kagami_tests::transactional::{Producer, Version};
 
 use super::*;
 
+fn names(status: &Value, code: &str, topic: &str) -> bool {
+    let mut findings = status["findings"].as_array().into_iter().flatten();
+    findings.any(|found| found["code"] == code && found["topics"].to_string().contains(topic))
+}
+
 #[tokio::test]
 async fn a_failover_names_the_missing_brokers_and_goes_on_without_them_after_the_consent() -> Result<()> {
     let three = ClusterSpec::new(1, 3)
@@ -16,7 +21,8 @@ async fn a_failover_names_the_missing_brokers_and_goes_on_without_them_after_the
     let Pair { source, mut here } = start(spec(1), three).await?;
     let api = Api::of(&here.cluster, 101);
     api.mirror(&source).await?;
-    for topic in [TOPIC, "__mirror_state"] {
+    here.client.create_topic("local", 1, 3, &[]).await?;
+    for topic in [TOPIC, "local", "__mirror_state"] {
         here.client.await_isr(topic, 3, LIMIT).await?;
     }
     here.stop(2)?;
@@ -51,7 +57,21 @@ async fn a_failover_names_the_missing_brokers_and_goes_on_without_them_after_the
     producer.send(TOPIC, 0, &["in a transaction".to_owned()]).await?;
     producer.end(true).await?;
 
+    here.client.create_topic("fresh", 1, 3, &[]).await?;
+    here.write("fresh", 0, batch(&["in a new topic"])).await?;
+    let names_both =
+        |status: &Value| names(status, "min_isr_lowered", "fresh") && names(status, "below_min_isr", "local");
+    api.get_until("/v1/status", names_both).await?;
+    let broker = here.cluster.broker_address(1);
+    let (_, status, _) = here.run_kagami(&["status", "-o", "json", "--bootstrap-server", &broker]).await?;
+    ensure!(names_both(&serde_json::from_str(&status)?), "{status}");
+    let advice =
+        format!("topic alter --bootstrap-server {broker} --topic local --config min.insync.replicas=1");
+    here.kagami(&Vec::from_iter(advice.split(' '))).await?;
+    here.write("local", 0, batch(&["as advised"])).await?;
+
     here.restart(2)?;
+    here.await_told("min.insync.replicas of topic fresh holds again").await?;
     here.await_told(&format!("min.insync.replicas of topic {TOPIC} holds again")).await?;
 
     here.stop(2)?;

@@ -185,7 +185,7 @@ impl Preview {
         }
         if self.fewer_replicas {
             texts.extend([
-                "You accept fewer replicas. Where too few are in sync, these topics and those of groups and transactions",
+                "You accept fewer replicas. Where too few are in sync, these topics, new topics and the internal topics",
                 "accept writes with the replicas that are left. One more failure can then lose acknowledged records.",
             ].map(str::to_owned));
         }

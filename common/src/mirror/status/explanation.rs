@@ -657,7 +657,8 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
         BelowMinIsr => [
             code.text(),
             "Producers with acks=all cannot write to them. If an internal topic is named, commits fail too.",
-            "bring back the brokers named above. If you cannot, repeat the failover with --accept-fewer-replicas.",
+            "bring back the brokers named above. If you cannot, repeat the failover with --accept-fewer-replicas. For \
+             a topic outside the mirror, lower its min.insync.replicas instead.",
         ],
         MinIsrLowered => [
             code.text(),

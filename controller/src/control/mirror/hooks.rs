@@ -11,6 +11,7 @@ use super::state_topic::mirror_state_topic;
 use super::to_kafka::borrowed_configs;
 use super::topics::overdue_pause;
 use super::{separation, synchronous, topic_events};
+use crate::control::fewer_replicas;
 use crate::control::settings::ControlSettings;
 
 /// Completes a batch with the records that must be committed together with it. `image` is the image before the batch,
@@ -25,6 +26,7 @@ pub fn follow(
     records.extend(topic_events::follow(image, settings, wall_ms, records));
     records.extend(role::follow(image, records));
     records.extend(synchronous::follow(image, records));
+    records.extend(fewer_replicas::lower_for_new_topics(image, settings, records));
 }
 
 /// A decision that gets a batch of its own, so the next hook sees its result.
