@@ -25,7 +25,7 @@ use crate::admin::history::{Command, Ended};
 use crate::admin::wait::Standing;
 use crate::failure::Failure;
 use crate::mirror::failover::account::{self, Account};
-use crate::mirror::{Selection, failover, pause};
+use crate::mirror::{Selection, clients, failover, pause};
 use crate::session::Session;
 
 const FAILOVER_LIMIT: Duration = Duration::from_secs(60);
@@ -91,7 +91,7 @@ async fn begin_failover(console: &Console, watched: &Watched, action: &Action) -
     let mut failovers = console.failovers.lock().await;
     if failovers.get(&key).is_none_or(|run| run.borrow().end.is_some()) {
         let (session, source) = (watched.session(FAILOVER_LIMIT)?, source_name(watched, &action.mirror));
-        let (run, shown) = watch::channel(Run { bootstrap: watched.site.bootstrap(), ..Run::default() });
+        let (run, shown) = watch::channel(Run::default());
         failovers.insert(key, shown);
         let work = Box::pin(fail_over(session, action.mirror.clone(), source, run));
         spawn_on(&Handle::current(), "console-failover", work);
@@ -116,6 +116,8 @@ async fn fail_over(mut session: Session, mirror: String, source: String, run: wa
         Ok(()) => {
             let Account { report, keeping, .. } =
                 Box::pin(account::of(&mut session, &mirror, &done, &command)).await;
+            let bootstrap = Box::pin(clients::bootstrap_servers(&mut session)).await;
+            run.send_modify(|run| run.bootstrap = bootstrap);
             Ok(Done { took: done.took, report, keeping, source })
         }
         Err(why) => Err(why.to_string()),

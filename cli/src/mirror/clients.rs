@@ -1,9 +1,9 @@
-//! What a change of sides tells about the clients, if a bootstrap listener moves them.
+//! Where a change of sides tells the clients to go.
 
 use std::time::Duration;
 
 use protocol::mirror::DescribeMirrorsRequest;
-use protocol::mirror::roles::{DescribedListener, DescribedSite, ListenerState, Role};
+use protocol::mirror::roles::{ClientListener, DescribedListener, DescribedSite, ListenerState, Role};
 use tokio::time::{Instant, sleep};
 
 use crate::admin::printable;
@@ -41,6 +41,22 @@ pub async fn open_listener(session: &mut Session, mirror: &str) -> Option<String
     }
 }
 
+/// The value of `bootstrap.servers` for applications. `None`: the cluster has not reported it. The command's own
+/// address is no substitute, because it may belong to a listener that only brokers and operators can use.
+pub async fn bootstrap_servers(session: &mut Session) -> Option<String> {
+    let mut reported = Box::pin(sites(session)).await?.into_iter().map(|site| site.client_listeners);
+    let mut listeners = reported.find(|listeners| !listeners.is_empty())?;
+    listeners.sort_by_key(|listener| !listener.is_of_request);
+    let named = |one: &ClientListener| {
+        format!("{} (listener {})", printable(one.bootstrap_servers.as_str()), printable(one.name.as_str()))
+    };
+    Some(match listeners.as_slice() {
+        // The operator's address may be a load balancer's, which the brokers do not know.
+        [only] if only.is_of_request && !session.are_controllers() => session.site().bootstrap(),
+        all => Vec::from_iter(all.iter().map(named)).join(" or "),
+    })
+}
+
 pub async fn sites(session: &mut Session) -> Option<Vec<DescribedSite>> {
     let ask_brokers = session.are_controllers();
     let request = DescribeMirrorsRequest { summary_only: true, ask_brokers, ..Default::default() };
@@ -50,7 +66,7 @@ pub async fn sites(session: &mut Session) -> Option<Vec<DescribedSite>> {
     Some(told.site.into_iter().chain(of_brokers).collect())
 }
 
-/// Names no address: the command knows only the one that it uses itself, which may not be meant for applications.
+/// Names no address, because the brokers do not advertise a bootstrap listener.
 pub fn advice(listener: &str, here: &str, source: &str) -> [String; 2] {
     [
         format!(

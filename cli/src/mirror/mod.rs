@@ -6,7 +6,7 @@ mod apply;
 mod change;
 mod check;
 pub mod choice;
-mod clients;
+pub mod clients;
 mod create;
 pub mod cuts;
 mod describe;

@@ -241,6 +241,19 @@ structure! {
         roles: Vec<DescribedRole>,
         listeners: Vec<DescribedListener>,
     }
+    tagged {
+        /// Without DESCRIBE on the cluster, at most the listener of the request.
+        125 => client_listeners: Vec<ClientListener>,
+    }
+
+    /// A listener that is not reserved for the brokers.
+    pub struct ClientListener {
+        name: StrBytes,
+        /// The advertised addresses of a few brokers.
+        bootstrap_servers: StrBytes,
+        /// The request came through this listener.
+        is_of_request: bool,
+    }
 }
 
 impl FirstSource {

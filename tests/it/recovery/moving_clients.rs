@@ -32,6 +32,7 @@ use crate::support::{LIMIT, Side, batch, slots};
 const ORDERS: &str = "orders";
 const APPS_PORT: u16 = 9901;
 const BOOT_PORT: u16 = 9921;
+const INTERNAL_PORT: u16 = 9941;
 const TO_BERLIN: &str = "mirror switchover --cluster berlin --from paris --max-pause 80s";
 const TO_PARIS: &str = "mirror switchover --cluster paris --from berlin --max-pause 80s";
 const BEFORE_TAKE_OVER: &str = "switchover.before@TakeOver";
@@ -279,6 +280,42 @@ async fn clients_follow_a_switchover_there_and_back() -> Result<()> {
     await_sent_away(&berlin).await?;
     assert!(!is_open(&berlin_boot).await?);
     assert_eq!(produce_at(&paris, numbered(2)).await?, ErrorCode::None);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_command_that_comes_through_the_brokers_listener_names_the_listener_of_the_clients() -> Result<()> {
+    let mut stage = Stage::small().await?;
+    let internal = format!("{}:{INTERNAL_PORT}", stage.berlin.cluster.host());
+    for key in ["listeners", "advertised.listeners"] {
+        extend(&stage.berlin.cluster, key, &format!("INTERNAL://{internal}"))?;
+    }
+    extend(&stage.berlin.cluster, "listener.security.protocol.map", "INTERNAL:PLAINTEXT")?;
+    stage.berlin.cluster.set_properties(1, &[("inter.broker.listener.name", "INTERNAL")])?;
+    restart(&mut stage.berlin).await?;
+    stage.sites.write_cluster_file("berlin", "berlin", &internal)?;
+    stage.mirror(&[(ORDERS, 1)]).await?;
+    let advised = |page: &str| {
+        let rest = page.split_once("bootstrap.servers=").map(|(_, rest)| rest);
+        rest.and_then(|rest| rest.lines().next()).map(str::to_owned).with_context(|| page.to_owned())
+    };
+    let (far, near) = (stage.sites.far_address("berlin"), stage.berlin.bootstrap());
+    let for_clients = format!("{far} (listener FAR) or {near} (listener PLAINTEXT)");
+    let at_controller = format!("--bootstrap-controller {}", stage.berlin.cluster.bootstrap_controller());
+    for entry in ["--cluster berlin", at_controller.as_str()] {
+        let page = stage.sites.kagami(&format!("mirror failover {entry} --mirror dr --all --yes")).await?;
+        assert_eq!(advised(&page)?, for_clients);
+        stage.sites.kagami("mirror failover --cluster berlin --all --undo --yes").await?;
+    }
+
+    stage.sites.run_until(&format!("{TO_BERLIN} --dry-run"), |told| told.code == 0).await?;
+    assert_eq!(advised(&stage.sites.kagami(TO_BERLIN).await?)?, for_clients);
+    stage.berlin.write(ORDERS, 0, batch(&["moved"])).await?;
+
+    // At paris, brokers and clients share the listener PLAINTEXT.
+    stage.sites.run_until(&format!("{TO_PARIS} --dry-run"), |told| told.code == 0).await?;
+    let at_paris = advised(&stage.sites.kagami(TO_PARIS).await?)?;
+    ensure!(at_paris.starts_with(&stage.paris.bootstrap()), "{at_paris}");
     Ok(())
 }
 

@@ -25,7 +25,7 @@ use protocol::mirror::synchronous::SyncState;
 use protocol::mirror::{DescribeMirrorsRequest, DescribeMirrorsResponse};
 
 use crate::api::BrokerContext;
-use crate::api::moving::consumers;
+use crate::api::moving::{client_listeners, consumers};
 use crate::mirror::Mirroring;
 use crate::mirror::coordinator::StateRecord;
 use crate::mirror::lag::Silence;
@@ -59,7 +59,10 @@ pub async fn handle(
     let sees_topic = |topic: &str| sees(Resource::Topic(topic));
     let mut response = DescribeMirrorsResponse::default();
     if request.mirror_names.as_ref().is_none_or(Vec::is_empty) {
-        response.site = Some(broker.moving.described(&image));
+        let mut site = broker.moving.described(&image);
+        site.client_listeners = client_listeners::described(&image, call.listener());
+        site.client_listeners.retain(|listener| listener.is_of_request || sees(Resource::Cluster));
+        response.site = Some(site);
         response.holds = described_holds(&image, &sees_topic);
         for told in &mut response.holds {
             broker.transactions.describe_hold(&image, told, &sees_topic);

@@ -1,6 +1,7 @@
 //! Running clients follow a change of sides: which clients this broker sends away, and where it lets them in (ADR 69).
 
 mod changing;
+pub(super) mod client_listeners;
 pub(super) mod consumers;
 mod pair;
 pub(super) mod refusals;
@@ -52,7 +53,7 @@ impl Moving {
 
     pub fn described(&self, image: &MetadataImage) -> DescribedSite {
         let listeners = self.0.iter().map(|pair| pair.described(image)).collect();
-        DescribedSite { roles: findings::described(image), listeners }
+        DescribedSite { roles: findings::described(image), listeners, ..Default::default() }
     }
 
     /// Adds to the controller's answer to another site what only a broker knows.

@@ -20,7 +20,8 @@ pub struct Outlook {
 
 #[derive(Clone, Default)]
 pub struct Run {
-    pub bootstrap: String,
+    /// For the applications. `None`: the cluster has not reported it.
+    pub bootstrap: Option<String>,
     /// So many partitions are writable, of so many.
     pub writable: Option<(usize, usize)>,
     pub end: Option<Result<Done, String>>,
@@ -101,7 +102,7 @@ pub fn progress(wish: &Wish, run: &Run, now_ms: i64) -> Page {
                 }
                 div.padded {
                     h2 { "Next: the clients" }
-                    pre { "bootstrap.servers=" (run.bootstrap) }
+                    @if let Some(servers) = &run.bootstrap { pre { "bootstrap.servers=" (servers) } }
                     p { a href=(groups) { "Which groups have arrived?" } }
                     p { a href="/runbook?name=source-lost" { "Runbook: source lost" } }
                 }

@@ -30,7 +30,7 @@ pub struct Places {
     pub source: String,
     pub here: String,
     pub broker_flags: String,
-    /// `None`: the command knows only the controllers.
+    /// For the applications. `None`: the cluster has not reported it.
     pub bootstrap: Option<String>,
     /// The bootstrap listener of the mirror, if it is open after the failover.
     pub open_listener: Option<String>,

@@ -178,6 +178,9 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
     drop(progress);
     if over.standing.left.is_empty() {
         places.open_listener = Box::pin(clients::open_listener(&mut session, &mirror)).await;
+        if places.open_listener.is_none() {
+            places.bootstrap = Box::pin(clients::bootstrap_servers(&mut session)).await;
+        }
     }
     Box::pin(tell_end(&mut session, &mirror, &over, &command, &places)).await;
     let missing = shown::sentence(&over.report());
@@ -219,7 +222,7 @@ fn places(session: &Session, preview: &Preview, patterns: &[String]) -> Places {
         here: site.name().to_owned(),
         undo: format!("kagami mirror failover {} {mirror} {chosen} --undo", site.broker_flags()),
         broker_flags: site.broker_flags(),
-        bootstrap: (!session.are_controllers()).then(|| site.bootstrap()),
+        bootstrap: None,
         open_listener: None,
     }
 }

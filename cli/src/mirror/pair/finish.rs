@@ -79,7 +79,10 @@ pub async fn tell_end(
     step_done(5, &format!("{source} copies from {copy}: {count} of {count} MIRRORING")).await;
     match Box::pin(clients::open_listener(&mut pair.copy, &pair.mirror)).await {
         Some(listener) => println!("{}", clients::advice(&listener, &copy, &source).join("\n")),
-        None => println!("Clients: bootstrap.servers={}", pair.copy.site().bootstrap()),
+        None => match Box::pin(clients::bootstrap_servers(&mut pair.copy)).await {
+            Some(servers) => println!("Clients: bootstrap.servers={servers}"),
+            None => println!("Point the clients to {copy}."),
+        },
     }
     Box::pin(left_behind::warn(pair, topics, Some(&way_back.mirror))).await;
     Box::pin(await_in_sync(&mut pair.source, &way_back.mirror)).await

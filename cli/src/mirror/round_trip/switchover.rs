@@ -20,6 +20,7 @@ use crate::admin::operation::Watched;
 use crate::admin::operation::has_level;
 use crate::admin::wait::{Standing, Wanted, watch};
 use crate::failure::Failure;
+use crate::mirror::clients;
 use crate::mirror::cuts::Cuts;
 use crate::mirror::pair::steps::{show_step, step_done};
 use crate::mirror::pair::{Pair, SwitchoverArguments, and};
@@ -241,14 +242,21 @@ impl Switchover {
         let preview = watched.preview(&self.kagami);
         while self.steps_done < steps_done(self.kind, &watched.told.progress) {
             self.steps_done += 1;
-            step_done(self.steps_done, &self.step_text(watched.topics().len(), &preview)).await;
+            // Apache Kafka does not report which of its listeners are for applications.
+            let servers = match (self.steps_done, self.kind) {
+                (4, Kind::SwitchoverFromKafka) => {
+                    Box::pin(clients::bootstrap_servers(&mut self.kagami)).await
+                }
+                _ => None,
+            };
+            step_done(self.steps_done, &self.step_text(watched.topics().len(), &preview, servers)).await;
         }
         if self.steps_done == 4 {
             output::fields(json!({ "pause_ms": preview.pause_ms() }));
         }
     }
 
-    fn step_text(&self, topics: usize, preview: &Preview) -> String {
+    fn step_text(&self, topics: usize, preview: &Preview, servers: Option<String>) -> String {
         let (old, new) = self.sides();
         let (old, topics) = (old.name(), words::count(topics, "topic"));
         match self.steps_done {
@@ -260,7 +268,10 @@ impl Switchover {
                 let pause =
                     pause.map(|pause| format!(". No cluster took any for {}", words::duration(pause)));
                 let mut text = format!("{} takes writes{}", new.name(), pause.unwrap_or_default());
-                text += &format!("\nClients may move: bootstrap.servers={}", new.bootstrap());
+                text += &match servers {
+                    Some(servers) => format!("\nClients may move: bootstrap.servers={servers}"),
+                    None => format!("\nClients may move to {}.", new.name()),
+                };
                 for shift in preview.shifts() {
                     text += &format!("\nAdd to offsets that are kept outside groups: {shift}");
                 }
