@@ -1,5 +1,6 @@
 //! Production moves while both sites live.
 
+use kagami_tests::group_offset::GroupOffset;
 use kagami_tests::transactional::Version;
 
 use super::load::Load;
@@ -38,6 +39,20 @@ async fn a_failover_stops_a_living_source_until_an_undo() -> Result<()> {
     load.goes_on().await?;
     load.stop().await;
     load.ensure_kept_by(&mut stage.berlin).await
+}
+
+#[tokio::test]
+async fn a_failover_says_which_requests_a_living_source_still_acknowledges() -> Result<()> {
+    let mut stage = in_sync(&[(ORDERS, 1)], PATIENT).await?;
+    stage.paris.write(ORDERS, 0, batch(&["shared"])).await?;
+    let page = stage.sites.kagami(FAILOVER).await?;
+    ensure_waits(&stage.paris, ORDERS, 0, batch(&["acks=all"])).await?;
+    let produced = stage.paris.client.produce_with(ORDERS, 0, batch(&["acks=1"]), 1, SHORT_WAIT_MS).await?;
+    ensure!(produced.error_code == 0, "{produced:?}");
+    assert_eq!(stage.paris.client.fetch(ORDERS, 0, 0, false).await?.high_watermark, 1);
+    GroupOffset { group: "billing", topic: ORDERS }.commit(stage.paris.client.another(), 1, -1).await?;
+    ensure!(page.contains("Offset commits still succeed") && page.contains("acks=1"), "{page}");
+    Ok(())
 }
 
 #[tokio::test]

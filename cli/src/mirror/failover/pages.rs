@@ -284,6 +284,10 @@ impl Preview {
             texts.push(format!(
                 "If {source} still runs, its producers of {topics} {wait} until a failback or an undo."
             ));
+            texts.push(
+                "That holds only for acks=all. Offset commits still succeed, and for a while so do writes with acks=1."
+                    .to_owned(),
+            );
         }
         let proven = BTreeSet::from_iter(self.claim.topics.iter().filter(|_| self.claim.nothing_lost));
         if !self.fence_warnings.is_empty() {

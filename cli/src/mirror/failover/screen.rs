@@ -140,7 +140,7 @@ pub fn claim_rows(claim: Option<&FailoverClaim>, doubt: Doubt, source: &str, ten
             ),
             match claim.covers_patterns {
                 true => format!(
-                    "{source} has acknowledged no record in a new topic that matches the synchronous patterns."
+                    "{source} has acknowledged no acks=all write to a new topic that matches the synchronous patterns."
                 ),
                 false => format!("Topics that {source} created after its last answer are not covered."),
             },

@@ -30,7 +30,7 @@ pub fn sentences(sync: &SyncStatus, source: &str) -> Vec<String> {
     let state = match (sync.state, risk(sync, source)) {
         (SyncState::InSync, _) if sync.mode == SyncMode::Strict => {
             format!(
-                "In sync (strict): {source} acknowledges a record of {topics} only when this cluster has it."
+                "In sync (strict): {source} acknowledges an acks=all write to {topics} only when this cluster has it."
             )
         }
         (SyncState::InSync, _) => {
@@ -157,7 +157,7 @@ fn unconfirmed(HoldStatus { hold, state, .. }: &HoldStatus) -> Option<Finding> {
         Finding::new("sync_unconfirmed", Severity::Warning, "the synchronous copy has not reported to some leaders yet")
             .detail(format!("{copy} has confirmed nothing to the present leaders of {partitions}"))
             .of_topics(topic_names(hold))
-            .so("Until it does, no write to these partitions is acknowledged.")
+            .so("Until it does, no write with acks=all to these partitions is acknowledged.")
             .fix("this is normal for some seconds after a restart. If it lasts, look at the copy's status. If the copy \
                  has taken over, keep the producers there and fail back.")
             .run(Command::runbook(RUNBOOK))
