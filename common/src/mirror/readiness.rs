@@ -226,8 +226,11 @@ fn grouped_by_keys(reasons: Vec<DescribedReason>) -> Vec<DescribedReason> {
 
 /// Keeps at most `most` reasons of each code, and counts the rest. Those that fail come first.
 pub fn shortened(mut reasons: Vec<DescribedReason>, most: usize) -> Vec<DescribedReason> {
-    reasons
-        .sort_by(|a, b| (!a.fails, &a.code, &a.topic, &a.text).cmp(&(!b.fails, &b.code, &b.topic, &b.text)));
+    reasons.sort_by_cached_key(|it| {
+        // Internal topics must not take the places of the topics that an operator looks for.
+        let is_internal = it.topic.as_deref().is_some_and(|name| name.starts_with("__"));
+        (!it.fails, it.code.clone(), is_internal, it.topic.clone(), it.text.clone())
+    });
     // Each broker tells what the metadata alone shows.
     reasons.dedup();
     let mut kept: Vec<DescribedReason> = Vec::new();
