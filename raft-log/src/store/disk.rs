@@ -163,12 +163,33 @@ fn open_database(path: &Path) -> Result<sled::Db, OpenError> {
             continue;
         }
         let path = path.to_owned();
+        if matches!(error, sled::Error::Corruption { .. }) {
+            match remove_unfinished_snapshots(&path) {
+                Ok(true) => continue,
+                Ok(false) => {}
+                Err(source) => return Err(OpenError::Io { path, source }),
+            }
+        }
         return Err(match error {
             _ if locked => OpenError::InUse { path },
             sled::Error::Io(source) => OpenError::Io { path, source },
             error => OpenError::Damaged { path, reason: error.to_string() },
         });
     }
+}
+
+/// A start that is killed or finds the disk full leaves such a file, and sled takes it for the newest snapshot of its
+/// page table. The snapshot before it is still there. False: there was none.
+fn remove_unfinished_snapshots(store: &Path) -> io::Result<bool> {
+    let mut has_removed = false;
+    for entry in fs::read_dir(store)? {
+        let file = entry?.path();
+        if file.extension().is_some_and(|extension| extension == "generating") {
+            fs::remove_file(file)?;
+            has_removed = true;
+        }
+    }
+    Ok(has_removed)
 }
 
 fn is_locked(error: &io::Error) -> bool {

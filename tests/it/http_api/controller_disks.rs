@@ -73,3 +73,24 @@ async fn a_controller_starts_on_a_full_disk_and_reports_it_until_there_is_room()
     ensure!(await_one_answer(&side, None).await?);
     await_reserve_file(&disks[0], true).await
 }
+
+#[tokio::test]
+async fn a_controller_whose_start_has_failed_on_a_full_disk_starts_when_there_is_room() -> Result<()> {
+    let folder = TempDir::new()?;
+    let Some((small, disks)) = on_small_disks(&folder, 1)? else { return Ok(()) };
+    let mut side = Side::start(small).await?;
+    side.client.create_topic("old", 1, 1, &[]).await?;
+    side.stop(101)?;
+    for reserve in ["data/disk.reserve", FAILOVER_RESERVE] {
+        std::fs::remove_file(disks[0].path.join(reserve))?;
+    }
+    let filler = disks[0].path.join("more");
+    ensure!(std::fs::write(&filler, vec![1; DISK_BYTES]).is_err());
+    side.restart(101)?;
+    side.cluster.await_exit(101).await?;
+
+    std::fs::remove_file(filler)?;
+    side.restart(101)?;
+    side.client.create_topic("new", 1, 1, &[]).await?;
+    side.write("old", 0, batch(&["after"])).await.map(drop)
+}
