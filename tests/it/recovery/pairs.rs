@@ -135,6 +135,9 @@ async fn merged_pairs_fail_the_status_and_its_commands_part_them() -> Result<()>
     company.sites.kagami("mirror add --cluster paris --mirror shop --topic 'pay-.*' --wait").await?;
     assert_eq!(company.write(BERLIN, "pay-0").await?, 0);
     company.follow_remedy(PARIS, "mirror failover").await?;
+    let told =
+        company.sites.run("mirror failback --cluster berlin --from paris --topic 'pay-.*' --yes").await?;
+    ensure!(told.code == 1 && told.errors.contains("First part them"), "{told:?}");
     company.follow_remedy(PARIS, "mirror failback").await?;
     company.check().await?;
     company.go_home(Command).await
@@ -311,5 +314,24 @@ async fn overlapping_patterns_warn_until_the_topic_is_in_the_right_mirror() -> R
         company.sites.kagami(&format!("mirror {step} --cluster berlin")).await?;
     }
     company.await_status(BERLIN, "is ready", |status| status["ready"] == true && !warns(status)).await?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_detached_standby_does_not_make_production_look_taken_over() -> Result<()> {
+    let (_room, mut company) =
+        (room().await?, Company::start(&[Team { listener: Listener::None, ..SHOP }]).await?);
+    company.carry_out(Move::Switchover, 0, Command).await?;
+    company.sites.kagami("mirror failover --cluster paris --all --detach --yes").await?;
+    assert_eq!(company.write(PARIS, "shop-0").await?, 0);
+    // When a second look at the source begins, the first has ended.
+    let faults = company.clusters[BERLIN].faults(1);
+    for _ in 0..3 {
+        faults.hold("mirror.role.ask")?;
+        faults.reached("mirror.role.ask").await?;
+        faults.release("mirror.role.ask")?;
+        let (_, status) = company.sites.json("status --cluster berlin").await?;
+        ensure!(!status.to_string().contains("source_takes_writes"), "{status}");
+    }
     Ok(())
 }

@@ -7,10 +7,11 @@ use common::config::mirror::topics::{StandingPatterns, has_active_patterns};
 use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
+use common::metadata::roles::{PeerKind, Role};
 use common::mirror::borrowing;
 use common::mirror::pairs::SourceMirrors;
 use common::mirror::reason::{Reason, ReasonCode};
-use common::mirror::role::role_of;
+use common::mirror::role::{heard_by, role_of};
 use common::mirror::source_fence::is_ordered;
 use common::names::is_valid_topic_name;
 use protocol::mirror::describe_mirrors::DescribedMirror;
@@ -119,6 +120,13 @@ pub fn has_failed_back(image: &MetadataImage, mirror: &str) -> bool {
     role_of(image, mirror).is_some_and(|role| role.has_failed_back)
 }
 
+fn is_confirmed_as_production(image: &MetadataImage, mirror: &str) -> bool {
+    role_of(image, mirror).is_some_and(|role| role.role == Role::Production)
+        && heard_by(image, mirror).is_some_and(|heard| {
+            (heard.answer.kind, heard.answer.role) == (PeerKind::KeepsRoles, Role::Standby)
+        })
+}
+
 /// In a drill the source is meant to take writes.
 pub fn watched_topics(image: &MetadataImage, mirror: &str) -> Vec<Arc<TopicImage>> {
     let drill = image.mirrors.get(mirror).and_then(|mirror| mirror.mode.drill.as_ref());
@@ -164,7 +172,12 @@ impl Findings {
             .any(|(of, beyond)| self.taken_back.contains(&of.0) && beyond.total() > 0);
         // The failback has truncated what an earlier answer showed. The next answer tells if it has left a topic out.
         let is_outdated = !self.is_after_failback && has_failed_back(image, mirror);
-        let writes = self.beyond_release.iter();
+        // A repair or a detaching fails topics over without claiming production, so a failback would be the wrong way.
+        let source_is_standby = is_confirmed_as_production(image, mirror);
+        let writes = self
+            .beyond_release
+            .iter()
+            .filter(|(of, _)| !(source_is_standby && self.taken_back.contains(&of.0)));
         let writes = writes.filter_map(|(of, beyond)| {
             let topic = current(of).filter(|topic| !is_pushed(image, topic))?;
             let reasons = match is_production_there && self.taken_back.contains(&topic.id) {

@@ -49,9 +49,14 @@ pub fn check(
     require_own_pair(&operation.mirror, partner, image, source)?;
     if operation.kind == Kind::SwitchoverSource {
         require_parted(operation, partner, image, source)?;
-    } else if source.detached.contains(partner) && Force::from_code(operation.options.force) != Force::Always
-    {
-        return Err(not_production(partner));
+    } else if Force::from_code(operation.options.force) != Force::Always {
+        if source.detached.contains(partner) {
+            return Err(not_production(partner));
+        }
+        // A source that still copies a part of merged pairs is in the middle of their repair, and is not production.
+        if source.topics.values().any(|topic| topic.mirror == partner && !topic.is_writable) {
+            require_parted(operation, partner, image, source)?;
+        }
     }
     // The source of a real switchover takes its topics from the other half.
     let narrows = operation.is_all && other_half.is_none();
@@ -75,8 +80,8 @@ fn require_parted(
     image: &MetadataImage,
     source: &SourceMirrors,
 ) -> Result<(), Reason> {
-    let moving = operation.topics.iter().filter(|topic| source.mirror_of(&topic.name) == Some(partner));
-    let here = moving.filter_map(|topic| Some(&*image.topic(topic.name.as_str())?.mirror.as_ref()?.mirror));
+    let of_partner = source.topics.iter().filter(|(_, topic)| topic.mirror == partner);
+    let here = of_partner.filter_map(|(name, _)| Some(&*image.topic(name)?.mirror.as_ref()?.mirror));
     let mut mirrors = BTreeSet::from_iter(here);
     mirrors.retain(|mirror| source_of(image, mirror) == source_of(image, &operation.mirror));
     if mirrors.len() < 2 {

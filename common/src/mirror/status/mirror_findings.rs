@@ -101,6 +101,13 @@ impl MirrorStatus {
             Some(ReasonCode::LeftAtSource) if self.production.has_finding() => {
                 return Finding { advice: String::new(), remedy: Vec::new(), ..found };
             }
+            // Their own advice would contradict the next step of the repair.
+            Some(ReasonCode::SourceTakesWrites | ReasonCode::LeftAtSource | ReasonCode::TopicOffRole)
+                if self.verdict.with_code(ReasonCode::PairsMerged).next().is_some() =>
+            {
+                return Finding { remedy: Vec::new(), ..found }
+                    .fix("first part the two pairs, as their finding says.");
+            }
             Some(ReasonCode::PairsMerged) => return self.with_source_name(found),
             Some(ReasonCode::TakenBack) => return self.of_taken_back(found, here),
             Some(
