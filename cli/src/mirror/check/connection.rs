@@ -57,6 +57,7 @@ async fn confirm_rejected(
         None => "The present credentials could not be checked.",
     };
     eprintln!("  {present} With this change, copying will stop until the source accepts the new ones.");
+    eprintln!("  If the mirror is strict, the source's producers with acks=all will wait until then.");
     consent.ask(session, ("the mirror's name", mirror), (), async |_: &mut Session, ()| Ok(())).await
 }
 

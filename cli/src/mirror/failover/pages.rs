@@ -333,6 +333,9 @@ fn repair_steps(Places { source, undo, .. }: &Places) -> [String; 2] {
 
 fn next_steps(before: &Preview, places: &Places) -> Vec<String> {
     let Places { source, here, broker_flags, undo, .. } = places;
+    // A cluster without a file is named by the command's address, which may not be meant for clients.
+    let here = if here.contains(':') { "this cluster" } else { here };
+    let mirror = words::flag("--mirror", before.look.head.mirror_name.as_str());
     let bootstrap = places.bootstrap.as_ref().filter(|_| places.open_listener.is_none());
     let servers = bootstrap.map_or(".".to_owned(), |servers| format!(": bootstrap.servers={servers}"));
     if before.repairs_gap() {
@@ -381,7 +384,7 @@ fn next_steps(before: &Preview, places: &Places) -> Vec<String> {
         None => vec![format!("1. Point the clients to {here}{servers}")],
     };
     steps.extend([
-        format!("2. Check that the consumers have reconnected: kagami group list {broker_flags}"),
+        format!("2. Check that the consumers have reconnected: kagami group list {broker_flags} {mirror}"),
         format!(
             "3. If {source} comes back, keep the clients away from it, and fail back: kagami runbook failback"
         ),
