@@ -55,6 +55,20 @@ async fn a_failover_finishes_though_another_program_keeps_the_disks_of_all_contr
 }
 
 #[tokio::test]
+async fn a_drill_does_not_pass_while_the_disk_of_a_controller_is_full() -> Result<()> {
+    let folder = TempDir::new()?;
+    let Some((small, disks)) = on_small_disks(&folder, 1)? else { return Ok(()) };
+    let Pair { source, here } = start(spec(1), small).await?;
+    Api::of(&here.cluster, 101).mirror(&source).await?;
+    disks[0].fill()?;
+    await_reserve_file(&disks[0], false).await?;
+    let drill = ["mirror", "drill", "--bootstrap-server", &here.bootstrap(), "--for", "1s", "--yes"];
+    let (code, report, errors) = here.cluster.kagami(&drill)?;
+    ensure!(code == 1 && report.contains("disk_full"), "{report}{errors}");
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_controller_starts_on_a_full_disk_and_reports_it_until_there_is_room() -> Result<()> {
     let folder = TempDir::new()?;
     let Some((small, disks)) = on_small_disks(&folder, 1)? else { return Ok(()) };

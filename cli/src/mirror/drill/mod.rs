@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use clap::Args;
 use common::mirror::reason::ReasonCode;
+use common::mirror::status::report::voters;
 use common::process::clock::{Clock, SystemClock};
 use protocol::mirror::mirror_commands::Drill;
 use protocol::mirror::operations::Kind;
@@ -226,7 +227,13 @@ async fn readiness(
         if is_whole { verdict } else { verdict.of_topics(|topic| topics.contains(topic)) }
     };
     session.renew();
-    Ok(scoped(&settled_verdict(session, mirror, |verdict| !scoped(verdict).fails()).await?))
+    let mut verdict = scoped(&settled_verdict(session, mirror, |verdict| !scoped(verdict).fails()).await?);
+    // The controllers' reserve would let the drill pass on full disks. A drill needs no right to describe the quorum.
+    let quorum = session.call(crate::quorum::describe::request()).await.ok();
+    for controller in quorum.and_then(|answer| voters(&answer).ok()).unwrap_or_default() {
+        verdict.add(Some(controller.full_disks().map(|reason| reason.described()).collect()));
+    }
+    Ok(verdict)
 }
 
 fn now_ms() -> i64 {

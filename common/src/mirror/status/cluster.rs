@@ -32,7 +32,7 @@ impl ClusterReport {
         for node in &self.nodes {
             told.extend(node.log_damage.iter().cloned());
             told.extend(node.tier.iter().flat_map(|tier| &tier.reasons).cloned());
-            reasons.extend(node.disks.iter().filter_map(|disk| full(node, disk)));
+            reasons.extend(node.full_disks());
             reasons
                 .extend(node.login_trouble.iter().map(|why| unknown(format!("broker {}: {why}", node.id))));
             let failing = node.failing_coordinator_partitions.iter().flatten();
@@ -48,6 +48,12 @@ impl ClusterReport {
     fn without_leader(&self) -> Option<Reason> {
         let names = &self.partitions.as_ref()?.without_leader;
         (!names.is_empty()).then(|| Reason::new(ReasonCode::NoLeader, some_of(names)))
+    }
+}
+
+impl Node {
+    pub fn full_disks(&self) -> impl Iterator<Item = Reason> {
+        self.disks.iter().filter_map(|disk| full(self, disk))
     }
 }
 
