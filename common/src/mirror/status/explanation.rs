@@ -339,7 +339,9 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
             "They were restored or recovered to an earlier state, so the topics are read-only again. Waiting does not \
              change that.",
             "repeat the failover, which keeps the records of this cluster. If production should run at the source, as \
-             after a drill, undo the failover afterwards.",
+             after a drill, then run `kagami mirror add --topic TOPIC --delete-local-records` in this cluster for each \
+             topic, first with --dry-run. That deletes the records that only this cluster has. After the last topic, \
+             the source is production and this cluster is its standby.",
         ],
         ListenerFollowsNothing => [
             code.text(),
@@ -600,7 +602,8 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
         CannotFence => [
             code.text(),
             "If it returns after a failover, it accepts records that never reach this cluster.",
-            "grant the missing permission, or upgrade the source. You cannot do that once the source is lost.",
+            "ask the source's administrator to grant the missing permission, or to upgrade the source. Nobody can do \
+             that once the source is lost.",
         ],
         FenceDue => [
             code.text(),

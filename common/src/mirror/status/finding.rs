@@ -207,6 +207,7 @@ impl Finding {
             (SourceClusterHidden, Some(code)) => {
                 matches!(code, GroupOffsetsOld | GroupOffsetsAwaited | SyncJoining | SourceAccessHidden)
             }
+            (FailoverForgotten, Some(code)) => matches!(code, SyncJoining | GroupOffsetsAwaited),
             (Paused, Some(code)) => matches!(code, GroupOffsetsOld | GroupOffsetsAwaited | Behind),
             (Preparing | CatchingUp, Some(code)) => code == GroupOffsetsAwaited,
             (GroupHeldBack, Some(code)) => code == GroupOffsetsDiffer,
