@@ -2,12 +2,14 @@
 
 use anyhow::{Result, ensure};
 use common::security::acl::{Operation, Resource};
-use kagami_tests::secured::mirror::SecuredMirror;
+use kagami_tests::eventually::eventually;
+use kagami_tests::secured::mirror::{SecuredMirror, admin, rights};
 use kagami_tests::secured::{Protocol, Secured, SecuredSpec, jaas};
 use kagami_tests::sites::Sites;
 use kagami_tests::{acls, json_schema};
+use serde_json::Value;
 
-use crate::support::slots;
+use crate::support::{LIMIT, slots};
 
 #[tokio::test]
 async fn case_02_a_missing_right_is_named_and_a_repeated_create_compares_the_password() -> Result<()> {
@@ -95,4 +97,44 @@ async fn alter_asks_a_person_before_it_stores_a_password_that_the_source_rejects
     let told = sites.run(&alter).await?;
     ensure!(told.code == 0 && told.errors.contains("give the whole client file"), "{told:?}");
     Ok(())
+}
+
+/// Waits until the status ends with 0, and `cannot_fence` has so many commands. Gives them from `--principal` on.
+async fn await_grants(here: &Secured, wanted: usize) -> Result<Vec<String>> {
+    eventually("the commands that permit a fence", LIMIT, || async {
+        let status: Value = serde_json::from_str(&acls::kagami(here, "status -o json").await?)?;
+        let found =
+            status["findings"].as_array().into_iter().flatten().find(|one| one["code"] == "cannot_fence");
+        let commands = found.and_then(|one| one["remedy"].as_array()).into_iter().flatten();
+        let grants = Vec::from_iter(commands.map(|command| {
+            let words = command["arguments"].as_array().into_iter().flatten().filter_map(Value::as_str);
+            Vec::from_iter(words.skip_while(|word| *word != "--principal")).join(" ")
+        }));
+        ensure!(grants.len() == wanted && found.is_some() == (wanted > 0), "{status}");
+        ensure!(found.is_none_or(|one| one.to_string().contains("source's administrator")), "{status}");
+        Ok(Some(grants))
+    })
+    .await
+}
+
+#[tokio::test]
+async fn status_and_drill_warn_until_a_kagami_source_permits_the_fence() -> Result<()> {
+    let (source, here) = (SecuredSpec::new(1, 1).with_authorizer(), SecuredSpec::new(1, 1).with_authorizer());
+    let _room = slots::take(&[&source.cluster, &here.cluster]).await?;
+    let (source, here) = tokio::try_join!(Secured::start(source), Secured::start(here))?;
+    let mirror = SecuredMirror { source: &source, here: &here, name: "orders" };
+    admin(&source)?.create_topic("orders", 1, 1, &[]).await?;
+    mirror.grant(&rights("orders")).await?;
+    mirror.create(Protocol::SaslSsl, "PLAIN").await?;
+    mirror.add().await?;
+    mirror.copies().await?;
+    await_grants(&here, 2).await?;
+    let drill = acls::kagami(&here, "mirror drill --for 1s --yes").await?;
+    ensure!(drill.contains("cannot_fence"), "{drill}");
+
+    for grant in await_grants(&here, 2).await? {
+        let grant = grant.replace("MIRROR_USER", "User:alice").replace("TOPIC", "orders");
+        acls::kagami(&source, &format!("acl add {grant}")).await?;
+    }
+    await_grants(&here, 0).await.map(drop)
 }

@@ -301,8 +301,8 @@ impl Preview {
             ));
             texts.push(format!(
                 "That needs ALTER_CONFIGS on the topics for the mirror's user at {source}, and at Kagami ALTER on the \
-                 mirror. Without them {source} stays writable, and `kagami status` fails. Only --dry-run checks that, \
-                 and only for a Kagami source."
+                 mirror. Without them {source} stays writable, and `kagami status` fails. The status and --dry-run \
+                 warn of a missing permission beforehand."
             ));
         } else if self.topics.iter().any(|topic| !proven.contains(topic)) {
             texts.push(format!(

@@ -16,7 +16,8 @@ use crate::mirror::borrowing::TOO_OLD_TO_FENCE;
 use crate::mirror::direction::is_copy;
 use crate::mirror::reason::{Reason, ReasonCode};
 use crate::mirror::role::asking::{notifies, present_answer};
-use crate::mirror::role::{HIGHEST_GENERATION, heard_by, highest_generation, role_of};
+use crate::mirror::role::findings::{grant, lacking_permission};
+use crate::mirror::role::{HIGHEST_GENERATION, copies, heard_by, highest_generation, role_of};
 use crate::security::acl::{Operation, Resource};
 
 const LONGEST_TROUBLE: usize = 300;
@@ -114,6 +115,23 @@ pub fn warnings(
         may_pass: false,
     };
     causes.into_iter().map(warning).collect()
+}
+
+/// For the readiness check, while a Kagami source can still grant them. Its answer does not name the topics.
+pub fn missing_permissions(image: &MetadataImage, mirror: &str) -> Vec<Reason> {
+    let has_copies = !image.is_detached(mirror) && copies(image, mirror).next().is_some();
+    let answer = heard_by(image, mirror).map(|heard| &heard.answer);
+    let Some(answer) = answer.filter(|answer| has_copies && answer.kind == PeerKind::KeepsRoles) else {
+        return Vec::new();
+    };
+    let code = ReasonCode::CannotFence;
+    let of_mirror = (!answer.may_alter).then(|| lacking_permission(code, answer.mirror_name.as_str()));
+    let of_topics = answer.lacks_alter_configs.then(|| {
+        let detail = "the mirror's user lacks ALTER_CONFIGS on some topics at the source. --fence-source needs it on \
+                      each TOPIC of the mirror";
+        Reason::new(code, detail).mended_by(grant("alter-configs", "--topic", "TOPIC"))
+    });
+    of_mirror.into_iter().chain(of_topics).collect()
 }
 
 /// What a broker has found. A report on an older version changes nothing.
