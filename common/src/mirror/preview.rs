@@ -168,7 +168,10 @@ pub fn of_switchover(
 ) -> PreviewSummary {
     let mut summary = judged(operation, plan);
     let moved = BTreeSet::from_iter(operation.topics.iter().map(|topic| topic.name.as_str()));
-    let mut staying = BTreeSet::from_iter(image.topics.by_id.values().map(|topic| &*topic.name));
+    // The clients of a read-only copy do not produce here, so the switchover leaves none of them behind.
+    let produced =
+        image.topics.by_id.values().filter(|topic| topic.mirror.as_ref().is_none_or(|of| of.removed));
+    let mut staying = BTreeSet::from_iter(produced.map(|topic| &*topic.name));
     staying.retain(|name| !moved.contains(name) && !name.starts_with("__"));
     summary.reasons.extend(staying.into_iter().map(|name| warning(ReasonCode::TopicStays, name)));
     summary
