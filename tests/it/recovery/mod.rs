@@ -19,6 +19,7 @@ mod setup;
 pub mod status;
 mod switchover;
 mod third_site;
+mod unfencing_pairs;
 mod verbs;
 
 use anyhow::{Result, ensure};

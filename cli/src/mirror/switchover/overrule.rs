@@ -1,11 +1,14 @@
 //! `unfence --force` without a fence: this cluster is production again, although another site has told it of a
 //! failover. The cluster decides (ADR 89).
 
+use common::mirror::role::naming::Naming;
+use protocol::mirror::alter_fence::ListedFence;
 use protocol::mirror::roles::{DescribedRole, Role, RoleAction};
 use protocol::mirror::{AlterSiteRoleRequest, DescribeMirrorsRequest};
 use serde_json::json;
 
 use crate::admin::history::Command;
+use crate::admin::text;
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::terminal::Consent;
@@ -13,6 +16,8 @@ use crate::{output, words};
 
 pub struct Overruling<'a> {
     pub mirror: Option<&'a str>,
+    /// The fences that stay. Their pairs refuse writes, so they must not become production.
+    pub standing: &'a [ListedFence],
     pub force: bool,
     pub despite_failover: bool,
     pub consent: &'a Consent,
@@ -28,36 +33,43 @@ async fn roles(session: &mut Session) -> Result<Vec<DescribedRole>, Failure> {
 }
 
 impl Overruling<'_> {
-    async fn send(
-        &self,
-        session: &mut Session,
-        role: &DescribedRole,
-        validate_only: bool,
-    ) -> Result<(), Failure> {
+    async fn send(&self, session: &mut Session, mirror: &str, validate_only: bool) -> Result<(), Failure> {
         let request = AlterSiteRoleRequest {
             action: RoleAction::Overrule,
-            mirror_name: role.mirror_name.clone(),
+            mirror_name: text(mirror),
             despite_failover: self.despite_failover,
             validate_only,
             command: Command::new("unfence").note(),
             ..Default::default()
         };
-        let what = format!("mirror {}", role.mirror_name.as_str());
+        let what = format!("mirror {mirror}");
         let response = Box::pin(session.change(&what, request)).await?.response;
         Failure::check(&what, response.error_code, response.error_message.as_deref())
     }
 
-    async fn chosen(&self, session: &mut Session) -> Result<Vec<DescribedRole>, Failure> {
-        let mut chosen = Vec::new();
-        for role in roles(session).await? {
-            if !self.mirror.is_none_or(|name| role.has_name(name)) {
+    /// Each role with the name by which the cluster finds it.
+    async fn chosen(&self, session: &mut Session) -> Result<Vec<(DescribedRole, String)>, Failure> {
+        let roles = roles(session).await?;
+        let naming = Naming::described(&roles);
+        let (mut chosen, mut standbys) = (Vec::new(), Vec::new());
+        for role in &roles {
+            let is_fenced = self.standing.iter().any(|ListedFence { fence, .. }| {
+                naming.owns_fence(role.into(), &fence.peer_cluster_id, &fence.mirror_name)
+            });
+            if is_fenced || self.mirror.is_some_and(|name| !naming.is_meant(role.into(), name)) {
                 continue;
             }
-            let is_contested = role.role == Role::Superseded || !role.rival_cluster_id.is_empty();
-            // The cluster accepts a standby only if it has no copy left that a failover could take.
-            let is_named_standby = self.force && self.mirror.is_some() && role.role == Role::Standby;
-            if is_contested || (is_named_standby && self.send(session, &role, true).await.is_ok()) {
-                chosen.push(role);
+            let named = (role.clone(), naming.name_for(role.into()).to_owned());
+            if role.role == Role::Superseded || !role.rival_cluster_id.is_empty() {
+                chosen.push(named);
+            } else if self.force && self.mirror.is_some() && role.role == Role::Standby {
+                standbys.push(named);
+            }
+        }
+        // The cluster accepts a standby only if it has no copy left that a failover could take.
+        for (role, name) in standbys {
+            if chosen.is_empty() && self.send(session, &name, true).await.is_ok() {
+                chosen.push((role, name));
             }
         }
         Ok(chosen)
@@ -67,8 +79,8 @@ impl Overruling<'_> {
     pub async fn run(&self, session: &mut Session) -> Result<bool, Failure> {
         let (here, flags) = (session.site().name().to_owned(), session.site().flags());
         let chosen = Box::pin(self.chosen(session)).await?;
-        for role in &chosen {
-            let (mirror, peer) = (role.mirror_name.as_str(), role.peer_cluster_id.as_str());
+        for (role, mirror) in &chosen {
+            let peer = role.peer_cluster_id.as_str();
             match role.role {
                 Role::Superseded => {
                     println!("Cluster {peer} has told {here} that it has taken over mirror {mirror}.")
@@ -98,15 +110,15 @@ impl Overruling<'_> {
                 .ask(session, ("this cluster's name", &here), (), async |_: &mut Session, ()| Ok(()))
                 .await?;
         }
-        for role in &chosen {
+        for (_, mirror) in &chosen {
             session.renew();
-            Box::pin(self.send(session, role, self.consent.dry_run)).await?;
+            Box::pin(self.send(session, mirror, self.consent.dry_run)).await?;
         }
         if self.consent.dry_run {
             println!("Nothing was changed.");
             return Ok(true);
         }
-        let names = Vec::from_iter(chosen.iter().map(|role| role.mirror_name.to_string()));
+        let names = Vec::from_iter(chosen.into_iter().map(|(_, mirror)| mirror));
         println!("{here} is production for mirror {} again.", words::some_of(&names));
         output::fields(json!({ "overruled": names }));
         Ok(true)

@@ -291,26 +291,23 @@ fn show(ListedFence { fence, topics }: &ListedFence, peer: &Peer) {
     }
 }
 
-/// The fences that hold writes back. With a wrong name, the command must not end as if `here` took writes.
-fn chosen(
-    mut fences: Vec<ListedFence>,
-    mirror: Option<&str>,
-    here: &str,
-) -> Result<Vec<ListedFence>, Failure> {
+/// The fences that hold writes back: first those to lift, and then those of other mirrors.
+fn chosen(mut fences: Vec<ListedFence>, mirror: Option<&str>) -> (Vec<ListedFence>, Vec<ListedFence>) {
     fences.retain(|ListedFence { fence, topics }| {
         !topics.is_empty() && !matches!(fence.stage, FenceStage::Moved | FenceStage::Expected)
     });
-    let Some(mirror) = mirror else { return Ok(fences) };
-    let all = BTreeSet::from_iter(fences.iter().map(|listed| listed.fence.mirror_name.to_string()));
-    fences.retain(|listed| *listed.fence.mirror_name == *mirror);
-    if fences.is_empty() && !all.is_empty() {
-        return Err(Failure::refused(format!(
-            "{here} has no fence of mirror {mirror}, but refuses writes for the fences of these mirrors: {}. Nothing \
-             was changed. Check --mirror",
-            words::some_of(all)
-        )));
-    }
-    Ok(fences)
+    fences.into_iter().partition(|listed| mirror.is_none_or(|name| *listed.fence.mirror_name == *name))
+}
+
+/// With a wrong name, the command must not end as if `here` took writes.
+fn require_none_standing(standing: &[ListedFence], mirror: Option<&str>, here: &str) -> Result<(), Failure> {
+    let Some(mirror) = mirror.filter(|_| !standing.is_empty()) else { return Ok(()) };
+    let all = BTreeSet::from_iter(standing.iter().map(|listed| listed.fence.mirror_name.to_string()));
+    Err(Failure::refused(format!(
+        "{here} has no fence of mirror {mirror}, but refuses writes for the fences of these mirrors: {}. Nothing was \
+         changed. Check --mirror",
+        words::some_of(all)
+    )))
 }
 
 /// `is_cancelled`: the copy has confirmed that it stays the copy. Otherwise the history notes a change of sides.
@@ -365,16 +362,23 @@ pub async fn unfence(arguments: UnfenceArguments) -> Result<(), Failure> {
         .map_err(|_| Failure::usage("unfence can leave two writable clusters. Confirm with --yes"))?;
     let mut session = target.session()?;
     let here = session.site().name().to_owned();
-    let mut fences = chosen(listing(&mut session, &here).await?.fences, mirror.as_deref(), &here)?;
+    let (mut fences, standing) = chosen(listing(&mut session, &here).await?.fences, mirror.as_deref());
     Box::pin(name_peers(&mut fences)).await;
     let names: Vec<String> =
         fences.iter().flat_map(|it| &it.topics).map(|topic| topic.name.to_string()).collect();
     output::fields(json!({ "topics": names }));
     if fences.is_empty() {
-        let overruling = Overruling { mirror: mirror.as_deref(), force, despite_failover, consent: &consent };
+        let overruling = Overruling {
+            mirror: mirror.as_deref(),
+            standing: &standing,
+            force,
+            despite_failover,
+            consent: &consent,
+        };
         if Box::pin(overruling.run(&mut session)).await? {
             return Ok(());
         }
+        require_none_standing(&standing, mirror.as_deref(), &here)?;
         println!(
             "{here} has no fence that this user may see. A read-only copy needs `kagami mirror failover` if the \
              source is lost."
@@ -426,10 +430,11 @@ pub async fn unfence(arguments: UnfenceArguments) -> Result<(), Failure> {
                         let told = Box::pin(ask_peer(listed, &here_id, patience)).await;
                         require_no_risk(session.site(), listed, &told, force)?;
                     }
-                    eprintln!(
-                        "warning: {} has not cancelled the switchover ({failure}). Both clusters may take writes",
-                        site.name()
-                    );
+                    let doubt = match listed.fence.ticket == FAILOVER_TICKET {
+                        true => "may still be production",
+                        false => "has not cancelled the switchover",
+                    };
+                    eprintln!("warning: {} {doubt} ({failure}). Both clusters may take writes", site.name());
                 }
                 Err(failure) => return Err(and(failure, &outlook)),
             }
@@ -450,7 +455,8 @@ pub async fn unfence(arguments: UnfenceArguments) -> Result<(), Failure> {
     // Otherwise the other cluster would set its fence again if it returned.
     for (listed, _) in peers.iter().filter(|(listed, _)| listed.fence.ticket == FAILOVER_TICKET) {
         let mirror = Some(listed.fence.mirror_name.as_str());
-        Box::pin(Overruling { mirror, force, despite_failover, consent: &consent }.run(&mut session)).await?;
+        let overruling = Overruling { mirror, standing: &[], force, despite_failover, consent: &consent };
+        Box::pin(overruling.run(&mut session)).await?;
     }
     Ok(())
 }
@@ -501,7 +507,10 @@ mod tests {
         let mut listed = ListedFence::default();
         listed.fence.mirror_name = text("dr");
         listed.topics.push(protocol::mirror::alter_fence::TopicToFence::default());
-        let count = |fences, mirror| chosen(fences, Some(mirror), "paris").map(|fences| fences.len());
+        let count = |fences, mirror| {
+            let (fences, standing) = chosen(fences, Some(mirror));
+            require_none_standing(&standing, Some(mirror), "paris").map(|()| fences.len())
+        };
         assert!(
             matches!(count(vec![listed.clone()], "rd"), Err(Failure::Refused(why)) if why.contains(": dr."))
         );

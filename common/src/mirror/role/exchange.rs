@@ -9,6 +9,7 @@ use protocol::mirror::roles::{AlterSiteRoleRequest, AlterSiteRoleResponse, RoleA
 use super::change::changed;
 use super::listener::has_unconfirmed_broker;
 use super::lookup::{self, AskedPair};
+use super::naming::Naming;
 use super::{
     HIGHEST_GENERATION, MOST_SAMPLES, copies, keeps_roles, mirrors_of, next_generation, own_id, text,
 };
@@ -250,10 +251,11 @@ fn overruled(
                 "this cluster is a copy in mirror '{name}'. A failover makes it production"
             ));
         }
+        let naming = Naming::stored(image);
         if image
             .fences
             .values()
-            .any(|fence| fence.stage == FenceStage::Permanent && old.has_name(&fence.mirror))
+            .any(|fence| fence.stage == FenceStage::Permanent && naming.is_meant(old.into(), &fence.mirror))
         {
             return invalid(format!(
                 "a switchover of mirror '{name}' has fenced this cluster. Lift that fence first"

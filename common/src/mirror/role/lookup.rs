@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use protocol::mirror::roles::AlterSiteRoleRequest;
 
+use super::naming::Naming;
 use super::{MOST_SAMPLES, last_mirror, mirrors_of, role_of, source_of, unstored};
 use crate::config::mirror::topics::StandingPatterns;
 use crate::metadata::MetadataImage;
@@ -59,8 +60,14 @@ impl<'a> Lookup<'a> {
     /// An operator gives only a name, and means the pair that needs an overruling.
     fn of_operator(&self) -> AskedPair {
         let name = self.request.mirror_name.as_str();
-        let stored = self.image.roles.all_named(name).into_iter().min_by_key(|role| {
-            (role.role != Role::Superseded && role.rival.is_none(), role.role == Role::Production)
+        let naming = Naming::stored(self.image);
+        let all = self.image.roles.own.values().map(|role| &**role);
+        let stored = all.filter(|&role| naming.is_meant(role.into(), name)).min_by_key(|role| {
+            (
+                role.role != Role::Superseded && role.rival.is_none(),
+                role.role == Role::Production,
+                *role.name != *name,
+            )
         });
         let role = stored.cloned().unwrap_or_else(|| self.new_role(Some(name)));
         AskedPair { role, is_stored: stored.is_some(), partner: None }

@@ -16,6 +16,7 @@ pub mod findings;
 pub mod inference;
 pub mod listener;
 pub mod lookup;
+pub mod naming;
 
 use protocol::StrBytes;
 

@@ -14,6 +14,7 @@ use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::mirror::reason::Refusal;
 use crate::mirror::role::exchange::MOST_TOPICS;
 use crate::mirror::role::lookup;
+use crate::mirror::role::naming::Naming;
 use crate::mirror_state::MIRROR_STATE_TOPIC;
 use crate::names::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_TOPIC};
 use crate::security::acl::{Operation, Resource};
@@ -22,10 +23,9 @@ const INTERNAL_TOPICS: [&str; 4] = [OFFSETS_TOPIC, TRANSACTION_TOPIC, SHARE_STAT
 
 /// The site that has superseded this one has also fenced it.
 pub fn is_fenced_by_successor(image: &MetadataImage, role: &SiteRole) -> bool {
+    let naming = Naming::stored(image);
     image.fences.values().any(|fence| {
-        fence.is_of_failover()
-            && fence.peer_cluster_id == role.peer_cluster_id
-            && (role.has_name(&fence.mirror) || role.has_remote(&fence.peer_cluster_id, &fence.mirror))
+        fence.is_of_failover() && naming.owns_fence(role.into(), &fence.peer_cluster_id, &fence.mirror)
     })
 }
 

@@ -71,10 +71,8 @@ fn not_known(severity: Severity, problem: &str) -> Finding {
 }
 
 pub fn findings(report: &ClusterReport, here: &Access, now_ms: i64) -> Vec<Finding> {
-    let mut found = Vec::from_iter(report.fences.iter().map(|listed| {
-        let known = report.known_clusters.get(listed.fence.peer_cluster_id.as_str());
-        fences::finding(listed, known.map(String::as_str), here, now_ms)
-    }));
+    let mut found =
+        Vec::from_iter(report.fences.iter().map(|listed| report.fence_finding(listed, here, now_ms)));
     found.extend(report.role_findings(here).into_iter().filter_map(|(_, finding)| finding));
     found.extend(synchronous::of_holds(&report.holds(), &here.name));
     found.extend(report.quorum_error.as_ref().map(of_quorum));

@@ -25,8 +25,23 @@ pub fn reason(listed: &ListedFence) -> Option<Reason> {
     (listed.fence.stage != FenceStage::Moved).then(|| Reason::new(ReasonCode::WaitsForPeer, detail))
 }
 
-/// `known` is the name by which the user knows the other cluster.
-pub fn finding(listed: &ListedFence, known: Option<&str>, here: &Access, now_ms: i64) -> Finding {
+/// Completes a `failback` command. Without a reverse mirror it covers each pair that has failed over.
+pub(super) fn failback_preview(failback: Command, from: &str, reverse: Option<&str>) -> Command {
+    let failback = failback.option("--from", from);
+    match reverse {
+        Some(reverse) => failback.option("--mirror", reverse).with("--dry-run"),
+        None => failback.with("--dry-run"),
+    }
+}
+
+/// `known` is the name by which the user knows the other cluster. `reverse` is the mirror for a failback.
+pub fn finding(
+    listed: &ListedFence,
+    known: Option<&str>,
+    reverse: Option<&str>,
+    here: &Access,
+    now_ms: i64,
+) -> Finding {
     let (fence, name) = (&listed.fence, here.name.as_str());
     let (peer, topics) = (known.unwrap_or(fence.peer_name.as_str()), count(listed.topics.len(), "topic"));
     let (since, until) = (clock(fence.since_ms, now_ms), clock(fence.until_ms, now_ms));
@@ -56,7 +71,7 @@ pub fn finding(listed: &ListedFence, known: Option<&str>, here: &Access, now_ms:
             let mirror = fence.mirror_name.as_str();
             let problem = format!("{peer} has taken over mirror {mirror}, and has fenced this cluster");
             let doubt = if known.is_some() { "" } else { ". First make sure that this address is yours" };
-            let failback = Command::kagami("mirror failback").option("--from", peer).with("--dry-run");
+            let failback = failback_preview(Command::kagami("mirror failback"), peer, reverse);
             let unfence = Command::kagami("mirror unfence").option("--mirror", mirror);
             Finding::new(code.name(), Severity::NotReady, problem)
                 .so(format!(

@@ -10,10 +10,11 @@ use protocol::mirror::roles::{
 use serde_json::{Value, json};
 
 use super::command::{Access, Command};
-use super::fences;
+use super::fences::{self, failback_preview};
 use super::finding::Finding;
 use super::report::ClusterReport;
 use crate::mirror::reason::{Reason, ReasonCode};
+use crate::mirror::role::naming::Naming;
 use crate::words::some_of;
 
 fn not_empty(text: &str) -> Option<&str> {
@@ -59,12 +60,46 @@ impl ClusterReport {
 
     /// The fences that the failover of this pair has set here. Their findings tell of that failover.
     fn fences_of<'a>(&'a self, role: &'a DescribedRole) -> impl Iterator<Item = &'a ListedFence> {
+        let naming = Naming::described(self.roles());
         self.fences.iter().filter(move |listed| {
-            let remote = role.pair.as_ref().and_then(|pair| pair.remote_mirror.as_ref());
             fences::is_of_failover(listed)
-                && listed.fence.peer_cluster_id == role.peer_cluster_id
-                && (role.has_name(&listed.fence.mirror_name) || remote == Some(&listed.fence.mirror_name))
+                && naming.owns_fence(role.into(), &listed.fence.peer_cluster_id, &listed.fence.mirror_name)
         })
+    }
+
+    pub(super) fn fence_finding(&self, listed: &ListedFence, here: &Access, now_ms: i64) -> Finding {
+        let (naming, peer) = (Naming::described(self.roles()), listed.fence.peer_cluster_id.as_str());
+        let owner = self
+            .roles()
+            .into_iter()
+            .find(|&role| naming.owns_fence(role.into(), peer, &listed.fence.mirror_name));
+        let reverse = owner.and_then(|role| self.failback_mirror(role));
+        fences::finding(listed, self.known_clusters.get(peer).map(String::as_str), reverse, here, now_ms)
+    }
+
+    /// The `--mirror` that limits a failback to this pair. `None`: there is no other pair, or the cluster must choose.
+    fn failback_mirror<'a>(&self, role: &'a DescribedRole) -> Option<&'a str> {
+        let roles = self.roles();
+        let pair = role.pair.as_ref().filter(|_| roles.len() > 1)?;
+        let copies_peer = |mirror: &str| self.is_mirror_from(mirror, &role.peer_cluster_id);
+        let owners =
+            |mirror: &str| roles.iter().filter(|one| one.generation >= 0 && one.has_local(mirror)).count();
+        if let Some(local) = pair.local_mirror.as_deref() {
+            return (copies_peer(local) && owners(local) == 1).then_some(local);
+        }
+        // A new mirror takes the name of its partner. But a mirror without a role may have been prepared for this pair.
+        let may_be_prepared = self.mirrors.keys().any(|mirror| owners(mirror) == 0);
+        pair.remote_mirror.as_deref().filter(|remote| !may_be_prepared && owners(remote) == 0)
+    }
+
+    fn is_mirror_from(&self, mirror: &str, cluster_id: &str) -> bool {
+        let mut answers = self.mirrors.get(mirror).into_iter().flatten();
+        answers.any(|told| told.mirror.source_cluster_id.as_deref() == Some(cluster_id))
+    }
+
+    fn unfence_preview(&self, role: &DescribedRole) -> Command {
+        let name = Naming::described(self.roles()).name_for(role.into());
+        Command::kagami("mirror unfence").option("--mirror", name).with("--force --dry-run")
     }
 
     fn claims(&self, role: &DescribedRole, here: &Access) -> Vec<(Reason, Option<Finding>)> {
@@ -77,8 +112,7 @@ impl ClusterReport {
 
     /// Those findings of the cluster that are about this pair.
     pub(super) fn findings_of_role(&self, role: &DescribedRole, here: &Access, now_ms: i64) -> Vec<Finding> {
-        let known = self.known_clusters.get(role.peer_cluster_id.as_str()).map(String::as_str);
-        let fenced = self.fences_of(role).map(|listed| fences::finding(listed, known, here, now_ms));
+        let fenced = self.fences_of(role).map(|listed| self.fence_finding(listed, here, now_ms));
         fenced.chain(self.claims(role, here).into_iter().filter_map(|(_, finding)| finding)).collect()
     }
 
@@ -168,8 +202,8 @@ impl ClusterReport {
                 ". First make sure that this address is yours",
             ),
         };
-        let failback = Command::kagami("mirror failback").option("--from", from).with("--dry-run");
-        let unfence = Command::kagami("mirror unfence").option("--mirror", mirror).with("--force --dry-run");
+        let failback = failback_preview(Command::kagami("mirror failback"), from, self.failback_mirror(role));
+        let unfence = self.unfence_preview(role);
         let explained = Finding::from(&Reason::new(ReasonCode::Superseded, ""));
         let finding = Finding { problem: format!("{other} has taken over mirror {mirror}"), ..explained }
             .so(format!(
@@ -207,26 +241,29 @@ impl ClusterReport {
         let at_rival =
             |verb: &str| Some(Command::parse(&format!("kagami {verb}")).option("--cluster", known?));
         let own = role.pair.as_ref().map_or(Some(mirror), |pair| pair.local_mirror.as_deref());
-        let theirs = role.pair.as_ref().and_then(|pair| pair.remote_mirror.as_deref()).unwrap_or(mirror);
+        let theirs = role.pair.as_ref().and_then(|pair| pair.remote_mirror.as_deref());
         let undo = |failover: Command, mirror: &str| {
             failover.option("--mirror", mirror).with("--all --undo --dry-run")
         };
-        let failback = |failback: Command, from: &str| failback.option("--from", from).with("--dry-run");
-        let copies_rival = own
-            .and_then(|own| self.mirrors.get(own))
-            .into_iter()
-            .flatten()
-            .any(|told| told.mirror.source_cluster_id.as_deref() == Some(rival));
+        let copies_rival = own.is_some_and(|own| self.is_mirror_from(own, rival));
         let (name, is_peer) = (here.name.as_str(), role.peer_cluster_id.as_str() == rival);
+        let reverse_here = self.failback_mirror(role).filter(|_| is_peer);
+        let reverse_at_rival = theirs.filter(|_| is_peer && self.roles().len() > 1);
         let keep_here = match is_peer && !copies_rival {
-            true => at_rival("mirror failover").map(|command| undo(command, theirs)),
-            false => at_rival("mirror failback").map(|command| failback(command, name)),
+            true => at_rival("mirror failover").map(|command| undo(command, theirs.unwrap_or(mirror))),
+            false => {
+                at_rival("mirror failback").map(|command| failback_preview(command, name, reverse_at_rival))
+            }
         };
         let keep_rival = match copies_rival {
             true => undo(Command::kagami("mirror failover"), own.unwrap_or(mirror)),
-            false => failback(Command::kagami("mirror failback"), known.map_or("HOST:PORT", String::as_str)),
+            false => failback_preview(
+                Command::kagami("mirror failback"),
+                known.map_or("HOST:PORT", String::as_str),
+                reverse_here,
+            ),
         };
-        let unfence = Command::kagami("mirror unfence").option("--mirror", mirror).with("--force --dry-run");
+        let unfence = self.unfence_preview(role);
         let mut all =
             Vec::from_iter(keep_here.map(|command| command.to(format!("if production shall run at {name}"))));
         all.push(keep_rival.to(format!("if production shall run at {other}")));
