@@ -89,6 +89,7 @@ pub fn sentences(mirror: &MirrorStatus) -> Vec<String> {
     // The time is that of the log ends, and must not pass for the verdict.
     let lacks_records = [
         ReasonCode::LogDamaged,
+        ReasonCode::PartitionsMissing,
         ReasonCode::StartsAboveSource,
         ReasonCode::ShorterRetention,
         ReasonCode::StartPoint,

@@ -205,6 +205,7 @@ reason_codes! {
     ListingFails "listing_fails" Fails "the mirror cannot list the topics of the source",
     PatternsStopped "patterns_stopped" Fails "a failover has stopped the patterns of mirror.topics.include",
     TopicSkipped "topic_skipped" Fails "a topic matches a pattern of the mirror, but is not copied",
+    PartitionsMissing "partitions_missing" Fails "the source has partitions that this cluster could not create",
     TopicNotFound "topic_not_found" Fails "the source has no topic of this name",
     PatternFitsNothing "pattern_fits_nothing" Warns "a pattern matches no topic",
     PatternTooWide "pattern_too_wide" Warns "a pattern is wider than what the mirror's user may see",

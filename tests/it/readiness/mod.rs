@@ -1,5 +1,7 @@
 //! The verdict on what would differ if production moved to the copy.
 
+mod missing_partitions;
+
 use std::time::Duration;
 
 use anyhow::{Result, ensure};

@@ -92,6 +92,15 @@ pub async fn handle(
         if request.include_syncs_at_failovers && call.may_quietly(Operation::ClusterAction, Resource::Cluster)
         {
             described.syncs_at_failovers = mirroring.manager.mirrors().syncs_at_failovers(&name);
+            // The readiness check no longer has these reasons after a failover, but its report needs them.
+            let missing = mirroring.manager.mirrors().missing_partitions(
+                &name,
+                &image,
+                TopicImage::is_failover_accepted,
+            );
+            for reason in missing {
+                described.readiness.get_or_insert_default().push(reason.described());
+            }
         }
         response.mirrors.push(described);
     }

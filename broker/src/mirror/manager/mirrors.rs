@@ -13,7 +13,7 @@ use std::time::Duration;
 use common::config::mirror::COPIES_NO_GROUPS;
 use common::config::mirror::topics::has_active_patterns;
 use common::metadata::MetadataImage;
-use common::metadata::image::ConfigMap;
+use common::metadata::image::{ConfigMap, TopicImage};
 use common::metadata::record::ConfigResourceType;
 use common::mirror::pairs::merged;
 use common::mirror::reason::{Reason, ReasonCode};
@@ -33,6 +33,7 @@ use crate::mirror::metadata_sync::defaults::BrokerDefaults;
 use crate::mirror::metadata_sync::findings::Differences;
 use crate::mirror::metadata_sync::offsets::horizon::{self, HorizonSync, Horizons};
 use crate::mirror::metadata_sync::offsets::{OffsetSync, Report};
+use crate::mirror::metadata_sync::outgrown::OutgrownTopics;
 use crate::mirror::metadata_sync::refresh::Refresh;
 use crate::mirror::metadata_sync::runner::Runner;
 use crate::mirror::metadata_sync::topics::mirrored;
@@ -76,6 +77,7 @@ struct RunningMirror {
     first_answer: Option<FirstAnswer>,
     horizons: Arc<Mutex<Horizons>>,
     failovers: Failovers,
+    outgrown: Arc<OutgrownTopics>,
 }
 
 struct RoleHandle {
@@ -210,6 +212,7 @@ impl Mirrors {
                 first_answer: None,
                 horizons,
                 failovers,
+                outgrown: Arc::default(),
             }
         })
     }
@@ -407,7 +410,7 @@ impl Mirrors {
     fn start_sync(&self, name: &Arc<str>, mirror: &RunningMirror) -> SyncHandle {
         let stop = mirror.stop.child_token();
         let wake = Arc::new(tokio::sync::Notify::new());
-        let waiting = Arc::<WaitingTopics>::default();
+        let waiting = Arc::new(WaitingTopics::new(mirror.outgrown.clone()));
         let differences = Arc::<Mutex<Differences>>::default();
         let may_ask_peers = self.config.own_rights.as_ref().is_none_or(|own| own.is_super_user());
         let refresh = Refresh {
@@ -434,6 +437,7 @@ impl Mirrors {
         info!(mirror = %name, "this broker coordinates the mirror");
         spawn_on(&self.runtime, "mirror-sync", runner.run(refresh));
         let chains = ChainSync {
+            differences: differences.clone(),
             shared: mirror.client.clone(),
             client: self.own_client(name, &self.deps.metadata.image()),
             metadata: self.deps.metadata.clone(),
@@ -600,6 +604,7 @@ impl Mirrors {
         let running = self.running.lock();
         let sync = running.get(mirror)?.sync.as_ref()?;
         let mut differences = sync.differences.lock().clone();
+        differences.reasons.append(&mut differences.of_writer_epochs);
         let mut refusal = None;
         if sync.offsets_job.is_some() {
             let report = sync.offsets_report.lock();
@@ -698,6 +703,16 @@ impl Mirrors {
         let running = self.running.lock();
         let sync = running.get(mirror).and_then(|mirror| mirror.sync.as_ref());
         sync.map(|sync| sync.waiting.skipped()).unwrap_or_default()
+    }
+
+    /// What this broker has seen as the mirror's coordinator. It still knows that after a pause or a failover.
+    pub fn missing_partitions(
+        &self,
+        mirror: &str,
+        image: &MetadataImage,
+        is_wanted: fn(&TopicImage) -> bool,
+    ) -> Vec<Reason> {
+        self.running.lock().get(mirror).map(|one| one.outgrown.reasons(image, is_wanted)).unwrap_or_default()
     }
 
     /// Every client that has been needed here, for the watch over source leaders.

@@ -18,6 +18,7 @@ pub struct Differences {
     pub is_complete: bool,
     pub checked: Checked,
     pub reasons: Vec<Reason>,
+    pub of_writer_epochs: Vec<Reason>,
     /// These name ACLs, so only a client that may describe the cluster sees their words.
     pub of_acls: Vec<Reason>,
     /// With the id of the group that the reason names.

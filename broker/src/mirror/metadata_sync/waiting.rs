@@ -1,4 +1,4 @@
-//! Why topics that a mirror should copy are not created: written by the refresh, read by Describe.
+//! Why topics that a mirror should copy are not created or changed: written by the refresh, read by Describe.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -7,6 +7,8 @@ use std::sync::atomic::AtomicUsize;
 use parking_lot::Mutex;
 use protocol::mirror::describe_mirrors::SkippedTopic;
 
+use super::failed_changes::FailedChanges;
+use super::outgrown::OutgrownTopics;
 use super::topics::TopicPlan;
 use crate::mirror::record::shortened;
 
@@ -19,9 +21,15 @@ pub struct WaitingTopics {
     skipped: Mutex<Vec<SkippedTopic>>,
     /// How often a synchronous mirror has asked for a refresh. Producers wait for a partition that is missing here.
     pub hurried: AtomicUsize,
+    pub outgrown: Arc<OutgrownTopics>,
+    pub failed_changes: Mutex<FailedChanges>,
 }
 
 impl WaitingTopics {
+    pub fn new(outgrown: Arc<OutgrownTopics>) -> WaitingTopics {
+        WaitingTopics { outgrown, ..WaitingTopics::default() }
+    }
+
     /// What the newest listing of the source says.
     pub fn listed(&self, waits: &[(Arc<str>, String)]) {
         *self.reasons.lock() = waits.iter().cloned().collect();
@@ -30,6 +38,11 @@ impl WaitingTopics {
     /// The controller does not create it.
     pub fn refused(&self, topic: &str, why: &str) {
         self.reasons.lock().insert(topic.into(), format!("the controller refuses it: {why}"));
+    }
+
+    /// The whole request has failed.
+    pub fn not_committed(&self, topic: &str, why: &str) {
+        self.reasons.lock().insert(topic.into(), format!("the controller has not stored it: {why}"));
     }
 
     pub fn lacks_configs(&self, topic: &str) {

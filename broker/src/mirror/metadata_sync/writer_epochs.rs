@@ -8,9 +8,12 @@ use bytes::Bytes;
 use common::ids::{Association, TopicId};
 use common::metadata::writer_epochs::{WRITER_EPOCHS_LEVEL, WriterEpoch};
 use common::mirror::direction::is_copy;
+use parking_lot::Mutex;
 use protocol::proto::controller::{ProposeMirrorRequest, propose_mirror_request as wire};
 use tracing::warn;
 
+use super::failed_changes::FailedChanges;
+use super::findings::{Differences, bounded};
 use super::runner::SyncJob;
 use crate::metadata::MetadataCache;
 use crate::mirror::local::MirrorController;
@@ -27,6 +30,7 @@ pub struct ChainSync {
     pub client: SourceClient,
     pub metadata: Arc<MetadataCache>,
     pub controller: MirrorController,
+    pub differences: Arc<Mutex<Differences>>,
 }
 
 pub fn proposal(topic_id: TopicId, association: Association, chain: &[WriterEpoch]) -> wire::SourceChain {
@@ -44,9 +48,9 @@ pub fn proposal(topic_id: TopicId, association: Association, chain: &[WriterEpoc
 
 impl SyncJob for ChainSync {
     const NAME: &'static str = "writer epochs";
-    type Memory = ();
+    type Memory = FailedChanges;
 
-    async fn cycle(&self, _: &mut ()) -> Result<(), SourceFailure> {
+    async fn cycle(&self, failed: &mut FailedChanges) -> Result<(), SourceFailure> {
         let (image, mirror) = (self.metadata.image(), &self.client.mirror);
         if image.metadata_level() < WRITER_EPOCHS_LEVEL {
             return Ok(());
@@ -63,11 +67,18 @@ impl SyncJob for ChainSync {
         }));
         for chunk in news.chunks(TOPICS_IN_A_PROPOSAL) {
             let request = ProposeMirrorRequest { source_chains: chunk.to_vec(), ..Default::default() };
-            if let Err(why) = self.controller.propose(request).await {
+            let failure = match self.controller.propose(request).await {
+                Ok(answer) if answer.error_code == 0 => None,
+                Ok(answer) => Some(format!("it answers with error {}", answer.error_code)),
+                Err(why) => Some(why),
+            };
+            if let Some(why) = failure {
+                failed.note("writer epochs", "", &why);
                 warn!(%mirror, why, "the source's writer epochs are not committed");
                 break;
             }
         }
+        self.differences.lock().of_writer_epochs = bounded(failed.end_cycle());
         Ok(())
     }
 
@@ -75,7 +86,7 @@ impl SyncJob for ChainSync {
         0
     }
 
-    fn longest_pause(&self, _: &()) -> Duration {
+    fn longest_pause(&self, _: &FailedChanges) -> Duration {
         LONGEST_PAUSE
     }
 }

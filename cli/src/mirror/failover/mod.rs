@@ -330,6 +330,7 @@ impl Preview {
             // Only the cluster's own report knows where it has lowered the minimum.
             fewer_replicas: Vec::new(),
         }
+        .lacking_partitions_of(&self.look.verdict.topics_with(ReasonCode::PartitionsMissing))
     }
 
     /// Leaves out the topics of earlier failovers, unless there are no others.
@@ -359,8 +360,9 @@ impl Preview {
     }
 
     pub fn missing_value(&self) -> Value {
-        // `missing` leaves out the topics of a drill.
-        let missing = Some(&self.missing).filter(|_| !has_topic_in_drill(&self.look));
+        // `missing` leaves out the topics of a drill, and the partitions that only the source has.
+        let missing = Some(&self.missing)
+            .filter(|_| !has_topic_in_drill(&self.look) && !self.look.verdict.lacks_partitions());
         json!({
             "records_at_most": missing.and_then(Missing::records_at_most),
             "unknown_since": missing.and_then(Missing::unknown_since_ms).map(words::rfc3339),

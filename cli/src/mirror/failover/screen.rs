@@ -1,7 +1,9 @@
 //! PURE: the report of a failover in words. The preview, the result, the history and the console all use these rows.
 
 use common::mirror::report::known;
-use common::mirror::report::shown::{commits_in, how_many, nothing_lost, stopped_early, undated};
+use common::mirror::report::shown::{
+    commits_in, how_many, nothing_lost, partly_and_wholly_absent, stopped_early, undated,
+};
 use protocol::StrBytes;
 use protocol::mirror::commits::SettledTransactions;
 use protocol::mirror::failover_report::{AffectedPartition, Doubt, FailoverReport, Names, Unfinished};
@@ -166,6 +168,13 @@ fn record_rows(report: &FailoverReport, source: &str) -> Rows {
     let names =
         |is_wanted: fn(&AffectedPartition) -> bool| report.affected.iter().filter(move |one| is_wanted(one));
     let mut texts = Vec::new();
+    let (incomplete, absent) = partly_and_wholly_absent(report);
+    if !incomplete.is_empty() {
+        texts.push(format!(
+            "NOT COPIED: the new partitions of {}, because the mirror could not create them.",
+            listed(&incomplete)
+        ));
+    }
     if undated > 0 {
         let which = some(names(|one| one.complete_ms < 0).map(partition), size(undated));
         texts.push(format!(
@@ -211,11 +220,9 @@ fn record_rows(report: &FailoverReport, source: &str) -> Rows {
             named(&records.topics)
         ));
     }
-    if how_many(&report.absent_topics) > 0 {
-        texts.push(format!(
-            "NOT COPIED at all, because the mirror had not created them: {}.",
-            named(&report.absent_topics)
-        ));
+    if how_many(&absent) > 0 {
+        texts
+            .push(format!("NOT COPIED at all, because the mirror had not created them: {}.", named(&absent)));
     }
     labelled("Records", texts)
 }

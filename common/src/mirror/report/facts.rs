@@ -25,6 +25,17 @@ pub struct Facts {
     pub fewer_replicas: Vec<String>,
 }
 
+impl Facts {
+    /// The source has more partitions of these topics, so no time and no number of missing records holds for them.
+    pub fn lacking_partitions_of(mut self, topics: &BTreeSet<String>) -> Facts {
+        for one in self.partitions.iter_mut().filter(|one| topics.contains(&one.topic)) {
+            (one.complete_ms, one.missing) = (None, None);
+            self.absent_topics.push(one.topic.clone());
+        }
+        self
+    }
+}
+
 /// `None` in a field: not known.
 #[derive(Clone, Debug, Default)]
 pub struct PartitionFacts {

@@ -76,6 +76,16 @@ pub fn how_many(names: &Names) -> usize {
     names.named.len() + usize::try_from(names.more).unwrap_or(0)
 }
 
+/// The absent topics in two lists: those that lack only some partitions, and those that do not exist at all.
+pub fn partly_and_wholly_absent(report: &FailoverReport) -> (Vec<StrBytes>, Names) {
+    let absent = &report.absent_topics;
+    let exists = |name: &StrBytes| {
+        report.topics.named.contains(name) || report.affected.iter().any(|one| one.topic == *name)
+    };
+    let (partly, named) = absent.named.iter().cloned().partition(exists);
+    (partly, Names { named, more: absent.more })
+}
+
 pub fn commits_in(torn: &[TornPartition]) -> i64 {
     i64::try_from(torn.iter().map(|partition| partition.commits.len()).sum::<usize>()).unwrap_or(i64::MAX)
 }

@@ -86,6 +86,11 @@ impl Verdict {
         self.with_code(wanted).filter_map(|reason| reason.topic.as_deref().map(str::to_owned)).collect()
     }
 
+    /// Then the times and the lags of the existing partitions do not hold for the mirror.
+    pub fn lacks_partitions(&self) -> bool {
+        self.with_code(ReasonCode::PartitionsMissing).next().is_some()
+    }
+
     /// One for each cause.
     pub fn findings(&self) -> Vec<Finding> {
         let unchecked = self.is_partial.then(|| {

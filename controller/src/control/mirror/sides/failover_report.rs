@@ -11,6 +11,7 @@ use common::metadata::record::ConfigResourceType;
 use common::metadata::synchronous::SyncMode;
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::mirror::hindrance::lowered;
+use common::mirror::reason::ReasonCode;
 use common::mirror::report::claim::{Moment, SyncFacts};
 use common::mirror::report::compose;
 use common::mirror::report::facts::{Facts, PartitionFacts, copied_metadata};
@@ -113,7 +114,11 @@ impl Due {
             made_drill_final: self.entries.iter().any(|entry| entry.effect == Effect::MakesDrillFinal),
             fewer_replicas: lowered(&self.image, names).into_iter().map(str::to_owned).collect(),
         };
-        (facts, is_whole)
+        let reasons = answers.iter().flat_map(|(_, mirror)| mirror.readiness.iter().flatten());
+        let lacking = reasons.filter(|reason| *reason.code == *ReasonCode::PartitionsMissing.name());
+        let lacking =
+            BTreeSet::from_iter(lacking.filter_map(|reason| reason.topic.as_deref().map(str::to_owned)));
+        (facts.lacking_partitions_of(&lacking), is_whole)
     }
 
     fn absent_topics(&self) -> Vec<String> {
