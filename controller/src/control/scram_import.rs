@@ -8,6 +8,7 @@ use common::metadata::MetadataImage;
 use common::metadata::image::ConfigMap;
 use common::metadata::record::ConfigResourceType;
 use common::metadata::scram::ScramCredential;
+use common::mirror::access::siblings::Siblings;
 use common::security::sasl::ScramHash;
 use protocol::ErrorCode;
 use protocol::mirror::credentials::{
@@ -38,10 +39,19 @@ pub fn import(
     privileged.extend(request.privileged_users.iter().map(|user| user.as_str()));
     let allowed = BTreeSet::from_iter(request.allowed_users.iter().map(|user| user.as_str()));
     let in_other_acls = LazyCell::new(|| users_in_other_acls(image, mirror.unwrap_or_default()));
+    let siblings =
+        mirror.map(|mirror| Siblings::of(image, mirror, settings.acl.policy.as_ref())).unwrap_or_default();
+    let follows_source = |user: &str, hash: ScramHash| {
+        image
+            .scram
+            .copied_by(hash, user)
+            .is_some_and(|copier| Some(copier) == mirror || siblings.has_stopped(copier))
+            && !siblings.may_need_user(user)
+    };
 
     let obstacle = |user: &str, hash: ScramHash| {
         let exists = |hash: ScramHash| image.scram.get(hash, user).is_some();
-        let is_foreign = |hash: ScramHash| exists(hash) && image.scram.copied_by(hash, user) != mirror;
+        let is_foreign = |hash: ScramHash| exists(hash) && !follows_source(user, hash);
         match mirror {
             None if allowed.contains(user) => None,
             _ if privileged.contains(user) => Some(ImportOutcome::Privileged),
@@ -80,7 +90,7 @@ pub fn import(
     for deleted in request.deletions.iter().filter(|_| mirror.is_some()) {
         let user = deleted.user.as_str();
         if let Some(hash) = ScramHash::from_wire_code(deleted.mechanism)
-            && image.scram.copied_by(hash, user) == mirror
+            && follows_source(user, hash)
             && is_chosen(user)
             && !privileged.contains(user)
             && seen.insert((user.to_owned(), hash))

@@ -1,6 +1,7 @@
 //! `kagami user` and `kagami quota`, and the two ways in which users move without their passwords.
 
 use anyhow::{Result, ensure};
+use common::security::acl::{Acl, Operation, Resource};
 use common::security::sasl::{Credentials, ScramHash, Stretch};
 use kagami_tests::acls::{self, kagami, small_cluster};
 use kagami_tests::eventually::eventually;
@@ -218,4 +219,98 @@ async fn a_switchover_moves_the_newest_password() -> Result<()> {
     set_password(&source, "alter", "shop", "second").await?;
     kagami(&here, &line).await?;
     await_login(&here, "shop", "second").await
+}
+
+/// Waits until the status advises `verb` with `first_flag`, and returns that command without its connection flags.
+async fn await_advice(cluster: &Access, verb: &str, first_flag: &str) -> Result<String> {
+    eventually(verb, LIMIT, || async {
+        let told = cluster.kagami("admin", &["status", "-o", "json"]).await?.output;
+        let mut commands = told.split('"').filter(|text| text.starts_with(&format!("kagami {verb} ")));
+        let flags = commands.find_map(|line| line.find(first_flag).map(|start| line[start..].to_owned()));
+        ensure!(flags.is_some(), "{told}");
+        Ok(flags.map(|flags| format!("{verb} {}", flags.replace('\'', "").replace(" --dry-run", ""))))
+    })
+    .await
+}
+
+/// Both mirrors copy all access, and `pay` then fails over. `first` is the mirror that gets the users and the quota.
+async fn revoke_after_one_team_has_moved(first: &str, second: &str) -> Result<()> {
+    let _slots = slots::take(&[&small_cluster().cluster; 2]).await?;
+    let (source, here) = tokio::try_join!(Secured::start(small_cluster()), Secured::start(small_cluster()))?;
+    let all = [
+        Acl::allow("User:till", Operation::Read, Resource::Topic("pay")),
+        Acl::allow("User:till", Operation::Read, Resource::Group("tills")),
+        Acl::allow("User:till", Operation::Read, Resource::Topic("shop")),
+        Acl::allow("User:web", Operation::Write, Resource::Topic("shop")),
+        Acl::deny("User:web", Operation::Read, Resource::Topic("shop")),
+        Acl::allow("User:web", Operation::Write, Resource::TransactionalId("carts")),
+    ];
+    acls::set(&source, &all).await?;
+    set_password(&source, "create", "web", "first").await?;
+    set_password(&source, "create", "till", "first").await?;
+    kagami(&source, "quota set --user till --config request_percentage=2.5").await?;
+    let quota = json!([{ "entity": { "user": "till" }, "key": "request_percentage", "value": 2.5 }]);
+    let mut settings = source.settings(Protocol::SaslSsl, "admin")?;
+    settings.insert("mirror.users.include".to_owned(), ".*".to_owned());
+    settings.insert("mirror.quotas.include".to_owned(), "*".to_owned());
+    settings.insert("mirror.acl.sync.delete.delay.ms".to_owned(), "0".to_owned());
+    let file = here.write_settings("mirror.properties", &settings)?.display().to_string();
+    let from = source.bootstrap(Protocol::SaslSsl);
+    for name in [first, second] {
+        let mut client = source.client(acls::SASL, "admin")?;
+        client.create_topic(name, 1, 1, &[]).await?;
+        client.await_leaders(name, 1).await?;
+        let create = format!(
+            "mirror create --force --mirror {name} --source {from} --mirror-config {file} --topic {name}"
+        );
+        kagami(&here, &create).await?;
+        eventually("the mirror has copied the ACLs", LIMIT, || async {
+            let told = kagami(&here, &format!("mirror describe --mirror {name} --json")).await?;
+            ensure!(told.replace(' ', "").contains("\"copied\":6"), "{told}");
+            Ok(Some(()))
+        })
+        .await?;
+        await_login(&here, "web", "first").await?;
+        await_listed(&here, "quota list", quota.clone()).await?;
+    }
+    kagami(&here, "mirror failover --mirror pay --all --yes").await?;
+
+    set_password(&source, "alter", "till", "second").await?;
+    set_password(&source, "alter", "web", "second").await?;
+    await_login(&here, "web", "second").await?;
+    let alter = await_advice(&here, "user alter", "--user till").await?;
+    let password = here.write("new.txt", "second\n")?;
+    kagami(&here, &format!("{alter} --password-file {} --dry-run", password.display())).await?;
+
+    acls::set(&source, &[]).await?;
+    for line in ["user delete --user till", "user delete --user web", "quota delete --user till"] {
+        kagami(&source, line).await?;
+    }
+    let advice = [
+        await_advice(&here, "acl remove", "--group=tills").await?,
+        await_advice(&here, "user delete", "--user till").await?,
+        await_advice(&here, "quota delete", "--user till").await?,
+    ];
+    let till = json!([{ "user": "till", "mechanism": SHA_512, "iterations": 4096, "mirror": first }]);
+    await_listed(&here, "user list", till).await?;
+    acls::await_exactly(&here, &all[..2]).await?;
+    await_listed(&here, "quota list", quota).await?;
+    await_login(&here, "till", "first").await?;
+
+    for line in advice {
+        kagami(&here, &line).await?;
+    }
+    acls::await_exactly(&here, &all[..1]).await?;
+    await_listed(&here, "user list", json!([])).await?;
+    await_listed(&here, "quota list", json!([])).await
+}
+
+#[tokio::test]
+async fn access_that_a_stopped_mirror_has_copied_is_revoked_or_named() -> Result<()> {
+    revoke_after_one_team_has_moved("pay", "shop").await
+}
+
+#[tokio::test]
+async fn a_cleanup_at_the_old_site_does_not_lock_the_moved_team_out() -> Result<()> {
+    revoke_after_one_team_has_moved("shop", "pay").await
 }

@@ -5,6 +5,7 @@
 
 pub mod own;
 pub mod quotas;
+pub mod siblings;
 #[cfg(test)]
 mod tests;
 pub mod users;

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use protocol::messages::describe_client_quotas_response::EntryData;
 use protocol::messages::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};
 
+use super::siblings::Siblings;
 use super::{Here, counted, listed, shown};
 use crate::config::mirror::quotas::{INCLUDE, QuotaFilter, copies_quotas};
 use crate::config::mirror::synchronous::mode_in;
@@ -15,7 +16,7 @@ use crate::metadata::quotas::{Entity, Name, Quota, QuotaLimits};
 use crate::metadata::synchronous::SyncMode;
 use crate::mirror::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
 use crate::security::acl::Policy;
-use crate::words::{flag, number};
+use crate::words::{flag, is_invisible, number};
 
 /// Our tagged field. In a request it names the cluster of a mirror. In the answer it marks each quota that is a copy
 /// from that cluster.
@@ -145,8 +146,12 @@ impl SourceQuotas {
             admits(filter, policy, entity) && !self.from_here.contains(&((*entity).clone(), *quota))
         });
         let (earlier, mut changes) = (std::mem::take(missed), Vec::new());
+        let siblings = Siblings::of(here.image, here.mirror, Some(policy));
         for key in here.image.access.copied_by(here.mirror) {
-            if wanted.contains_key(&(&key.0, key.1)) || !admits(filter, policy, &key.0) {
+            // Without its quota, a user who has moved to this cluster would fall to the default.
+            let has_moved =
+                key.0.user.as_ref().and_then(Name::given).is_some_and(|user| siblings.may_need_user(user));
+            if has_moved || wanted.contains_key(&(&key.0, key.1)) || !admits(filter, policy, &key.0) {
                 continue;
             }
             let since_ms = earlier.get(&key).copied();
@@ -228,10 +233,28 @@ fn of_address(told: &SourceQuota, address: &Name) -> Option<String> {
     ))
 }
 
+/// Gives a copied quota the state that it has at the source. A client of this cluster may need the present value, so
+/// the command only shows the change.
+fn of_copy(told: &SourceQuota) -> Option<String> {
+    let clients = told.entity.parts().map(|(kind, name)| match name.given() {
+        Some(name) => (!name.contains(is_invisible)).then(|| flag(&format!("--{kind}"), name)),
+        None => Some(format!("--default-{kind}")),
+    });
+    let (clients, key) = (clients.collect::<Option<Vec<_>>>()?.join(" "), told.quota.key());
+    Some(match told.per_second {
+        Some(rate) => format!("kagami quota set {CLUSTER_FLAGS} {clients} --config {key}={rate} --dry-run"),
+        None => format!("kagami quota delete {CLUSTER_FLAGS} {clients} --config {key} --dry-run"),
+    })
+}
+
 fn difference(told: &SourceQuota, here: Here<'_>) -> Reason {
     let stored = here.image.quota(&told.entity, told.quota);
+    let copier = here.image.access.copier(&told.entity, told.quota);
     let command = match &told.entity.ip {
         Some(address) => of_address(told, address),
+        None if copier.is_some_and(|copier| copier != here.mirror || told.per_second.is_none()) => {
+            of_copy(told)
+        }
         None => (stored.is_none() && !copies_quotas(here.configs)).then(|| {
             let (mirror, config) = (flag("--mirror", here.mirror), flag("--config", &format!("{INCLUDE}=*")));
             format!("kagami mirror alter {CLUSTER_FLAGS} {mirror} {config}")

@@ -20,7 +20,7 @@ const MOST_STORED: usize = 1_000;
 const LONGEST_NAME_BYTES: usize = 1_024;
 /// Comparisons of a topic with an ACL, for all users together. Beyond them, each permitted user counts as needed.
 const MOST_COMPARISONS: usize = 5_000_000;
-const EVERYBODY: &str = "User:*";
+pub(super) const EVERYBODY: &str = "User:*";
 
 pub type Topics = BTreeSet<Arc<str>>;
 
@@ -110,7 +110,7 @@ pub struct Permissions<'a> {
     comparisons: usize,
 }
 
-fn fitting<'a>(acl: &'a Acl, topics: &'a Topics) -> impl Iterator<Item = &'a Arc<str>> {
+pub(super) fn fitting<'a>(acl: &'a Acl, topics: &'a Topics) -> impl Iterator<Item = &'a Arc<str>> {
     let first: &str = if acl.fits_name("") { "" } else { &acl.name };
     let from_first = topics.range::<str, _>((Bound::Included(first), Bound::Unbounded));
     from_first.take_while(move |topic| acl.fits_name(topic))

@@ -24,6 +24,13 @@ pub fn outlives_source(acl: &Acl) -> Reason {
     Reason { command: removal(acl), ..Reason::new(ReasonCode::AclsDiffer, detail) }
 }
 
+pub fn kept_for_sibling(acl: &Acl) -> Reason {
+    let detail = format!(
+        "the source has deleted the ACL {acl}. It stays in force, because clients of another mirror's topics may need it"
+    );
+    Reason { command: removal(acl), ..Reason::new(ReasonCode::AclsDiffer, detail) }
+}
+
 /// The mirror does not copy such an ACL back, because it cannot tell a loss from a deletion.
 pub fn lost_here(acl: &Acl) -> Reason {
     let detail = format!(

@@ -14,6 +14,7 @@ use common::config::mirror::acls::MirrorAcls;
 use common::ids::MetadataOffset;
 use common::metadata::MetadataImage;
 use common::metadata::record::ConfigResourceType;
+use common::mirror::access::siblings::Siblings;
 use common::mirror::reason::{Reason, ReasonCode};
 use common::mirror::role::is_taken_over;
 use common::mirror::withheld::are_acls_of_test;
@@ -99,6 +100,7 @@ pub fn planner(
         config,
         policy: own.policy.clone(),
         taken_over: BTreeSet::new(),
+        siblings: Siblings::default(),
     })
 }
 
@@ -239,7 +241,8 @@ impl AclSync {
         let planning = spawn_blocking(move || {
             let topics = mirrored(&image, &planner.mirror).map(|topic| &*topic.name).collect();
             let taken_over = taken_over_by_others(&image, &planner.mirror);
-            let planner = Planner { taken_over, ..Planner::clone(&planner) };
+            let siblings = Siblings::of(&image, &planner.mirror, Some(&planner.policy));
+            let planner = Planner { taken_over, siblings, ..Planner::clone(&planner) };
             (planner.plan(&listing, &image.acls, &topics, &mut lent, now_ms), lent)
         });
         let plan;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use common::config::mirror::acls::MirrorAcls;
+use common::mirror::access::siblings::Siblings;
 use common::mirror::reason::Reason;
 use common::security::acl::{Acl, Acls, Allowance, Permission, Policy, Resource, ResourceType, wire};
 use protocol::ErrorCode;
@@ -32,6 +33,8 @@ pub struct Plan {
     pub deleted_at_source: Vec<Acl>,
     /// The source has deleted them. They stay, because an operator has also created them in this cluster.
     pub outliving: Vec<Acl>,
+    /// The source has deleted them. They stay for another mirror of that source.
+    pub kept_for_sibling: Vec<Acl>,
     /// The ACLs of the source that the mirror does not copy.
     pub skipped: Vec<Acl>,
     /// The source has these ACLs from this cluster, which lacks them, as after the rebuilding of a site.
@@ -55,6 +58,7 @@ pub struct Planner {
     pub policy: Policy,
     /// Other mirrors have made this cluster production for these topics.
     pub taken_over: BTreeSet<String>,
+    pub siblings: Siblings,
 }
 
 impl Planner {
@@ -81,7 +85,14 @@ impl Planner {
         let missed_before = std::mem::take(&mut missing.since_ms);
         let mut due = Vec::new();
         for (acl, origin) in here.iter().filter(|(acl, _)| self.manages(acl, topics)) {
-            if !origin.has_mirror(&self.mirror) {
+            // No source lists a placeholder, so only the mirror that made it knows whether it is needed.
+            let is_deleted = !wanted.contains(acl) && !from_here.contains(acl) && !acl.is_placeholder();
+            let is_left_behind =
+                is_deleted && origin.mirrors.iter().any(|name| self.siblings.has_stopped(name));
+            if !origin.has_mirror(&self.mirror) && !is_left_behind {
+                if is_deleted && origin.mirrors.iter().any(|name| self.siblings.contains(name)) {
+                    plan.kept_for_sibling.push(acl.clone());
+                }
                 plan.round.only_here += i32::from(!wanted.contains(acl));
                 if origin.mirrors.is_empty() && !wanted.contains(acl) && !from_here.contains(acl) {
                     plan.only_here.push(acl.clone());
@@ -91,6 +102,9 @@ impl Planner {
             } else if origin.operator {
                 plan.round.only_here += 1;
                 plan.outliving.extend((!from_here.contains(acl)).then(|| acl.clone()));
+            } else if self.siblings.may_need_acl(acl) {
+                plan.round.only_here += 1;
+                plan.kept_for_sibling.extend(is_deleted.then(|| acl.clone()));
             } else {
                 let since_ms = missed_before.get(acl).copied();
                 missing.since_ms.insert(acl.clone(), since_ms.unwrap_or(now_ms));
@@ -151,7 +165,8 @@ impl Planner {
         let deleted = plan.deleted_at_source.iter().map(differences::deleted_at_source);
         let only_here = plan.only_here.iter().map(differences::only_here);
         let outliving = plan.outliving.iter().map(differences::outlives_source);
-        let known = bounded(skipped.chain(lost).chain(outliving).chain(deleted).chain(only_here));
+        let kept = plan.kept_for_sibling.iter().map(differences::kept_for_sibling);
+        let known = bounded(skipped.chain(lost).chain(outliving).chain(kept).chain(deleted).chain(only_here));
         [known, plan.unknown.clone()].concat()
     }
 
@@ -257,9 +272,15 @@ mod tests {
         let topic = DescribeAclsResource::default().with_resource_type(2).with_resource_name("t".into());
         let listing = DescribeAclsResponse::default().with_resources(vec![topic.with_acls(entries)]);
         let config = MirrorAcls::of(&BTreeMap::new()).unwrap();
-        Planner { mirror: "m".to_owned(), config, policy: Policy::default(), taken_over: BTreeSet::new() }
-            .plan(&listing, here, &BTreeSet::new(), missing, now_ms)
-            .unwrap()
+        Planner {
+            mirror: "m".to_owned(),
+            config,
+            policy: Policy::default(),
+            taken_over: BTreeSet::new(),
+            siblings: Siblings::default(),
+        }
+        .plan(&listing, here, &BTreeSet::new(), missing, now_ms)
+        .unwrap()
     }
 
     #[test]
@@ -309,6 +330,7 @@ mod tests {
                     .unwrap(),
                 policy: Policy { super_users: vec!["User:admin".into()], allow_if_no_acl: true },
                 taken_over: BTreeSet::new(),
+                siblings: Siblings::default(),
             };
             let mut here = Acls::default();
             let plan = planner.plan(&listing, &here, &["t"].into(), &mut Missing::default(), 0).unwrap();

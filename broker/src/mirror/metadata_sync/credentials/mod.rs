@@ -84,6 +84,7 @@ impl CredentialSync {
             configs: configs.clone(),
             delete_delay_ms: MirrorAcls::of(configs).ok()?.delete_delay_ms,
             master_keys: master_keys.clone(),
+            policy: None,
         };
         let findings =
             vec![Reason::new(ReasonCode::NotKnown, "the mirror has not copied the credentials yet")];

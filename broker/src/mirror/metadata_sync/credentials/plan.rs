@@ -6,14 +6,16 @@ use std::sync::Arc;
 use common::config::mirror::users::is_copied;
 use common::metadata::MetadataImage;
 use common::metadata::image::ConfigMap;
-use common::mirror::reason::{Reason, ReasonCode};
+use common::mirror::access::siblings::Siblings;
+use common::mirror::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
 use common::security::MasterKeys;
+use common::security::acl::Policy;
 use common::security::sasl::ScramHash;
-use common::words::some_of;
+use common::words::{flag, is_invisible, some_of};
 use protocol::mirror::ExportScramCredentialsResponse;
 use protocol::mirror::credentials::{CredentialName, ImportOutcome, ImportResult, StoredCredential};
 
-use crate::mirror::metadata_sync::findings::printable;
+use crate::mirror::metadata_sync::findings::{bounded, printable};
 
 /// Since when the source's listings lack each copy.
 pub type Missing = BTreeMap<(ScramHash, Arc<str>), i64>;
@@ -24,6 +26,8 @@ pub struct Planner {
     pub configs: Arc<ConfigMap>,
     pub delete_delay_ms: i64,
     pub master_keys: MasterKeys,
+    /// `None`: this cluster has no authorizer.
+    pub policy: Option<Policy>,
 }
 
 #[derive(Debug, Default)]
@@ -41,6 +45,24 @@ fn finding<'a>(code: ReasonCode, users: impl Iterator<Item = &'a str>, cause: &s
     (!users.is_empty()).then(|| Reason::new(code, format!("{names}: {cause}")))
 }
 
+/// A copy that no longer follows the source. A client may need it, so the command only shows a deletion.
+fn kept_for_sibling(user: &str, hash: ScramHash, is_deleted: bool) -> Reason {
+    let (change, verb, ending) =
+        if is_deleted { ("deleted", "delete", " --dry-run") } else { ("changed", "alter", "") };
+    let detail = format!(
+        "{user}: {change} at the source. The old password stays valid, because clients of another mirror's topics may \
+         need it"
+    );
+    let command = (!user.contains(is_invisible)).then(|| {
+        format!(
+            "kagami user {verb} {CLUSTER_FLAGS} {} --mechanism {}{ending}",
+            flag("--user", user),
+            hash.mechanism()
+        )
+    });
+    Reason { command, ..Reason::new(ReasonCode::PasswordsDiffer, detail) }
+}
+
 impl Planner {
     /// A deletion needs two listings and the delay, so that one wrong answer locks no client out (ADR 33).
     pub fn plan(
@@ -56,11 +78,32 @@ impl Planner {
         let listed = listing.credentials.iter().map(|it| (it.mechanism, it.user.as_str()));
         let listed = BTreeSet::from_iter(listed.chain(withheld));
         let news = listing.credentials.iter().filter(|it| is_chosen(&it.user));
-        let copy = news.filter(|it| !self.master_keys.finds_credential(image, it)).cloned().collect();
+        let siblings = Siblings::of(image, &self.mirror, self.policy.as_ref());
+        let copier = |hash: ScramHash, user: &str| {
+            image.scram.copied_by(hash, user).filter(|name| **name == *self.mirror || siblings.contains(name))
+        };
+        let (mut copy, mut kept) = (Vec::new(), Vec::new());
+        for new in news.filter(|it| !self.master_keys.finds_credential(image, it)) {
+            let user = new.user.as_str();
+            match ScramHash::from_wire_code(new.mechanism) {
+                Some(hash) if copier(hash, user).is_some() && siblings.may_need_user(user) => {
+                    kept.push(kept_for_sibling(user, hash, false));
+                }
+                _ => copy.push(new.clone()),
+            }
+        }
 
         let (earlier, mut delete, mut announced) = (std::mem::take(missing), Vec::new(), Vec::new());
-        for (hash, user) in image.scram.copies_of(&self.mirror) {
+        let mut copies = BTreeSet::new();
+        for (hash, user, _) in image.scram.iter() {
+            let Some(owner) = copier(hash, user) else { continue };
+            copies.insert(&**user);
             if listed.contains(&(hash.wire_code(), &**user)) || !is_chosen(user) {
+                continue;
+            }
+            let may_delete = *owner == *self.mirror || siblings.has_stopped(owner);
+            if !may_delete || siblings.may_need_user(user) {
+                kept.push(kept_for_sibling(user, hash, true));
                 continue;
             }
             let since_ms = earlier.get(&(hash, user.clone())).copied();
@@ -72,7 +115,6 @@ impl Planner {
         }
 
         let denied = listing.denied.iter().map(|it| it.user.as_str()).filter(|user| is_chosen(user));
-        let copies = BTreeSet::from_iter(image.scram.copies_of(&self.mirror).map(|(_, user)| &**user));
         let promoted = listing.privileged.iter().map(|it| it.user.as_str());
         let findings = [
             finding(
@@ -91,7 +133,7 @@ impl Planner {
                 "deleted at the source. The mirror deletes its copies after mirror.acl.sync.delete.delay.ms",
             ),
         ];
-        Plan { copy, delete, findings: findings.into_iter().flatten().collect() }
+        Plan { copy, delete, findings: findings.into_iter().flatten().chain(bounded(kept)).collect() }
     }
 }
 
@@ -104,7 +146,7 @@ pub fn left_out(proposed: &[StoredCredential], results: &[ImportResult]) -> Vec<
         (
             ImportOutcome::Exists,
             PasswordsDiffer,
-            "this cluster has its own credential, which no mirror changes",
+            "this cluster has its own credential, or keeps it for another mirror",
         ),
         (
             ImportOutcome::Privileged,
@@ -127,6 +169,7 @@ pub fn left_out(proposed: &[StoredCredential], results: &[ImportResult]) -> Vec<
 #[cfg(test)]
 mod tests {
     use common::config::mirror::users::INCLUDE;
+    use common::metadata::scram::ScramCredential;
     use common::metadata::{MetadataBatch, MetadataDelta, MetadataRecord};
 
     use super::*;
@@ -139,17 +182,27 @@ mod tests {
             mirror: Some("m".into()),
         };
         let mut image = MetadataImage::default();
+        let users = ["app-gone", "app-denied", "not-chosen"];
+        for user in users {
+            let credential = ScramCredential { salt: Vec::new(), iterations: 4096, keys: String::new() };
+            image.scram.set(ScramHash::Sha256, &Arc::from(user), Some(credential));
+        }
         let batch = MetadataBatch {
             term: image.term,
             offset: image.offset.next(),
             predecessor_term: image.term,
             timestamp_ms: 0,
-            records: ["app-gone", "app-denied", "not-chosen"].map(copied).into(),
+            records: users.map(copied).into(),
         };
         image.apply(&batch, &mut MetadataDelta::default()).unwrap();
         let configs = Arc::new(ConfigMap::from([(INCLUDE.to_owned(), "app-.*".to_owned())]));
-        let planner =
-            Planner { mirror: "m".into(), configs, delete_delay_ms: 10, master_keys: MasterKeys::default() };
+        let planner = Planner {
+            policy: None,
+            mirror: "m".into(),
+            configs,
+            delete_delay_ms: 10,
+            master_keys: MasterKeys::default(),
+        };
         let denied = vec![CredentialName { user: "app-denied".into(), mechanism: 1 }];
         let (listing, mut missing) =
             (ExportScramCredentialsResponse { denied, ..Default::default() }, Missing::new());

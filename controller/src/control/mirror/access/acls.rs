@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use common::config::mirror::acls::{INCLUDE, MirrorAcls};
 use common::metadata::record::ConfigResourceType;
 use common::metadata::{MetadataImage, MetadataRecord};
+use common::mirror::access::siblings::Siblings;
 use common::security::acl::wire::NO_AUTHORIZER;
 use common::security::acl::{Acl, Allowance, Include, Origin, Permission};
 use protocol::ErrorCode;
@@ -64,16 +65,24 @@ pub fn sync(
         let copy = image.topic(name).and_then(|topic| topic.mirror.as_ref());
         copy.is_some_and(|copy| &*copy.mirror == mirror && !copy.removed)
     };
+    let siblings = Siblings::of(image, mirror, Some(policy));
     let mut lacks_a_denial = false;
     let all =
         changes.copy.iter().map(|acl| (acl, true)).chain(changes.withdraw.iter().map(|acl| (acl, false)));
     for (acl, is_wanted) in all.take_while(|(acl, _)| allowance.take(acl)) {
         let mut origin = image.acls.origin(acl).cloned().unwrap_or_default();
-        if origin.has_mirror(mirror) == is_wanted || !seen.insert(acl) {
+        // A mirror that has stopped would never withdraw its own name.
+        let is_meant = |name: &str| {
+            name == mirror || (!is_wanted && !acl.is_placeholder() && siblings.has_stopped(name))
+        };
+        if origin.mirrors.iter().any(|name| is_meant(name)) == is_wanted || !seen.insert(acl) {
             continue;
         }
         // The ACL stays anyway. Without its mirror it would look new, and a switchover would add it at Kafka again.
         if !is_wanted && origin.operator {
+            continue;
+        }
+        if !is_wanted && siblings.may_need_acl(acl) {
             continue;
         }
         if !config.include.admits_or_closes(acl, policy, is_copied) {
@@ -93,7 +102,7 @@ pub fn sync(
             }
             room -= 1;
         }
-        origin.mirrors.retain(|name| &**name != mirror);
+        origin.mirrors.retain(|name| !is_meant(name));
         origin.mirrors.extend(is_wanted.then(|| mirror.into()));
         records.push(match origin == Origin::default() {
             true => MetadataRecord::RemoveAcl { acl: acl.clone() },

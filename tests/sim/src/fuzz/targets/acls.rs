@@ -82,6 +82,7 @@ impl Target for PeerAcls {
                 mirror: "m".to_owned(),
                 config,
                 policy: Policy::default(),
+                siblings: Default::default(),
                 taken_over: ["t".to_owned()].into(),
             };
             if let Ok(plan) = planner.plan(&listing, &acls, &Default::default(), &mut Missing::default(), 0) {
