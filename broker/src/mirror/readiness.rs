@@ -40,6 +40,9 @@ impl Mirroring {
         let mut found = self.manager.mirrors().awaited_checks(name, image).unwrap_or_default();
         if coordinator.is_none_or(|coordinator| coordinator == broker) {
             found.extend(self.manager.mirrors().awaited_first_answer(name, image));
+            found.extend(self.manager.mirrors().missing_partitions(name, image, |topic| {
+                topic.mirror.as_ref().is_some_and(|of| !of.removed && of.source_gone.is_none())
+            }));
             found.extend(self.manager.mirrors().access_reasons(name, image, sees(Resource::Cluster)));
         }
         found.extend(self.manager.mirrors().source_role(name, image, &|topic| sees(Resource::Topic(topic))));

@@ -49,6 +49,9 @@ const CHUNKS_IN_A_CYCLE: usize = 2;
 /// A new topic that fits a pattern should be copied within 5 s.
 const SHORT_PAUSE: Duration = Duration::from_secs(3);
 
+const NEW_TOPICS: &str = "new topics";
+const NEW_PARTITIONS: &str = "new partitions";
+
 /// Brings topics, partitions and configs of one mirror in line with the source.
 pub struct Refresh {
     pub mirror: Arc<str>,
@@ -144,6 +147,7 @@ impl SyncJob for Refresh {
         Box::pin(reassignments::count_staying_replicas(&self.client, &mut listing, counted)).await;
         let has_configs = self.create_and_grow(&plan, &listing, &defaults, remarks).await;
         self.waiting.tried(&plan, |name| image.pending_mirror_topics.contains_key(name));
+        self.waiting.outgrown.tried(&image, &listing, &plan, |name| self.waiting.reason(name));
         // The new topics belong to this round. Otherwise their differences would show only after the interval.
         let image = self.metadata.image();
         let created = plan.creates.iter().filter(|(_, id, _)| image.topic_by_id(*id).is_some());
@@ -155,6 +159,7 @@ impl SyncJob for Refresh {
         let of_configs = memory.compared.values().flat_map(|compared| &compared.reasons).cloned();
         let of_topics = coverage::reasons(&image, &self.mirror, &listing, &plan);
         let of_topics = of_topics.into_iter().chain(returned(&image, &self.mirror, &listing));
+        let of_topics = of_topics.chain(self.waiting.failed_changes.lock().end_cycle());
         let of_brokers = self.defaults.unchecked(&image, &memory.files);
         let created = plan.creates.iter().filter_map(|(_, id, _)| image.topic_by_id(*id));
         let checked = Checked::of(topics::mirrored(&began_with, &self.mirror).chain(created));
@@ -375,7 +380,7 @@ impl Refresh {
                 continue;
             }
             let request = ProposeMirrorRequest { creates, ..Default::default() };
-            let committed = self.commit("new topics", &created, request, remarks).await;
+            let committed = self.commit(NEW_TOPICS, &created, request, remarks).await;
             // The next chunk is prepared and committed while this broker makes the logs of this one.
             self.await_applied(std::mem::replace(&mut unapplied, committed)).await;
         }
@@ -388,7 +393,7 @@ impl Refresh {
             });
             let request = ProposeMirrorRequest { grows: grows.collect(), ..Default::default() };
             let names: Vec<Arc<str>> = plan.grows.iter().map(|(name, ..)| name.clone()).collect();
-            self.propose("new partitions", &names, request, remarks).await;
+            self.propose(NEW_PARTITIONS, &names, request, remarks).await;
         }
         has_configs
     }
@@ -572,13 +577,20 @@ impl Refresh {
         request: ProposeMirrorRequest,
         remarks: &mut Remarks,
     ) -> Option<MetadataOffset> {
-        match self.controller.propose(request).await {
+        let note_failure = |topic: &str, why: &str| {
+            // Missing topics and partitions have reason codes of their own.
+            if what != NEW_TOPICS && what != NEW_PARTITIONS {
+                self.waiting.failed_changes.lock().note(what, topic, why);
+            }
+        };
+        let why = match self.controller.propose(request).await {
             Ok(answer) if answer.error_code == 0 => {
                 for (index, result) in answer.results.iter().enumerate() {
                     let (topic, why) = (topics.get(index).map_or("", |topic| topic), &result.error_message);
                     let code = result.error_code;
                     if code != 0 {
                         self.waiting.refused(topic, why);
+                        note_failure(topic, why);
                     }
                     if code == 0 && why.is_empty() || !remarks.is_new(&format!("{what} {topic} {code} {why}"))
                     {
@@ -592,11 +604,12 @@ impl Refresh {
                 }
                 return Some(MetadataOffset(answer.metadata_offset));
             }
-            Ok(answer) => {
-                warn!(mirror = %self.mirror, what, code = answer.error_code, "mirror change is refused")
-            }
-            Err(why) => warn!(mirror = %self.mirror, what, why, "mirror change is not committed"),
-        }
+            Ok(answer) => format!("it answers with error {}", answer.error_code),
+            Err(why) => why,
+        };
+        warn!(mirror = %self.mirror, what, why, "mirror change is not committed");
+        topics.iter().for_each(|topic| self.waiting.not_committed(topic, &why));
+        note_failure("", &why);
         None
     }
 }

@@ -415,7 +415,8 @@ pub fn result(before: &Preview, account: &Account, places: &Places, history: &st
                 .to_owned(),
         );
     }
-    if how_many(&report.topics) + how_many(&report.absent_topics) < before.topics.len() {
+    let (_, absent) = common::mirror::report::shown::partly_and_wholly_absent(report);
+    if how_many(&report.topics) + how_many(&absent) < before.topics.len() {
         page.push(
             "The other topics became writable at another time, so this report does not cover them."
                 .to_owned(),

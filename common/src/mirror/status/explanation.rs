@@ -421,10 +421,16 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
         TopicSkipped => [
             code.text(),
             "A failover would lack this topic.",
-            "if another topic has its name here and production uses the source's topic, keep that one. In this \
-             cluster, read the records that you still need, and then delete the topic. The mirror then copies the \
-             source's topic. Remove any other cause as named above. If you want no copy, add the name to \
-             mirror.topics.exclude.",
+            "remove the cause named above, and the mirror copies the topic. If this cluster has too few brokers, start \
+             the missing broker or add one. Only if another topic has its name here, and production uses the source's \
+             topic: read the records that you still need, and then delete the topic in this cluster. If you want no \
+             copy, add the name to mirror.topics.exclude.",
+        ],
+        PartitionsMissing => [
+            code.text(),
+            "A failover would lack all records of these partitions. With a strict mirror, their producers wait.",
+            "remove the cause named above. If this cluster has too few brokers, start the missing broker or add one. \
+             The mirror then creates the partitions and copies their records.",
         ],
         TopicNotFound => [
             code.text(),

@@ -389,7 +389,8 @@ impl MirrorStatus {
     fn all_of(&self, value: impl Fn(&Group) -> Option<i64>, skips_first_copy: bool) -> Option<Vec<i64>> {
         let counted = self.read_only().filter(|group| !(skips_first_copy && group.kind == Kind::FirstCopy));
         let values: Vec<i64> = counted.map(value).collect::<Option<_>>()?;
-        (!values.is_empty() && self.described.hidden_topics == 0).then_some(values)
+        let covers_all = self.described.hidden_topics == 0 && !self.verdict.lacks_partitions();
+        (!values.is_empty() && covers_all).then_some(values)
     }
 
     pub fn complete_ms(&self) -> Option<i64> {
@@ -417,7 +418,7 @@ impl MirrorStatus {
             Some(sum.saturating_add(not_negative(group.missing_records).filter(|_| is_current)?))
         });
         // Nobody asks the source for the topics of a drill.
-        sum.filter(|_| self.is_complete && self.described.drill.is_none())
+        sum.filter(|_| self.is_complete && self.described.drill.is_none() && !self.verdict.lacks_partitions())
     }
 
     /// Of the partition whose push lags most.
