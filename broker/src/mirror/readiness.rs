@@ -47,6 +47,7 @@ impl Mirroring {
         }
         found.extend(self.manager.mirrors().source_role(name, image, &|topic| sees(Resource::Topic(topic))));
         found.extend(role::findings::reasons(image, name, &self.listeners));
+        found.extend(source_fence::order::missing_permissions(image, name));
         if let Some(own) = image.brokers.get(&broker).filter(|_| coordinator == Some(broker)) {
             found.extend(bounded(source_fence::reasons(image, name, own.broker_epoch)));
         }

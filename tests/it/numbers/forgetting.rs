@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use kagami_tests::cluster::{Cluster, ClusterSpec};
 use kagami_tests::eventually::eventually;
 use kagami_tests::sites::{BERLIN, PARIS};
-use kagami_tests::status::{STATUS, await_status, roles};
+use kagami_tests::status::{STATUS, await_status, await_sync, roles};
 use kagami_tests::transactional::{Producer, Version, batch_of, read_to_end};
 use protocol::record_batch::BatchBuilder;
 
@@ -15,6 +15,7 @@ use crate::recovery::{DR, Stage};
 use crate::support::{LIMIT, Side, Wanted, batch};
 
 const TOPIC: &str = "orders";
+const COPY_AGAIN: &str = "mirror add --topic TOPIC --delete-local-records";
 const NODES: [i32; 2] = [1, 101];
 
 /// A new idempotent producer and a new transactional producer write one record each. A reader must get both.
@@ -170,11 +171,15 @@ async fn after_a_controller_went_back_to_a_snapshot_new_cuts_take_effect() -> Re
 }
 
 /// These nodes of berlin go back to before its failover of `topics`. The operator then does what the status prints.
-async fn repeat_forgotten_failover(nodes: &[i32], topics: &str) -> Result<Stage> {
+async fn repeat_forgotten_failover(nodes: &[i32], topics: &str, is_strict: bool) -> Result<Stage> {
     let mut stage = Stage::small().await?;
     stage.mirror(&[(TOPIC, 1), ("payments", 1)]).await?;
     stage.paris.write(TOPIC, 0, batch(&["copied"])).await?;
     stage.caught_up(TOPIC, 0).await?;
+    if is_strict {
+        stage.sites.kagami("mirror alter --cluster berlin --config mirror.sync.mode=strict").await?;
+        await_sync(&stage.sites, BERLIN, "in_sync").await?;
+    }
     let disks = snapshot(&mut stage.berlin, &NODES).await?;
     stage.sites.kagami(&format!("mirror failover --cluster berlin {topics}")).await?;
     stage.berlin.write(TOPIC, 0, batch(&["after the failover"])).await?;
@@ -190,6 +195,8 @@ async fn repeat_forgotten_failover(nodes: &[i32], topics: &str) -> Result<Stage>
     let is_told = |page: &str| page.contains("forgotten a failover") && page.contains(&wanted);
     let page = stage.sites.run_until(STATUS, |told| told.code == 1 && is_told(&told.output)).await?.output;
     ensure!(!page.contains("change-source") && !page.contains("finishes the failover by itself"), "{page}");
+    let unwrapped = Vec::from_iter(page.split_whitespace()).join(" ");
+    ensure!(unwrapped.contains(COPY_AGAIN) && !unwrapped.contains("until the copy has caught up"), "{page}");
     let mut commands = page.lines().filter_map(|line| line.trim().strip_prefix("kagami "));
     let (advised, _) = commands.find_map(|line| line.split_once(" --dry-run")).context("no command")?;
     stage.sites.kagami(&format!("{advised} --dry-run")).await?;
@@ -200,7 +207,7 @@ async fn repeat_forgotten_failover(nodes: &[i32], topics: &str) -> Result<Stage>
 
 #[tokio::test]
 async fn the_source_tells_of_a_forgotten_failover_and_an_undo_ends_the_repeated_one() -> Result<()> {
-    let Stage { sites, .. } = &repeat_forgotten_failover(&NODES, "--all").await?;
+    let Stage { sites, .. } = &repeat_forgotten_failover(&NODES, "--all", false).await?;
     await_status(sites, BERLIN, |status| roles(status) == ["production"]).await?;
     sites.kagami("mirror failover --cluster berlin --undo --yes").await?;
     let page = sites.run(STATUS).await?.output;
@@ -210,7 +217,7 @@ async fn the_source_tells_of_a_forgotten_failover_and_an_undo_ends_the_repeated_
 
 #[tokio::test]
 async fn the_brokers_tell_of_a_forgotten_failover_and_the_repeated_one_keeps_their_records() -> Result<()> {
-    let mut stage = repeat_forgotten_failover(&[101], "--topic orders").await?;
+    let mut stage = repeat_forgotten_failover(&[101], "--topic orders", false).await?;
     assert_eq!(stage.berlin.write(TOPIC, 0, batch(&["after the restore"])).await?, 2);
     stage.paris.write("payments", 0, batch(&["still copied"])).await?;
     stage.caught_up("payments", 0).await?;
@@ -218,6 +225,24 @@ async fn the_brokers_tell_of_a_forgotten_failover_and_the_repeated_one_keeps_the
     let undo = stage.sites.run("mirror failover --cluster berlin --topic orders --undo --yes").await?;
     ensure!(undo.code == 1 && undo.errors.contains("an add with --delete-local-records"), "{undo:?}");
     stage.sites.kagami("mirror add --cluster berlin --topic orders --delete-local-records --wait").await?;
+    stage.paris.write(TOPIC, 0, batch(&["copied later"])).await?;
+    let are_equal = || async {
+        Ok((stage.berlin.replica(1, TOPIC, 0)? == stage.paris.replica(1, TOPIC, 0)?).then_some(()))
+    };
+    eventually("the copy equals its source", LIMIT, are_equal).await
+}
+
+#[tokio::test]
+async fn the_advice_for_a_forgotten_failover_restores_both_roles_of_a_strict_mirror() -> Result<()> {
+    let mut stage = repeat_forgotten_failover(&[101], "--all", true).await?;
+    for topic in [TOPIC, "payments"] {
+        let add = format!("{} --cluster berlin", COPY_AGAIN.replace("TOPIC", topic));
+        stage.sites.kagami(&format!("{add} --dry-run")).await?;
+        stage.sites.kagami(&add).await?;
+    }
+    await_status(&stage.sites, BERLIN, |status| roles(status) == ["standby"]).await?;
+    await_status(&stage.sites, PARIS, |status| roles(status) == ["production"]).await?;
+    await_sync(&stage.sites, BERLIN, "in_sync").await?;
     stage.paris.write(TOPIC, 0, batch(&["copied later"])).await?;
     let are_equal = || async {
         Ok((stage.berlin.replica(1, TOPIC, 0)? == stage.paris.replica(1, TOPIC, 0)?).then_some(()))

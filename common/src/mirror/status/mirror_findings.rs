@@ -111,7 +111,10 @@ impl MirrorStatus {
             Some(ReasonCode::PairsMerged) => return self.with_source_name(found),
             Some(ReasonCode::TakenBack) => return self.of_taken_back(found, here),
             Some(
-                ReasonCode::SourceStaysOpen | ReasonCode::OldSourceNotTold | ReasonCode::SourceNotFenced,
+                ReasonCode::SourceStaysOpen
+                | ReasonCode::OldSourceNotTold
+                | ReasonCode::SourceNotFenced
+                | ReasonCode::CannotFence,
             ) => {
                 return self.with_grants(found);
             }
@@ -176,8 +179,8 @@ impl MirrorStatus {
         }
         if has_grant {
             found = found.fix(
-                "grant the permission at the source. Replace MIRROR_USER with the mirror's principal, such as \
-                 User:mirror.",
+                "ask the source's administrator to run each command below. Replace MIRROR_USER with the mirror's \
+                 principal, such as User:mirror.",
             );
         }
         found
