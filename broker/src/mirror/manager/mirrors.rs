@@ -565,7 +565,8 @@ impl Mirrors {
     ) -> Option<CredentialsHandle> {
         let MirrorManagerConfig { master_keys, privileged_users, refresh_interval, .. } = &self.config;
         let client = || self.own_client(name, image);
-        let job = CredentialSync::new(image, name, client, master_keys, privileged_users, &self.deps)?;
+        let own = self.config.own_rights.as_deref();
+        let job = CredentialSync::new(image, name, client, master_keys, privileged_users, own, &self.deps)?;
         let handle = CredentialsHandle {
             _job: stop.clone().drop_guard(),
             wake: Arc::default(),

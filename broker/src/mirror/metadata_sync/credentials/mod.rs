@@ -32,6 +32,7 @@ use super::runner::SyncJob;
 use crate::mirror::context::MirrorDeps;
 use crate::mirror::source::SourceClient;
 use crate::mirror::state::SourceFailure;
+use crate::own_rights::OwnRights;
 
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The readiness check waits for the first round.
@@ -74,6 +75,7 @@ impl CredentialSync {
         client: impl FnOnce() -> SourceClient,
         master_keys: &MasterKeys,
         privileged_users: &[StrBytes],
+        own: Option<&OwnRights>,
         deps: &MirrorDeps,
     ) -> Option<CredentialSync> {
         let configs =
@@ -84,7 +86,7 @@ impl CredentialSync {
             configs: configs.clone(),
             delete_delay_ms: MirrorAcls::of(configs).ok()?.delete_delay_ms,
             master_keys: master_keys.clone(),
-            policy: None,
+            policy: own.map(|own| own.policy.clone()),
         };
         let findings =
             vec![Reason::new(ReasonCode::NotKnown, "the mirror has not copied the credentials yet")];
