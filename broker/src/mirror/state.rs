@@ -349,6 +349,14 @@ impl MirrorPartition {
             return self.save(first, at, out);
         };
         if record.association > self.facts.association {
+            // A later leader knows all that an earlier one knew, unless the controllers have gone back.
+            if record.leader_epoch < self.facts.leader_epoch {
+                if self.facts.removed {
+                    return self.save(MirrorState::Stopping, at, out);
+                }
+                let code = Some(FailureKind::FailoverForgotten);
+                self.show_with_code(MirrorState::Stopped, REMOVAL_UNKNOWN.to_owned(), code, at, out);
+            }
             self.phase = Phase::ImageBehind;
             return;
         }

@@ -249,3 +249,32 @@ async fn the_advice_for_a_forgotten_failover_restores_both_roles_of_a_strict_mir
     };
     eventually("the copy equals its source", LIMIT, are_equal).await
 }
+
+#[tokio::test]
+async fn a_failover_ends_after_a_restore_from_before_an_undo() -> Result<()> {
+    let mut stage = Stage::small().await?;
+    let there_and_back =
+        ["--all", "--undo --yes"].map(|flags| format!("mirror failover --cluster berlin {flags}"));
+    stage.mirror(&[(TOPIC, 1)]).await?;
+    stage.sites.kagami("quorum backup --cluster berlin --to backup").await?;
+    for line in &there_and_back {
+        stage.sites.kagami(line).await?;
+    }
+    stage.paris.write(TOPIC, 0, batch(&["copied"])).await?;
+    stage.caught_up(TOPIC, 0).await?;
+    stop(&mut stage.berlin, &NODES)?;
+    fs::remove_dir_all(stage.berlin.cluster.data_directory(101))?;
+    fs::remove_file(stage.berlin.cluster.data_directory(1).join("metadata.snapshot"))?;
+    let backup = stage.sites.directory().join("backup");
+    on_node(&stage.berlin, 101, &format!("storage format --restore {} --lost-broker 1", backup.display()))
+        .await?;
+    start(&mut stage.berlin, &NODES).await?;
+
+    stage.sites.run_until(STATUS, |told| told.output.contains("forgotten a failover")).await?;
+    for line in &there_and_back {
+        stage.sites.kagami(line).await?;
+        assert_eq!(stage.berlin.end(TOPIC, 0).await?, 1);
+    }
+    stage.paris.write(TOPIC, 0, batch(&["copied later"])).await?;
+    stage.caught_up(TOPIC, 0).await.map(drop)
+}

@@ -149,7 +149,10 @@ impl MirrorShard {
                 let (sent, recorded) = (next.leader_epoch, record.leader_epoch);
                 return Err(WriteRefusal::FencedLeaderEpoch { sent, recorded });
             }
-            if next.association < record.association {
+            // A failover must get past an association that the controllers have forgotten (rules.md#association).
+            let is_later_stop =
+                next.state == MirrorState::Stopping && next.leader_epoch > record.leader_epoch;
+            if next.association < record.association && !is_later_stop {
                 let (sent, recorded) = (next.association, record.association);
                 return Err(WriteRefusal::FencedAssociation { sent, recorded });
             }
@@ -288,7 +291,9 @@ mod tests {
             (Failed, 5, 10, 2, third.clone()),
             (Stopping, 4, 10, 2, fenced_leader(4)),
             (Stopping, 5, 9, 2, fenced_association(9)),
-            (Stopping, 9, 9, 2, fenced_association(9)),
+            (Preparing, 9, 9, 2, fenced_association(9)),
+            // Only restored controllers give a later leader an older association.
+            (Stopping, 9, 9, 2, third.clone()),
             (Stopping, 5, 10, 1, fenced_state(1)),
             (Stopping, 5, 10, 3, fenced_state(3)),
             (Stopping, 5, 10, 0, fenced_state(0)),
