@@ -16,7 +16,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// The salvage files and stray logs of one broker.
 pub struct SetAside {
     broker: i32,
-    folders: Vec<SetAsideFiles>,
+    pub folders: Vec<SetAsideFiles>,
     /// Why there may be further ones.
     pub unknown: Option<String>,
     /// The broker still lists replicas, each of which can become a stray log.

@@ -92,7 +92,7 @@ pub enum QuorumCommand {
         #[command(flatten)]
         consent: Consent,
     },
-    /// Check that the cluster can do without all other nodes. Exit code 1 if one of them may have records, or votes.
+    /// Check that the cluster can do without all other nodes. Exit code 1 if one of them has records or votes.
     CheckShrink(shrink::ShrinkArgs),
 }
 

@@ -67,12 +67,10 @@ pub async fn check(arguments: ShrinkArgs) -> Result<(), Failure> {
         let set_aside = SetAside::ask(&session, id, survey.addresses.get(&id)).await;
         let Some(warning) = set_aside.warning() else { continue };
         disks_to_keep.push(id);
-        reasons.push(warning);
-        if set_aside.unknown.is_some() && survey.held_by(id).is_empty() {
-            reasons.push(format!(
-                "To go on without this check, run while the broker is stopped: kagami quorum unregister-broker {flags} \
-                 --node-id {id}"
-            ));
+        // Shrinking deletes no disk, and a broker that was scaled away must not block each later upgrade.
+        match set_aside.folders.is_empty() {
+            true => eprintln!("warning: {warning}"),
+            false => reasons.push(warning),
         }
     }
     output::fields(json!({ "disks_to_keep": disks_to_keep }));

@@ -271,10 +271,9 @@ async fn a_broker_may_go_only_after_it_has_looked_at_its_disks_and_found_no_reco
     side.stop(2)?;
     let drained = operator.run("broker drain", "--node-id 2", 0).await?;
     ensure!(drained["disks_checked"] == false && !advises_removal(&drained), "{drained}");
-    let refused = operator.run("quorum check-shrink", &shrink, 1).await?;
-    let (_, unregister) =
-        refused["error"].as_str().and_then(|error| error.rsplit_once(": kagami ")).context("no advice")?;
-    let mut asking = operator.sites.spawn_on_terminal(unregister)?;
+    assert_eq!(operator.run("quorum check-shrink", &shrink, 0).await?["disks_to_keep"], json!([2]));
+    let mut asking =
+        operator.sites.spawn_on_terminal(&operator.line("quorum unregister-broker --node-id 2"))?;
     ensure!(asking.await_text("id to go on").await?.contains("could not be checked"));
     asking.type_keys("2\n").await?;
     assert_eq!(asking.finish().await?.code, 0);
