@@ -197,6 +197,8 @@ reason_codes! {
     SourceListenerClosed "source_listener_closed" Fails "this cluster is a source, but its bootstrap listener is closed",
     SourceStaysOpen "source_stays_open" Warns "a failover would not close the bootstrap listener of the source",
     OldSourceNotTold "old_source_not_told" Warns "the old source does not know of the failover",
+    /// It only warns, because a rolling upgrade waits for a healthy status before it can raise the level.
+    MirrorNameShared "mirror_name_shared" Warns "both clusters have a mirror of this name, each for other topics",
     PairsMerged "pairs_merged" Fails "two pairs of mirrors are not kept apart",
     TopicOffRole "topic_off_role" Warns "a topic is not writable where production runs",
     Detached "detached" Warns "the mirror is detached from its source",

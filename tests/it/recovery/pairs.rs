@@ -119,7 +119,13 @@ async fn equal_names_need_level_5_and_the_upgrade_keeps_the_other_pairs() -> Res
         .await?;
     ensure!(told.code == 1 && told.errors.contains("needs metadata level 5"), "{told:?}");
     for site in [PARIS, BERLIN] {
-        company.follow_remedy(site, "quorum upgrade").await?;
+        let upgrade = format!("quorum upgrade --cluster {}", ["paris", "berlin"][site]);
+        let only_warns = |status: &Value| {
+            status["healthy"] == true
+                && ["mirror_name_shared", &upgrade].iter().all(|text| status.to_string().contains(text))
+        };
+        company.await_status(site, "warns of the name", only_warns).await?;
+        company.sites.kagami(&upgrade).await?;
     }
     company.check().await?;
     company.carry_out(Move::Switchover, 0, Command).await?;

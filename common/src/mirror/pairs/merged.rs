@@ -39,7 +39,7 @@ pub fn reasons(
     let is_reverse =
         image.mirrors.get(mirror).is_some_and(|known| known.mode.has_rejoined || known.mode.inherits);
     if keeps_roles(image) && image.metadata_level() < PAIRS_LEVEL && has_namesake && !is_reverse {
-        all.push(shared_name(mirror));
+        all.push(Reason { code: ReasonCode::MirrorNameShared, detail: String::new(), ..shared_name(mirror) });
     }
     all
 }

@@ -370,6 +370,12 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
             "This cluster is no standby. A failover does not notify or fence the source, and opens no bootstrap listener.",
             "none for a staging cluster or a clone. To reverse `failover --detach`, undo that failover.",
         ],
+        MirrorNameShared => [
+            code.text(),
+            "Below metadata level 5, the old source can ignore the notice of a failover, and keep accepting writes. A \
+             switchover or a failback of these mirrors is refused.",
+            "when all nodes run the new version, raise the metadata level at both clusters.",
+        ],
         PairsMerged => [
             code.text(),
             "A failover or a switchover of one pair would also act on the other, or would miss it. A topic in the wrong \
