@@ -6,6 +6,7 @@ use kagami_tests::dance::teams::Interface::{Command, Http};
 use kagami_tests::dance::teams::{Company, Listener, Move, Team};
 use kagami_tests::eventually::eventually;
 use kagami_tests::json_schema;
+use kagami_tests::process::Outcome;
 use kagami_tests::proxy::Link;
 use serde_json::{Value, json};
 use tokio::sync::OwnedSemaphorePermit;
@@ -119,12 +120,12 @@ async fn equal_names_need_level_5_and_the_upgrade_keeps_the_other_pairs() -> Res
         .await?;
     ensure!(told.code == 1 && told.errors.contains("needs metadata level 5"), "{told:?}");
     for site in [PARIS, BERLIN] {
-        let upgrade = format!("quorum upgrade --cluster {}", ["paris", "berlin"][site]);
-        let only_warns = |status: &Value| {
-            status["healthy"] == true
-                && ["mirror_name_shared", &upgrade].iter().all(|text| status.to_string().contains(text))
+        let flags = format!("--cluster {}", ["paris", "berlin"][site]);
+        let (status, upgrade) = (format!("status {flags}"), format!("quorum upgrade {flags}"));
+        let only_warns = |told: &Outcome| {
+            told.code == 0 && told.output.contains("a mirror of this name") && told.output.contains(&upgrade)
         };
-        company.await_status(site, "warns of the name", only_warns).await?;
+        company.sites.run_until(&status, only_warns).await?;
         company.sites.kagami(&upgrade).await?;
     }
     company.check().await?;
