@@ -108,6 +108,7 @@ impl ReplicaManager {
         self.fetchers.remove(removed.iter().map(|replica| replica.id));
         for replica in removed {
             let partition = self.partitions.write().remove(&replica.id);
+            let may_have_last_copy = partition.as_ref().is_some_and(|it| it.lock().may_have_last_copy());
             if let Some(partition) = partition {
                 partition.apply(&mut partition.lock(), ReplicaEvent::Removed);
                 partition.lock().tiered.end_task();
@@ -115,8 +116,8 @@ impl ReplicaManager {
             }
             self.context.due.forget(replica.id);
             let deleted = match after.topic_by_id(replica.topic.id) {
-                Some(_) => self.log_manager.delete_unless_last_copy(replica.id),
-                None => self.log_manager.delete(replica.id),
+                Some(_) if may_have_last_copy => self.log_manager.keep_as_stray(replica.id).map(|()| false),
+                _ => self.log_manager.delete(replica.id),
             };
             match deleted {
                 Ok(true) => {

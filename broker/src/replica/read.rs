@@ -234,14 +234,17 @@ impl Partition {
         Ok(result)
     }
 
-    /// A follower that attaches copies no uploaded record. So if a reassignment will delete this log, the follower
+    /// A follower that attaches copies no uploaded record. So if a reassignment will delete a log, the follower
     /// waits until the bucket is known to have these records (ADR 116).
     fn answer_below_local_start(&self, inner: &mut Inner) -> ReadFailure {
         let image = self.context.image.load();
-        let leaves = image
-            .partition(self.id)
-            .is_some_and(|it| it.registration.removing_replicas.contains(&self.context.local));
-        if leaves && !inner.may_move_away(self.context.steady_ms()) {
+        let leaving = image.partition(self.id).map_or(&[][..], |it| &it.registration.removing_replicas[..]);
+        // Only the leader's own disk is known here. A stopped broker sets its log aside when it starts.
+        let may_delete_uploaded = leaving.iter().any(|broker| match *broker == self.context.local {
+            true => inner.has_uploaded_records(),
+            false => image.brokers.get(broker).is_some_and(|known| !known.fenced),
+        });
+        if may_delete_uploaded && !inner.may_move_away(self.context.steady_ms()) {
             return ReadFailure::NotNow(NotNow::default());
         }
         ReadFailure::Evicted

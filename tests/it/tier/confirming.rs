@@ -245,6 +245,35 @@ async fn a_reassignment_deletes_no_replica_that_has_the_last_copy() -> Result<()
 }
 
 #[tokio::test]
+async fn a_follower_that_moves_away_keeps_the_last_copy_of_a_loss_that_nobody_had_noticed() -> Result<()> {
+    let s3 = S3::start()?;
+    let mut side = Side::start(spec(&s3, 3)).await?;
+    side.client.create_topic(TOPIC, 1, 2, &[("remote.storage.enable", "true")]).await?;
+    fill(&mut side, TOPIC, "first", 1).await?;
+    side.client.await_offset(TOPIC, 0, LATEST_TIERED, 9, LIMIT).await?;
+    let lost = fill(&mut side, TOPIC, "lost", 1).await?;
+    side.client.await_offset(TOPIC, 0, LATEST_TIERED, 19, LIMIT).await?;
+    fill(&mut side, TOPIC, "last", 1).await?;
+    side.client.await_offset(TOPIC, 0, LATEST_TIERED, 29, LIMIT).await?;
+    let (leader, follower) = (side.leader(TOPIC, 0).await?, side.follower(TOPIC, 0).await?);
+    side.faults(leader).set_disk_fill(80)?;
+    await_eviction(&side, leader, TOPIC, 30).await?;
+    side.faults(leader).hold(MEND)?;
+    s3.delete(&objects(&s3)[1].0)?;
+
+    let replicas = [leader, 6 - leader - follower];
+    side.reassign(TOPIC, &replicas).await?;
+    side.await_replicas(TOPIC, &replicas).await?;
+    let stray = eventually("the stray log", LIMIT, || async {
+        let mut folders = fs::read_dir(side.cluster.data_directory(follower))?.flatten().map(|it| it.path());
+        Ok(folders.find(|path| path.to_string_lossy().ends_with("-stray")))
+    })
+    .await?;
+    ensure!(values_of(&fs::read(&segments::files(&stray, "log")?[0])?)?[10..20] == lost);
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_damaged_disk_keeps_its_sound_records_while_their_object_is_archived() -> Result<()> {
     let s3 = S3::start()?;
     let mut side = Side::start(spec(&s3, 1).with("log.scrub.interval.ms", "200")).await?;

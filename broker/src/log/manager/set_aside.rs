@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use common::ids::{Offset, TopicIdPartition};
+use common::ids::TopicIdPartition;
 use protocol::messages::describe_log_dirs_response::SetAsideFiles;
 
 use super::LogManager;
@@ -12,22 +12,14 @@ use super::startup::parse_name;
 use crate::log::error::LogError;
 
 impl LogManager {
-    /// As `delete`, for a replica that has moved away. A log with records that the bucket has lost becomes a stray.
-    pub fn delete_unless_last_copy(&self, id: TopicIdPartition) -> Result<bool, LogError> {
-        let Some(shared) = self.log(id) else { return self.delete(id) };
-        let first_lost: Option<Offset> = {
-            let log = shared.read();
-            let (start, end) = (log.local_start_offset(), log.log_end_offset());
-            let mut on_disk =
-                log.remote_losses().into_iter().map(|lost| lost.start.max(start)..lost.end.min(end));
-            on_disk.find(|offsets| !offsets.is_empty()).map(|offsets| offsets.start)
-        };
-        let Some(first_lost) = first_lost else { return self.delete(id) };
+    /// For a replica that has moved away while its log may be the last copy of some records.
+    pub fn keep_as_stray(&self, id: TopicIdPartition) -> Result<(), LogError> {
+        let Some(shared) = self.log(id) else { return Ok(()) };
         self.cancel_future(id)?;
         let folder = shared.reporting(self.retire(&shared, "stray"))?;
-        tracing::warn!(folder = %folder.display(), %first_lost,
-            "the replica has moved away, but its log has records that the bucket has lost: set aside");
-        Ok(false)
+        tracing::warn!(folder = %folder.display(),
+            "the replica has moved away, but its log has records that the bucket may have lost: set aside");
+        Ok(())
     }
 
     /// Leaves out the folders that have no such files. Blocks.

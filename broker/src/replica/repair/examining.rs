@@ -44,6 +44,8 @@ pub(super) struct Examiner {
     again_at_ms: i64,
     retry_at_ms: i64,
     is_running: bool,
+    /// The newest examination began with suspects.
+    took_suspects: bool,
 }
 
 pub(super) struct Examination {
@@ -107,7 +109,7 @@ impl Inner {
         if !is_due || examiner.is_running || steady_ms < examiner.retry_at_ms {
             return None;
         }
-        examiner.is_running = true;
+        (examiner.is_running, examiner.took_suspects) = (true, !examiner.suspects.is_empty());
         let (suspects, lists_all) =
             (std::mem::take(&mut examiner.suspects), std::mem::take(&mut examiner.lists_all));
         // A lifecycle rule takes the oldest object first.
@@ -119,11 +121,21 @@ impl Inner {
         Some(Examination { tier, suspects, known, lists_all, is_for_move, samples, unreadable })
     }
 
-    /// Whether a fresh listing has shown that the bucket has the uploaded records of this disk. If there is no such
-    /// listing, it asks for one.
+    pub(in crate::replica) fn has_uploaded_records(&self) -> bool {
+        self.tier.as_ref().is_some_and(|tier| tier.remote_end > self.log.read().local_start_offset())
+    }
+
+    /// Whether the bucket has lost records of this disk, or is suspected of that.
+    pub(in crate::replica) fn may_have_last_copy(&self) -> bool {
+        let examiner = &self.repair.examiner;
+        let suspects = !examiner.suspects.is_empty() || (examiner.is_running && examiner.took_suspects);
+        self.has_what_bucket_lost() || (suspects && self.has_uploaded_records())
+    }
+
+    /// Whether a fresh listing has shown that the bucket has the uploaded records of this disk. The followers have then
+    /// heard of each other loss. If there is no such listing, it asks for one.
     pub(in crate::replica) fn may_move_away(&mut self, steady_ms: i64) -> bool {
-        let local_start = self.log.read().local_start_offset();
-        if self.tier.as_ref().is_none_or(|tier| tier.remote_end <= local_start) {
+        if self.tier.as_ref().is_none_or(|tier| !tier.has_ranges()) {
             return true;
         }
         let examiner = &mut self.repair.examiner;
@@ -295,18 +307,15 @@ impl ReplicaManager {
         };
         let stop = self.tasks.shutdown_token();
         let Some(found) = stop.run_until_cancelled(Box::pin(examining)).await else { return };
-        let is_done = found.is_ok();
+        let (is_done, now_ms) = (found.is_ok(), self.context.steady_ms());
         {
-            let (mut inner, now_ms) = (partition.lock(), self.context.steady_ms());
+            let mut inner = partition.lock();
             match found {
                 Ok((found, obstacles)) => {
                     partition.take_losses(&mut inner, &found);
                     inner.take_obstacles(due.unreadable, &obstacles, now_ms);
                     inner.repair.examiner.runs = runs_of(&due.tier).collect();
                     inner.repair.examiner.again_at_ms = now_ms + AGAIN_AFTER_MS;
-                    if due.is_for_move {
-                        inner.repair.examiner.move_allowed_until_ms = Some(now_ms + MOVE_ALLOWED_FOR_MS);
-                    }
                 }
                 Err(unread) => {
                     debug!(%partition, ?unread, "cannot examine the objects now");
@@ -320,6 +329,9 @@ impl ReplicaManager {
         }
         if is_done {
             stop.run_until_cancelled(self.tell_other_replicas(&partition)).await;
+            if due.is_for_move {
+                partition.lock().repair.examiner.move_allowed_until_ms = Some(now_ms + MOVE_ALLOWED_FOR_MS);
+            }
         }
     }
 
