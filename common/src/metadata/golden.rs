@@ -383,6 +383,7 @@ fn samples() -> Vec<MetadataRecord> {
                 undo: true,
                 no_salvage: true,
                 was_detached: true,
+                refused_partition_count: 7,
                 source_gone: Some(SourceGone::Deleted),
             },
         },
@@ -942,6 +943,7 @@ fn a_batch_and_a_snapshot_keep_their_bytes() {
     for record in &mut records {
         if let MetadataRecord::TopicMirror { mirror, .. } = record {
             (mirror.undo, mirror.no_salvage, mirror.was_detached) = (false, false, false);
+            mirror.refused_partition_count = 0;
         }
         if let MetadataRecord::PartitionMirror { mirror, .. } = record {
             (mirror.cut_limit, mirror.start, mirror.deletions) = (None, None, Default::default());

@@ -55,9 +55,17 @@ pub struct TopicMirror {
     pub no_salvage: bool,
     /// The mirror was detached when it was deleted, so this cluster has never claimed the topic (ADR 123).
     pub was_detached: bool,
+    /// The source had so many partitions when the controller last refused to add them here. 0: it never has.
+    pub refused_partition_count: i32,
 }
 
-fields!(TopicMirror { mirror, removed, association, recopy, delete_local, source_gone, @2 undo, @2 no_salvage, @5 was_detached });
+/// The first metadata level with `TopicMirror::refused_partition_count`.
+pub const REFUSED_GROWTH_LEVEL: i16 = 5;
+
+fields!(TopicMirror {
+    mirror, removed, association, recopy, delete_local, source_gone, @2 undo, @2 no_salvage, @5 was_detached,
+    @5 refused_partition_count
+});
 codes!(SourceGone { 0 Deleted, 1 MadeAnew });
 
 /// Why a partition was cut.
@@ -285,6 +293,7 @@ impl TopicImage {
             undo: false,
             no_salvage: false,
             was_detached: false,
+            refused_partition_count: 0,
             source_gone: None,
         }));
         // In one atomic step with the new association.

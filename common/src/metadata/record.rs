@@ -27,7 +27,8 @@ use super::fields::{FieldError, Reader, Writer, put_field, take_field};
 use super::impairments::Impairment;
 pub use super::mirror_mode::MirrorMode;
 pub use super::mirrors::{
-    CreatedMirror, Cut, CutKind, MirrorImage, OffsetRange, PartitionMirror, Release, TopicMirror,
+    CreatedMirror, Cut, CutKind, MirrorImage, OffsetRange, PartitionMirror, REFUSED_GROWTH_LEVEL, Release,
+    TopicMirror,
 };
 use super::operations::MirrorOperation;
 use super::pushes::TopicPush;
@@ -390,7 +391,7 @@ records! {
     /// A topic with the offset of its creation. Its partitions follow as `Partition` records.
     1003 @1 TopicSnapshot { topic_id: TopicId, name: Arc<str>, created_at: MetadataOffset },
 
-    /// What a topic's `mirror.name` means.
+    /// What a topic's `mirror.name` means. The log has this record too, if new partitions were refused.
     1004 @1 TopicMirror { topic_id: TopicId, mirror: TopicMirror },
 
     /// Cuts and releases of a partition.

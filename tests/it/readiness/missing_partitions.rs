@@ -33,7 +33,14 @@ async fn outgrown_standby() -> Result<Stage> {
     ensure!(code_of(&stage.paris.call(request.into(), code_of).await?) == 0);
     stage.paris.client.await_leaders("orders", 2).await?;
     stage.paris.write("orders", 1, batch(&["new"])).await?;
-    stage.sites.run_until(STATUS, |told| told.output.contains(ReasonCode::PartitionsMissing.text())).await?;
+    stage
+        .sites
+        .run_until(STATUS, |told| {
+            [ReasonCode::PartitionsMissing.text(), "broker(s)"]
+                .iter()
+                .all(|words| told.output.contains(words))
+        })
+        .await?;
     Ok(stage)
 }
 
@@ -60,6 +67,12 @@ async fn a_refused_partition_fails_the_check_until_the_missing_broker_is_back() 
 async fn a_failover_does_not_call_a_topic_with_a_refused_partition_complete() -> Result<()> {
     let mut stage = outgrown_standby().await?;
     stage.paris.kill(1)?;
+    // Afterwards only the metadata knows of the partition.
+    for broker in [1, 2] {
+        stage.berlin.stop(broker)?;
+        stage.berlin.restart(broker)?;
+    }
+    stage.berlin.await_isr_of("orders", 0, &[1, 2]).await?;
     for flags in ["--all --dry-run", "--all"] {
         let page = stage.sites.kagami(&format!("mirror failover --cluster berlin {flags}")).await?;
         ensure!(page.contains("the new partitions of orders") && !page.contains("complete up to"), "{page}");

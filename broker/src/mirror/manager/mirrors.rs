@@ -706,14 +706,15 @@ impl Mirrors {
         sync.map(|sync| sync.waiting.skipped()).unwrap_or_default()
     }
 
-    /// What this broker has seen as the mirror's coordinator. It still knows that after a pause or a failover.
+    /// These reasons outlast a pause and a failover.
     pub fn missing_partitions(
         &self,
         mirror: &str,
         image: &MetadataImage,
         is_wanted: fn(&TopicImage) -> bool,
     ) -> Vec<Reason> {
-        self.running.lock().get(mirror).map(|one| one.outgrown.reasons(image, is_wanted)).unwrap_or_default()
+        let outgrown = self.running.lock().get(mirror).map(|one| one.outgrown.clone());
+        outgrown.unwrap_or_default().reasons(image, mirror, is_wanted)
     }
 
     /// Every client that has been needed here, for the watch over source leaders.

@@ -1,5 +1,6 @@
 //! The topics that have partitions at the source which the mirror could not create. This knowledge outlasts the sync
-//! jobs, because a pause or a failover ends them, and the failover's report still needs it.
+//! jobs, because a pause or a failover ends them, and the failover's report still needs it. The controller stores
+//! the number that it has refused, but only the coordinator knows the cause, and the proposals that never arrived.
 
 use std::collections::BTreeMap;
 
@@ -61,14 +62,24 @@ impl OutgrownTopics {
         }));
     }
 
-    pub fn reasons(&self, image: &MetadataImage, is_wanted: fn(&TopicImage) -> bool) -> Vec<Reason> {
+    pub fn reasons(
+        &self,
+        image: &MetadataImage,
+        mirror: &str,
+        is_wanted: fn(&TopicImage) -> bool,
+    ) -> Vec<Reason> {
         let topics = self.topics.lock();
-        let reasons = topics.iter().filter_map(|(id, growth)| {
-            let topic =
-                image.topic_by_id(*id).filter(|topic| is_wanted(topic) && growth.is_missing_in(topic))?;
-            let (here, there) = (topic.partitions.len(), growth.source_partitions);
-            let cause = printable(growth.cause.trim_end_matches('.'));
-            let detail = format!("{there} at the source, {here} in this cluster; {cause}");
+        let reasons = image.topics.by_id.values().filter_map(|topic| {
+            let copy = topic.mirror.as_ref().filter(|of| *of.mirror == *mirror && is_wanted(topic))?;
+            let here = topic.partitions.len();
+            let (there, cause) = match topics.get(&topic.id).filter(|growth| growth.is_missing_in(topic)) {
+                Some(growth) => (growth.source_partitions, growth.cause.trim_end_matches('.')),
+                None => {
+                    let refused = usize::try_from(copy.refused_partition_count).ok();
+                    (refused.filter(|there| *there > here)?, "the controller has refused them")
+                }
+            };
+            let detail = format!("{there} at the source, {here} in this cluster; {}", printable(cause));
             Some(Reason::new(ReasonCode::PartitionsMissing, detail).of_topic(topic.name.clone()))
         });
         reasons.collect()

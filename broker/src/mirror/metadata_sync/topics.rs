@@ -241,6 +241,7 @@ mod tests {
                 undo: false,
                 no_salvage: false,
                 was_detached: false,
+                refused_partition_count: 0,
                 source_gone: None,
             })),
         };

@@ -162,6 +162,7 @@ impl MirrorFacts {
             undo: false,
             no_salvage: false,
             was_detached: false,
+            refused_partition_count: 0,
             source_gone: None,
         };
         let topic = TopicImage { mirror: Some(Arc::new(added)), ..topic.clone() };

@@ -55,6 +55,7 @@ fn copy(request: SyncRequest, proven: Option<i64>) -> MetadataImage {
         undo: false,
         no_salvage: false,
         was_detached: false,
+        refused_partition_count: 0,
     };
     let topic = TopicImage {
         id: ORDERS,

@@ -207,7 +207,9 @@ pub fn propose(
                     from_source::create(image, settings, topic, &mut patterns, random)?
                 }
                 Proposal::Grow { mirror, topic_id, partitions } => {
-                    from_source::grow_topic(image, mirror, *topic_id, *partitions, random)?
+                    from_source::grow_topic(image, mirror, *topic_id, *partitions, random).inspect_err(|_| {
+records.extend(from_source::refused_growth(image, mirror, *topic_id, *partitions));
+})?
                 }
                 Proposal::Configs { mirror, topic_id, set, unset } => {
                     from_source::sync_configs(image, settings, mirror, *topic_id, set, unset)?

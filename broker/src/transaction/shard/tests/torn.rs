@@ -25,6 +25,7 @@ pub(super) fn with_copy(writable: &MetadataImage) -> Arc<MetadataImage> {
         undo: false,
         no_salvage: false,
         was_detached: false,
+        refused_partition_count: 0,
     }));
     Arc::new(image)
 }

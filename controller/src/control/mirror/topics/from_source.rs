@@ -7,7 +7,7 @@ use common::config::mirror::topics::{StandingPatterns, replication_factor};
 use common::config::tiering::belongs_to_site;
 use common::ids::*;
 use common::metadata::image::TopicImage;
-use common::metadata::record::ConfigResourceType;
+use common::metadata::record::{ConfigResourceType, REFUSED_GROWTH_LEVEL, TopicMirror};
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::mirror::stand_in::{STAND_IN_LEVEL, may_stand_in};
 use common::mirror_state::{MIRROR_NAME_CONFIG, SourceGone};
@@ -252,6 +252,19 @@ pub fn grow_topic(
         return refuse(ErrorCode::InvalidPartitions, format!("{partitions} partitions"));
     }
     done(grow(image, topic, partitions, None, random)?)
+}
+
+/// A failover must know of the missing partitions, also if the source is lost and each broker has restarted since.
+pub fn refused_growth(
+    image: &MetadataImage,
+    mirror: &str,
+    topic_id: TopicId,
+    partitions: i32,
+) -> Option<MetadataRecord> {
+    let old = mirrored(image, mirror, topic_id).ok()?.mirror.as_deref()?;
+    let is_due = image.metadata_level() >= REFUSED_GROWTH_LEVEL && old.refused_partition_count != partitions;
+    let mirror = TopicMirror { refused_partition_count: partitions, ..old.clone() };
+    is_due.then_some(MetadataRecord::TopicMirror { topic_id, mirror })
 }
 
 /// The source's configs changed. What follows from them here is the same as if an operator had set them.

@@ -184,6 +184,7 @@ pub fn batches() -> Vec<MetadataBatch> {
         undo: false,
         no_salvage: false,
         was_detached: false,
+        refused_partition_count: 0,
         source_gone: Some(SourceGone::MadeAnew),
     };
     let registration_of_broker = BrokerRegistration {
