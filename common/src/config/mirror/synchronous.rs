@@ -18,8 +18,8 @@ pub(super) const MODE_KEY: ConfigDef = ConfigDef::new(
     MODE,
     ValueType::OneOf(&["off", "strict", "fallback"]),
     Some("off"),
-    "Whether the source acknowledges a record only when this cluster has it. Without this cluster, strict stops the \
-     source, and fallback lets it go on alone.",
+    "Whether the source acknowledges a write with acks=all only when this cluster has it. Without this cluster, strict \
+     stops these writes, and fallback lets the source go on alone.",
 );
 pub(super) const TIMEOUT_KEY: ConfigDef = ConfigDef::new(
     TIMEOUT_MS,
