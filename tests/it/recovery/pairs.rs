@@ -99,7 +99,11 @@ async fn listeners_that_could_mean_either_mirror_fail_the_status_until_they_name
     let (_room, mut company) = (room().await?, Company::start(&both_called_dr(Listener::ByName)).await?);
     let advises =
         |status: &Value| status["ready"] == false && status.to_string().contains("BOOT:APPS:dr:CLUSTER_ID");
-    company.await_status(PARIS, "names its listeners", advises).await?;
+    // The site whose copy confirms first keeps its listeners open, and has the finding.
+    tokio::select! {
+        status = company.await_status(PARIS, "names its listeners", advises) => status?,
+        status = company.await_status(BERLIN, "names its listeners", advises) => status?,
+    };
     company.teams = both_called_dr(Listener::WithFirstCluster).into();
     company.restart().await?;
     company.check().await?;
