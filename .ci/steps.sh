@@ -31,7 +31,7 @@ is_chosen() { [[ $1 =~ ${CI_STEPS:-.} ]] && ! [[ $1 =~ ${CI_SKIP:-^$} ]]; }
 
 # step NAME COMMAND...: runs a program, and notes its time and its result in the summary and in `step_status`.
 step() {
-    local name=$1 begin=$SECONDS result=ok
+    local name=$1 begin=$SECONDS result=ok output
     shift
     step_status=0
     if ! is_chosen "$name"; then
@@ -39,11 +39,16 @@ step() {
         return
     fi
     printf '\n== %s (%s)\n' "$name" "$(date -u +%T)"
+    output=$(mktemp -p "$scratch")
     # timeout passes a signal on to all processes of the step. Only `wait` lets this shell take a signal at once.
     # A job in the background would ignore SIGINT, which some tests send.
-    timeout --verbose --kill-after 30 "$step_limit" env --default-signal=INT,QUIT "$@" </dev/null &
+    timeout --verbose --kill-after 30 "$step_limit" env --default-signal=INT,QUIT "$@" </dev/null \
+        > >(tee "$output") 2>&1 &
     wait $! || step_status=$?
-    [ "$step_status" = 0 ] || result=FAILED
+    if [ "$step_status" != 0 ]; then
+        result=FAILED
+        mv "$output" "$scratch/failed-$name"
+    fi
     printf '%-6s %5d s  %s\n' "$result" $((SECONDS - begin)) "$name" | tee -a "$scratch/summary"
 }
 
@@ -68,9 +73,20 @@ await_asides() {
 # Within a step, sudo cannot ask for a password.
 ask_for_root() { [ "$(id -u)" = 0 ] || sudo true; }
 
+# Many CI services keep only the end of a log. `cargo test` goes on after a failure, so its messages are searched.
+repeat_failures() {
+    local output
+    for output in "$scratch"/failed-*; do
+        [ -e "$output" ] || continue
+        printf '\n== from the failed step: %s\n' "${output#"$scratch"/failed-}"
+        grep -a -m 3 -A 15 -E '^(---- .* stdout ----|FAILED )' "$output" || tail -n 20 "$output"
+    done
+}
+
 # Lists all steps, the failed steps last, and ends the script.
 finish() {
     await_asides
+    repeat_failures
     printf '\n== done in %d min %d s\n' $((SECONDS / 60)) $((SECONDS % 60))
     sed '/^FAILED/d' "$scratch/summary"
     if grep '^FAILED' "$scratch/summary"; then exit 1; fi
