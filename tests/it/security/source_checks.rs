@@ -99,6 +99,38 @@ async fn alter_asks_a_person_before_it_stores_a_password_that_the_source_rejects
     Ok(())
 }
 
+#[tokio::test]
+async fn alter_asks_a_person_before_it_stores_a_user_who_may_not_read_the_topics() -> Result<()> {
+    let (source, here) = (SecuredSpec::new(1, 1).with_authorizer(), SecuredSpec::new(1, 1));
+    let _room = slots::take(&[&source.cluster, &here.cluster]).await?;
+    let (source, here) = tokio::try_join!(Secured::start(source), Secured::start(here))?;
+    let mirror = SecuredMirror { source: &source, here: &here, name: "orders" };
+    admin(&source)?.create_topic("orders", 1, 1, &[]).await?;
+    mirror.grant(&rights("orders")).await?;
+    mirror.create(Protocol::SaslSsl, "PLAIN").await?;
+    mirror.add().await?;
+    mirror.copies().await?;
+    let login = |user| source.scram_settings(Protocol::SaslSsl, "PLAIN", user);
+    let sites = Sites::without_clusters()?;
+    let alter = format!(
+        "mirror alter --mirror orders --bootstrap-server {} --command-config {} --mirror-config {}",
+        here.bootstrap(Protocol::SaslSsl),
+        here.command_config(Protocol::SaslSsl, "admin")?.display(),
+        mirror.file(&login("bob")?)?
+    );
+    let mut asking = sites.spawn_on_terminal(&alter)?;
+    asking.await_text("Type the mirror's name").await?;
+    asking.type_keys("no\n").await?;
+    assert_eq!(asking.finish().await?.code, 1);
+    let told = sites.run(&alter).await?;
+    ensure!(told.code == 0 && told.errors.contains("may not READ on orders"), "{told:?}");
+
+    mirror.file(&login("alice")?)?;
+    let told = sites.run(&alter).await?;
+    ensure!(told.code == 0 && !told.errors.contains("warning"), "{told:?}");
+    Ok(())
+}
+
 /// Waits until the status ends with 0, and `cannot_fence` has so many commands. Gives them from `--principal` on.
 async fn await_grants(here: &Secured, wanted: usize) -> Result<Vec<String>> {
     eventually("the commands that permit a fence", LIMIT, || async {
