@@ -149,7 +149,9 @@ impl Preview {
     }
 
     pub fn patterns_row(&self, source: &str) -> Option<(&'static str, String)> {
-        let text = format!("topics that are created at {source} from now on are not copied.");
+        let text = format!(
+            "topics that are created at {source} from now on are not copied. Nor are older ones that have no copy yet."
+        );
         self.stops_patterns.then_some(("New topics", text))
     }
 
