@@ -27,8 +27,8 @@ async fn new_topics_and_partitions_take_writes_while_a_standby_broker_is_stopped
 
 #[tokio::test]
 async fn one_silent_broker_of_the_source_impairs_no_standby_broker() -> Result<()> {
-    /// A source is silent after 2 s, and the controller then waits for 6 s.
-    const MARKED_WITHIN: Duration = Duration::from_secs(13);
+    /// The controller waits for 6 s once some broker hears the source again, which can take two probes of 3 s.
+    const MARKED_WITHIN: Duration = Duration::from_secs(20);
     let mut stage = Stage::start(ClusterSpec::new(1, 2), ClusterSpec::new(1, 3)).await?;
     synchronise(&mut stage, &[(ORDERS, 1)], PATIENT).await?;
     stage.paris.reassign(ORDERS, &[2]).await?;
