@@ -208,8 +208,8 @@ pub fn propose(
                 }
                 Proposal::Grow { mirror, topic_id, partitions } => {
                     from_source::grow_topic(image, mirror, *topic_id, *partitions, random).inspect_err(|_| {
-records.extend(from_source::refused_growth(image, mirror, *topic_id, *partitions));
-})?
+                        records.extend(from_source::refused_growth(image, mirror, *topic_id, *partitions));
+                    })?
                 }
                 Proposal::Configs { mirror, topic_id, set, unset } => {
                     from_source::sync_configs(image, settings, mirror, *topic_id, set, unset)?
