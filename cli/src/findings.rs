@@ -1,7 +1,7 @@
 //! PURE: findings as text for a terminal.
 
-use common::mirror::status::command::Access;
-use common::mirror::status::finding::{Finding, SHOWN};
+use kagami_report::status::command::Access;
+use kagami_report::status::finding::{Finding, SHOWN};
 
 use crate::words::count;
 

@@ -66,8 +66,8 @@ mod user;
 mod verify;
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
-use common::mirror::status::verdict;
 use common::words;
+use kagami_report::status::verdict;
 
 use crate::failure::Failure;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use common::client::Security;
 use common::config::mirror::has_login_secret;
-use common::mirror::status::command::Access;
+use kagami_report::status::command::Access;
 
 use crate::command_config::{self, BOOTSTRAP_SERVERS};
 use crate::failure::Failure;

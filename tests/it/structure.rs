@@ -17,12 +17,12 @@ const LAYERS: &[(&str, &str, &[&[&str]])] = &[
             &["client", "service"],
             &["network"],
             &["process"],
-            &["mirror", "restore"],
+            &["restore"],
             &["adoption"],
             &["config"],
             &["metadata"],
             &["security", "topic_patterns"],
-            &["mirror_state", "mirror_summary", "names", "ids", "rate", "expression", "words", "disks"],
+            &["mirror_state", "names", "ids", "rate", "expression", "words", "disks"],
         ],
     ),
     (
@@ -139,9 +139,11 @@ const CRATES: &[(&str, &[&str])] = &[
     ("protocol", &[]),
     ("common", &["protocol"]),
     ("raft-log", &["protocol", "common::process", "common::network", "common::ids"]),
-    ("controller", &["protocol", "common", "raft_log"]),
-    ("broker", &["protocol", "common"]),
-    ("cli", &["protocol", "common"]),
+    ("mirror", &["protocol", "common"]),
+    ("report", &["protocol", "common", "kagami_mirror"]),
+    ("controller", &["protocol", "common", "kagami_mirror", "kagami_report", "raft_log"]),
+    ("broker", &["protocol", "common", "kagami_mirror", "kagami_report"]),
+    ("cli", &["protocol", "common", "kagami_mirror", "kagami_report"]),
 ];
 
 /// The command's files that may use the daemons' code: they run it.
@@ -159,6 +161,7 @@ const PURE: &[&str] = &[
     "protocol/src",
     "common/src/config",
     "common/src/metadata",
+    "report/src",
     "controller/src/control",
     "broker/src/replica/state",
     "broker/src/mirror/state",
@@ -442,7 +445,7 @@ fn only_the_reader_and_the_fetchers_build_a_fetch_for_the_other_cluster() {
 
 #[test]
 fn crates_use_only_those_below_them() {
-    let ours = ["protocol", "common", "raft_log", "controller", "broker"];
+    let ours = ["protocol", "common", "kagami_mirror", "kagami_report", "raft_log", "controller", "broker"];
     let mut wrong = Vec::new();
     for (folder, allowed) in CRATES {
         for source in sources(folder) {

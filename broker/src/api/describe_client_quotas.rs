@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use common::metadata::MetadataImage;
 use common::metadata::quotas::{Entity, Name, Quota};
-use common::mirror::access::quotas::ASKER_TAG;
 use common::service::Call;
+use kagami_mirror::access::quotas::ASKER_TAG;
 use protocol::ErrorCode;
 use protocol::messages::describe_client_quotas_response::{EntityData, EntryData, ValueData};
 use protocol::messages::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};

@@ -1,8 +1,8 @@
 //! DescribeConfigs.
 
 use common::config::describe_response::{Describer, respond};
-use common::mirror::withheld::withhold_configs;
 use common::service::Call;
+use kagami_mirror::withheld::withhold_configs;
 use protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 
 use super::BrokerContext;

@@ -1,4 +1,4 @@
-//! Gathers what this broker knows for the verdict on readiness. `common::mirror::readiness` judges.
+//! Gathers what this broker knows for the verdict on readiness. `kagami_mirror::readiness` judges.
 
 mod deletions;
 mod synchronous;
@@ -8,14 +8,14 @@ use common::config::mirror::start::{SKIP_OLD_FORMAT, skipping_topics};
 use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
-use common::mirror::hindrance;
-use common::mirror::loss::held_pause;
-use common::mirror::readiness::{Facts, judge};
-use common::mirror::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
-use common::mirror::role;
-use common::mirror::source_fence;
 use common::mirror_state::MIRROR_STATE_TOPIC;
 use common::security::acl::Resource;
+use kagami_mirror::hindrance;
+use kagami_mirror::loss::held_pause;
+use kagami_mirror::readiness::{Facts, judge};
+use kagami_mirror::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
+use kagami_mirror::role;
+use kagami_mirror::source_fence;
 use protocol::mirror::describe_mirrors::DescribedMirror;
 use protocol::mirror::reason::DescribedReason;
 

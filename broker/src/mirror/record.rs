@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use common::ids::*;
-use common::mirror::reason::ReasonCode;
 use common::mirror_state::MirrorState;
+use kagami_mirror::reason::ReasonCode;
 use thiserror::Error;
 use uuid::Uuid;
 

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use common::ids::*;
 use common::metadata::{MetadataDelta, MetadataImage};
-use common::mirror::role::listener;
 use common::mirror_state::MIRROR_STATE_TOPIC;
 use common::process::clock::Clock;
+use kagami_mirror::role::listener;
 use protocol::mirror::roles::ListenerFacts;
 use tokio::runtime::Handle;
 

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use common::ids::*;
-use common::mirror::reason::{ReasonCode, SEPARATOR, codes_in};
 use common::mirror_state::MirrorState;
 use common::process::clock::utc;
+use kagami_mirror::reason::{ReasonCode, SEPARATOR, codes_in};
 use parking_lot::{Mutex, RwLock};
 
 pub use super::lag::Now;

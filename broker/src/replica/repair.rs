@@ -17,7 +17,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use common::ids::*;
-use common::mirror::reason::{Reason, ReasonCode};
+use kagami_mirror::reason::{Reason, ReasonCode};
 use tracing::warn;
 
 use super::partition::{Inner, Partition};

@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use common::ids::{BrokerEpoch, BrokerId};
 use common::metadata::MetadataImage;
-use common::mirror::role::listener;
 use common::network::{self, Entrance, Limits};
 use common::service::Dispatcher;
+use kagami_mirror::role::listener;
 use protocol::mirror::ControlMirrorRequest;
 use protocol::mirror::mirror_commands::action;
 use protocol::mirror::roles::ListenerState;

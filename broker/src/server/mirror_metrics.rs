@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use common::metadata::MetadataImage;
-use common::mirror::expiry::only_warns;
 use common::process::telemetry::Page;
+use kagami_mirror::expiry::only_warns;
 use protocol::mirror::roles::{DescribedRole, DescribedSite, ListenerState, Role};
 use protocol::mirror::synchronous::SyncState;
 

@@ -2,9 +2,9 @@
 //! `remote_copy_lag_bytes`. A cluster without tiering has no sample of any of them.
 
 use common::metadata::MetadataImage;
-use common::mirror::reason::ReasonCode;
 use common::process::clock::{Clock, SystemClock};
 use common::process::telemetry::Page;
+use kagami_mirror::reason::ReasonCode;
 
 use crate::api::BrokerContext;
 use crate::api::mirror::tier::survey;

@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use common::client::QUICK;
-use common::mirror::partitions::{Answerer, Merged, hidden_topics};
-pub use common::mirror::partitions::{DescribedPartition, not_negative};
-use common::mirror::report::claim::with_settling;
-use common::mirror::status::mirror::listing_error;
-use common::mirror::synchronous::status::{SyncStatus, join_sync};
 use common::process::clock::{Clock, SystemClock};
+use kagami_mirror::partitions::{Answerer, Merged, hidden_topics};
+pub use kagami_mirror::partitions::{DescribedPartition, not_negative};
+use kagami_mirror::report::claim::with_settling;
+use kagami_mirror::synchronous::status::{SyncStatus, join_sync};
+use kagami_report::status::mirror::listing_error;
 use protocol::messages::BrokerId;
 use protocol::mirror::cut_detail::{FAILOVER_PREVIEW, NO_CUTS};
 use protocol::mirror::describe_mirrors::{

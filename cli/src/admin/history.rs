@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use common::metadata::commands::{self, CommandResult};
-use common::mirror::history::given;
+use kagami_mirror::history::given;
 use protocol::mirror::mirror_commands::{HistoryEntry, action};
 use protocol::mirror::operations::Kind;
 use protocol::mirror::{

@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use common::mirror::pause::unconfirmed_leader;
-use common::mirror::reason::ReasonCode;
 use common::mirror_state::MirrorState;
+use kagami_mirror::pause::unconfirmed_leader;
+use kagami_mirror::reason::ReasonCode;
 use protocol::mirror::DescribeMirrorOperationsRequest;
 use protocol::mirror::operations::{Progress, State};
 use tokio::time::{Instant, sleep};
@@ -334,7 +334,7 @@ mod tests {
             (State::Running, ReasonCode::TooFewReplicas, false),
             (State::Cancelled, ReasonCode::FailingOver, false),
         ] {
-            let reason = Some(common::mirror::reason::Reason::new(cause, "").described());
+            let reason = Some(kagami_mirror::reason::Reason::new(cause, "").described());
             assert_eq!(
                 is_under_way(&Progress { state, reason, ..Default::default() }),
                 is_awaited,
@@ -364,7 +364,7 @@ mod tests {
         let led = |state: &str, reason: &str| DescribedPartition {
             leader: Some(1),
             reason: Some(reason.to_owned()),
-            reason_codes: common::mirror::reason::codes_in(reason),
+            reason_codes: kagami_mirror::reason::codes_in(reason),
             ..partition(state, -1, 0)
         };
         for (partition, is_awaited) in [

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use common::metadata::operations::STORED_OPERATIONS_LEVEL;
-use common::mirror::status::Status;
+use kagami_report::status::Status;
 use protocol::ApiKey;
 use protocol::mirror::DescribeMirrorOperationsRequest;
 use protocol::mirror::operations::{DescribedOperation, State};

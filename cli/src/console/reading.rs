@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::mirror::status::report::Role;
 use common::process::concurrent::join_all;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use kagami_report::status::report::Role;
 
 use super::pages::failover::Outlook;
 use super::pages::groups::Place;

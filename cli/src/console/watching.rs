@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::mirror::status::Status;
-use common::mirror::status::finding::are_calm;
-use common::mirror::status::mirror::{Condition, MirrorStatus};
-use common::mirror::status::report::Role;
+use kagami_report::status::Status;
+use kagami_report::status::finding::are_calm;
+use kagami_report::status::mirror::{Condition, MirrorStatus};
+use kagami_report::status::report::Role;
 use protocol::mirror::describe_mirrors::DescribedMirror;
 use protocol::mirror::operations::DescribedOperation;
 use tokio::sync::watch;

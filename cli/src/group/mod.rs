@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use common::client::groups::{self, Dialled};
 use common::client::{Dialer, QUICK, Timeouts};
-use common::mirror::group_survey::{Side, Survey, json, released};
+use kagami_mirror::group_survey::client::{self as groups, Dialled};
+use kagami_mirror::group_survey::{Side, Survey, json, released};
 use protocol::ApiKey;
 use protocol::mirror::cut_detail::NO_CUTS;
 use tokio::time::Instant;

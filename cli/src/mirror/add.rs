@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use clap::Args;
-use common::mirror::preview::Preview;
 use common::names::is_valid_topic_name;
 use common::process::clock::{Clock, SystemClock};
+use kagami_mirror::preview::Preview;
 use protocol::mirror::cut_detail::PREPARING_CUTS;
 use protocol::mirror::list_source_topics::{ListSourceTopicsRequest, SourceTopic};
 use protocol::mirror::operations::{Kind, OperationConsent};

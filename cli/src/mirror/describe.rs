@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use common::mirror::partitions::json::{acls_value, group_offsets_value, known_shift, partition_value};
 use common::process::clock::utc;
+use kagami_mirror::partitions::json::{acls_value, group_offsets_value, known_shift, partition_value};
 use protocol::StrBytes;
 use serde_json::{Value, json};
 

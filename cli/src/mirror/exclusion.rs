@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use common::config::mirror::TopicPropertiesExclude;
-pub use common::mirror::operation::following::EXCLUDE;
-use common::mirror::operation::following::{self, no_longer_excluded};
+pub use kagami_mirror::operation::following::EXCLUDE;
+use kagami_mirror::operation::following::{self, no_longer_excluded};
 use protocol::mirror::create_mirror::MirrorConfig;
 use protocol::mirror::operations::Kind;
 use serde_json::Value;

@@ -92,7 +92,7 @@ pub fn failover_value(told: Option<&GroupOffsets>, at_ms: i64) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use common::mirror::partitions::json::group_offsets_value as as_value;
+    use kagami_mirror::partitions::json::group_offsets_value as as_value;
     use protocol::mirror::describe_mirrors::GroupLeftAlone;
 
     use super::*;

@@ -2,8 +2,8 @@
 
 use clap::Args;
 use common::metadata::commands::CommandResult;
-use common::mirror::history::entry_value;
-use common::mirror::report::shown::reports_in;
+use kagami_mirror::history::entry_value;
+use kagami_mirror::report::shown::reports_in;
 
 use crate::admin::history::{COLUMNS, read_with_reports};
 use crate::failure::Failure;

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use common::mirror::operation::following::{EXCLUDE, no_longer_excluded};
-use common::mirror::preview::{Preview, summary, unstored};
-use common::mirror::reason::{Reason, ReasonCode, Refusal};
 use common::mirror_state::MirrorState;
+use kagami_mirror::operation::following::{EXCLUDE, no_longer_excluded};
+use kagami_mirror::preview::{Preview, summary, unstored};
+use kagami_mirror::reason::{Reason, ReasonCode, Refusal};
 use protocol::messages::TopicName;
 use protocol::mirror::PreviewMirrorOperationRequest as Request;
 use protocol::mirror::cut_detail::NO_CUTS;

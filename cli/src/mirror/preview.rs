@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use common::ids::TopicId;
-use common::mirror::loss::{LossKind, Losses};
-use common::mirror::preview::{Preview, as_value, findings, unstored};
-use common::mirror::status::command::Access;
 use common::process::concurrent::join_all;
+use kagami_mirror::loss::{LossKind, Losses};
+use kagami_mirror::preview::{Preview, unstored};
+use kagami_report::preview::{as_value, findings};
+use kagami_report::status::command::Access;
 pub use protocol::mirror::PreviewMirrorOperationRequest as Request;
 use protocol::mirror::operations::{Kind, OperationTopic};
 use protocol::mirror::plan_mirror::{PlannedPartition, PlannedTopic};

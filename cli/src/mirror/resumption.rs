@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use common::mirror::preview::Preview;
+use kagami_mirror::preview::Preview;
 use protocol::mirror::operations::Kind;
 use protocol::mirror::plan_mirror::PlannedTopic;
 use serde_json::Value;

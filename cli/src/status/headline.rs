@@ -1,8 +1,8 @@
 //! PURE: how a mirror stands, in the few lines above its findings. The screen and the console show the same lines.
 
-use common::mirror::reason::ReasonCode;
-use common::mirror::status::Status;
-use common::mirror::status::mirror::{Condition, Group, Kind, MirrorStatus};
+use kagami_mirror::reason::ReasonCode;
+use kagami_report::status::Status;
+use kagami_report::status::mirror::{Condition, Group, Kind, MirrorStatus};
 use protocol::mirror::borrowed::{BorrowStage, Purpose};
 
 use super::synchronous;

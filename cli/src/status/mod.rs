@@ -1,4 +1,4 @@
-//! `kagami status`: quorum, brokers, disks and mirrors on one screen. `observe` asks, `common::mirror::status` decides,
+//! `kagami status`: quorum, brokers, disks and mirrors on one screen. `observe` asks, `kagami_report::status` decides,
 //! and `headline` and `page` display.
 
 pub mod headline;
@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use clap::Args;
 use common::client::QUICK;
-use common::mirror::status::Status;
-use common::mirror::status::mirror::Kind;
-pub use common::mirror::status::synchronous;
+use kagami_report::status::Status;
+use kagami_report::status::mirror::Kind;
+pub use kagami_report::status::synchronous;
 use protocol::mirror::describe_mirrors::DescribedMirror;
 use tokio::time::{Instant, sleep};
 

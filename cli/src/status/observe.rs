@@ -7,13 +7,13 @@ use std::time::Duration;
 use common::client::{ClientError, Connection, Dialer, Staggered, find_current};
 use common::config::HostPort;
 use common::metadata::features::METADATA_FEATURE;
-use common::mirror::status::Status;
-use common::mirror::status::report::{
-    self, ClusterReport, Disk, Node, Partitions, Program, QuorumError, Role,
-};
 use common::process::clock::{Clock, SystemClock};
 use common::process::concurrent::join_all;
 use common::service::api_versions::{PROGRAM_VERSION_TAG, STATUS_SOFTWARE};
+use kagami_report::status::Status;
+use kagami_report::status::report::{
+    self, ClusterReport, Disk, Node, Partitions, Program, QuorumError, Role,
+};
 use protocol::messages::{
     ApiVersionsRequest, DescribeClusterRequest, DescribeClusterResponse, DescribeLogDirsRequest,
     DescribeLogDirsResponse, ListPartitionReassignmentsRequest, MetadataRequest, MetadataResponse,

@@ -1,11 +1,11 @@
 //! PURE: a status as text for people, and as JSON for programs.
 
-use common::mirror::reason::ReasonCode;
-use common::mirror::status::Status;
-use common::mirror::status::command::Access;
-use common::mirror::status::mirror::{Condition, Kind, MirrorStatus};
-use common::mirror::status::production::Production;
-use common::mirror::status::report::Node;
+use kagami_mirror::reason::ReasonCode;
+use kagami_report::status::Status;
+use kagami_report::status::command::Access;
+use kagami_report::status::mirror::{Condition, Kind, MirrorStatus};
+use kagami_report::status::production::Production;
+use kagami_report::status::report::Node;
 use serde_json::{Map, Value, json};
 
 use super::{headline, synchronous};

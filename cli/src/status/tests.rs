@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use clap::Parser;
 use common::config::mirror::COPIES_NO_GROUPS;
-use common::mirror::reason::{Reason, ReasonCode};
-use common::mirror::status::Status;
-use common::mirror::status::command::Access;
-use common::mirror::status::mirror::{Condition, Kind, MirrorStatus};
-use common::mirror::status::report::{
+use common::mirror_state::SourceGone;
+use kagami_mirror::reason::{Reason, ReasonCode};
+use kagami_mirror::summary;
+use kagami_report::status::Status;
+use kagami_report::status::command::Access;
+use kagami_report::status::mirror::{Condition, Kind, MirrorStatus};
+use kagami_report::status::report::{
     ClusterReport, Disk, Node, Partitions, Program, QuorumError, Role, Told,
 };
-use common::mirror_state::SourceGone;
-use common::mirror_summary;
 use protocol::messages::{BrokerId, TopicName};
 use protocol::mirror::alter_fence::{DescribedFence, FenceStage, ListedFence};
 use protocol::mirror::describe_mirrors::{
@@ -202,7 +202,7 @@ fn the_quorum_tells_when_the_certificate_of_a_controller_expires() {
         let answer = protocol::messages::DescribeQuorumResponse::default()
             .with_topics(vec![wire::TopicData::default().with_partitions(vec![quorum])])
             .with_nodes(vec![wire::Node::default().with_node_id(id).with_unknown_tagged_fields(tags)]);
-        let voters = common::mirror::status::report::voters(&answer);
+        let voters = kagami_report::status::report::voters(&answer);
         let status = status(vec![copying()], |report| report.add_voters(voters.clone()));
         let is_named = page::text(&status).contains("active controller 101: valid until");
         assert_eq!((status.is_healthy(), is_named), (is_healthy, !is_healthy), "{ends_ms:?}");
@@ -250,7 +250,7 @@ fn case_04_ten_thousand_partitions_fit_on_one_screen() {
     let healthy = status(vec![copying(); 10_000], |_| {});
     assert_eq!((healthy.is_healthy(), page::text(&healthy).lines().count()), (true, 4));
     let broken: Vec<_> = (0..10_000).map(|offset| failed(format!("ends at {offset}"))).collect();
-    let summary = mirror_summary::groups(&told(1, broken.clone()).mirror.topics);
+    let summary = summary::groups(&told(1, broken.clone()).mirror.topics);
     assert_eq!((summary.len(), summary.iter().map(|group| group.count).sum::<i32>()), (17, 10_000));
     assert!(page::text(&status(broken, |_| {})).lines().count() < 20);
 }

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use clap::Args;
 use common::client::QUICK;
-use common::mirror::verification::{Compared, Comparison, Id, PAUSE, chosen, leave_out_expiring, report};
 use common::process::concurrent::join_all;
+use kagami_mirror::verification::{Compared, Comparison, Id, PAUSE, chosen, leave_out_expiring, report};
 use protocol::messages::MetadataResponse;
 use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout_at};

@@ -7,7 +7,6 @@ mod connection;
 mod current;
 mod dialer;
 mod error;
-pub mod groups;
 mod identity;
 mod issuer;
 mod kerberos;

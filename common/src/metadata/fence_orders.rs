@@ -1,5 +1,5 @@
 //! PURE: the order of `failover --fence-source`, which lasts until an undo or a failback (ADR 90).
-//! `crate::mirror::source_fence` decides.
+//! `kagami_mirror::source_fence` decides.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -12,6 +12,9 @@ use super::image::{MetadataImage, TopicImage};
 use super::record::MetadataRecord;
 use crate::ids::{Association, TopicId};
 
+/// Further groups in use are not named.
+const MOST_NAMED_GROUPS: usize = 100;
+
 /// It outlives the mirror, because each later leader must end these transactions in the same way.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SettledTopic {
@@ -32,6 +35,25 @@ pub struct Settlement {
 }
 
 impl Settlement {
+    /// For an operator who cannot wait. Each open transaction gets an ABORT, unless a first step has decided otherwise.
+    pub fn skipped(topics: &[&TopicImage]) -> Settlement {
+        let topics = topics.iter().filter_map(|topic| {
+            let association = topic.mirror.as_ref()?.association;
+            let commits = BTreeMap::new();
+            Some((topic.id, SettledTopic { association, commits, is_complete: false, awaits_offsets: false }))
+        });
+        let transactions = SettledTransactions { committed: 0, ..Default::default() };
+        Settlement { topics: topics.collect(), transactions }
+    }
+
+    /// The group has kept offsets of its own.
+    pub fn note_group_in_use(&mut self, group: &str) {
+        self.topics.values_mut().for_each(|topic| topic.is_complete = false);
+        if self.transactions.groups_in_use.len() < MOST_NAMED_GROUPS {
+            self.transactions.groups_in_use.push(group.to_owned().into());
+        }
+    }
+
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut out = Writer::new(METADATA_LEVEL);
         self.put(&mut out);

@@ -3,14 +3,12 @@
 use std::time::Instant;
 
 use parking_lot::Mutex;
-use protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
 use tracing::{Level, debug, enabled, info, trace};
 
 use super::{Call, Caller};
 use crate::metadata::MetadataImage;
-use crate::mirror::withheld::name_tested_topics;
 use crate::security::acl::audit::{Kind, Line, Repeats};
-use crate::security::acl::{Asker, Operation, Policy, Resource, Rule, WILDCARD, wire};
+use crate::security::acl::{Asker, Operation, Policy, Resource, Rule, WILDCARD};
 
 const LOGGER: &str = "kafka.authorizer.logger";
 
@@ -116,17 +114,6 @@ impl Call {
             authorizer.audit(self, Operation::Write, Resource::Topic(WILDCARD), rule, false);
             rule.allows()
         })
-    }
-
-    /// Brokers and controllers give the same answer.
-    pub fn describe_acls(&self, request: &DescribeAclsRequest) -> DescribeAclsResponse {
-        let source_of = |mirror: &str| self.image.mirrors.get(mirror)?.source_cluster_id.as_deref();
-        let mut listing =
-            wire::describe(self.checks_rights().then_some(&self.image.acls), source_of, request);
-        if let Some(asker) = wire::asker(request).filter(|_| self.checks_rights()) {
-            name_tested_topics(&self.image, asker, &mut listing);
-        }
-        listing
     }
 
     /// Bit n is set if the client may do the operation with code n (KIP-430).

@@ -6,10 +6,10 @@ use common::metadata::record::{CutKind, OffsetRange};
 use common::metadata::settlements::Settlement;
 use common::metadata::start_points::{FirstListing, StartChoice, StartFrom, StartPoint};
 use common::metadata::tier::Mark;
-use common::mirror::direction::chain_of;
-use common::mirror::synchronous::report::SyncReport;
 use common::mirror_state::SourceGone;
 use common::security::acl::Acl;
+use kagami_mirror::direction::chain_of;
+use kagami_mirror::synchronous::report::SyncReport;
 use protocol::proto::controller as wire;
 use tonic::Status;
 

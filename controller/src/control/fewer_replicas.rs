@@ -9,8 +9,8 @@ use common::metadata::image::{PartitionImage, TopicImage};
 use common::metadata::min_isr::{COORDINATOR_TOPICS, FEWER_REPLICAS_LEVEL};
 use common::metadata::operations::MirrorOperation;
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::reason::{Reason, ReasonCode};
 use common::security::acl::{Operation, Resource};
+use kagami_mirror::reason::{Reason, ReasonCode};
 use protocol::ErrorCode;
 use protocol::mirror::preview::{PreviewReason, PreviewSummary};
 
@@ -164,8 +164,8 @@ mod tests {
     use common::metadata::features::METADATA_FEATURE;
     use common::metadata::operations::{OperationTopic, Progress, Step};
     use common::metadata::record::{ConfigResourceType, PartitionChange, PartitionRegistration};
-    use common::mirror::hindrance::{Hindrances, of_mirror};
     use common::names::{OFFSETS_TOPIC, TRANSACTION_TOPIC};
+    use kagami_mirror::hindrance::{Hindrances, of_mirror};
 
     use super::*;
     use crate::control::settings::MIN_INSYNC_REPLICAS_CONFIG;

@@ -1,6 +1,6 @@
 //! PURE: the cluster's sentences for some codes advise flags of the command. The API advises its own fields.
 
-use common::mirror::reason::{ReasonCode, SEPARATOR};
+use kagami_mirror::reason::{ReasonCode, SEPARATOR};
 
 fn advice(code: ReasonCode) -> Option<&'static str> {
     use ReasonCode::*;

@@ -3,8 +3,8 @@
 use axum::Json;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use common::mirror::reason::ReasonCode;
 use common::network::http::text_of;
+use kagami_mirror::reason::ReasonCode;
 use protocol::ErrorCode;
 use protocol::outcome::first_error;
 use serde::Serialize;

@@ -2,7 +2,7 @@
 
 use axum::Json;
 use axum::extract::{Extension, Path};
-use common::mirror::history::entry_value;
+use kagami_mirror::history::entry_value;
 use protocol::ApiKey;
 use protocol::mirror::DescribeMirrorHistoryRequest;
 use serde_json::Value;

@@ -3,11 +3,11 @@
 use axum::Json;
 use axum::extract::{Extension, Path};
 use common::client::QUICK;
-use common::mirror::partitions::json::{acls_value, group_offsets_value, partition_value};
-use common::mirror::partitions::{Answerer, DescribedPartition, Merged, hidden_topics};
-use common::mirror::status::synchronous;
-use common::mirror::synchronous::status::{SyncStatus, join_sync};
 use common::process::concurrent::join_all;
+use kagami_mirror::partitions::json::{acls_value, group_offsets_value, partition_value};
+use kagami_mirror::partitions::{Answerer, DescribedPartition, Merged, hidden_topics};
+use kagami_mirror::synchronous::status::{SyncStatus, join_sync};
+use kagami_report::status::synchronous;
 use protocol::messages::BrokerId;
 use protocol::mirror::DescribeMirrorsRequest;
 use protocol::mirror::describe_mirrors::DescribedMirror;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::extract::{Extension, Path};
-use common::mirror::report::shown::{Keeping, as_value, entry_of, reports_in};
+use kagami_mirror::report::shown::{Keeping, as_value, entry_of, reports_in};
 use protocol::ErrorCode;
 use protocol::mirror::{DescribeMirrorHistoryRequest, DescribeMirrorHistoryResponse};
 use serde::Serialize;

@@ -2,11 +2,11 @@
 
 use axum::Json;
 use axum::extract::Extension;
-use common::mirror::status;
-use common::mirror::status::command::Access;
-use common::mirror::status::report::{self, Node, QuorumError, Role};
 use common::process::clock::{Clock, SystemClock};
 use common::words::quoted;
+use kagami_report::status;
+use kagami_report::status::command::Access;
+use kagami_report::status::report::{self, Node, QuorumError, Role};
 use protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use protocol::messages::{DescribeQuorumRequest, TopicName};
 use protocol::mirror::alter_fence::ListedFence;

@@ -2,7 +2,7 @@
 
 use axum::Json;
 use axum::extract::{Extension, Path};
-use common::mirror::synchronous::status::{HoldStatus, SyncStatus};
+use kagami_mirror::synchronous::status::{HoldStatus, SyncStatus};
 use protocol::StrBytes;
 use protocol::mirror::commits::SettledTransactions;
 use protocol::mirror::synchronous::{AlterSyncHoldRequest, DescribedHold, HoldAction};

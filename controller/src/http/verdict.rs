@@ -1,8 +1,8 @@
-//! PURE: the status of a mirror as JSON. `common::mirror::status` decides.
+//! PURE: the status of a mirror as JSON. `kagami_report::status` decides.
 
-use common::mirror::reason::codes_of;
-use common::mirror::status::command::Access;
-use common::mirror::status::{mirror, verdict};
+use kagami_mirror::reason::codes_of;
+use kagami_report::status::command::Access;
+use kagami_report::status::{mirror, verdict};
 use protocol::mirror::alter_fence::ListedFence;
 use protocol::mirror::describe_mirrors::PartitionGroup;
 use protocol::mirror::reason::DescribedReason;

@@ -1,10 +1,10 @@
 //! A standby that lacks the SCRAM users of its source is not ready, for the command, the API and the metric alike.
 
 use anyhow::{Result, ensure};
-use common::mirror::reason::ReasonCode::{
+use common::security::acl::{Acl, Operation, Resource};
+use kagami_mirror::reason::ReasonCode::{
     self, MechanismMissing, SourceAccessHidden, UsersDiffer, UsersMissing,
 };
-use common::security::acl::{Acl, Operation, Resource};
 use kagami_tests::acls::{self, kagami, small_cluster};
 use kagami_tests::eventually::eventually;
 use kagami_tests::http::get;

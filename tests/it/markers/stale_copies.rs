@@ -1,7 +1,7 @@
 //! A copy that has missed a tombstone is not ready, whatever its own configs are, and is copied anew.
 
 use anyhow::{Result, ensure};
-use common::mirror::reason::ReasonCode::{self, SourceDiffers, StaleCompaction};
+use kagami_mirror::reason::ReasonCode::{self, SourceDiffers, StaleCompaction};
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::eventually::eventually;
 use kagami_tests::segments;

@@ -1,7 +1,7 @@
 //! The source grows a topic, and the standby has too few brokers for the new partition.
 
 use anyhow::{Result, ensure};
-use common::mirror::reason::ReasonCode;
+use kagami_mirror::reason::ReasonCode;
 use kagami_tests::cluster::ClusterSpec;
 use protocol::Response;
 use protocol::messages::create_partitions_request::CreatePartitionsTopic;

@@ -5,8 +5,8 @@ mod missing_partitions;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use common::mirror::readiness::BEHIND_MS;
-use common::mirror::reason::{ReasonCode, Severity};
+use kagami_mirror::readiness::BEHIND_MS;
+use kagami_mirror::reason::{ReasonCode, Severity};
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::eventually::eventually;
 use kagami_tests::group_offset::GroupOffset;

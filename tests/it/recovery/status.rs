@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use common::client::{Dialer, NodeIdentity};
-use common::mirror::reason::{ReasonCode, codes_in};
 use common::mirror_state::MIRROR_STATE_TOPIC;
+use kagami_mirror::reason::{ReasonCode, codes_in};
 use kagami_tests::client::topic_name;
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::eventually::eventually;

@@ -1,7 +1,7 @@
 //! rome beside paris and berlin: it follows a failover, and gets nothing of a drill.
 
 use anyhow::{Context, Result, ensure};
-use common::mirror::reason::ReasonCode;
+use kagami_mirror::reason::ReasonCode;
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::group_offset::GroupOffset;
 use kagami_tests::json_schema;

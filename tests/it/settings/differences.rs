@@ -1,8 +1,8 @@
 //! What the sync jobs find reaches the operator, and the given commands mend it.
 
 use anyhow::{Context, Result, ensure};
-use common::mirror::reason::ReasonCode::{self, *};
 use common::security::acl::{Acl, Operation, Resource};
+use kagami_mirror::reason::ReasonCode::{self, *};
 use kagami_tests::acls::{self, SASL, small_cluster};
 use kagami_tests::client::text;
 use kagami_tests::cluster::ClusterSpec;

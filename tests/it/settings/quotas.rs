@@ -1,7 +1,7 @@
 //! A mirror compares client quotas, and copies them if it is asked to.
 
 use anyhow::{Context, Result};
-use common::mirror::reason::ReasonCode::{self, MirrorThrottled, QuotasDiffer};
+use kagami_mirror::reason::ReasonCode::{self, MirrorThrottled, QuotasDiffer};
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::process::Outcome;
 use serde_json::Value;

@@ -1,7 +1,7 @@
 //! How many replicas a copy gets, if the controllers have no default.
 
 use anyhow::{Result, ensure};
-use common::mirror::reason::ReasonCode;
+use kagami_mirror::reason::ReasonCode;
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::sites::BERLIN;
 use kagami_tests::status::await_status;

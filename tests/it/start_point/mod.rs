@@ -8,8 +8,8 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use common::mirror::reason::ReasonCode;
 use common::process::clock::utc;
+use kagami_mirror::reason::ReasonCode;
 use kagami_tests::client::{Client, topic_name};
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::eventually::eventually;

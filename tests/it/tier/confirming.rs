@@ -4,8 +4,8 @@ use std::fs;
 use std::os::unix::fs::FileExt;
 
 use anyhow::{Context, Result, ensure};
-use common::mirror::reason::ReasonCode;
 use common::process::clock::utc;
+use kagami_mirror::reason::ReasonCode;
 use kagami_tests::cluster::copy_directory;
 use kagami_tests::eventually::eventually;
 use kagami_tests::s3::{Call, Fault, Rule, S3};

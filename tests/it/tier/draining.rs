@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
-use common::mirror::reason::ReasonCode;
+use kagami_mirror::reason::ReasonCode;
 use kagami_tests::eventually::eventually;
 use kagami_tests::s3::{Call, Fault, Rule, S3};
 use kagami_tests::segments;

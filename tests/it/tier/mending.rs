@@ -4,8 +4,8 @@ use std::fs;
 use std::ops::Range;
 use std::time::Instant;
 
-use common::mirror::reason::ReasonCode;
 use common::process::clock::utc;
+use kagami_mirror::reason::ReasonCode;
 use kagami_tests::client::Client;
 use kagami_tests::s3::{Call, Fault, Rule};
 use kagami_tests::sites::BERLIN;

@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
-use common::mirror::reason::ReasonCode;
+use kagami_mirror::reason::ReasonCode;
 use kagami_tests::client::error_name;
 use kagami_tests::eventually::eventually;
 use kagami_tests::s3::{Call, Fault, Rule, S3};

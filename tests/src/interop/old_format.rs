@@ -4,8 +4,8 @@ use std::fs;
 use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
-use common::mirror::reason::ReasonCode;
 use common::process::clock::utc;
+use kagami_mirror::reason::ReasonCode;
 use protocol::record_batch::BatchBuilder;
 use serde_json::Value;
 use tokio::process::Command;

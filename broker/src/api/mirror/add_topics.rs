@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::metadata::MetadataImage;
 use common::metadata::operations::Kind;
-use common::mirror::direction::{is_unexplained_cut, mark_refused_addition};
-use common::mirror::loss::{LossKind, LossKinds, Losses};
-use common::mirror::operation::addition::{lacking_consent, obstacles};
-use common::mirror::{reason, salvage_room};
 use common::service::Call;
+use kagami_mirror::direction::{is_unexplained_cut, mark_refused_addition};
+use kagami_mirror::loss::{LossKind, LossKinds, Losses};
+use kagami_mirror::operation::addition::{lacking_consent, obstacles};
+use kagami_mirror::{reason, salvage_room};
 use protocol::ErrorCode;
 use protocol::StrBytes;
 use protocol::messages::TopicName;

@@ -2,9 +2,9 @@
 
 use common::config::mirror::failback::has_standing_consent;
 use common::metadata::MetadataImage;
-use common::mirror::direction::Force;
 use common::service::Call;
-use common::service::gate::mirrors::denied_addition;
+use kagami_mirror::direction::Force;
+use kagami_mirror::gate::denied_addition;
 use protocol::mirror::{AddTopicsToMirrorRequest, AddTopicsToMirrorResponse};
 
 use super::add_topics::refusal;

@@ -3,9 +3,9 @@
 use std::collections::HashMap;
 
 use common::metadata::MetadataImage;
-use common::mirror::pairs::choice;
 use common::security::acl::Resource;
 use common::service::Call;
+use kagami_mirror::pairs::choice;
 use protocol::mirror::list_mirrors::ListedMirror;
 use protocol::mirror::{ListMirrorsRequest, ListMirrorsResponse};
 

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use common::metadata::operations::OperationTopic;
-use common::mirror::operation::source_change::is_other_source;
 use common::process::task::spawn_on;
 use common::service::Call;
+use kagami_mirror::operation::source_change::is_other_source;
 use protocol::ErrorCode;
 use protocol::mirror::create_mirror::MirrorConfig;
 use protocol::mirror::{PlanMirrorRequest, PlanMirrorResponse};

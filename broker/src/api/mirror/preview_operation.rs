@@ -1,11 +1,11 @@
 //! PreviewMirrorOperation: the checks of an operation that is never stored, so it needs no metadata level.
 
 use common::metadata::operations::Kind;
-use common::mirror::operation::{Observed, Question, preview, source_change};
-use common::mirror::pairs::guard;
-use common::mirror::preview::{Preview, unstored};
 use common::security::acl::Resource;
 use common::service::Call;
+use kagami_mirror::operation::{Observed, Question, preview, source_change};
+use kagami_mirror::pairs::guard;
+use kagami_mirror::preview::{Preview, unstored};
 use protocol::ErrorCode;
 use protocol::mirror::{PlanMirrorRequest, PreviewMirrorOperationRequest, PreviewMirrorOperationResponse};
 use protocol::rights::{self, Verb};

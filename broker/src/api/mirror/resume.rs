@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use common::metadata::MetadataImage;
 use common::metadata::mirror_mode::Overdue;
-use common::mirror::loss::{LossKind, LossKinds, Losses};
 use common::process::concurrent::join_all;
 use common::service::Call;
+use kagami_mirror::loss::{LossKind, LossKinds, Losses};
 use protocol::ErrorCode;
 use protocol::messages::TopicName;
 use protocol::mirror::mirror_commands::action;

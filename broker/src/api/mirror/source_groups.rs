@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use common::client::QUICK;
-use common::client::groups::{self, Asked, Brokers, SURVEY_TIME};
-use common::mirror::group_survey::Side;
 use common::process::task::spawn_on;
 use common::security::acl::Resource;
 use common::service::Call;
 use futures::future::BoxFuture;
+use kagami_mirror::group_survey::Side;
+use kagami_mirror::group_survey::client::{self as groups, Asked, Brokers, SURVEY_TIME};
 use protocol::messages::metadata_response::MetadataResponseBroker;
 use protocol::mirror::list_source_topics::SourceGroups;
 use protocol::{ApiKey, Request, Response, StrBytes};

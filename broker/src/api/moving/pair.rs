@@ -1,4 +1,4 @@
-//! A bootstrap listener, and the ordinary listener that it hands out. `common::mirror::role::listener` decides.
+//! A bootstrap listener, and the ordinary listener that it hands out. `kagami_mirror::role::listener` decides.
 
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use common::config::bootstrap::BootstrapListener;
 use common::ids::{BrokerEpoch, MetadataOffset};
 use common::metadata::MetadataImage;
-use common::mirror::role::{keeps_roles, listener};
 use common::service::Session;
+use kagami_mirror::role::{keeps_roles, listener};
 use parking_lot::{Mutex, RwLock};
 use protocol::mirror::roles::{DescribedListener, ListenerFacts, ListenerState};
 

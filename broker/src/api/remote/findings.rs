@@ -6,8 +6,8 @@ use common::adoption::{forgotten_words, unreadable_words};
 use common::ids::OwnerId;
 use common::metadata::MetadataImage;
 use common::metadata::tier::MOST_POINTS;
-use common::mirror::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
 use common::words::{count, flag, number, some_of};
+use kagami_mirror::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
 use protocol::restore::ForgottenOffsets;
 
 use super::present_owner::expired_term_changes;

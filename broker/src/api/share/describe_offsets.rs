@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use common::ids::*;
-use common::mirror::withheld::are_records_withheld;
 use common::process::concurrent::join_all;
 use common::security::acl::{Operation, Resource};
 use common::service::Call;
+use kagami_mirror::withheld::are_records_withheld;
 use protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use protocol::messages::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponseGroup as Group, DescribeShareGroupOffsetsResponsePartition as Partition,

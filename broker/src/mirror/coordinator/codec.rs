@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use common::ids::*;
-use common::mirror::reason::ReasonCode;
 use common::mirror_state::{MIRROR_STATE_TOPIC, MirrorState};
+use kagami_mirror::reason::ReasonCode;
 use protocol::mirror::read_mirror_states::LastHeard;
 use protocol::mirror::read_mirror_states::ReadPartitionState;
 use protocol::mirror::write_mirror_states::PartitionState as WritePartitionState;

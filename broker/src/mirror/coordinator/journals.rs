@@ -14,7 +14,7 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 use common::ids::{Association, TopicId, TopicIdPartition};
 use common::metadata::MetadataImage;
-use common::mirror::synchronous::journal::{Change, GroupOffset, Journal, Part};
+use kagami_mirror::synchronous::journal::{Change, GroupOffset, Journal, Part};
 use protocol::mirror::commits::OffsetStamp;
 use uuid::Uuid;
 

@@ -1,4 +1,4 @@
-//! Answers the questions of a switchover from Apache Kafka. `common::mirror::operation::from_kafka` decides, and
+//! Answers the questions of a switchover from Apache Kafka. `kagami_mirror::operation::from_kafka` decides, and
 //! `mirror::to_kafka::configs` sets and lifts the fence.
 
 use std::sync::Arc;
@@ -6,9 +6,9 @@ use std::sync::Arc;
 use common::config::topic::copying::FENCE;
 use common::metadata::MetadataImage;
 use common::metadata::operations::MirrorOperation;
-use common::mirror::operation::from_kafka::{Answers, Memory, Next, Question, copied_late_topics, next};
-use common::mirror::reason::{Reason, ReasonCode};
 use common::process::fault;
+use kagami_mirror::operation::from_kafka::{Answers, Memory, Next, Question, copied_late_topics, next};
+use kagami_mirror::reason::{Reason, ReasonCode};
 use protocol::ApiKey;
 use tokio::time::Instant;
 

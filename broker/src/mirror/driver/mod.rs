@@ -1,4 +1,4 @@
-//! Runs the operations of the mirrors that this broker coordinates (ADR 58). `common::mirror::operation` decides. The
+//! Runs the operations of the mirrors that this broker coordinates (ADR 58). `kagami_mirror::operation` decides. The
 //! driver keeps nothing that the next coordinator would need.
 
 mod from_kafka;

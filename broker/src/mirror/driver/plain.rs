@@ -1,5 +1,5 @@
 //! Answers the questions of an add, a failover, a drill, an undo, a failback, a resume or an alter.
-//! `common::mirror::operation` decides.
+//! `kagami_mirror::operation` decides.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,11 +7,11 @@ use std::time::Duration;
 use common::config::BrokerConfig;
 use common::metadata::MetadataImage;
 use common::metadata::operations::{MirrorOperation, OperationTopic};
-use common::mirror::operation::{Next, Observed, Question, next};
-use common::mirror::reason::Refusal;
-use common::mirror::reverse::excluded_keys;
 use common::names::is_valid_topic_name;
 use common::process::concurrent::join_all;
+use kagami_mirror::operation::{Next, Observed, Question, next};
+use kagami_mirror::reason::Refusal;
+use kagami_mirror::reverse::excluded_keys;
 use protocol::Response;
 use protocol::mirror::DescribeMirrorsRequest;
 use protocol::mirror::PlanMirrorRequest;

@@ -1,4 +1,4 @@
-//! Carries out `failover --fence-source` (ADR 90). `common::mirror::source_fence` decides. At Apache Kafka this task
+//! Carries out `failover --fence-source` (ADR 90). `kagami_mirror::source_fence` decides. At Apache Kafka this task
 //! only records the fence, and `mirror::to_kafka::configs` sets and lifts it.
 
 use std::collections::HashMap;
@@ -10,11 +10,11 @@ use common::ids::{BrokerEpoch, MetadataOffset};
 use common::metadata::MetadataImage;
 use common::metadata::borrowed::Purpose;
 use common::metadata::fence_orders::{FenceOrder, SourceKind};
-use common::mirror::borrowing::{TOO_OLD_TO_FENCE, take};
-use common::mirror::source_fence::{self, due_at_kafka, order, should_vouch, trouble_in};
 use common::process::task::spawn_on;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use kagami_mirror::borrowing::{TOO_OLD_TO_FENCE, take};
+use kagami_mirror::source_fence::{self, due_at_kafka, order, should_vouch, trouble_in};
 use protocol::mirror::ControlMirrorRequest;
 use protocol::mirror::borrowed::BorrowChange;
 use protocol::mirror::mirror_commands::action;

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use common::metadata::MetadataImage;
 use common::metadata::operations::{Kind, MirrorOperation, State, Step};
-use common::mirror::operation::{from_kafka, switchover, to_kafka};
-use common::mirror::pairs::guard;
-use common::mirror::reason::{Reason, ReasonCode};
 use common::process::fault;
+use kagami_mirror::operation::{from_kafka, switchover, to_kafka};
+use kagami_mirror::pairs::guard;
+use kagami_mirror::reason::{Reason, ReasonCode};
 use protocol::mirror::operations::StepProposal;
 use tokio::time::{Instant, sleep};
 use tracing::info;
@@ -30,7 +30,7 @@ pub enum Turn {
     Wait(Option<Reason>),
 }
 
-/// The module of `common::mirror::operation` that decides a step.
+/// The module of `kagami_mirror::operation` that decides a step.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Rules {
     /// Also of the last step of any other kind, in which only the leaders have work left.

@@ -1,5 +1,5 @@
 //! The job of a mirror's coordinator that gets the source to wait, and watches that it still waits.
-//! `common::mirror::synchronous::step` decides.
+//! `kagami_mirror::synchronous::step` decides.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -8,16 +8,16 @@ use std::time::Duration;
 use common::ids::{BrokerId, MetadataOffset, TopicId};
 use common::metadata::MetadataImage;
 use common::metadata::synchronous::{SYNCHRONOUS_LEVEL, SyncRequest};
-use common::mirror::reason::{Reason, ReasonCode};
-use common::mirror::synchronous::copies;
-use common::mirror::synchronous::report::SyncReport;
-use common::mirror::synchronous::status::state_of;
-use common::mirror::synchronous::step::{
-    Coordinator, NewTopics, Next, Seen, Source, is_joining, needs_source,
-};
 use common::process::concurrent::join_all;
 use common::process::fault;
 use common::process::task::spawn_on;
+use kagami_mirror::reason::{Reason, ReasonCode};
+use kagami_mirror::synchronous::copies;
+use kagami_mirror::synchronous::report::SyncReport;
+use kagami_mirror::synchronous::status::state_of;
+use kagami_mirror::synchronous::step::{
+    Coordinator, NewTopics, Next, Seen, Source, is_joining, needs_source,
+};
 use protocol::mirror::DescribeMirrorsRequest;
 use protocol::mirror::synchronous::{SyncState, TopicProgress};
 use protocol::{ApiKey, Response};

@@ -6,8 +6,8 @@ use std::time::Duration;
 use common::ids::TopicIdPartition;
 use common::metadata::operations::Kind;
 use common::metadata::record::CutKind;
-use common::mirror::operation::awaits_cut_of;
 use common::process::task::spawn_on;
+use kagami_mirror::operation::awaits_cut_of;
 use protocol::mirror::push_state::Stretch;
 
 use crate::mirror::coordinator::MirrorStateService;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use common::ids::{Association, TopicId};
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
-use common::mirror::reason::{Reason, ReasonCode};
+use kagami_mirror::reason::{Reason, ReasonCode};
 
 use super::findings::bounded;
 use super::topics::mirrored;

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::config::topic::copying::{ConfigPlan, DescribedTopic, LocalTopic, Obstacle, is_record_key};
 use common::config::topic::{deleting, validate_topic_config};
 use common::metadata::MetadataImage;
-use common::mirror::borrowing::bootstrap_of;
-use common::mirror::kafka_tools::KafkaTools;
-use common::mirror::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
 use common::words::flag;
+use kagami_mirror::borrowing::bootstrap_of;
+use kagami_mirror::kafka_tools::KafkaTools;
+use kagami_mirror::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
 
 use super::findings::{printable, shell_word};
 pub use crate::mirror::source::configs::{refusal, request};

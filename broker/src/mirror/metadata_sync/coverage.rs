@@ -9,10 +9,10 @@ use common::metadata::MetadataImage;
 use common::metadata::image::ConfigMap;
 use common::metadata::record::ConfigResourceType;
 use common::metadata::synchronous::SyncMode;
-use common::mirror::reason::{BOOTSTRAP, CLUSTER_FLAGS, Reason, ReasonCode};
 use common::names::is_valid_topic_name;
 use common::security::acl::{Pattern, ResourceType};
 use common::topic_patterns::SubscriptionPattern;
+use kagami_mirror::reason::{BOOTSTRAP, CLUSTER_FLAGS, Reason, ReasonCode};
 
 use super::findings::bounded;
 use super::topics::TopicPlan;

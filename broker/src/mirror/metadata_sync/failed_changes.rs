@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use common::mirror::reason::{Reason, ReasonCode};
+use kagami_mirror::reason::{Reason, ReasonCode};
 
 /// The cause, by the kind of change and the topic.
 type Causes = BTreeMap<(String, String), String>;

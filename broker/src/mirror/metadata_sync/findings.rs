@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use common::mirror::readiness::is_config_warning;
-use common::mirror::reason::{Reason, ReasonCode};
+use kagami_mirror::readiness::is_config_warning;
+use kagami_mirror::reason::{Reason, ReasonCode};
 
 use super::checked::Checked;
 use crate::mirror::record::shortened;
@@ -108,7 +108,7 @@ mod tests {
         let warning =
             |detail, topic: usize| Reason::new(ReasonCode::ConfigDiffers, detail).of_topic(topic.to_string());
         let kept = bounded((0..50).map(|topic| warning("isr", topic)).chain([warning("retention", 99)]));
-        let shown = common::mirror::readiness::shortened(kept.iter().map(Reason::described).collect(), 3);
+        let shown = kagami_mirror::readiness::shortened(kept.iter().map(Reason::described).collect(), 3);
         let shown = Vec::from_iter(shown.iter().map(|one| (one.text.rsplit(": ").next().unwrap(), one.more)));
         assert_eq!(shown, [("30 more", 0), ("isr", 19), ("retention", 0)]);
     }

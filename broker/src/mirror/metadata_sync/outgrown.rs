@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use common::ids::{Association, TopicId};
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
-use common::mirror::reason::{Reason, ReasonCode};
+use kagami_mirror::reason::{Reason, ReasonCode};
 use parking_lot::Mutex;
 
 use super::findings::printable;

@@ -7,10 +7,10 @@ use common::config::mirror::topics::StandingPatterns;
 use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
-pub use common::mirror::fitting::NEEDS_LEVEL;
-use common::mirror::fitting::why_skipped;
-use common::mirror::stand_in::STAND_IN_LEVEL;
 use common::mirror_state::SourceGone;
+pub use kagami_mirror::fitting::NEEDS_LEVEL;
+use kagami_mirror::fitting::why_skipped;
+use kagami_mirror::stand_in::STAND_IN_LEVEL;
 use protocol::ErrorCode;
 
 use crate::mirror::source::{SourceMetadata, SourceTopic};

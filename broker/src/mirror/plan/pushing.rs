@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use common::ids::TopicId;
-use common::mirror::reason::Refusal;
+use kagami_mirror::reason::Refusal;
 use protocol::mirror::PlanMirrorResponse;
 use protocol::mirror::plan_mirror::{PlannedPartition, PlannedTopic};
 use protocol::mirror::push_plan::PushQuestion;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use common::ids::TopicIdPartition;
 use common::metadata::image::TopicImage;
 use common::metadata::mirror_mode::refusal_in_pause;
-use common::mirror::reason::{Reason, ReasonCode, Refusal};
+use kagami_mirror::reason::{Reason, ReasonCode, Refusal};
 use protocol::messages::TopicName;
 use protocol::mirror::plan_mirror::PlannedTopic;
 use protocol::{ApiKey, ErrorCode};

@@ -3,8 +3,8 @@
 use common::ids::*;
 use common::metadata::deletions::{DELETIONS_LEVEL, WaitingDeletion};
 use common::metadata::image::TopicImage;
-use common::mirror::kafka_tools::delete_records_here;
-use common::mirror::reason::{Reason, ReasonCode};
+use kagami_mirror::kafka_tools::delete_records_here;
+use kagami_mirror::reason::{Reason, ReasonCode};
 
 use crate::mirror::Mirroring;
 

@@ -2,9 +2,9 @@
 
 use common::ids::{TopicId, TopicIdPartition};
 use common::metadata::MetadataImage;
-use common::mirror::reason::{Reason, ReasonCode};
-use common::mirror::synchronous::status::{described_sync, idle_partition, reason_in};
 use common::mirror_state::MIRROR_STATE_TOPIC;
+use kagami_mirror::reason::{Reason, ReasonCode};
+use kagami_mirror::synchronous::status::{described_sync, idle_partition, reason_in};
 use protocol::mirror::describe_mirrors::DescribedMirror;
 use protocol::mirror::synchronous::{DescribedSync, SyncState};
 

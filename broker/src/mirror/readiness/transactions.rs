@@ -2,8 +2,8 @@
 
 use common::ids::TopicIdPartition;
 use common::metadata::MetadataImage;
-use common::mirror::reason::{Reason, ReasonCode};
 use common::names::TRANSACTION_TOPIC;
+use kagami_mirror::reason::{Reason, ReasonCode};
 
 use crate::mirror::Mirroring;
 

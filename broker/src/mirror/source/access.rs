@@ -10,14 +10,14 @@ use common::metadata::MetadataImage;
 use common::metadata::access::{FeatureGaps, Hidden, OwnGaps, UserGaps};
 use common::metadata::image::ConfigMap;
 use common::metadata::record::ConfigResourceType;
-use common::mirror::access::quotas::{self, SourceQuotas};
-use common::mirror::access::users::{self, Permissions, Topics};
-use common::mirror::access::{Here, NAMED, counted, own, shown};
-use common::mirror::kafka_tools::KafkaTools;
 use common::process::concurrent::spawn_blocking;
 use common::security::acl::{Filter, Operation, wire};
 use common::security::sasl::Mechanism;
 use futures::{StreamExt, stream};
+use kagami_mirror::access::quotas::{self, SourceQuotas};
+use kagami_mirror::access::users::{self, Permissions, Topics};
+use kagami_mirror::access::{Here, NAMED, counted, own, shown};
+use kagami_mirror::kafka_tools::KafkaTools;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use protocol::messages::{

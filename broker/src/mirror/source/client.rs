@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use common::ids::*;
-use common::mirror::operation::from_kafka::AcceptedProbe;
+use kagami_mirror::operation::from_kafka::AcceptedProbe;
 use parking_lot::Mutex;
 use protocol::api::ApiKey;
 use protocol::{Request, Response};

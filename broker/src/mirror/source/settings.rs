@@ -7,8 +7,8 @@ use common::client::Security;
 use common::config::mirror::login::Login;
 use common::config::mirror::{MirrorConfig, MirrorGroups, TopicPropertiesExclude, client_properties};
 use common::metadata::image::ConfigMap;
-use common::mirror::kafka_tools::KafkaTools;
 use common::process::concurrent::spawn_blocking;
+use kagami_mirror::kafka_tools::KafkaTools;
 use tokio::sync::OnceCell;
 
 use crate::mirror::state::{FailureKind, FailureReason, SourceFailure};

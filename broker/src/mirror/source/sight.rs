@@ -4,8 +4,8 @@
 
 use std::sync::Arc;
 
-use common::mirror::reason::{Reason, ReasonCode};
 use common::security::acl::{Acl, Filter, Operation, Resource, ResourceType};
+use kagami_mirror::reason::{Reason, ReasonCode};
 use protocol::messages::DescribeClusterRequest;
 use protocol::{ApiKey, ErrorCode, Request, Response};
 
@@ -94,7 +94,7 @@ async fn tried_operations(client: &SourceClient) -> Result<i32, SourceFailure> {
 
 #[cfg(test)]
 mod tests {
-    use common::mirror::status::finding::Finding;
+    use kagami_report::status::finding::Finding;
 
     use super::*;
 

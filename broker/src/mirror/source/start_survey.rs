@@ -10,7 +10,7 @@ use common::metadata::MetadataImage;
 use common::metadata::image::ConfigMap;
 use common::metadata::record::ConfigResourceType;
 use common::metadata::start_points::StartFrom;
-use common::mirror::reason::{Reason, ReasonCode};
+use kagami_mirror::reason::{Reason, ReasonCode};
 use protocol::mirror::check_mirror_source::SurveyedTopic;
 
 use super::start_point::{Asked, locate};

@@ -8,12 +8,12 @@ use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::metadata::roles::{PeerKind, Role};
-use common::mirror::borrowing;
-use common::mirror::pairs::SourceMirrors;
-use common::mirror::reason::{Reason, ReasonCode};
-use common::mirror::role::{heard_by, role_of};
-use common::mirror::source_fence::is_ordered;
 use common::names::is_valid_topic_name;
+use kagami_mirror::borrowing;
+use kagami_mirror::pairs::SourceMirrors;
+use kagami_mirror::reason::{Reason, ReasonCode};
+use kagami_mirror::role::{heard_by, role_of};
+use kagami_mirror::source_fence::is_ordered;
 use protocol::mirror::describe_mirrors::DescribedMirror;
 use uuid::Uuid;
 

@@ -2,9 +2,9 @@
 
 use common::ids::*;
 use common::metadata::record::CutKind;
-use common::mirror::loss::LossKind;
 use common::mirror_state::MirrorState;
 use common::words::{flag, topic_flag};
+use kagami_mirror::loss::LossKind;
 
 use super::effect::MirrorEffect;
 use super::event::{NotSaved, SourceBounds};

@@ -5,8 +5,8 @@ use common::ids::*;
 use common::metadata::deletions::SourceStarts;
 use common::metadata::record::CutKind;
 use common::metadata::start_points::StartPoint;
-use common::mirror::reason::ReasonCode;
 use common::mirror_state::MirrorState;
+use kagami_mirror::reason::ReasonCode;
 
 use crate::mirror::record::{StateEpoch, StateRecord};
 

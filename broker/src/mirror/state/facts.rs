@@ -5,8 +5,8 @@ use std::sync::Arc;
 use common::ids::*;
 use common::metadata::image::{MetadataImage, TopicImage};
 use common::metadata::record::{Cut, LeaderRecoveryState, TopicMirror};
-use common::mirror::loss::Consent;
 use common::mirror_state::SourceGone;
+use kagami_mirror::loss::Consent;
 
 use super::shared::{OwnRelease, releases_of};
 use super::starting::StartFacts;

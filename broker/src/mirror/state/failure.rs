@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-pub use common::mirror::reason::ReasonCode as FailureKind;
+pub use kagami_mirror::reason::ReasonCode as FailureKind;
 
 use crate::mirror::record::StateRecord;
 

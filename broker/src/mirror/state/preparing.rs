@@ -4,8 +4,8 @@ use std::fmt;
 
 use common::ids::*;
 use common::metadata::record::{CutKind, OffsetRange};
-use common::mirror::loss::{Loss, LossKind};
-use common::mirror::reason::ReasonCode;
+use kagami_mirror::loss::{Loss, LossKind};
+use kagami_mirror::reason::ReasonCode;
 
 use super::cutting::PlannedCut;
 use super::event::{LastMirrored, SourceBounds, SourcePosition};

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::metadata::MetadataImage;
-use common::mirror::reason::{Reason, ReasonCode};
 use common::mirror_state::MIRROR_STATE_TOPIC;
 use common::names::MIRROR_COMMITS_PREFIX;
 use common::process::fault;
 use common::process::task::spawn_on;
+use kagami_mirror::reason::{Reason, ReasonCode};
 use parking_lot::Mutex;
 use protocol::mirror::commits::{FetchCommitsRequest, FetchCommitsResponse};
 use protocol::{ApiKey, ErrorCode, Request, Response};

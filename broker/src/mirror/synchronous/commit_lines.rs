@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::mirror::reason::{Reason, ReasonCode};
+use kagami_mirror::reason::{Reason, ReasonCode};
 use protocol::mirror::commits::FetchCommitsResponse;
 
 /// An older answer no longer supports `in_sync`.

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use common::mirror::reason::{Reason, ReasonCode};
+use kagami_mirror::reason::{Reason, ReasonCode};
 use parking_lot::Mutex;
 
 use super::commit_lines::CommitLines;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use common::mirror::reason::{Reason, ReasonCode};
-use common::mirror::synchronous::step::Source;
+use kagami_mirror::reason::{Reason, ReasonCode};
+use kagami_mirror::synchronous::step::Source;
 use protocol::mirror::synchronous::{AlterSyncHoldRequest, HoldAction, WantedHold};
 use protocol::{ApiKey, ErrorCode, Response};
 use tokio::time::timeout;

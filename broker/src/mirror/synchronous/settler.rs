@@ -1,4 +1,4 @@
-//! The job of a mirror's coordinator that settles a failover (ADR 75). `common::mirror::synchronous::settling` decides.
+//! The job of a mirror's coordinator that settles a failover (ADR 75). `kagami_mirror::synchronous::settling` decides.
 //! The job keeps nothing that the next coordinator would need.
 
 use std::collections::BTreeSet;
@@ -8,11 +8,11 @@ use std::time::Duration;
 use common::ids::MetadataOffset;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
-use common::mirror::synchronous::settling::{
-    Plan, Settlement, are_stopped, groups_of, plan, to_settle, unsettled,
-};
 use common::names::OFFSETS_TOPIC;
 use common::process::fault;
+use kagami_mirror::synchronous::settling::{
+    Plan, Settlement, are_stopped, groups_of, plan, to_settle, unsettled,
+};
 use protocol::ErrorCode;
 use protocol::mirror::commits::SettledTransactions;
 use protocol::mirror::copied_offsets::{Settling, TaggedFields};

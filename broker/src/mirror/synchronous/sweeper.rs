@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use common::ids::{LeaderEpoch, Offset, TopicId, TopicIdPartition};
 use common::metadata::MetadataImage;
-use common::mirror::synchronous::journal::Arrived;
+use kagami_mirror::synchronous::journal::Arrived;
 use protocol::mirror::commits::PartitionTransactions;
 use tokio::time::timeout;
 use tracing::debug;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use common::ids::*;
 use common::metadata::tier::{Mark, PartitionTier};
-use common::mirror::reason::{Reason, ReasonCode};
+use kagami_mirror::reason::{Reason, ReasonCode};
 use protocol::messages::describe_log_dirs_response::MoveObstacle;
 use tracing::info;
 

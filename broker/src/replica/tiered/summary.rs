@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::mirror::reason::{Reason, ReasonCode};
-use common::mirror::status::tier::Figures;
 use common::words::{count, duration_ms, flag};
+use kagami_mirror::reason::{Reason, ReasonCode};
+use kagami_report::status::tier::Figures;
 
 use super::facts::{Stall, TierFacts};
 use crate::replica::manager::ReplicaManager;

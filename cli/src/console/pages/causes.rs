@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use common::mirror::reason::ReasonCode;
+use kagami_mirror::reason::ReasonCode;
 use maud::{Markup, html};
 
 use super::{Tone, marked};

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use common::mirror::status::Status;
-use common::mirror::status::report::Node;
+use kagami_report::status::Status;
+use kagami_report::status::report::Node;
 use maud::{Markup, html};
 
 use super::{Next, Page, Tone, commands, list_of_findings, marked, or_not_known, table};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use common::mirror::report::shown::Keeping;
+use kagami_mirror::report::shown::Keeping;
 use maud::html;
 use protocol::mirror::failover_report::FailoverReport;
 

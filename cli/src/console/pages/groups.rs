@@ -1,7 +1,7 @@
 //! PURE: the groups of a mirror on both sides, and one group with its partitions and members.
 
-use common::mirror::group_survey::{Arrival, Side, Survey};
-use common::mirror::status::command::Access;
+use kagami_mirror::group_survey::{Arrival, Side, Survey};
+use kagami_report::status::command::Access;
 use maud::{Markup, html};
 
 use super::{Next, Page, Paging, Tone, Wish, address, commands, marked, table};

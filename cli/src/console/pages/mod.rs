@@ -9,8 +9,8 @@ pub mod now;
 pub mod partitions;
 pub mod runbook;
 
-use common::mirror::status::command::{Access, Command};
-use common::mirror::status::finding::{Finding, SHOWN, Severity};
+use kagami_report::status::command::{Access, Command};
+use kagami_report::status::finding::{Finding, SHOWN, Severity};
 use maud::{DOCTYPE, Markup, html};
 use serde::Deserialize;
 

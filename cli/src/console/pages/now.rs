@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use common::mirror::status::command::{Access, Command};
-use common::mirror::status::mirror::{Condition, Kind, MirrorStatus};
+use kagami_report::status::command::{Access, Command};
+use kagami_report::status::mirror::{Condition, Kind, MirrorStatus};
 use maud::{Markup, html};
 use protocol::mirror::operations::{DescribedOperation, Kind as OperationKind, Step};
 use protocol::mirror::synchronous::SyncState;

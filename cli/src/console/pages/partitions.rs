@@ -1,6 +1,6 @@
 //! PURE: each mirrored partition. The filter stands in the address, so a view can be passed on.
 
-use common::mirror::status::mirror::Kind;
+use kagami_report::status::mirror::Kind;
 use maud::{Markup, html};
 
 use super::causes::Causes;

@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use common::mirror::status::Status;
+use kagami_report::status::Status;
 
 use super::*;
 use crate::admin::gather::DescribedPartition;

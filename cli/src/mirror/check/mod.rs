@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use common::config::mirror::topics::{EXCLUDE, INCLUDE};
 use common::config::tiering::REMOTE_STORAGE_ENABLE;
-use common::mirror::source_check::{self as judge, Facts, Grade, Row};
 use common::process::concurrent::join_all;
 use common::security::is_secret_key;
 use common::security::sealing::SealError;
 use common::topic_patterns::PatternError;
+use kagami_mirror::source_check::{self as judge, Facts, Grade, Row};
 use protocol::messages::CreateTopicsRequest;
 use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::mirror::check_mirror_source::{SourceSurvey, SurveyedTopic};

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use common::mirror::operation::switchover::checks::has_round_of_offsets;
+use kagami_mirror::operation::switchover::checks::has_round_of_offsets;
 use protocol::mirror::cut_detail::NO_CUTS;
 use protocol::mirror::describe_mirrors::GroupOffsets;
 use tokio::time::{Instant, sleep};

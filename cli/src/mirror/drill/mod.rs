@@ -11,9 +11,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use common::mirror::reason::ReasonCode;
-use common::mirror::status::report::voters;
 use common::process::clock::{Clock, SystemClock};
+use kagami_mirror::reason::ReasonCode;
+use kagami_report::status::report::voters;
 use protocol::mirror::mirror_commands::Drill;
 use protocol::mirror::operations::Kind;
 use tokio::time::sleep;
@@ -304,7 +304,7 @@ impl Run {
             let done =
                 failover::fail_over(&mut self.session, &self.mirror, &self.topics, command, &mut |_| {})
                     .await?;
-            self.report.missing = Some(common::mirror::report::shown::sentence(&done.report()));
+            self.report.missing = Some(kagami_mirror::report::shown::sentence(&done.report()));
             done.standing.check()?;
             self.report.writable_after = Some(done.took);
         }

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use common::mirror::reason::ReasonCode;
+use kagami_mirror::reason::ReasonCode;
 use serde_json::json;
 
 use crate::admin::history::milliseconds;

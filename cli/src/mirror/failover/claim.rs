@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use common::mirror::report::claim::{Moment, SyncFacts, conclude};
-use common::mirror::report::known;
-use common::mirror::synchronous::status::SyncStatus;
+use kagami_mirror::report::claim::{Moment, SyncFacts, conclude};
+use kagami_mirror::report::known;
+use kagami_mirror::synchronous::status::SyncStatus;
 use protocol::StrBytes;
 use protocol::mirror::DescribeMirrorOperationsRequest;
 use protocol::mirror::commits::SettledTransactions;

@@ -15,13 +15,13 @@ pub mod verb;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use common::mirror::reason::{ReasonCode, codes_in};
-use common::mirror::report::claim::Moment;
-use common::mirror::report::compose;
-use common::mirror::report::facts::{Facts, PartitionFacts, copied_metadata};
-use common::mirror::status::production::Production;
 use common::process::clock::{Clock, SystemClock};
 use common::process::fault;
+use kagami_mirror::reason::{ReasonCode, codes_in};
+use kagami_mirror::report::claim::Moment;
+use kagami_mirror::report::compose;
+use kagami_mirror::report::facts::{Facts, PartitionFacts, copied_metadata};
+use kagami_report::status::production::Production;
 use protocol::messages::BrokerId;
 use protocol::mirror::cut_detail::{FAILOVER_CUTS, FAILOVER_PREVIEW, NO_CUTS};
 use protocol::mirror::describe_mirrors::PartitionDetail;

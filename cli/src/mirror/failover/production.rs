@@ -1,7 +1,7 @@
 //! Which site is production for a mirror whose topics are writable already.
 
-use common::mirror::reason::ReasonCode;
-use common::mirror::status::production::Production;
+use kagami_mirror::reason::ReasonCode;
+use kagami_report::status::production::Production;
 
 use crate::admin::gather::MirrorLook;
 use crate::mirror::clients::sites;

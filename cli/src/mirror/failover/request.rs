@@ -6,7 +6,7 @@ use std::time::Duration;
 use common::metadata::detachment::DETACHMENT_LEVEL;
 use common::metadata::fence_orders::FENCE_ORDERS_LEVEL;
 use common::metadata::min_isr::FEWER_REPLICAS_LEVEL;
-use common::mirror::reason::ReasonCode;
+use kagami_mirror::reason::ReasonCode;
 use protocol::mirror::cut_detail::NO_CUTS;
 use protocol::mirror::operations::Kind;
 use tokio::time::{Instant, sleep};

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use common::metadata::commands::CommandResult;
-use common::mirror::report::shown::{self, Keeping};
+use kagami_mirror::report::shown::{self, Keeping};
 use serde_json::json;
 use tokio::time::Instant;
 

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use common::metadata::operations::{Kind, MirrorOperation, State, Step};
-use common::mirror::operation::switchover::checks::NO_ROUND_OF_OFFSETS;
-use common::mirror::operation::switchover::{Answers, Half, Memory, Next, Question, Side, named};
-use common::mirror::reason::ReasonCode;
 use common::process::fault;
+use kagami_mirror::operation::switchover::checks::NO_ROUND_OF_OFFSETS;
+use kagami_mirror::operation::switchover::{Answers, Half, Memory, Next, Question, Side, named};
+use kagami_mirror::reason::ReasonCode;
 use protocol::mirror::AlterFenceRequest;
 use protocol::mirror::alter_fence::{FenceAction, TopicStanding};
 use protocol::mirror::describe_drain::SwitchoverView;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use common::mirror::operation::switchover::{Side, named};
+use kagami_mirror::operation::switchover::{Side, named};
 use protocol::mirror::alter_fence::TopicStanding;
 use tokio::time::Instant;
 

@@ -10,9 +10,9 @@ pub mod way_back;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use common::mirror::operation::switchover::checks::has_round_of_offsets;
-use common::mirror::operation::switchover::{Ends, MOVE_CLIENTS_MS, Side, named, peer_name};
 use common::process::concurrent::join_all;
+use kagami_mirror::operation::switchover::checks::has_round_of_offsets;
+use kagami_mirror::operation::switchover::{Ends, MOVE_CLIENTS_MS, Side, named, peer_name};
 use protocol::mirror::alter_fence::{FenceStage, ListedFence, TopicStanding, TopicToFence};
 use protocol::mirror::list_mirrors::ListedMirror;
 use protocol::mirror::operations::PartitionLoss;

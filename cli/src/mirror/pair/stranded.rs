@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::mirror::operation::switchover::{AtCopy, Side, fence_for};
+use kagami_mirror::operation::switchover::{AtCopy, Side, fence_for};
 use protocol::StrBytes;
 use protocol::mirror::alter_fence::{FenceStage, ListedFence, TopicStanding};
 use protocol::mirror::list_mirrors::ListedMirror;

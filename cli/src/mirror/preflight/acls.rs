@@ -1,7 +1,7 @@
 //! The mirror copies ACLs only at intervals, and stops at the take-over. So a switchover asks for one more round.
 
-use common::mirror::operation::switchover::Side;
-use common::mirror::operation::switchover::checks::{AclVerdict as Verdict, judge_acls};
+use kagami_mirror::operation::switchover::Side;
+use kagami_mirror::operation::switchover::checks::{AclVerdict as Verdict, judge_acls};
 use protocol::mirror::DescribeDrainRequest;
 use protocol::mirror::alter_fence::TopicStanding;
 use tokio::time::Instant;

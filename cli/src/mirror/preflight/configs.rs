@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use common::config::mirror::TopicPropertiesExclude;
 use common::config::topic::copying::DescribedTopic;
-use common::mirror::operation::switchover::checks::differing_key;
+use kagami_mirror::operation::switchover::checks::differing_key;
 use protocol::messages::DescribeConfigsRequest;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::mirror::alter_fence::TopicStanding;

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use common::mirror::operation::switchover::Side;
-use common::mirror::operation::switchover::checks::stops_switchover;
-use common::mirror::reason::{ReasonCode, codes_in};
 use common::mirror_state::MirrorState;
+use kagami_mirror::operation::switchover::Side;
+use kagami_mirror::operation::switchover::checks::stops_switchover;
+use kagami_mirror::reason::{ReasonCode, codes_in};
 use protocol::mirror::alter_fence::TopicStanding;
 use protocol::mirror::describe_mirrors::GroupOffsets;
 use tokio::time::Instant;

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::mirror::operation::switchover::checks::obstacle_at_source;
-use common::mirror::operation::switchover::{Side, fence_for, named};
-use common::mirror::reason::ReasonCode;
+use kagami_mirror::operation::switchover::checks::obstacle_at_source;
+use kagami_mirror::operation::switchover::{Side, fence_for, named};
+use kagami_mirror::reason::ReasonCode;
 use protocol::StrBytes;
 use protocol::messages::TopicName;
 use protocol::mirror::alter_fence::{FenceStage, TopicStanding, TopicToFence};

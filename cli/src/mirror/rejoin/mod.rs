@@ -12,8 +12,8 @@ pub mod verb;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use common::mirror::direction::Force;
-use common::mirror::preview::Preview;
+use kagami_mirror::direction::Force;
+use kagami_mirror::preview::Preview;
 use protocol::mirror::cut_detail::{NO_CUTS, PREPARING_CUTS};
 use protocol::mirror::operations::{Kind, OperationConsent};
 use protocol::mirror::plan_mirror::PlannedTopic;

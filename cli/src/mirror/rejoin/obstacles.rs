@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use common::mirror::preview::{Preview, recopy};
-use common::mirror::reason::ReasonCode;
-use common::mirror::status::command::Access;
+use kagami_mirror::preview::Preview;
+use kagami_mirror::reason::ReasonCode;
+use kagami_report::preview::recopy;
+use kagami_report::status::command::Access;
 use protocol::mirror::preview::PreviewReason;
 
 use super::Rejoin;
@@ -114,7 +115,7 @@ impl Obstacles<'_> {
 
 #[cfg(test)]
 mod tests {
-    use common::mirror::preview::unstored;
+    use kagami_mirror::preview::unstored;
     use protocol::ErrorCode;
     use protocol::messages::TopicName;
     use protocol::mirror::plan_mirror::{PlannedPartition, PlannedTopic};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use common::mirror::preview::{Preview, counts};
+use kagami_mirror::preview::{Preview, counts};
 use protocol::mirror::operations::Kind;
 use protocol::mirror::plan_mirror::PlannedTopic;
 
@@ -101,8 +101,8 @@ impl Screen<'_> {
 
 #[cfg(test)]
 mod tests {
-    use common::mirror::preview::unstored;
-    use common::mirror::status::command::Access;
+    use kagami_mirror::preview::unstored;
+    use kagami_report::status::command::Access;
     use protocol::messages::TopicName;
     use protocol::mirror::cut_detail::CutDetail;
     use protocol::mirror::operations::Kind;

@@ -1,7 +1,7 @@
 //! What `failover --undo`, `failback` and `change-source` print and ask.
 
-use common::mirror::status::command::Access;
 use common::process::clock::{Clock, SystemClock};
+use kagami_report::status::command::Access;
 
 use super::direction::check_undo;
 use super::pairs::Totals;

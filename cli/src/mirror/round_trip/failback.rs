@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use common::mirror::operation::switchover::peer_name;
+use kagami_mirror::operation::switchover::peer_name;
 use protocol::mirror::list_mirrors::ListedMirror;
 use protocol::mirror::operations::{Kind, OperationTopic, Step};
 use protocol::mirror::{DeleteMirrorRequest, StartMirrorOperationRequest};

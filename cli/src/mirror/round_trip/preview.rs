@@ -1,7 +1,7 @@
 //! PURE: the cluster's preview of an operation with Apache Kafka, for people and for programs.
 
-use common::mirror::loss::Losses;
-use common::mirror::reason::ReasonCode;
+use kagami_mirror::loss::Losses;
+use kagami_mirror::reason::ReasonCode;
 use protocol::mirror::operations::{
     ChangeKind, KafkaChange, KafkaPreview, PartitionLoss, PreviewedTopic, Progress, Step,
 };

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use common::metadata::deleted_here::CARRY_OVER_LEVEL;
-use common::mirror::operation::switchover::peer_name;
-use common::mirror::reason::ReasonCode;
+use kagami_mirror::operation::switchover::peer_name;
+use kagami_mirror::reason::ReasonCode;
 use protocol::mirror::StartMirrorOperationRequest;
 use protocol::mirror::cut_detail::{NO_CUTS, PREPARING_CUTS};
 use protocol::mirror::operations::{Kind, Progress, State, Step};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use common::mirror::operation::switchover::{Side, fence_for, named};
+use kagami_mirror::operation::switchover::{Side, fence_for, named};
 use protocol::mirror::AlterFenceRequest;
 use protocol::mirror::alter_fence::{FenceAction, TopicStanding};
 use tokio::time::{Instant, sleep};

@@ -1,6 +1,6 @@
 //! `switchover --cancel`: the way back from a permanent fence while both clusters answer.
 
-use common::mirror::operation::switchover::{Side, named};
+use kagami_mirror::operation::switchover::{Side, named};
 use protocol::mirror::AlterFenceRequest;
 use protocol::mirror::alter_fence::FenceAction;
 use serde_json::json;

@@ -1,7 +1,7 @@
 //! Step 1: all that can be found out before the writes stop.
 
-use common::mirror::loss::Losses;
-use common::mirror::reason::ReasonCode;
+use kagami_mirror::loss::Losses;
+use kagami_mirror::reason::ReasonCode;
 use protocol::mirror::alter_fence::TopicStanding;
 use protocol::mirror::operations::Kind;
 use protocol::mirror::{AddTopicsToMirrorRequest, CommandNote};

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use common::metadata::operations::CONFIRMED_LEVEL;
-use common::mirror::operation::switchover::{Side, listed, peer_name};
-use common::mirror::reason::ReasonCode;
+use kagami_mirror::operation::switchover::{Side, listed, peer_name};
+use kagami_mirror::reason::ReasonCode;
 use protocol::messages::TopicName;
 use protocol::mirror::DeleteMirrorRequest;
 use protocol::mirror::alter_fence::{TopicStanding, TopicToFence};

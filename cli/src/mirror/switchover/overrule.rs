@@ -1,7 +1,7 @@
 //! `unfence --force` without a fence: this cluster is production again, although another site has told it of a
 //! failover. The cluster decides (ADR 89).
 
-use common::mirror::role::naming::Naming;
+use kagami_mirror::role::naming::Naming;
 use protocol::mirror::alter_fence::ListedFence;
 use protocol::mirror::roles::{DescribedRole, Role, RoleAction};
 use protocol::mirror::{AlterSiteRoleRequest, DescribeMirrorsRequest};

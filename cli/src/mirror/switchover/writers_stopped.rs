@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use common::mirror::operation::switchover::checks::NO_ROUND_OF_OFFSETS;
-use common::mirror::operation::switchover::{Ends, Hindrance, Side, named};
+use kagami_mirror::operation::switchover::checks::NO_ROUND_OF_OFFSETS;
+use kagami_mirror::operation::switchover::{Ends, Hindrance, Side, named};
 use protocol::messages::TopicName;
 use protocol::mirror::AlterFenceRequest;
 use protocol::mirror::alter_fence::{FenceAction, TopicStanding};

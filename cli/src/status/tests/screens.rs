@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use common::mirror::reason::ReasonCode::*;
+use kagami_mirror::reason::ReasonCode::*;
 use protocol::mirror::describe_mirrors::GroupLeftAlone;
 
 use super::*;

@@ -2,8 +2,6 @@
 //!
 //! The check comes before the handler looks at anything. So a denial never tells whether a resource exists.
 
-pub mod mirrors;
-
 use std::borrow::Cow;
 
 use protocol::outcome::refuse;

@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use common::mirror::role::exchange::Circumstances;
-use common::mirror::role::lookup;
 use common::security::acl::{Operation, Resource};
 use common::service::Call;
+use kagami_mirror::role::exchange::Circumstances;
+use kagami_mirror::role::lookup;
 use parking_lot::Mutex;
 use protocol::mirror::roles::{Role, RoleAction};
 use protocol::mirror::{

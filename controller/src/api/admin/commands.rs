@@ -7,12 +7,12 @@ use common::metadata::commands::{Effect, MirrorCommand};
 use common::metadata::failover_reports::FAILOVER_REPORTS_LEVEL;
 use common::metadata::mirror_mode::Overdue;
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::report::shown::sentence;
 use common::process::clock::{Clock, SystemClock};
 use common::security::acl::{Operation, Resource};
 use common::service::Call;
 use common::service::gate::Denied;
-use common::service::gate::mirrors::hide_in_report;
+use kagami_mirror::gate::hide_in_report;
+use kagami_mirror::report::shown::sentence;
 use protocol::ErrorCode;
 use protocol::mirror::mirror_commands::{HistoryEntry, action};
 use protocol::mirror::{

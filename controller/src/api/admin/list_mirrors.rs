@@ -4,9 +4,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use common::metadata::record::ConfigResourceType;
-use common::mirror::pairs::choice;
 use common::security::acl::Resource;
 use common::service::Call;
+use kagami_mirror::pairs::choice;
 use protocol::error_code::ErrorCode;
 use protocol::mirror::list_mirrors::ListedMirror;
 use protocol::mirror::{ListMirrorsRequest, ListMirrorsResponse};

@@ -2,10 +2,10 @@
 //! refused as a whole; the results of the topics follow in a tagged field.
 
 use common::ids::TopicId;
-use common::mirror::loss::{LossKind, LossKinds, Losses};
 use common::security::acl::{Operation, Resource};
 use common::service::Call;
-use common::service::gate::mirrors::{denied_addition, denied_removal};
+use kagami_mirror::gate::{denied_addition, denied_removal};
+use kagami_mirror::loss::{LossKind, LossKinds, Losses};
 use protocol::StrBytes;
 use protocol::error_code::ErrorCode;
 use protocol::messages::TopicName;

@@ -3,7 +3,7 @@
 
 use common::metadata::operations::Kind;
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::operation::{switchover, to_kafka};
+use kagami_mirror::operation::{switchover, to_kafka};
 use protocol::error_code::ErrorCode;
 
 use super::lookup::{copied, every_partition_writable, validate_mirror_name};

@@ -1,8 +1,8 @@
 //! What the controller does for mirrors without a request, in the order in which it does it.
 
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::source_fence;
 use common::mirror_state::MIRROR_STATE_TOPIC;
+use kagami_mirror::source_fence;
 
 use super::operation::kinds::switchover_from_kafka;
 use super::operation::{self, Deciding};

@@ -9,8 +9,8 @@ use common::metadata::record::CutKind;
 use common::metadata::settlements::Settlement;
 use common::metadata::start_points::FirstListing;
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::synchronous::report::SyncReport;
 use common::mirror_state::SourceGone;
+use kagami_mirror::synchronous::report::SyncReport;
 use protocol::error_code::ErrorCode;
 
 use super::access::acls::{self, AclChanges};

@@ -12,8 +12,8 @@ use common::metadata::operations::{MirrorOperation, State};
 use common::metadata::record::{ConfigResource, ConfigResourceType};
 use common::metadata::synchronous::SyncMode;
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::reason::{Reason, ReasonCode};
-use common::mirror::source_fence::order;
+use kagami_mirror::reason::{Reason, ReasonCode};
+use kagami_mirror::source_fence::order;
 
 use super::history::{self, Asker};
 use super::operation::store::store;

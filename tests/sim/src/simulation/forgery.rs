@@ -10,11 +10,11 @@ use broker::replica::state::ReplicaEvent;
 use common::ids::*;
 use common::metadata::record::{Cut, CutKind, LeaderRecoveryState};
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::loss::{Consent, LossKind};
 use common::mirror_state::MirrorState;
 use controller::control::broker::Sender;
 use controller::control::mirror::propose::Proposal;
 use controller::control::partition::IsrProposal;
+use kagami_mirror::loss::{Consent, LossKind};
 
 use super::event::Node;
 use super::mutation::Mutation;

@@ -8,10 +8,10 @@ use broker::replica::fence::admit;
 use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::operations::{Kind, MirrorOperation, OperationTopic, Progress, Step};
-use common::mirror::operation::switchover::{
+use controller::control::mirror::sides::fence::alter_fence;
+use kagami_mirror::operation::switchover::{
     Answers, Ends, Half, Memory, Next, Question, Side, named, partition_end, standings,
 };
-use controller::control::mirror::sides::fence::alter_fence;
 use protocol::mirror::alter_fence::{FenceAction, FenceStage};
 use protocol::mirror::describe_drain::{PartitionEnd, SwitchoverView};
 use protocol::mirror::{AlterFenceRequest, DescribeDrainResponse};

@@ -1,12 +1,12 @@
-//! Answers the questions of one half of a switchover, or of an unfence. `common::mirror::operation::switchover` decides.
+//! Answers the questions of one half of a switchover, or of an unfence. `kagami_mirror::operation::switchover` decides.
 
 pub(super) mod questions;
 pub(super) mod rounds;
 
 use common::metadata::MetadataImage;
 use common::metadata::operations::{MirrorOperation, Step};
-use common::mirror::operation::switchover::{Answers, Half, Memory, Next};
-use common::mirror::preview::{of_switchover, stored};
+use kagami_mirror::operation::switchover::{Answers, Half, Memory, Next};
+use kagami_mirror::preview::{of_switchover, stored};
 use tokio::time::Instant;
 
 use self::questions::Questions;

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use common::config::topic::copying::is_same;
 use common::config::topic::deleting;
-use common::mirror::operation::to_kafka::Difference;
-use common::mirror::reason::Refusal;
 use common::security::acl::{Acl, Filter};
+use kagami_mirror::operation::to_kafka::Difference;
+use kagami_mirror::reason::Refusal;
 use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
 use protocol::messages::{

@@ -1,5 +1,5 @@
 //! Answers the questions of a failback to Apache Kafka, a switchover to it, or the end of a push.
-//! `common::mirror::operation::to_kafka` decides.
+//! `kagami_mirror::operation::to_kafka` decides.
 
 mod apply;
 mod pushes;
@@ -8,7 +8,7 @@ mod questions;
 use common::config::topic::copying;
 use common::metadata::MetadataImage;
 use common::metadata::operations::MirrorOperation;
-use common::mirror::operation::to_kafka::{Answers, Homeward, Memory, Next};
+use kagami_mirror::operation::to_kafka::{Answers, Homeward, Memory, Next};
 use tokio::time::Instant;
 
 pub(super) use self::pushes::Pushes;

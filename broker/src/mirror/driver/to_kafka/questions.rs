@@ -7,14 +7,14 @@ use common::ids::TopicId;
 use common::metadata::MetadataImage;
 use common::metadata::image::ConfigMap;
 use common::metadata::operations::MirrorOperation;
-use common::mirror::borrowing::bootstrap_of;
-use common::mirror::kafka_tools::KafkaTools;
-use common::mirror::operation::to_kafka::{
+use common::security::acl::Operation;
+use kagami_mirror::borrowing::bootstrap_of;
+use kagami_mirror::kafka_tools::KafkaTools;
+use kagami_mirror::operation::to_kafka::{
     Answers, Creation, Difference, GroupSides, Groups, KafkaTopic, KafkaTopics, Logs, Question, Rules,
     keys_at_kafka, passing,
 };
-use common::mirror::reason::{Reason, ReasonCode, Refusal};
-use common::security::acl::Operation;
+use kagami_mirror::reason::{Reason, ReasonCode, Refusal};
 use protocol::mirror::PlanMirrorRequest;
 use protocol::mirror::plan_mirror::PlannedTopic;
 use protocol::{ApiKey, ErrorCode};

@@ -4,8 +4,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use common::metadata::MetadataImage;
-use common::mirror::reason::{Reason, ReasonCode};
 use common::process::task::spawn_on;
+use kagami_mirror::reason::{Reason, ReasonCode};
 use tokio_util::sync::DropGuard;
 
 use super::{Mirrors, RunningMirror};

@@ -1,8 +1,8 @@
 //! PURE: the ACLs that differ between the clusters after a round, in words for the operator.
 
-use common::mirror::acl_command::{command, removal};
-use common::mirror::reason::{Reason, ReasonCode};
 use common::security::acl::{Acl, Permission};
+use kagami_mirror::acl_command::{command, removal};
+use kagami_mirror::reason::{Reason, ReasonCode};
 
 /// An operator may have added the ACL for a client of this cluster, so no command removes it. After a failback it can
 /// also be the original of an ACL whose copy somebody has deleted. Nothing tells the two apart.

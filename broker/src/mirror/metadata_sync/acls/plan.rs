@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use common::config::mirror::acls::MirrorAcls;
-use common::mirror::access::siblings::Siblings;
-use common::mirror::reason::Reason;
 use common::security::acl::{Acl, Acls, Allowance, Permission, Policy, Resource, ResourceType, wire};
+use kagami_mirror::access::siblings::Siblings;
+use kagami_mirror::reason::Reason;
 use protocol::ErrorCode;
 use protocol::messages::DescribeAclsResponse;
 use protocol::mirror::describe_mirrors::AclRound;

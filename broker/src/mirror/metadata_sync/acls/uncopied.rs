@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use common::config::mirror::acls::INCLUDE;
 use common::metadata::image::ConfigMap;
-use common::mirror::reason::{Reason, ReasonCode};
 use common::security::acl::{Include, wire};
+use kagami_mirror::reason::{Reason, ReasonCode};
 use parking_lot::Mutex;
 use protocol::{ApiKey, ErrorCode, Response};
 

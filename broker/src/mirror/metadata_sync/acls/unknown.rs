@@ -1,7 +1,7 @@
 //! PURE: ACLs of the source with a code that Kagami does not know. Vendors and later releases have such codes.
 
-use common::mirror::reason::{Reason, ReasonCode};
 use common::security::acl::{Acl, Operation, Pattern, Permission, Policy, Resource, ResourceType};
+use kagami_mirror::reason::{Reason, ReasonCode};
 use protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
 
 use crate::mirror::metadata_sync::findings::printable;

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use common::config::mirror::users::is_copied;
 use common::metadata::MetadataImage;
 use common::metadata::image::ConfigMap;
-use common::mirror::access::siblings::Siblings;
-use common::mirror::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
 use common::security::MasterKeys;
 use common::security::acl::Policy;
 use common::security::sasl::ScramHash;
 use common::words::{flag, is_invisible, some_of};
+use kagami_mirror::access::siblings::Siblings;
+use kagami_mirror::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
 use protocol::mirror::ExportScramCredentialsResponse;
 use protocol::mirror::credentials::{CredentialName, ImportOutcome, ImportResult, StoredCredential};
 

@@ -6,10 +6,10 @@ use std::time::Duration;
 use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
-use common::mirror::reason::{ReasonCode, codes_of};
 use common::names::OFFSETS_TOPIC;
 use common::process::concurrent::join_all;
 use futures::future::try_join_all;
+use kagami_mirror::reason::{ReasonCode, codes_of};
 use protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use common::config::mirror::MirrorGroups;
 use common::ids::{Offset, TopicIdPartition};
-use common::mirror::reason::{BOOTSTRAP, Reason, ReasonCode};
 use common::names::OFFSETS_TOPIC;
 use futures::future::try_join_all;
 use futures::stream::{self, StreamExt};
+use kagami_mirror::reason::{BOOTSTRAP, Reason, ReasonCode};
 
 use super::WRITES_AT_ONCE;
 use super::here::Here;

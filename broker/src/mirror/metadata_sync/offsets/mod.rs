@@ -27,9 +27,9 @@ use common::config::mirror::{MirrorGroups, TRUE_OFFSETS_LEVEL};
 use common::ids::{BrokerId, MetadataOffset, Offset};
 use common::metadata::MetadataImage;
 use common::metadata::operations::{Kind, MirrorOperation, Step};
-use common::mirror::reason::ReasonCode;
 use common::process::clock::Clock;
 use futures::stream::{self, StreamExt};
+use kagami_mirror::reason::ReasonCode;
 use parking_lot::Mutex;
 use tracing::{info, warn};
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use common::config::mirror::MirrorGroups;
 use common::ids::*;
-use common::mirror::reason::ReasonCode;
+use kagami_mirror::reason::ReasonCode;
 use protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use protocol::messages::{DescribeShareGroupOffsetsRequest, GroupId, ListGroupsRequest, OffsetFetchRequest};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use common::mirror::reason::{Reason, ReasonCode};
+use kagami_mirror::reason::{Reason, ReasonCode};
 use protocol::StrBytes;
 use protocol::mirror::describe_mirrors::{GroupLeftAlone, GroupOffsets};
 use protocol::mirror::transactions::AwaitedTransaction;

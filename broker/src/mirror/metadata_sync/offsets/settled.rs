@@ -6,8 +6,8 @@ use std::sync::Arc;
 use common::config::mirror::MirrorGroups;
 use common::ids::*;
 use common::metadata::MetadataImage;
-use common::mirror::synchronous::journal::GroupOffset;
 use futures::stream::{self, StreamExt};
+use kagami_mirror::synchronous::journal::GroupOffset;
 use protocol::mirror::commits::OffsetStamp;
 use protocol::mirror::copied_offsets::TaggedFields;
 

@@ -14,8 +14,8 @@ mod time;
 
 use common::ids::*;
 use common::metadata::record::CutKind;
-use common::mirror::loss::{Consent, LossKind, LossKinds};
 use common::mirror_state::MirrorState;
+use kagami_mirror::loss::{Consent, LossKind, LossKinds};
 use uuid::Uuid;
 
 use super::*;

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use common::config::topic::copying::FENCE;
 use common::ids::{LeaderEpoch, TopicIdPartition};
-use common::mirror::operation::from_kafka::{
-    AcceptedProbe, EpochEnds, KafkaPartition, KafkaTopic, Look, MissingRight,
-};
-use common::mirror::operation::switchover::Ends;
 use common::process::concurrent::join_all;
 use futures::future::try_join_all;
+use kagami_mirror::operation::from_kafka::{
+    AcceptedProbe, EpochEnds, KafkaPartition, KafkaTopic, Look, MissingRight,
+};
+use kagami_mirror::operation::switchover::Ends;
 use protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use protocol::messages::{OffsetForLeaderEpochRequest, ProduceRequest, TopicName};

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::mirror::borrowing::Shown;
-use common::mirror::operation::from_kafka::ShownTopics;
 use common::process::concurrent::join_all;
+use kagami_mirror::borrowing::Shown;
+use kagami_mirror::operation::from_kafka::ShownTopics;
 use protocol::messages::IncrementalAlterConfigsRequest;
 use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use protocol::{ErrorCode, Request, Response, StrBytes};

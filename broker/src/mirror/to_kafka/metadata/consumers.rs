@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use common::metadata::MetadataImage;
-use common::mirror::reason::Refusal;
 use common::names::OFFSETS_TOPIC;
 use common::process::concurrent::join_all;
+use kagami_mirror::reason::Refusal;
 use protocol::mirror::DescribeMirrorsRequest;
 use protocol::mirror::push_state::TopicConsumers;
 

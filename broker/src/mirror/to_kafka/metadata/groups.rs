@@ -8,10 +8,10 @@ use std::time::Duration;
 use common::config::mirror::MirrorGroups;
 use common::ids::{Offset, TopicId, TopicIdPartition};
 use common::metadata::MetadataImage;
-use common::mirror::operation::to_kafka::{GroupHere, Groups, Logs, STOP_MEMBERS, Standings, passing};
-use common::mirror::reason::{Reason, ReasonCode, Refusal};
 use common::names::OFFSETS_TOPIC;
 use common::process::concurrent::join_all;
+use kagami_mirror::operation::to_kafka::{GroupHere, Groups, Logs, STOP_MEMBERS, Standings, passing};
+use kagami_mirror::reason::{Reason, ReasonCode, Refusal};
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::messages::{FindCoordinatorRequest, ListGroupsRequest, OffsetCommitRequest};
 use protocol::mirror::push_state::translate;
@@ -379,7 +379,7 @@ fn not_taken(code: ErrorCode) -> Refusal {
 
 #[cfg(test)]
 mod tests {
-    use common::mirror::operation::to_kafka::{Log, PushStanding};
+    use kagami_mirror::operation::to_kafka::{Log, PushStanding};
     use protocol::mirror::push_state::Stretch;
 
     use super::*;

@@ -10,9 +10,9 @@ pub mod topics;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use common::mirror::operation::to_kafka::passing;
-use common::mirror::reason::{Reason, ReasonCode, Refusal};
 use common::security::acl::Resource;
+use kagami_mirror::operation::to_kafka::passing;
+use kagami_mirror::reason::{Reason, ReasonCode, Refusal};
 use parking_lot::Mutex;
 use protocol::ApiRequest;
 

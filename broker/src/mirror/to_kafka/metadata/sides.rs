@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use common::ids::{LeaderEpoch, TopicIdPartition};
-use common::mirror::operation::to_kafka::{GroupAtKafka, GroupSides, Log, Logs};
-use common::mirror::reason::Refusal;
 use common::security::acl::Operation;
 use futures::future::try_join_all;
+use kagami_mirror::operation::to_kafka::{GroupAtKafka, GroupSides, Log, Logs};
+use kagami_mirror::reason::Refusal;
 use protocol::ErrorCode;
 use protocol::messages::{DescribeClusterRequest, ListGroupsRequest, OffsetDeleteRequest};
 

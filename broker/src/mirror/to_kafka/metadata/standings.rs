@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use common::ids::{TopicId, TopicIdPartition};
 use common::metadata::MetadataImage;
-use common::mirror::operation::to_kafka::{PushStanding, Standings};
-use common::mirror::reason::{Reason, ReasonCode, codes_of};
 use common::mirror_state::MirrorState;
 use common::process::concurrent::join_all;
+use kagami_mirror::operation::to_kafka::{PushStanding, Standings};
+use kagami_mirror::reason::{Reason, ReasonCode, codes_of};
 use protocol::Response;
 use protocol::mirror::DescribeMirrorsRequest;
 use protocol::mirror::describe_mirrors::PartitionDetail;

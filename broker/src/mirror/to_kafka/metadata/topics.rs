@@ -4,9 +4,9 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use common::metadata::image::ConfigMap;
-use common::mirror::operation::to_kafka::{Creation, KafkaTopic, KafkaTopics};
-use common::mirror::reason::{Reason, ReasonCode, Refusal};
 use common::security::acl::{Acl, Filter, Operation, wire};
+use kagami_mirror::operation::to_kafka::{Creation, KafkaTopic, KafkaTopics};
+use kagami_mirror::reason::{Reason, ReasonCode, Refusal};
 use protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};

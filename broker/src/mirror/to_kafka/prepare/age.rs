@@ -1,8 +1,8 @@
 //! How old the records are that wait for their push. A tombstone stays for `delete.retention.ms` after it was written,
 //! on each replica.
 
-use common::mirror::reason::Refusal;
 use common::mirror_state::MirrorState;
+use kagami_mirror::reason::Refusal;
 
 use super::keys::Waiting;
 use super::not_known;

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use common::mirror::reason::Refusal;
+use kagami_mirror::reason::Refusal;
 use protocol::record_batch::BatchHeader;
 use tokio::time::Instant;
 

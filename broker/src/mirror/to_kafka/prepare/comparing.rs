@@ -4,9 +4,9 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::mirror::reason::Refusal;
 use common::process::concurrent::spawn_blocking;
 use futures::FutureExt as _;
+use kagami_mirror::reason::Refusal;
 use protocol::mirror::push_state::Stretch;
 use tokio::sync::{mpsc, oneshot};
 

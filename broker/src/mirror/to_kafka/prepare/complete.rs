@@ -2,7 +2,7 @@
 //! not repair Kafka.
 
 use common::metadata::record::Release;
-use common::mirror::reason::{ReasonCode, Refusal};
+use kagami_mirror::reason::{ReasonCode, Refusal};
 
 use super::position::Here;
 use super::read::Kafka;

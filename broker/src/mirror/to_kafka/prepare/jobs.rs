@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::ids::TopicIdPartition;
-use common::mirror::reason::Refusal;
 use common::process::task::spawn_on;
 use futures::future::BoxFuture;
+use kagami_mirror::reason::Refusal;
 use parking_lot::Mutex;
 use protocol::mirror::plan_mirror::PlannedPartition;
 use tokio::runtime::Handle;

@@ -24,7 +24,7 @@ mod survey;
 mod tests;
 mod write;
 
-use common::mirror::reason::{Reason, ReasonCode, Refusal};
+use kagami_mirror::reason::{Reason, ReasonCode, Refusal};
 use protocol::ErrorCode;
 
 use crate::mirror::state::SourceFailure;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use common::ids::*;
 use common::metadata::image::TopicImage;
-use common::mirror::reason::{ReasonCode, Refusal};
+use kagami_mirror::reason::{ReasonCode, Refusal};
 use protocol::mirror::push_state::{PushRecord, Stretch};
 
 use super::read::{Kafka, Log, blocking};

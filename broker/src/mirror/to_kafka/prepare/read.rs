@@ -5,8 +5,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use common::ids::*;
-use common::mirror::reason::{ReasonCode, Refusal};
 use common::process::concurrent::spawn_blocking;
+use kagami_mirror::reason::{ReasonCode, Refusal};
 use protocol::messages::BrokerId as WireBroker;
 use protocol::{ErrorCode, Request, Response};
 

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use common::mirror::reason::{ReasonCode, Refusal};
+use kagami_mirror::reason::{ReasonCode, Refusal};
 use protocol::mirror::operations::Repair;
 use protocol::record_batch::{Batch, BatchHeader};
 use tokio::sync::Semaphore;

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use common::ids::Offset;
-use common::mirror::reason::{ReasonCode, Refusal};
+use kagami_mirror::reason::{ReasonCode, Refusal};
 
 use super::position::Here;
 use super::read::{Kafka, blocking};

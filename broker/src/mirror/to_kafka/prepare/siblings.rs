@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use common::ids::*;
 use common::metadata::image::TopicImage;
-use common::mirror::reason::Refusal;
+use kagami_mirror::reason::Refusal;
 use protocol::fetch::ANY_REPLICA_READER;
 use protocol::messages::fetch_request::ReplicaState;
 use protocol::messages::{FetchRequest, FetchResponse};

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use common::ids::Offset;
-use common::mirror::reason::{ReasonCode, Refusal};
+use kagami_mirror::reason::{ReasonCode, Refusal};
 use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use protocol::messages::{ProduceRequest, TopicName, WriteTxnMarkersRequest};

@@ -2,7 +2,7 @@
 //! `Trouble`.
 
 use common::ids::{LeaderEpoch, Offset};
-use common::mirror::reason::{Reason, ReasonCode};
+use kagami_mirror::reason::{Reason, ReasonCode};
 use protocol::ErrorCode;
 use protocol::mirror::push_state::{PushRecord, StoredPush, Stretch};
 use protocol::record_batch::{BatchError, BatchHeader, batches};

@@ -5,8 +5,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use common::ids::{BrokerId, TopicIdPartition};
-use common::mirror::reason::{Reason, ReasonCode};
 use common::process::task::spawn_on;
+use kagami_mirror::reason::{Reason, ReasonCode};
 use parking_lot::Mutex;
 use protocol::messages::{FetchRequest, FetchResponse};
 use protocol::{ApiKey, Response};

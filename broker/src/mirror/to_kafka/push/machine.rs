@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use common::mirror::reason::{Reason, ReasonCode};
+use kagami_mirror::reason::{Reason, ReasonCode};
 use protocol::ErrorCode;
 use protocol::mirror::push_state::{PushFailure, PushRecord, StoredPush, Window};
 

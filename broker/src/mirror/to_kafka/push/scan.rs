@@ -1,6 +1,6 @@
 //! PURE: reads from the headers at Kafka how much of a stored window has arrived.
 
-use common::mirror::reason::ReasonCode;
+use kagami_mirror::reason::ReasonCode;
 use protocol::mirror::push_state::{PushFailure, PushRecord, Window};
 
 use super::event::Header;

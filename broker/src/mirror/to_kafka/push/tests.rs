@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use common::ids::*;
-use common::mirror::reason::ReasonCode;
 use futures::FutureExt;
 use futures::future::join_all;
+use kagami_mirror::reason::ReasonCode;
 use protocol::messages::fetch_response::PartitionData;
 use protocol::mirror::push_state::{PushRecord, Run, StoredPush, Stretch, Window, translate};
 use protocol::record_batch::{

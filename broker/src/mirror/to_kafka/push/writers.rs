@@ -1,6 +1,6 @@
 //! PURE: whether others write at Kafka after a push has stopped.
 
-use common::mirror::reason::{Reason, ReasonCode};
+use kagami_mirror::reason::{Reason, ReasonCode};
 
 use super::event::Header;
 

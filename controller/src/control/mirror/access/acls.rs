@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use common::config::mirror::acls::{INCLUDE, MirrorAcls};
 use common::metadata::record::ConfigResourceType;
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::access::siblings::Siblings;
 use common::security::acl::wire::NO_AUTHORIZER;
 use common::security::acl::{Acl, Allowance, Include, Origin, Permission};
+use kagami_mirror::access::siblings::Siblings;
 use protocol::ErrorCode;
 
 use crate::control::config::{AlterResource, AlterResults};

@@ -9,8 +9,8 @@ use common::metadata::access::{ACCESS_LEVEL, AccessChanges, SourceQuota};
 use common::metadata::image::ConfigMap;
 use common::metadata::record::ConfigResourceType;
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::access::quotas::{MOST_CHANGES, MOST_COPIED, admits};
 use common::security::acl::{Operation, Resource};
+use kagami_mirror::access::quotas::{MOST_CHANGES, MOST_COPIED, admits};
 use protocol::ErrorCode;
 
 use crate::control::limits::Room;

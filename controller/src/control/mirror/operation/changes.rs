@@ -4,10 +4,10 @@ use common::ids::TopicId;
 use common::metadata::MetadataRecord;
 use common::metadata::operations::MirrorOperation;
 use common::metadata::record::ConfigResourceType;
-use common::mirror::loss::{LossKinds, Losses};
-use common::mirror::operation::{kinds, shown};
-use common::mirror::reason::Refusal;
 use common::security::acl::{Operation, Resource};
+use kagami_mirror::loss::{LossKinds, Losses};
+use kagami_mirror::operation::{kinds, shown};
+use kagami_mirror::reason::Refusal;
 use protocol::ErrorCode;
 
 use super::context::{Deciding, asker_of};

@@ -2,7 +2,7 @@
 
 use common::metadata::MetadataImage;
 use common::metadata::operations::{Kind, MirrorOperation};
-use common::mirror::reason::Refusal;
+use kagami_mirror::reason::Refusal;
 
 use crate::control::mirror::history::Asker;
 use crate::control::result::{ControlError, ControllerResult};

@@ -3,8 +3,8 @@
 
 use common::metadata::MetadataRecord;
 use common::metadata::operations::{Kind, MirrorOperation};
-use common::mirror::reverse::{FAMILIES, Heir, kept, keys_of};
 use common::security::acl::{Operation, Resource};
+use kagami_mirror::reverse::{FAMILIES, Heir, kept, keys_of};
 use protocol::ErrorCode;
 use protocol::mirror::create_mirror::MirrorConfig;
 

@@ -3,7 +3,7 @@
 
 use common::metadata::MetadataImage;
 use common::metadata::operations::{Kind, MirrorOperation, Progress, State};
-use common::mirror::reason::{Reason, ReasonCode};
+use kagami_mirror::reason::{Reason, ReasonCode};
 use protocol::ErrorCode;
 
 use crate::control::result::{ControlError, refuse};

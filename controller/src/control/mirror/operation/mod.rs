@@ -23,9 +23,9 @@ mod to_kafka_tests;
 
 use common::metadata::operations::{MirrorOperation, STORED_OPERATIONS_LEVEL, State, Step};
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::operation::settled;
-use common::mirror::reason::{Reason, ReasonCode, Refusal};
-use common::mirror::role;
+use kagami_mirror::operation::settled;
+use kagami_mirror::reason::{Reason, ReasonCode, Refusal};
+use kagami_mirror::role;
 use protocol::ErrorCode;
 use protocol::mirror::operations::StepProposal;
 

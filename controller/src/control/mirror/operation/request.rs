@@ -3,9 +3,9 @@
 use common::config::mirror::deleted_topics::retention_ms;
 use common::metadata::MetadataImage;
 use common::metadata::operations::{Kind, MirrorOperation, OperationConsent};
-use common::mirror::operation::{MOST_LOSS_BYTES, loss_bytes};
-use common::mirror::reason::{Reason, ReasonCode, Refusal};
 use common::security::acl::{Operation, Resource};
+use kagami_mirror::operation::{MOST_LOSS_BYTES, loss_bytes};
+use kagami_mirror::reason::{Reason, ReasonCode, Refusal};
 use protocol::ErrorCode;
 use protocol::mirror::alter_fence::LONGEST_NAME;
 use protocol::mirror::{CommandNote, StartMirrorOperationRequest};

@@ -5,9 +5,9 @@ use common::ids::TopicId;
 use common::metadata::image::TopicImage;
 use common::metadata::operations::{MirrorOperation, OperationTopic, State};
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::loss::{LossKind, LossKinds};
-use common::mirror::operation::awaits_cut_of;
-use common::mirror::reason::Refusal;
+use kagami_mirror::loss::{LossKind, LossKinds};
+use kagami_mirror::operation::awaits_cut_of;
+use kagami_mirror::reason::Refusal;
 
 use super::changes::{Addition, add, topic_states};
 use super::context::{Deciding, asker_of};

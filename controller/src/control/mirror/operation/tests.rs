@@ -6,9 +6,9 @@ use common::metadata::mirror_mode::MirrorMode;
 use common::metadata::operations::{Kind, OperationTopic, Progress};
 use common::metadata::record::ConfigResourceType;
 use common::metadata::snapshot;
-use common::mirror::operation::switchover::{named, standings};
-use common::mirror::operation::{Next, Observed, next};
 use common::security::acl::Resource;
+use kagami_mirror::operation::switchover::{named, standings};
+use kagami_mirror::operation::{Next, Observed, next};
 use protocol::mirror::alter_fence::FenceAction;
 use protocol::mirror::{AlterFenceRequest, StartMirrorOperationRequest};
 use uuid::Uuid;
@@ -261,8 +261,8 @@ fn a_switchover_that_keeps_the_sides_leaves_the_patterns_as_they_were() {
 
 #[test]
 fn a_reverse_mirror_inherits_only_what_the_caller_could_have_set() {
-    use common::mirror::reverse::{Heir, Keys, inheritable, inheritance, keys_of};
     use common::security::acl::{Acl, Operation, Origin, Policy};
+    use kagami_mirror::reverse::{Heir, Keys, inheritable, inheritance, keys_of};
 
     let mut image = mirrored(4);
     add_mirror(&mut image, "back", Some("copy"));

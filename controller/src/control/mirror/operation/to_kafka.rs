@@ -6,8 +6,8 @@ use common::metadata::commands::Effect;
 use common::metadata::deleted_here::CARRY_OVER_LEVEL;
 use common::metadata::operations::{MirrorOperation, Step};
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::operation::to_kafka;
-use common::mirror::reason::Refusal;
+use kagami_mirror::operation::to_kafka;
+use kagami_mirror::reason::Refusal;
 use protocol::ErrorCode;
 use protocol::mirror::operations::StepProposal;
 

@@ -13,13 +13,13 @@ use common::metadata::operations::{Kind, OperationConsent, Progress};
 use common::metadata::pushes::{PushStage, PushStart};
 use common::metadata::record::ConfigResourceType;
 use common::metadata::snapshot;
-use common::mirror::borrowing::Shown;
-use common::mirror::operation::switchover::Ends;
-use common::mirror::operation::to_kafka::{
+use common::security::acl::{Acl, Operation, Origin, Policy, Resource};
+use kagami_mirror::borrowing::Shown;
+use kagami_mirror::operation::switchover::Ends;
+use kagami_mirror::operation::to_kafka::{
     Answers, Difference, GroupAtKafka, GroupSides, Groups, Homeward, KafkaTopic, Log, Memory, Next,
     PushStanding, Question, Rules, joining,
 };
-use common::security::acl::{Acl, Operation, Origin, Policy, Resource};
 use protocol::mirror::describe_drain::{KnownCoordinator, PartitionEnd};
 use protocol::mirror::operations::PushChange;
 use protocol::mirror::plan_mirror::{PlannedPartition, PlannedTopic};

@@ -7,7 +7,7 @@ use common::metadata::fences::FenceStage;
 use common::metadata::mirror_mode::MirrorMode;
 use common::metadata::operations::{Kind, MirrorOperation, Step};
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::reason::ReasonCode;
+use kagami_mirror::reason::ReasonCode;
 
 use crate::control::mirror::topics::pause_and_drill::changed;
 

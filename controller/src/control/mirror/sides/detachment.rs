@@ -8,8 +8,8 @@ use common::metadata::operations::{Kind, MirrorOperation};
 use common::metadata::roles::Role;
 use common::metadata::synchronous::SyncMode;
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::reason::{Reason, ReasonCode, Refusal};
-use common::mirror::role::role_of;
+use kagami_mirror::reason::{Reason, ReasonCode, Refusal};
+use kagami_mirror::role::role_of;
 use protocol::ErrorCode;
 
 use crate::control::mirror::lookup::{copied, known};

@@ -10,12 +10,12 @@ use common::metadata::operations::State;
 use common::metadata::record::ConfigResourceType;
 use common::metadata::synchronous::SyncMode;
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::hindrance::lowered;
-use common::mirror::reason::ReasonCode;
-use common::mirror::report::claim::{Moment, SyncFacts};
-use common::mirror::report::compose;
-use common::mirror::report::facts::{Facts, PartitionFacts, copied_metadata};
-use common::mirror::synchronous::claim::failover_claim;
+use kagami_mirror::hindrance::lowered;
+use kagami_mirror::reason::ReasonCode;
+use kagami_mirror::report::claim::{Moment, SyncFacts};
+use kagami_mirror::report::compose;
+use kagami_mirror::report::facts::{Facts, PartitionFacts, copied_metadata};
+use kagami_mirror::synchronous::claim::failover_claim;
 use protocol::mirror::describe_mirrors::DescribedMirror;
 use protocol::mirror::failover_report::{FailoverReport, SyncsAtFailover};
 

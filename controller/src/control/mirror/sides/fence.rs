@@ -11,7 +11,7 @@ use common::metadata::image::TopicImage;
 use common::metadata::mirror_mode::refusal_in_drill;
 use common::metadata::record::PartitionChange;
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::operation::switchover::standing;
+use kagami_mirror::operation::switchover::standing;
 use protocol::mirror::alter_fence::{FenceAction, LONGEST_NAME, TopicToFence};
 use protocol::mirror::{AlterFenceRequest, AlterFenceResponse};
 use protocol::{ErrorCode, StrBytes};

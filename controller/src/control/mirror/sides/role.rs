@@ -1,8 +1,8 @@
-//! The records of a site's role. `common::mirror::role` decides (ADR 89).
+//! The records of a site's role. `kagami_mirror::role` decides (ADR 89).
 
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::role::exchange::{Circumstances, Judged, judge};
-use common::mirror::role::{asking, change, listener};
+use kagami_mirror::role::exchange::{Circumstances, Judged, judge};
+use kagami_mirror::role::{asking, change, listener};
 use protocol::mirror::roles::RoleAction;
 use protocol::mirror::{AlterSiteRoleRequest, AlterSiteRoleResponse, ControlMirrorRequest};
 

@@ -363,7 +363,7 @@ fn the_preview_of_a_fence_names_the_permission_that_the_source_has_last_denied()
         let heard = asking::heard(&berlin.image, DR, decided.response);
         berlin.commit(asking::store(&berlin.image, DR, heard));
         let told =
-            common::mirror::source_fence::order::warnings(&berlin.image, &half(Kind::Failover), &|_, _| true);
+            kagami_mirror::source_fence::order::warnings(&berlin.image, &half(Kind::Failover), &|_, _| true);
         assert_eq!(told.len(), usize::from(words.is_some()));
         assert!(
             told.iter().zip(words).all(|(one, words)| !one.reason.fails && one.reason.text.contains(words))

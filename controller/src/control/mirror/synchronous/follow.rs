@@ -10,9 +10,9 @@ use common::ids::TopicId;
 use common::metadata::record::{ConfigResource, ConfigResourceType, CutKind, LeaderRecoveryState};
 use common::metadata::synchronous::SyncMode;
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::fitting::{COVERAGE_LEVEL, patterns_of_request};
 use common::mirror_state::{MIRROR_NAME_CONFIG, MIRROR_STATE_TOPIC};
 use common::names::OFFSETS_TOPIC;
+use kagami_mirror::fitting::{COVERAGE_LEVEL, patterns_of_request};
 
 use super::hold::pruned;
 use super::request::{Proof, renewed, wanted_topics};

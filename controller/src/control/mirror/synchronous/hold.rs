@@ -10,11 +10,11 @@ use common::metadata::synchronous::{
     HeldPatterns, HeldTopic, HoldCause, Lift, SYNCHRONOUS_LEVEL, SyncHold, SyncMode,
 };
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::fitting::{COVERAGE_LEVEL, Holding};
-use common::mirror::role::exchange::refusal_to_unsync;
-use common::mirror::synchronous::status::described_hold;
 use common::names::MIRROR_COMMITS_PREFIX;
 use common::security::acl::{Operation, Resource};
+use kagami_mirror::fitting::{COVERAGE_LEVEL, Holding};
+use kagami_mirror::role::exchange::refusal_to_unsync;
+use kagami_mirror::synchronous::status::described_hold;
 use protocol::ErrorCode;
 use protocol::mirror::alter_fence::LONGEST_NAME;
 use protocol::mirror::synchronous::{HoldAction, WantedHold};

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use common::ids::TopicId;
 use common::metadata::synchronous::{HeldPatterns, HeldTopic, HoldCause, SyncHold};
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::fitting::{COVERAGE_LEVEL, Holding};
 use common::security::acl::{Operation, Resource};
+use kagami_mirror::fitting::{COVERAGE_LEVEL, Holding};
 use protocol::mirror::AlterSyncHoldResponse;
 use protocol::mirror::synchronous::PatternState;
 

@@ -8,7 +8,7 @@ use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::metadata::record::ConfigMap;
 use common::metadata::synchronous::SyncMode;
-use common::mirror::synchronous::copies;
+use kagami_mirror::synchronous::copies;
 use protocol::ErrorCode;
 
 use crate::control::result::{ControlError, refuse};

@@ -7,9 +7,9 @@ use common::config::mirror::synchronous::SyncSettings;
 use common::metadata::image::TopicImage;
 use common::metadata::synchronous::{InSync, SYNCHRONOUS_LEVEL, SyncMode, SyncRequest};
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::fitting::patterns_of_request;
-use common::mirror::synchronous::copies;
-use common::mirror::synchronous::report::SyncReport;
+use kagami_mirror::fitting::patterns_of_request;
+use kagami_mirror::synchronous::copies;
+use kagami_mirror::synchronous::report::SyncReport;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Proof {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use common::metadata::image::TopicImage;
 use common::metadata::settlements::SettledTopic;
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::synchronous::settling::{Settlement, to_settle};
+use kagami_mirror::synchronous::settling::{Settlement, to_settle};
 use protocol::ErrorCode;
 use protocol::mirror::commits::SettledTransactions;
 

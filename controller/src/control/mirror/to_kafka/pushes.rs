@@ -7,8 +7,8 @@ use common::metadata::image::TopicImage;
 use common::metadata::operations::{Kind, MirrorOperation};
 use common::metadata::pushes::{PushStage, PushStart, TopicPush};
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::operation::to_kafka::is_sealed;
-use common::mirror::reason::{Reason, ReasonCode};
+use kagami_mirror::operation::to_kafka::is_sealed;
+use kagami_mirror::reason::{Reason, ReasonCode};
 use protocol::ErrorCode;
 use protocol::mirror::operations::PushChange;
 

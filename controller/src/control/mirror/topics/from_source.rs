@@ -9,8 +9,8 @@ use common::ids::*;
 use common::metadata::image::TopicImage;
 use common::metadata::record::{ConfigResourceType, REFUSED_GROWTH_LEVEL, TopicMirror};
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::stand_in::{STAND_IN_LEVEL, may_stand_in};
 use common::mirror_state::{MIRROR_NAME_CONFIG, SourceGone};
+use kagami_mirror::stand_in::{STAND_IN_LEVEL, may_stand_in};
 use protocol::error_code::ErrorCode;
 
 use crate::control::partition_count::grow;

@@ -8,8 +8,8 @@ use common::ids::{Association, TopicId};
 use common::metadata::image::TopicImage;
 use common::metadata::record::TopicMirror;
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::loss::{LossKind, LossKinds};
 use common::mirror_state::{MIRROR_NAME_CONFIG, REMOVED_SUFFIX};
+use kagami_mirror::loss::{LossKind, LossKinds};
 use protocol::error_code::ErrorCode;
 
 use crate::control::mirror::lookup::{INTERNAL_TOPICS, every_partition_writable, validate_mirror_name};

@@ -7,8 +7,8 @@ use common::config::mirror::topics::INCLUDE;
 use common::ids::{Association, TopicId};
 use common::metadata::operations::Kind;
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::expiry::Expiry;
 use common::security::acl::{Operation, Resource};
+use kagami_mirror::expiry::Expiry;
 use protocol::ErrorCode;
 
 use crate::control::mirror::history;

@@ -12,10 +12,10 @@ use common::metadata::fences::FenceStage;
 use common::metadata::image::{MirrorImage, TopicImage};
 use common::metadata::mirror_mode::{Drill, MirrorMode, Pause, refusal_in_pause};
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::fitting::COVERAGE_LEVEL;
-use common::mirror::reason::ReasonCode;
-use common::mirror::reverse::INHERITANCE_LEVEL;
-use common::mirror::role::taken_over;
+use kagami_mirror::fitting::COVERAGE_LEVEL;
+use kagami_mirror::reason::ReasonCode;
+use kagami_mirror::reverse::INHERITANCE_LEVEL;
+use kagami_mirror::role::taken_over;
 use protocol::ErrorCode;
 
 use super::membership::{TopicResults, TopicState};

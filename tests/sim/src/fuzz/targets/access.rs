@@ -5,12 +5,12 @@ use common::config::mirror::quotas::QuotaFilter;
 use common::metadata::MetadataImage;
 use common::metadata::access::{AccessChanges, AccessGaps, MissingUser};
 use common::metadata::image::ConfigMap;
-use common::mirror::access::quotas::{Missed, SourceQuotas};
-use common::mirror::access::users::{self, Permissions, Topics};
-use common::mirror::access::{Here, reasons};
-use common::mirror::kafka_tools::KafkaTools;
 use common::security::acl::{Acl, Operation, Policy, Resource};
 use common::security::sasl::{Mechanism, ScramHash};
+use kagami_mirror::access::quotas::{Missed, SourceQuotas};
+use kagami_mirror::access::users::{self, Permissions, Topics};
+use kagami_mirror::access::{Here, reasons};
+use kagami_mirror::kafka_tools::KafkaTools;
 use protocol::message::decode_response_body;
 use protocol::messages::describe_client_quotas_response::{EntityData, EntryData, ValueData};
 use protocol::messages::describe_user_scram_credentials_response::{

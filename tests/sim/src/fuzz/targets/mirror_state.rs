@@ -6,9 +6,9 @@ use broker::mirror::coordinator::{StateEpoch, StateKey, StateRecord, journals, p
 use broker::mirror::record::{decode_key, decode_value, encode_key, encode_value};
 use broker::mirror::to_kafka::push::{Event, LocalRead, Piece, Push, Terms};
 use common::ids::{Association, CutId, LeaderEpoch, Offset, TopicId, TopicIdPartition};
-use common::mirror::reason::ReasonCode;
-use common::mirror::synchronous::journal::{Change, GroupOffset, Part};
 use common::mirror_state::MirrorState;
+use kagami_mirror::reason::ReasonCode;
+use kagami_mirror::synchronous::journal::{Change, GroupOffset, Part};
 use protocol::mirror::push_state::{PushRecord, Run, StoredPush, Stretch, Window, translate};
 use uuid::Uuid;
 

@@ -3,8 +3,8 @@
 //! An input is the text of the field, or the VerifyMirror response inside it: few changes survive two layers of Base64.
 
 use bytes::Bytes;
-use common::mirror::verification::Comparison;
 use controller::Bookmark;
+use kagami_mirror::verification::Comparison;
 use protocol::message::decode_response_body;
 use protocol::mirror::VerifyMirrorResponse;
 use protocol::mirror::verify_mirror::VerifiedTopic;

@@ -10,7 +10,7 @@ use common::ids::*;
 use common::metadata::fences::{Fence, FenceStage};
 use common::metadata::operations::{Kind, MirrorOperation, Progress, Step};
 use common::metadata::record::{ConfigResource, ConfigResourceType, MetadataRecord};
-use common::mirror::operation::switchover::{Answers, Ends, Half, Memory, Next, Question, Side};
+use kagami_mirror::operation::switchover::{Answers, Ends, Half, Memory, Next, Question, Side};
 use protocol::mirror::alter_fence::{DescribedFence, FenceAction, TopicStanding};
 use protocol::mirror::describe_drain::{KnownCoordinator, PartitionEnd, SwitchoverView};
 use protocol::mirror::{CopiedOffsets, DescribeDrainResponse};

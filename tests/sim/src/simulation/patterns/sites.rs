@@ -10,13 +10,13 @@ use common::metadata::image::TopicImage;
 use common::metadata::operations::{Kind, MirrorOperation};
 use common::metadata::record::{ConfigResource, ConfigResourceType, CutKind, MetadataBatch, MetadataRecord};
 use common::metadata::{MetadataDelta, MetadataImage};
-use common::mirror::fitting::{Fit, Fitting, OldSource, unmoved};
 use common::mirror_state::{MIRROR_NAME_CONFIG, MIRROR_STATE_TOPIC, SourceGone};
 use common::security::acl::{Acl, Operation, Origin, Policy, Resource};
 use controller::control::ControlSettings;
 use controller::control::mirror::operation::{Deciding, settle, start};
 use controller::control::mirror::sides::fence::lift_expired;
 use controller::control::mirror::{synchronous, topic_events};
+use kagami_mirror::fitting::{Fit, Fitting, OldSource, unmoved};
 use uuid::Uuid;
 
 use super::{Mutation, Seed, require};

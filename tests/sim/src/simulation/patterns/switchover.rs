@@ -6,10 +6,10 @@ use std::collections::BTreeSet;
 use common::ids::*;
 use common::metadata::image::TopicImage;
 use common::metadata::operations::{Kind, MirrorOperation, OperationTopic, State, Step};
-use common::mirror::operation::switchover::{
+use controller::control::mirror::operation::{cancel, take_step};
+use kagami_mirror::operation::switchover::{
     Answers, Ends, Half, Memory, Next, Question, Side, partition_end, view,
 };
-use controller::control::mirror::operation::{cancel, take_step};
 use protocol::mirror::DescribeDrainResponse;
 use protocol::mirror::alter_fence::FenceAction;
 use protocol::mirror::describe_drain::{PartitionEnd, SwitchoverQuestion};

@@ -6,7 +6,7 @@ use broker::mirror::source::reader::{Reach, Read};
 use broker::mirror::to_kafka::prepare::sighting::{Sighting, repair_epoch};
 use broker::mirror::to_kafka::push::{Action, Event, Header, Prepared, Push, Step, Terms, admit};
 use common::ids::Offset;
-use common::mirror::reason::{Reason, ReasonCode};
+use kagami_mirror::reason::{Reason, ReasonCode};
 use protocol::ErrorCode;
 use protocol::messages::fetch_response::PartitionData;
 use protocol::mirror::push_state::{PushRecord, StoredPush};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use broker::mirror::to_kafka::push::Piece;
-use common::mirror::reason::ReasonCode;
+use kagami_mirror::reason::ReasonCode;
 use protocol::mirror::push_state::{PushFailure, PushRecord, translate};
 
 use super::world::World;

@@ -7,9 +7,9 @@ use common::config::topic::copying::{LocalTopic, MayKeepLess};
 use common::ids::{BrokerId, Offset};
 use common::metadata::MetadataImage;
 use common::metadata::image::ConfigMap;
-use common::mirror::readiness::{Facts, judge};
-use common::mirror::reason::{Reason, ReasonCode};
 use common::mirror_state::MirrorState;
+use kagami_mirror::readiness::{Facts, judge};
+use kagami_mirror::reason::{Reason, ReasonCode};
 use protocol::mirror::describe_mirrors::{DescribedMirror, PartitionDetail, TopicPartitions};
 use protocol::mirror::reason::DescribedReason;
 

@@ -2,11 +2,11 @@
 
 use common::metadata::roles::{HeardRole, Role};
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::role::exchange::Circumstances;
-use common::mirror::role::{asking, listener};
 use controller::control::mirror::history::Asker;
 use controller::control::mirror::sides::role::{alter_role, noted};
 use controller::control::{ControlError, ControllerResult};
+use kagami_mirror::role::exchange::Circumstances;
+use kagami_mirror::role::{asking, listener};
 use kagami_tests::client::text;
 use protocol::mirror::roles::{ListenerState, RoleAction};
 use protocol::mirror::{AlterSiteRoleRequest, AlterSiteRoleResponse, ControlMirrorRequest};

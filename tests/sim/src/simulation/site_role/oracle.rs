@@ -2,8 +2,8 @@
 
 use common::metadata::MetadataRecord;
 use common::metadata::roles::{Cause, Role};
-use common::mirror::role::{findings, inference, listener};
 use controller::control::mirror::sides::role::{follow, noted};
+use kagami_mirror::role::{findings, inference, listener};
 use protocol::mirror::ControlMirrorRequest;
 use protocol::mirror::roles::ListenerState;
 

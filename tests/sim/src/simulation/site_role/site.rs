@@ -9,7 +9,6 @@ use common::metadata::operations::{Kind, MirrorOperation, OperationTopic};
 use common::metadata::record::{CutKind, MetadataBatch, MetadataRecord};
 use common::metadata::roles::SiteRole;
 use common::metadata::{MetadataDelta, MetadataImage};
-use common::mirror::role;
 use common::mirror_state::{MIRROR_NAME_CONFIG, SourceGone};
 use controller::control::ControlError;
 use controller::control::mirror::history::Asker;
@@ -21,6 +20,7 @@ use controller::control::mirror::topics::membership::{
 use controller::control::mirror::topics::pause_and_drill::{after_addition, after_removal};
 use controller::control::restore::Remains;
 use controller::control::topic::topic_config;
+use kagami_mirror::role;
 use kagami_tests::client::{text, topic_name};
 use protocol::mirror::alter_fence::{FenceAction, TopicToFence};
 use protocol::mirror::roles::ListenerFacts;

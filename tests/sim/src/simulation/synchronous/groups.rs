@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use common::ids::*;
 use common::metadata::MetadataImage;
-use common::mirror::synchronous::step::is_joining;
+use kagami_mirror::synchronous::step::is_joining;
 use protocol::mirror::commits::OffsetStamp;
 
 use super::log::{Record, last_stable_offset};

@@ -9,9 +9,9 @@ use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::metadata::synchronous::InSync;
-use common::mirror::synchronous::journal::{Arrived, Change, GroupOffset, Journal};
-use common::mirror::synchronous::settling::{Plan, Settlement, are_stopped, plan, unsettled};
 use controller::control::mirror::synchronous::settle;
+use kagami_mirror::synchronous::journal::{Arrived, Change, GroupOffset, Journal};
+use kagami_mirror::synchronous::settling::{Plan, Settlement, are_stopped, plan, unsettled};
 use protocol::mirror::commits::{DecidedCommit, PartitionTransactions, TransactionRange};
 
 use super::finisher::Finisher;

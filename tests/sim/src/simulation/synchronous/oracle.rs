@@ -6,8 +6,8 @@ use broker::replica::state::{Hold, HoldStage};
 use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::synchronous::{SyncHold, SyncMode};
-use common::mirror::synchronous::claim::failover_claim;
-use common::mirror::synchronous::copies;
+use kagami_mirror::synchronous::claim::failover_claim;
+use kagami_mirror::synchronous::copies;
 
 use super::Situation;
 use super::control::hold_at;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::ids::*;
 use common::metadata::MetadataImage;
-use common::mirror::synchronous::settling::{Plan, to_settle};
+use kagami_mirror::synchronous::settling::{Plan, to_settle};
 use protocol::mirror::commits::TransactionRange;
 
 use super::Situation;

@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::record::{LeaderRecoveryState, PartitionChange};
-use common::mirror::synchronous::journal::Journal;
 use common::mirror_state::MIRROR_STATE_TOPIC;
 use common::names::{OFFSETS_TOPIC, TRANSACTION_TOPIC};
+use kagami_mirror::synchronous::journal::Journal;
 use uuid::Uuid;
 
 use super::Situation;

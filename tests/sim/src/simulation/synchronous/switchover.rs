@@ -3,8 +3,8 @@
 
 use common::ids::*;
 use common::metadata::fences::{Fence, FenceStage};
-use common::mirror::operation::switchover::{Ends, Hindrance, named, partition_end, standing};
 use controller::control::mirror::sides::fence::alter_fence;
+use kagami_mirror::operation::switchover::{Ends, Hindrance, named, partition_end, standing};
 use kagami_tests::client::text;
 use protocol::mirror::alter_fence::{FenceAction, TopicStanding};
 use protocol::mirror::describe_drain::PartitionEnd;

@@ -4,8 +4,8 @@
 use common::ids::*;
 use common::metadata::record::CutKind;
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::withheld::{OffsetWriter, are_records_withheld, is_left_by_test};
 use controller::control::mirror::sides::last_mirrored::{Asker, Question, withheld};
+use kagami_mirror::withheld::{OffsetWriter, are_records_withheld, is_left_by_test};
 
 use super::{MIRROR, Mutation, Seed, commit, copy_of_paris, cut, require};
 use crate::simulation::direction::site::{drill, mirror_name, removal};

@@ -2,7 +2,7 @@
 
 use common::metadata::MetadataRecord;
 use common::metadata::operations::MirrorOperation;
-use common::mirror::reason::Refusal;
+use kagami_mirror::reason::Refusal;
 
 use super::Procedure;
 use crate::control::mirror::operation::changes;

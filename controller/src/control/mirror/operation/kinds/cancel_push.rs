@@ -2,8 +2,8 @@
 
 use common::metadata::operations::MirrorOperation;
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::operation::to_kafka::{Choice, stop_push};
-use common::mirror::reason::Refusal;
+use kagami_mirror::operation::to_kafka::{Choice, stop_push};
+use kagami_mirror::reason::Refusal;
 
 use super::{Procedure, topics_where};
 use crate::control::mirror::history;

@@ -6,10 +6,10 @@ use common::metadata::commands::Effect;
 use common::metadata::mirror_mode::MirrorMode;
 use common::metadata::operations::MirrorOperation;
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::operation::source_change::{is_due, is_taken, require_possible};
-use common::mirror::operation::{kinds, shown};
-use common::mirror::reason::Refusal;
 use common::mirror_state::MIRROR_NAME_CONFIG;
+use kagami_mirror::operation::source_change::{is_due, is_taken, require_possible};
+use kagami_mirror::operation::{kinds, shown};
+use kagami_mirror::reason::Refusal;
 
 use super::{Procedure, topics_where};
 use crate::control::mirror::history::{self, Accepted, Asker};

@@ -2,7 +2,7 @@
 
 use common::metadata::operations::MirrorOperation;
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::reason::{Reason, ReasonCode, Refusal};
+use kagami_mirror::reason::{Reason, ReasonCode, Refusal};
 
 use super::{Procedure, topics_where};
 use crate::control::mirror::operation::changes::{accepted, remove, topic_states};

@@ -2,7 +2,7 @@
 
 use common::metadata::operations::MirrorOperation;
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::reason::Refusal;
+use kagami_mirror::reason::Refusal;
 use protocol::mirror::operations::StepProposal;
 
 use super::{Procedure, can_be_added, start_checks, topics_where};

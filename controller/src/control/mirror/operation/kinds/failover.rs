@@ -5,8 +5,8 @@ use std::collections::HashSet;
 use common::metadata::fence_orders::FENCE_ORDERS_LEVEL;
 use common::metadata::operations::MirrorOperation;
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::reason::{Reason, ReasonCode, Refusal};
-use common::mirror::source_fence;
+use kagami_mirror::reason::{Reason, ReasonCode, Refusal};
+use kagami_mirror::source_fence;
 
 use super::{Procedure, pending_topics, start_checks, topics_where};
 use crate::control::fewer_replicas;

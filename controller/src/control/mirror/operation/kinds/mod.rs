@@ -20,8 +20,8 @@ use common::config::mirror::mirror_config_def;
 use common::metadata::image::TopicImage;
 use common::metadata::operations::{Kind, MirrorOperation, OperationTopic, State, Step};
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::operation::{Next, Observed, next};
-use common::mirror::reason::{Reason, ReasonCode, Refusal};
+use kagami_mirror::operation::{Next, Observed, next};
+use kagami_mirror::reason::{Reason, ReasonCode, Refusal};
 use protocol::ErrorCode;
 use protocol::mirror::operations::StepProposal;
 

@@ -2,7 +2,7 @@
 
 use common::metadata::operations::MirrorOperation;
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::reason::Refusal;
+use kagami_mirror::reason::Refusal;
 
 use super::{Procedure, pending_topics, topics_where};
 use crate::control::mirror::operation::context::{Deciding, asker_of};

@@ -3,7 +3,7 @@
 use common::metadata::image::TopicImage;
 use common::metadata::operations::MirrorOperation;
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::reason::Refusal;
+use kagami_mirror::reason::Refusal;
 use protocol::mirror::operations::StepProposal;
 
 use super::{Procedure, topics_where};

@@ -4,10 +4,10 @@
 use common::metadata::borrowed::{BorrowStage, Purpose};
 use common::metadata::operations::{Kind, MirrorOperation, State, Step};
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::borrowing::unsettled;
-use common::mirror::operation::from_kafka::{MOST_TOPICS, give_up};
-use common::mirror::operation::settled;
-use common::mirror::reason::{Reason, ReasonCode, Refusal};
+use kagami_mirror::borrowing::unsettled;
+use kagami_mirror::operation::from_kafka::{MOST_TOPICS, give_up};
+use kagami_mirror::operation::settled;
+use kagami_mirror::reason::{Reason, ReasonCode, Refusal};
 use protocol::ErrorCode;
 use protocol::mirror::operations::{OperationTopic, StepProposal};
 

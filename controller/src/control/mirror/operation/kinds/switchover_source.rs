@@ -4,7 +4,7 @@ use common::config::mirror::topics::has_active_patterns;
 use common::metadata::mirror_mode::MirrorMode;
 use common::metadata::operations::{MirrorOperation, State, Step};
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::reason::Refusal;
+use kagami_mirror::reason::Refusal;
 use protocol::mirror::operations::StepProposal;
 
 use super::{Procedure, topics_where};

@@ -5,9 +5,9 @@ use std::collections::HashSet;
 use common::ids::TopicId;
 use common::metadata::operations::MirrorOperation;
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::loss::{LossKind, Losses};
-use common::mirror::operation::{kinds, shown};
-use common::mirror::reason::Refusal;
+use kagami_mirror::loss::{LossKind, Losses};
+use kagami_mirror::operation::{kinds, shown};
+use kagami_mirror::reason::Refusal;
 
 use super::{Procedure, topics_where};
 use crate::control::mirror::operation::changes::{Addition, accepted, add, topic_states};

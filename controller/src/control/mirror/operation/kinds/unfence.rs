@@ -6,9 +6,9 @@ use common::metadata::fences::FenceStage;
 use common::metadata::image::TopicImage;
 use common::metadata::operations::{Kind, MirrorOperation, Step};
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::pairs::guard::is_fence_of_other_pair;
-use common::mirror::reason::Refusal;
 use common::security::acl::{Operation, Resource};
+use kagami_mirror::pairs::guard::is_fence_of_other_pair;
+use kagami_mirror::reason::Refusal;
 use protocol::ErrorCode;
 
 use super::{Procedure, topics_where};

@@ -1,11 +1,11 @@
 use common::metadata::features::METADATA_FEATURE;
 use common::metadata::operations::{MirrorOperation, OperationTopic};
 use common::metadata::roles::{Cause, HeardRole, PeerKind, Role, RoleAnswer, SiteRole};
-use common::mirror::borrowing::{Shown, take_fence};
-use common::mirror::reason::ReasonCode;
-use common::mirror::source_fence::{is_withheld, reasons};
 use common::mirror_state::REMOVED_SUFFIX;
 use common::security::acl::Operation;
+use kagami_mirror::borrowing::{Shown, take_fence};
+use kagami_mirror::reason::ReasonCode;
+use kagami_mirror::source_fence::{is_withheld, reasons};
 use protocol::mirror::borrowed::BorrowChange;
 use protocol::mirror::source_fence::{SourceFenceReport, SourceFenceRequest, TopicToStop};
 

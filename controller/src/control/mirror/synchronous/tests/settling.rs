@@ -1,6 +1,6 @@
 use common::metadata::operations::OperationOptions;
-use common::mirror::operation::unreleased;
-use common::mirror::synchronous::settling::{Settlement, unsettled};
+use kagami_mirror::operation::unreleased;
+use kagami_mirror::synchronous::settling::{Settlement, unsettled};
 use protocol::mirror::commits::{SettledTransactions, TransactionRange};
 
 use super::*;

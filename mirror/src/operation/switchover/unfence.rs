@@ -1,0 +1,50 @@
+//! PURE: the source takes the writes back from a switchover that cannot end.
+
+use common::metadata::commands::UNFENCE;
+use common::metadata::operations::{State, Step};
+use protocol::mirror::alter_fence::{FenceAction, FenceStage};
+
+use super::{Answers, Half, Next, SETTLES_MS, Turn};
+use crate::direction::Force;
+use crate::reason::{Reason, ReasonCode};
+
+/// The copy is probably lost, and the producers wait.
+const FORCED_PATIENCE_MS: i64 = 3_000;
+
+impl Half<'_> {
+    /// `force` accepts that two sides may take writes, but not that they surely do.
+    pub(super) fn unfence(&self, answers: &Answers, checked_for_ms: i64) -> Turn {
+        let taken_over = || Ok(self.end(State::Failed, Reason::new(ReasonCode::TakenOver, "")));
+        let Some(held) = self.held() else {
+            let is_copy = self.topics.iter().any(|topic| topic.copied_from.is_some());
+            return if is_copy { taken_over() } else { Ok(self.done()) };
+        };
+        let is_dry = self.operation.validate_only;
+        let doubt = match self.peer(answers).and_then(|copy| self.fates(held.fence, copy)) {
+            Ok(fates) if !fates.taken_over.is_empty() => return taken_over(),
+            Ok(fates) if !fates.lost.is_empty() => Some(Reason::new(
+                ReasonCode::NotKnown,
+                "the copy no longer has a topic, and may have taken writes",
+            )),
+            // Only a real run asks the copy to withdraw.
+            Ok(fates) => (fates.is_open && !is_dry)
+                .then(|| Reason::new(ReasonCode::WaitsForPeer, "the copy has not withdrawn its ticket")),
+            // Nobody can seal any other fence after it is lifted.
+            Err(Next::Wait(reason)) => (held.fence.stage == FenceStage::Permanent).then_some(reason),
+            Err(question) => return Err(question),
+        };
+        let mut lift = self.change(FenceAction::Lift, &held);
+        match doubt {
+            None => {}
+            Some(_)
+                if Force::from_code(self.operation.options.force) == Force::Always
+                    && checked_for_ms > FORCED_PATIENCE_MS =>
+            {
+                lift.command.verb = UNFENCE.into();
+            }
+            Some(reason) => return self.within(checked_for_ms, SETTLES_MS, Err(Next::Wait(reason))),
+        }
+        // The next turn finds the next fence, or ends.
+        Ok(if is_dry { self.done() } else { self.go_to(Step::Checking, Some(lift)) })
+    }
+}

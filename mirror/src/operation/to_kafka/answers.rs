@@ -1,0 +1,195 @@
+//! PURE: what the driver finds out for the way home, or does at Kafka.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use common::config::mirror::MirrorGroups;
+use common::ids::TopicIdPartition;
+use common::metadata::image::ConfigMap;
+use common::security::acl::{Acl, Operation, Policy};
+use protocol::ErrorCode;
+use protocol::mirror::PlanMirrorRequest;
+use protocol::mirror::plan_mirror::PlannedTopic;
+use protocol::mirror::push_state::{DescribedPush, Stretch, TopicConsumers};
+use uuid::Uuid;
+
+use super::Difference;
+use crate::borrowing::Shown;
+use crate::kafka_tools::KafkaTools;
+use crate::operation::switchover::Ends;
+use crate::reason::{Reason, Refusal};
+
+/// Each question has its field in [`Answers`], and is about the topics of the operation.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Question {
+    Kafka,
+    Create {
+        wanted: Vec<Creation>,
+        validate_only: bool,
+    },
+    MayPad,
+    Standings,
+    Groups,
+    Consumers,
+    /// Writes the offsets of all groups at Kafka.
+    Round,
+    Rules,
+    Logs,
+    /// `with_unknown`: also Kafka's offsets of the groups that have none here, and the permission to delete.
+    GroupSides {
+        deleted: BTreeSet<Arc<str>>,
+        with_unknown: bool,
+    },
+    Acls,
+    MayChangeAcls,
+    /// All topics at Kafka.
+    TopicNames,
+    /// Makes these changes at Kafka.
+    Carry(Vec<Difference>),
+    Ends,
+    Survey(Box<PlanMirrorRequest>),
+    Served(Box<PlanMirrorRequest>),
+    WayBack(Box<PlanMirrorRequest>),
+    /// An upper bound of the sizes of the salvage files.
+    Room(Box<PlanMirrorRequest>),
+    /// Their sizes without the records that Kafka has.
+    ExactRoom(Box<PlanMirrorRequest>),
+    Save(Box<PlanMirrorRequest>),
+}
+
+/// `None`: not asked yet.
+type Told<T> = Option<Result<T, Refusal>>;
+
+#[derive(Debug, Default)]
+pub struct Answers {
+    pub kafka: Told<KafkaTopics>,
+    /// For each creation, in their order: the configs of a new topic.
+    pub created: Told<Vec<Result<ConfigMap, Refusal>>>,
+    pub may_pad: Told<bool>,
+    pub standings: Told<Standings>,
+    pub groups: Told<Groups>,
+    /// The parts of all brokers, for all pushed topics of the mirror.
+    pub consumers: Told<Vec<TopicConsumers>>,
+    pub round: Told<()>,
+    /// An error says why Kafka does not tell them.
+    pub acls: Told<Result<BTreeSet<Acl>, String>>,
+    pub may_change_acls: Told<bool>,
+    pub topic_names: Told<BTreeSet<Arc<str>>>,
+    pub rules: Told<Rules>,
+    pub logs: Told<Logs>,
+    pub group_sides: Told<GroupSides>,
+    /// For each difference, in their order. No error among them would pass by itself.
+    pub carried: Told<Vec<ErrorCode>>,
+    pub ends: Told<Ends>,
+    pub survey: Told<Vec<PlannedTopic>>,
+    pub served: Told<Vec<PlannedTopic>>,
+    pub way_back: Told<Vec<PlannedTopic>>,
+    pub room: Told<Vec<PlannedTopic>>,
+    pub exact_room: Told<Vec<PlannedTopic>>,
+    pub saved: Told<Vec<PlannedTopic>>,
+}
+
+pub type KafkaTopics = BTreeMap<Arc<str>, KafkaTopic>;
+
+#[derive(Debug, Default)]
+pub struct KafkaTopic {
+    pub id: Uuid,
+    /// 0: Kafka lacks the topic, or hides it.
+    pub partitions: i32,
+    /// The rights that the mirror's login does not have.
+    pub lacks: Vec<Operation>,
+    /// A push does not need that permission.
+    pub lacks_delete: bool,
+    /// `None`: Kafka lacks the topic, or hides its configs.
+    pub configs: Option<Shown>,
+}
+
+/// A topic, or further partitions.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Creation {
+    pub name: Arc<str>,
+    /// 0: the topic is new.
+    pub had_partitions: i32,
+    pub partitions: i32,
+    pub replicas: i16,
+    pub configs: ConfigMap,
+}
+
+/// The partitions whose leaders have told of their present start.
+pub type Standings = BTreeMap<TopicIdPartition, PushStanding>;
+
+#[derive(Clone, Debug, Default)]
+pub struct PushStanding {
+    pub push: DescribedPush,
+    pub is_pushing: bool,
+    pub has_failed: bool,
+    /// Why the push has failed, or what it waits for.
+    pub reason: Option<Reason>,
+}
+
+#[derive(Debug, Default)]
+pub struct Groups {
+    /// Those that the mirror's filter chooses, and that have offsets in the topics.
+    pub copied: Vec<GroupHere>,
+    /// The other groups with such offsets, each with the cause.
+    pub left: Vec<(Arc<str>, &'static str)>,
+}
+
+#[derive(Debug, Default)]
+pub struct GroupHere {
+    pub id: Arc<str>,
+    pub offsets: Vec<(TopicIdPartition, i64)>,
+    pub has_members_at_kafka: bool,
+    pub lacks_read: bool,
+}
+
+/// What the mirror's configs and this broker's configs say.
+#[derive(Debug, Default)]
+pub struct Rules {
+    pub tools: KafkaTools,
+    /// The topic configs that the mirror does not copy.
+    pub excluded_keys: BTreeSet<&'static str>,
+    /// `None`: the mirror copies no groups.
+    pub groups: Option<MirrorGroups>,
+    /// `None`: this cluster has no authorizer.
+    pub policy: Option<Policy>,
+}
+
+impl Rules {
+    pub(super) fn excludes(&self, key: &str) -> bool {
+        self.excluded_keys.contains(key)
+    }
+
+    pub(super) fn chooses_group(&self, group: &str) -> bool {
+        self.groups.as_ref().is_some_and(|filter| filter.is_chosen(group))
+    }
+}
+
+pub type Logs = BTreeMap<TopicIdPartition, Log>;
+
+/// Where a pushed partition begins on each side, and how its offsets move.
+#[derive(Clone, Debug, Default)]
+pub struct Log {
+    pub start: i64,
+    pub start_at_kafka: i64,
+    pub shared_offset: i64,
+    pub map: Vec<Stretch>,
+}
+
+#[derive(Debug, Default)]
+pub struct GroupSides {
+    /// The groups that the mirror's filter chooses, with their partitions among the topics of the operation.
+    pub here: BTreeMap<Arc<str>, BTreeSet<TopicIdPartition>>,
+    /// All groups that Kafka lists.
+    pub at_kafka: BTreeMap<Arc<str>, GroupAtKafka>,
+}
+
+#[derive(Debug, Default)]
+pub struct GroupAtKafka {
+    /// Its address.
+    pub coordinator: String,
+    pub has_members: bool,
+    /// Its partitions, in all topics. `None`: not asked for, or not told.
+    pub offsets: Option<BTreeSet<(Arc<str>, i32)>>,
+    pub lacks_delete: bool,
+}

@@ -1,0 +1,135 @@
+//! PURE: which site is production for a mirror and its reverse mirror (ADR 89).
+//!
+//! | who | decides with | what |
+//! | --- | --- | --- |
+//! | the controller, for each batch | [`change::follow`] | which event gives which role and generation |
+//! | the mirror's coordinator | [`asking::request`], [`asking::heard`] | what it asks its source, and what it keeps |
+//! | its controller | [`asking::store`] | the records of an answer |
+//! | the controller of the source | [`lookup::of_request`] | the pair to which the asking mirror belongs |
+//! | the controller of the source | [`exchange::judge`] | a notice, its withdrawal, a confirmation, an overruling |
+//! | each broker | [`listener::state`], [`listener::records`] | whether a listener is open, and what is due for it |
+
+pub mod asking;
+pub mod change;
+pub mod exchange;
+pub mod findings;
+pub mod inference;
+pub mod listener;
+pub mod lookup;
+pub mod naming;
+
+use common::metadata::MetadataImage;
+use common::metadata::image::TopicImage;
+use common::metadata::roles::{HeardRole, ROLES_LEVEL, Role, SiteRole};
+use protocol::StrBytes;
+
+/// Another cluster chooses a generation, and it must stay exact in a JSON number.
+pub const HIGHEST_GENERATION: i64 = 1 << 52;
+/// So many topics lead to a role whose names the other site does not know.
+pub const MOST_SAMPLES: usize = 100;
+
+pub fn keeps_roles(image: &MetadataImage) -> bool {
+    image.metadata_level() >= ROLES_LEVEL
+}
+
+fn text(text: &str) -> StrBytes {
+    StrBytes::from_string(text.to_owned())
+}
+
+fn own_id(image: &MetadataImage) -> &str {
+    image.cluster_id.as_deref().unwrap_or_default()
+}
+
+/// No change of sides takes a topic that the source has deleted.
+pub fn living<'a>(image: &'a MetadataImage, mirror: &'a str) -> impl Iterator<Item = &'a TopicImage> {
+    image.topics.by_id.values().map(|topic| &**topic).filter(move |topic| {
+        topic.mirror.as_ref().is_some_and(|of| *of.mirror == *mirror && of.source_gone.is_none())
+    })
+}
+
+pub fn is_taken_over(image: &MetadataImage, topic: &TopicImage) -> bool {
+    topic.is_failover_accepted() && image.drilled_by(topic).is_none()
+}
+
+/// The topics of a drill count as copies.
+pub fn copies<'a>(image: &'a MetadataImage, mirror: &'a str) -> impl Iterator<Item = &'a TopicImage> {
+    living(image, mirror).filter(move |topic| !is_taken_over(image, topic))
+}
+
+pub fn taken_over<'a>(image: &'a MetadataImage, mirror: &'a str) -> impl Iterator<Item = &'a TopicImage> {
+    living(image, mirror).filter(move |topic| is_taken_over(image, topic))
+}
+
+/// The role of a site without a record: a source is production, and a copy is standby.
+pub fn unstored(image: &MetadataImage, mirror: &str) -> Role {
+    let is_copy = image.mirrors.contains_key(mirror) && copies(image, mirror).next().is_some();
+    if is_copy { Role::Standby } else { Role::Production }
+}
+
+/// What the mirror's present source has last answered.
+pub fn heard_by<'a>(image: &'a MetadataImage, mirror: &str) -> Option<&'a HeardRole> {
+    let source = image.mirrors.get(mirror)?.source_cluster_id.as_deref();
+    let heard = image.roles.heard.get(mirror)?;
+    source.is_none_or(|id| *id == *heard.answer.cluster_id).then_some(&**heard)
+}
+
+/// The cluster from which the mirror copies. Empty: not known.
+pub fn source_of<'a>(image: &'a MetadataImage, mirror: &str) -> &'a str {
+    let stored = image.mirrors.get(mirror).and_then(|known| known.source_cluster_id.as_deref());
+    stored.or_else(|| Some(heard_by(image, mirror)?.answer.cluster_id.as_str())).unwrap_or_default()
+}
+
+/// The name of the first mirror, if the source says that this mirror is its reverse.
+fn name_at_source<'a>(image: &'a MetadataImage, mirror: &str) -> Option<&'a str> {
+    let answer = &heard_by(image, mirror)?.answer;
+    let is_paired = !answer.peer_cluster_id.is_empty() && *answer.peer_cluster_id == *own_id(image);
+    is_paired.then_some(answer.mirror_name.as_str())
+}
+
+/// The source's mirror of the same pair. `None` also below metadata level 5, and beside a source of version 0.4.0.
+pub fn partner_of<'a>(image: &'a MetadataImage, mirror: &str) -> Option<&'a str> {
+    let answered = heard_by(image, mirror).and_then(|heard| heard.answer.partner.as_deref());
+    answered.filter(|name| !name.is_empty()).or_else(|| {
+        let role =
+            image.roles.of_local(mirror).filter(|role| *role.peer_cluster_id == *source_of(image, mirror))?;
+        role.pair.as_ref()?.remote.as_deref()
+    })
+}
+
+/// If the stored answer cannot name the partner, the name of the pair stands for it.
+pub fn presumed_partner<'a>(image: &'a MetadataImage, mirror: &str) -> Option<&'a str> {
+    let is_untold = heard_by(image, mirror).is_some_and(|heard| heard.answer.partner.is_none());
+    partner_of(image, mirror).or_else(|| name_at_source(image, mirror).filter(|_| is_untold))
+}
+
+/// The record that a mirror of this cluster belongs to. A reverse mirror joins it with the first change of sides, and
+/// until then its partner leads to the record.
+pub fn role_of<'a>(image: &'a MetadataImage, mirror: &str) -> Option<&'a SiteRole> {
+    let of_partner = || image.roles.of_remote(source_of(image, mirror), presumed_partner(image, mirror)?);
+    image.roles.of_local(mirror).or_else(of_partner)
+}
+
+/// The mirror that has last copied the topic, and that mirror's source. A release outlives its mirror.
+pub fn last_mirror<'a>(image: &'a MetadataImage, topic: &'a TopicImage) -> Option<(&'a str, &'a str)> {
+    let mirror = &*topic.mirror.as_ref()?.mirror;
+    let release = topic.partitions.front().and_then(|first| first.mirror.release.as_ref());
+    match source_of(image, mirror) {
+        "" => Some((mirror, release?.source_cluster_id.as_str())),
+        source => Some((mirror, source)),
+    }
+}
+
+/// Of this site's record, and of all that the mirror's source has shown (rules.md#generations).
+pub fn highest_generation(image: &MetadataImage, role: &SiteRole) -> i64 {
+    let heard = role.local_names().filter_map(|name| image.roles.heard.get(name));
+    heard.map(|heard| heard.highest_generation).fold(role.generation, i64::max)
+}
+
+fn next_generation(image: &MetadataImage, role: &SiteRole) -> i64 {
+    highest_generation(image, role).saturating_add(1).min(HIGHEST_GENERATION)
+}
+
+/// The mirrors of this cluster that belong to a record.
+fn mirrors_of<'a>(image: &'a MetadataImage, role: &'a SiteRole) -> impl Iterator<Item = &'a str> {
+    role.local_names().filter(move |name| image.mirrors.contains_key(*name))
+}

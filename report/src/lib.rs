@@ -1,0 +1,5 @@
+//! PURE: what an operator reads: the status and its findings, as text and as JSON. The command, the console and the HTTP
+//! API share them.
+
+pub mod preview;
+pub mod status;

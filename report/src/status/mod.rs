@@ -1,0 +1,119 @@
+//! PURE: one status for the command, the console and the HTTP API (ADR 84). Each of them fills a [`ClusterReport`], and
+//! displays the [`Status`] that follows from it.
+
+mod cluster;
+pub mod command;
+mod explanation;
+mod fences;
+pub mod finding;
+pub mod mirror;
+pub mod mirror_findings;
+pub mod production;
+pub mod report;
+pub mod roles;
+pub mod synchronous;
+pub mod tier;
+pub mod verdict;
+
+use kagami_mirror::reason::ReasonCode;
+use protocol::mirror::describe_mirrors::DescribedMirror;
+use protocol::mirror::roles::DescribedRole;
+
+use self::command::{Access, Command};
+use self::finding::{Finding, Severity};
+use self::mirror::MirrorStatus;
+use self::report::ClusterReport;
+
+#[derive(Clone, Debug)]
+pub struct Status {
+    pub access: Access,
+    pub at_ms: i64,
+    /// Without its mirrors. `None`: no node has answered.
+    pub report: Option<ClusterReport>,
+    /// What belongs to no mirror.
+    pub of_cluster: Vec<Finding>,
+    pub mirrors: Vec<MirrorStatus>,
+}
+
+impl Status {
+    /// `source_of` knows how the user reaches the cluster that a mirror copies from.
+    pub fn of(
+        mut report: ClusterReport,
+        access: Access,
+        at_ms: i64,
+        source_of: &dyn Fn(&DescribedMirror) -> Option<Access>,
+    ) -> Status {
+        let of_cluster = cluster::findings(&report, &access, at_ms);
+        let with_findings =
+            |role: &DescribedRole| (role.clone(), report.findings_of_role(role, &access, at_ms));
+        let roles: Vec<(DescribedRole, _)> = report.roles().into_iter().map(with_findings).collect();
+        let mirrors = std::mem::take(&mut report.mirrors).into_iter().map(|(name, told)| {
+            let source = told.first().and_then(|first| source_of(&first.mirror));
+            let missing = report.missing_parts(|node| told.iter().any(|part| part.broker == node.id));
+            let mut mirror = MirrorStatus::of(name, &told, missing, source, at_ms);
+            let role = roles.iter().find(|(role, _)| role.has_local(&mirror.name));
+            let is_taken_back = mirror.verdict.with_code(ReasonCode::TakenBack).next().is_some();
+            let source_id = mirror.described.source_cluster_id.as_deref();
+            mirror.production =
+                production::Production::of(role.map(|(role, _)| role), source_id, is_taken_back);
+            if let Some((_, findings)) = role.filter(|_| mirror.production.has_finding()) {
+                mirror.of_role.clone_from(findings);
+            }
+            mirror
+        });
+        let mirrors = mirrors.collect();
+        Status { access, at_ms, report: Some(report), of_cluster, mirrors }
+    }
+
+    pub fn unreachable(access: Access, at_ms: i64, why: &str) -> Status {
+        let finding =
+            Finding::new("unreachable", Severity::NotReady, format!("{} does not answer", access.name))
+                .detail(why)
+                .so("Nothing is known of its nodes, partitions and mirrors.")
+                .fix("check the address, your credentials and the network link, and whether the nodes run.");
+        Status { access, at_ms, report: None, of_cluster: vec![finding], mirrors: Vec::new() }
+    }
+
+    /// Of the cluster and of all its mirrors, the gravest first.
+    pub fn findings(&self) -> Vec<Finding> {
+        let of_mirrors = self.mirrors.iter().flat_map(|mirror| self.findings_of(mirror));
+        let mut all = Vec::from_iter(self.of_cluster.iter().cloned().chain(of_mirrors));
+        all.sort_by_key(|found| std::cmp::Reverse(found.severity));
+        all
+    }
+
+    /// The findings of the cluster have those of each role, and those of the tier.
+    fn findings_of(&self, mirror: &MirrorStatus) -> Vec<Finding> {
+        let mut all = mirror.own_findings(&self.access);
+        for code in ReasonCode::OF_THE_TIER {
+            if self.of_cluster.iter().any(|found| found.is(code)) {
+                all.retain(|found| !found.is(code));
+            }
+        }
+        all
+    }
+
+    /// The command ends with exit code 0.
+    pub fn is_healthy(&self) -> bool {
+        finding::are_calm(&self.of_cluster) && self.mirrors.iter().all(MirrorStatus::is_healthy)
+    }
+
+    /// Production could move to this cluster now. That also holds if only redundancy is lost.
+    pub fn is_ready(&self) -> bool {
+        self.report.as_ref().is_some_and(|report| !report.verdict().fails())
+            && self.mirrors.iter().all(|mirror| mirror.verdict.is_ready() == Some(true))
+    }
+
+    /// The next steps of all findings, each once. The commands of the brokers' reasons, which have no purpose, are not
+    /// among them: they stand beside their reasons.
+    pub fn next(&self) -> Vec<Command> {
+        let mut all: Vec<Command> = Vec::new();
+        for command in self.findings().into_iter().flat_map(|found| found.remedy) {
+            if !command.purpose.is_empty() && all.iter().all(|earlier| earlier.arguments != command.arguments)
+            {
+                all.push(command);
+            }
+        }
+        all
+    }
+}

@@ -1,0 +1,191 @@
+//! PURE: the readiness check of a mirror or a cluster, joined from the reasons of all brokers (ADR 57).
+
+use std::collections::BTreeSet;
+
+use common::config::mirror::GROUPS_WAIT_EXCLUDE;
+use common::words::{number, quoted};
+use kagami_mirror::readiness::shortened;
+use kagami_mirror::reason::{Reason, ReasonCode};
+use kagami_mirror::role::findings::source_superseded;
+use kagami_mirror::summary::NAMED;
+use protocol::mirror::reason::DescribedReason;
+use protocol::mirror::transactions::AwaitedTransaction;
+use serde_json::{Value, json};
+
+use super::command::Access;
+use super::finding::{Finding, Severity};
+
+#[derive(Clone, Debug, Default)]
+pub struct Verdict {
+    reasons: Vec<DescribedReason>,
+    /// A controller or an older broker has answered, and these give no verdict.
+    is_partial: bool,
+}
+
+pub fn code(reason: &DescribedReason) -> Option<ReasonCode> {
+    ReasonCode::from_name(&reason.code)
+}
+
+/// A reason can hold what a source has sent, which must not steer the terminal.
+pub fn sentence(reason: &DescribedReason) -> String {
+    let topic = reason.topic.as_deref().map(|topic| format!("{topic}: ")).unwrap_or_default();
+    let more = if reason.more > 0 {
+        format!(" (and {} more of this kind)", number(reason.more))
+    } else {
+        String::new()
+    };
+    format!("{topic}{}{more}", reason.text.as_str()).replace(char::is_control, " ")
+}
+
+impl Verdict {
+    /// The part of one node.
+    pub fn add(&mut self, part: Option<Vec<DescribedReason>>) {
+        self.is_partial |= part.is_none();
+        self.reasons.extend(part.into_iter().flatten());
+    }
+
+    pub fn add_unknown(&mut self, what: String) {
+        self.reasons.push(Reason::new(ReasonCode::NotKnown, what).described());
+    }
+
+    /// Only the command knows how its user reaches the cluster.
+    pub fn address_commands(&mut self, access: &Access) {
+        for command in self.reasons.iter_mut().filter_map(|reason| reason.command.as_mut()) {
+            *command = access.fill(command).replace(char::is_control, " ").into();
+        }
+    }
+
+    /// Calls the cluster that has taken over from the source by the user's name for it. `known` has the names by
+    /// cluster id. False: such a cluster is still without a name.
+    pub fn name_successor(
+        &mut self,
+        mirror: &str,
+        known: &std::collections::BTreeMap<String, String>,
+    ) -> bool {
+        let mut are_named = true;
+        for reason in
+            self.reasons.iter_mut().filter(|reason| code(reason) == Some(ReasonCode::SourceSuperseded))
+        {
+            match known.iter().find(|(id, _)| reason.text.contains(&format!("cluster {id}"))) {
+                Some((id, name)) => {
+                    let named =
+                        source_superseded(mirror, &format!("{name} (cluster {id})"), name).described();
+                    (reason.text, reason.command) = (named.text, named.command);
+                }
+                None => are_named = false,
+            }
+        }
+        are_named
+    }
+
+    pub fn with_code(&self, wanted: ReasonCode) -> impl Iterator<Item = &DescribedReason> {
+        self.reasons.iter().filter(move |reason| code(reason) == Some(wanted))
+    }
+
+    pub fn topics_with(&self, wanted: ReasonCode) -> BTreeSet<String> {
+        self.with_code(wanted).filter_map(|reason| reason.topic.as_deref().map(str::to_owned)).collect()
+    }
+
+    /// Then the times and the lags of the existing partitions do not hold for the mirror.
+    pub fn lacks_partitions(&self) -> bool {
+        self.with_code(ReasonCode::PartitionsMissing).next().is_some()
+    }
+
+    /// One for each cause.
+    pub fn findings(&self) -> Vec<Finding> {
+        let unchecked = self.is_partial.then(|| {
+            Finding::new(
+                ReasonCode::NotChecked.name(),
+                Severity::Warning,
+                "the readiness check has not run in full",
+            )
+            .so("A controller or an older broker has answered, and these do not run it.")
+        });
+        Finding::of_reasons(&self.reasons).into_iter().chain(unchecked).collect()
+    }
+
+    pub fn only(mut self, keeps: impl Fn(&DescribedReason) -> bool) -> Verdict {
+        self.reasons.retain(keeps);
+        self
+    }
+
+    /// What would differ if only some topics moved.
+    pub fn of_topics(self, moves: impl Fn(&str) -> bool) -> Verdict {
+        use ReasonCode::*;
+        self.only(|reason| match reason.topic.as_deref() {
+            Some(topic) => moves(topic),
+            None => !matches!(
+                code(reason),
+                Some(
+                    PatternsStopped
+                        | ListingFails
+                        | TopicNotFound
+                        | TopicLeftOut
+                        | TopicSkipped
+                        | LeftBehind
+                        | NameClash
+                )
+            ),
+        })
+    }
+
+    pub fn fails(&self) -> bool {
+        self.reasons.iter().any(|reason| reason.fails)
+    }
+
+    /// `None`: not known.
+    pub fn is_ready(&self) -> Option<bool> {
+        (self.fails() || !self.is_partial).then(|| !self.fails())
+    }
+
+    /// A few of each code.
+    pub fn reasons(&self) -> Vec<DescribedReason> {
+        shortened(self.reasons.clone(), NAMED)
+    }
+
+    pub fn as_value(&self) -> Value {
+        let reasons = self.reasons().into_iter().map(|reason| {
+            json!({
+                "code": reason.code.as_str(), "fails": reason.fails, "topic": reason.topic.as_deref(),
+                "text": reason.text.as_str(), "command": reason.command.as_deref(), "more": reason.more,
+            })
+        });
+        json!({ "ready": self.is_ready(), "reasons": reasons.collect::<Value>() })
+    }
+}
+
+pub fn open_transaction(open: &AwaitedTransaction) -> String {
+    let topic = open.topic.as_str();
+    let id = open
+        .transactional_id
+        .as_deref()
+        .map(|id| format!("transactional id {}, ", quoted(&id.escape_debug().to_string())));
+    let producer = (open.producer_id >= 0).then(|| format!("producer {}, ", open.producer_id));
+    format!(
+        "All groups wait for a transaction that is open at the source in {topic}-{} ({}{}from offset {}). If they \
+         need not wait for this topic, add {topic} to {GROUPS_WAIT_EXCLUDE}.",
+        open.partition_index,
+        id.unwrap_or_default(),
+        producer.unwrap_or_default(),
+        open.first_offset
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_part_that_is_missing_or_has_an_unknown_code_is_not_ready() {
+        let newer = DescribedReason { code: "of_tomorrow".into(), fails: true, ..Default::default() };
+        let warning = Reason::new(ReasonCode::FewerReplicas, "").described();
+        for (part, is_ready) in
+            [(Some(vec![warning]), Some(true)), (None, None), (Some(vec![newer]), Some(false))]
+        {
+            let mut verdict = Verdict::default();
+            verdict.add(part);
+            verdict.add(Some(Vec::new()));
+            assert_eq!(verdict.is_ready(), is_ready);
+        }
+    }
+}
