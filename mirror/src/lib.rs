@@ -5,6 +5,7 @@ pub mod access;
 pub mod acl_command;
 pub mod borrowing;
 pub mod direction;
+pub mod evidence;
 pub mod expiry;
 pub mod fitting;
 pub mod gate;

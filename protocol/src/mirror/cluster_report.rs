@@ -50,6 +50,7 @@ structure! {
         89 => site: Option<super::roles::DescribedSite>,
         120 => tier: Option<Box<super::tier::DescribedTier>>,
         122 => not_tiered: Option<Box<super::failover_report::Names>>,
+        128 => evidence: Option<Vec<super::evidence::DescribedEvidence>>,
     }
 
     pub struct DiskReport {

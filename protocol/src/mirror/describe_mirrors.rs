@@ -79,6 +79,8 @@ structure! {
         120 => tier: Option<Box<super::tier::DescribedTier>>,
         /// The topics that could be tiered, of those that the client may see. Null: not asked for, or there is none.
         122 => not_tiered: Option<Box<super::failover_report::Names>>,
+        /// What belongs to no single mirror. Null: no readiness was asked for, or the node is older or a controller.
+        128 => evidence: Option<Vec<super::evidence::DescribedEvidence>>,
     }
 
     pub struct DescribedMirror {
@@ -134,6 +136,8 @@ structure! {
         118 => restored_topics: Vec<uuid::Uuid>,
         /// Only for a client with CLUSTER_ACTION.
         90 => syncs_at_failovers: Vec<super::failover_report::SyncsAtFailover>,
+        /// Comes with `readiness`. Null: the node is older.
+        128 => evidence: Option<Vec<super::evidence::DescribedEvidence>>,
     }
 
     /// A topic of the source that fits the mirror's patterns, and that the mirror does not copy.

@@ -16,6 +16,7 @@ pub mod cut_detail;
 pub mod delete_mirror;
 pub mod describe_drain;
 pub mod describe_mirrors;
+pub mod evidence;
 pub mod failover_report;
 pub mod fingerprint;
 pub mod last_mirrored_offsets;

@@ -166,6 +166,7 @@ async fn report(broker: &BrokerContext, question: Question) -> Result<BrokerRepo
         mirrors: described.mirrors,
         failing_coordinator_partitions: described.failing_coordinator_partitions,
         log_damage: described.log_damage,
+        evidence: described.evidence,
         login_trouble: described.login_trouble,
         holds: described.holds,
         site: described.site,
