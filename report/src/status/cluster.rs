@@ -143,9 +143,7 @@ fn of_node(node: &Node, now_ms: i64) -> Vec<Finding> {
             .fix("remove the cause named above. The broker's log has the details.")
     }));
     found.extend(node.refused_commits.as_ref().and_then(|told| refused_commits(told, now_ms)));
-    found.extend(
-        node.log_damage.iter().map(|damage| Finding::from(damage).run(Command::runbook("not-ready"))),
-    );
+    found.extend(node.log_damage.iter().map(|damage| Finding::from(damage).with_runbook()));
     found.extend(node.tier.iter().flat_map(|tier| &tier.reasons).map(Finding::from));
     found.extend(node.disks.iter().filter_map(|disk| of_disk(node, disk)));
     if let Some(ends_ms) = node.program.certificate_ends_ms.filter(|at| *at < now_ms + CERTIFICATE_WARNING_MS)
@@ -211,7 +209,7 @@ fn of_disk(node: &Node, disk: &Disk) -> Option<Finding> {
             .fix("add disk space, or shorten the retention of large topics."),
     };
     let finding = if node.role == Role::Broker { finding } else { at_controller(finding) };
-    Some(finding.run(Command::runbook("disk-full")))
+    Some(finding.run(Command::runbook(ReasonCode::DiskFull.row().runbook)))
 }
 
 /// The problem has its own words, so that the finding is not merged with that of a broker's disk.
@@ -258,11 +256,11 @@ fn of_partitions(report: &ClusterReport, found: &mut Vec<Finding>) {
     let topics = |names: &[String]| {
         Vec::from_iter(names.iter().filter_map(|name| Some(name.rsplit_once('-')?.0.to_owned())))
     };
-    found.extend(report.without_leader().map(|reason| {
-        Finding::from(&reason)
-            .of_topics(topics(&partitions.without_leader))
-            .run(Command::runbook("node-down"))
-    }));
+    found.extend(
+        report.without_leader().map(|reason| {
+            Finding::from(&reason).of_topics(topics(&partitions.without_leader)).with_runbook()
+        }),
+    );
     if partitions.moving > 0 {
         found.push(
             Finding::new("partitions_moving", Severity::Note, "partitions are moving to other brokers")

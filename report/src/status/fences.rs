@@ -67,7 +67,6 @@ pub fn finding(
             .fix(format!("wait. If the switchover does not finish, the writes continue at {until}.")),
         FenceStage::Permanent if fence.ticket == FAILOVER_TICKET => {
             let code = ReasonCode::FencedByFailover;
-            let [.., advice] = super::explanation::explanation(code);
             let mirror = fence.mirror_name.as_str();
             let problem = format!("{peer} has taken over mirror {mirror}, and has fenced this cluster");
             let doubt = if known.is_some() { "" } else { ". First make sure that this address is yours" };
@@ -77,10 +76,10 @@ pub fn finding(
                 .so(format!(
                     "Since {since}, {name} refuses all writes to {topics}. Their production runs at {peer}."
                 ))
-                .fix(advice)
+                .fix(code.row().fix)
                 .run(failback.to(format!("shows what the failback would truncate in this cluster{doubt}")))
                 .run(unfence.with("--force --dry-run").to(format!("only if {peer} is lost")))
-                .run(Command::runbook("failback"))
+                .with_runbook()
         }
         FenceStage::Permanent => {
             let flag = if peer.contains(':') { "--bootstrap-server" } else { "--cluster" };

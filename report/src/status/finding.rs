@@ -8,7 +8,6 @@ use protocol::mirror::reason::DescribedReason;
 use serde_json::{Value, json};
 
 use super::command::{Access, Command};
-use super::explanation::explanation;
 
 /// So many details and commands of one finding are shown to a person.
 pub const SHOWN: usize = 5;
@@ -116,6 +115,13 @@ impl Finding {
 
     pub fn run(mut self, command: Command) -> Finding {
         self.remedy.push(command);
+        self
+    }
+
+    /// Adds the runbook that the table has for this finding's code.
+    pub fn with_runbook(mut self) -> Finding {
+        let name = ReasonCode::from_name(&self.code).map(|code| code.row().runbook);
+        self.remedy.extend(name.filter(|name| !name.is_empty()).map(Command::runbook));
         self
     }
 
@@ -247,10 +253,10 @@ impl From<&DescribedReason> for Finding {
         let text = reason.text.as_str();
         let (finding, detail) = match ReasonCode::from_name(&reason.code) {
             Some(code) => {
-                let [problem, consequence, advice] = explanation(code);
+                let row = code.row();
                 let detail =
                     text.strip_prefix(code.text()).map_or(text, |rest| rest.trim_start_matches([':', ' ']));
-                (Finding::new(code.name(), severity, problem).so(consequence).fix(advice), detail)
+                (Finding::new(code.name(), severity, row.problem).so(row.so).fix(row.fix), detail)
             }
             None => (Finding::new(&reason.code, severity, text), ""),
         };

@@ -124,12 +124,9 @@ impl MirrorStatus {
             }),
             // The reason only warns, because production has moved already and the copy lacks nothing.
             Some(ReasonCode::BelowMinIsr) => {
-                return Finding { severity: Severity::Attention, ..found }
-                    .run(Command::runbook("failover-waits"));
+                return Finding { severity: Severity::Attention, ..found }.with_runbook();
             }
-            Some(ReasonCode::TooFewReplicas | ReasonCode::LeaderImpaired) => {
-                Some(Command::runbook("failover-waits"))
-            }
+            Some(ReasonCode::TooFewReplicas | ReasonCode::LeaderImpaired) => return found.with_runbook(),
             Some(ReasonCode::FailoverForgotten) => Some(self.repeated_failover()),
             Some(ReasonCode::CopyExpires) => found.topics.first().map(|topic| {
                 let failover = self.command("failover").option("--topic", topic);
@@ -210,7 +207,10 @@ impl MirrorStatus {
         let finding = finding
             .so(format!("Production runs at {source}. This cluster still accepts writes, but production never sees them."))
             .fix(format!("keep all clients away from {name}, and make it a copy of {source} with a failback."));
-        failback.into_iter().fold(finding, Finding::run).run(Command::runbook("failback"))
+        failback
+            .into_iter()
+            .fold(finding, Finding::run)
+            .run(Command::runbook(ReasonCode::TakenBack.row().runbook))
     }
 
     /// Their new namesakes are skipped and their copies may expire, but one finding tells all that.
@@ -247,7 +247,7 @@ impl MirrorStatus {
             }
             .so(format!("This cluster lacks what {source} has accepted since the drill began."))
             .fix(format!("if {source} still runs, restore the network link. If it is lost, fail over."))
-            .run(Command::runbook("source-lost"));
+            .with_runbook();
             return Some(finding);
         }
         if let Some(why) = &self.first_contact_error {
@@ -298,7 +298,7 @@ impl MirrorStatus {
             })))
             .fix(format!("if {source} still runs, restore the network link. If it is lost, fail over."))
             .run(self.command("failover").with("--all --dry-run").to("shows what a failover would lose"))
-            .run(Command::runbook("source-lost"));
+            .with_runbook();
         match risk {
             Some(_) => {
                 synchronous::waiting_producers(self.source.as_ref()).into_iter().fold(finding, Finding::run)
@@ -327,7 +327,7 @@ impl MirrorStatus {
                         .with("--all --dry-run")
                         .to("only in a real disaster: the failover becomes final"),
                 )
-                .run(Command::runbook("drill"))
+                .with_runbook()
         });
         let pause = self.described.pause.as_ref().map(|pause| {
             let end = match pause.until_ms {
@@ -376,9 +376,7 @@ impl MirrorStatus {
                         let failover = self.command("failover").option("--topic", topic);
                         failover.with("--dry-run").to("shows what a failover of the topic would do")
                     });
-                    keep.into_iter()
-                        .fold(failed("").run(self.describe()), Finding::run)
-                        .run(Command::runbook("partition-failed"))
+                    keep.into_iter().fold(failed("").run(self.describe()), Finding::run).with_runbook()
                 }
                 Kind::Failed => failed("some partitions have stopped copying")
                     .run(self.describe())

@@ -3,7 +3,6 @@
 
 mod cluster;
 pub mod command;
-mod explanation;
 mod fences;
 pub mod finding;
 pub mod mirror;

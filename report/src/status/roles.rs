@@ -213,7 +213,7 @@ impl ClusterReport {
             ))
             .run(failback.to(format!("shows what the failback would truncate in this cluster{doubt}")))
             .run(unfence.to(format!("only if {other} is lost")))
-            .run(Command::runbook("failback"));
+            .with_runbook();
         (reason, finding)
     }
 

@@ -12,7 +12,7 @@ use super::command::{Access, Command};
 use super::finding::{Finding, Severity};
 use super::verdict::{code, sentence};
 
-pub const RUNBOOK: &str = "copy-lost";
+pub const RUNBOOK: &str = ReasonCode::SyncBlocked.row().runbook;
 
 pub fn needs_person(sync: &SyncStatus) -> bool {
     !matches!(sync.state, SyncState::Off | SyncState::InSync)
@@ -99,7 +99,8 @@ pub(super) fn of_copy(sync: &SyncStatus, mirror: &str, source: Option<&Access>) 
         }
         // The source may be dead. Its runbook leads on to that of producers which wait.
         SyncState::Unknown => {
-            let lost = Command::runbook("source-lost").to("if the source does not answer");
+            let lost =
+                Command::runbook(ReasonCode::SyncUnknown.row().runbook).to("if the source does not answer");
             look_at(source).into_iter().chain([lost]).collect()
         }
         _ => waiting_producers(source),

@@ -1,12 +1,13 @@
 //! The verdict on what would differ if production moved to the copy.
 
 mod missing_partitions;
+mod reference;
 
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use kagami_mirror::readiness::BEHIND_MS;
-use kagami_mirror::reason::{ReasonCode, Severity};
+use kagami_mirror::reason::ReasonCode;
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::eventually::eventually;
 use kagami_tests::group_offset::GroupOffset;
@@ -246,19 +247,4 @@ async fn a_group_in_use_here_fails_the_verdict_while_it_is_behind_the_source() -
     stage.sites.kagami("mirror alter --cluster berlin --config mirror.groups.idle.ms=0").await?;
     group.becomes(&stage.berlin.bootstrap(), 2).await?;
     await_ready(&stage.berlin).await
-}
-
-#[test]
-fn the_reference_has_each_code_with_its_effect() {
-    let page = include_str!("../../../docs/reference/reasons.md");
-    for code in ReasonCode::ALL {
-        let effect = match code.severity() {
-            Severity::Fails => "fails",
-            Severity::Lags => "lags",
-            Severity::Warns => "warns",
-        };
-        let row = format!("| `{}` | {effect} | {} |", code.name(), code.text());
-        assert!(page.contains(&row), "add {row}");
-    }
-    assert_eq!(page.matches("\n| `").count(), ReasonCode::ALL.len());
 }
