@@ -71,7 +71,6 @@ evidence_kinds! {
     AclSync "acl_sync" Applications "sync of the ACLs",
     UserCheck "user_check" Applications "comparison of the users",
     Coordinators "coordinators" Applications "report that the group and transaction coordinators are loaded",
-    InSyncReplicas "in_sync_replicas" Failover "report of the in-sync replicas",
     ControllerWrite "controller_write" Failover "test write by a majority of the controllers",
     ListenerProbe "listener_probe" Clients "test connection to the bootstrap listeners",
     RestorePointRead "restore_point_read" Backup "complete restore point that was read back",
@@ -89,6 +88,11 @@ impl EvidenceKind {
     /// It follows "the last".
     pub const fn text(self) -> &'static str {
         self.row().2
+    }
+
+    pub const fn needs_source(self) -> bool {
+        use EvidenceKind::*;
+        matches!(self, TopicListing | SourceFetch | ConfigSync | OffsetSync | AclSync | UserCheck)
     }
 
     pub const fn with(self, observation: Observation) -> Evidence {

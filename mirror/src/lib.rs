@@ -3,6 +3,7 @@
 
 pub mod access;
 pub mod acl_command;
+pub mod answers;
 pub mod borrowing;
 pub mod direction;
 pub mod evidence;

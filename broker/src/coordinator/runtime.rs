@@ -151,6 +151,13 @@ impl<S: Shard> CoordinatorRuntime<S> {
         (self.surroundings.topic, failing.map(|(partition, _)| *partition).collect())
     }
 
+    /// The longest wait of the partitions that are led here. `None`: all of them are loaded.
+    pub fn loading_for_ms(&self) -> Option<i64> {
+        let wait = |view: &View<S>| view.committed.is_none().then(|| view.unloaded_since.elapsed());
+        let longest = self.shards.lock().values().filter_map(|shard| wait(&shard.view.borrow())).max()?;
+        Some(i64::try_from(longest.as_millis()).unwrap_or(i64::MAX))
+    }
+
     /// Records that could not be read when shards were loaded.
     pub fn records_left_out(&self) -> u64 {
         self.surroundings.left_out.load(Ordering::Relaxed)

@@ -44,11 +44,19 @@ pub(super) struct View<S> {
     pub why: String,
     /// The last load failed, and not because it waited for an election or for other replicas.
     pub load_failed: bool,
+    /// Since when `committed` has been `None`, if it is.
+    pub unloaded_since: Instant,
 }
 
 impl<S> Default for View<S> {
     fn default() -> View<S> {
-        View { committed: None, failures: 0, why: String::new(), load_failed: false }
+        View {
+            committed: None,
+            failures: 0,
+            why: String::new(),
+            load_failed: false,
+            unloaded_since: Instant::now(),
+        }
     }
 }
 
@@ -131,7 +139,9 @@ impl<S: Shard> ShardTask<S> {
             };
             self.view.send_modify(|view| {
                 view.load_failed = is_fault && view.committed.is_none();
-                view.committed = None;
+                if view.committed.take().is_some() {
+                    view.unloaded_since = Instant::now();
+                }
                 view.failures += 1;
                 view.why = why;
             });

@@ -12,6 +12,7 @@ use common::process::telemetry::{Metrics, Page};
 use super::{coordinator_metrics, hold_metrics, mirror_metrics, tier_metrics};
 use crate::api::BrokerContext;
 use crate::api::describe_log_dirs::volume;
+use crate::api::mirror::tier::survey;
 use crate::replica::ReplicaManager;
 
 pub fn register(metrics: &Metrics, config: &BrokerConfig, broker: &Arc<BrokerContext>) {
@@ -24,11 +25,12 @@ pub fn register(metrics: &Metrics, config: &BrokerConfig, broker: &Arc<BrokerCon
         partitions(page, &broker, &image);
         directories(page, &broker.replicas, &log_dirs);
         topics(page, &broker, &image);
-        mirror_metrics::write(page, &broker.mirroring, &image);
+        let tier = survey(&broker, &image).map(|(_, summary)| summary);
+        mirror_metrics::write(page, &broker, &image, tier.as_ref().map_or(&[], |tier| &tier.reasons));
         mirror_metrics::write_site(page, &broker.moving.described(&image));
         hold_metrics::write(page, &broker.transactions, &image);
         coordinator_metrics::write(page, &broker);
-        tier_metrics::write(page, &broker, &image);
+        tier_metrics::write(page, &broker, &image, tier.as_ref());
     });
 }
 

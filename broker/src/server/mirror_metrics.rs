@@ -8,12 +8,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use common::metadata::MetadataImage;
 use common::process::telemetry::Page;
+use kagami_mirror::answers::{Reporters, answers};
 use kagami_mirror::expiry::only_warns;
+use kagami_mirror::reason::Reason;
 use protocol::mirror::roles::{DescribedRole, DescribedSite, ListenerState, Role};
 use protocol::mirror::synchronous::SyncState;
 
-use crate::api::mirror::describe_mirrors::standing;
-use crate::mirror::Mirroring;
+use crate::api::BrokerContext;
+use crate::api::mirror::describe_mirrors::{damage_outside_mirrors, standing};
+use crate::api::mirror::evidence;
 use crate::mirror::metrics::MirrorMetrics;
 use crate::mirror::to_kafka::push::Pushers;
 use crate::mirror::view::{MirrorLag, MirrorView, Now, Seen};
@@ -48,21 +51,35 @@ fn seconds(ms: i64) -> f64 {
     ms as f64 / 1_000.0
 }
 
-pub(super) fn write(page: &mut Page<'_>, mirroring: &Mirroring, image: &MetadataImage) {
+pub(super) fn write(page: &mut Page<'_>, broker: &BrokerContext, image: &MetadataImage, of_tier: &[Reason]) {
+    let (mirroring, shared) = (&broker.mirroring, evidence::of_broker(broker, image));
     let manager = &mirroring.manager;
     let help = "1 if this broker knows no reason against a move of production to this copy, else 0";
     let mut samples = page.gauge("mirror_ready", help);
     let standings =
-        Vec::from_iter(image.mirrors.keys().map(|name| (&**name, standing(mirroring, image, name))));
-    for &(mirror, (is_ready, _)) in &standings {
-        samples.add(&[("mirror", mirror)], f64::from(is_ready));
+        Vec::from_iter(image.mirrors.keys().map(|name| (&**name, standing(broker, image, name, &shared))));
+    for (mirror, standing) in &standings {
+        samples.add(&[("mirror", mirror)], f64::from(standing.is_ready));
+    }
+    let mut reasons = damage_outside_mirrors(mirroring, image);
+    reasons.extend(of_tier.iter().map(Reason::described));
+    let of_cluster = answers(&reasons, &evidence::without_copy(&shared), Reporters::OneBroker);
+    let help = "1 for this broker's answer to each question of the readiness check. The worst answer of all brokers counts";
+    let mut samples = page.gauge("readiness_answer", help);
+    for (mirror, answers) in
+        standings.iter().map(|(mirror, it)| (*mirror, &it.answers)).chain([("", &of_cluster)])
+    {
+        for answer in answers {
+            let (question, outcome) = (answer.question.id(), answer.outcome.name());
+            samples.add(&[("mirror", mirror), ("question", question), ("answer", outcome)], 1.0);
+        }
     }
     let help =
         "1 for the state of synchronous mirroring as far as this broker knows, and 0 for the other states";
     let mut samples = page.gauge("mirror_sync_state", help);
-    for &(mirror, (_, own)) in &standings {
+    for (mirror, standing) in &standings {
         for &state in SyncState::ALL {
-            samples.add(&[("mirror", mirror), ("state", state.name())], f64::from(state == own));
+            samples.add(&[("mirror", mirror), ("state", state.name())], f64::from(state == standing.sync));
         }
     }
     // A copy that expires by the operator's choice must raise no alert.

@@ -7,14 +7,17 @@ use common::process::telemetry::Page;
 use kagami_mirror::reason::ReasonCode;
 
 use crate::api::BrokerContext;
-use crate::api::mirror::tier::survey;
 use crate::replica::tiered::TierSummary;
 use crate::tier::objects::Objects;
 use crate::tier::store::Call;
 
-pub fn write(page: &mut Page<'_>, broker: &BrokerContext, image: &MetadataImage) {
-    let summary = survey(broker, image).map(|(_, summary)| summary);
-    logs(page, summary.as_ref());
+pub fn write(
+    page: &mut Page<'_>,
+    broker: &BrokerContext,
+    image: &MetadataImage,
+    summary: Option<&TierSummary>,
+) {
+    logs(page, summary);
     let help = "When the newest restore point was listed, in Unix time. Absent before the first one";
     let newest = image.tiers.points.back().filter(|_| summary.is_some());
     page.gauge("remote_restore_point_timestamp_seconds", help)

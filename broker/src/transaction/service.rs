@@ -391,6 +391,10 @@ impl TransactionCoordinator {
     pub fn failing(&self) -> (&'static str, Vec<i32>) {
         self.runtime.failing()
     }
+
+    pub fn loading_for_ms(&self) -> Option<i64> {
+        self.runtime.loading_for_ms()
+    }
 }
 
 impl MetadataSubscriber for TransactionCoordinator {

@@ -129,6 +129,7 @@ async fn look(
     let head = head.map(|head| DescribedMirror { group_offsets, acls, ..head });
     let hidden = gathered.hidden.pop_first().map(|(_, why)| why);
     let mut verdict = std::mem::take(&mut gathered.verdict);
+    verdict.conclude();
     verdict.address_commands(&session.site().access());
     let sync = gathered.sync_of(mirror);
     Ok((MirrorLook { partitions: gathered.partitions()?, head: head?, at_ms, verdict, sync }, hidden))
@@ -241,6 +242,7 @@ impl Gathered {
             }
             self.known.insert(name.clone());
             self.verdict.add(mirror.readiness.take());
+            self.verdict.add_evidence(mirror.evidence.take().as_deref());
             self.sync.entry(name.clone()).or_default().push(mirror.sync.clone());
             let topics = std::mem::take(&mut mirror.topics);
             self.head.get_or_insert_with(|| mirror.clone());

@@ -1,5 +1,6 @@
 //! PURE: how a mirror stands, in the few lines above its findings. The screen and the console show the same lines.
 
+use kagami_mirror::answers::Outcome;
 use kagami_mirror::reason::ReasonCode;
 use kagami_report::status::Status;
 use kagami_report::status::mirror::{Condition, Group, Kind, MirrorStatus};
@@ -140,4 +141,18 @@ pub fn remarks(mirror: &MirrorStatus) -> Vec<String> {
     let more = groups.iter().skip(SHOWN_GROUPS).map(|group| group.count).reduce(i64::saturating_add);
     let more = more.map(|more| format!("and {} with other reasons", count(more, "partition")));
     groups.iter().take(SHOWN_GROUPS).map(|group| group.line(mirror.at_ms)).chain(more).collect()
+}
+
+/// Only for a healthy status. Otherwise the findings tell what is wrong.
+pub fn readiness(status: &Status) -> Option<String> {
+    if !status.is_healthy() || !status.is_ready() {
+        return None;
+    }
+    let answers = status.answers();
+    let lists = [(Outcome::Yes, "Checked"), (Outcome::Unknown, "Not checked")].map(|(outcome, label)| {
+        let ids =
+            Vec::from_iter(answers.iter().filter(|it| it.outcome == outcome).map(|it| it.question.id()));
+        if ids.is_empty() { String::new() } else { format!(" {label}: {}.", ids.join(", ")) }
+    });
+    Some(format!("Ready.{}", lists.concat()))
 }

@@ -315,6 +315,7 @@ impl Observer {
         node.refused_commits = answer.refused_commits;
         node.holds = answer.holds;
         node.site = answer.site;
+        node.evidence = answer.evidence;
         node.tier = answer.tier;
         node.not_tiered = answer.not_tiered;
         let at_ms = now_ms();

@@ -28,6 +28,7 @@ pub fn text(status: &Status) -> String {
         let lines = lines.iter().map(|line| line.replace(char::is_control, " "));
         page.extend(labels.zip(lines).map(|(label, line)| format!("{label:width$}  {line}")));
     }
+    page.extend(headline::readiness(status));
     page.extend(status.findings().iter().map(|found| {
         let mirror = found.mirror.as_ref().map(|name| format!(" (mirror {name})")).unwrap_or_default();
         format!(

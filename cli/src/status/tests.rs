@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::Parser;
 use common::config::mirror::COPIES_NO_GROUPS;
 use common::mirror_state::SourceGone;
+use kagami_mirror::evidence::{EvidenceKind, Observation};
 use kagami_mirror::reason::{Reason, ReasonCode};
 use kagami_mirror::summary;
 use kagami_report::status::Status;
@@ -18,6 +19,7 @@ use protocol::mirror::alter_fence::{DescribedFence, FenceStage, ListedFence};
 use protocol::mirror::describe_mirrors::{
     DescribedMirror, GroupOffsets, PartitionDetail, SkippedTopic, TopicPartitions,
 };
+use protocol::mirror::evidence::DescribedEvidence;
 use protocol::mirror::push_state::{DescribedPush, PUSHING};
 use protocol::mirror::roles::{DescribedRole, DescribedSite, Role as SiteRole};
 use protocol::mirror::tier::DescribedTier;
@@ -52,6 +54,13 @@ fn elsewhere(leader: i32) -> PartitionDetail {
     PartitionDetail { state: "UNKNOWN".into(), leader_id: BrokerId(leader), ..Default::default() }
 }
 
+/// All kinds are fresh, except for `old`.
+fn evidence(old: Option<EvidenceKind>) -> Option<Vec<DescribedEvidence>> {
+    let seen =
+        |kind| Observation::Seen { age_ms: if Some(kind) == old { 90_000 } else { 5 }, limit_ms: 60_000 };
+    Some(EvidenceKind::ALL.iter().map(|kind| kind.with(seen(*kind)).described()).collect())
+}
+
 fn told(broker: i32, details: Vec<PartitionDetail>) -> Told {
     let partitions =
         (0..).zip(details).map(|(partition_index, detail)| PartitionDetail { partition_index, ..detail });
@@ -64,6 +73,7 @@ fn told(broker: i32, details: Vec<PartitionDetail>) -> Told {
         source_error,
         source_cluster_id: Some("p".into()),
         readiness: Some(Vec::new()),
+        evidence: evidence(None),
         ..Default::default()
     };
     Told { broker, at_ms: NOW_MS, mirror }
@@ -89,7 +99,13 @@ fn report(told: &[Told]) -> ClusterReport {
         let disks =
             vec![Disk { path: "/data".into(), is_online: true, size_bytes: Some(100), free_bytes: Some(59) }];
         let node = Node::new(part.broker, Role::Broker, format!("berlin-{}:9092", part.broker));
-        let node = Node { program, disks, failing_coordinator_partitions: Some(Vec::new()), ..node };
+        let node = Node {
+            program,
+            disks,
+            evidence: evidence(None),
+            failing_coordinator_partitions: Some(Vec::new()),
+            ..node
+        };
         report.add_broker(node, vec![part.mirror.clone()], part.at_ms);
     }
     report
@@ -248,7 +264,7 @@ fn moves_are_no_fault_and_an_unregistered_broker_with_replicas_is_named() {
 #[test]
 fn case_04_ten_thousand_partitions_fit_on_one_screen() {
     let healthy = status(vec![copying(); 10_000], |_| {});
-    assert_eq!((healthy.is_healthy(), page::text(&healthy).lines().count()), (true, 4));
+    assert_eq!((healthy.is_healthy(), page::text(&healthy).lines().count()), (true, 5));
     let broken: Vec<_> = (0..10_000).map(|offset| failed(format!("ends at {offset}"))).collect();
     let summary = summary::groups(&told(1, broken.clone()).mirror.topics);
     assert_eq!((summary.len(), summary.iter().map(|group| group.count).sum::<i32>()), (17, 10_000));
@@ -594,4 +610,27 @@ fn case_06_each_command_under_next_has_no_error_of_usage() {
             panic!("{command}: {error}");
         }
     }
+}
+
+#[test]
+fn old_evidence_is_one_finding_and_an_old_backup_leaves_the_copy_ready() {
+    for (kind, is_ready) in [(EvidenceKind::DiskScrub, false), (EvidenceKind::RestorePointRead, true)] {
+        let status = status(vec![copying()], |report| {
+            report.nodes[0].evidence = evidence(Some(kind));
+            report.mirrors.get_mut("dr").unwrap()[0].mirror.evidence = evidence(Some(kind));
+        });
+        let page = page::text(&status);
+        assert_eq!(
+            (status.findings().len(), status.is_healthy(), status.is_ready()),
+            (1, false, is_ready),
+            "{page}"
+        );
+        assert!(page.contains(kind.question().text()) && !page.contains("Ready."), "{page}");
+    }
+}
+
+#[test]
+fn an_older_broker_leaves_the_answers_unknown_and_the_status_healthy() {
+    let status = status(vec![copying()], |report| report.nodes[0].evidence = None);
+    assert!(status.is_healthy() && page::text(&status).contains("Ready. Not checked: coverage, current"));
 }

@@ -19,9 +19,7 @@ impl ClusterReport {
     /// Why production could not move here, apart from the mirrors. Lost redundancy is no such reason.
     pub fn verdict(&self) -> Verdict {
         let unknown = |what: String| Reason::new(ReasonCode::NotKnown, what);
-        let mut reasons =
-            Vec::from_iter(self.missing_parts(|node| node.trouble.is_none()).into_iter().map(unknown));
-        reasons.extend(self.fences.iter().filter_map(fences::reason));
+        let mut reasons = Vec::from_iter(self.fences.iter().filter_map(fences::reason));
         let here = Access { name: "this cluster".to_owned(), ..Access::default() };
         reasons.extend(self.role_findings(&here).into_iter().map(|(reason, _)| reason));
         reasons.extend(self.without_leader());
@@ -42,6 +40,13 @@ impl ClusterReport {
         told.extend(reasons.iter().map(Reason::described));
         let mut verdict = Verdict::default();
         verdict.add(Some(told));
+        self.missing_parts(|node| node.trouble.is_none())
+            .into_iter()
+            .for_each(|what| verdict.add_unknown(what));
+        for broker in self.nodes.iter().filter(|node| node.role == Role::Broker && !node.is_fenced) {
+            verdict.add_evidence(broker.evidence.as_deref());
+        }
+        verdict.conclude();
         verdict
     }
 
@@ -80,6 +85,7 @@ pub fn findings(report: &ClusterReport, here: &Access, now_ms: i64) -> Vec<Findi
         found.extend(of_node(node, now_ms).into_iter().map(|finding| finding.of_nodes([node.id])));
     }
     of_partitions(report, &mut found);
+    found.extend(report.verdict().missing_evidence());
     found.extend(report.not_tiered());
     found.extend(report.fences_error.iter().map(|why| {
         not_known(Severity::Attention, "it is not known whether a switchover holds back writes").detail(why)

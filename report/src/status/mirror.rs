@@ -333,7 +333,10 @@ impl MirrorStatus {
         let first_contact_error = errors().next().filter(|_| is_unreached).map(str::to_owned);
 
         let (mut verdict, is_complete) = (Verdict::default(), missing.is_empty());
-        all.iter().for_each(|told| verdict.add(told.mirror.readiness.clone()));
+        for told in all {
+            verdict.add(told.mirror.readiness.clone());
+            verdict.add_evidence(told.mirror.evidence.as_deref());
+        }
         missing.into_iter().for_each(|what| verdict.add_unknown(what));
         let unreached =
             first_contact_error.iter().map(|why| Reason::new(ReasonCode::FirstContact, why).described());
@@ -342,6 +345,7 @@ impl MirrorStatus {
         if synchronous::needs_person(&sync) && !verdict.reasons().iter().any(synchronous::is_told) {
             verdict.add(Some(Vec::from_iter(sync.reason.clone())));
         }
+        verdict.conclude();
         let of_groups = groups.iter().flat_map(|group| group.codes.clone());
         let is_wrong_cluster = errors().flat_map(codes_in).chain(of_groups).any(ReasonCode::is_wrong_cluster);
         MirrorStatus {

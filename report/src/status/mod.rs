@@ -7,6 +7,7 @@ mod fences;
 pub mod finding;
 pub mod mirror;
 pub mod mirror_findings;
+mod missing_evidence;
 pub mod production;
 pub mod report;
 pub mod roles;
@@ -14,6 +15,7 @@ pub mod synchronous;
 pub mod tier;
 pub mod verdict;
 
+use kagami_mirror::answers::{Answer, Reporters, answers};
 use kagami_mirror::reason::ReasonCode;
 use protocol::mirror::describe_mirrors::DescribedMirror;
 use protocol::mirror::roles::DescribedRole;
@@ -81,13 +83,27 @@ impl Status {
         all
     }
 
-    /// The findings of the cluster have those of each role, and those of the tier.
+    /// The findings of the cluster have those of each role, of the tier, and of the evidence that all mirrors share.
     fn findings_of(&self, mirror: &MirrorStatus) -> Vec<Finding> {
         let mut all = mirror.own_findings(&self.access);
+        all.retain(|found| {
+            !(found.is(ReasonCode::NotKnown)
+                && self.of_cluster.iter().any(|shared| shared.problem == found.problem))
+        });
         for code in ReasonCode::OF_THE_TIER {
             if self.of_cluster.iter().any(|found| found.is(code)) {
                 all.retain(|found| !found.is(code));
             }
+        }
+        all
+    }
+
+    /// For each question, the worst answer of the cluster and of its mirrors.
+    pub fn answers(&self) -> Vec<Answer> {
+        let Some(report) = &self.report else { return answers(&[], &[], Reporters::Incomplete) };
+        let mut all = report.verdict().answers();
+        for mirror in &self.mirrors {
+            all.iter_mut().zip(mirror.verdict.answers()).for_each(|(joined, answer)| joined.join(answer));
         }
         all
     }

@@ -10,6 +10,7 @@ use protocol::messages::DescribeQuorumResponse;
 use protocol::mirror::alter_fence::ListedFence;
 use protocol::mirror::cluster_report::{self as wire, BrokerReport};
 use protocol::mirror::describe_mirrors::DescribedMirror;
+use protocol::mirror::evidence::DescribedEvidence;
 use protocol::mirror::failover_report::Names;
 use protocol::mirror::reason::DescribedReason;
 use protocol::mirror::roles::DescribedSite;
@@ -88,6 +89,8 @@ pub struct Node {
     pub tier: Option<Box<DescribedTier>>,
     /// The topics that could be tiered. `None`: not told, or there is none.
     pub not_tiered: Option<Box<Names>>,
+    /// Of what belongs to no mirror. `None`: not a broker, or an older one.
+    pub evidence: Option<Vec<DescribedEvidence>>,
     pub is_fenced: bool,
 }
 
@@ -108,6 +111,7 @@ impl Node {
             site: None,
             tier: None,
             not_tiered: None,
+            evidence: None,
             is_fenced: false,
         }
     }
@@ -288,6 +292,7 @@ fn node_of(report: BrokerReport, level: i16) -> Node {
         site: report.site,
         tier: report.tier,
         not_tiered: report.not_tiered,
+        evidence: report.evidence,
         is_fenced: report.is_fenced,
         ..Node::new(report.broker_id, Role::Broker, report.address.to_string())
     }

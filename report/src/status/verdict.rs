@@ -1,13 +1,17 @@
-//! PURE: the readiness check of a mirror or a cluster, joined from the reasons of all brokers (ADR 57).
+//! PURE: the readiness check of a mirror or a cluster, joined from the reasons and the evidence of all brokers.
+//! `kagami_mirror::answers` decides.
 
 use std::collections::BTreeSet;
 
 use common::config::mirror::GROUPS_WAIT_EXCLUDE;
 use common::words::{number, quoted};
+use kagami_mirror::answers::{Answer, MissingEvidence, Reporters, answers, is_ready};
+use kagami_mirror::evidence::Evidence;
 use kagami_mirror::readiness::shortened;
 use kagami_mirror::reason::{Reason, ReasonCode};
 use kagami_mirror::role::findings::source_superseded;
 use kagami_mirror::summary::NAMED;
+use protocol::mirror::evidence::DescribedEvidence;
 use protocol::mirror::reason::DescribedReason;
 use protocol::mirror::transactions::AwaitedTransaction;
 use serde_json::{Value, json};
@@ -20,6 +24,10 @@ pub struct Verdict {
     reasons: Vec<DescribedReason>,
     /// A controller or an older broker has answered, and these give no verdict.
     is_partial: bool,
+    evidence: Vec<Evidence>,
+    reporters: Reporters,
+    /// As `conclude` has found it, because a selection of the reasons may lack the one that explains missing evidence.
+    missing: Vec<MissingEvidence>,
 }
 
 pub fn code(reason: &DescribedReason) -> Option<ReasonCode> {
@@ -44,7 +52,30 @@ impl Verdict {
         self.reasons.extend(part.into_iter().flatten());
     }
 
+    /// The evidence of one node. `None`: the node is older or a controller.
+    pub fn add_evidence(&mut self, part: Option<&[DescribedEvidence]>) {
+        match part {
+            Some(part) => self.evidence.extend(part.iter().filter_map(Evidence::from_described)),
+            None => self.reporters = Reporters::Incomplete,
+        }
+    }
+
+    /// After the last part has been added.
+    pub fn conclude(&mut self) {
+        self.missing = self.answers().into_iter().flat_map(|answer| answer.missing).collect();
+    }
+
+    pub fn answers(&self) -> Vec<Answer> {
+        answers(&self.reasons, &self.evidence, self.reporters)
+    }
+
+    pub(super) fn missing_evidence(&self) -> impl Iterator<Item = Finding> {
+        self.missing.iter().map(Finding::from)
+    }
+
+    /// For a part that the check lacks.
     pub fn add_unknown(&mut self, what: String) {
+        self.reporters = Reporters::Incomplete;
         self.reasons.push(Reason::new(ReasonCode::NotKnown, what).described());
     }
 
@@ -101,10 +132,15 @@ impl Verdict {
             )
             .so("A controller or an older broker has answered, and these do not run it.")
         });
-        Finding::of_reasons(&self.reasons).into_iter().chain(unchecked).collect()
+        Finding::of_reasons(&self.reasons)
+            .into_iter()
+            .chain(self.missing_evidence())
+            .chain(unchecked)
+            .collect()
     }
 
     pub fn only(mut self, keeps: impl Fn(&DescribedReason) -> bool) -> Verdict {
+        self.missing.retain(|missing| keeps(&missing.reason()));
         self.reasons.retain(keeps);
         self
     }
@@ -130,7 +166,7 @@ impl Verdict {
     }
 
     pub fn fails(&self) -> bool {
-        self.reasons.iter().any(|reason| reason.fails)
+        !is_ready(&self.reasons, &self.missing)
     }
 
     /// `None`: not known.
@@ -140,7 +176,8 @@ impl Verdict {
 
     /// A few of each code.
     pub fn reasons(&self) -> Vec<DescribedReason> {
-        shortened(self.reasons.clone(), NAMED)
+        let missing = self.missing.iter().map(MissingEvidence::reason);
+        shortened(self.reasons.iter().cloned().chain(missing).collect(), NAMED)
     }
 
     pub fn as_value(&self) -> Value {

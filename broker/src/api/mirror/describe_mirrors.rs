@@ -12,6 +12,8 @@ use common::metadata::image::{PartitionImage, TopicImage};
 use common::mirror_state::MirrorState;
 use common::security::acl::{Operation, Resource};
 use common::service::Call;
+use kagami_mirror::answers::{Answer, Reporters, answers, is_ready};
+use kagami_mirror::evidence::Evidence;
 use kagami_mirror::expiry::Expiry;
 use kagami_mirror::gate::shown;
 use kagami_mirror::hindrance::Hindrances;
@@ -21,6 +23,7 @@ use kagami_mirror::synchronous::status::{described_holds, join_sync};
 use protocol::ErrorCode;
 use protocol::messages::{BrokerId as WireBroker, TopicName};
 use protocol::mirror::describe_mirrors::{DescribedMirror, PartitionDetail, TopicPartitions};
+use protocol::mirror::reason::DescribedReason;
 use protocol::mirror::synchronous::SyncState;
 use protocol::mirror::{DescribeMirrorsRequest, DescribeMirrorsResponse};
 
@@ -32,7 +35,7 @@ use crate::mirror::lag::Silence;
 use crate::mirror::synchronous::settler;
 use crate::mirror::view::{Now, ViewEntry};
 
-use super::{bootstrap_of, text};
+use super::{bootstrap_of, evidence, text};
 
 pub async fn handle(
     call: &Call,
@@ -68,6 +71,7 @@ pub async fn handle(
             broker.transactions.describe_hold(&image, told, &sees_topic);
         }
     }
+    let shared = if request.include_readiness { evidence::of_broker(broker, &image) } else { Vec::new() };
     for name in asked {
         let recorded =
             if leaderless(&image, &name) { mirroring.states.recorded_here(&name).await } else { Vec::new() };
@@ -84,6 +88,8 @@ pub async fn handle(
             claim.nothing_lost &= claim.transactions.as_ref().is_none_or(|it| it.groups_in_use.is_empty());
         }
         if request.include_readiness && described.error_code == ErrorCode::None.code() {
+            let observed = evidence::of_mirror(broker, &image, &described, &shared);
+            described.evidence = Some(observed.iter().map(Evidence::described).collect());
             described.readiness = Some(mirroring.readiness(&image, &described, &sees));
         }
         if request.include_consumers && call.may_quietly(Operation::ClusterAction, Resource::Cluster) {
@@ -105,12 +111,8 @@ pub async fn handle(
         response.mirrors.push(described);
     }
     if request.include_readiness {
-        let ordinary =
-            image.topics.by_id.values().filter(|topic| {
-                topic.mirror.as_ref().is_none_or(|of| !image.mirrors.contains_key(&of.mirror))
-            });
-        response.log_damage =
-            ordinary.flat_map(|topic| mirroring.log_damage(topic)).map(|reason| reason.described()).collect();
+        response.log_damage = damage_outside_mirrors(mirroring, &image);
+        response.evidence = Some(evidence::without_copy(&shared).iter().map(Evidence::described).collect());
         response.login_trouble = broker.node.logins.readiness().err().map(text);
     }
     if request.include_tier {
@@ -150,13 +152,30 @@ fn asked_names(request: &DescribeMirrorsRequest, image: &MetadataImage) -> Vec<S
     }
 }
 
-/// Whether this broker's part of the verdict has no reason that fails, and the state of `sync` by its part alone.
-pub fn standing(mirroring: &Mirroring, image: &MetadataImage, name: &str) -> (bool, SyncState) {
+pub fn damage_outside_mirrors(mirroring: &Mirroring, image: &MetadataImage) -> Vec<DescribedReason> {
+    let topics = image.topics.by_id.values();
+    let ordinary =
+        topics.filter(|topic| topic.mirror.as_ref().is_none_or(|of| !image.mirrors.contains_key(&of.mirror)));
+    ordinary.flat_map(|topic| mirroring.log_damage(topic)).map(|reason| reason.described()).collect()
+}
+
+/// A mirror as far as this broker knows it, for the metrics.
+pub struct Standing {
+    pub is_ready: bool,
+    pub answers: Vec<Answer>,
+    pub sync: SyncState,
+}
+
+pub fn standing(broker: &BrokerContext, image: &MetadataImage, name: &str, shared: &[Evidence]) -> Standing {
+    let mirroring = &broker.mirroring;
     let request = DescribeMirrorsRequest { include_readiness: true, ..Default::default() };
     let mut described = describe(mirroring, image, name, &request, &HashMap::new());
     described.sync = mirroring.sync_part(image, &described, false, &|_| true);
-    let is_ready = mirroring.readiness(image, &described, &|_| true).iter().all(|reason| !reason.fails);
-    (is_ready, join_sync(&[described.sync.as_ref()], true).state)
+    let observed = evidence::of_mirror(broker, image, &described, shared);
+    let reasons = mirroring.readiness(image, &described, &|_| true);
+    let answers = answers(&reasons, &observed, Reporters::OneBroker);
+    let is_ready = is_ready(&reasons, answers.iter().flat_map(|answer| &answer.missing));
+    Standing { is_ready, answers, sync: join_sync(&[described.sync.as_ref()], true).state }
 }
 
 fn describe(

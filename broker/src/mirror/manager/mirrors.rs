@@ -3,6 +3,7 @@
 //! configs and the copying of group offsets and ACLs. Started when first needed, stopped with the mirror.
 
 mod access;
+mod evidence;
 mod first_answer;
 
 use std::collections::HashMap;
@@ -415,6 +416,7 @@ impl Mirrors {
         let may_ask_peers = self.config.own_rights.as_ref().is_none_or(|own| own.is_super_user());
         let refresh = Refresh {
             mirror: name.clone(),
+            interval: self.config.refresh_interval,
             defaults: BrokerDefaults {
                 broker: self.config.broker,
                 file: self.config.file.clone(),

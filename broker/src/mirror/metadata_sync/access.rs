@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::checked::Checked;
+use super::last_success::LastSuccess;
 use super::remarks::Remarks;
 use super::runner::SyncJob;
 use super::topics::mirrored;
@@ -40,6 +41,7 @@ pub struct Report {
     pub checked: Checked,
     /// The beginning of the newest try that has ended.
     pub tried: Option<Instant>,
+    pub surveyed: LastSuccess,
     /// How often a switchover has asked for a survey.
     pub hurried: usize,
 }
@@ -82,6 +84,7 @@ impl SyncJob for AccessSync {
         let mut report = self.report.lock();
         report.tried = Some(began);
         if let Some(gaps) = gaps {
+            report.surveyed = LastSuccess::now();
             (report.gaps, report.checked) = (Some(Arc::new(gaps)), checked);
         }
         Ok(())
@@ -102,7 +105,7 @@ impl SyncJob for AccessSync {
     }
 
     fn longest_pause(&self, memory: &Memory) -> Duration {
-        let is_retry = (1..MOST_FAILURES).contains(&memory.failures);
+        let is_retry = (1..MOST_FAILURES).contains(&memory.failures) || self.source_fails(memory);
         if is_retry || self.has_unchecked_topic() { SHORT_PAUSE } else { Duration::MAX }
     }
 }

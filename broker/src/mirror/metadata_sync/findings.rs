@@ -2,11 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use kagami_mirror::readiness::is_config_warning;
 use kagami_mirror::reason::{Reason, ReasonCode};
 
 use super::checked::Checked;
+use super::last_success::LastSuccess;
 use crate::mirror::record::shortened;
 
 /// Of one code. The source chooses the number of its topics, ACLs and groups.
@@ -17,6 +19,11 @@ pub struct Differences {
     /// False until the mirror has compared all its topics once. Until then an empty list proves nothing.
     pub is_complete: bool,
     pub checked: Checked,
+    pub listed: LastSuccess,
+    /// Of the topic whose configs were compared longest ago.
+    pub configs_compared: LastSuccess,
+    /// The usual time between two comparisons of one topic.
+    pub config_period: Duration,
     pub reasons: Vec<Reason>,
     pub of_writer_epochs: Vec<Reason>,
     /// These name ACLs, so only a client that may describe the cluster sees their words.

@@ -13,6 +13,7 @@ pub mod failed_changes;
 pub mod findings;
 mod first_listing;
 mod gained_ids;
+pub mod last_success;
 pub mod offsets;
 mod orphans;
 pub mod outgrown;

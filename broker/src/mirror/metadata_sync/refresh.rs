@@ -21,6 +21,7 @@ use kagami_mirror::withheld::{are_configs_withheld, mark_for_copying};
 use parking_lot::Mutex;
 use protocol::proto::controller::{ProposeMirrorRequest, propose_mirror_request as wire};
 use protocol::{ApiKey, ErrorCode, Request, Response};
+use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::metadata::MetadataCache;
@@ -35,6 +36,7 @@ use super::agreement::{self, Configs};
 use super::checked::Checked;
 use super::defaults::{BrokerDefaults, KnownFiles};
 use super::findings::{Differences, bounded};
+use super::last_success::LastSuccess;
 use super::orphans::{Orphans, returned};
 use super::remarks::Remarks;
 use super::runner::SyncJob;
@@ -55,6 +57,7 @@ const NEW_PARTITIONS: &str = "new partitions";
 /// Brings topics, partitions and configs of one mirror in line with the source.
 pub struct Refresh {
     pub mirror: Arc<str>,
+    pub interval: Duration,
     pub defaults: BrokerDefaults,
     pub client: Arc<SourceClient>,
     pub metadata: Arc<MetadataCache>,
@@ -82,6 +85,7 @@ struct Compared {
     /// `None`: the comparison is due again, and does not wait for its turn.
     settled_for: Option<Association>,
     reasons: Vec<Reason>,
+    at: Instant,
 }
 
 /// The configs that the source has told, and why it has not told the others.
@@ -163,7 +167,7 @@ impl SyncJob for Refresh {
         let of_brokers = self.defaults.unchecked(&image, &memory.files);
         let created = plan.creates.iter().filter_map(|(_, id, _)| image.topic_by_id(*id));
         let checked = Checked::of(topics::mirrored(&began_with, &self.mirror).chain(created));
-        self.publish(bounded(of_topics.chain(hidden).chain(of_configs).chain(of_brokers)), checked);
+        self.publish(bounded(of_topics.chain(hidden).chain(of_configs).chain(of_brokers)), checked, memory);
         // After a failed cycle the runner tries again soon. A new topic must not wait for the whole interval.
         let why = || SourceFailure::CouldNotAsk("the configs of some topics have not arrived".to_owned());
         (has_configs && has_compared).then_some(()).ok_or_else(why)
@@ -198,8 +202,17 @@ impl SyncJob for Refresh {
 }
 
 impl Refresh {
-    fn publish(&self, reasons: Vec<Reason>, checked: Checked) {
+    fn config_period(&self, topics: usize) -> Duration {
+        let turns = topics.div_ceil(CHUNK * CHUNKS_IN_A_CYCLE).max(1);
+        self.interval.max(SHORT_PAUSE).saturating_mul(u32::try_from(turns).unwrap_or(u32::MAX))
+    }
+
+    fn publish(&self, reasons: Vec<Reason>, checked: Checked, memory: &Memory) {
+        let oldest = memory.compared.values().map(|compared| compared.at).min();
         let mut differences = self.differences.lock();
+        differences.listed = LastSuccess::now();
+        differences.configs_compared = oldest.map_or_else(LastSuccess::now, LastSuccess::At);
+        differences.config_period = self.config_period(memory.compared.len());
         for reason in reasons.iter().filter(|reason| !differences.reasons.contains(reason)) {
             let topic = reason.topic.as_deref().unwrap_or_default();
             info!(mirror = %self.mirror, topic, %reason, "the copy differs from its source");
@@ -404,9 +417,12 @@ impl Refresh {
         let image = self.metadata.image();
         memory.compared.retain(|name, _| present.binary_search(name).is_ok());
         let turn = memory.next_chunk..memory.next_chunk + CHUNKS_IN_A_CYCLE;
+        // After an outage of the source, the readiness check must not wait for all turns.
+        let longest_wait = self.config_period(present.len()).saturating_mul(2);
         let mut due = Vec::new();
         for (place, name) in present.iter().enumerate() {
-            let settled_for = memory.compared.get(name).and_then(|compared| compared.settled_for);
+            let recent = memory.compared.get(name).filter(|compared| compared.at.elapsed() < longest_wait);
+            let settled_for = recent.and_then(|compared| compared.settled_for);
             if turn.contains(&(place / CHUNK)) || settled_for != association(&image, name) {
                 due.push(name.clone());
             }
@@ -420,13 +436,15 @@ impl Refresh {
             for name in chunk.iter().filter(|name| !configs.contains_key(*name)) {
                 if drilled.contains(name) {
                     let reasons = vec![Reason::new(ReasonCode::SourceInDrill, "").of_topic(name.clone())];
-                    memory.compared.insert(name.clone(), Compared { settled_for: None, reasons });
+                    memory
+                        .compared
+                        .insert(name.clone(), Compared { settled_for: None, reasons, at: Instant::now() });
                     continue;
                 }
                 let why = refusals.remove(name).unwrap_or_else(|| "no answer".to_owned());
                 let reasons = vec![Reason::new(ReasonCode::ConfigsUnreadable, why).of_topic(name.clone())];
                 let settled_for = association(&image, name).filter(|_| is_answered);
-                memory.compared.insert(name.clone(), Compared { settled_for, reasons });
+                memory.compared.insert(name.clone(), Compared { settled_for, reasons, at: Instant::now() });
             }
             self.copy_configs(&configs, defaults, memory).await;
         }
@@ -483,7 +501,7 @@ impl Refresh {
             let settled_for = association(&image, name).filter(|_| is_settled);
             let mut reasons = configs::reasons(name, source, here, &plan, &tools);
             reasons.extend(fenced_by_another(&self.mirror, name, source));
-            memory.compared.insert(name.clone(), Compared { settled_for, reasons });
+            memory.compared.insert(name.clone(), Compared { settled_for, reasons, at: Instant::now() });
             if !plan.changes.is_empty() {
                 request.configs.push(self.proposal(topic, &plan));
                 changed.push(name.clone());

@@ -6,7 +6,7 @@ use kagami_report::status::Status;
 use kagami_report::status::report::Node;
 use maud::{Markup, html};
 
-use super::{Next, Page, Tone, commands, list_of_findings, marked, or_not_known, table};
+use super::{Next, Page, Tone, answers, commands, list_of_findings, marked, or_not_known, table};
 use crate::console::watching::Seen;
 use crate::status::headline;
 use crate::words::{bytes, clock};
@@ -21,6 +21,7 @@ pub fn page(all: &[Arc<Seen>]) -> Page {
                 @if let Some(facts) = &status.report {
                     @let rows = html! { @for node in &facts.nodes { (row(node, status.at_ms)) } };
                     (table(&format!("Nodes of {}", status.access.name), &HEADINGS, rows))
+                    (answers::shown(&status.access.name, &status.answers()))
                 }
             }
         }

@@ -1,5 +1,6 @@
 //! PURE: the console's HTML. This module has the frame and the pieces that pages share.
 
+mod answers;
 mod causes;
 pub mod clusters;
 pub mod failover;

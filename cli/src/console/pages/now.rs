@@ -10,8 +10,8 @@ use protocol::mirror::operations::{DescribedOperation, Kind as OperationKind, St
 use protocol::mirror::synchronous::SyncState;
 
 use super::{
-    NOT_KNOWN, Next, Page, Tone, Wish, address, clusters, commands, facts, form, list_of_findings, look,
-    marked,
+    NOT_KNOWN, Next, Page, Tone, Wish, address, answers, clusters, commands, facts, form, list_of_findings,
+    look, marked,
 };
 use crate::console::chart::{self, LONG, SHORT, Span};
 use crate::console::watching::{Product, Seen, failed_over};
@@ -67,6 +67,7 @@ fn block(all: &[Arc<Seen>], seen: &Seen, mirror: &MirrorStatus, span: Span, toke
             }
             @if !findings.is_empty() { div.padded { h3 { "Findings" } (list_of_findings(&findings)) } }
             (operations(seen, mirror))
+            (answers::shown(&format!("{} at {}", mirror.name, here.name), &mirror.verdict.answers()))
             @if let Some(series) = seen.series.get(&mirror.name).filter(|_| copies) {
                 div.padded {
                     div.row.apart {

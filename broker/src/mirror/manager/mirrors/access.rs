@@ -10,6 +10,7 @@ use common::metadata::image::ConfigMap;
 use common::metadata::record::ConfigResourceType;
 use common::process::task::spawn_on;
 use kagami_mirror::access::{offers_scram, reasons, reasons_after_failover};
+use kagami_mirror::evidence::Observation;
 use kagami_mirror::reason::{Reason, ReasonCode};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -37,6 +38,15 @@ pub(super) struct AccessHandle {
 }
 
 impl AccessHandle {
+    pub(super) fn observation(&self, refresh_interval: Duration) -> Observation {
+        let report = self.report.lock();
+        match &report.gaps {
+            _ if !self.is_awaited => Observation::NotUsed,
+            Some(gaps) if gaps.users_hidden.is_some() => Observation::Unavailable,
+            _ => report.surveyed.observation(refresh_interval.saturating_mul(REFRESHES_IN_A_PAUSE)),
+        }
+    }
+
     /// `None`: the survey can find nothing that the readiness check must wait for.
     pub(super) fn checked(&self) -> Option<Checked> {
         self.is_awaited.then(|| self.report.lock().checked.clone())

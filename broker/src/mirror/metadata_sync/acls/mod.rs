@@ -31,6 +31,7 @@ use tracing::{info, warn};
 use self::plan::{Missing, Plan, Planner};
 use super::checked::Checked;
 use super::findings::{bounded, printable};
+use super::last_success::LastSuccess;
 use super::runner::SyncJob;
 use super::topics::mirrored;
 use crate::mirror::context::MirrorDeps;
@@ -53,6 +54,7 @@ pub struct Report {
     round: Option<(AclRound, i64)>,
     /// The beginning of the newest round that has ended.
     tried_ms: Option<i64>,
+    pub compared: LastSuccess,
     /// How often a switchover has asked for a round.
     pub hurried: usize,
     /// Why the ACLs of the source are not all here.
@@ -160,6 +162,9 @@ impl SyncJob for AclSync {
             Err(why) => Some(printable(why)),
         };
         let mut report = self.report.lock();
+        if round.is_ok() || has_no_authorizer {
+            report.compared = LastSuccess::now();
+        }
         report.failure = failure.map(|why| Reason::new(ReasonCode::AclsNotCopied, why));
         (report.refusal, report.awaits_undo) = (refusal, awaits_undo);
         (report.tried_ms, report.tried) = (Some(began_ms), tried);

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use protocol::{ApiKey, ErrorCode, Response};
 
 use super::{PAUSE_BEFORE_FIRST_ROUND, Report};
+use crate::mirror::metadata_sync::last_success::LastSuccess;
 use crate::mirror::metadata_sync::runner::SyncJob;
 use crate::mirror::source::SourceClient;
 use crate::mirror::source::client::unexpected;
@@ -62,13 +63,16 @@ pub struct AclWatch {
 
 impl SyncJob for AclWatch {
     const NAME: &'static str = "uncopied ACLs";
-    /// The source has answered once.
+    /// The source has answered the last question.
     type Memory = bool;
 
     /// If the source is lost, its last answer still holds.
     async fn cycle(&self, has_answered: &mut bool) -> Result<(), SourceFailure> {
+        *has_answered = false;
         if let Ok(has_acls) = source_has_acls(&self.client).await {
-            self.report.lock().failure = has_acls.then(|| self.obstacle.clone());
+            let mut report = self.report.lock();
+            report.compared = LastSuccess::now();
+            report.failure = has_acls.then(|| self.obstacle.clone());
             *has_answered = true;
         }
         Ok(())

@@ -1,0 +1,61 @@
+//! Collects what this broker has observed for the readiness check (ADR 128). It only reads what the jobs have noted.
+
+use common::metadata::MetadataImage;
+use kagami_mirror::evidence::{Evidence, EvidenceKind, Observation, Question};
+use kagami_mirror::readiness::BEHIND_MS;
+use kagami_mirror::summary::expires;
+use protocol::mirror::describe_mirrors::DescribedMirror;
+
+use crate::api::BrokerContext;
+use crate::mirror::metadata_sync::topics::mirrored;
+
+/// What does not depend on a mirror.
+pub fn of_broker(broker: &BrokerContext, _image: &MetadataImage) -> Vec<Evidence> {
+    let coordinators = match broker.groups.loading_for_ms().max(broker.transactions.loading_for_ms()) {
+        Some(age_ms) => Observation::Awaited { age_ms, limit_ms: BEHIND_MS },
+        None => Observation::Seen { age_ms: 0, limit_ms: BEHIND_MS },
+    };
+    vec![EvidenceKind::Coordinators.with(coordinators)]
+}
+
+/// For the cluster itself, and for a mirror that copies nothing. `shared` comes from `of_broker`.
+pub fn without_copy(shared: &[Evidence]) -> Vec<Evidence> {
+    let is_used = |kind: EvidenceKind| {
+        matches!(kind.question(), Question::Records | Question::Clients | Question::Backup)
+    };
+    let unused =
+        EvidenceKind::ALL.iter().filter(|kind| !is_used(**kind)).map(|kind| kind.with(Observation::NotUsed));
+    shared.iter().copied().filter(|evidence| is_used(evidence.kind)).chain(unused).collect()
+}
+
+/// `shared` comes from `of_broker`.
+pub fn of_mirror(
+    broker: &BrokerContext,
+    image: &MetadataImage,
+    described: &DescribedMirror,
+    shared: &[Evidence],
+) -> Vec<Evidence> {
+    let name = described.mirror_name.as_str();
+    let mut of_jobs = broker.mirroring.manager.mirrors().evidence(name);
+    let is_drill = image.mirrors.get(name).is_some_and(|mirror| mirror.mode.drill.is_some());
+    if mirrored(image, name).next().is_none() && !is_drill {
+        // Patterns that match no topic yet still need a listing.
+        of_jobs.retain(|evidence| evidence.kind == EvidenceKind::TopicListing);
+        return [without_copy(shared), of_jobs].concat();
+    }
+    let fetches = EvidenceKind::SourceFetch.with(source_fetches(described, broker.mirroring.broker.0));
+    [shared, &of_jobs, &[fetches]].concat()
+}
+
+fn source_fetches(described: &DescribedMirror, leader: i32) -> Observation {
+    let partitions = described.topics.iter().flat_map(|topic| &topic.partitions);
+    // A partition without a leader fetches nothing, and no other broker would report that.
+    let own = partitions.filter(|it| it.leader_id.0 == leader || it.leader_id.0 < 0);
+    let copies = own.filter(|it| !it.writable && !it.failover_accepted && !expires(it));
+    match copies.map(|it| it.source_answered_ms_ago).max_by_key(|age_ms| (*age_ms < 0, *age_ms)) {
+        None => Observation::NotUsed,
+        // The state of such a partition fails the check already.
+        Some(..0) => Observation::Awaited { age_ms: 0, limit_ms: BEHIND_MS },
+        Some(age_ms) => Observation::Seen { age_ms, limit_ms: BEHIND_MS },
+    }
+}

@@ -1,0 +1,46 @@
+//! The evidence that the sync jobs of a mirror give to the readiness check (ADR 128).
+
+use kagami_mirror::evidence::{Evidence, EvidenceKind, Observation};
+use kagami_mirror::readiness::BEHIND_MS;
+use protocol::mirror::describe_mirrors::GroupOffsets;
+
+use super::Mirrors;
+
+impl Mirrors {
+    /// Empty if this broker runs no jobs for the mirror.
+    pub fn evidence(&self, name: &str) -> Vec<Evidence> {
+        let running = self.running.lock();
+        let Some(mirror) = running.get(name) else { return Vec::new() };
+        let Some(sync) = &mirror.sync else { return Vec::new() };
+        let interval = self.config.refresh_interval;
+        let offsets = mirror.client.settings().groups.as_ref().map_or(Observation::NotUsed, |groups| {
+            of_offsets(
+                &sync.offsets_report.lock().described(self.deps.clock.steady_ms()),
+                groups.sync_interval_ms,
+            )
+        });
+        let acls = match sync.acls_job.is_some() || sync.acls_watch.is_some() {
+            true => sync.acls_report.lock().compared.observation(interval),
+            false => Observation::NotUsed,
+        };
+        let users = sync.access.observation(interval);
+        let refresh = sync.differences.lock();
+        vec![
+            EvidenceKind::TopicListing.with(refresh.listed.observation(interval)),
+            EvidenceKind::ConfigSync
+                .with(refresh.configs_compared.observation(refresh.config_period.max(interval))),
+            EvidenceKind::OffsetSync.with(offsets),
+            EvidenceKind::AclSync.with(acls),
+            EvidenceKind::UserCheck.with(users),
+        ]
+    }
+}
+
+fn of_offsets(report: &GroupOffsets, interval_ms: i32) -> Observation {
+    let (since_sync_ms, limit_ms) = (report.without_full_round_ms.max(0), BEHIND_MS + i64::from(interval_ms));
+    match report.full_round_began_ms_ago {
+        ..0 => Observation::Awaited { age_ms: since_sync_ms, limit_ms },
+        // Idle groups take turns, so the oldest of them may be older than the newest sync.
+        age_ms => Observation::Seen { age_ms, limit_ms: limit_ms + (age_ms - since_sync_ms).max(0) },
+    }
+}

@@ -1,0 +1,27 @@
+//! PURE: the seven questions of the readiness check, with their answers.
+
+use kagami_mirror::answers::{Answer, Outcome};
+use maud::{Markup, html};
+
+use super::{Tone, marked, table};
+
+/// `subject` is a mirror or a cluster.
+pub fn shown(subject: &str, answers: &[Answer]) -> Markup {
+    let rows = html! {
+        @for answer in answers {
+            tr {
+                th scope="row" { (answer.question.text()) }
+                td {
+                    @match answer.outcome {
+                        Outcome::Yes => (marked(Tone::Good, "yes")),
+                        Outcome::No => (marked(Tone::Bad, "no")),
+                        Outcome::Unknown => (marked(Tone::Warning, "unknown")),
+                        Outcome::NotUsed => { span.quiet { "not used" } }
+                    }
+                }
+                td { (answer.grounds()) }
+            }
+        }
+    };
+    table(&format!("Readiness of {subject}"), &["Readiness check", "Answer", "Details"], rows)
+}

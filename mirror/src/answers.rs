@@ -1,0 +1,283 @@
+//! PURE: turns reasons and evidence into the answers to the seven questions (ADR 128).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use common::words::duration_ms;
+use protocol::mirror::reason::DescribedReason;
+
+use crate::evidence::{Evidence, EvidenceKind, Observation, Question};
+use crate::reason::{Reason, ReasonCode};
+
+/// The worst is the greatest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Outcome {
+    NotUsed,
+    Yes,
+    Unknown,
+    No,
+}
+
+impl Outcome {
+    pub const fn name(self) -> &'static str {
+        match self {
+            Outcome::NotUsed => "not_used",
+            Outcome::Yes => "yes",
+            Outcome::Unknown => "unknown",
+            Outcome::No => "no",
+        }
+    }
+}
+
+/// Whose reports the check has. The least complete is the greatest.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Reporters {
+    /// So a kind of evidence that none of them names is missing.
+    #[default]
+    AllBrokers,
+    /// Other brokers may have the kinds that this one does not name.
+    OneBroker,
+    /// A broker is silent or older, or a controller has answered.
+    Incomplete,
+}
+
+/// Evidence that is missing, or older than its limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MissingEvidence {
+    pub kind: EvidenceKind,
+    /// `None`: no broker names this kind.
+    pub overdue: Option<Observation>,
+}
+
+impl MissingEvidence {
+    /// Production can move to a cluster that has no backup.
+    pub fn affects_readiness(&self) -> bool {
+        self.kind.question() != Question::Backup
+    }
+
+    pub fn detail(&self) -> String {
+        let what = self.kind.text();
+        match self.overdue {
+            Some(Observation::Seen { age_ms, limit_ms }) => {
+                format!(
+                    "the last {what} is {} old, and the limit is {}",
+                    duration_ms(age_ms),
+                    duration_ms(limit_ms)
+                )
+            }
+            Some(Observation::Awaited { age_ms, limit_ms }) => {
+                format!(
+                    "there has been no {what} for {}, and the limit is {}",
+                    duration_ms(age_ms),
+                    duration_ms(limit_ms)
+                )
+            }
+            _ => format!("the brokers know of no {what}"),
+        }
+    }
+
+    pub fn reason(&self) -> DescribedReason {
+        let reason = Reason::new(ReasonCode::NotKnown, self.detail());
+        DescribedReason { fails: self.affects_readiness(), ..reason.described() }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Answer {
+    pub question: Question,
+    pub outcome: Outcome,
+    /// Of all reasons of this question, including those that only warn.
+    pub codes: BTreeSet<ReasonCode>,
+    /// The weakest report of each kind that is in use.
+    pub evidence: BTreeMap<EvidenceKind, Observation>,
+    /// Empty if a failing reason explains why the evidence is missing.
+    pub missing: Vec<MissingEvidence>,
+}
+
+impl Answer {
+    /// Of the oldest evidence. `None`: there is none, or some of it has never been seen.
+    pub fn age_ms(&self) -> Option<i64> {
+        let ages = self.evidence.values().map(|observation| match observation {
+            Observation::Seen { age_ms, .. } => Some(*age_ms),
+            _ => None,
+        });
+        ages.collect::<Option<Vec<_>>>()?.into_iter().max()
+    }
+
+    /// What the answer rests on, for a person. It may be empty.
+    pub fn grounds(&self) -> String {
+        let doubt = |(kind, observation): (&EvidenceKind, &Observation)| match observation {
+            _ if observation.is_overdue() => {
+                Some(MissingEvidence { kind: *kind, overdue: Some(*observation) }.detail())
+            }
+            Observation::Awaited { .. } => Some(format!("no {} yet", kind.text())),
+            Observation::Unavailable => Some(format!("no {} is available", kind.text())),
+            Observation::Seen { .. } | Observation::NotUsed => None,
+        };
+        match self.outcome {
+            Outcome::NotUsed => String::new(),
+            Outcome::Yes => {
+                self.age_ms().map(|age| format!("checked {} ago", duration_ms(age))).unwrap_or_default()
+            }
+            Outcome::No => Vec::from_iter(self.codes.iter().map(|code| code.name())).join(", "),
+            Outcome::Unknown => self
+                .evidence
+                .iter()
+                .find_map(doubt)
+                .unwrap_or_else(|| "a broker has not reported its evidence".to_owned()),
+        }
+    }
+
+    /// `Can all records be read? yes (checked 4 s ago)`.
+    pub fn line(&self) -> String {
+        let (question, outcome) = (self.question.text(), self.outcome.name().replace('_', " "));
+        match self.grounds() {
+            grounds if grounds.is_empty() => format!("{question} {outcome}"),
+            grounds => format!("{question} {outcome} ({grounds})"),
+        }
+    }
+
+    /// Makes this the answer for both parts of a cluster.
+    pub fn join(&mut self, other: Answer) {
+        self.outcome = self.outcome.max(other.outcome);
+        self.codes.extend(other.codes);
+        self.missing.extend(other.missing);
+        for (kind, observation) in other.evidence {
+            let kept = self.evidence.entry(kind).or_insert(observation);
+            *kept = std::cmp::max_by_key(*kept, observation, weakness);
+        }
+    }
+}
+
+fn weakness(observation: &Observation) -> (bool, u8, i64) {
+    let (rank, age_ms) = match *observation {
+        Observation::NotUsed => (0, 0),
+        Observation::Seen { age_ms, .. } => (1, age_ms),
+        Observation::Awaited { age_ms, .. } => (2, age_ms),
+        Observation::Unavailable => (3, 0),
+    };
+    (observation.is_overdue(), rank, age_ms)
+}
+
+/// One answer for each of the seven questions, in their order.
+pub fn answers(reasons: &[DescribedReason], evidence: &[Evidence], reporters: Reporters) -> Vec<Answer> {
+    let names = BTreeSet::from_iter(reasons.iter().map(|reason| (reason.code.as_str(), reason.fails)));
+    let codes =
+        Vec::from_iter(names.iter().filter_map(|(name, fails)| Some((ReasonCode::from_name(name)?, *fails))));
+    let failing =
+        BTreeSet::from_iter(codes.iter().filter(|(_, fails)| *fails).map(|(code, _)| code.question()));
+    let answer = |question: Question| {
+        let is_no = failing.contains(&Some(question));
+        let own = codes.iter().map(|(code, _)| *code).filter(|code| code.question() == Some(question));
+        let mut answer = Answer {
+            question,
+            outcome: if is_no { Outcome::No } else { Outcome::NotUsed },
+            codes: own.collect(),
+            evidence: BTreeMap::new(),
+            missing: Vec::new(),
+        };
+        for &kind in EvidenceKind::ALL.iter().filter(|kind| kind.question() == question) {
+            let reports = evidence.iter().filter(|report| report.kind == kind);
+            let weakest = reports.map(|report| report.observation).max_by_key(weakness);
+            let is_explained = is_no || kind.needs_source() && failing.contains(&Some(Question::Current));
+            let (outcome, is_missing) = match weakest {
+                Some(observation) if observation.is_overdue() => (Outcome::Unknown, !is_explained),
+                _ if reporters == Reporters::Incomplete => (Outcome::Unknown, false),
+                Some(Observation::Seen { .. }) => (Outcome::Yes, false),
+                Some(Observation::Awaited { .. } | Observation::Unavailable) => (Outcome::Unknown, false),
+                None if reporters == Reporters::AllBrokers => (Outcome::Unknown, failing.is_empty()),
+                Some(Observation::NotUsed) | None => (Outcome::NotUsed, false),
+            };
+            answer.outcome = answer.outcome.max(outcome);
+            answer.evidence.extend(weakest.filter(|it| *it != Observation::NotUsed).map(|it| (kind, it)));
+            if is_missing {
+                answer.codes.insert(ReasonCode::NotKnown);
+                answer.missing.push(MissingEvidence { kind, overdue: weakest });
+            }
+        }
+        answer
+    };
+    Question::ALL.map(answer).into()
+}
+
+/// Production could move here. A reason that fails makes its question `no`, or belongs to the health of the cluster.
+pub fn is_ready<'a>(
+    reasons: &[DescribedReason],
+    missing: impl IntoIterator<Item = &'a MissingEvidence>,
+) -> bool {
+    !reasons.iter().any(|reason| reason.fails) && !missing.into_iter().any(MissingEvidence::affects_readiness)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Outcome::*;
+    use super::*;
+
+    const FRESH: Observation = Observation::Seen { age_ms: 10, limit_ms: 10 };
+    const OLD: Observation = Observation::Seen { age_ms: 3, limit_ms: 2 };
+
+    /// All other kinds are fresh. Gives the answer to the kind's question, and whether the copy is ready.
+    fn checked(
+        kind: EvidenceKind,
+        reports: &[Observation],
+        codes: &[ReasonCode],
+        reporters: Reporters,
+    ) -> (Answer, bool) {
+        let others = EvidenceKind::ALL.iter().filter(|other| **other != kind).map(|other| other.with(FRESH));
+        let evidence = Vec::from_iter(others.chain(reports.iter().map(|report| kind.with(*report))));
+        let reasons = Vec::from_iter(codes.iter().map(|code| Reason::new(*code, "").described()));
+        let all = answers(&reasons, &evidence, reporters);
+        (
+            all[kind.question() as usize].clone(),
+            is_ready(&reasons, all.iter().flat_map(|answer| &answer.missing)),
+        )
+    }
+
+    #[test]
+    fn each_kind_of_evidence_fails_the_check_if_it_is_missing_or_old_at_one_broker() {
+        let never = Observation::Awaited { age_ms: 3, limit_ms: 2 };
+        for &kind in EvidenceKind::ALL {
+            for reports in [&[][..], &[OLD, FRESH], &[Observation::Unavailable, never]] {
+                let (answer, is_ready) = checked(kind, reports, &[], Reporters::AllBrokers);
+                assert_eq!((answer.outcome, answer.missing.len()), (Unknown, 1), "{kind:?} {reports:?}");
+                assert_eq!(is_ready, kind.question() == Question::Backup);
+            }
+        }
+    }
+
+    #[test]
+    fn evidence_that_is_withheld_or_not_yet_due_is_unknown_and_fails_nothing() {
+        for (reports, reporters, outcome) in [
+            (&[FRESH, Observation::NotUsed][..], Reporters::AllBrokers, Yes),
+            (&[Observation::NotUsed], Reporters::AllBrokers, NotUsed),
+            (&[FRESH, Observation::Unavailable], Reporters::AllBrokers, Unknown),
+            (&[Observation::Awaited { age_ms: 1, limit_ms: 2 }], Reporters::AllBrokers, Unknown),
+            (&[FRESH], Reporters::Incomplete, Unknown),
+            (&[], Reporters::Incomplete, Unknown),
+            (&[], Reporters::OneBroker, NotUsed),
+        ] {
+            let (answer, is_ready) = checked(EvidenceKind::TopicListing, reports, &[], reporters);
+            assert_eq!((answer.outcome, is_ready), (outcome, true), "{reports:?} {reporters:?}");
+        }
+    }
+
+    #[test]
+    fn only_a_reason_that_fails_makes_the_answer_no() {
+        for (code, expected) in
+            [(ReasonCode::AclsDiffer, (Yes, true)), (ReasonCode::AclsNotCopied, (No, false))]
+        {
+            let (answer, is_ready) = checked(EvidenceKind::AclSync, &[FRESH], &[code], Reporters::AllBrokers);
+            assert_eq!(
+                ((answer.outcome, is_ready), answer.age_ms(), answer.codes),
+                (expected, Some(10), [code].into())
+            );
+        }
+    }
+
+    #[test]
+    fn a_lost_source_explains_only_the_evidence_that_needs_it() {
+        for (kind, missing) in [(EvidenceKind::AclSync, 0), (EvidenceKind::Coordinators, 1)] {
+            let (answer, _) = checked(kind, &[OLD], &[ReasonCode::SourceSilent], Reporters::AllBrokers);
+            assert_eq!((answer.outcome, answer.missing.len()), (Unknown, missing));
+        }
+    }
+}
