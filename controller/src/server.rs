@@ -206,6 +206,7 @@ impl ControllerServer {
             listener: listener.clone(),
             raft: raft.clone(),
             disk: disk.clone(),
+            quorum_probe: Default::default(),
             reports: MirrorReports::default(),
             questions: Default::default(),
             claims: Default::default(),
@@ -229,6 +230,8 @@ impl ControllerServer {
         tasks.spawn("quorum certificates", transport.watch_files(shutdown.clone()));
 
         tasks.spawn_critical("metadata writer", writer);
+        tasks.spawn("disk probe", disk.clone().keep_probing(shutdown.clone()));
+        tasks.spawn("quorum probe", crate::api::quorum_probe::keep_asking(context.clone()));
         tasks.spawn("disk reserve", disk.keep_watching(listener.clone(), shutdown.clone()));
         tasks.spawn("master key rotation", crate::api::master_keys::rotate(context.clone()));
         tasks.spawn("pulses of brokers", crate::api::pulses::keep_watching(context.clone()));

@@ -12,6 +12,7 @@ pub mod master_keys;
 mod peer_address;
 pub mod publisher;
 pub mod pulses;
+mod quorum_probe;
 mod refusals;
 pub mod roll_call;
 pub mod separation;

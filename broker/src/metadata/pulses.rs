@@ -10,6 +10,7 @@ use common::ids::MetadataOffset;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
+use kagami_mirror::evidence::Observation;
 use parking_lot::Mutex;
 use protocol::proto::controller::ReportMirrorRequest;
 use protocol::proto::controller::report_mirror_request::Pulse;
@@ -19,6 +20,7 @@ use tonic::Code;
 
 use super::controller_channel::ControllerChannel;
 use super::controllers::Controller;
+use super::quorum_probe::HeardProbe;
 use super::session::Session;
 
 const PULSE_TIMEOUT: Duration = Duration::from_millis(PULSE_TIMEOUT_MS);
@@ -41,11 +43,17 @@ pub struct PulseWatch {
     began: Instant,
     lease: Mutex<Session>,
     active: watch::Sender<Option<Active>>,
+    probe: Mutex<HeardProbe>,
 }
 
 impl Default for PulseWatch {
     fn default() -> PulseWatch {
-        PulseWatch { began: Instant::now(), lease: Mutex::default(), active: watch::Sender::new(None) }
+        PulseWatch {
+            began: Instant::now(),
+            lease: Mutex::default(),
+            active: watch::Sender::new(None),
+            probe: Mutex::default(),
+        }
     }
 }
 
@@ -57,6 +65,11 @@ impl PulseWatch {
     /// How long no active controller has answered.
     pub fn silence(&self) -> Duration {
         self.active.borrow().as_ref().map_or(self.began, |active| active.answered).elapsed()
+    }
+
+    /// The last test write by a majority of the controllers, and why it has failed, if it has.
+    pub fn controller_write(&self) -> (Observation, Option<String>) {
+        self.probe.lock().observation(self.began.elapsed().as_millis() as i64)
     }
 
     pub(super) fn active_address(&self) -> Option<String> {
@@ -175,6 +188,7 @@ async fn send(
         answered: Instant::now(),
     };
     if watch.note(active) {
+        watch.probe.lock().note(response.quorum_probe, sent.as_millis() as i64);
         channel.begin_calls_at(&controller.address);
     }
     true

@@ -21,6 +21,7 @@ pub mod propose_mirror;
 mod propose_tier;
 pub mod pulses;
 pub mod questions;
+pub mod quorum_probe;
 pub mod relay;
 pub mod rivals;
 pub mod safe_stop;
@@ -70,6 +71,7 @@ pub struct ApiContext {
     pub listener: Arc<MetadataListener>,
     pub raft: RaftLog,
     pub disk: Arc<LogDisk>,
+    pub quorum_probe: quorum_probe::LastSurvey,
     pub reports: MirrorReports,
     pub questions: Questions,
     pub pulses: PulseWatch,

@@ -63,6 +63,7 @@ pub(super) fn answer(
     Ok(wire::ReportMirrorResponse {
         term: status.term,
         metadata_offset: image.offset.0,
+        quorum_probe: Some(context.quorum_probe.for_brokers()),
         ..Default::default()
     })
 }

@@ -256,6 +256,7 @@ impl Peers for Services {
                 path: disk.path.to_string(),
                 total_bytes: disk.total_bytes,
                 usable_bytes: disk.usable_bytes,
+                probe: Some(self.context.disk.last_probe()),
             }),
             is_leaving: self.context.stops.is_leaving(),
             hears_brokers: self.context.pulses.hears_brokers(),

@@ -26,6 +26,7 @@ pub mod partition_count;
 pub mod placement;
 pub mod producer_id;
 pub mod pulses;
+pub mod quorum_probe;
 pub mod quota;
 pub mod reassignment;
 pub mod restore;

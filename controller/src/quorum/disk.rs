@@ -1,18 +1,20 @@
 //! Measures the disk of the metadata log, and keeps a reserve on it. A voter that cannot write must exit, and the first
-//! write to a full disk of a quiet standby is likely to be its failover (ADR 125).
+//! write to a full disk of a quiet standby is likely to be its failover (ADR 125). Test writes show that the disk works.
 
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use common::process::concurrent::spawn_blocking;
 use parking_lot::Mutex;
 use protocol::mirror::cluster_report::DiskReport;
 use protocol::mirror::operations::Kind;
+use protocol::proto::controller::DiskProbe;
+use protocol::proto::controller::disk_probe::Outcome;
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use tokio_util::sync::CancellationToken;
 
@@ -32,6 +34,8 @@ const RESERVE_FILE: &str = "disk.reserve";
 /// Another program may take what the second part frees, so the third waits for a failover or a restart.
 const FAILOVER_FILE: &str = "failover.reserve";
 const BOTH_FILES: &[&str] = &[RESERVE_FILE, FAILOVER_FILE];
+const PROBE_FILE: &str = "disk.probe";
+const PROBE_EVERY: Duration = Duration::from_secs(5);
 /// The unit of `st_blocks`.
 const BLOCK_BYTES: u64 = 512;
 
@@ -56,12 +60,19 @@ pub struct LogDisk {
     /// From the last look, so that no request waits for the disk.
     space: Mutex<Option<Space>>,
     has_warned: AtomicBool,
+    /// When the last test write ended, or why it failed.
+    probed: Mutex<Option<io::Result<Instant>>>,
 }
 
 impl LogDisk {
     /// Call this before the log is opened, which needs free space.
     pub fn open(directory: PathBuf) -> Arc<LogDisk> {
-        let disk = LogDisk { directory, space: Mutex::default(), has_warned: AtomicBool::new(false) };
+        let disk = LogDisk {
+            directory,
+            space: Mutex::default(),
+            has_warned: AtomicBool::new(false),
+            probed: Mutex::default(),
+        };
         disk.look(|space| disk.free_one_if_full(space, BOTH_FILES));
         Arc::new(disk)
     }
@@ -76,6 +87,41 @@ impl LogDisk {
             total_bytes: told(space.map(|space| space.size_bytes)),
             usable_bytes: told(space.map(|space| space.free_bytes)),
         }
+    }
+
+    pub fn last_probe(&self) -> DiskProbe {
+        if self.space.lock().is_some_and(Space::is_full) {
+            return DiskProbe { outcome: Some(Outcome::Fault("its disk is full".to_owned())) };
+        }
+        let outcome = self.probed.lock().as_ref().map(|probed| match probed {
+            Ok(synced) => Outcome::SyncedMsAgo(synced.elapsed().as_millis() as u64),
+            Err(error) => Outcome::Fault(format!("cannot write {PROBE_FILE}: {error}")),
+        });
+        DiskProbe { outcome }
+    }
+
+    /// This is a task of its own, so that a slow sync never keeps the reserve from a failover.
+    pub async fn keep_probing(self: Arc<LogDisk>, shutdown: CancellationToken) {
+        while !shutdown.is_cancelled() {
+            let disk = self.clone();
+            shutdown.run_until_cancelled(spawn_blocking(move || disk.probe())).await;
+            shutdown.run_until_cancelled(tokio::time::sleep(PROBE_EVERY)).await;
+        }
+    }
+
+    /// The file is overwritten in place, so it takes none of the room that the reserve frees.
+    fn probe(&self) {
+        let path = self.directory.join(PROBE_FILE);
+        let probed = File::options().write(true).create(true).truncate(false).open(&path).and_then(|file| {
+            file.write_all_at(b"The controller writes this file to test its disk.\n", 0)?;
+            file.sync_data()?;
+            Ok(Instant::now())
+        });
+        let has_failed_before = matches!(*self.probed.lock(), Some(Err(_)));
+        if !has_failed_before && let Err(error) = &probed {
+            tracing::warn!("the test write to {} has failed: {error}. Check this disk", path.display());
+        }
+        *self.probed.lock() = Some(probed);
     }
 
     pub async fn keep_watching(

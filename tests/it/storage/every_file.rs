@@ -347,7 +347,7 @@ async fn restore_controller(side: &mut Side, node: i32) -> Result<()> {
 }
 
 /// The kinds of a controller's files, by the beginnings of their paths. The store numbers some files anew at a start.
-const OF_CONTROLLER: [&str; 12] = [
+const OF_CONTROLLER: [&str; 13] = [
     "quorum/store/blobs/",
     "quorum/snapshots/",
     "quorum/store/snap.",
@@ -358,6 +358,7 @@ const OF_CONTROLLER: [&str; 12] = [
     "quorum-created",
     "meta.properties",
     ".lock",
+    "disk.probe",
     "disk.reserve",
     "failover.reserve",
 ];
