@@ -6,6 +6,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use common::ids::{BrokerEpoch, BrokerId};
@@ -29,6 +30,8 @@ use crate::mirror::report::report;
 
 const REPORT_PAUSE: Duration = Duration::from_millis(100);
 const LISTEN_PAUSE: Duration = Duration::from_secs(1);
+/// After a change of the role, the port opens or closes before the next test connection.
+const TIME_TO_FOLLOW: Duration = Duration::from_millis(50);
 
 /// The port of a closed listener. The system gives a bound port to no outgoing connection.
 pub(super) struct ClosedPort {
@@ -72,10 +75,12 @@ pub(super) struct BootstrapDoor {
 impl BootstrapDoor {
     pub(super) async fn serve(self, port: ClosedPort, shutdown: CancellationToken) {
         let (sender, is_open) = watch::channel(false);
+        let (address, is_served) = (port.address, AtomicBool::new(false));
         tokio::join!(
+            shutdown.run_until_cancelled(Box::pin(self.keep_probing(address, is_open.clone(), &is_served))),
             shutdown.run_until_cancelled(Box::pin(self.keep_reporting(is_open.clone()))),
             shutdown.run_until_cancelled(self.follow_metadata(sender)),
-            self.listen_while(is_open, port, &shutdown)
+            self.listen_while(is_open, port, &is_served, &shutdown)
         );
     }
 
@@ -146,11 +151,29 @@ impl BootstrapDoor {
         }
     }
 
+    async fn keep_probing(
+        &self,
+        address: SocketAddr,
+        mut is_open: watch::Receiver<bool>,
+        is_served: &AtomicBool,
+    ) {
+        loop {
+            let should_be_open = *is_open.borrow();
+            let reception = self.entrance.probe.connect(address, is_served.load(Ordering::Relaxed)).await;
+            let pause = self.pair.note_probe(should_be_open, reception);
+            if timeout(pause, becomes(&mut is_open, !should_be_open)).await == Ok(false) {
+                return;
+            }
+            sleep(TIME_TO_FOLLOW).await;
+        }
+    }
+
     /// Ends when the sender of `is_open` is gone.
     async fn listen_while(
         &self,
         mut is_open: watch::Receiver<bool>,
         mut port: ClosedPort,
+        is_served: &AtomicBool,
         shutdown: &CancellationToken,
     ) {
         let address = port.address;
@@ -167,8 +190,10 @@ impl BootstrapDoor {
             let serving = async {
                 if let Some(listener) = closing.run_until_cancelled(port.open()).await {
                     let (entrance, limits) = (self.entrance.clone(), self.limits.clone());
+                    is_served.store(true, Ordering::Relaxed);
                     network::serve(listener, entrance, self.dispatcher.clone(), limits, closing.clone())
                         .await;
+                    is_served.store(false, Ordering::Relaxed);
                 }
             };
             let closes = async {

@@ -7,6 +7,7 @@ use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
 
 use super::Stream;
+use super::probe::Probe;
 use crate::config::security::ConnectionLimits;
 use crate::config::{ConfigError, ListenerEndpoint, SecurityConfig, SecurityProtocol};
 use crate::process::telemetry::Metrics;
@@ -16,6 +17,7 @@ use crate::security::tls::{Certificate, HandshakeError, TlsContext};
 pub struct Entrance {
     pub name: Arc<str>,
     pub connections: ConnectionLimits,
+    pub probe: Probe,
     pub(super) protocol: SecurityProtocol,
     pub(super) tls: Option<TlsContext>,
 }
@@ -25,6 +27,7 @@ impl Entrance {
         Entrance {
             name: name.into(),
             connections: ConnectionLimits::default(),
+            probe: Probe::default(),
             protocol: SecurityProtocol::Plaintext,
             tls: None,
         }
@@ -85,7 +88,13 @@ impl Entrances {
             let connections = security.connections.get(&listener.name).cloned().unwrap_or_default();
             entrances.insert(
                 listener.name.clone(),
-                Entrance { name: listener.name.as_str().into(), connections, protocol, tls },
+                Entrance {
+                    name: listener.name.as_str().into(),
+                    connections,
+                    probe: Probe::default(),
+                    protocol,
+                    tls,
+                },
             );
         }
         Ok(Entrances(entrances))

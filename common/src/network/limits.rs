@@ -186,6 +186,10 @@ struct Counts {
 }
 
 impl ConnectionCounts {
+    pub(super) fn has_room(&self, limits: &ConnectionLimits) -> bool {
+        self.counts.lock().total < limits.total
+    }
+
     /// `None` when a limit is reached.
     pub(super) fn admit(
         self: &Arc<Self>,

@@ -158,6 +158,13 @@ impl Door {
                 }
             };
             let has_room = !descriptors::is_of_reserve(&socket, Caller::Client);
+            if self
+                .entrance
+                .probe
+                .answers(peer, || has_room && self.counts.has_room(&self.entrance.connections))
+            {
+                continue;
+            }
             let slot = has_room.then(|| self.counts.admit(peer.ip(), &self.entrance.connections));
             let Some(slot) = slot.flatten() else {
                 self.limits.metrics.connections_refused.inc();

@@ -27,6 +27,7 @@ mod listener;
 mod lobby;
 mod pending;
 pub mod ports;
+pub mod probe;
 mod read;
 mod stream;
 mod tls_stream;

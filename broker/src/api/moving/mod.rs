@@ -4,6 +4,7 @@ mod changing;
 pub(super) mod client_listeners;
 pub(super) mod consumers;
 mod pair;
+mod probes;
 pub(super) mod refusals;
 
 use std::sync::Arc;
@@ -67,6 +68,10 @@ impl Moving {
         answer.listener = listener::for_peer(image, &facts, &lookup::of_request(image, asked).role);
         let own = self.0.iter().filter(|pair| *pair.config.mirror == *answer.mirror_name);
         own.filter(|_| asked.action == RoleAction::Confirm).for_each(|pair| pair.note_copy());
+    }
+
+    pub fn pairs(&self) -> &[Arc<ListenerPair>] {
+        &self.0
     }
 
     pub fn with_bootstrap_listener(&self, name: &str) -> Option<&Arc<ListenerPair>> {

@@ -6,10 +6,14 @@ use std::time::{Duration, Instant};
 use common::config::bootstrap::BootstrapListener;
 use common::ids::{BrokerEpoch, MetadataOffset};
 use common::metadata::MetadataImage;
+use common::network::probe::Reception;
 use common::service::Session;
+use kagami_mirror::evidence::Observation;
 use kagami_mirror::role::{keeps_roles, listener};
 use parking_lot::{Mutex, RwLock};
 use protocol::mirror::roles::{DescribedListener, ListenerFacts, ListenerState};
+
+use super::probes::Probes;
 
 /// A copy asks about once a second, but only one broker.
 const COPY_IS_REMEMBERED: Duration = Duration::from_secs(30);
@@ -19,6 +23,8 @@ pub struct ListenerPair {
     known: RwLock<Known>,
     /// The connections of applications to the ordinary listener.
     sessions: Mutex<Vec<Weak<Session>>>,
+    began: Instant,
+    probes: Mutex<Probes>,
 }
 
 struct Known {
@@ -33,7 +39,13 @@ struct Known {
 impl ListenerPair {
     pub(super) fn new(config: BootstrapListener, facts: ListenerFacts) -> ListenerPair {
         let known = Known { facts, by_role: None, state: ListenerState::Closed, copy_asked: None };
-        ListenerPair { config, known: RwLock::new(known), sessions: Mutex::default() }
+        ListenerPair {
+            config,
+            known: RwLock::new(known),
+            sessions: Mutex::default(),
+            began: Instant::now(),
+            probes: Mutex::default(),
+        }
     }
 
     pub fn facts(&self) -> ListenerFacts {
@@ -72,6 +84,17 @@ impl ListenerPair {
         };
         known.state = state;
         state
+    }
+
+    /// Returns the pause before the next test connection.
+    pub fn note_probe(&self, should_be_open: bool, reception: Option<Reception>) -> Duration {
+        let now_ms = self.began.elapsed().as_millis() as i64;
+        Duration::from_millis(self.probes.lock().note(should_be_open, reception, now_ms))
+    }
+
+    /// The last test connection, and what was wrong with it, if anything was.
+    pub fn last_probe(&self) -> (Observation, Option<&'static str>) {
+        self.probes.lock().observation(self.began.elapsed().as_millis() as i64)
     }
 
     pub(super) fn note_copy(&self) {
