@@ -64,6 +64,7 @@ macro_rules! evidence_kinds {
 evidence_kinds! {
     TopicListing "topic_listing" Coverage "listing of the source's topics",
     SourceFetch "source_fetch" Current "fetch from each source partition",
+    SourceRole "source_role" Current "check that the source is still production",
     DiskScrub "disk_scrub" Records "scrub of the disks",
     ObjectRead "object_read" Records "test read from the bucket",
     ConfigSync "config_sync" Applications "comparison of the topic configs",
@@ -92,7 +93,10 @@ impl EvidenceKind {
 
     pub const fn needs_source(self) -> bool {
         use EvidenceKind::*;
-        matches!(self, TopicListing | SourceFetch | ConfigSync | OffsetSync | AclSync | UserCheck)
+        matches!(
+            self,
+            TopicListing | SourceFetch | SourceRole | ConfigSync | OffsetSync | AclSync | UserCheck
+        )
     }
 
     pub const fn with(self, observation: Observation) -> Evidence {

@@ -1,5 +1,6 @@
 //! The controllers' HTTP API, as `curl` sees it.
 
+mod answers;
 mod bodies;
 mod controller_disks;
 mod deleted_topics;

@@ -20,6 +20,7 @@ use uuid::Uuid;
 use super::left_behind::LeftBehind;
 use crate::mirror::metadata_sync::checked::Checked;
 use crate::mirror::metadata_sync::findings::bounded;
+use crate::mirror::metadata_sync::last_success::LastSuccess;
 use crate::mirror::to_kafka::push::QUIET_MS;
 
 /// For so long after a switchover without a fence, one record at the old source is a loss that stays in the verdict.
@@ -44,6 +45,7 @@ fn release_of(topic: &TopicImage, partition: i32) -> Option<Offset> {
 #[derive(Default)]
 pub struct Findings {
     pub checked: Checked,
+    pub answered: LastSuccess,
     pub source_mirrors: Arc<SourceMirrors>,
     chain: Vec<(Key, Reason)>,
     /// The topics that fit a pattern here, and that the middle of a chain does not copy.

@@ -28,7 +28,9 @@ pub use self::findings::Findings;
 use self::left_behind::{Seen, Stage};
 use super::metadata_sync::checked::Checked;
 use super::metadata_sync::findings::printable;
+use super::metadata_sync::last_success::LastSuccess;
 use super::metadata_sync::runner::SyncJob;
+use super::metadata_sync::topics::mirrored;
 use super::source::client::unexpected;
 use super::source::metadata::by_leader;
 use super::source::position::{self, Asked};
@@ -72,8 +74,13 @@ impl SyncJob for RoleWatch {
         Box::pin(self.ask_in_drill(&image)).await;
         let is_first = self.has_unchecked_topic();
         let has_failed = Box::pin(self.look(&image)).await.is_err();
+        if !has_failed {
+            self.findings.lock().answered = LastSuccess::now();
+        }
         *pause = match () {
             () if self.has_unchecked_topic() => PAUSE_WHILE_UNCHECKED,
+            // The readiness check of a copy waits for this answer.
+            () if has_failed && mirrored(&image, &client.mirror).next().is_some() => SHORTEST_INTERVAL,
             () if has_failed => interval * INTERVALS_AFTER_FAILURE,
             // A topic often comes in the middle of a change of sides, so the first findings do not last.
             () if is_first => SHORTEST_INTERVAL,

@@ -24,6 +24,8 @@ impl Mirrors {
             false => Observation::NotUsed,
         };
         let users = sync.access.observation(interval);
+        let passwords = sync.credentials.as_ref().map(|job| job.report.lock().compared.observation(interval));
+        let role = mirror.role.as_ref().map(|job| job.findings.lock().answered).unwrap_or_default();
         let refresh = sync.differences.lock();
         vec![
             EvidenceKind::TopicListing.with(refresh.listed.observation(interval)),
@@ -32,6 +34,8 @@ impl Mirrors {
             EvidenceKind::OffsetSync.with(offsets),
             EvidenceKind::AclSync.with(acls),
             EvidenceKind::UserCheck.with(users),
+            EvidenceKind::UserCheck.with(passwords.unwrap_or(Observation::NotUsed)),
+            EvidenceKind::SourceRole.with(role.observation(interval)),
         ]
     }
 }

@@ -28,6 +28,7 @@ use tracing::{info, warn};
 use self::plan::{Missing, Planner, left_out};
 use super::acls::copies_records;
 use super::findings::printable;
+use super::last_success::LastSuccess;
 use super::runner::SyncJob;
 use crate::mirror::context::MirrorDeps;
 use crate::mirror::source::SourceClient;
@@ -38,10 +39,11 @@ const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The readiness check waits for the first round.
 const PAUSE_BEFORE_FIRST_ROUND: Duration = Duration::from_millis(500);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Report {
     /// Of the newest round. They name users.
     pub findings: Vec<Reason>,
+    pub compared: LastSuccess,
     /// How often a switchover has asked for a round.
     pub hurried: usize,
     /// The beginning of the newest round that has ended.
@@ -95,7 +97,7 @@ impl CredentialSync {
             planner: Arc::new(planner),
             privileged_users: privileged_users.to_vec(),
             deps: deps.clone(),
-            report: Arc::new(Mutex::new(Report { findings, hurried: 0, tried_ms: None })),
+            report: Arc::new(Mutex::new(Report { findings, ..Report::default() })),
         })
     }
 
@@ -185,7 +187,8 @@ impl SyncJob for CredentialSync {
         }
         let failure = |why: String| vec![Reason::new(ReasonCode::PasswordsNotCopied, printable(&why))];
         let began_ms = self.deps.clock.steady_ms();
-        let findings = self.round(missing).await.unwrap_or_else(failure);
+        let round = self.round(missing).await.inspect(|_| self.report.lock().compared = LastSuccess::now());
+        let findings = round.unwrap_or_else(failure);
         let earlier = {
             let mut report = self.report.lock();
             report.tried_ms = Some(began_ms);
@@ -217,7 +220,7 @@ mod tests {
     #[test]
     fn a_switchover_needs_a_new_round_and_only_consent_excuses_a_failed_one() {
         let passes = |tried_ms: Option<i64>, code: ReasonCode, accepts_differences: bool| {
-            let report = Report { findings: vec![Reason::new(code, "")], hurried: 0, tried_ms };
+            let report = Report { findings: vec![Reason::new(code, "")], tried_ms, ..Report::default() };
             report.has_round(100, 10, accepts_differences)
         };
         assert!(passes(Some(91), ReasonCode::PasswordsDiffer, false));
