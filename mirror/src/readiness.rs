@@ -21,6 +21,7 @@ use protocol::mirror::reason::DescribedReason;
 
 use super::expiry::Expiry;
 use super::reason::{CLUSTER_FLAGS, Reason, ReasonCode, codes_of};
+use super::role::findings::grant;
 use super::third_site::{is_truncation, source_follows_another};
 use crate::summary::expires;
 
@@ -66,7 +67,10 @@ pub fn judge(facts: Facts<'_>) -> Vec<DescribedReason> {
                 ..0 => "the topic does not exist in this cluster yet".to_owned(),
                 index => format!("partition {index}"),
             };
-            let reason = Reason::new(code, detail).of_topic(topic.topic_name.as_str());
+            let mut reason = Reason::new(code, detail).of_topic(topic.topic_name.as_str());
+            if code == ReasonCode::SourceDenies {
+                reason = reason.mended_by(grant("read", "--topic", &topic.topic_name));
+            }
             reasons.push(DescribedReason { more, ..reason.described() });
         }
     }

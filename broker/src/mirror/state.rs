@@ -498,11 +498,15 @@ impl MirrorPartition {
         self.phase = Phase::Doing(action);
     }
 
-    /// Not FAILED: its retries grow to minutes, and the copy must go on as soon as the source's drill is over.
-    fn await_end_of_drill(&mut self, action: Action, at: Moment, out: &mut Effects) {
-        let code = FailureKind::SourceInDrill;
-        self.show_with_code(self.shown.state, code.text().to_owned(), Some(code), at, out);
-        self.pause(action, code.text().to_owned(), at, out);
+    /// A drill or a denial is not FAILED: those retries grow to minutes, and the copy must go on as soon as it is over.
+    fn source_failed(&mut self, again: Action, failure: SourceFailure, at: Moment, out: &mut Effects) {
+        match (failure.waits_with(), failure) {
+            (None, SourceFailure::Failed(reason)) => self.fail(reason, at, out),
+            (code, failure) => {
+                self.show_with_code(self.shown.state, failure.to_string(), code, at, out);
+                self.pause(again, failure.to_string(), at, out);
+            }
+        }
     }
 
     fn pause(&mut self, action: Action, why: String, at: Moment, out: &mut Effects) {

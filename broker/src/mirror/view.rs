@@ -47,9 +47,10 @@ pub struct Seen {
 }
 
 impl ViewEntry {
-    /// A source in a drill answers, and tells no offsets.
+    /// A source that is in a drill or denies the topic answers, and tells no offsets.
     fn copies(&self) -> bool {
-        let is_held = self.paused || self.report.reason_code == Some(ReasonCode::SourceInDrill);
+        let is_held = self.paused
+            || matches!(self.report.reason_code, Some(ReasonCode::SourceInDrill | ReasonCode::SourceDenies));
         self.report.state == MirrorState::Mirroring && !is_held
     }
 

@@ -41,6 +41,11 @@ pub fn headline(mirror: &MirrorStatus) -> String {
         Condition::PushFailed => {
             format!("The push of {} to {source} has FAILED", partitions(Kind::PushFailed))
         }
+        Condition::Unknown
+            if mirror.groups.iter().any(|group| group.codes.contains(&ReasonCode::SourceDenies)) =>
+        {
+            format!("ACCESS DENIED: {source} does not let the mirror read some topics")
+        }
         Condition::Unknown => "The state of the copy is partly NOT KNOWN".to_owned(),
         Condition::FailingOver => "A FAILOVER has not ended".to_owned(),
         Condition::Preparing => format!("PREPARING to copy from {source}"),

@@ -204,6 +204,10 @@ reason_codes! {
         problem "the source is unreachable"
         so "Nothing is copied. A failover would lose whatever the source has accepted since its last answer."
         fix "if the source still runs, restore the network link. If it is lost, fail over." runbook "source-lost",
+    SourceDenies "source_denies" Fails Current "the source denies the mirror access to a topic"
+        so "The source runs, but these topics are not copied. Either no ACL allows the mirror's user to READ them, or \
+            an ACL denies it."
+        fix "ask the source's administrator to give the mirror's user READ on these topics.",
     Preparing "preparing" Fails Current "copying has not begun"
         so "A failover now would lack the records of these topics."
         fix "wait. If this lasts, remove the obstacle named above.",

@@ -114,7 +114,8 @@ impl MirrorStatus {
                 ReasonCode::SourceStaysOpen
                 | ReasonCode::OldSourceNotTold
                 | ReasonCode::SourceNotFenced
-                | ReasonCode::CannotFence,
+                | ReasonCode::CannotFence
+                | ReasonCode::SourceDenies,
             ) => {
                 return self.with_grants(found);
             }
@@ -344,6 +345,7 @@ impl MirrorStatus {
     fn of_partitions(&self, here: &Access) -> Vec<Finding> {
         let (mut found, mut has_example) = (Vec::new(), BTreeSet::new());
         let has_own_reason = self.verdict.topics_with(ReasonCode::TopicNotFound);
+        let is_denied = self.verdict.with_code(ReasonCode::SourceDenies).next().is_some();
         let is_superseded = self.verdict.with_code(ReasonCode::SourceSuperseded).next().is_some();
         for group in self.joined_groups() {
             let cause = group.codes.iter().copied().find(|code| *code != ReasonCode::Paused);
@@ -393,6 +395,8 @@ impl MirrorStatus {
                     failback.fold(failed("the push to Kafka has stopped").run(self.describe()), Finding::run)
                 }
                 Kind::Unknown if group.reason.is_none() && self.count(Kind::Silent) > 0 => continue,
+                // The readiness check has this reason too, with the grants.
+                Kind::Unknown if cause == Some(ReasonCode::SourceDenies) && is_denied => continue,
                 Kind::Unknown => explained(cause.unwrap_or(ReasonCode::NotKnown)).run(self.describe()),
                 // The readiness check has this reason too, with all its topics.
                 Kind::Stopping if cause == Some(ReasonCode::FailoverForgotten) => continue,

@@ -170,3 +170,39 @@ async fn status_and_drill_warn_until_a_kagami_source_permits_the_fence() -> Resu
     }
     await_grants(&here, 0).await.map(drop)
 }
+
+#[tokio::test]
+async fn a_source_that_denies_reading_is_not_called_unreachable_and_the_printed_grant_helps() -> Result<()> {
+    let (source, here) = (SecuredSpec::new(1, 1).with_authorizer(), SecuredSpec::new(1, 1).with_authorizer());
+    let _room = slots::take(&[&source.cluster, &here.cluster]).await?;
+    let (source, here) = tokio::try_join!(Secured::start(source), Secured::start(here))?;
+    let mirror = SecuredMirror { source: &source, here: &here, name: "orders" };
+    admin(&source)?.create_topic("orders", 1, 1, &[]).await?;
+    mirror.grant(&rights("orders")).await?;
+    mirror.create(Protocol::SaslSsl, "PLAIN").await?;
+    mirror.add().await?;
+    mirror.copies().await?;
+    acls::kagami(&source, "acl remove --principal User:alice --topic orders --operation read").await?;
+    // A silent source counts as unreachable after 5 s.
+    eventually("a denial of 7 s", LIMIT, || async {
+        let rows: Value = serde_json::from_str(&mirror.command(&["mirror", "describe", "--json"]).await?)?;
+        Ok((rows[0]["source_answered_ms_ago"].as_i64() > Some(7_000)).then_some(()))
+    })
+    .await?;
+
+    let preview = mirror.command(&["mirror", "failover", "--all", "--dry-run"]).await?;
+    ensure!(!preview.contains("unreachable") && preview.contains("denies the mirror"), "{preview}");
+    let page = here.kagami("admin", &["status"]).await?.output;
+    ensure!(page.contains("ACCESS DENIED") && !page.to_lowercase().contains("unreachable"), "{page}");
+    let status: Value = serde_json::from_str(&here.kagami("admin", &["status", "-o", "json"]).await?.output)?;
+    let findings = status["findings"].as_array().into_iter().flatten();
+    let denied = findings.filter(|one| one["code"] == "source_denies");
+    let words = denied.filter_map(|one| one["remedy"][0]["arguments"].as_array()).flatten();
+    let grant = Vec::from_iter(words.filter_map(Value::as_str).skip_while(|word| *word != "--principal"));
+    acls::kagami(&source, &format!("acl add {}", grant.join(" ").replace("MIRROR_USER", "User:alice")))
+        .await?;
+    mirror.copies().await?;
+    eventually("a healthy status", LIMIT, || async { acls::kagami(&here, "status").await.map(Some) })
+        .await
+        .map(drop)
+}

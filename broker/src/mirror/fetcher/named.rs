@@ -181,7 +181,7 @@ impl NamedSource {
         tracing::debug!(mirror = %self.client.mirror, source = self.address, %why, "topic ids are not confirmed");
         slot.stop(match why {
             SourceFailure::Failed(reason) => FetchStop::Failed(reason.clone()),
-            SourceFailure::CouldNotAsk(_) | SourceFailure::OwnLog(_) => {
+            SourceFailure::CouldNotAsk(_) | SourceFailure::Denied(_) | SourceFailure::OwnLog(_) => {
                 FetchStop::SourceMoved { epoch: None }
             }
         });

@@ -217,7 +217,7 @@ impl Worker {
             self.take_added(&mut partitions);
             for (_, fetching) in partitions.drain() {
                 let stop = match &why {
-                    SourceFailure::CouldNotAsk(_) | SourceFailure::OwnLog(_) => {
+                    SourceFailure::CouldNotAsk(_) | SourceFailure::Denied(_) | SourceFailure::OwnLog(_) => {
                         FetchStop::SourceMoved { epoch: None }
                     }
                     SourceFailure::Failed(reason) => FetchStop::Failed(reason.clone()),

@@ -100,7 +100,9 @@ pub fn given_up() -> (ErrorCode, String) {
 /// The code for what went wrong with a source; the message says the rest.
 pub fn source_code(failure: &SourceFailure) -> ErrorCode {
     match failure {
-        SourceFailure::CouldNotAsk(_) | SourceFailure::OwnLog(_) => ErrorCode::NetworkException,
+        SourceFailure::CouldNotAsk(_) | SourceFailure::Denied(_) | SourceFailure::OwnLog(_) => {
+            ErrorCode::NetworkException
+        }
         SourceFailure::Failed(reason) => match reason.kind {
             ReasonCode::OwnCluster | ReasonCode::OtherSourceCluster => ErrorCode::InconsistentClusterId,
             ReasonCode::TopicIdMismatch => ErrorCode::InconsistentTopicId,
@@ -113,6 +115,8 @@ pub fn source_refusal(failure: &SourceFailure, why: String) -> Refusal {
     let mut refusal = Refusal::new(source_code(failure), why);
     if let SourceFailure::Failed(reason) = failure {
         refusal.reason.code = reason.kind;
+    } else if let Some(code) = failure.waits_with() {
+        refusal.reason.code = code;
     }
     refusal
 }

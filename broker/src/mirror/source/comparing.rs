@@ -160,7 +160,7 @@ impl Compared<'_> {
         }
         let wanted = Wanted { at: self.at.clone(), topic_id: self.topic_id, from, max_bytes: HEADERS_BYTES };
         let mut reader = Reader::at(self.client, self.address, self.client.reach_of_copy(&self.at.topic));
-        let answer = reader.read(wanted).await?.records(from);
+        let answer = reader.read(wanted).await?.unless_denied()?.records(from);
         let answer =
             answer.map_err(|why| SourceFailure::CouldNotAsk(format!("its log cannot be compared: {why}")))?;
         let marks = BatchMark::of(&answer.records.unwrap_or_default());

@@ -55,7 +55,7 @@ fn first_batch(read: Read, offset: Offset) -> Found {
             Err(not_known(&format!("the source shows no record at offset {offset} yet")))
         }
         other => {
-            let records = other.records(offset).map_err(SourceFailure::CouldNotAsk)?.records;
+            let records = other.unless_denied()?.records(offset).map_err(SourceFailure::CouldNotAsk)?.records;
             // No copy holds a batch that cannot be read.
             Ok(BatchMark::of(&records.unwrap_or_default()).ok().and_then(|marks| marks.first().copied()))
         }

@@ -38,7 +38,7 @@ fn topic_name(topic: &str) -> TopicName {
 /// A leader that is moving or behind: ask again later.
 fn could_not_ask(api: &str, code: i16) -> SourceFailure {
     let name = ErrorCode::from_code(code).map_or_else(|| code.to_string(), |code| code.name().to_owned());
-    SourceFailure::CouldNotAsk(format!("{api}: {name}"))
+    SourceFailure::answered(code, format!("{api}: {name}"))
 }
 
 type Offsets = HashMap<(Arc<str>, i32), Result<Offset, SourceFailure>>;

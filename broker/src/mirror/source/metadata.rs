@@ -138,7 +138,7 @@ impl SourceMetadata {
         };
         if let Some(error) = found.error {
             // Whether a topic is gone is decided by the refresh cycle alone (rules.md#source-identity).
-            return could_not_ask(format!("{topic}: {}", error.name()));
+            return Err(SourceFailure::answered(error.code(), format!("{topic}: {}", error.name())));
         }
         found.check_id(id.topic_id)?;
         let Some(partition) = found.partitions.get(&id.partition) else {

@@ -105,7 +105,10 @@ pub fn interpret(answer: &OffsetResponsePartition) -> Result<Recorded, SourceFai
         code => {
             let code = code.map_or_else(|| answer.error_code.to_string(), |code| code.name().to_owned());
             let message = answer.error_message.as_ref().map_or("", |message| message.as_str());
-            return Err(SourceFailure::CouldNotAsk(format!("LastMirroredOffsets: {code} {message}")));
+            return Err(SourceFailure::answered(
+                answer.error_code,
+                format!("LastMirroredOffsets: {code} {message}"),
+            ));
         }
     };
     Ok(Recorded {

@@ -12,6 +12,7 @@ use protocol::{ErrorCode, StrBytes};
 
 use super::lineage::At;
 use super::replicated;
+use crate::mirror::state::SourceFailure;
 
 /// How far into the log a read may go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,6 +93,16 @@ impl Read {
             Read::NotNow(obstacle) => obstacle.to_string(),
         };
         Err(format!("a Fetch at offset {from} returns no records: {why}"))
+    }
+
+    /// A denial gets its own failure, so that it does not pass for an unreachable source.
+    pub fn unless_denied(self) -> Result<Read, SourceFailure> {
+        match self {
+            Read::NotNow(Obstacle::Refused(error @ ErrorCode::TopicAuthorizationFailed)) => {
+                Err(SourceFailure::Denied(format!("Fetch: {}", error.name())))
+            }
+            other => Ok(other),
+        }
     }
 }
 

@@ -107,7 +107,7 @@ async fn has_old_format(
 ) -> Result<bool, SourceFailure> {
     let wanted = Wanted { at: place.at.clone(), topic_id, from: offset, max_bytes: 1 };
     let read = Reader::at(client, &place.address, Reach::HighWatermark).read(wanted).await?;
-    let records = read.records(offset).map_err(could_not_ask)?.records.unwrap_or_default();
+    let records = read.unless_denied()?.records(offset).map_err(could_not_ask)?.records.unwrap_or_default();
     match BatchHeader::parse(&records) {
         Ok(_) => Ok(false),
         Err(_) if old_format::format_of(&records).is_some() => Ok(true),

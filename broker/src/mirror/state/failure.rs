@@ -3,6 +3,7 @@
 use std::fmt;
 
 pub use kagami_mirror::reason::ReasonCode as FailureKind;
+use protocol::ErrorCode;
 
 use crate::mirror::record::StateRecord;
 
@@ -55,9 +56,11 @@ impl fmt::Display for FailureReason {
 /// Why a question to the source has no usable answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SourceFailure {
-    /// Could not ask: connection, timeout, authorization, no leader. Never read as an answer
+    /// Could not ask: connection, timeout, no leader. Never read as an answer
     /// (rules.md#could-not-ask); asked again after a pause, the state stays.
     CouldNotAsk(String),
+    /// The source answers, and denies the topic to the mirror's user. It is asked again like `CouldNotAsk`.
+    Denied(String),
     /// This broker cannot read its own side of a comparison. It is asked again like `CouldNotAsk`.
     OwnLog(String),
     /// The answer itself is the fault.
@@ -65,6 +68,22 @@ pub enum SourceFailure {
 }
 
 impl SourceFailure {
+    /// For an error with which the source answers for a topic or a partition.
+    pub fn answered(error_code: i16, why: String) -> SourceFailure {
+        match ErrorCode::from_code(error_code) {
+            Some(ErrorCode::TopicAuthorizationFailed) => SourceFailure::Denied(why),
+            _ => SourceFailure::CouldNotAsk(why),
+        }
+    }
+
+    /// The code of a wait in which the source answers, and so must not count as unreachable.
+    pub fn waits_with(&self) -> Option<FailureKind> {
+        match self {
+            SourceFailure::Denied(_) => Some(FailureKind::SourceDenies),
+            _ => self.is_drill().then_some(FailureKind::SourceInDrill),
+        }
+    }
+
     /// The source keeps the records of a test to itself. That passes, so the partition only waits.
     pub fn is_drill(&self) -> bool {
         matches!(self, SourceFailure::Failed(reason) if reason.kind == FailureKind::SourceInDrill)
@@ -75,6 +94,7 @@ impl fmt::Display for SourceFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             SourceFailure::CouldNotAsk(why) => write!(f, "could not ask the source: {why}"),
+            SourceFailure::Denied(why) => write!(f, "{}: {why}", FailureKind::SourceDenies.text()),
             SourceFailure::OwnLog(why) => f.write_str(why),
             SourceFailure::Failed(reason) => reason.fmt(f),
         }

@@ -85,11 +85,7 @@ impl MirrorPartition {
         let lower_since_ms = self.lower_epoch_since_ms.take().unwrap_or(at.steady_ms);
         let check = match result {
             Ok(check) => check,
-            Err(drill) if drill.is_drill() => return self.await_end_of_drill(Action::CheckSource, at, out),
-            Err(SourceFailure::Failed(reason)) => return self.fail(reason, at, out),
-            Err(could_not_ask) => {
-                return self.pause(Action::CheckSource, could_not_ask.to_string(), at, out);
-            }
+            Err(failure) => return self.source_failed(Action::CheckSource, failure, at, out),
         };
         if check.leader.epoch < self.tracked_epoch && at.steady_ms - lower_since_ms < LOWER_EPOCH_PATIENCE_MS
         {
@@ -247,12 +243,7 @@ impl MirrorPartition {
             FetchStop::Denied => {
                 let why = "Fetch: TOPIC_AUTHORIZATION_FAILED; the mirror's user needs the permission READ \
                            on the topic";
-                self.pause(
-                    Action::CheckSource,
-                    SourceFailure::CouldNotAsk(why.to_owned()).to_string(),
-                    at,
-                    out,
-                );
+                self.source_failed(Action::CheckSource, SourceFailure::Denied(why.to_owned()), at, out);
             }
             FetchStop::NotLeader => {
                 self.pause(Action::CheckSource, LEADERSHIP_MOVES.to_owned(), at, out);

@@ -162,9 +162,7 @@ impl MirrorPartition {
         let again = Action::AskSource { local_end, highest_batch_epoch };
         let position = match result {
             Ok(position) => position,
-            Err(drill) if drill.is_drill() => return self.await_end_of_drill(again, at, out),
-            Err(SourceFailure::Failed(reason)) => return self.fail(reason, at, out),
-            Err(could_not_ask) => return self.pause(again, could_not_ask.to_string(), at, out),
+            Err(failure) => return self.source_failed(again, failure, at, out),
         };
         if position.local.log_end != local_end {
             return self.pause(again, "the local log changed while it was compared".to_owned(), at, out);

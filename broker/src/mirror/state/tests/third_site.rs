@@ -3,6 +3,19 @@
 use super::*;
 
 #[test]
+fn a_denial_keeps_its_code_only_while_the_source_answers() {
+    let mut machine = Machine::mirroring();
+    machine.fetched();
+    machine.stopped(FetchStop::Denied);
+    assert_eq!(machine.state().shown().reason_code, Some(FailureKind::SourceDenies));
+
+    machine.tick_after(1_000);
+    let lost = SourceFailure::CouldNotAsk("connection refused".to_owned());
+    machine.send(MirrorEvent::SourceChecked { token: machine.token(), result: Err(lost) });
+    assert_eq!((machine.shown(), machine.state().shown().reason_code), (MirrorState::Mirroring, None));
+}
+
+#[test]
 fn a_drill_at_the_source_is_a_wait_and_no_failure() {
     let mut machine = Machine::mirroring();
     machine.fetched();

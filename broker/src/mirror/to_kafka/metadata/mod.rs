@@ -78,6 +78,7 @@ pub fn not_known(why: impl ToString) -> Refusal {
 pub fn refusal(failure: SourceFailure) -> Refusal {
     match failure {
         SourceFailure::CouldNotAsk(why) => silent(why),
+        SourceFailure::Denied(why) => passing(Reason::new(ReasonCode::KafkaRightMissing, printable(&why))),
         SourceFailure::OwnLog(why) => not_known(why),
         SourceFailure::Failed(reason) => Reason::new(reason.kind, printable(&reason.detail)).into(),
     }

@@ -50,6 +50,7 @@ fn not_known(detail: impl ToString) -> Refusal {
 fn not_answered(failure: SourceFailure) -> Refusal {
     match failure {
         SourceFailure::CouldNotAsk(why) => refusal(ReasonCode::SourceSilent, why),
+        SourceFailure::Denied(why) => later(ReasonCode::KafkaRightMissing, why),
         SourceFailure::OwnLog(why) => refusal(ReasonCode::NotKnown, why),
         SourceFailure::Failed(reason) => refusal(reason.kind, reason.detail),
     }

@@ -73,6 +73,7 @@ pub struct Kafka {
 fn reason_of(failure: SourceFailure) -> Reason {
     match failure {
         SourceFailure::CouldNotAsk(why) => Reason::new(ReasonCode::SourceSilent, why),
+        SourceFailure::Denied(why) => Reason::new(ReasonCode::KafkaRightMissing, why),
         SourceFailure::OwnLog(why) => Reason::new(ReasonCode::NotKnown, why),
         SourceFailure::Failed(reason) => Reason::new(reason.kind, reason.detail),
     }
