@@ -26,6 +26,7 @@ pub mod report;
 pub mod reverse;
 pub mod role;
 pub mod salvage_room;
+pub mod skipped;
 pub mod source_check;
 pub mod source_fence;
 pub mod stand_in;

@@ -274,6 +274,7 @@ fn samples() -> Vec<MetadataRecord> {
         R::SkipOffsets { after: MetadataOffset(397) },
         R::CutLimit { topic_id, partition, limit: Some(OffsetRange { from: Offset(100), end: Offset(120) }) },
         R::StartPoint { topic_id, partition, start: start_point() },
+        R::SkippedTopics { name: mirror.clone(), topics: vec!["audit".into()] },
         R::FirstListing { name: mirror.clone(), topics: [(topic_id, 3)].into() },
         R::Deletions { topic_id, partition, deletions: deletions() },
         R::BorrowedConfigs { mirror: mirror.clone(), topic: "t".into(), borrowed: Some(borrowed()) },

@@ -24,6 +24,7 @@ pub struct MirrorImage {
     pub source_cluster_id: Option<String>,
     pub mode: MirrorMode,
     pub first_listing: Option<Arc<FirstListing>>,
+    pub skipped_topics: Vec<String>,
 }
 
 /// A mirror in a snapshot. Its mode follows in another record.
@@ -336,9 +337,16 @@ impl MetadataImage {
             source_cluster_id,
             mode: MirrorMode::default(),
             first_listing: None,
+            skipped_topics: Vec::new(),
         };
         delta.mirrors.insert(mirror.name.clone());
         self.mirrors.insert(mirror.name.clone(), Arc::new(mirror));
+    }
+
+    pub(super) fn set_skipped_topics(&mut self, name: &Arc<str>, topics: &[String]) -> Result<(), String> {
+        let mirror = self.mirrors.get_mut(name).ok_or_else(|| format!("no mirror {name}"))?;
+        Arc::make_mut(mirror).skipped_topics = topics.to_vec();
+        Ok(())
     }
 
     pub(super) fn remove_mirror(&mut self, name: &Arc<str>, delta: &mut MetadataDelta) -> Result<(), String> {
@@ -512,11 +520,15 @@ pub(super) fn restate(
     out: &mut impl Extend<MetadataRecord>,
 ) {
     for mirror in mirrors.values() {
-        let MirrorImage { name, created_at, source_cluster_id, mode, first_listing } = (**mirror).clone();
+        let MirrorImage { name, created_at, source_cluster_id, mode, first_listing, skipped_topics } =
+            (**mirror).clone();
         let mirror = CreatedMirror { name: name.clone(), created_at, source_cluster_id };
         out.extend([MetadataRecord::MirrorSnapshot { mirror }]);
         let listed = first_listing.map(Arc::unwrap_or_clone);
         out.extend(listed.map(|topics| MetadataRecord::FirstListing { name: name.clone(), topics }));
+        if !skipped_topics.is_empty() {
+            out.extend([MetadataRecord::SkippedTopics { name: name.clone(), topics: skipped_topics }]);
+        }
         out.extend((mode != MirrorMode::default()).then_some(MetadataRecord::MirrorMode { name, mode }));
     }
     out.extend(pending.iter().map(|(topic, mirror)| MetadataRecord::PendingMirrorTopic {

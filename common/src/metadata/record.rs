@@ -380,6 +380,9 @@ records! {
     /// A restore has created this topic, whose partitions end there (ADR 118).
     135 @5 RestoredTopic { topic_id: TopicId, ends: Arc<Vec<RestoredEnd>> },
 
+    /// The topics that matched the mirror's patterns at its last listing of the source, and got no copy.
+    145 @5 SkippedTopics { name: Arc<str>, topics: Vec<String> },
+
     // From here on: records of snapshots. They restate what the image holds, and decide nothing.
 
     /// A broker's registration with its epoch.

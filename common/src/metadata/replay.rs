@@ -226,6 +226,7 @@ impl MetadataImage {
                     image.mirror.deletions = *deletions
                 })?;
             }
+            R::SkippedTopics { name, topics } => self.set_skipped_topics(name, topics)?,
             R::FirstListing { name, topics } => self.set_first_listing(name, Some(topics), delta)?,
             R::MirrorSourceGone { topic_id, association, gone } => {
                 let mark = |mirror: &mut TopicMirror| mirror.source_gone = Some(*gone);

@@ -177,6 +177,9 @@ fn proposals(request: wire::ProposeMirrorRequest) -> Result<Vec<Proposal>, Statu
             .ok_or_else(|| Status::invalid_argument("unreadable settlement"))?;
         proposals.push(Proposal::Settle { mirror: told.mirror, settlement });
     }
+    if let Some(told) = request.skipped_topics {
+        proposals.push(Proposal::SkippedTopics { mirror: told.mirror, topics: told.topics });
+    }
     if let Some(told) = request.access {
         let changes = AccessChanges::from_bytes(&told.changes)
             .ok_or_else(|| Status::invalid_argument("unreadable survey"))?;

@@ -8,6 +8,7 @@ use common::metadata::operations::{Kind, MirrorOperation, Step};
 use common::metadata::roles::{Cause, PeerKind, ROLES_LEVEL, Role};
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::security::acl::{Operation, Resource};
+use common::words::count;
 use protocol::mirror::preview::PreviewReason;
 use protocol::mirror::source_fence::SourceFenceReport;
 
@@ -19,6 +20,7 @@ use crate::reason::{Reason, ReasonCode};
 use crate::role::asking::{notifies, present_answer};
 use crate::role::findings::{grant, lacking_permission};
 use crate::role::{HIGHEST_GENERATION, copies, heard_by, highest_generation, role_of};
+use crate::skipped;
 
 const LONGEST_TROUBLE: usize = 300;
 
@@ -106,6 +108,13 @@ pub fn warnings(
             }
         }
         _ => {}
+    }
+    // No failback takes such a topic, so nothing would lift its fence.
+    let mut uncopied = if failover.is_all { skipped::stored(image, &failover.mirror) } else { Vec::new() };
+    let pending = failover.topics.iter().filter(|topic| image.topic(topic.name.as_str()).is_none());
+    uncopied.extend(pending.map(|topic| topic.name.to_string()));
+    if !uncopied.is_empty() {
+        causes.push(format!("the fence leaves out {} without a copy", count(uncopied.len(), "topic")));
     }
     let gaps = image.access.gaps(&failover.mirror);
     causes.extend(gaps.own.is_too_old_to_fence.then(|| TOO_OLD_TO_FENCE.to_owned()));

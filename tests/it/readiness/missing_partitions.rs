@@ -1,4 +1,4 @@
-//! The source grows a topic, and the standby has too few brokers for the new partition.
+//! The source grows or creates a topic, and the standby cannot do the same.
 
 use anyhow::{Result, ensure};
 use kagami_mirror::reason::ReasonCode;
@@ -84,5 +84,33 @@ async fn a_failover_does_not_call_a_topic_with_a_refused_partition_complete() ->
         report["absent_topics"]["names"] == json!(["orders"]) && report["records"]["complete_up_to"].is_null()
     };
     ensure!(serde_json::from_str::<Vec<Value>>(&told.output)?.iter().any(is_incomplete), "{told:?}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_failover_names_a_topic_that_could_not_be_created_before_a_restart() -> Result<()> {
+    let mut stage = Stage::start(ClusterSpec::new(1, 1), ClusterSpec::new(1, 1)).await?;
+    stage.mirror(&[("orders", 1)]).await?;
+    for side in [&mut stage.berlin, &mut stage.paris] {
+        side.client.create_topic("audit", 1, 1, &[]).await?;
+    }
+    stage.sites.kagami("mirror alter --cluster berlin --mirror dr --config mirror.topics.include=.*").await?;
+    let preview = "mirror failover --cluster berlin --all --fence-source --dry-run";
+    let squeezed = |page: &str| Vec::from_iter(page.split_whitespace()).join(" ");
+    stage
+        .sites
+        .run_until(preview, |told| squeezed(&told.output).contains("leaves out 1 topic without a copy"))
+        .await?;
+
+    stage.paris.kill(1)?;
+    stage.berlin.stop(1)?;
+    stage.berlin.restart(1)?;
+    stage.sites.run_until(preview, |told| told.output.contains("audit")).await?;
+    let page = stage.sites.kagami("mirror failover --cluster berlin --all").await?;
+    ensure!(page.contains("audit"), "{page}");
+    let history = "mirror history --cluster berlin -o json";
+    let told = stage.sites.run_until(history, |told| told.output.contains("absent_topics")).await?;
+    let names_it = |entry: &Value| entry["failover_report"]["absent_topics"]["names"] == json!(["audit"]);
+    ensure!(serde_json::from_str::<Vec<Value>>(&told.output)?.iter().any(names_it), "{told:?}");
     Ok(())
 }

@@ -201,6 +201,9 @@ fn describe(
     described.listing_fails = mirroring.manager.mirrors().listing_fails(name);
     described.acls = mirroring.manager.mirrors().acls(name);
     described.skipped_topics = mirroring.manager.mirrors().skipped_topics(name);
+    if mirroring.states.coordinates_mirror(name) {
+        kagami_mirror::skipped::add_stored(image, name, &mut described.skipped_topics);
+    }
     let (now, expiry) = (mirroring.manager.now(), Expiry::of(image, name));
     let hindrances = Hindrances::of(image);
     let source_trouble = mirroring.manager.source_trouble(name).map(text);

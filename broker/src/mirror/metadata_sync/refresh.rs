@@ -16,6 +16,7 @@ use common::mirror_state::SourceGone;
 use common::process::fault;
 use kagami_mirror::borrowing::described_before;
 use kagami_mirror::reason::{Reason, ReasonCode};
+use kagami_mirror::skipped;
 use kagami_mirror::third_site::fenced_by_another;
 use kagami_mirror::withheld::{are_configs_withheld, mark_for_copying};
 use parking_lot::Mutex;
@@ -151,6 +152,10 @@ impl SyncJob for Refresh {
         Box::pin(reassignments::count_staying_replicas(&self.client, &mut listing, counted)).await;
         let has_configs = self.create_and_grow(&plan, &listing, &defaults, remarks).await;
         self.waiting.tried(&plan, |name| image.pending_mirror_topics.contains_key(name));
+        // Without the configs, some creations were not even tried.
+        if has_configs && topics::is_whole(&listing, has_quorum) {
+            Box::pin(self.store_skipped(remarks)).await;
+        }
         self.waiting.outgrown.tried(&image, &listing, &plan, |name| self.waiting.reason(name));
         // The new topics belong to this round. Otherwise their differences would show only after the interval.
         let image = self.metadata.image();
@@ -275,6 +280,15 @@ impl Refresh {
                 Some(Gone { id: topic.id, association, how })
             })
             .collect()
+    }
+
+    async fn store_skipped(&self, remarks: &mut Remarks) {
+        let topics = Vec::from_iter(self.waiting.skipped().iter().map(|topic| topic.name.to_string()));
+        if skipped::record(&self.metadata.image(), &self.mirror, &topics).is_some() {
+            let skipped_topics = Some(wire::SkippedTopics { mirror: self.mirror.to_string(), topics });
+            let request = ProposeMirrorRequest { skipped_topics, ..Default::default() };
+            self.propose("skipped topics", &[], request, remarks).await;
+        }
     }
 
     async fn record_gained_ids(&self, image: &MetadataImage, remarks: &mut Remarks) {

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
+use kagami_mirror::skipped::MOST_SKIPPED;
 use parking_lot::Mutex;
 use protocol::mirror::describe_mirrors::SkippedTopic;
 
@@ -11,9 +12,6 @@ use super::failed_changes::FailedChanges;
 use super::outgrown::OutgrownTopics;
 use super::topics::TopicPlan;
 use crate::mirror::record::shortened;
-
-/// The source chooses the number of its topics.
-const MOST_SKIPPED: usize = 100;
 
 #[derive(Debug, Default)]
 pub struct WaitingTopics {

@@ -312,6 +312,8 @@ impl Preview {
             }
         });
         let pending = self.look.partitions.iter().filter(|one| one.partition < 0);
+        let mut skipped = self.look.verdict.topics_with(ReasonCode::TopicSkipped);
+        skipped.retain(|topic| !self.topics.contains(topic));
         // The sync jobs no longer speak for the topics of a drill.
         let syncs = Some(head).filter(|_| !self.is_done() && !has_topic_in_drill(&self.look));
         Facts {
@@ -319,7 +321,7 @@ impl Preview {
             source_bootstrap: head.source_bootstrap.as_deref().map(str::to_owned),
             at_ms: *at_ms,
             partitions: partitions.collect(),
-            absent_topics: pending.map(|one| one.topic.clone()).collect(),
+            absent_topics: pending.map(|one| one.topic.clone()).chain(skipped).collect(),
             metadata: copied_metadata(
                 syncs.and_then(|head| head.group_offsets.as_ref()),
                 syncs.and_then(|head| head.acls.as_ref()),

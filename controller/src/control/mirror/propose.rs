@@ -76,6 +76,10 @@ pub enum Proposal {
         mirror: String,
         topics: FirstListing,
     },
+    SkippedTopics {
+        mirror: String,
+        topics: Vec<String>,
+    },
     SyncReport {
         mirror: String,
         report: SyncReport,
@@ -126,6 +130,7 @@ impl Proposal {
             | Proposal::Configs { topic_id, .. } => Subject::Topic(*topic_id),
             Proposal::Source { mirror, .. }
             | Proposal::Access { mirror, .. }
+            | Proposal::SkippedTopics { mirror, .. }
             | Proposal::FirstListing { mirror, .. }
             | Proposal::SyncReport { mirror, .. }
             | Proposal::Settle { mirror, .. } => Subject::Mirror(mirror),
@@ -184,6 +189,9 @@ pub fn propose(
                 Proposal::StartPoint(request) => (start_points::start_point(image, broker, request)?, None),
                 Proposal::Deletion(request) => (record_deletions::requested(image, broker, request)?, None),
                 Proposal::FirstListing { mirror, topics } => (start_points::first_listing(image, mirror, topics), None),
+                Proposal::SkippedTopics { mirror, topics } => {
+                    (Vec::from_iter(kagami_mirror::skipped::record(image, mirror, topics)), None)
+                }
                 Proposal::SyncReport { mirror, report } => (synchronous::report(image, mirror, *report), None),
                 Proposal::SyncLift { copy_cluster_id, mirror, hold_id } => {
                     (synchronous::lift_after_timeout(image, copy_cluster_id, mirror, *hold_id), None)

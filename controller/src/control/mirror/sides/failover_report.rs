@@ -15,6 +15,7 @@ use kagami_mirror::reason::ReasonCode;
 use kagami_mirror::report::claim::{Moment, SyncFacts};
 use kagami_mirror::report::compose;
 use kagami_mirror::report::facts::{Facts, PartitionFacts, copied_metadata};
+use kagami_mirror::skipped;
 use kagami_mirror::synchronous::claim::failover_claim;
 use protocol::mirror::describe_mirrors::DescribedMirror;
 use protocol::mirror::failover_report::{FailoverReport, SyncsAtFailover};
@@ -125,7 +126,9 @@ impl Due {
         let operation = self.image.operations.get(self.entries[0].id);
         let asked = operation.into_iter().flat_map(|stored| &stored.topics).map(|topic| topic.name.as_str());
         let named = self.entries.iter().flat_map(|entry| &entry.topics).map(String::as_str);
-        asked.chain(named).filter(|name| self.image.topic(name).is_none()).map(str::to_owned).collect()
+        let pending = asked.chain(named).filter(|name| self.image.topic(name).is_none()).map(str::to_owned);
+        let is_all = operation.is_some_and(|stored| stored.is_all);
+        pending.chain(skipped::stored(&self.image, self.mirror()).into_iter().filter(|_| is_all)).collect()
     }
 
     /// The operation has stored its claim with the last release. An older request leaves no operation.

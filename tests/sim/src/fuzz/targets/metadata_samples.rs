@@ -270,6 +270,7 @@ pub fn batches() -> Vec<MetadataBatch> {
         vec![MetadataRecord::ForgetWriterChains { since: MetadataOffset(5) }],
         vec![MetadataRecord::WriterChain { topic_id: COPIES, chain: vec![WriterEpoch::first("source")] }],
         vec![MetadataRecord::CutLimit { topic_id: COPIES, partition: 0, limit: None }],
+        vec![MetadataRecord::SkippedTopics { name: "m1".into(), topics: vec!["audit".into()] }],
         vec![MetadataRecord::FirstListing { name: "m1".into(), topics: [(COPIES, 1)].into() }],
         vec![MetadataRecord::BorrowedConfigs {
             mirror: "m1".into(),
