@@ -173,6 +173,17 @@ impl SecuredMirror<'_> {
         Ok(self.await_check("failed", &lacks).await?["next"][0].as_str().unwrap_or_default().to_owned())
     }
 
+    /// Changes the mirror's user to one without permissions. Returns the commands that `mirror alter` advises.
+    pub async fn remedies_for_another_user(self, user: &str) -> Result<Vec<String>> {
+        let file = self.file(&self.source.scram_settings(Protocol::SaslSsl, "PLAIN", user)?)?;
+        let alter = ["mirror", "alter", "--mirror", self.name, "--mirror-config", &file];
+        let told = self.here.kagami("admin", &alter).await?;
+        let commands = told.errors.lines().filter_map(|line| line.split_once("as its administrator: "));
+        let commands = Vec::from_iter(commands.map(|(_, command)| command.to_owned()));
+        ensure!(told.code == 0 && !commands.is_empty(), "{told:?}");
+        Ok(commands)
+    }
+
     /// The user begins without rights and gets the rights one by one. The mirror names each missing right, and works
     /// with all of them.
     pub async fn needs_exactly_the_documented_rights(self) -> Result<()> {

@@ -54,16 +54,26 @@ pub async fn case_51_and_case_52_mirrors_of_a_secured_kafka() -> Result<()> {
 }
 
 /// The command runs as printed. Only the administrator's file lies in another directory here.
-async fn case_02_the_printed_command_gives_the_missing_right(mirror: SecuredMirror<'_>) -> Result<()> {
-    let remedy = mirror.remedy_for_one_missing_right().await?;
+async fn run_kafka_acls(mirror: SecuredMirror<'_>, remedy: &str) -> Result<()> {
     let login = mirror.source.command_config(Protocol::SaslSsl, "admin")?.display().to_string();
     let words = remedy.split(' ').map(|word| match word {
         "kafka-acls.sh" => "acls",
         "admin.properties" => &login,
         other => other,
     });
-    kafka_tool(&words.collect::<Vec<_>>()).await?.success("kafka-acls")?;
+    kafka_tool(&words.collect::<Vec<_>>()).await?.success("kafka-acls").map(drop)
+}
+
+async fn case_02_the_printed_command_gives_the_missing_right(mirror: SecuredMirror<'_>) -> Result<()> {
+    run_kafka_acls(mirror, &mirror.remedy_for_one_missing_right().await?).await?;
     mirror.await_check("ok", "User:alice").await?;
+    mirror.create(Protocol::SaslSsl, "PLAIN").await?;
+    mirror.add().await?;
+    mirror.copies().await?;
+    for remedy in mirror.remedies_for_another_user("bob").await? {
+        run_kafka_acls(mirror, &remedy).await?;
+    }
+    mirror.copies().await?;
     note("the printed kafka-acls gives the missing right");
     Ok(())
 }
