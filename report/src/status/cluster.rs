@@ -248,7 +248,8 @@ fn unregistered(id: i32) -> Finding {
     Finding::new("unregistered_broker", Severity::Attention, problem)
         .of_nodes([id])
         .so("These replicas cannot catch up, so their partitions survive fewer broker failures.")
-        .fix("move the replicas to other brokers, or start the broker again.")
+        .fix("move the replicas to other brokers, or start the broker again. If it has a node certificate, first \
+             give it one with a new key, because the cluster has barred the old key.")
         .run(Command::kagami("broker drain").option("--node-id", &id.to_string()).to("moves the replicas"))
 }
 
