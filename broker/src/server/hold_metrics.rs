@@ -16,7 +16,7 @@ pub(super) fn write(page: &mut Page<'_>, transactions: &TransactionCoordinator, 
     let holds = || image.synchronous.holds.values().filter(|hold| !hold.topics.is_empty());
     let help = "Partitions in which a record or commit here has waited for its copy longer than the time-out";
     let mut samples = page.gauge("mirror_sync_blocked_partitions", help);
-    holds().for_each(|hold| samples.add(&labels(hold), transactions.blocked_partitions(hold) as f64));
+    holds().for_each(|hold| samples.add(&labels(hold), transactions.blocked_partitions(hold).len() as f64));
     let help = "1 while this cluster goes on without its synchronous copy, else 0";
     let mut samples = page.gauge("mirror_sync_lifted", help);
     holds().for_each(|hold| samples.add(&labels(hold), f64::from(hold.lift.is_some())));

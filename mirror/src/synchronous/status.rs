@@ -201,7 +201,7 @@ pub fn described_holds(image: &MetadataImage, sees: &dyn Fn(&str) -> bool) -> Ve
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct HoldStatus {
-    /// The counts of partitions and `mixed_topics` join those of the brokers that have answered.
+    /// The counts of partitions and the blocked and mixed topics join those of the brokers that have answered.
     pub hold: DescribedHold,
     /// `None`: a broker that has not told its part may lead a blocked partition.
     pub state: Option<HoldState>,
@@ -224,6 +224,8 @@ pub fn join_holds(parts: &[&[DescribedHold]], is_complete: bool) -> Vec<HoldStat
         let blocked_partitions = counts().fold(0, i32::saturating_add).min(most);
         let mixed_topics =
             Vec::from_iter(BTreeSet::from_iter(told.iter().flat_map(|hold| hold.mixed_topics.clone())));
+        let blocked_topics =
+            Vec::from_iter(BTreeSet::from_iter(told.iter().flat_map(|hold| hold.blocked_topics.clone())));
         let of = |words: &str| format!("mirror {mirror} of cluster {copy}: {words}");
         let (state, reason) = if newest.lift >= 0 {
             let cause =
@@ -240,8 +242,13 @@ pub fn join_holds(parts: &[&[DescribedHold]], is_complete: bool) -> Vec<HoldStat
         };
         let unconfirmed_partitions =
             told.iter().map(|hold| hold.unconfirmed_partitions).fold(0, i32::saturating_add);
-        let hold =
-            DescribedHold { blocked_partitions, unconfirmed_partitions, mixed_topics, ..newest.clone() };
+        let hold = DescribedHold {
+            blocked_partitions,
+            blocked_topics,
+            unconfirmed_partitions,
+            mixed_topics,
+            ..newest.clone()
+        };
         Some(HoldStatus { hold, state, reason: reason.map(|reason| reason.described()) })
     });
     joined.collect()

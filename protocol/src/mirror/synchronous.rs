@@ -141,6 +141,8 @@ structure! {
         /// The partitions that the broker leads, and for which the copy has confirmed nothing to this leader.
         0 => unconfirmed_partitions: i32,
         1 => pattern_state: PatternState,
+        /// The topics of `blocked_partitions` that the client may see. An older broker names none.
+        2 => blocked_topics: Vec<StrBytes>,
     }
 
     pub struct DescribedHeldTopic {

@@ -143,10 +143,16 @@ pub(super) fn of_holds(all: &[HoldStatus], here: &str) -> Vec<Finding> {
         let namesakes = all.iter().filter(|other| other.hold.mirror_name == status.hold.mirror_name);
         let unsync = unsync(&status.hold, CLUSTER_FLAGS, namesakes.count() > 1);
         of_hold(status, here, Command::parse(&format!("kagami {unsync}")))
-            .of_topics(topic_names(&status.hold))
+            .of_topics(blocked_topics(status).unwrap_or_else(|| topic_names(&status.hold)))
     });
     let findings = findings.chain(all.iter().filter_map(unconfirmed));
     findings.chain(all.iter().filter_map(|status| mixed(&status.hold))).collect()
+}
+
+/// `None`: nothing is blocked, or no broker has named a topic.
+fn blocked_topics(HoldStatus { hold, state, .. }: &HoldStatus) -> Option<Vec<&str>> {
+    (*state == Some(HoldState::Blocked) && !hold.blocked_topics.is_empty())
+        .then(|| hold.blocked_topics.iter().map(|name| name.as_str()).collect())
 }
 
 /// A copy that has taken over confirms nothing to a source that returns. Until a write has timed out, that looks like an
@@ -177,7 +183,8 @@ fn mixed(hold: &DescribedHold) -> Option<Finding> {
     })
 }
 
-fn of_hold(HoldStatus { hold, state, .. }: &HoldStatus, here: &str, unsync: Command) -> Finding {
+fn of_hold(status: &HoldStatus, here: &str, unsync: Command) -> Finding {
+    let HoldStatus { hold, state, .. } = status;
     let (copy, topics, mode) = (copy_name(hold), held_topics(hold), hold.mode.name());
     let not_ready =
         |code: ReasonCode, problem: String| Finding::new(code.name(), Severity::NotReady, problem);
@@ -189,6 +196,7 @@ fn of_hold(HoldStatus { hold, state, .. }: &HoldStatus, here: &str, unsync: Comm
         Some(HoldState::Blocked) => {
             let (partitions, timeout) =
                 (count(hold.blocked_partitions, "partition"), duration_ms(hold.timeout_ms.into()));
+            let topics = blocked_topics(status).map_or_else(|| "the synchronous topics".to_owned(), some_of);
             let end = match hold.mode {
                 SyncMode::Fallback => format!("until the controllers of {here} agree to go on alone"),
                 _ => "until the copy confirms again, or until you go on without it".to_owned(),

@@ -1,7 +1,9 @@
 //! What the coordinator tells synchronous copies, and what it tells operators about them.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use common::ids::TopicIdPartition;
 use common::metadata::MetadataImage;
 use common::metadata::synchronous::SyncHold;
 use common::names::TRANSACTION_TOPIC;
@@ -68,10 +70,10 @@ impl TransactionCoordinator {
     }
 
     /// Those in which a record, or a commit of this broker, has waited for the copy longer than the time-out.
-    pub fn blocked_partitions(&self, hold: &SyncHold) -> usize {
+    pub fn blocked_partitions(&self, hold: &SyncHold) -> BTreeSet<TopicIdPartition> {
         let mut blocked = self.commits.with_offers(key_of(hold), |offers| offers.overdue_partitions());
         blocked.extend(self.commits.replicas.blocked_partitions(hold));
-        blocked.len()
+        blocked
     }
 
     /// Adds what only this broker knows.
@@ -82,7 +84,11 @@ impl TransactionCoordinator {
         sees: &dyn Fn(&str) -> bool,
     ) {
         let Some(hold) = image.sync_hold(&told.copy_cluster_id, &told.mirror_name) else { return };
-        told.blocked_partitions = i32::try_from(self.blocked_partitions(hold)).unwrap_or(i32::MAX);
+        let blocked = self.blocked_partitions(hold);
+        told.blocked_partitions = i32::try_from(blocked.len()).unwrap_or(i32::MAX);
+        let blocked = BTreeSet::from_iter(blocked.iter().map(|id| id.topic_id.0));
+        let blocked = told.topics.iter().filter(|topic| blocked.contains(&topic.topic_id));
+        told.blocked_topics = blocked.map(|topic| topic.name.clone()).collect();
         let unconfirmed = self.commits.replicas.unconfirmed_partitions(hold).len();
         told.unconfirmed_partitions = i32::try_from(unconfirmed).unwrap_or(i32::MAX);
         let mixed =
