@@ -272,7 +272,6 @@ mod tests {
     use protocol::proto::controller::ForwardRequest;
 
     use super::*;
-    use crate::report::shown::as_value;
 
     #[test]
     fn a_report_counts_what_its_reader_may_not_see_and_does_not_name_it() {
@@ -303,9 +302,9 @@ mod tests {
             ..Default::default()
         });
         hide_in_report(&relayed_call(&asker, Arc::new(image), None).unwrap(), &mut report);
-        let shown = as_value(&report);
-        assert!(!shown.to_string().contains("secret"), "{shown}");
-        assert_eq!(shown["topics"], serde_json::json!({ "count": 2, "names": ["open"] }));
+        let shown = format!("{report:?}");
+        assert!(shown.contains("\"open\"") && !shown.contains("secret"), "{shown}");
+        assert_eq!(report.topics, Names { named: vec!["open".into()], more: 1 });
         assert_eq!((report.metadata.own_offsets.more, report.more_affected, report.more_torn), (1, 1, 3));
         assert!(report.metadata.awaited.is_some());
     }

@@ -12,7 +12,6 @@ pub mod fitting;
 pub mod gate;
 pub mod group_survey;
 pub mod hindrance;
-pub mod history;
 pub mod kafka_tools;
 pub mod loss;
 pub mod operation;

@@ -4,12 +4,11 @@
 use std::collections::BTreeSet;
 
 use common::metadata::operations::Kind;
-use common::words::{rfc3339, topic_flag};
+use common::words::topic_flag;
 use kagami_mirror::reason::ReasonCode;
-use protocol::mirror::preview::{PreviewReason, PreviewSummary, TopicCounts};
-use serde_json::{Value, json};
+use protocol::mirror::preview::PreviewReason;
 
-use crate::status::command::{Access, Command};
+use crate::status::command::Command;
 use crate::status::finding::{Detail, Finding};
 
 const SAME_NAME: &str = "the source has a different topic with the same name (it has another id)";
@@ -145,26 +144,6 @@ fn explained(kind: Kind, mirror: &str, found: Finding) -> Finding {
             .run(Command::kagami("status").to("shows what is wrong")),
         _ => plain,
     }
-}
-
-/// The field `plan` of the command and of HTTP.
-pub fn as_value(kind: Kind, mirror: &str, summary: &PreviewSummary, access: &Access) -> Value {
-    let known = |number: i64| (number >= 0).then_some(number);
-    let topic = |topic: &TopicCounts| {
-        json!({
-            "topic": topic.name.as_str(), "partitions": topic.partitions,
-            "cut_offsets": known(topic.cut_offsets), "cut_records": known(topic.cut_records),
-            "oldest": known(topic.oldest_ms).map(rfc3339), "newest": known(topic.newest_ms).map(rfc3339),
-            "to_copy": known(topic.to_copy), "older_records": known(topic.older_records),
-            "retained_records": known(topic.retained_records),
-        })
-    };
-    let findings = findings(kind, mirror, &summary.reasons);
-    json!({
-        "topics": summary.topics.iter().map(topic).collect::<Value>(),
-        "findings": findings.iter().map(|found| found.as_value(access)).collect::<Value>(),
-        "left_out": summary.left_out,
-    })
 }
 
 #[cfg(test)]

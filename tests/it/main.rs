@@ -11,6 +11,7 @@ mod durability;
 mod failover;
 mod groups;
 mod http_api;
+mod json_schemas;
 mod markers;
 mod metadata;
 mod mirror;

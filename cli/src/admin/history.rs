@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use common::metadata::commands::{self, CommandResult};
-use kagami_mirror::history::given;
 use protocol::mirror::mirror_commands::{HistoryEntry, action};
 use protocol::mirror::operations::Kind;
 use protocol::mirror::{
@@ -192,6 +191,11 @@ impl From<HistoryEntry> for Entry {
         }
         Entry { number: told.number, report: given(&told.report).map(str::to_owned), told }
     }
+}
+
+/// The protocol has an empty text for none.
+fn given(text: &str) -> Option<&str> {
+    Some(text).filter(|text| !text.is_empty())
 }
 
 impl Entry {

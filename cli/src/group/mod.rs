@@ -8,7 +8,8 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use common::client::{Dialer, QUICK, Timeouts};
 use kagami_mirror::group_survey::client::{self as groups, Dialled};
-use kagami_mirror::group_survey::{Side, Survey, json, released};
+use kagami_mirror::group_survey::{Side, Survey, released};
+use kagami_report::json;
 use protocol::ApiKey;
 use protocol::mirror::cut_detail::NO_CUTS;
 use tokio::time::Instant;
@@ -215,7 +216,7 @@ fn list(survey: &Survey, not_arrived: bool) -> Result<(), Failure> {
     };
     let rows = rows.into_iter();
     if output::is_json() {
-        output::print_json(&rows.map(|(arrival, id)| json::row_value(survey, *arrival, id)).collect())?;
+        output::print_json(&rows.map(|(arrival, id)| json::GroupRow::of(survey, *arrival, id)).collect())?;
     } else {
         let first: &[&str] = if has_failed_over { &["group", "arrived"] } else { &["group"] };
         let rows = rows.map(|(arrival, id)| {
@@ -238,7 +239,7 @@ fn describe(survey: &Survey, id: &str) -> Result<(), Failure> {
         return Err(if here.is_whole { absent } else { not_known() });
     }
     if output::is_json() {
-        output::print_json(&json::whole_value(survey, id))?;
+        output::print_json(&json::OneGroup::of(survey, id).into())?;
     } else {
         println!("Group {name}\n{}", show::sentences(survey, id).join("\n"));
         let tables = [

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use common::process::clock::utc;
-use kagami_mirror::partitions::json::{acls_value, group_offsets_value, known_shift, partition_value};
+use kagami_report::json::{AclSync, OffsetSync, PartitionRow, Push, Synchronous};
 use protocol::StrBytes;
 use serde_json::{Value, json};
 
@@ -62,13 +62,12 @@ fn by_mirror(partitions: &[DescribedPartition]) -> impl Iterator<Item = &[Descri
 /// One object for each partition. The first object of each mirror also tells of the mirror's sync jobs.
 fn as_value(partitions: &[DescribedPartition], reports: &Reports) -> Value {
     let rows = by_mirror(partitions).flat_map(|rows| rows.iter().enumerate()).map(|(index, row)| {
-        let mut value = partition_value(row);
+        let mut value = PartitionRow::of(row);
         if index == 0 {
-            value["warning"] = json!(row.warning);
-            value["group_offsets"] =
-                reports.group_offsets.get(&row.mirror).map_or(Value::Null, group_offsets_value);
-            value["sync"] = reports.sync.get(&row.mirror).map_or(Value::Null, synchronous::as_value);
-            value["acls"] = reports.acls.get(&row.mirror).map_or(Value::Null, acls_value);
+            value.warning = Some(row.warning.clone());
+            value.group_offsets = Some(reports.group_offsets.get(&row.mirror).map(OffsetSync::of));
+            value.sync = Some(reports.sync.get(&row.mirror).map(Synchronous::of));
+            value.acls = Some(reports.acls.get(&row.mirror).map(AclSync::of));
         }
         value
     });
@@ -117,7 +116,7 @@ fn print_partitions(partitions: &[DescribedPartition]) {
         ];
         if with_pushes {
             let push = row.push.clone().unwrap_or_default();
-            let shift = known_shift(&push).map_or("-".to_owned(), |shift| shift.to_string());
+            let shift = Push::of(&push).shift.map_or("-".to_owned(), |shift| shift.to_string());
             cells.extend([output::known(push.pushed_offset), output::known(push.lag), shift]);
         }
         if with_reasons {

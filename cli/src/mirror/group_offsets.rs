@@ -92,10 +92,14 @@ pub fn failover_value(told: Option<&GroupOffsets>, at_ms: i64) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use kagami_mirror::partitions::json::group_offsets_value as as_value;
+    use kagami_report::json::OffsetSync;
     use protocol::mirror::describe_mirrors::GroupLeftAlone;
 
     use super::*;
+
+    fn as_value(offsets: &GroupOffsets) -> serde_json::Value {
+        OffsetSync::of(offsets).into()
+    }
 
     #[test]
     fn what_is_not_known_is_not_shown_as_a_number() {

@@ -2,8 +2,8 @@
 
 use clap::Args;
 use common::metadata::commands::CommandResult;
-use kagami_mirror::history::entry_value;
 use kagami_mirror::report::shown::reports_in;
+use kagami_report::json;
 
 use crate::admin::history::{COLUMNS, read_with_reports};
 use crate::failure::Failure;
@@ -38,7 +38,9 @@ pub async fn run(arguments: HistoryArguments) -> Result<(), Failure> {
     )
     .await?;
     if output::is_json() {
-        return output::print_json(&entries.iter().map(|entry| entry_value(&entry.told)).collect());
+        return output::print_json(
+            &entries.iter().map(|entry| json::HistoryEntry::of(&entry.told)).collect(),
+        );
     }
     output::print_table(&COLUMNS, entries.iter().map(|entry| entry.cells().into()).collect());
     if entries.iter().any(|entry| &*entry.told.result == CommandResult::Accepted.word()) {

@@ -7,7 +7,8 @@ use common::ids::TopicId;
 use common::process::concurrent::join_all;
 use kagami_mirror::loss::{LossKind, Losses};
 use kagami_mirror::preview::{Preview, unstored};
-use kagami_report::preview::{as_value, findings};
+use kagami_report::json;
+use kagami_report::preview::findings;
 use kagami_report::status::command::Access;
 pub use protocol::mirror::PreviewMirrorOperationRequest as Request;
 use protocol::mirror::operations::{Kind, OperationTopic};
@@ -148,7 +149,7 @@ async fn ask_leader(
 
 /// The JSON field `plan`, as HTTP has it.
 pub fn value(request: &Request, preview: &Preview, access: &Access) -> Value {
-    as_value(request.kind, &request.mirror_name, &preview.summary, access)
+    json::Plan::of(request.kind, &request.mirror_name, &preview.summary, access).into()
 }
 
 fn paragraphs<'a>(

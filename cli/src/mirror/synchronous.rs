@@ -1,6 +1,7 @@
 //! What the verbs tell when they set the mode of a mirror, and their wait until the mirror is in sync.
 
 use common::config::mirror::synchronous::{MODE, TOPICS};
+use kagami_report::json::Synchronous;
 use protocol::mirror::synchronous::{SyncMode, SyncState};
 use serde_json::json;
 use tokio::time::Instant;
@@ -11,7 +12,7 @@ use crate::admin::gather::describe_sync;
 use crate::failure::Failure;
 use crate::output;
 use crate::session::Session;
-use crate::status::synchronous::{as_value, needs_person, sentences};
+use crate::status::synchronous::{needs_person, sentences};
 use crate::terminal::Progress;
 
 /// `value` is that of `mirror.sync.mode`, or `None` for its default. The cluster refuses other words.
@@ -57,7 +58,7 @@ pub async fn await_in_sync(session: &mut Session, mirror: &str) -> Result<(), Fa
         match Box::pin(describe_sync(session, mirror)).await {
             Ok(sync) if sync.mode == SyncMode::Off && sync.state == SyncState::Off => return Ok(()),
             Ok(sync) => {
-                output::fields(json!({ "sync": as_value(&sync) }));
+                output::fields(json!({ "sync": Synchronous::of(&sync) }));
                 waits_for = sentences(&sync, "the source").join(" ");
                 if !needs_person(&sync) {
                     sentences(&sync, "the source").iter().for_each(|line| println!("{line}"));

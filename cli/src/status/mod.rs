@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use clap::Args;
 use common::client::QUICK;
+use kagami_report::json::StatusPage;
 use kagami_report::status::Status;
 use kagami_report::status::mirror::Kind;
 pub use kagami_report::status::synchronous;
@@ -90,7 +91,7 @@ pub async fn run(command: StatusCommand) -> Result<(), Failure> {
 
 fn show(status: &Status, is_repeated: bool) -> Result<(), Failure> {
     if output::is_json() {
-        return output::print_json(&page::as_value(status));
+        return output::print_json(&StatusPage::of(status).into());
     }
     let page = page::text(status);
     match (is_repeated, std::io::stdout().is_terminal()) {

@@ -1,16 +1,12 @@
-//! PURE: a status as text for people, and as JSON for programs.
+//! PURE: a status as text for people.
 
 use kagami_mirror::reason::ReasonCode;
 use kagami_report::status::Status;
-use kagami_report::status::command::Access;
-use kagami_report::status::mirror::{Condition, Kind, MirrorStatus};
+use kagami_report::status::mirror::{Condition, MirrorStatus};
 use kagami_report::status::production::Production;
-use kagami_report::status::report::Node;
-use serde_json::{Map, Value, json};
 
-use super::{headline, synchronous};
+use super::headline;
 use crate::findings;
-use crate::words::rfc3339;
 
 /// A few lines for the cluster and for each mirror, and then a paragraph for each finding.
 pub fn text(status: &Status) -> String {
@@ -59,64 +55,4 @@ fn mirror_lines(mirror: &MirrorStatus) -> Vec<String> {
     }
     lines.extend(headline::remarks(mirror).iter().map(|remark| format!("  {remark}")));
     lines
-}
-
-pub fn as_value(status: &Status) -> Value {
-    let (facts, access) = (status.report.as_ref(), &status.access);
-    let partitions = facts.and_then(|facts| facts.partitions.as_ref()).map(|partitions| {
-        json!({
-            "all": partitions.all, "without_leader": partitions.without_leader.len(),
-            "small_isr": partitions.small_isr.len(),
-        })
-    });
-    let findings = status.findings().into_iter().map(|found| found.as_value(access));
-    let mut value = json!({
-        "cluster": access.name, "at": rfc3339(status.at_ms), "healthy": status.is_healthy(),
-        "cluster_id": facts.map(|facts| &facts.id), "level": facts.and_then(|facts| facts.level()),
-        "nodes": facts.map(|facts| facts.nodes.iter().map(node_value).collect::<Value>()),
-        "partitions": partitions, "findings": findings.collect::<Value>(),
-        "mirrors": facts.map(|_| status.mirrors.iter().map(|mirror| mirror_value(mirror, access)).collect::<Value>()),
-        "holds": facts.map(|facts| facts.holds().iter().map(synchronous::hold_value).collect::<Value>()),
-        "roles": facts.and_then(|facts| facts.roles_value()),
-        "bootstrap_listeners": facts.and_then(|facts| facts.listeners_value()),
-        "next": status.next().into_iter().map(|next| next.line(access)).collect::<Value>(),
-    });
-    if let Some(tier) = facts.and_then(|facts| facts.tier()) {
-        value["tier"] = tier.as_value();
-    }
-    value
-}
-
-fn node_value(node: &Node) -> Value {
-    let disks = node.disks.iter().map(|disk| {
-        json!({
-            "path": disk.path, "online": disk.is_online, "size_bytes": disk.size_bytes, "free_bytes": disk.free_bytes,
-        })
-    });
-    json!({
-        "node": node.id, "role": node.role.name(), "address": node.address, "answers": node.trouble.is_none(),
-        "version": node.program.version, "certificate_ends": node.program.certificate_ends_ms.map(rfc3339),
-        "disks": (!node.disks.is_empty()).then(|| disks.collect::<Value>()),
-    })
-}
-
-fn mirror_value(mirror: &MirrorStatus, access: &Access) -> Value {
-    let mut verdict = mirror.verdict.clone();
-    verdict.address_commands(access);
-    let counts = Kind::ALL.map(|kind| (kind.words().0.to_owned(), json!(mirror.count(kind))));
-    let reasons = mirror.remarkable().into_iter().map(|group| {
-        json!({
-            "kind": group.kind.words().0, "partitions": group.count, "examples": group.names, "reason": group.reason,
-            "reason_codes": group.codes.iter().map(|code| code.name()).collect::<Value>(),
-        })
-    });
-    json!({
-        "mirror": mirror.name, "source_bootstrap": mirror.described.source_bootstrap.as_deref(),
-        "condition": mirror.condition().name(), "partitions": Map::from_iter(counts),
-        "behind_ms": mirror.behind_ms(), "complete_at": mirror.complete_ms().map(rfc3339),
-        "silent_since": mirror.silent_since_ms().map(rfc3339), "reasons": reasons.collect::<Value>(),
-        "readiness": verdict.as_value(), "sync": synchronous::as_value(&mirror.sync),
-        "paused_since": mirror.described.pause.as_ref().map(|pause| rfc3339(pause.since_ms)),
-        "drill_since": mirror.described.drill.as_ref().map(|drill| rfc3339(drill.since_ms)),
-    })
 }

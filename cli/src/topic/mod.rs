@@ -10,6 +10,7 @@ mod tier;
 
 use clap::Subcommand;
 use common::mirror_state::MIRROR_NAME_CONFIG;
+use kagami_report::json::TierFigures;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::delete_topics_request::DeleteTopicState;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -260,7 +261,7 @@ async fn describe(target: ServerTarget, topic: Option<String>) -> Result<(), Fai
                     "isr": ids(&partition.isr_nodes),
                 });
                 if let Some(tier) = tiers.get(&name) {
-                    row["tier"] = tier.figures(partition.partition_index).as_value();
+                    row["tier"] = TierFigures::of(tier.figures(partition.partition_index)).into();
                 }
                 row
             })

@@ -10,6 +10,7 @@ use clap::Args;
 use common::client::QUICK;
 use common::process::concurrent::join_all;
 use kagami_mirror::verification::{Compared, Comparison, Id, PAUSE, chosen, leave_out_expiring, report};
+use kagami_report::json::VerifiedRow;
 use protocol::messages::MetadataResponse;
 use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -174,7 +175,7 @@ fn print(results: BTreeMap<Id, Compared>, as_json: bool) -> Result<(), Failure> 
     let failed = results.values().filter(|compared| compared.failure.is_some()).count();
     let differing = results.values().filter(|compared| !compared.is_equal()).count() - failed;
     if as_json {
-        output::print_json(&results.iter().map(|(id, compared)| report::row_value(id, compared)).collect())?;
+        output::print_json(&results.iter().map(|(id, compared)| VerifiedRow::of(id, compared)).collect())?;
     } else {
         let columns =
             ["topic", "partition", "from", "to", "equal", "compacted", "differing", "missing", "result"];
@@ -182,7 +183,7 @@ fn print(results: BTreeMap<Id, Compared>, as_json: bool) -> Result<(), Failure> 
             value.as_str().map_or_else(|| output::known(value.as_i64().unwrap_or(-1)), str::to_owned)
         };
         let table = results.iter().map(|(id, compared)| {
-            let mut row = report::row_value(id, compared);
+            let mut row = Value::from(VerifiedRow::of(id, compared));
             row["result"] = compared.verdict().into();
             columns.iter().map(|column| cell(&row[*column])).collect()
         });

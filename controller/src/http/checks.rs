@@ -7,7 +7,8 @@ use axum::Json;
 use axum::extract::{Extension, Path, Query};
 use common::config::mirror::topics::{EXCLUDE, INCLUDE, expressions};
 use common::process::concurrent::join_all;
-use kagami_mirror::source_check::{Facts, Grade, Row, as_value, leave_out, not_made};
+use kagami_mirror::source_check::{Facts, Grade, Row, leave_out, not_made};
+use kagami_report::json::Check;
 use protocol::ApiKey;
 use protocol::mirror::create_mirror::MirrorConfig;
 use protocol::mirror::list_source_topics::SourceTopic;
@@ -18,7 +19,6 @@ use utoipa::ToSchema;
 
 use super::Client;
 use super::body::ConfigValue;
-use super::document::CheckRows;
 use super::error::ApiError;
 use super::mirrors::configs_and_secrets;
 use super::operations::wire_configs;
@@ -34,7 +34,7 @@ const PATIENCE: Duration = Duration::from_secs(22);
 pub struct SourceCheck {
     /// True: no check has failed, and each has an answer. False: a check has failed. Null: not known.
     passed: Option<bool>,
-    checks: CheckRows,
+    checks: Vec<Check>,
     /// Commands for the source's administrator, which give the mirror's user the permissions that it lacks.
     commands: Vec<String>,
 }
@@ -43,7 +43,7 @@ impl SourceCheck {
     fn of(rows: &[Row], commands: Vec<String>) -> SourceCheck {
         let has = |grade: Grade| rows.iter().any(|row| row.grade == grade);
         let passed = if has(Grade::Failed) { Some(false) } else { (!has(Grade::Unknown)).then_some(true) };
-        SourceCheck { passed, checks: CheckRows(as_value(rows)), commands }
+        SourceCheck { passed, checks: rows.iter().map(Check::of).collect(), commands }
     }
 }
 

@@ -1,4 +1,4 @@
-//! The OpenAPI document. Where a route gives the JSON of the command, the document has the command's schema.
+//! The OpenAPI document. Its schemas come from the types, except those of restores, which are the command's files.
 
 use axum::Json;
 use serde::Serialize;
@@ -20,9 +20,7 @@ macro_rules! schema_files {
 /// With each file that these files refer to.
 const OF_THE_COMMAND: &[(&str, &str)] = schema_files!(
     "remote-points.json" "restored-topic.json" "restored-groups.json" "adoption.json" "offset-spans.json"
-    "checks.json" "group-describe.json" "group-list.json" "group-side.json" "mirror-describe.json" "mirror-verify.json"
-    "sync.json" "mirror-history.json" "failover-report.json" "names.json" "possibly-torn.json"
-    "roles.json" "bootstrap-listeners.json" "tier.json");
+);
 
 macro_rules! json_of_the_command {
     ($($name:ident $file:literal,)*) => {$(
@@ -40,15 +38,6 @@ macro_rules! json_of_the_command {
 }
 
 json_of_the_command! {
-    CheckRows "checks.json",
-    ListenerRows "bootstrap-listeners.json",
-    RoleRows "roles.json",
-    Tier "tier.json",
-    FailoverReport "failover-report.json",
-    GroupRows "group-list.json",
-    OneGroup "group-describe.json",
-    PartitionRows "mirror-describe.json",
-    VerifiedRows "mirror-verify.json",
     RestorePoints "remote-points.json",
     RestoredTopic "restored-topic.json",
     RestoredGroups "restored-groups.json",
@@ -128,7 +117,7 @@ mod tests {
         let text = document.to_string();
         let targets =
             Vec::from_iter(text.split(r#""$ref":""#).skip(1).filter_map(|rest| rest.split('"').next()));
-        assert!(targets.contains(&"#/components/schemas/mirror-history.json"));
+        assert!(targets.contains(&"#/components/schemas/remote-points.json"));
         for target in targets {
             let found = target.strip_prefix('#').and_then(|path| document.pointer(path));
             assert!(found.is_some_and(Value::is_object), "add {target} to OF_THE_COMMAND");

@@ -8,7 +8,8 @@ use axum::http::StatusCode;
 use common::client::QUICK;
 use futures::future::{BoxFuture, join};
 use kagami_mirror::group_survey::client::{self as groups, Asked, Brokers, SURVEY_TIME};
-use kagami_mirror::group_survey::{Side, Survey, json, released};
+use kagami_mirror::group_survey::{Side, Survey, released};
+use kagami_report::json::{GroupRow, OneGroup};
 use protocol::messages::MetadataRequest;
 use protocol::messages::metadata_response::MetadataResponseBroker;
 use protocol::mirror::ListSourceTopicsRequest;
@@ -19,7 +20,6 @@ use tokio::time::Instant;
 use utoipa::ToSchema;
 
 use super::Client;
-use super::document::{GroupRows, OneGroup};
 use super::error::ApiError;
 use super::mirrors::configs_and_secrets;
 use super::partitions::look;
@@ -99,7 +99,7 @@ pub struct Choice {
 
 #[derive(Serialize, ToSchema)]
 pub struct GroupList {
-    groups: GroupRows,
+    groups: Vec<GroupRow>,
     /// False: this cluster may have more groups.
     complete: bool,
     /// Why figures are not known.
@@ -128,8 +128,7 @@ pub(super) async fn list_groups(
         let why = "not_arrived: no topic of the mirror has failed over to this cluster";
         return Err(ApiError::invalid(why).with_status(StatusCode::CONFLICT));
     };
-    let groups =
-        GroupRows(rows.into_iter().map(|(arrival, id)| json::row_value(&survey, *arrival, id)).collect());
+    let groups = rows.into_iter().map(|(arrival, id)| GroupRow::of(&survey, *arrival, id)).collect();
     Ok(Json(GroupList { groups, complete: survey.here.is_whole, warnings: warnings(&survey) }))
 }
 
@@ -155,7 +154,7 @@ pub(super) async fn get_group(
     let survey = survey(&client, &name, Some(&group)).await?;
     let warnings = warnings(&survey);
     if !survey.rows.is_empty() {
-        return Ok(Json(DescribedGroup { group: OneGroup(json::whole_value(&survey, &group)), warnings }));
+        return Ok(Json(DescribedGroup { group: OneGroup::of(&survey, &group), warnings }));
     }
     let (code, why) = match survey.here.is_whole {
         true => (ErrorCode::GroupIdNotFound, "This cluster has no such group that the client may see."),

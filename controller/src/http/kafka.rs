@@ -1,12 +1,13 @@
 //! What an operation writes or changes at Apache Kafka, as JSON.
 
+use kagami_report::json::Reason;
 use protocol::mirror::operations as wire;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::known;
 use super::operations::ChangeKind;
-use super::verdict::Reason;
+use super::verdict::reason_of_operation;
 
 #[derive(Serialize, ToSchema)]
 pub struct KafkaPreview {
@@ -63,7 +64,7 @@ impl From<wire::KafkaPreview> for KafkaPreview {
         KafkaPreview {
             topics: preview.topics.into_iter().map(topic).collect(),
             changes: preview.changes.into_iter().chain(preview.carried).map(change).collect(),
-            notes: preview.notes.into_iter().map(|note| Reason::of_operation(note.reason)).collect(),
+            notes: preview.notes.into_iter().map(|note| reason_of_operation(note.reason)).collect(),
             pause_ms: known(preview.pause_ms),
         }
     }

@@ -7,7 +7,6 @@ mod body;
 mod checks;
 mod document;
 mod error;
-mod finding;
 mod groups;
 mod heavy;
 mod history;

@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use kagami_mirror::direction::Force;
 use kagami_mirror::reason::ReasonCode;
 use kagami_mirror::report::claim::{Moment, SyncFacts, conclude, with_settling};
-use kagami_report::preview;
+use kagami_report::json::{FailoverReport, Plan, Reason};
 use kagami_report::status::command::Access;
 use protocol::ErrorCode;
 use protocol::mirror::DescribeMirrorsRequest;
@@ -20,14 +20,13 @@ use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::body::{ConfigValue, not_null, or_default, whole};
-use super::document::FailoverReport;
 use super::error::ApiError;
 use super::kafka::KafkaPreview;
 use super::loss::{Consent, PartitionLoss};
 use super::reports;
 use super::status::ask_brokers;
 use super::synchronous::Transactions;
-use super::verdict::{MirrorStatus, Reason};
+use super::verdict::{MirrorStatus, reason_of_operation};
 use super::{Client, incomplete, known};
 use crate::control::mirror::sides::detachment;
 
@@ -146,8 +145,7 @@ pub struct Operation {
     loss: Option<Vec<PartitionLoss>>,
     /// What the checks have counted for each topic, with all obstacles and warnings. It is the field `plan` of the
     /// command. Null: nothing was counted, or the metadata level is below 4.
-    #[schema(value_type = Option<Object>)]
-    plan: Option<serde_json::Value>,
+    plan: Option<Plan>,
     /// The dry run of a `failover` or a `drill`: how the whole mirror stands now, and what its copy lacks.
     copy: Option<MirrorStatus>,
     /// An operation with Apache Kafka: what it writes or changes there.
@@ -169,7 +167,8 @@ pub struct Operation {
     /// Of a `failover` that is done: `stored`, `pending` (ask again) or `not_kept`. A cluster keeps no report below
     /// metadata level 4.
     report_state: Option<String>,
-    report: FailoverReport,
+    #[schema(required = true)]
+    report: Option<FailoverReport>,
     principal: String,
     started_ms: i64,
     ended_ms: Option<i64>,
@@ -184,8 +183,8 @@ impl From<wire::DescribedOperation> for Operation {
         let access = Access { flags: "--bootstrap-server HOST:PORT".to_owned(), ..Access::default() };
         let plan = operation.progress.plan.as_ref();
         let planned = plan.iter().flat_map(|plan| &plan.reasons).filter(|one| !one.reason.fails);
-        let planned = Vec::from_iter(planned.map(|one| Reason::of_operation(one.reason.clone())));
-        let plan = plan.map(|plan| preview::as_value(operation.kind, &operation.mirror_name, plan, &access));
+        let planned = Vec::from_iter(planned.map(|one| reason_of_operation(one.reason.clone())));
+        let plan = plan.map(|plan| Plan::of(operation.kind, &operation.mirror_name, plan, &access));
         let wire::Inheritance { configs, warnings } = operation.progress.inheritance.unwrap_or_default();
         let config = |one: MirrorConfig| (one.name.to_string(), one.value.map(|value| value.to_string()));
         Operation {
@@ -196,7 +195,7 @@ impl From<wire::DescribedOperation> for Operation {
             mirror: operation.mirror_name.to_string(),
             dry_run: operation.validate_only,
             step: operation.progress.step.name().to_owned(),
-            reason: operation.progress.reason.map(Reason::of_operation),
+            reason: operation.progress.reason.map(reason_of_operation),
             topics: operation.topics.iter().map(|topic| topic.name.to_string()).collect(),
             loss: operation.progress.loss.map(|losses| losses.into_iter().map(Into::into).collect()),
             copy: None,
@@ -204,11 +203,11 @@ impl From<wire::DescribedOperation> for Operation {
             nothing_lost: claim.nothing_lost,
             covers_patterns: claim.covers_patterns,
             report_state: None,
-            report: FailoverReport(serde_json::Value::Null),
+            report: None,
             sync_topics: claim.sync_topics.iter().map(ToString::to_string).collect(),
             transactions: claim.transactions.as_ref().map(Into::into),
             inherited: configs.into_iter().map(config).collect(),
-            warnings: warnings.into_iter().map(Reason::from).chain(planned).collect(),
+            warnings: warnings.iter().map(Reason::of).chain(planned).collect(),
             principal: operation.principal.to_string(),
             started_ms: operation.started_ms,
             ended_ms: known(operation.ended_ms),
@@ -314,8 +313,7 @@ async fn completed(client: &Client, told: Option<wire::DescribedOperation>) -> R
         let named = (operation.mirror.as_str(), operation.id);
         let (keeping, report) =
             reports::of_failover(client, named, &operation.topics, operation.started_ms).await;
-        (operation.report_state, operation.report) =
-            (Some(keeping.name().to_owned()), FailoverReport(report.into()));
+        (operation.report_state, operation.report) = (Some(keeping.name().to_owned()), report);
     }
     let is_preview = operation.dry_run && matches!(operation.kind, Kind::Failover | Kind::Drill);
     if operation.state != State::Done || !is_preview {
@@ -335,7 +333,7 @@ async fn completed(client: &Client, told: Option<wire::DescribedOperation>) -> R
         .any(|drill| drill.topics.iter().any(|id| topic_ids.contains(id)));
     if takes_drill && operation.kind == Kind::Failover {
         let (code, text) = (ReasonCode::Drill.name().into(), MAKES_DRILL_FINAL.into());
-        operation.warnings.push(Reason::from(DescribedReason { code, text, ..Default::default() }));
+        operation.warnings.push(Reason::of(&DescribedReason { code, text, ..Default::default() }));
     }
     if include_settling {
         let mirrors = brokers.iter().flat_map(|broker| &broker.mirrors);

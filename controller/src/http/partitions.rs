@@ -4,18 +4,15 @@ use axum::Json;
 use axum::extract::{Extension, Path};
 use common::client::QUICK;
 use common::process::concurrent::join_all;
-use kagami_mirror::partitions::json::{acls_value, group_offsets_value, partition_value};
 use kagami_mirror::partitions::{Answerer, DescribedPartition, Merged, hidden_topics};
 use kagami_mirror::synchronous::status::{SyncStatus, join_sync};
-use kagami_report::status::synchronous;
+use kagami_report::json::{AclSync, OffsetSync, PartitionRow, Synchronous};
 use protocol::messages::BrokerId;
 use protocol::mirror::DescribeMirrorsRequest;
 use protocol::mirror::describe_mirrors::DescribedMirror;
 use serde::Serialize;
-use serde_json::Value;
 use utoipa::ToSchema;
 
-use super::document::PartitionRows;
 use super::error::ApiError;
 use super::{Client, incomplete};
 
@@ -73,7 +70,7 @@ pub(super) async fn look(client: &Client, mirror: &str) -> Result<Look, ApiError
 
 #[derive(Serialize, ToSchema)]
 pub struct PartitionList {
-    partitions: PartitionRows,
+    partitions: Vec<PartitionRow>,
     warnings: Vec<String>,
 }
 
@@ -90,12 +87,12 @@ pub(super) async fn list_partitions(
     Path(name): Path<String>,
 ) -> Result<Json<PartitionList>, ApiError> {
     let Look { head, partitions, hidden, sync, .. } = Box::pin(look(&client, &name)).await?;
-    let mut rows = Vec::from_iter(partitions.iter().map(partition_value));
+    let mut rows = Vec::from_iter(partitions.iter().map(PartitionRow::of));
     if let Some(first) = rows.first_mut() {
-        first["warning"] = head.warning.as_deref().map_or(Value::Null, Value::from);
-        first["group_offsets"] = head.group_offsets.as_ref().map_or(Value::Null, group_offsets_value);
-        first["sync"] = synchronous::as_value(&sync);
-        first["acls"] = head.acls.as_ref().map_or(Value::Null, acls_value);
+        first.warning = Some(head.warning.as_deref().map(str::to_owned));
+        first.group_offsets = Some(head.group_offsets.as_ref().map(OffsetSync::of));
+        first.sync = Some(Some(Synchronous::of(&sync)));
+        first.acls = Some(head.acls.as_ref().map(AclSync::of));
     }
-    Ok(Json(PartitionList { partitions: PartitionRows(rows.into()), warnings: Vec::from_iter(hidden) }))
+    Ok(Json(PartitionList { partitions: rows, warnings: Vec::from_iter(hidden) }))
 }

@@ -4,17 +4,16 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::extract::{Extension, Path};
-use kagami_mirror::report::shown::{Keeping, as_value, entry_of, reports_in};
+use kagami_mirror::report::shown::{Keeping, entry_of, reports_in};
+use kagami_report::json::FailoverReport;
 use protocol::ErrorCode;
 use protocol::mirror::{DescribeMirrorHistoryRequest, DescribeMirrorHistoryResponse};
 use serde::Serialize;
-use serde_json::Value;
 use tokio::time::timeout;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::Client;
-use super::document::FailoverReport;
 use super::error::ApiError;
 
 /// A report usually follows its failover within milliseconds. A script that waits for `done` must not wait for long.
@@ -50,12 +49,12 @@ pub(super) async fn of_failover(
     (mirror, id): (&str, Uuid),
     topics: &[String],
     began_ms: i64,
-) -> (Keeping, Option<Value>) {
+) -> (Keeping, Option<FailoverReport>) {
     let Ok(Ok(history)) = timeout(HISTORY_PATIENCE, history(client, mirror)).await else {
         return (Keeping::Pending, None);
     };
     let entry = entry_of(&history.entries, id, topics, began_ms);
-    (Keeping::of(entry), entry.and_then(|entry| entry.failover_report.as_ref()).map(as_value))
+    (Keeping::of(entry), entry.and_then(|entry| entry.failover_report.as_ref()).map(FailoverReport::of))
 }
 
 /// Shows what the failovers of one mirror have lost. The mirror may be deleted.
@@ -74,6 +73,6 @@ pub(super) async fn get_reports(
     Ok(Json(Reports {
         are_kept: history.keeps_reports,
         is_pending: history.entries.iter().any(|entry| entry.awaits_report),
-        reports: reports_in(history.entries.iter()).map(as_value).map(FailoverReport).collect(),
+        reports: reports_in(history.entries.iter()).map(FailoverReport::of).collect(),
     }))
 }

@@ -4,6 +4,7 @@ use axum::Json;
 use axum::extract::Extension;
 use common::process::clock::{Clock, SystemClock};
 use common::words::quoted;
+use kagami_report::json::{Answer, BootstrapListener, Finding, Hold, SiteRole, Tier};
 use kagami_report::status;
 use kagami_report::status::command::Access;
 use kagami_report::status::report::{self, Node, QuorumError, Role};
@@ -13,13 +14,9 @@ use protocol::mirror::alter_fence::ListedFence;
 use protocol::mirror::cluster_report::{BrokerReport, ClusterReport};
 use protocol::mirror::{DescribeMirrorsRequest, ListMirrorsRequest};
 use serde::Serialize;
-use serde_json::Value;
 use utoipa::ToSchema;
 
-use super::document::{ListenerRows, RoleRows, Tier};
 use super::error::ApiError;
-use super::finding::Finding;
-use super::synchronous::Hold;
 use super::verdict::{MirrorStatus, Verdict};
 use super::{Client, incomplete, known};
 use crate::api::admin::describe_quorum::CLUSTER_METADATA_TOPIC;
@@ -32,9 +29,9 @@ pub struct Status {
     verdict: Verdict,
     /// No finding needs attention, so `kagami status` ends with exit code 0.
     healthy: bool,
+    answers: Vec<Answer>,
     /// Of the cluster and of its mirrors, the gravest first.
-    #[schema(value_type = Vec<Finding>)]
-    findings: Vec<Value>,
+    findings: Vec<Finding>,
     cluster_id: String,
     active_controller: i32,
     /// The voters that the active controller has not heard for 3 seconds. Null: not known.
@@ -48,8 +45,10 @@ pub struct Status {
     mirrors: Vec<MirrorStatus>,
     /// Null: no broker has answered.
     holds: Option<Vec<Hold>>,
-    roles: RoleRows,
-    bootstrap_listeners: ListenerRows,
+    #[schema(required = true)]
+    roles: Option<Vec<SiteRole>>,
+    #[schema(required = true)]
+    bootstrap_listeners: Option<Vec<BootstrapListener>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     tier: Option<Tier>,
 }
@@ -98,7 +97,8 @@ impl Status {
         Status {
             verdict,
             healthy: status.is_healthy(),
-            findings: status.findings().iter().map(|found| found.as_value(&status.access)).collect(),
+            answers: status.answers().iter().map(Answer::from).collect(),
+            findings: Finding::all(&status.findings(), &status.access),
             cluster_id: gathered.cluster_id.to_string(),
             active_controller: gathered.controller_id,
             silent_controllers,
@@ -108,10 +108,10 @@ impl Status {
             partitions_without_leader: gathered.without_leader.len(),
             partitions_with_small_isr: gathered.small_isr.len(),
             mirrors: mirrors.collect(),
-            roles: RoleRows(report.roles_value().into()),
-            bootstrap_listeners: ListenerRows(report.listeners_value().into()),
-            tier: report.tier().map(|tier| Tier(tier.as_value())),
-            holds: has_answer.then(|| report.holds().into_iter().map(Into::into).collect()),
+            roles: SiteRole::all(&report),
+            bootstrap_listeners: BootstrapListener::all(&report),
+            tier: report.tier().map(Tier::of),
+            holds: has_answer.then(|| report.holds().iter().map(Hold::of).collect()),
         }
     }
 }

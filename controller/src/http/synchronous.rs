@@ -2,17 +2,17 @@
 
 use axum::Json;
 use axum::extract::{Extension, Path};
-use kagami_mirror::synchronous::status::{HoldStatus, SyncStatus};
+use kagami_mirror::synchronous::status::SyncStatus;
+use kagami_report::json::{HeldCopy, Reason};
 use protocol::StrBytes;
 use protocol::mirror::commits::SettledTransactions;
-use protocol::mirror::synchronous::{AlterSyncHoldRequest, DescribedHold, HoldAction};
+use protocol::mirror::synchronous::{AlterSyncHoldRequest, HoldAction};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::body::or_default;
 use super::error::ApiError;
-use super::verdict::Reason;
 use super::{Client, incomplete, known};
 
 #[derive(Serialize, ToSchema)]
@@ -32,50 +32,7 @@ impl From<SyncStatus> for MirrorSync {
             mode: status.told_mode().map(|mode| mode.name().to_owned()),
             state: status.state.name().to_owned(),
             topics: status.topics,
-            reason: status.reason.map(Into::into),
-        }
-    }
-}
-
-#[derive(Serialize, ToSchema)]
-pub struct HeldCopy {
-    /// The mirror at the copy.
-    mirror: String,
-    copy_cluster_id: String,
-    /// `strict` or `fallback`.
-    mode: String,
-    /// As far as the client may see them.
-    topics: Vec<String>,
-}
-
-impl From<DescribedHold> for HeldCopy {
-    fn from(hold: DescribedHold) -> HeldCopy {
-        HeldCopy {
-            mirror: hold.mirror_name.to_string(),
-            copy_cluster_id: hold.copy_cluster_id.to_string(),
-            mode: hold.mode.name().to_owned(),
-            topics: hold.topics.iter().map(|topic| topic.name.to_string()).collect(),
-        }
-    }
-}
-
-/// A synchronous copy for which this cluster waits.
-#[derive(Serialize, ToSchema)]
-pub struct Hold {
-    #[serde(flatten)]
-    copy: HeldCopy,
-    /// `holding`, `blocked` or `lifted`. Null: not known.
-    state: Option<String>,
-    /// Other topics that recent transactions have used together with `topics`. A failover can tear those transactions.
-    mixed_topics: Vec<String>,
-}
-
-impl From<HoldStatus> for Hold {
-    fn from(status: HoldStatus) -> Hold {
-        Hold {
-            mixed_topics: texts(&status.hold.mixed_topics),
-            copy: status.hold.into(),
-            state: status.state.map(|state| state.name().to_owned()),
+            reason: status.reason.as_ref().map(Reason::of),
         }
     }
 }
@@ -168,5 +125,9 @@ pub(super) async fn unsync(
         request.command.id = Uuid::new_v4();
         client.ask(request).await?;
     }
-    Ok(Json(Unsynced { copy: hold.into(), lifted: !asked.dry_run, deleted: asked.delete && !asked.dry_run }))
+    Ok(Json(Unsynced {
+        copy: HeldCopy::of(&hold),
+        lifted: !asked.dry_run,
+        deleted: asked.delete && !asked.dry_run,
+    }))
 }

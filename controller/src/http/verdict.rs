@@ -1,52 +1,22 @@
 //! PURE: the status of a mirror as JSON. `kagami_report::status` decides.
 
 use kagami_mirror::reason::codes_of;
+use kagami_report::json::{Answer, Finding, Reason};
 use kagami_report::status::command::Access;
 use kagami_report::status::{mirror, verdict};
 use protocol::mirror::alter_fence::ListedFence;
 use protocol::mirror::describe_mirrors::PartitionGroup;
 use protocol::mirror::reason::DescribedReason;
 use serde::Serialize;
-use serde_json::Value;
 use utoipa::ToSchema;
 
-use super::finding::Finding;
 use super::synchronous::MirrorSync;
 use super::{advice, known};
 
-#[derive(Serialize, ToSchema)]
-pub struct Reason {
-    /// For programs.
-    pub code: String,
-    /// False: the reason only warns.
-    fails: bool,
-    topic: Option<String>,
-    /// For people.
-    pub text: String,
-    /// A command line that mends the difference.
-    command: Option<String>,
-    /// So many more reasons with this code are left out.
-    more: i32,
-}
-
-impl From<DescribedReason> for Reason {
-    fn from(reason: DescribedReason) -> Reason {
-        Reason {
-            code: reason.code.to_string(),
-            fails: reason.fails,
-            topic: reason.topic.map(|topic| topic.to_string()),
-            text: reason.text.to_string(),
-            command: reason.command.map(|command| command.to_string()),
-            more: reason.more,
-        }
-    }
-}
-
-impl Reason {
-    pub fn of_operation(reason: DescribedReason) -> Reason {
-        let told = Reason::from(reason);
-        Reason { text: advice::text_for_name(&told.code, &told.text).unwrap_or(told.text), ..told }
-    }
+/// With advice that names the fields of the API.
+pub fn reason_of_operation(reason: DescribedReason) -> Reason {
+    let told = Reason::of(&reason);
+    Reason { text: advice::text_for_name(&told.code, &told.text).unwrap_or(told.text), ..told }
 }
 
 #[derive(Serialize, ToSchema)]
@@ -58,7 +28,7 @@ pub struct Verdict {
 
 impl Verdict {
     pub fn of(verdict: &verdict::Verdict) -> Verdict {
-        let reasons = verdict.reasons().into_iter().map(Into::into).collect();
+        let reasons = verdict.reasons().iter().map(Reason::of).collect();
         Verdict { ready: verdict.is_ready() == Some(true), reasons }
     }
 }
@@ -70,8 +40,8 @@ pub struct MirrorStatus {
     pub verdict: Verdict,
     /// No finding of this mirror needs attention.
     healthy: bool,
-    #[schema(value_type = Vec<Finding>)]
-    findings: Vec<Value>,
+    answers: Vec<Answer>,
+    findings: Vec<Finding>,
     /// The records that the source has told of, and that a failover would leave there. Null: not known for some
     /// partition, such as while the source is silent, or during a pause or a drill.
     missing_records: Option<i64>,
@@ -129,7 +99,8 @@ impl MirrorStatus {
             name: status.name.clone(),
             verdict: Verdict::of(&status.verdict),
             healthy: status.is_healthy(),
-            findings: status.findings(access).iter().map(|found| found.as_value(access)).collect(),
+            answers: status.verdict.answers().iter().map(Answer::from).collect(),
+            findings: Finding::all(&status.findings(access), access),
             missing_records: status.current_missing_records(),
             partitions: status.is_known.then(|| partitions.collect()),
             sync: status.sync.clone().into(),

@@ -14,6 +14,7 @@ use common::metadata::MetadataImage;
 use common::process::concurrent::join_all;
 use common::topic_patterns::TopicPatterns;
 use kagami_mirror::verification::{Compared, Comparison, Id, PAUSE, chosen, leave_out_expiring, report};
+use kagami_report::json::VerifiedRow;
 use protocol::message::decode_response_body;
 use protocol::mirror::VerifyMirrorResponse;
 use protocol::mirror::verify_mirror::VerifiedTopic;
@@ -24,7 +25,6 @@ use utoipa::ToSchema;
 
 use super::body::not_null;
 use super::checks::source_topics;
-use super::document::VerifiedRows;
 use super::error::ApiError;
 use super::partitions::look;
 use super::{Client, incomplete};
@@ -51,7 +51,7 @@ pub struct Verify {
 pub struct Verified {
     /// Of all answers together: each partition was compared, and none differs. Null while `next` is set.
     equal: Option<bool>,
-    partitions: VerifiedRows,
+    partitions: Vec<VerifiedRow>,
     warnings: Vec<String>,
     /// To go on, repeat the request with this value. Null: the comparison has ended.
     next: Option<String>,
@@ -212,8 +212,7 @@ pub(super) async fn verify_mirror(
         );
     }
     let is_equal = was_equal && results.values().all(Compared::is_equal);
-    let partitions =
-        VerifiedRows(results.iter().map(|(id, compared)| report::row_value(id, compared)).collect());
+    let partitions = results.iter().map(|(id, compared)| VerifiedRow::of(id, compared)).collect();
     if has_ended {
         return Ok((
             StatusCode::OK,

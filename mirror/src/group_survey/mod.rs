@@ -1,7 +1,6 @@
 //! PURE: the groups of a copy and of its source, and whether each group has arrived since the failover.
 
 pub mod client;
-pub mod json;
 mod wire;
 
 use std::collections::{BTreeMap, BTreeSet};

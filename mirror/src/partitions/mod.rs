@@ -1,7 +1,5 @@
 //! PURE: every partition of a mirror, merged from the answers of several nodes.
 
-pub mod json;
-
 use std::collections::BTreeMap;
 
 use common::mirror_state::MirrorState;

@@ -1,15 +1,12 @@
-//! PURE: a report as JSON, and as one sentence of the history. The command and the HTTP API give the same JSON.
+//! PURE: what the text and the JSON of a report read from it, and its sentence in the history.
 
 use std::collections::BTreeSet;
 
 use common::metadata::commands::is_release;
-use common::words::{clock, count, rfc3339};
+use common::words::{clock, count};
 use protocol::StrBytes;
-use protocol::mirror::failover_report::{
-    AffectedPartition, FailoverReport, Names, TornPartition, Truncation, Unfinished,
-};
+use protocol::mirror::failover_report::{AffectedPartition, FailoverReport, Names, TornPartition};
 use protocol::mirror::mirror_commands::HistoryEntry;
-use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::known;
@@ -111,7 +108,7 @@ pub fn undated(report: &FailoverReport) -> i32 {
 }
 
 /// Holds for every partition. `None`: not known for some partition.
-fn complete_ms(report: &FailoverReport) -> Option<i64> {
+pub fn complete_ms(report: &FailoverReport) -> Option<i64> {
     let oldest_ms = stopped_early(report).first().map_or(report.records.complete_ms, |one| one.complete_ms);
     known(oldest_ms).filter(|_| undated(report) == 0)
 }
@@ -138,104 +135,4 @@ pub fn sentence(report: &FailoverReport) -> String {
         (true, _) => format!("synchronous topics: nothing lost; other topics: {lost}"),
         (false, _) => lost,
     }
-}
-
-fn time(at_ms: i64) -> Option<String> {
-    known(at_ms).map(rfc3339)
-}
-
-fn texts(all: &[StrBytes]) -> Vec<&str> {
-    all.iter().map(|text| text.as_str()).collect()
-}
-
-fn names(names: &Names) -> Value {
-    json!({ "count": how_many(names), "names": texts(&names.named) })
-}
-
-pub fn commits_value(torn: &[TornPartition]) -> Value {
-    let all = torn.iter().flat_map(|partition| {
-        partition.commits.iter().map(move |commit| {
-            json!({
-                "topic": partition.topic.as_str(), "partition": partition.partition_index,
-                "producer_id": commit.producer_id, "producer_epoch": commit.producer_epoch,
-                "first_offset": commit.first_offset, "last_offset": commit.last_offset,
-            })
-        })
-    });
-    all.collect()
-}
-
-fn partition_value(one: &AffectedPartition) -> Value {
-    json!({
-        "topic": one.topic.as_str(), "partition": one.partition_index, "broker": known(one.broker_id.into()),
-        "end_offset": known(one.end_offset), "complete_up_to": time(one.complete_ms),
-        "missing_records": known(one.missing),
-        "truncated_records": if one.not_saved.is_some() { Some(0) } else { known(one.truncated) },
-        "salvage_file": one.file.as_deref(), "not_saved": one.not_saved.as_deref(),
-    })
-}
-
-fn truncation_value(told: &Truncation) -> Value {
-    let sum = |number: i64| known(number).filter(|_| told.unknown_partitions == 0);
-    let unfinished = |open: &Unfinished| json!({ "transactions": sum(open.transactions.into()), "records": sum(open.records) });
-    let directories = told
-        .directories
-        .iter()
-        .map(|one| json!({ "broker": known(one.broker_id.into()), "path": one.path.as_str() }));
-    json!({
-        "records": sum(told.records), "size_bytes": sum(told.bytes), "unknown_partitions": told.unknown_partitions,
-        "unfinished": unfinished(&told.truncated), "aborted": unfinished(&told.aborted),
-        "unsaved_partitions": told.unsaved_partitions, "salvage_directories": directories.collect::<Value>(),
-    })
-}
-
-fn synchronous_value(report: &FailoverReport) -> Option<Value> {
-    let claim = report.claim.as_ref()?;
-    let settled = claim.transactions.as_ref();
-    Some(json!({
-        "topics": texts(&claim.sync_topics), "doubt": (!claim.nothing_lost).then(|| report.doubt.name()),
-        "covers_patterns": claim.covers_patterns,
-        "committed": settled.and_then(|told| known(told.committed.into())),
-        "aborted": settled.and_then(|told| known(told.aborted.into())),
-        "mixed": settled.and_then(|told| told.mixed_topics.as_deref()).map(texts),
-        "groups_in_use": settled.map(|told| texts(&told.groups_in_use)),
-    }))
-}
-
-pub fn as_value(report: &FailoverReport) -> Value {
-    let FailoverReport { records, metadata, .. } = report;
-    // Without a partition, 0 is true only beside a claim.
-    let is_counted = records.uncounted_partitions == 0 && (records.partitions > 0 || nothing_lost(report));
-    let records = json!({
-        "topics": names(&records.topics), "complete_up_to": complete_ms(report).map(rfc3339),
-        "others_complete_up_to": time(records.complete_ms).filter(|_| undated(report) == 0),
-        "undated_partitions": undated(report),
-        "reported_missing": is_counted.then_some(records.missing),
-    });
-    let awaited = metadata.awaited.as_ref().map(|open| {
-        json!({
-            "topic": open.topic.as_str(), "partition": open.partition_index, "first_offset": open.first_offset,
-            "producer_id": known(open.producer_id), "transactional_id": open.transactional_id.as_deref(),
-        })
-    });
-    let group_offsets = json!({
-        "copied_up_to": time(metadata.offsets_ms), "may_be_ahead": metadata.offsets_may_be_ahead,
-        "own_offsets": names(&metadata.own_offsets), "open_transaction": awaited,
-    });
-    let acls = json!({
-        "is_off": metadata.copies_no_acls, "copied_up_to": time(metadata.acls_ms).filter(|_| metadata.acls_left == 0),
-    });
-    let torn = report.torn.as_deref();
-    json!({
-        "mirror": report.mirror_name.as_str(), "at": rfc3339(report.accepted_ms), "history_entries": report.entries,
-        "topics": names(&report.topics), "partitions": report.partitions,
-        "absent_topics": names(&report.absent_topics),
-        "nothing_lost": nothing_lost(report), "synchronous": synchronous_value(report),
-        "records": records, "group_offsets": group_offsets, "acls": acls,
-        "truncated": truncation_value(&report.truncation),
-        "affected_partitions": report.affected.iter().map(partition_value).collect::<Value>(),
-        "more_affected_partitions": report.more_affected,
-        "possibly_torn": torn.map(commits_value), "more_possibly_torn": torn.map(|_| report.more_torn),
-        "made_drill_final": report.made_drill_final, "fewer_replicas": names(&report.fewer_replicas),
-    })
 }

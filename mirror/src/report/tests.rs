@@ -3,10 +3,8 @@ use protocol::mirror::cut_detail::OpenTransaction;
 use protocol::mirror::describe_mirrors::PartitionDetail;
 use protocol::mirror::failover_report::Doubt;
 use protocol::mirror::transactions::CopiedCommit;
-use serde_json::{Value, json};
 
 use super::claim::{Moment, SyncFacts};
-use super::shown::{as_value, sentence};
 use super::*;
 
 fn whole(topic: &str, partition: i32) -> PartitionFacts {
@@ -39,23 +37,6 @@ fn claim(mixed: Option<&[&'static str]>) -> Option<FailoverClaim> {
         transactions,
         covers_patterns: false,
     })
-}
-
-#[test]
-fn one_partition_that_nobody_has_told_of_makes_every_total_unknown() {
-    let totals = |facts: Facts| {
-        let value = as_value(&compose(&facts));
-        ["/records/complete_up_to", "/records/reported_missing", "/truncated/records", "/possibly_torn"]
-            .map(|path| value.pointer(path).cloned().expect(path))
-    };
-    assert_eq!(
-        totals(done(vec![whole("t", 0)])),
-        [json!("1970-01-01T00:00:05.000Z"), json!(0), json!(0), json!([])]
-    );
-    let untold = done(vec![whole("t", 0), PartitionFacts { partition: 1, ..Default::default() }]);
-    assert_eq!(sentence(&compose(&untold)), "not known");
-    assert!(totals(untold).iter().all(Value::is_null));
-    assert!(totals(done(Vec::new()))[1].is_null());
 }
 
 #[test]

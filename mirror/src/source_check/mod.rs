@@ -11,7 +11,6 @@ use common::words::{self, count, some_of};
 use protocol::ErrorCode;
 use protocol::mirror::CheckMirrorSourceResponse;
 use protocol::mirror::check_mirror_source::{SourceSurvey, SurveyedTopic, TriedNode};
-use serde_json::{Value, json};
 
 use self::rights::Rights;
 
@@ -68,11 +67,6 @@ impl Row {
 /// The one row that stands for all checks, if no broker has made them.
 pub fn not_made(why: String) -> Vec<Row> {
     vec![Row::new("all", Grade::Unknown, why)]
-}
-
-pub fn as_value(rows: &[Row]) -> Value {
-    let row = |row: &Row| json!({ "check": row.check, "result": row.grade.word().to_lowercase(), "detail": row.detail });
-    rows.iter().map(row).collect()
 }
 
 /// `excluded` is the value of `EXCLUDE`. The result is incomplete if `has_time` has said no.

@@ -5,7 +5,6 @@ use std::fmt::Display;
 
 use common::words;
 use protocol::mirror::list_source_topics::SourceTopic;
-use serde_json::{Value, json};
 
 use super::{Compared, Id};
 
@@ -30,21 +29,5 @@ pub fn retention_warning(results: &BTreeMap<Id, Compared>) -> Option<String> {
              these configs follows log.retention.* of its own cluster",
             words::some_of(&shorter)
         )
-    })
-}
-
-pub fn row_value((topic, partition): &Id, compared: &Compared) -> Value {
-    // Scripts compare `result` with these two words, and the ordinary lag must not disturb these scripts.
-    let word = if compared.is_equal() { "equal" } else { "DIFFERENT" };
-    let (whole, (from, to)) = (&compared.result, compared.span());
-    let (count, known) = (|count| compared.known(count), |offsets: i64| (offsets >= 0).then_some(offsets));
-    json!({
-        "topic": topic, "partition": partition, "from": from, "to": to, "equal": count(whole.equal),
-        "compacted": count(whole.compacted), "differing": count(whole.differing),
-        "missing": count(compared.missing()), "missing_at_start": count(whole.missing_at_start),
-        "first_difference": whole.first_difference, "result": compared.failure.as_deref().unwrap_or(word),
-        "not_compared_at_source": known(whole.not_compared_at_source),
-        "not_compared_here": known(whole.not_compared_here), "expired_here": count(whole.expired_here),
-        "before_start_point": count(whole.before_start_point),
     })
 }

@@ -1,5 +1,21 @@
-//! PURE: the JSON that the command and the HTTP API share.
+//! PURE: the JSON that the command and the HTTP API share (ADR 130). The comments of the types and fields are
+//! the descriptions in `docs/reference/json` and in the OpenAPI document.
 
 mod answer;
+mod finding;
+mod groups;
+mod history;
+mod partitions;
+mod shape;
+mod site;
+mod status;
+#[cfg(test)]
+mod tests;
 
 pub use self::answer::Answer;
+pub use self::finding::{Check, Finding, Plan, Readiness, Reason};
+pub use self::groups::{GroupRow, GroupSide, OneGroup};
+pub use self::history::{FailoverReport, HistoryEntry, Names, TornCommit};
+pub use self::partitions::{AclSync, OffsetSync, OpenTransaction, PartitionRow, Push, VerifiedRow};
+pub use self::site::{BootstrapListener, HeldCopy, Hold, SiteRole, Synchronous, Tier, TierFigures};
+pub use self::status::StatusPage;

@@ -5,14 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::words::{number, some_of};
 use kagami_mirror::reason::{Reason, ReasonCode};
 use protocol::mirror::reason::DescribedReason;
-use serde_json::{Value, json};
 
 use super::command::{Access, Command};
 
 /// So many details and commands of one finding are shown to a person.
 pub const SHOWN: usize = 5;
 /// So many names, details and commands of one finding are in its JSON.
-const LISTED: usize = 100;
+pub const LISTED: usize = 100;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
@@ -175,24 +174,6 @@ impl Finding {
         }
     }
 
-    /// `text` and `needs_person` are the released fields.
-    pub fn as_value(&self, access: &Access) -> Value {
-        let remedy = self.remedy.iter().take(LISTED).map(|command| {
-            json!({ "arguments": command.words(access), "command": command.line(access), "purpose": command.purpose })
-        });
-        let remedy = Vec::from_iter(remedy);
-        let details = Vec::from_iter(self.details.iter().take(LISTED).map(Detail::line));
-        let [topics, groups] =
-            [&self.topics, &self.groups].map(|all| Vec::from_iter(all.iter().take(LISTED)));
-        let text = format!("{}: {}. {}", self.severity.label(), self.sentence(), self.consequence);
-        json!({
-            "code": self.code, "severity": self.severity.name(), "needs_person": self.severity.needs_attention(),
-            "mirror": self.mirror, "topics": topics, "groups": groups, "nodes": self.nodes,
-            "problem": self.problem, "details": details, "consequence": self.consequence, "advice": self.advice,
-            "remedy": remedy, "text": text.trim_end(),
-        })
-    }
-
     /// Whether this finding is a mere effect of `cause`. What names a topic or has a command of its own was found
     /// while the source answered, so it stays.
     pub(super) fn follows_from(&self, cause: ReasonCode) -> bool {
@@ -319,6 +300,8 @@ pub fn merged(all: Vec<Finding>) -> Vec<Finding> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
     use ReasonCode::*;
 
@@ -359,7 +342,7 @@ mod tests {
         assert_eq!((found.len(), found[0].severity, found[0].remedy.len()), (1, Severity::Warning, 1));
         assert_eq!(found[0].detail_lines(), ["audit, orders: a", "payments: b"]);
         let access = Access { flags: "--cluster 'my site'".into(), ..Access::default() };
-        let value = found[0].as_value(&access);
+        let value = json!(crate::json::Finding::of(&found[0], &access));
         assert_eq!(value["remedy"][0]["arguments"], json!(["kagami", "status", "--cluster", "my site"]));
         assert_eq!(value["topics"], json!(["audit", "orders", "payments"]));
     }

@@ -10,7 +10,6 @@ use protocol::mirror::alter_fence::ListedFence;
 use protocol::mirror::roles::{
     DescribedListener, DescribedRole, DescribedSite, FirstSource, ListenerState, Role,
 };
-use serde_json::{Value, json};
 
 use super::command::{Access, Command};
 use super::fences::{self, failback_preview};
@@ -22,7 +21,7 @@ fn not_empty(text: &str) -> Option<&str> {
 }
 
 impl ClusterReport {
-    fn sites(&self) -> impl Iterator<Item = (i32, &DescribedSite)> {
+    pub(crate) fn sites(&self) -> impl Iterator<Item = (i32, &DescribedSite)> {
         self.nodes.iter().filter_map(|node| Some((node.id, node.site.as_ref()?)))
     }
 
@@ -158,23 +157,6 @@ impl ClusterReport {
         roles.chain(listeners).collect()
     }
 
-    /// `None`: no broker has told them.
-    pub fn roles_value(&self) -> Option<Vec<Value>> {
-        self.sites().next()?;
-        Some(self.roles().into_iter().map(role_value).collect())
-    }
-
-    pub fn listeners_value(&self) -> Option<Vec<Value>> {
-        self.sites().next()?;
-        let value = |(broker, one): (i32, &DescribedListener)| {
-            json!({
-                "node": broker, "listener": one.name.as_str(), "mirror": one.mirror_name.as_str(),
-                "open": one.state == ListenerState::Open, "state": one.state.name(),
-            })
-        };
-        Some(self.listeners().into_iter().map(value).collect())
-    }
-
     /// Each reason with its finding, unless another finding tells of it.
     pub(super) fn role_findings(&self, here: &Access) -> Vec<(Reason, Option<Finding>)> {
         let mut all = Vec::from_iter(self.roles().into_iter().flat_map(|role| self.claims(role, here)));
@@ -270,14 +252,4 @@ impl ClusterReport {
         all.push(unfence.to(format!("only if {other} is lost")));
         all
     }
-}
-
-pub fn role_value(role: &DescribedRole) -> Value {
-    json!({
-        "mirror": role.mirror_name.as_str(), "reverse_mirror": role.reverse_name.as_deref(), "role": role.role.name(),
-        "generation": (role.generation >= 0).then_some(role.generation),
-        "peer_cluster_id": not_empty(&role.peer_cluster_id), "rival_cluster_id": not_empty(&role.rival_cluster_id),
-        "local_mirror": role.pair.as_ref().and_then(|pair| pair.local_mirror.as_deref()),
-        "remote_mirror": role.pair.as_ref().and_then(|pair| pair.remote_mirror.as_deref()),
-    })
 }

@@ -6,7 +6,6 @@ use kagami_mirror::reason::{CLUSTER_FLAGS, ReasonCode};
 use kagami_mirror::synchronous::status::{HoldStatus, SyncStatus};
 use protocol::mirror::reason::DescribedReason;
 use protocol::mirror::synchronous::{DescribedHold, HoldState, SyncMode, SyncState};
-use serde_json::{Value, json};
 
 use super::command::{Access, Command};
 use super::finding::{Finding, Severity};
@@ -106,12 +105,6 @@ pub(super) fn of_copy(sync: &SyncStatus, mirror: &str, source: Option<&Access>) 
         _ => waiting_producers(source),
     };
     Some(Finding { severity: Severity::NotReady, remedy, ..finding })
-}
-
-pub fn as_value(sync: &SyncStatus) -> Value {
-    let reason =
-        sync.reason.as_ref().map(|reason| json!({ "code": reason.code.as_str(), "text": sentence(reason) }));
-    json!({ "mode": sync.told_mode().map(SyncMode::name), "state": sync.state.name(), "topics": sync.topics, "reason": reason })
 }
 
 pub fn topic_names(hold: &DescribedHold) -> Vec<&str> {
@@ -224,14 +217,6 @@ fn of_hold(status: &HoldStatus, here: &str, unsync: Command) -> Finding {
     finding.run(Command::runbook(RUNBOOK))
 }
 
-pub fn hold_value(HoldStatus { hold, state, .. }: &HoldStatus) -> Value {
-    json!({
-        "mirror": hold.mirror_name.as_str(), "copy_cluster_id": hold.copy_cluster_id.as_str(),
-        "mode": hold.mode.name(), "state": state.map(HoldState::name), "topics": topic_names(hold),
-        "mixed_topics": Vec::from_iter(hold.mixed_topics.iter().map(|name| name.as_str())),
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use kagami_mirror::reason::Reason;
@@ -299,7 +284,7 @@ mod tests {
     fn mixed_topics_are_named_and_need_no_person() {
         let mut status = hold("dr", "b", Some(HoldState::Holding));
         status.hold.mixed_topics = vec!["audit".into()];
-        assert_eq!(hold_value(&status)["mixed_topics"], json!(["audit"]));
+        assert_eq!(crate::json::Hold::of(&status).mixed_topics, ["audit"]);
         let found = of_holds(&[status], "paris").remove(1);
         assert!(found.problem.ends_with("also used audit") && !found.severity.needs_attention());
     }

@@ -1,10 +1,9 @@
 //! PURE: the tiered logs of a cluster, joined from the parts of its brokers.
 
 use common::config::tiering::REMOTE_STORAGE_ENABLE;
-use common::words::{bytes, clock, count, duration_ms, number, rfc3339, total_if_known};
+use common::words::{bytes, clock, count, duration_ms, number, total_if_known};
 use protocol::mirror::failover_report::Names;
 use protocol::mirror::tier::{DescribedTier, TierFigures};
-use serde_json::{Value, json};
 
 use super::command::Command;
 use super::finding::{Finding, Severity};
@@ -77,23 +76,16 @@ impl Figures {
         };
         [size(self.local_bytes), size(self.remote_bytes), lag]
     }
-
-    pub fn as_value(self) -> Value {
-        json!({
-            "local_bytes": self.local_bytes, "remote_bytes": self.remote_bytes,
-            "upload_lag_bytes": self.lag_bytes, "upload_lag_ms": self.lag_ms,
-        })
-    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TierStatus {
-    partitions: Option<i64>,
+    pub(crate) partitions: Option<i64>,
     /// So many of them have records in the bucket, but do not upload.
-    not_uploading: i64,
-    figures: Figures,
+    pub(crate) not_uploading: i64,
+    pub(crate) figures: Figures,
     /// 0: there is no restore point.
-    newest_point_ms: Option<i64>,
+    pub(crate) newest_point_ms: Option<i64>,
 }
 
 impl TierStatus {
@@ -110,14 +102,6 @@ impl TierStatus {
             off => format!("uploads are off for {} · lag of the others {lag}", count(off, "partition")),
         };
         format!("Tiered storage: local {local} · remote {remote} · {uploads} · {point}")
-    }
-
-    pub fn as_value(&self) -> Value {
-        let mut value = self.figures.as_value();
-        value["partitions"] = json!(self.partitions);
-        value["partitions_not_uploading"] = json!(self.partitions.map(|_| self.not_uploading));
-        value["newest_restore_point"] = json!(self.newest_point_ms.filter(|at_ms| *at_ms > 0).map(rfc3339));
-        value
     }
 }
 

@@ -14,7 +14,7 @@ use kagami_mirror::summary::NAMED;
 use protocol::mirror::evidence::DescribedEvidence;
 use protocol::mirror::reason::DescribedReason;
 use protocol::mirror::transactions::AwaitedTransaction;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::command::Access;
 use super::finding::{Finding, Severity};
@@ -181,13 +181,7 @@ impl Verdict {
     }
 
     pub fn as_value(&self) -> Value {
-        let reasons = self.reasons().into_iter().map(|reason| {
-            json!({
-                "code": reason.code.as_str(), "fails": reason.fails, "topic": reason.topic.as_deref(),
-                "text": reason.text.as_str(), "command": reason.command.as_deref(), "more": reason.more,
-            })
-        });
-        json!({ "ready": self.is_ready(), "reasons": reasons.collect::<Value>() })
+        crate::json::Readiness::of(self).into()
     }
 }
 

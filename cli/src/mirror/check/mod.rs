@@ -15,6 +15,7 @@ use common::security::is_secret_key;
 use common::security::sealing::SealError;
 use common::topic_patterns::PatternError;
 use kagami_mirror::source_check::{self as judge, Facts, Grade, Row};
+use kagami_report::json;
 use protocol::messages::CreateTopicsRequest;
 use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::mirror::check_mirror_source::{SourceSurvey, SurveyedTopic};
@@ -52,7 +53,7 @@ impl Checks {
     }
 
     pub fn as_value(&self) -> Value {
-        judge::as_value(&self.rows)
+        self.rows.iter().map(json::Check::of).collect()
     }
 
     pub fn print(&self) {

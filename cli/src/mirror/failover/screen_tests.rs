@@ -242,7 +242,7 @@ fn a_partition_that_stopped_early_does_not_hide_the_time_of_the_others() {
         (early.source_answered_ms_ago, early.complete_ms_ago) = (Some(70_000), Some(70_000));
         look
     };
-    let json = kagami_mirror::report::shown::as_value(&preview_of(look()).report());
+    let json = serde_json::Value::from(kagami_report::json::FailoverReport::of(&preview_of(look()).report()));
     assert_eq!(json["records"]["complete_up_to"], words::rfc3339(NOW_MS - 70_000));
     assert!(json["records"]["others_complete_up_to"].as_str().unwrap().contains("20:49:31"), "{json}");
     assert_eq!(json["records"]["undated_partitions"], 0);

@@ -3,6 +3,7 @@
 use clap::Args;
 use common::metadata::commands::CommandResult;
 use kagami_mirror::report::shown::{self, Keeping};
+use kagami_report::json::{FailoverReport, TornCommit};
 use serde_json::json;
 use tokio::time::Instant;
 
@@ -272,9 +273,9 @@ async fn tell_end(
         println!("{line}");
     }
     let account = Box::pin(account::of(session, mirror, over, command)).await;
-    let stored = (account.keeping == Keeping::Stored).then(|| shown::as_value(&account.report));
+    let stored = (account.keeping == Keeping::Stored).then(|| FailoverReport::of(&account.report));
     output::fields(json!({ "report": stored, "report_state": account.keeping.name() }));
-    output::fields(before.claim.fields(account.torn.as_deref().map(shown::commits_value)));
+    output::fields(before.claim.fields(account.torn.as_deref().map(|torn| TornCommit::all(torn).into())));
     let history =
         output::next(format!("kagami mirror history {flags} {} --reports", words::flag("--mirror", mirror)));
     println!("{}", pages::result(before, &account, places, &history));
