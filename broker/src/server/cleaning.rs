@@ -13,7 +13,7 @@ use common::process::telemetry::Metrics;
 use tracing::error;
 
 use crate::log::{CleanerSettings, LogCleaner, LogManager};
-use crate::metadata::DynamicBrokerConfig;
+use crate::metadata::{DynamicBrokerConfig, MetadataCache};
 
 /// Kafka's default of `log.cleaner.io.buffer.load.factor`.
 const DEDUPE_LOAD_FACTOR: f64 = 0.9;
@@ -25,7 +25,12 @@ pub struct Cleaning {
 }
 
 impl Cleaning {
-    pub fn start(logs: &Arc<LogManager>, config: &Arc<DynamicBrokerConfig>, metrics: &Metrics) -> Cleaning {
+    pub fn start(
+        logs: &Arc<LogManager>,
+        config: &Arc<DynamicBrokerConfig>,
+        metadata: &Arc<MetadataCache>,
+        metrics: &Metrics,
+    ) -> Cleaning {
         let now = config.current();
         let cleaner = Arc::new(LogCleaner::new(logs.clone(), settings(&now)));
         let counted = cleaner.metrics().clone();
@@ -37,8 +42,10 @@ impl Cleaning {
                 tasks.spawn(format!("log-cleaner-{number}"), worker);
             }
         }
-        let (token, scrub) =
-            (tasks.shutdown_token(), scrubbing::scrub_for_ever(logs.clone(), config.clone()));
+        let (token, scrub) = (
+            tasks.shutdown_token(),
+            scrubbing::scrub_for_ever(logs.clone(), config.clone(), metadata.clone()),
+        );
         tasks.spawn("log-scrub", async move {
             token.run_until_cancelled(scrub).await;
         });

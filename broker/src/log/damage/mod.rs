@@ -16,3 +16,5 @@ pub(super) mod recovery;
 pub mod refill;
 pub(super) mod remote_losses;
 pub(super) mod scrub;
+pub(super) mod scrub_checkpoint;
+pub(super) mod scrub_progress;

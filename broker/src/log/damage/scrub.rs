@@ -1,10 +1,11 @@
 //! The scrub reads every batch of every log, and so finds damage before a reader does. It works in small steps, and
 //! reads batches without the log's lock. The caller sets the pace.
 
+use std::cmp::Reverse;
 use std::ops::Range;
 use std::sync::Arc;
 
-use common::ids::Offset;
+use common::ids::{Offset, TopicIdPartition};
 
 use crate::log::error::LogError;
 use crate::log::manager::LogManager;
@@ -22,7 +23,12 @@ pub struct Scrub {
     /// What is left of the last log. The end is fixed, because writers may be faster than the scrub.
     left: Option<Range<i64>>,
     segment: Option<ScrubbedSegment>,
+    resumed_at: Option<ScrubPlace>,
+    has_skipped: bool,
 }
+
+/// A pass reads the logs in the order of their ids, and has read all that comes before its place.
+pub type ScrubPlace = (TopicIdPartition, Offset);
 
 struct ScrubbedSegment {
     reader: BatchReader,
@@ -32,9 +38,27 @@ struct ScrubbedSegment {
 }
 
 impl Scrub {
-    /// Each process has another order of the logs, so frequent restarts leave none out for ever.
     pub fn begin(manager: &LogManager) -> Scrub {
-        Scrub { logs: manager.logs(), left: None, segment: None }
+        Scrub::resume(manager, None)
+    }
+
+    pub fn resume(manager: &LogManager, place: Option<ScrubPlace>) -> Scrub {
+        let mut logs = manager.logs();
+        logs.retain(|log| place.is_none_or(|(id, _)| log.id() >= id));
+        logs.sort_unstable_by_key(|log| Reverse(log.id()));
+        Scrub { logs, left: None, segment: None, resumed_at: place, has_skipped: false }
+    }
+
+    /// `None`: the pass is over, or has skipped a file.
+    pub fn place(&self) -> Option<ScrubPlace> {
+        let id = self.logs.last().filter(|_| !self.has_skipped)?.id();
+        let left = self.segment.as_ref().map(|segment| &segment.left).or(self.left.as_ref());
+        Some((id, Offset(left.map_or(0, |left| left.start))))
+    }
+
+    /// The pass could not open some file, and so knows nothing about it.
+    pub fn has_skipped(&self) -> bool {
+        self.has_skipped
     }
 
     /// Blocks. Returns the bytes that it has read, or `None` at the end of the pass.
@@ -58,7 +82,9 @@ impl Scrub {
     /// False: the log is done.
     fn open_next_segment(&mut self, shared: &SharedLog) -> bool {
         let log = shared.read();
-        let left = self.left.get_or_insert(log.local_start()..log.log_end);
+        let read_below =
+            self.resumed_at.filter(|(id, _)| *id == shared.id()).map_or(0, |(_, offset)| offset.0);
+        let left = self.left.get_or_insert(log.local_start().max(read_below)..log.log_end);
         if log.is_offline() || !shared.directory().is_online() || left.start >= left.end.min(log.log_end) {
             return false;
         }
@@ -75,10 +101,14 @@ impl Scrub {
                 self.segment = Some(ScrubbedSegment { reader, position: 0, left: offsets, truncations });
             }
             Err(error @ LogError::Corrupt { .. }) => log.report_missing(offsets, &error),
-            Err(error) => tracing::warn!(%error, "the scrub skips a segment"),
+            Err(error) => {
+                tracing::warn!(%error, "the scrub skips a segment");
+                self.has_skipped = true;
+            }
         }
         if let Err(error) = log.aborted_in(index) {
             tracing::warn!(%error, "the scrub cannot read a transaction index");
+            self.has_skipped |= !matches!(error, LogError::Corrupt { .. });
         }
         true
     }

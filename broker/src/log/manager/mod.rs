@@ -33,6 +33,7 @@ use super::cleaner::replaced_files::ReplacedFiles;
 use super::config::LogConfig;
 use super::damage::lost;
 use super::damage::lost_end;
+use super::damage::scrub_progress::ScrubProgress;
 use super::disk;
 use super::error::LogError;
 use super::log::{Log, OpenState};
@@ -99,6 +100,7 @@ pub struct LogManager {
     pub(super) idle_futures: Mutex<Vec<FoundFuture>>,
     /// Where replicas are wanted that are not here yet.
     pub(super) preferred: Mutex<HashMap<TopicPartition, DirectoryId>>,
+    pub scrub_progress: Mutex<ScrubProgress>,
     placing: Mutex<()>,
     previous_broker_epoch: Option<BrokerEpoch>,
     clean_shutdown: bool,
@@ -129,6 +131,7 @@ impl LogManager {
             futures: RwLock::default(),
             idle_futures: Mutex::default(),
             preferred: Mutex::default(),
+            scrub_progress: Mutex::default(),
             placing: Mutex::default(),
             previous_broker_epoch: opened.previous_broker_epoch,
             clean_shutdown: opened.clean_shutdown,
