@@ -4,7 +4,7 @@
 //! - `paths`, `format` and `owner_object`: the names and the bytes in the bucket.
 //! - `serving` and `listings`: which object of a run serves which offsets.
 //! - `objects`: uploads and reads of a log's objects, within the broker's memory and rates.
-//! - `reader`: reads of evicted offsets, for all readers of a log.
+//! - `reader`: reads of evicted offsets, for all readers of a log. `sampler`: the test reads.
 //! - `proposer` and `ownership`: what a broker asks the controller, and whether the bucket is this cluster's.
 //! - `points`: restore points, and the sweep.
 
@@ -25,6 +25,7 @@ pub mod points;
 pub mod proposer;
 pub mod reader;
 mod rollback;
+pub mod sampler;
 pub mod serving;
 pub mod store;
 mod throttle;

@@ -146,6 +146,11 @@ impl Objects {
         &self.read_memory
     }
 
+    /// How long the fetch rate holds a read back if other reads fill the memory.
+    pub fn throttled_read_ms(&self) -> u64 {
+        self.read_memory.capacity_bytes().saturating_mul(1_000) / (self.rates)().fetch.max(1).unsigned_abs()
+    }
+
     pub fn cached_bytes(&self) -> usize {
         let of_listings = self.listings.lock().bytes();
         of_listings + self.trailers.lock().bytes()
@@ -178,9 +183,9 @@ impl Objects {
     }
 
     /// Reads the trailer past the cache. That shows that the store gives the object out, with the listed size.
-    pub async fn check(&self, run: &Run, object: RemoteObject) -> Result<(), ObjectError> {
+    pub async fn check(&self, run: &Run, object: RemoteObject) -> Result<Arc<Trailer>, ObjectError> {
         let key = object_key(run, &object.name);
-        read_trailer(self.store.clone(), key, object, self.long_trailer.clone()).await.map(drop)
+        read_trailer(self.store.clone(), key, object, self.long_trailer.clone()).await
     }
 
     /// The next call of `trailer` reads the object.

@@ -12,6 +12,7 @@ use super::ownership::{OwnerCheck, Ownership};
 use super::proposer::Proposer;
 use super::reader::Reader;
 use super::rollback::RollbackWatch;
+use super::sampler::{Sampler, sample_interval};
 use crate::metadata::store::SyncedImage;
 use crate::metadata::{ControllerChannel, MetadataCache};
 
@@ -28,6 +29,7 @@ pub struct Tiering {
     pub proposer: Proposer,
     pub ownership: Ownership,
     pub rollbacks: RollbackWatch,
+    pub sampler: Sampler,
     /// `remote.log.object.bytes`, or less if the memory for uploads is smaller.
     pub object_bytes: u64,
     pub synced: Arc<SyncedImage>,
@@ -48,6 +50,7 @@ impl Tiering {
             reader: objects.clone().map(|objects| Reader::new(objects, is_right_bucket)),
             objects,
             rollbacks: RollbackWatch::new(applied.clone()),
+            sampler: Sampler::new(applied.clone()),
             proposer: Proposer::new(applied),
             ownership,
             object_bytes: object_bytes.min(memory_bytes),
@@ -76,6 +79,14 @@ impl Tiering {
         let (this, shutdown) = (self.clone(), tasks.shutdown_token());
         tasks.spawn("tier-rollbacks", async move {
             shutdown.run_until_cancelled(this.rollbacks.run(objects.store(), interval)).await;
+        });
+        let Some(reader) = self.reader.clone() else { return };
+        let (this, shutdown) = (self.clone(), tasks.shutdown_token());
+        let (broker, interval) = (config.node_id, sample_interval(config));
+        tasks.spawn("tier-test-reads", async move {
+            shutdown
+                .run_until_cancelled(Box::pin(this.sampler.run(&reader, &this.ownership, broker, interval)))
+                .await;
         });
     }
 }

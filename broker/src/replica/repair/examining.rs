@@ -63,11 +63,6 @@ pub(super) struct Examination {
 /// What the reads of single objects have met, with the offset that each was for.
 type Obstacles = Vec<(Offset, Unread)>;
 
-/// Any offset of the ranges. Large objects are drawn more often, and lifecycle rules usually spare the small ones.
-fn draw_offset(tier: &PartitionTier) -> Offset {
-    Offset(fastrand::i64(tier.log_start.0..=tier.remote_end.plus(-1).max(tier.log_start).0))
-}
-
 fn runs_of(tier: &PartitionTier) -> impl Iterator<Item = RunId> {
     tier.ranges.iter().map(|range| range.run.number)
 }
@@ -98,7 +93,7 @@ impl Inner {
         let is_scrubbed = log.take_due_listing() && self.state.is_leader();
         examiner.lists_all = (is_scrubbed || examiner.lists_all) && self.state.is_leader();
         if is_scrubbed && examiner.suspects.len() < MOST_SUSPECTS {
-            let drawn = draw_offset(&tier);
+            let [_, drawn, _] = History::sampled_offsets(&tier);
             examiner.suspects.push(drawn..drawn.plus(1));
         }
         let unreadable = examiner.unreadable.as_ref().filter(|(_, due_ms)| *due_ms <= steady_ms);
@@ -114,7 +109,7 @@ impl Inner {
             (std::mem::take(&mut examiner.suspects), std::mem::take(&mut examiner.lists_all));
         // A lifecycle rule takes the oldest object first.
         let samples = match std::mem::take(&mut examiner.takes_samples) {
-            true => vec![tier.log_start, draw_offset(&tier)],
+            true => History::sampled_offsets(&tier).to_vec(),
             false => Vec::from_iter(lists_all.then_some(tier.log_start)),
         };
         let is_for_move = std::mem::take(&mut examiner.move_waits) && lists_all;
@@ -283,6 +278,18 @@ impl ReplicaManager {
                 manager.ask_leaders(|examiner| examiner.lists_all = true);
             }
         });
+    }
+
+    /// Asks the partition's leader to examine this offset. A leader that does not hear it is asked after the next sweep.
+    pub async fn suspect_at_leader(&self, id: TopicIdPartition, offset: Offset) {
+        let led = self.image().partition(id).map(|it| (it.registration.leader, it.registration.leader_epoch));
+        let Some((Some(leader), epoch)) = led else { return };
+        if leader != self.context.local {
+            let replica = self.fetchers.donor(leader, id, epoch);
+            let _ = timeout(TELLING, replica.read(offset, 1)).await;
+        } else if let Some(partition) = self.partition(id) {
+            partition.suspect_remote(offset..offset.plus(1));
+        }
     }
 
     fn ask_leaders(&self, ask: fn(&mut Examiner)) {

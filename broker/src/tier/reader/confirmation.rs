@@ -53,7 +53,7 @@ impl History<'_> {
         self.check(&self.served(offset).await?).await
     }
 
-    async fn list(&self, run: &Run, offsets: Range<Offset>) -> Result<Vec<Piece>, Unread> {
+    pub(super) async fn list(&self, run: &Run, offsets: Range<Offset>) -> Result<Vec<Piece>, Unread> {
         let first = offsets.start;
         self.objects.pieces_anew(run, offsets).await.map_err(|error| Unread::of_listing(first, &error))
     }
@@ -64,10 +64,10 @@ impl History<'_> {
     }
 
     async fn check(&self, served: &Served) -> Result<(), Unread> {
-        self.objects.check(&served.run, served.object).await.map_err(|error| served.unread(error))
+        self.objects.check(&served.run, served.object).await.map(drop).map_err(|error| served.unread(error))
     }
 
-    async fn insisting<T, F>(&self, call: impl Fn() -> F) -> Result<T, Unread>
+    pub(super) async fn insisting<T, F>(&self, call: impl Fn() -> F) -> Result<T, Unread>
     where
         F: Future<Output = Result<T, Unread>>,
     {

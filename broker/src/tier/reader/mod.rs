@@ -6,6 +6,7 @@
 //! - `partition`: the `RemoteLog` of one partition, with its pieces and its read-ahead.
 //! - `load` reads one piece, and `batches` finds an offset in it.
 //! - `aborts`: which trailers a reader of committed data needs.
+//! - `test_read`: a read that no consumer has asked for.
 //! - `entry` and `lease`: a read and its result, and how long they stay.
 
 mod aborts;
@@ -17,6 +18,7 @@ pub mod history;
 mod lease;
 mod load;
 mod partition;
+mod test_read;
 
 use std::collections::HashMap;
 use std::ops::Range;

@@ -1,0 +1,108 @@
+//! The test reads of a broker. Its tiered replicas take turns, so the cost depends neither on their number nor on their
+//! history. Followers take part, so an election takes no evidence away.
+
+use std::collections::HashMap;
+use std::ops::Bound;
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::config::BrokerConfig;
+use common::ids::{BrokerId, Offset, TopicIdPartition};
+use common::metadata::MetadataImage;
+use common::metadata::tier::PartitionTier;
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep};
+
+use super::ownership::Ownership;
+use super::reader::Reader;
+use crate::metadata::MetadataCache;
+
+const SHORTEST_PAUSE: Duration = Duration::from_millis(500);
+const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+const LONGEST_PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Copy, Debug)]
+pub enum Sampled {
+    /// The broker has no replica with objects.
+    Nothing,
+    TriesSince(Instant),
+    ReadAt(Instant),
+}
+
+pub struct Sampler {
+    applied: Arc<MetadataCache>,
+    state: Mutex<Sampled>,
+}
+
+pub fn sample_interval(config: &BrokerConfig) -> Duration {
+    Duration::from_millis(config.log_scrub_interval_ms.unsigned_abs()).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)
+}
+
+/// The replica with objects that follows `last` at this broker. The first one follows the last one.
+pub fn next_sampled(
+    image: &MetadataImage,
+    broker: BrokerId,
+    last: Option<TopicIdPartition>,
+) -> Option<(TopicIdPartition, Arc<PartitionTier>)> {
+    let is_hosted = |id| image.partition(id).is_some_and(|it| it.registration.replicas.contains(&broker));
+    let after: (Bound<TopicIdPartition>, Bound<TopicIdPartition>) =
+        (last.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
+    match image.tiers.partitions.range(after).find(|(id, tier)| tier.has_ranges() && is_hosted(**id)) {
+        Some((id, tier)) => Some((*id, tier.clone())),
+        None => last.and_then(|_| next_sampled(image, broker, None)),
+    }
+}
+
+impl Sampler {
+    pub(super) fn new(applied: Arc<MetadataCache>) -> Sampler {
+        Sampler { applied, state: Mutex::new(Sampled::Nothing) }
+    }
+
+    pub fn state(&self) -> Sampled {
+        *self.state.lock()
+    }
+
+    pub(super) async fn run(
+        &self,
+        reader: &Reader,
+        ownership: &Ownership,
+        broker: BrokerId,
+        interval: Duration,
+    ) {
+        let (mut images, mut last, mut retry_pause) = (self.applied.watch(), None, SHORTEST_PAUSE);
+        let mut listed_below = HashMap::<TopicIdPartition, Offset>::new();
+        loop {
+            let image = images.borrow_and_update().clone();
+            let (next, is_own_bucket) = (next_sampled(&image, broker, last), ownership.check(&image).is_ok());
+            listed_below.retain(|id, _| image.tier(*id).is_some());
+            drop(image);
+            let Some((id, tier)) = next else {
+                *self.state.lock() = Sampled::Nothing;
+                sleep(SHORTEST_PAUSE).await;
+                // The cache lives as long as the broker.
+                let _ = images.changed().await;
+                continue;
+            };
+            if matches!(self.state(), Sampled::Nothing) {
+                *self.state.lock() = Sampled::TriesSince(Instant::now());
+            }
+            if !is_own_bucket {
+                sleep(SHORTEST_PAUSE).await;
+                continue;
+            }
+            last = Some(id);
+            if !reader.test_read(id, &tier).await {
+                sleep(retry_pause).await;
+                retry_pause = (retry_pause * 2).min(interval).min(LONGEST_PAUSE_AFTER_FAILURE);
+                continue;
+            }
+            *self.state.lock() = Sampled::ReadAt(Instant::now());
+            let from = listed_below.remove(&id).unwrap_or(Offset::ZERO);
+            if let Some(end) = reader.test_listing(id, &tier, from).await {
+                listed_below.insert(id, end);
+            }
+            retry_pause = SHORTEST_PAUSE;
+            sleep(interval).await;
+        }
+    }
+}
