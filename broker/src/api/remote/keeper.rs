@@ -20,6 +20,7 @@ use tracing::{debug, info, warn};
 
 use super::assist_restore::ask;
 use super::findings;
+use super::read_back::keep_reading_back;
 use super::{METADATA_PATIENCE, Points, Refusal, objects, propose};
 use crate::api::BrokerContext;
 use crate::metadata::lifecycle::is_unfenced;
@@ -50,6 +51,11 @@ pub struct PointFacts {
     pub point_age: Duration,
     pub has_listed_point: bool,
     pub point_trouble: Option<String>,
+    /// Since this broker has read back a point that was new or lacked no upload, or since it has taken the job.
+    pub read_age: Duration,
+    pub has_read_point: bool,
+    /// Why the newest point cannot be read, if waiting does not help.
+    pub unreadable_point: Option<String>,
     pub sweep_trouble: Option<String>,
     /// What the store has answered to the last point and to the last sweep, if that was an error.
     pub point_error: Option<StoreError>,
@@ -71,19 +77,21 @@ impl PointFacts {
 
 pub(super) struct Job {
     point_at: Instant,
-    facts: PointFacts,
+    pub(super) read_at: Instant,
+    pub(super) facts: PointFacts,
 }
 
 impl Points {
     /// `None`: this broker does not have the job, or nothing is left to save or to sweep.
     pub fn facts(&self) -> Option<PointFacts> {
-        self.job
-            .lock()
-            .as_ref()
-            .map(|job| PointFacts { point_age: job.point_at.elapsed(), ..job.facts.clone() })
+        self.job.lock().as_ref().map(|job| PointFacts {
+            point_age: job.point_at.elapsed(),
+            read_age: job.read_at.elapsed(),
+            ..job.facts.clone()
+        })
     }
 
-    fn note(&self, change: impl FnOnce(&mut Job)) {
+    pub(super) fn note(&self, change: impl FnOnce(&mut Job)) {
         if let Some(job) = self.job.lock().as_mut() {
             change(job);
         }
@@ -129,10 +137,12 @@ async fn keep(broker: &BrokerContext) {
     let mut rest = None;
     loop {
         await_job(broker, rest.as_ref(), true).await;
-        *broker.points.job.lock() = Some(Job { point_at: Instant::now(), facts: PointFacts::default() });
+        *broker.points.job.lock() =
+            Some(Job { point_at: Instant::now(), read_at: Instant::now(), facts: PointFacts::default() });
         rest = tokio::select! {
             () = await_job(broker, None, false) => None,
             () = Box::pin(keep_writing(broker)) => None,
+            () = Box::pin(keep_reading_back(broker)) => None,
             () = Box::pin(keep_auditing(broker)) => None,
             rest = Box::pin(keep_sweeping(broker)) => Some(rest),
         };
@@ -140,7 +150,7 @@ async fn keep(broker: &BrokerContext) {
     }
 }
 
-fn tell(known: &mut Option<String>, trouble: Option<String>, what: &str) {
+pub(super) fn tell(known: &mut Option<String>, trouble: Option<String>, what: &str) {
     if let Some(why) = trouble.as_ref().filter(|_| trouble != *known) {
         warn!("{what}: {why}");
     }
@@ -226,7 +236,13 @@ async fn sweep(broker: &BrokerContext, image: &MetadataImage, deleted: &mut Dele
     broker.replicas.tiering().ownership.check(image).map_err(|problem| problem.to_string())?;
     let objects = objects(broker).map_err(|refusal| refusal.why)?;
     let Some(owner) = image.tiers.confirmed_owner() else { return Ok(false) };
-    let swept = sweeping::sweep(&objects, &broker.metadata, owner, deleted).await;
+    let mut gaps = Vec::new();
+    let swept = sweeping::sweep(&objects, &broker.metadata, owner, deleted, &mut gaps).await;
+    for gaps in gaps.chunks(PARTITIONS_AT_ONCE) {
+        let asked: Vec<_> =
+            gaps.iter().map(|(id, offset)| broker.replicas.suspect_at_leader(*id, *offset)).collect();
+        join_all(asked).await;
+    }
     let error = if let Err(SweepError::Store(error)) = &swept { Some(error.clone()) } else { None };
     broker.points.note(|job| job.facts.sweep_error = error);
     swept.map_err(|error| error.to_string())

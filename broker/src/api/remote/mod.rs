@@ -7,6 +7,7 @@ mod find_point;
 pub mod findings;
 pub mod keeper;
 mod present_owner;
+mod read_back;
 mod restore_ends;
 mod restore_groups;
 mod restore_topic;

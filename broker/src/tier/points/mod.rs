@@ -5,7 +5,7 @@
 //! - `sweep` decides what may go, and `sweeping` deletes it. `folders` looks at the owners of a bucket.
 //! - `catalog`: all points of the bucket, listed or not. `anchor`: when an unlisted one is safe from the sweep.
 //! - `forgotten` and `audit`: the records that only unused objects still have. `release`: the note of an adoption.
-//! - `rehearsals`: the owners whose records the cluster does not miss.
+//! - `rehearsals`: the owners whose records the cluster does not miss. `unlisted`: the losses that a sweep notices.
 
 pub mod anchor;
 pub mod audit;
@@ -22,6 +22,7 @@ pub mod rehearsals;
 pub mod release;
 mod sweep;
 pub mod sweeping;
+mod unlisted;
 
 pub use sweep::{Needed, due_for_adoption, needs_of};
 

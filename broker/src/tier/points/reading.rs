@@ -92,6 +92,16 @@ impl StoredPoint {
     }
 }
 
+/// Checks the CRC of each section. Also returns the size of the point.
+pub async fn read_back(store: &Store, name: &PointName) -> Result<(Summary, u64), ReadError> {
+    let point = StoredPoint::open(store, name).await?;
+    for section in [Section::Lists, Section::Needs, Section::Snapshot, Section::Groups] {
+        point.section(section).await?;
+    }
+    let summary = point.summary().await?;
+    Ok((summary, point.header.positions(Section::Groups).end))
+}
+
 pub async fn lists(store: &Store, name: &PointName) -> Result<Lists, ReadError> {
     let point = StoredPoint::open(store, name).await?;
     Lists::parse(&point.section(Section::Lists).await?).map_err(|error| point.unreadable(error))

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use common::ids::{Offset, TopicIdPartition};
 use common::metadata::MetadataImage;
 use common::metadata::tier::Owner;
 use common::process::concurrent::join_all;
@@ -14,6 +15,7 @@ use super::format::PointName;
 use super::reading::{self, AT_ONCE, ReadError, next_page};
 use super::release::MISSED_POINTS;
 use super::sweep::{Sweep, is_foreign, needs_of};
+use super::unlisted::Unlisted;
 use crate::metadata::MetadataCache;
 use crate::tier::objects::Objects;
 use crate::tier::paths::{PROBES, Place, owner_folder, place_of};
@@ -58,12 +60,13 @@ pub struct Deleted {
 }
 
 /// Tells whether the work is over: no point needs an object, and no object of a log is left, also in the adopted
-/// folders. `deleted` counts even if the sweep fails.
+/// folders. `deleted` counts even if the sweep fails. `gaps` gets offsets whose objects the listing has lacked.
 pub async fn sweep(
     objects: &Objects,
     metadata: &MetadataCache,
     owner: &Owner,
     deleted: &mut Deleted,
+    gaps: &mut Vec<(TopicIdPartition, Offset)>,
 ) -> Result<bool, SweepError> {
     let (store, image) = (objects.store(), metadata.image());
     // No object has this key. A missing permission shows now, and not days later when the first object is due.
@@ -94,10 +97,11 @@ pub async fn sweep(
         return Err(SweepError::NotOwner);
     }
     sweep.needed.add(needs_of(&metadata.image()));
-    let mut has_logs = false;
+    let (mut has_logs, mut unlisted) = (false, Unlisted::of(&now, &folders));
     for folder in &folders {
-        has_logs |= sweep_folder(store, &sweep, folder, &catalog, deleted).await?;
+        has_logs |= sweep_folder(store, &sweep, folder, &catalog, deleted, &mut unlisted).await?;
     }
+    gaps.extend(unlisted.gaps());
     let adoptions = image.tiers.earlier_owners.iter().filter(|earlier| earlier.adopted_ms.is_some()).count();
     Ok(!has_logs && sweep.needed.is_empty() && adoptions + 1 == folders.len())
 }
@@ -164,6 +168,7 @@ async fn sweep_folder(
     folder: &Owner,
     catalog: &Catalog,
     deleted: &mut Deleted,
+    unlisted: &mut Unlisted,
 ) -> Result<bool, StoreError> {
     let judged: BTreeSet<_> = catalog.of(folder).map(|name| (name.offset, name.term)).collect();
     let (mut listing, mut has_logs) = (store.list(&owner_folder(folder)), false);
@@ -177,7 +182,10 @@ async fn sweep_folder(
                     bytes = bytes.saturating_add(entry.size_bytes);
                     keys.push(entry.key);
                 }
-                Some(Place::Log(..)) => has_logs = true,
+                Some(Place::Log(run, name)) => {
+                    has_logs = true;
+                    unlisted.note_object(&run, &name.offsets());
+                }
                 _ => {}
             }
         }

@@ -1,0 +1,38 @@
+//! PURE: the offsets of the logs for which the sweep's listing has shown no object.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use common::ids::{Offset, TopicIdPartition};
+use common::metadata::MetadataImage;
+use common::metadata::tier::{Owner, Run};
+
+/// What is left of each range. Restored topics share runs with their originals.
+pub(super) struct Unlisted(BTreeMap<Run, Vec<(TopicIdPartition, Range<Offset>)>>);
+
+impl Unlisted {
+    /// The image must be older than the listing of these folders.
+    pub fn of(image: &MetadataImage, folders: &[Owner]) -> Unlisted {
+        let mut unlisted = Unlisted(BTreeMap::new());
+        for (id, tier) in &image.tiers.partitions {
+            for range in tier.ranges.iter().filter(|range| folders.contains(&range.run.owner)) {
+                unlisted.0.entry(range.run.clone()).or_default().push((*id, range.from..range.end));
+            }
+        }
+        unlisted
+    }
+
+    /// A listing gives the objects of a run in the order of their first offsets.
+    pub fn note_object(&mut self, run: &Run, offsets: &Range<Offset>) {
+        for (_, left) in self.0.get_mut(run).into_iter().flatten() {
+            if offsets.contains(&left.start) {
+                left.start = offsets.end;
+            }
+        }
+    }
+
+    /// Where the first gap of each range begins.
+    pub fn gaps(self) -> impl Iterator<Item = (TopicIdPartition, Offset)> {
+        self.0.into_values().flatten().filter(|(_, left)| !left.is_empty()).map(|(id, left)| (id, left.start))
+    }
+}
