@@ -7,6 +7,7 @@ mod confirming;
 mod cuts;
 mod draining;
 mod elections;
+mod evidence;
 mod forgotten;
 mod full_disks;
 mod log_starts;

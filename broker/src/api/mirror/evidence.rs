@@ -6,16 +6,19 @@ use kagami_mirror::readiness::BEHIND_MS;
 use kagami_mirror::summary::expires;
 use protocol::mirror::describe_mirrors::DescribedMirror;
 
+use super::storage_evidence;
 use crate::api::BrokerContext;
 use crate::mirror::metadata_sync::topics::mirrored;
 
 /// What does not depend on a mirror.
-pub fn of_broker(broker: &BrokerContext, _image: &MetadataImage) -> Vec<Evidence> {
+pub fn of_broker(broker: &BrokerContext, image: &MetadataImage) -> Vec<Evidence> {
     let coordinators = match broker.groups.loading_for_ms().max(broker.transactions.loading_for_ms()) {
         Some(age_ms) => Observation::Awaited { age_ms, limit_ms: BEHIND_MS },
         None => Observation::Seen { age_ms: 0, limit_ms: BEHIND_MS },
     };
-    vec![EvidenceKind::Coordinators.with(coordinators)]
+    let mut evidence = vec![EvidenceKind::Coordinators.with(coordinators)];
+    evidence.extend(storage_evidence::of_broker(broker, image));
+    evidence
 }
 
 /// For the cluster itself, and for a mirror that copies nothing. `shared` comes from `of_broker`.

@@ -20,6 +20,7 @@ pub mod preview_operation;
 pub mod read_mirror_states;
 pub mod resume;
 mod source_groups;
+mod storage_evidence;
 pub mod tier;
 mod transactions;
 pub mod verify_mirror;

@@ -185,7 +185,7 @@ fn config_of(broker: &BrokerContext, image: &MetadataImage, topic: &TopicImage) 
 }
 
 /// No default of a broker turns tiering on, so most topics need no look at their other keys.
-fn uploads(broker: &BrokerContext, image: &MetadataImage, topic: &TopicImage) -> bool {
+pub(super) fn uploads(broker: &BrokerContext, image: &MetadataImage, topic: &TopicImage) -> bool {
     let own = image.config(ConfigResourceType::Topic, &topic.name);
     own.is_some_and(|own| own.contains_key(REMOTE_STORAGE_ENABLE))
         && config_of(broker, image, topic).uploads()

@@ -3,7 +3,7 @@
 //! - `lead`: the leader's task. It runs `uploader`, `starts` and `survey` side by side.
 //! - `sight`, `object` and `plan`: what the uploader sees, the steps that it takes, and its decisions.
 //! - `eviction`: the broker's task for all replicas. `confirming`: what a replica checks before it drops records.
-//! - `gap`: uploads that a recovery has forgotten.
+//! - `gap`: uploads that a recovery has forgotten. `unsaved`: records that no restore point has yet.
 
 mod confirming;
 mod eviction;
@@ -17,6 +17,7 @@ mod sight;
 mod starts;
 mod summary;
 mod survey;
+mod unsaved;
 mod uploader;
 
 use std::sync::Arc;
@@ -57,6 +58,7 @@ pub(super) struct Tiered {
     leading: Option<Leading>,
     /// They outlast a leader epoch, because a mirror may raise that often.
     arrivals: Arrivals,
+    unsaved: unsaved::Commits,
     follower_awaits_until_ms: Option<i64>,
     evictions: eviction::Attempts,
 }
@@ -153,6 +155,7 @@ impl ReplicaManager {
             let Some(tier) = image.tier(id) else { continue };
             let Some(partition) = self.partition(id) else { continue };
             let mut inner = partition.lock();
+            inner.note_commit(tier, image);
             if inner.tier.replace(tier.clone()).is_none_or(|before| before != *tier) {
                 partition.tell_tier(&mut inner);
             }

@@ -154,7 +154,7 @@ impl ReplicaManager {
         (status.since.elapsed() >= self.patience() || !is_passing(problem)).then(|| problem.to_string())
     }
 
-    fn patience(&self) -> Duration {
+    pub fn patience(&self) -> Duration {
         let objects = self.tiering().objects.as_ref();
         PATIENCE.min(objects.map_or(PATIENCE, |objects| objects.store().config().timeout) * PATIENT_TIMEOUTS)
     }
