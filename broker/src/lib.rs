@@ -8,6 +8,7 @@
 pub mod api;
 pub mod coordinator;
 pub mod group;
+pub mod invariant;
 pub mod log;
 pub mod metadata;
 pub mod mirror;

@@ -42,7 +42,7 @@ const LAYERS: &[(&str, &str, &[&[&str]])] = &[
             &["replica"],
             &["tier"],
             &["log", "metadata", "own_rights"],
-            &["unpacking"],
+            &["unpacking", "invariant"],
         ],
     ),
 ];

@@ -605,6 +605,10 @@ impl Drop for Cluster {
         if std::env::var_os("KAGAMI_KEEP").is_some() {
             self.directory.disable_cleanup(true);
         }
+        // So each test also shows that the checks of the brokers raise no false alarm.
+        for (id, node) in self.nodes.iter().filter(|_| !std::thread::panicking()) {
+            assert_eq!(node.faults.unexpected_violation(&self.log(*id)), None, "node {id}");
+        }
     }
 }
 

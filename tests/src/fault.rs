@@ -35,6 +35,18 @@ impl Faults {
         self.put(place, "hold")
     }
 
+    /// Until `release`, the daemon takes a wrong decision at this place. It may then report a violated invariant.
+    pub fn mislead(&self, place: &str) -> Result<()> {
+        self.put("violation", "expected")?;
+        self.hold(place)
+    }
+
+    /// The first line of the daemon's log that reports a violated invariant, unless the test has caused that.
+    pub fn unexpected_violation<'a>(&self, log: &'a str) -> Option<&'a str> {
+        let line = log.lines().find(|line| line.contains("invariant.violated"))?;
+        (!self.file("violation", "expected").exists()).then_some(line)
+    }
+
     /// If a task comes to this place, or waits there, the whole process dies.
     pub fn crash(&self, place: &str) -> Result<()> {
         self.put(place, "crash")

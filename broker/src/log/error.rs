@@ -9,6 +9,7 @@ use common::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 
 use super::disk;
 use super::not_now::{MayPass, NotNow};
+use crate::invariant::Violation;
 
 /// The disk, or what is on it, failed. KAFKA_STORAGE_ERROR (a damaged batch met by a reader: CORRUPT_MESSAGE); the
 /// log's directory goes offline unless something merely ran out.
@@ -30,6 +31,9 @@ pub enum LogError {
     /// Nothing has changed. The replica has to attach instead.
     #[error("{}: the log cannot end at offset {offset} without the object store", path.display())]
     MustAttach { path: PathBuf, offset: Offset },
+    /// Nothing has changed, and the disk is sound.
+    #[error(transparent)]
+    Violation(#[from] Violation),
 }
 
 impl LogError {

@@ -9,6 +9,7 @@ use super::not_now::patiently_blocking;
 use super::shared_log::SharedLog;
 use super::timestamps::TimeSearch;
 use super::{disk, producer_snapshot};
+use crate::invariant::{check, decides_wrongly};
 
 /// The clocks of two clusters differ. So a record that expires within this time counts as expired.
 const CLOCKS_DIFFER_MS: i64 = 60_000;
@@ -114,7 +115,20 @@ impl Log {
         }
         self.check_online()?;
         let count = self.deletable(now_ms, high_watermark.0)?;
+        let count =
+            if decides_wrongly("wrong.retention", self.topic_id) { self.segments.len() } else { count };
+        self.check_retention(count, now_ms, high_watermark)?;
         self.delete_segments(count, now_ms)
+    }
+
+    fn check_retention(&self, count: usize, now_ms: i64, high_watermark: Offset) -> check::Checked {
+        let Some(newest) = count.checked_sub(1) else { return Ok(()) };
+        let newer_bytes = self.segments[count..].iter().map(|segment| segment.size_bytes()).sum();
+        // An unreadable time index proves no violation.
+        let keeps = self
+            .stretch_of(newest)
+            .is_ok_and(|stretch| Retention::of(&self.config).keeps(stretch.newest_ms, newer_bytes, now_ms));
+        check::retention(self.log_start_offset()..Offset(self.segment_end(newest)), high_watermark, keeps)
     }
 
     /// For a replica that takes its log start from another log (rules.md#one-log-start).

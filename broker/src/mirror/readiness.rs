@@ -173,7 +173,7 @@ impl Mirroring {
         let broker = self.broker;
         // A new partition is in the newest image before its log is made.
         let applied = self.replicas.image();
-        (0..).take(topic.partitions.len()).filter_map(move |index| {
+        let damage = (0..).take(topic.partitions.len()).filter_map(move |index| {
             let id = TopicIdPartition::new(topic.id, index);
             let detail = match self.replicas.partition(id) {
                 Some(replica) => replica.damage()?,
@@ -184,7 +184,8 @@ impl Mirroring {
             };
             let detail = format!("{}-{index} at broker {broker} {detail}", topic.name);
             Some(Reason::new(ReasonCode::LogDamaged, detail).of_topic(topic.name.clone()))
-        })
+        });
+        damage.chain(self.replicas.violations().of_topic(broker, topic))
     }
 }
 

@@ -21,6 +21,7 @@ use super::manager::{ReplicaManager, TopicSettings};
 use super::partition::Partition;
 use super::state::{Assignment, ReplicaEffect, ReplicaEvent, ReplicaSettings};
 use super::tiered::tell_log;
+use crate::invariant::{check, decides_wrongly};
 use crate::log::{FoundLog, LogError, LogPlacement, PendingCut};
 use crate::replica::fetcher::manager::FetchAssignment;
 
@@ -288,7 +289,7 @@ impl ReplicaManager {
             let noted = self.log_manager.applied_cut(replica.id);
             // Retention may take the records that prove it.
             note.extend(passed.filter(|_| passed > noted).map(|cut| (replica.id, cut)));
-            let applied = noted.max(passed);
+            let applied = noted.max(passed).filter(|_| !decides_wrongly("wrong.applied_cut", replica.id));
             let planning = cut::CutReplica {
                 broker_id: self.broker_id(),
                 directory: inner.log.directory().id(),
@@ -307,6 +308,15 @@ impl ReplicaManager {
             partition.apply(&mut inner, ReplicaEvent::Suspended);
             match plan.truncate_to {
                 Some(offset) => {
+                    let last_epoch = inner.log.read().last_record_epoch();
+                    if let Err(violation) =
+                        check::applied_cut(offset, inner.state.log_end_offset(), last_epoch, cuts)
+                    {
+                        // Another cut may be due, so the replica must have no role.
+                        partition.note_violation(violation);
+                        partition.go_offline(&mut inner);
+                        continue;
+                    }
                     let truncation =
                         inner.tier.as_ref().map_or(offset, |tier| truncation_for_cut(tier, offset));
                     let saved =

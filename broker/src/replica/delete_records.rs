@@ -9,6 +9,7 @@ use protocol::ErrorCode;
 use super::error::PartitionError;
 use super::partition::{Inner, Partition};
 use super::state::ReplicaEvent;
+use crate::invariant::decides_wrongly;
 
 /// Why DeleteRecords was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -22,6 +23,8 @@ pub enum DeleteRecordsFailure {
     NotDeletable,
     #[error("the offset is above the high watermark or negative")]
     OutOfRange,
+    #[error("a safety check has refused the deletion")]
+    Violation,
 }
 
 impl DeleteRecordsFailure {
@@ -31,6 +34,7 @@ impl DeleteRecordsFailure {
             DeleteRecordsFailure::ReadOnlyTopic => ErrorCode::ReadOnlyTopic,
             DeleteRecordsFailure::NotDeletable => ErrorCode::PolicyViolation,
             DeleteRecordsFailure::OutOfRange => ErrorCode::OffsetOutOfRange,
+            DeleteRecordsFailure::Violation => ErrorCode::UnknownServerError,
         }
     }
 }
@@ -75,8 +79,11 @@ impl Partition {
     pub fn delete_records(&self, before: Offset) -> Result<Offset, DeleteRecordsFailure> {
         let mut inner = self.lock();
         let target = self.deletable(&inner, before)?.end;
+        let target = if decides_wrongly("wrong.deletion", self.id) { target.plus(1) } else { target };
         if let Some((leader_epoch, _)) = inner.blocked_by_lost_object() {
             drop(self.propose_tier(leader_epoch, TierChange::MoveLogStart { log_start: target }));
+        } else if !self.may_move_log_start(&inner, target, (before != HIGH_WATERMARK).then_some(before)) {
+            return Err(DeleteRecordsFailure::Violation);
         } else if inner.log.read().is_tiered() {
             inner.want_log_start(target);
         } else if inner.log.write().increase_log_start_offset(target) {

@@ -8,6 +8,7 @@ use tracing::{debug, info, warn};
 use super::last_batch::unproven_batch;
 use super::partition::{Inner, Partition};
 use super::state::{ReplicaEvent, Role};
+use crate::invariant::{check, decides_wrongly};
 use crate::log::{AppendError, LogError, RoomFor, Unended};
 use crate::replica::fetcher::fetch_state::{
     DivergingEpoch, FollowerAction, LeaderAnswer, LocalLog, action, epoch_above, truncation_offset,
@@ -178,6 +179,7 @@ impl Partition {
         let target = answer.log_start_offset.min(inner.state.high_watermark());
         if self.takes_leader_start(inner, answer.log_start_offset)
             && target > inner.log.read().log_start_offset()
+            && self.may_move_log_start(inner, target, Some(answer.log_start_offset))
         {
             inner.log.write().increase_log_start_offset(target);
             self.visible_change(inner);
@@ -210,6 +212,13 @@ impl Partition {
             }
             return Ok(if forgotten { Progress::Continue } else { Progress::Pause });
         }
+        let target =
+            if decides_wrongly("wrong.divergence", self.id) { local.log_start_offset } else { target };
+        check::divergence(
+            target,
+            inner.log.read().epoch_at(target),
+            (diverging.epoch, diverging.end_offset),
+        )?;
         if target < local.high_watermark && !self.has_tried_to_save(inner, target) {
             return Ok(Progress::Pause);
         }
@@ -222,6 +231,8 @@ impl Partition {
     }
 
     fn restart(&self, inner: &mut Inner, offset: Offset) -> Result<Progress, LogError> {
+        let local = local_log(inner);
+        check::restart(offset, local.log_start_offset..local.log_end_offset)?;
         info!(partition = %self, log_end_offset = %inner.state.log_end_offset(), %offset,
             "the leader's log starts elsewhere: drops all, starts there");
         let restarted = inner.log.cut(|log| {

@@ -33,6 +33,7 @@ use super::state::{IsrOutcome, ReplicaEvent};
 use super::throttle::{Throttle, ThrottledReplicas, UNLIMITED};
 use super::tiered::TierSettings;
 use super::waiting_fetches::WaitingFetches;
+use crate::invariant::Violations;
 use crate::log::{AppendInfo, AppendOrigin, LogConfig, LogManager};
 use crate::replica::fetcher::leader_endpoint::LeaderConnector;
 use crate::replica::fetcher::{FetcherConfig, FetcherManager};
@@ -121,6 +122,7 @@ pub(super) struct Context {
     pub(super) due: Due,
     pub(super) attaches: Attaches,
     pub(super) changes_of_copies: AtomicI64,
+    pub(super) violations: Violations,
     /// Fetch sessions of followers, to be woken when one should ask again.
     followers: Mutex<HashMap<BrokerId, Vec<Weak<FetchWatch>>>>,
 }
@@ -313,6 +315,7 @@ impl ReplicaManager {
             due: Due::default(),
             attaches: Attaches::default(),
             changes_of_copies: AtomicI64::new(0),
+            violations: Violations::default(),
             followers: Mutex::new(HashMap::new()),
         });
         Arc::new(ReplicaManager {

@@ -11,6 +11,7 @@ use super::error::{MirrorAppendError, PartitionError};
 use super::fetcher::fetch_state::epoch_above;
 use super::partition::{Inner, Partition};
 use super::state::ReplicaEvent;
+use crate::invariant::check;
 use crate::log::{
     AppendError, AppendInfo, BatchMark, LogConfig, LogError, LogRange, ReadError, RoomFor, SharedLog,
 };
@@ -123,6 +124,10 @@ impl Partition {
         let mut inner = self.lock();
         self.check_may_delete(&inner, under)?;
         let start = inner.log.read().log_start_offset();
+        if let Err(violation) = check::restart(offset, start..inner.state.log_end_offset()) {
+            self.note_violation(violation);
+            return Err(MirrorAppendError::Storage(violation.into()));
+        }
         let committed = inner.tier.as_ref().map_or(start, |tier| tier.log_start.max(start));
         if committed < offset && inner.log.read().is_tiered() {
             inner.want_log_start(offset);
@@ -147,6 +152,9 @@ impl Partition {
         self.check_may_delete(&inner, under)?;
         let followed = inner.repair.followed_start(offset, inner.log.read().log_start_offset());
         let target = followed.min(inner.state.high_watermark());
+        if !self.may_move_log_start(&inner, target, Some(offset)) {
+            return Ok(());
+        }
         if inner.log.read().is_tiered() {
             inner.want_log_start(target);
         } else if inner.log.write().increase_log_start_offset(target) {

@@ -45,6 +45,7 @@ pub(crate) mod tests;
 pub mod throttle;
 pub mod tiered;
 mod transactions;
+mod violations;
 mod waiting_fetches;
 
 pub use deps::{IsrProposalItem, LossCut, ReplicaDeps, ReplicaLogEnd};

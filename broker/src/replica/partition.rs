@@ -272,6 +272,7 @@ impl Partition {
                 ReplicaEffect::ProposeLossCut { leader_epoch, offset } => {
                     self.propose_loss_cut(inner, *leader_epoch, *offset);
                 }
+                ReplicaEffect::Violated(violation) => self.note_violation(*violation),
                 ReplicaEffect::Ignored(_) => {}
             }
         }
@@ -423,6 +424,9 @@ impl Partition {
     pub(super) fn fail_storage(&self, inner: &mut Inner, error: &LogError) {
         if let LogError::MustAttach { .. } = error {
             return self.context.attaches.want(self.id);
+        }
+        if let LogError::Violation(violation) = error {
+            return self.note_violation(*violation);
         }
         inner.log.directory().report(error);
         if error.is_exhausted() {

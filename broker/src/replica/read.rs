@@ -322,7 +322,6 @@ impl Partition {
                 || self.context.is_eligible(self.id, broker_id, broker_epoch),
             now_ms: self.context.steady_ms(),
         };
-        debug_assert!(request.leader_epoch.is_none_or(|epoch| epoch == leader_epoch));
         let before = inner.state.fetched_under_epoch(leader_epoch);
         self.apply(inner, ReplicaEvent::FollowerFetched(fetch));
         if start_before != start_of(inner) || before != inner.state.fetched_under_epoch(leader_epoch) {

@@ -36,7 +36,11 @@ impl ReplicaManager {
         self.every("log-retention", config.retention_check_interval, true, |manager| {
             let runs_retention =
                 |id| manager.partition(id).is_some_and(|partition| partition.runs_retention());
-            manager.log_manager.maintain_where(manager.context.clock.now_ms(), runs_retention);
+            manager.log_manager.maintain_where(
+                manager.context.clock.now_ms(),
+                manager.violations(),
+                runs_retention,
+            );
             manager.notice_log_starts();
         });
     }

@@ -199,7 +199,9 @@ impl Floor {
     pub fn ensure_no_panic(&self) -> Result<()> {
         for (site, cluster) in self.kagamis() {
             for id in nodes(cluster) {
-                if let Some(line) = cluster.log(id).lines().find(|line| line.contains("panicked")) {
+                let log = cluster.log(id);
+                let panic = log.lines().find(|line| line.contains("panicked"));
+                if let Some(line) = panic.or_else(|| cluster.faults(id).unexpected_violation(&log)) {
                     bail!("node {id} of {}: {line}", NAMES[site]);
                 }
             }

@@ -14,6 +14,7 @@ use super::checkpoints::{Checkpoints, Noted, by_name};
 use super::directory::LogDirectory;
 use super::startup::write_clean_shutdown;
 use super::{LogManager, PendingCut};
+use crate::invariant::Violations;
 use crate::log::checkpoint::{
     CLEANER_CHECKPOINT, Durability, HIGH_WATERMARK_CHECKPOINT, LOG_START_CHECKPOINT, PartitionOffsets,
     RECOVERY_POINT_CHECKPOINT, write_offsets,
@@ -257,11 +258,16 @@ impl LogManager {
     /// Every `log.retention.check.interval.ms`: rolls and deletes segments that are due, gives back
     /// descriptors nobody uses, removes the files of deleted logs.
     pub fn maintain(&self, now_ms: i64) {
-        self.maintain_where(now_ms, |_| true);
+        self.maintain_where(now_ms, &Violations::default(), |_| true);
     }
 
     /// The same, but only the logs that `runs_retention` names delete by time and size.
-    pub fn maintain_where(&self, now_ms: i64, runs_retention: impl Fn(TopicIdPartition) -> bool) {
+    pub fn maintain_where(
+        &self,
+        now_ms: i64,
+        violations: &Violations,
+        runs_retention: impl Fn(TopicIdPartition) -> bool,
+    ) {
         for log in self.logs() {
             if !log.directory().is_online() {
                 continue;
@@ -278,6 +284,7 @@ impl LogManager {
             log.read().report_removed_segments();
             match log.reporting(result) {
                 Ok((false, 0)) | Err(LogError::Offline { .. }) => {}
+                Err(LogError::Violation(violation)) => violations.note(log.topic(), log.id(), violation),
                 Ok((_, deleted)) => {
                     log.keep_written();
                     log.touch();

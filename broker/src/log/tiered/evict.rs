@@ -4,6 +4,7 @@ use common::ids::Offset;
 use common::process::fault;
 
 use super::standing::Standing;
+use crate::invariant::{check, decides_wrongly};
 use crate::log::error::LogError;
 use crate::log::log::Log;
 use crate::log::retention::Retention;
@@ -76,7 +77,12 @@ impl Log {
         if count == 0 {
             return Ok(0);
         }
+        let count =
+            if decides_wrongly("wrong.eviction", self.topic_id) { self.segments.len() - 1 } else { count };
         let start = self.segments[count].base_offset();
+        let (evicted, remote_end) =
+            (self.local_start_offset()..Offset(start), self.tier.map(|tier| tier.remote_end));
+        check::eviction(evicted, remote_end, eviction.below, &self.remote_losses())?;
         let last = self.marks_on_disk(Offset(start - 1), 1)?.pop().filter(|last| last.last_offset.0 < start);
         let base = self.base_at(start, last, eviction.note.to_vec())?;
         let stored = self.store_base(&base);

@@ -146,7 +146,7 @@ impl Log {
         Ok(stretches)
     }
 
-    fn stretch_of(&self, index: usize) -> Result<Stretch, LogError> {
+    pub(super) fn stretch_of(&self, index: usize) -> Result<Stretch, LogError> {
         let segment = &self.segments[index];
         let newest = segment.max_timestamp()?.map(|max| max.timestamp_ms).filter(|newest| *newest >= 0);
         Ok(Stretch {

@@ -2,8 +2,11 @@
 
 use common::ids::*;
 use common::metadata::MetadataImage;
+use common::metadata::record::CutKind;
 
+use crate::invariant::check;
 use crate::mirror::deps::LocalStatus;
+use crate::mirror::state::{MirrorEffect, MirrorFacts};
 
 /// Effects run only unfenced and from an image at or past the broker's own registration (rules.md#state-before-action):
 /// an older image may show a leadership that has ended long ago.
@@ -29,6 +32,32 @@ pub fn replicas_aligned(
         && status.leader_epoch >= epoch
         && fetched_under_epoch
         && (!wants_high_watermark_at_end || status.high_watermark >= status.log_end_offset)
+}
+
+/// Compares a proposal of a failover with the log as it is now (ADR 131).
+pub fn check_proposal(
+    effect: &MirrorEffect,
+    facts: &MirrorFacts,
+    status: &LocalStatus,
+    last_stable: Offset,
+) -> check::Checked {
+    // The replica hears of a new epoch before the machine does. The controller refuses such a late proposal.
+    if !status.is_leader || status.leader_epoch != facts.leader_epoch {
+        return Ok(());
+    }
+    match *effect {
+        // Before the PREPARING cut, a marker of this cluster can still raise the last stable offset.
+        MirrorEffect::ProposeCut { kind: CutKind::Stopping, offset, .. } if facts.preparing_cut.is_some() => {
+            check::stopping_cut(offset, status.log_start_offset, last_stable)
+        }
+        // After a restore of the controllers, a later leader can rely on a record that is newer than its high watermark.
+        MirrorEffect::ProposeRelease { offset: Some(offset), .. }
+            if facts.stopping_cut.is_some_and(|cut| cut.leader_epoch == facts.leader_epoch) =>
+        {
+            check::release(offset, status.high_watermark)
+        }
+        _ => Ok(()),
+    }
 }
 
 #[cfg(test)]

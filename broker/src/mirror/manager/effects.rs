@@ -11,17 +11,18 @@ use common::process::fault;
 use common::process::task::spawn_on;
 use protocol::proto::controller::{ProposeMirrorRequest, propose_mirror_request};
 
+use crate::invariant::decides_wrongly;
 use crate::mirror::coordinator::StateKey;
 use crate::mirror::deps::{LocalPartition, MirrorAppendError, StateWrite};
 use crate::mirror::metadata_sync::writer_epochs;
 use crate::mirror::salvage::Wanted;
 use crate::mirror::source::{LocalLog, Question, QuestionKind};
 use crate::mirror::state::{
-    FailureKind, FailureReason, FetchStop, MirrorEffect, MirrorEvent, MirrorFacts, SourceFailure, StoreError,
-    Token,
+    FailureKind, FailureReason, FetchStop, MirrorEffect, MirrorEvent, MirrorFacts, ProposalError,
+    SourceFailure, StoreError, Token,
 };
 
-use super::conditions::{high_watermark_at_end, replicas_aligned};
+use super::conditions::{check_proposal, high_watermark_at_end, replicas_aligned};
 use super::marking::WantedCut;
 use super::proposals::{self, Proposal};
 use super::starts::{self, StartQuestions};
@@ -47,8 +48,27 @@ pub struct Batches {
 impl ManagerTask {
     pub(super) fn run_effects(&mut self, id: TopicIdPartition, effects: Vec<MirrorEffect>) {
         for effect in effects {
-            self.run_effect(id, effect);
+            match self.refusal_of(id, &effect) {
+                Some(refusal) => self.send(id, refusal),
+                None => self.run_effect(id, effect),
+            }
         }
+    }
+
+    /// The answer to a proposal that violates an invariant. The controller never sees that proposal.
+    fn refusal_of(&self, id: TopicIdPartition, effect: &MirrorEffect) -> Option<MirrorEvent> {
+        let (MirrorEffect::ProposeCut { token, .. } | MirrorEffect::ProposeRelease { token, .. }) = *effect
+        else {
+            return None;
+        };
+        let facts = self.machines.get(&id)?.machine.as_ref()?.facts();
+        let partition = self.deps.replicas.partition(id)?;
+        // In this order, a new epoch or log start that has moved the last stable offset shows in the status.
+        let last_stable = partition.status().last_stable_offset;
+        let status = LocalPartition::status(&*partition);
+        let violation = check_proposal(effect, facts, &status, last_stable).err()?;
+        partition.note_violation(violation);
+        Some(MirrorEvent::Proposed { token, result: Err(ProposalError::Violation(violation)) })
     }
 
     fn machine_key(&self, id: TopicIdPartition) -> Option<StateKey> {
@@ -145,7 +165,8 @@ impl ManagerTask {
                     let status = partition.status();
                     let fetched = partition.fetched_under_epoch(epoch);
                     let aligned = replicas_aligned(&status, epoch, fetched, at_end);
-                    aligned.then_some(MirrorEvent::ReplicasAligned { token, log_end: status.log_end_offset })
+                    let log_end = status.log_end_offset.plus(decides_wrongly("wrong.release", id).into());
+                    aligned.then_some(MirrorEvent::ReplicasAligned { token, log_end })
                 });
             }
             MirrorEffect::RestartLogAt { token, leader_epoch, offset } => {
@@ -200,7 +221,8 @@ impl ManagerTask {
             && !status.recovering
             && status.last_stable_offset == status.log_end_offset
         {
-            let cut_point = status.log_end_offset;
+            let is_wrong = decides_wrongly("wrong.stopping_cut", id);
+            let cut_point = if is_wrong { status.log_start_offset } else { status.log_end_offset };
             let highest_batch_epoch = status.latest_batch_epoch.unwrap_or(LeaderEpoch::UNKNOWN);
             self.replace_watcher(id, None);
             return self.send(id, MirrorEvent::HighWatermarkAtEnd { token, cut_point, highest_batch_epoch });

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use common::ids::*;
 use common::metadata::deletions::SourceStarts;
 
+use crate::invariant::Violation;
 use crate::log::LogRange;
 use crate::mirror::record::{Heard, StateEpoch, StateRecord};
 
@@ -167,6 +168,8 @@ pub enum ProposalError {
     Unavailable(String),
     /// Association, epoch or state of the image are not what the proposal was made from.
     Refused(String),
+    /// The leader has not sent the proposal.
+    Violation(Violation),
 }
 
 #[derive(Clone, Debug, PartialEq)]

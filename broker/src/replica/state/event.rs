@@ -5,6 +5,7 @@ use common::ids::*;
 use super::ReplicaSettings;
 use super::leader::{FollowerFetch, IsrProposal};
 use super::remote::{CopyReport, Hold};
+use crate::invariant::Violation;
 
 /// A partition's registration, as the image gives it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -138,6 +139,8 @@ pub enum ReplicaEffect {
         leader_epoch: LeaderEpoch,
         offset: Offset,
     },
+    /// The high watermark has stayed where it was.
+    Violated(Violation),
     Ignored(Ignored),
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use common::ids::*;
 
 use super::{Assignment, Ignored, IsrOutcome, ReplicaEffect, ReplicaState, Role};
+use crate::invariant::check;
 use crate::replica::read_replica::FollowerView;
 
 /// How long the high watermark waits for a follower that has caught up but is not in the ISR yet.
@@ -442,5 +443,16 @@ impl ReplicaState {
             }
         }
         self.isr_reached(lowest, now_ms, effects);
+    }
+
+    pub(super) fn check_replicated(&self, mark: Offset) -> check::Checked {
+        let Some(leader) = self.leader().filter(|_| mark > self.replicated_mark()) else { return Ok(()) };
+        let ends = self.isr.iter().map(|member| match leader.followers.get(member) {
+            Some(progress) => {
+                progress.log_end_offset.filter(|_| progress.fetched_under == Some(self.leader_epoch))
+            }
+            None => Some(self.log_end_offset),
+        });
+        check::replicated(mark, ends, self.effective_min_isr())
     }
 }

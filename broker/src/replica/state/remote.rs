@@ -11,6 +11,7 @@ use common::metadata::synchronous::SyncMode;
 use protocol::mirror::synchronous::Confirmation;
 
 use super::{Ignored, ReplicaEffect, ReplicaState};
+use crate::invariant::check;
 
 /// A leader notices a time-out at most this fraction of the time-out late.
 const STEPS_IN_TIMEOUT: i64 = 128;
@@ -259,6 +260,9 @@ impl ReplicaState {
 
     /// The whole ISR has the records below `mark`.
     pub(super) fn isr_reached(&mut self, mark: Offset, now_ms: i64, effects: &mut Vec<ReplicaEffect>) {
+        if let Err(violation) = self.check_replicated(mark) {
+            return effects.push(ReplicaEffect::Violated(violation));
+        }
         let Some(held) = &mut self.held else { return self.raise_high_watermark(mark, effects) };
         if mark > held.replicated_mark {
             held.replicated_mark = mark;
@@ -267,10 +271,18 @@ impl ReplicaState {
         }
     }
 
+    fn check_confirmed(&self, to: Offset) -> check::Checked {
+        let waiting = self.held.as_ref().filter(|held| held.hold.stage != HoldStage::Lifted);
+        waiting.map_or(Ok(()), |held| check::confirmed(to, held.confirmed))
+    }
+
     /// Raises the high watermark as far as the hold allows. The rest begins to wait.
     fn follow_copy(&mut self, now_ms: i64, effects: &mut Vec<ReplicaEffect>) {
         if let Some(allowed) = self.held.as_ref().and_then(|held| held.allowed()) {
-            self.raise_high_watermark(allowed, effects);
+            match self.check_confirmed(allowed) {
+                Ok(()) => self.raise_high_watermark(allowed, effects),
+                Err(violation) => effects.push(ReplicaEffect::Violated(violation)),
+            }
         }
         if let Some(held) = &mut self.held
             && held.hold.stage == HoldStage::Waiting

@@ -97,3 +97,15 @@ fn leader(isr: &[i32]) -> ReplicaState {
     state.apply(assigned(assignment(Some(1), 5, 1, isr), 0));
     state
 }
+
+#[test]
+fn a_wrong_decision_moves_no_high_watermark_past_a_member_of_the_isr() {
+    let mut state = ReplicaState::new(LOCAL, SETTINGS, Offset(0), Offset(10), Offset(0));
+    state.apply(assigned(assignment(Some(1), 1, 1, &[1, 2]), 0));
+    assert_eq!(state.apply(fetched(2, 1, 4, 0)), [moved(4)]);
+    let mut effects = Vec::new();
+    state.isr_reached(Offset(10), 0, &mut effects);
+    let violation = crate::invariant::Violation::ExposesUnreplicated { to: Offset(10) };
+    assert_eq!((effects, state.high_watermark()), (vec![ReplicaEffect::Violated(violation)], Offset(4)));
+    assert_eq!(state.apply(fetched(2, 1, 10, 0)), [moved(10)]);
+}

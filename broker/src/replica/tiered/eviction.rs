@@ -243,6 +243,7 @@ impl Partition {
         let has_failed = inner.log.read().is_offline();
         match result {
             Ok(done) => return Ok(done),
+            Err(LogError::Violation(violation)) => self.note_violation(violation),
             Err(error) if has_failed => self.fail_storage(&mut inner, &error),
             Err(error) if error.is_exhausted() => {
                 debug!(partition = %self, %error, "cannot evict yet");

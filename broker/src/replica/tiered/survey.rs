@@ -127,7 +127,9 @@ impl Lead {
             on_disk(self.tiering(), find).await?.map_err(|error| Stall::Unreadable(error.to_string()))?;
         self.if_serving(|inner| {
             // A mend may have added older records, which nobody has judged yet.
-            if inner.tier.as_ref().is_none_or(|now| now.log_start >= tier.log_start) {
+            if inner.tier.as_ref().is_none_or(|now| now.log_start >= tier.log_start)
+                && self.partition.may_move_log_start(inner, start, None)
+            {
                 inner.want_log_start(start);
             }
         });

@@ -1,6 +1,7 @@
 //! Fetching between the replicas of a partition, both sides, as the product's `replica::read` and
 //! `replica::follower` do it.
 
+use broker::invariant::check;
 use broker::replica::PartitionError;
 use broker::replica::comparison::Comparison;
 use broker::replica::fetcher::fetch_state::{
@@ -364,8 +365,11 @@ impl World {
         if target >= local.log_end_offset {
             return !disk.log.forget_empty_epochs();
         }
+        let checked =
+            check::divergence(target, disk.log.epoch_at(target.0), (diverging.epoch, diverging.end_offset));
         disk.log.truncate_to(target.0);
         let log_end_offset = Offset(disk.log.end());
+        self.require_invariant(node, partition, checked);
         self.trace(|| format!("{node}/{partition} diverges at {diverging:?}: truncates to {target}"));
         self.replica_event(node, partition, ReplicaEvent::Truncated { log_end_offset });
         false

@@ -95,6 +95,10 @@ impl ModelLog {
         self.epochs.latest()
     }
 
+    pub fn epoch_at(&self, offset: i64) -> Option<LeaderEpoch> {
+        self.epochs.epoch_at(Offset(offset))
+    }
+
     /// Index of the first batch that ends above `offset`.
     pub fn index_of(&self, offset: i64) -> usize {
         self.batches.partition_point(|batch| batch.next() <= offset)

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use broker::invariant::check;
 use broker::replica::cut::{self, CutReplica, LossPart};
 use broker::replica::state::{Assignment, ReplicaEffect, ReplicaEvent, ReplicaSettings, ReplicaState};
 use common::ids::*;
@@ -173,6 +174,11 @@ impl World {
         let compares_already = |replica: &Replica| replica.compares_for == compares_for;
         if compares_for.is_some() && self.replica(node, partition).is_some_and(compares_already) {
             return;
+        }
+        if let Some(to) = plan.truncate_to {
+            let end = disk.log.end();
+            let checked = check::applied_cut(to, Offset(end), disk.log.epoch_at(end - 1), cuts);
+            self.require_invariant(node, partition, checked);
         }
         self.replica_event(node, partition, ReplicaEvent::Suspended);
         self.trace(|| format!("{node}/{partition} applies cuts: {plan:?}"));

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use broker::mirror::coordinator::StateKey;
 use broker::mirror::deps::{LocalStatus, StateWrite};
-use broker::mirror::manager::conditions::{high_watermark_at_end, may_act, replicas_aligned};
+use broker::mirror::manager::conditions::{check_proposal, high_watermark_at_end, may_act, replicas_aligned};
 use broker::mirror::state::*;
 use broker::replica::state::ReplicaEvent;
 use common::ids::*;
@@ -190,6 +190,14 @@ impl World {
 
     fn run_mirror_effects(&mut self, node: Node, partition: usize, effects: Vec<MirrorEffect>) {
         for effect in effects {
+            if let Some(facts) = self.machine_facts(node, partition)
+                && let Some(status) = self.local_status(node, partition)
+                && let Some(disk) = &self.broker(node).disks[partition]
+            {
+                let last_stable = Offset(disk.log.last_stable_offset(status.high_watermark.0));
+                let checked = check_proposal(&effect, facts, &status, last_stable);
+                self.require_invariant(node, partition, checked);
+            }
             self.run_mirror_effect(node, partition, effect);
         }
     }

@@ -113,6 +113,7 @@ impl World {
             ReplicaEffect::ProposeLossCut { leader_epoch, offset } => {
                 self.propose_loss_cut(node, partition, *leader_epoch, *offset);
             }
+            ReplicaEffect::Violated(violation) => self.require_invariant(node, partition, Err(*violation)),
             ReplicaEffect::Follow { .. }
             | ReplicaEffect::IsrChanged { .. }
             | ReplicaEffect::ReplicatedMarkMoved(_)

@@ -137,6 +137,18 @@ impl World {
         }
     }
 
+    /// A mutation must show in what the oracle sees, and so the checks of the brokers do not count there.
+    pub fn require_invariant(
+        &mut self,
+        node: Node,
+        partition: usize,
+        checked: broker::invariant::check::Checked,
+    ) {
+        if let (Err(violation), None) = (checked, self.mutation) {
+            self.violate("rules.md#checked-in-production", || format!("{node}/{partition}: {violation}"));
+        }
+    }
+
     pub fn is(&self, mutation: Mutation) -> bool {
         self.mutation == Some(mutation)
     }

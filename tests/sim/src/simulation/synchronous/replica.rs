@@ -52,6 +52,8 @@ impl World {
         for effect in effects {
             if let ReplicaEffect::HighWatermarkMoved(to) = effect {
                 self.note_shown(node, id, to.0 as usize);
+            } else if let ReplicaEffect::Violated(violation) = effect {
+                self.violate("rules.md#checked-in-production", format!("{id}: {violation}"));
             }
         }
     }
