@@ -107,9 +107,14 @@ impl ReplicaManager {
     fn remove(&self, removed: &[LocalReplica], after: &MetadataImage) -> Vec<Arc<Partition>> {
         let mut partitions = Vec::new();
         self.fetchers.remove(removed.iter().map(|replica| replica.id));
+        // No leader waits until a fenced broker has heard of a lost object.
+        let is_fenced = after.brokers.get(&self.broker_id()).is_some_and(|own| own.fenced);
         for replica in removed {
             let partition = self.partitions.write().remove(&replica.id);
-            let may_have_last_copy = partition.as_ref().is_some_and(|it| it.lock().may_have_last_copy());
+            let may_have_last_copy = partition.as_ref().is_some_and(|it| {
+                let inner = it.lock();
+                inner.may_have_last_copy() || (is_fenced && inner.has_uploaded_records())
+            });
             if let Some(partition) = partition {
                 partition.apply(&mut partition.lock(), ReplicaEvent::Removed);
                 partition.lock().tiered.end_task();

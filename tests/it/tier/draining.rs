@@ -112,3 +112,46 @@ async fn a_running_follower_that_moves_away_keeps_and_reports_its_last_copy() ->
     ensure!(!drain_until(&side, follower, 0, "*-stray (1 file").await?.contains("for good"));
     Ok(())
 }
+
+/// Returns the leader and its frozen follower. The bucket has lost the first 10 records, which only the follower has.
+async fn last_copy_at_frozen_follower(s3: &S3, session_ms: &str) -> Result<(Side, i32, i32)> {
+    let mut side = Side::start(spec(s3, 3).with("broker.session.timeout.ms", session_ms)).await?;
+    side.client.create_topic(TOPIC, 1, 2, &[("remote.storage.enable", "true")]).await?;
+    for last in [9, 19] {
+        fill(&mut side, TOPIC, "old", 1).await?;
+        side.client.await_offset(TOPIC, 0, LATEST_TIERED, last, LIMIT).await?;
+    }
+    let (leader, follower) = (side.leader(TOPIC, 0).await?, side.follower(TOPIC, 0).await?);
+    side.faults(leader).set_disk_fill(80)?;
+    await_eviction(&side, leader, TOPIC, 20).await?;
+    side.pause(follower)?;
+    s3.inject(Rule::of(Fault::Deny).call(Call::Put).keys_with("/logs/"));
+    s3.delete(&objects(s3).first().context("no object")?.0)?;
+    Ok((side, leader, follower))
+}
+
+#[tokio::test]
+async fn a_follower_that_was_fenced_while_it_moved_away_keeps_its_last_copy() -> Result<()> {
+    let s3 = S3::start()?;
+    let (mut side, leader, follower) = last_copy_at_frozen_follower(&s3, "1500").await?;
+    side.await_isr_of(TOPIC, 0, &[leader]).await?;
+    side.reassign(TOPIC, &[leader]).await?;
+    side.resume(follower)?;
+    drain_until(&side, follower, 0, "*-stray (1 file").await.map(drop)
+}
+
+#[tokio::test]
+async fn a_move_waits_until_the_leaving_follower_has_heard_of_a_lost_object() -> Result<()> {
+    let s3 = S3::start()?;
+    let (mut side, leader, follower) = last_copy_at_frozen_follower(&s3, "60000").await?;
+    let new = 6 - leader - follower;
+    side.reassign(TOPIC, &[leader, new]).await?;
+    eventually("two attempts to tell the follower", LIMIT, || async {
+        Ok((side.lines(leader, &["has not heard of a lost object"]).len() >= 2).then_some(()))
+    })
+    .await?;
+    ensure!(side.lines(new, &["begins an empty local log"]).is_empty());
+    side.resume(follower)?;
+    side.await_replicas(TOPIC, &[leader, new]).await?;
+    drain_until(&side, follower, 0, "*-stray (1 file").await.map(drop)
+}

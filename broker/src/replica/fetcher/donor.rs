@@ -30,6 +30,11 @@ pub(super) struct ReplicaDonor {
 }
 
 impl ReplicaDonor {
+    /// Returns whether the replica has heard of the loss. Any answer shows that, also an error.
+    pub(super) async fn tell_loss(&self, at: Offset) -> bool {
+        matches!(self.fetch(at, 1).await, Ok(_) | Err(EndpointError::Refused(_)))
+    }
+
     async fn fetch(&self, from: Offset, max_bytes: usize) -> Result<Donation, EndpointError> {
         let mut kept = self.endpoint.lock().await;
         let mut endpoint = match kept.take() {

@@ -164,6 +164,24 @@ impl FetcherManager {
         Arc::new(ReplicaDonor { context, broker, id, leader_epoch, endpoint: Default::default() })
     }
 
+    /// Asks a replica for each offset that the bucket has lost. Returns whether it has answered each time.
+    pub async fn tell_losses(
+        &self,
+        broker: BrokerId,
+        id: TopicIdPartition,
+        leader_epoch: LeaderEpoch,
+        lost: &[Offset],
+    ) -> bool {
+        let context = self.context.clone();
+        let replica = ReplicaDonor { context, broker, id, leader_epoch, endpoint: Default::default() };
+        for offset in lost {
+            if !replica.tell_loss(*offset).await {
+                return false;
+            }
+        }
+        true
+    }
+
     pub fn remove(&self, ids: impl IntoIterator<Item = TopicIdPartition>) {
         let mut state = self.state.lock();
         for id in ids {
