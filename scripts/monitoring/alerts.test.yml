@@ -2,6 +2,7 @@
 # Each alert has a case that fires, and a case that stays quiet.
 rule_files: [alerts.yml]
 evaluation_interval: 1m
+group_eval_order: [kagami, kagami-readiness, kagami-quarter]
 tests:
   - name: KagamiSourceSilent fires
     interval: 5s
@@ -931,3 +932,176 @@ tests:
               summary: The backup CronJob of berlin is gone, or Prometheus lacks kube-state-metrics.
               next: kubectl describe cronjob berlin-backup --namespace kafka
               runbook: quorum-lost
+
+  - name: KagamiClusterCheckFails fires if one broker answers no
+    interval: 1m
+    input_series:
+      - series: kagami_readiness_answer{cluster="berlin",instance="a",question="clients",answer="no"}
+        values: 1x20
+      - series: kagami_readiness_answer{cluster="berlin",instance="b",question="clients",answer="yes"}
+        values: 1x20
+    alert_rule_test:
+      - eval_time: 16m
+        alertname: KagamiClusterCheckFails
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: berlin, question: clients}
+            exp_annotations:
+              summary: The readiness check of berlin answers "no" for clients.
+              next: kagami status --cluster berlin
+              runbook: not-ready
+  - name: KagamiClusterCheckFails is quiet before the first scrub, and for a mirror
+    interval: 1m
+    input_series:
+      - series: kagami_readiness_answer{cluster="berlin",instance="a",question="records",answer="unknown"}
+        values: 1x20
+      - series: kagami_readiness_answer{cluster="berlin",mirror="dr",instance="a",question="current",answer="no"}
+        values: 1x20
+    alert_rule_test:
+      - eval_time: 16m
+        alertname: KagamiClusterCheckFails
+        exp_alerts: []
+
+  - name: The worst answer of all brokers counts
+    interval: 1m
+    input_series:
+      - series: kagami_readiness_answer{cluster="berlin",mirror="dr",instance="a",question="records",answer="no"}
+        values: 1 stale
+      - series: kagami_readiness_answer{cluster="berlin",mirror="dr",instance="b",question="records",answer="unknown"}
+        values: 1 1 stale
+      - series: kagami_readiness_answer{cluster="berlin",mirror="dr",instance="c",question="records",answer="yes"}
+        values: 1 1 1 stale
+      - series: kagami_readiness_answer{cluster="berlin",mirror="dr",instance="d",question="records",answer="not_used"}
+        values: 1x3
+    promql_expr_test:
+      - expr: kagami:readiness_answer:worst
+        eval_time: 0m
+        exp_samples:
+          - {labels: 'kagami:readiness_answer:worst{cluster="berlin",mirror="dr",question="records"}', value: 3}
+      - expr: kagami:readiness_answer:worst
+        eval_time: 1m
+        exp_samples:
+          - {labels: 'kagami:readiness_answer:worst{cluster="berlin",mirror="dr",question="records"}', value: 2}
+      - expr: kagami:readiness_answer:worst
+        eval_time: 2m
+        exp_samples:
+          - {labels: 'kagami:readiness_answer:worst{cluster="berlin",mirror="dr",question="records"}', value: 1}
+      - expr: kagami:readiness_answer:worst
+        eval_time: 3m
+        exp_samples:
+          - {labels: 'kagami:readiness_answer:worst{cluster="berlin",mirror="dr",question="records"}', value: 0}
+  - name: The RPO is that of the slowest broker, and is not known with NaN, a copy that is not current, or a lost scrape
+    interval: 1m
+    input_series:
+      - series: kagami_cluster_brokers{cluster="berlin",state="active"}
+        values: 2x9
+      - series: kagami_mirror_complete_timestamp_seconds{cluster="berlin",mirror="dr",instance="a"}
+        values: -1+60x9
+      - series: kagami_mirror_ready{cluster="berlin",mirror="dr",instance="a"}
+        values: 1x20
+      - series: kagami_mirror_complete_timestamp_seconds{cluster="berlin",mirror="dr",instance="b"}
+        values: -5 NaN 115 stale
+      - series: kagami_mirror_ready{cluster="berlin",mirror="dr",instance="b"}
+        values: 1 1 1 stale
+      - series: kagami_readiness_answer{cluster="berlin",mirror="dr",instance="a",question="current",answer="yes"}
+        values: 1x9
+      - series: kagami_readiness_answer{cluster="berlin",mirror="dr",instance="b",question="current",answer="no"}
+        values: _ _ 1 stale
+    promql_expr_test:
+      - expr: kagami:rpo:seconds
+        eval_time: 0m
+        exp_samples:
+          - {labels: 'kagami:rpo:seconds{cluster="berlin",mirror="dr"}', value: 5}
+      - expr: kagami:rpo:seconds
+        eval_time: 1m
+        exp_samples: []
+      - expr: kagami:rpo:seconds
+        eval_time: 2m
+        exp_samples: []
+      - expr: kagami:rpo:seconds
+        eval_time: 3m
+        exp_samples: []
+      - expr: kagami:rpo:state
+        eval_time: 3m
+        exp_samples:
+          - {labels: 'kagami:rpo:state{cluster="berlin",mirror="dr"}', value: 0}
+  - name: A target of your own replaces the default
+    interval: 1m
+    input_series:
+      - series: kagami_cluster_brokers{cluster="berlin",state="active"}
+        values: 1x9
+      - series: kagami_mirror_complete_timestamp_seconds{cluster="berlin",mirror="dr",instance="a"}
+        values: -90+60x9
+      - series: kagami_mirror_ready{cluster="berlin",mirror="dr",instance="a"}
+        values: 1x20
+      - series: kagami_readiness_answer{cluster="berlin",mirror="dr",instance="a",question="current",answer="no"}
+        values: 1x9
+      - series: kagami:rpo_custom_target:seconds
+        values: _ 120
+    promql_expr_test:
+      - expr: kagami:rpo:state
+        eval_time: 0m
+        exp_samples:
+          - {labels: 'kagami:rpo:state{cluster="berlin",mirror="dr"}', value: 0}
+      - expr: kagami:rpo:state
+        eval_time: 1m
+        exp_samples:
+          - {labels: 'kagami:rpo:state{cluster="berlin",mirror="dr"}', value: 1}
+  # Ten good minutes, then five bad ones.
+  - name: Minutes with an unknown RPO count as missed
+    interval: 1m
+    input_series:
+      - series: kagami_cluster_brokers{cluster="berlin",state="active"}
+        values: 1x20
+      - series: kagami_mirror_complete_timestamp_seconds{cluster="berlin",mirror="dr",instance="a"}
+        values: -1+60x9 NaN NaN NaN NaN NaN
+      - series: kagami_mirror_ready{cluster="berlin",mirror="dr",instance="a"}
+        values: 1x20
+      - series: kagami_readiness_answer{cluster="berlin",mirror="dr",instance="a",question="current",answer="yes"}
+        values: 1x20
+    promql_expr_test:
+      - expr: kagami:rpo_met:ratio_90d
+        eval_time: 8m
+        exp_samples:
+          - {labels: 'kagami:rpo_met:ratio_90d{cluster="berlin",mirror="dr"}', value: 1}
+      - expr: kagami:rpo_met:ratio_90d
+        eval_time: 14m
+        exp_samples:
+          - {labels: 'kagami:rpo_met:ratio_90d{cluster="berlin",mirror="dr"}', value: 0.6666666666666666}
+  - name: Minutes without any sample count as missed
+    interval: 1m
+    input_series:
+      - series: kagami_cluster_brokers{cluster="berlin",state="active"}
+        values: 1x20
+      - series: kagami_mirror_complete_timestamp_seconds{cluster="berlin",mirror="dr",instance="a"}
+        values: -1+60x9 NaN stale
+      - series: kagami_mirror_ready{cluster="berlin",mirror="dr",instance="a"}
+        values: 1x10 stale
+      - series: kagami_readiness_answer{cluster="berlin",mirror="dr",instance="a",question="current",answer="yes"}
+        values: 1x10 stale
+    promql_expr_test:
+      - expr: kagami:rpo_met:ratio_90d
+        eval_time: 24m
+        exp_samples:
+          - {labels: 'kagami:rpo_met:ratio_90d{cluster="berlin",mirror="dr"}', value: 0.4}
+  - name: Minutes after a failover do not count
+    interval: 1m
+    input_series:
+      - series: kagami_cluster_brokers{cluster="berlin",state="active"}
+        values: 1x20
+      - series: kagami_mirror_complete_timestamp_seconds{cluster="berlin",mirror="dr",instance="a"}
+        values: -1+60x9 stale
+      - series: kagami_mirror_ready{cluster="berlin",mirror="dr",instance="a"}
+        values: 1x20
+      - series: kagami_readiness_answer{cluster="berlin",mirror="dr",instance="a",question="current",answer="yes"}
+        values: 1x9 stale
+      - series: kagami_readiness_answer{cluster="berlin",mirror="dr",instance="a",question="current",answer="not_used"}
+        values: _x10 1x10
+    promql_expr_test:
+      - expr: kagami:rpo:state
+        eval_time: 20m
+        exp_samples:
+          - {labels: 'kagami:rpo:state{cluster="berlin",mirror="dr"}', value: 2}
+      - expr: kagami:rpo_met:ratio_90d
+        eval_time: 20m
+        exp_samples:
+          - {labels: 'kagami:rpo_met:ratio_90d{cluster="berlin",mirror="dr"}', value: 1}

@@ -1,4 +1,4 @@
-# Alert rules for Prometheus (docs/run/monitor.md). The scrape job must be called `kagami` and set the label `cluster`.
+# Rules for Prometheus (docs/run/monitor.md). The scrape job must be called `kagami` and set the label `cluster`.
 # On Kubernetes, the label `namespace` tells clusters of the same name apart. Elsewhere it may be absent.
 # `severity: page` wakes somebody. `severity: ticket` can wait for the morning.
 # `kagami runbook NAME` prints the runbook that an alert names.
@@ -100,6 +100,16 @@ groups:
         annotations:
           summary: >-
             Mirror {{ $labels.mirror }} at {{ $labels.cluster }} is not ready to take over.
+          next: kagami status --cluster {{ $labels.cluster }}
+          runbook: not-ready
+
+      # KagamiCopyNotReady covers only mirrors. `unknown` raises nothing, because a first scrub can take hours.
+      - alert: KagamiClusterCheckFails
+        expr: max by (namespace, cluster, question) (kagami_readiness_answer{mirror="",answer="no"}) == 1
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: The readiness check of {{ $labels.cluster }} answers "no" for {{ $labels.question }}.
           next: kagami status --cluster {{ $labels.cluster }}
           runbook: not-ready
 
@@ -366,3 +376,55 @@ groups:
             {{ $labels.cluster }} has not deleted unused objects for 2 hours, so its bucket grows.
           next: kagami status --cluster {{ $labels.cluster }}
           runbook: not-ready
+
+  - name: kagami-readiness
+    rules:
+      # The worst answer of all brokers. 3 is no, 2 is unknown, 1 is yes, and 0 is not_used.
+      - record: kagami:readiness_answer:worst
+        expr: >-
+          max by (namespace, cluster, mirror, question) (
+          3 * kagami_readiness_answer{answer="no"} or 2 * kagami_readiness_answer{answer="unknown"}
+          or 1 * kagami_readiness_answer{answer="yes"} or 0 * kagami_readiness_answer{answer="not_used"})
+
+      # To set another target, record kagami:rpo_custom_target:seconds in a rule file of your own.
+      - record: kagami:rpo_target:seconds
+        expr: min(kagami:rpo_custom_target:seconds) or vector(60)
+
+      # Absent while it is not known. The gauge leaves out partitions that have no leader or are in their first copy,
+      # so a small value counts only if the copy is current. Beyond 60 s, no copy is current. Each active broker must
+      # have been scraped, and none may report NaN, which differs from itself.
+      - record: kagami:rpo:seconds
+        expr: >-
+          (time() - min by (namespace, cluster, mirror) (kagami_mirror_complete_timestamp_seconds) > 60
+          or (time() - min by (namespace, cluster, mirror) (kagami_mirror_complete_timestamp_seconds)
+          and on (namespace, cluster, mirror) kagami:readiness_answer:worst{question="current"} == 1))
+          and (count by (namespace, cluster, mirror) (kagami_mirror_ready) >= on (namespace, cluster) group_left ()
+          max by (namespace, cluster) (kagami_cluster_brokers{state="active"}))
+          unless on (namespace, cluster, mirror)
+          kagami_mirror_complete_timestamp_seconds != kagami_mirror_complete_timestamp_seconds
+
+      # 1: the target is met. 0: it is missed, or the RPO is not known. 2: the mirror has no copy, as after a failover.
+      - record: kagami:rpo:state
+        expr: >-
+          kagami:rpo:seconds <= bool scalar(kagami:rpo_target:seconds)
+          or 2 + (max by (namespace, cluster, mirror)
+          (kagami:readiness_answer:worst{mirror!="",question=~"current|failover"}) == 0)
+          or 0 * count by (namespace, cluster, mirror) (kagami_mirror_ready)
+
+  # One sample stands for one minute, so keep this interval.
+  - name: kagami-quarter
+    interval: 1m
+    rules:
+      - record: kagami:rpo_minute:met
+        expr: min_over_time(kagami:rpo:state[1m]) == bool 1
+      - record: kagami:rpo_minute:without_copy
+        expr: min_over_time(kagami:rpo:state[1m]) == bool 2
+      - record: kagami:rpo_minute:timestamp_seconds
+        expr: timestamp(kagami:rpo_minute:met)
+
+      # The divisor comes from the clock, so a minute without samples counts as missed.
+      - record: kagami:rpo_met:ratio_90d
+        expr: >-
+          clamp_max(sum_over_time(kagami:rpo_minute:met[90d]) / (
+          1 + round((time() - min_over_time(kagami:rpo_minute:timestamp_seconds[90d])) / 60)
+          - sum_over_time(kagami:rpo_minute:without_copy[90d]) > 0), 1)

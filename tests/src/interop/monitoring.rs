@@ -24,8 +24,10 @@ const LIMIT: Duration = Duration::from_secs(60);
 const PORT: u16 = 9900;
 /// Has data only after the failover.
 const LAST_FAILOVER: &str = "kagami_mirror_last_failover_duration_seconds";
-/// These clusters have no TLS, no synchronous mirror and no tiering.
-const ABSENT: [&str; 4] = [
+/// These clusters have no TLS, no synchronous mirror and no tiering. They do not live until the rule for the quarter
+/// runs, so only promtool tests that rule.
+const ABSENT: [&str; 5] = [
+    "kagami:rpo_met:ratio_90d",
     "kagami_certificate_expiry_timestamp_seconds",
     "kagami_mirror_sync_blocked_partitions",
     "kagami_mirror_sync_lifted",
@@ -113,7 +115,10 @@ async fn prometheus(
 
     let alerts = fs::read_to_string(alerts)?;
     fs::write(directory.join("alerts.yml"), &*Regex::new(r" for: \w+")?.replace_all(&alerts, " for: 1s"))?;
-    fs::write(directory.join("shipped.yml"), alerts.replace("alert: Kagami", "alert: Shipped"))?;
+    fs::write(
+        directory.join("shipped.yml"),
+        alerts.replace("alert: Kagami", "alert: Shipped").replace("record: kagami:", "record: shipped:"),
+    )?;
     let targets = clusters.map(|(name, cluster)| {
         json!({"labels": {"cluster": name}, "targets": [cluster.metrics_address(1), cluster.metrics_address(101)]})
     });
