@@ -7,6 +7,7 @@ mod deleted_topics;
 mod fence_source;
 mod fewer_replicas;
 mod logins;
+mod probes;
 mod reverse;
 mod routes;
 #[cfg(debug_assertions)]
