@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use kagami_mirror::reason::sentences::with_cluster_flags;
 use protocol::error_code::ErrorCode;
 
 #[derive(Clone, Debug)]
@@ -66,13 +67,9 @@ impl Failure {
         }
     }
 
-    /// The cluster suggests this command without connection flags, because it does not know them.
     pub fn with_flags(self, flags: &str) -> Failure {
-        const ALTER: &str = "`kagami mirror alter";
         match self {
-            Failure::Refused(why) => Failure::Refused(
-                why.replace(&format!("{ALTER} --mirror "), &format!("{ALTER} {flags} --mirror ")),
-            ),
+            Failure::Refused(why) => Failure::Refused(with_cluster_flags(&why, flags)),
             other => other,
         }
     }

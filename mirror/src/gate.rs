@@ -12,7 +12,7 @@ use protocol::mirror::add_topics_to_mirror::TopicResult;
 use protocol::mirror::create_mirror::MirrorConfig;
 use protocol::mirror::describe_mirrors::DescribedMirror;
 use protocol::mirror::failover_report::{FailoverReport, Names};
-use protocol::mirror::reason::DescribedReason;
+use protocol::mirror::reason::{DescribedReason, ReasonArguments};
 use protocol::mirror::synchronous::FailoverClaim;
 use protocol::mirror::{
     AddTopicsToMirrorRequest, AddTopicsToMirrorResponse, DescribeMirrorsRequest, DescribeMirrorsResponse,
@@ -23,7 +23,8 @@ use uuid::Uuid;
 
 use crate::fitting::is_restored_at_standby;
 use crate::readiness::shortened;
-use crate::reason::{ReasonCode, codes_in};
+use crate::reason::ReasonCode;
+use crate::reason::sentences::complete_codes;
 use crate::report::shown::commits_in;
 use crate::reverse::keys_of;
 use crate::summary::NAMED;
@@ -140,11 +141,7 @@ pub fn shown(
                 mirror.restored_topics = restored.map(|id| id.0).collect();
             }
             let partitions = mirror.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
-            for partition in partitions.filter(|partition| partition.reason_codes.is_none()) {
-                let codes = partition.reason.as_deref().map(codes_in);
-                partition.reason_codes =
-                    codes.map(|codes| codes.iter().map(|code| code.name().into()).collect());
-            }
+            partitions.for_each(complete_codes);
             if call.checks_rights() {
                 hide_parts(call, mirror);
             }
@@ -168,8 +165,10 @@ pub fn hide_topics(call: &Call, reasons: &mut [DescribedReason]) {
     for reason in reasons {
         if reason.topic.take_if(|topic| !call.sees(Resource::Topic(topic))).is_some() {
             let words = ReasonCode::from_name(&reason.code).unwrap_or(ReasonCode::NotKnown).text();
-            (reason.text, reason.command) =
-                (format!("{words} (the details need DESCRIBE on a topic)").into(), None);
+            let detail = "(the details need DESCRIBE on a topic)";
+            (reason.text, reason.command) = (format!("{words} {detail}").into(), None);
+            reason.arguments =
+                Some(Box::new(ReasonArguments { detail: detail.into(), ..Default::default() }));
         }
     }
 }

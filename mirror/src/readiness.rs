@@ -45,7 +45,7 @@ pub struct Facts<'a> {
 /// One broker's part of the verdict. The partitions of a topic share one reason for each code.
 pub fn judge(facts: Facts<'_>) -> Vec<DescribedReason> {
     let is_paused = facts.image.is_paused(&facts.described.mirror_name);
-    let mut reasons = Vec::from_iter(of_mirror(&facts).iter().chain(&facts.found).map(Reason::described));
+    let mut reasons = Vec::from_iter(of_mirror(&facts).iter().chain(&facts.found).map(Reason::reported));
     for topic in &facts.described.topics {
         let mut by_code: BTreeMap<ReasonCode, (&PartitionDetail, i32)> = BTreeMap::new();
         let is_own = |one: &&PartitionDetail| match one.leader_id.0 {
@@ -60,7 +60,7 @@ pub fn judge(facts: Facts<'_>) -> Vec<DescribedReason> {
         if by_code.keys().copied().any(is_truncation) {
             let moved =
                 source_follows_another(facts.image, &facts.described.mirror_name, topic.topic_name.as_str());
-            reasons.extend(moved.as_ref().map(Reason::described));
+            reasons.extend(moved.as_ref().map(Reason::reported));
         }
         for (code, (first, more)) in by_code {
             let detail = match first.partition_index {
@@ -69,9 +69,9 @@ pub fn judge(facts: Facts<'_>) -> Vec<DescribedReason> {
             };
             let mut reason = Reason::new(code, detail).of_topic(topic.topic_name.as_str());
             if code == ReasonCode::SourceDenies {
-                reason = reason.mended_by(grant("read", "--topic", &topic.topic_name));
+                reason = reason.with_argument(grant("read", "--topic", &topic.topic_name));
             }
-            reasons.push(DescribedReason { more, ..reason.described() });
+            reasons.push(DescribedReason { more, ..reason.reported() });
         }
     }
     reasons
@@ -235,8 +235,9 @@ pub fn shortened(mut reasons: Vec<DescribedReason>, most: usize) -> Vec<Describe
         let is_internal = it.topic.as_deref().is_some_and(|name| name.starts_with("__"));
         (!it.fails, it.code.clone(), is_internal, it.topic.clone(), it.text.clone())
     });
-    // Each broker tells what the metadata alone shows.
-    reasons.dedup();
+    // Each broker tells what the metadata alone shows, and an older broker does so without arguments.
+    let bare = |reason: &DescribedReason| DescribedReason { arguments: None, ..reason.clone() };
+    reasons.dedup_by(|next, one| bare(next) == bare(one));
     let mut kept: Vec<DescribedReason> = Vec::new();
     for alike in grouped_by_keys(reasons).chunk_by(|one, next| one.code == next.code) {
         let (named, rest) = alike.split_at(most.clamp(1, alike.len()));

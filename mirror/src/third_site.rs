@@ -3,7 +3,7 @@
 use common::config::topic::copying::DescribedTopic;
 use common::metadata::MetadataImage;
 
-use super::reason::{Reason, ReasonCode};
+use super::reason::{Reason, ReasonArgument, ReasonCode};
 use super::role::findings::source_superseded;
 
 /// `source` is without the configs that this mirror has set itself. A fence does not tell who has set it.
@@ -22,6 +22,9 @@ pub fn is_truncation(failure: ReasonCode) -> bool {
 pub fn source_follows_another(image: &MetadataImage, mirror: &str, topic: &str) -> Option<Reason> {
     let writer = image.writer_chain(image.topic(topic)?).pop()?;
     let source = image.mirrors.get(mirror)?.source_cluster_id.as_deref()?;
-    (*writer.cluster_id != *source && !image.is_own_epoch(&writer))
-        .then(|| source_superseded(mirror, &format!("cluster {}", writer.cluster_id), "").of_topic(topic))
+    (*writer.cluster_id != *source && !image.is_own_epoch(&writer)).then(|| {
+        source_superseded(mirror, &format!("cluster {}", writer.cluster_id), "")
+            .with_argument(ReasonArgument::Successor(writer.cluster_id.to_string()))
+            .of_topic(topic)
+    })
 }

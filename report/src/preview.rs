@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use common::metadata::operations::Kind;
 use common::words::topic_flag;
 use kagami_mirror::reason::ReasonCode;
+use kagami_mirror::reason::sentences::begins_with_partition_of;
 use protocol::mirror::preview::PreviewReason;
 
 use crate::status::command::Command;
@@ -22,7 +23,7 @@ pub fn findings<'a>(
     let all = Finding::of_reasons(reasons.into_iter().map(|one| &one.reason));
     let explain = |mut found: Finding| {
         for Detail { topics, text } in &mut found.details {
-            topics.retain(|topic| !text.starts_with(&format!("{topic}-")));
+            topics.retain(|topic| !begins_with_partition_of(text, topic));
         }
         Finding { mirror: Some(mirror.to_owned()), ..explained(kind, mirror, found) }
     };

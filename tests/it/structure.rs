@@ -7,6 +7,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use regex::Regex;
+
 /// A crate's folder, its name in code, and its layers. A module may use the layers after its own. Modules of one layer
 /// do not know each other. Every module of the crate has a place here.
 const LAYERS: &[(&str, &str, &[&[&str]])] = &[
@@ -404,6 +406,27 @@ fn only_the_frozen_part_of_the_command_compares_the_words_of_a_history() {
             && comparisons.iter().any(|comparison| source.code.contains(comparison))
     });
     assert!(wrong.is_empty(), "{:?}", Vec::from_iter(wrong.iter().map(|source| &source.path)));
+}
+
+/// It knows a sentence by the names that the code gives to sentences (ADR 129).
+#[test]
+fn only_one_module_reads_our_own_sentences() {
+    let sentence = r"(\b(reason|detail|why|obstacle|sentence|trouble|source_error|error_message)|\.text|failure\.to_string\(\))";
+    let reads = r"\s*\.(contains|starts_with|ends_with|strip_\w+|r?split\w*|trim_start_matches|replace)\(";
+    let reading = Regex::new(&format!(
+        r"{sentence}(\.as_\w+\(\))?({reads}(char::)?| [=!]= (Some\()?[A-Z_]{{4}})|{reads}[\w:]+\.text\(\)|\bcodes_in[()]"
+    ))
+    .expect("a valid expression");
+    let mut readers = BTreeSet::new();
+    for source in ["mirror", "report", "controller", "broker", "cli"].into_iter().flat_map(sources) {
+        let code = source.code.split("#[cfg(test)]\npub").next().unwrap_or_default();
+        // To look for control characters is not to read.
+        if reading.find_iter(code).any(|found| !found.as_str().ends_with("char::")) {
+            readers.insert(source.path);
+        }
+    }
+    let frozen = "cli/src/mirror/history_order/history.rs";
+    assert_eq!(Vec::from_iter(readers), [frozen, "mirror/src/reason/sentences.rs"]);
 }
 
 #[test]

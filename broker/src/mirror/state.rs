@@ -35,7 +35,7 @@ use common::mirror_state::MirrorState;
 use crate::mirror::record::{Heard, StateEpoch, StateRecord};
 
 use cutting::PlannedCut;
-pub use effect::{MirrorEffect, MirrorReport};
+pub use effect::{MirrorEffect, MirrorReport, WaitCause};
 pub use event::*;
 pub use facts::{CutFact, MirrorFacts};
 pub use failure::{FailureKind, FailureReason, Moment, RetryPolicy, SourceFailure};
@@ -186,6 +186,7 @@ impl MirrorPartition {
             state: MirrorState::Unknown,
             reason: String::new(),
             reason_code: None,
+            wait: None,
             since_ms: at.now_ms,
             attempt: 0,
             next_retry_ms: -1,
@@ -333,7 +334,7 @@ impl MirrorPartition {
 
     fn state_read(&mut self, result: Result<Option<StateRecord>, StoreError>, at: Moment, out: &mut Effects) {
         match result {
-            Err(error) => self.pause(Action::Read, describe(&error), at, out),
+            Err(error) => self.await_coordinator(Action::Read, &error, at, out),
             Ok(record) => {
                 self.pauses = 0;
                 self.record = record.map(|record| at.bounded(record));
@@ -355,7 +356,7 @@ impl MirrorPartition {
                     return self.save(MirrorState::Stopping, at, out);
                 }
                 let code = Some(FailureKind::FailoverForgotten);
-                self.show_with_code(MirrorState::Stopped, REMOVAL_UNKNOWN.to_owned(), code, at, out);
+                self.show_with_code(MirrorState::Stopped, REMOVAL_UNKNOWN.to_owned(), code, None, at, out);
             }
             self.phase = Phase::ImageBehind;
             return;
@@ -379,7 +380,7 @@ impl MirrorPartition {
             // A stop is recorded that the image does not ask for: not yet, or no longer.
             (false, state @ (MirrorState::Stopping | MirrorState::Stopped)) => {
                 let code = Some(FailureKind::FailoverForgotten);
-                self.show_with_code(state, REMOVAL_UNKNOWN.to_owned(), code, at, out);
+                self.show_with_code(state, REMOVAL_UNKNOWN.to_owned(), code, None, at, out);
                 self.phase = Phase::ImageBehind;
             }
             (false, _) if own_epoch => {
@@ -503,13 +504,28 @@ impl MirrorPartition {
         match (failure.waits_with(), failure) {
             (None, SourceFailure::Failed(reason)) => self.fail(reason, at, out),
             (code, failure) => {
-                self.show_with_code(self.shown.state, failure.to_string(), code, at, out);
+                self.show_with_code(self.shown.state, failure.to_string(), code, None, at, out);
                 self.pause(again, failure.to_string(), at, out);
             }
         }
     }
 
+    fn await_coordinator(&mut self, action: Action, error: &StoreError, at: Moment, out: &mut Effects) {
+        self.pause_for(Some(WaitCause::Coordinator), action, describe(error), at, out);
+    }
+
     fn pause(&mut self, action: Action, why: String, at: Moment, out: &mut Effects) {
+        self.pause_for(None, action, why, at, out);
+    }
+
+    fn pause_for(
+        &mut self,
+        wait: Option<WaitCause>,
+        action: Action,
+        why: String,
+        at: Moment,
+        out: &mut Effects,
+    ) {
         // The next leader of a synchronous source acknowledges nothing until this partition has found it. A failover
         // must go on as soon as another broker has taken over from one that failed.
         let is_urgent = self.facts.is_synchronous || self.facts.removed;
@@ -519,7 +535,7 @@ impl MirrorPartition {
         // A question still under way is dropped with the old token.
         self.step = self.step.wrapping_add(1);
         self.phase = Phase::Pausing { until_ms, action };
-        self.show(self.shown.state, why, at, out);
+        self.show_with_code(self.shown.state, why, None, wait, at, out);
         out.push(MirrorEffect::WakeAt { at_ms: until_ms });
     }
 }

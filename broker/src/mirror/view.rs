@@ -8,12 +8,12 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use common::ids::*;
 use common::mirror_state::MirrorState;
 use common::process::clock::utc;
-use kagami_mirror::reason::{ReasonCode, SEPARATOR, codes_in};
+use kagami_mirror::reason::{ReasonCode, SEPARATOR};
 use parking_lot::{Mutex, RwLock};
 
 pub use super::lag::Now;
 use super::lag::{Brake, Lag, LagReading, Rest, STALLED_MS, Silence};
-use super::state::{MirrorFacts, MirrorReport};
+use super::state::{MirrorFacts, MirrorReport, WaitCause};
 
 #[derive(Clone, Debug)]
 pub struct ViewEntry {
@@ -57,8 +57,7 @@ impl ViewEntry {
     fn waits_for_coordinator(&self) -> bool {
         self.report.state == MirrorState::Mirroring
             && !self.paused
-            && !self.report.reason.is_empty()
-            && codes_in(&self.report.reason).contains(&ReasonCode::Coordinator)
+            && self.report.wait == Some(WaitCause::Coordinator)
     }
 
     /// How long `seen`, apart from its ages, stays true without a change.
@@ -277,6 +276,8 @@ impl MirrorView {
 
 #[cfg(test)]
 mod tests {
+    use kagami_mirror::reason::codes_in;
+
     use super::*;
     use crate::mirror::lag::Contact;
 
@@ -297,6 +298,7 @@ mod tests {
             state,
             reason: reason.into(),
             reason_code: None,
+            wait: None,
             since_ms: 0,
             attempt: 0,
             next_retry_ms: -1,
@@ -334,7 +336,8 @@ mod tests {
 
     #[test]
     fn a_leader_that_waits_for_its_coordinator_does_not_blame_a_source_that_answers() {
-        let (entry, _) = entry(MirrorState::Mirroring, "mirror coordinator: too few replicas");
+        let (mut entry, _) = entry(MirrorState::Mirroring, "mirror coordinator: too few replicas");
+        entry.report.wait = Some(WaitCause::Coordinator);
         entry.lag.left(1);
         let (other, _) = self::entry(MirrorState::Mirroring, "could not ask the source: time-out");
         let waiting = view(vec![entry.clone(), other]).waiting_for_coordinator();

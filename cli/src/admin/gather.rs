@@ -249,7 +249,9 @@ impl Gathered {
             if let count @ 1.. = mirror.hidden_topics {
                 self.hidden.insert(name.clone(), hidden_topics(&name, count));
             }
-            self.reports.listing_errors.extend(listing_error(&mirror).map(|why| (name.clone(), why)));
+            self.reports.listing_errors.extend(
+                listing_error(&mirror, mirror.source_error.as_deref()).map(|why| (name.clone(), why)),
+            );
             self.reports.acls.extend(mirror.acls.map(|told| (name.clone(), told)));
             self.reports.group_offsets.extend(mirror.group_offsets.map(|told| (name.clone(), told)));
             self.partitions.take(answerer, is_behind, &name, mirror.warning.as_deref(), topics);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use common::metadata::commands::{self, CommandResult};
+use kagami_mirror::reason::sentences::in_present_words;
 use protocol::mirror::mirror_commands::{HistoryEntry, action};
 use protocol::mirror::operations::Kind;
 use protocol::mirror::{
@@ -207,8 +208,7 @@ impl Entry {
     pub fn cells(&self) -> [String; 7] {
         let told = &self.told;
         let detail = given(&told.detail).map(|detail| format!(", {detail}")).unwrap_or_default();
-        // The stored words stay as the releases wrote them.
-        let detail = detail.replace("may cut records", "may truncate records");
+        let detail = in_present_words(&detail);
         [
             words::rfc3339(told.at_ms),
             told.principal.to_string(),

@@ -120,15 +120,30 @@ impl DemoClient {
         self.topic_ids.get(topic).copied().ok_or_else(|| Failure::not_told(topic))
     }
 
-    /// One batch with acks=all; gives the offset of its first record. Errors that Kafka calls retriable
-    /// are retried, as every client does.
     pub async fn produce(&mut self, topic: &str, partition: i32, batch: Bytes) -> Result<i64, Failure> {
+        let offset = self.produce_if_writable(topic, partition, batch).await?;
+        offset.ok_or_else(|| {
+            Failure::code(&format!("{topic}-{partition}"), ErrorCode::ReadOnlyTopic.code(), None)
+        })
+    }
+
+    /// One batch with acks=all; gives the offset of its first record. Errors that Kafka calls retriable
+    /// are retried, as every client does. `None`: the topic is read-only.
+    pub async fn produce_if_writable(
+        &mut self,
+        topic: &str,
+        partition: i32,
+        batch: Bytes,
+    ) -> Result<Option<i64>, Failure> {
         let mut tries = TRIES;
         loop {
             let (code, message, offset) = self.try_produce(topic, partition, batch.clone()).await?;
             let retriable = ErrorCode::from_code(code).is_some_and(|code| code.retriable());
             if code == ErrorCode::None.code() {
-                return Ok(offset);
+                return Ok(Some(offset));
+            }
+            if code == ErrorCode::ReadOnlyTopic.code() {
+                return Ok(None);
             }
             tries -= 1;
             if !retriable || tries == 0 {

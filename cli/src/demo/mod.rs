@@ -153,8 +153,8 @@ async fn failover(
     let what = format!("lag of {} batches: median {median:.1?}, worst {worst:.1?}", live.len());
     report.step("live writes followed", &what, started.elapsed());
 
-    let refused = at_destination.produce(TOPIC, 0, data::batch(0, CODECS[0], now_ms())?).await;
-    let is_read_only = matches!(&refused, Err(failure) if failure.to_string().contains("READ_ONLY_TOPIC"));
+    let refused = at_destination.produce_if_writable(TOPIC, 0, data::batch(0, CODECS[0], now_ms())?).await;
+    let is_read_only = matches!(refused, Ok(None));
     report.check("a client's write to the mirror", is_read_only, "refused with READ_ONLY_TOPIC");
 
     drop(at_source);
@@ -172,13 +172,9 @@ async fn failover(
                 continue;
             }
             let batch = data::batch(number + partition, CODECS[0], now_ms())?;
-            match at_destination.produce(TOPIC, partition as i32, batch).await {
-                Ok(offset) => {
-                    offsets[partition] = offset;
-                    waiting[partition] = false;
-                }
-                Err(failure) if failure.to_string().contains("READ_ONLY_TOPIC") => {}
-                Err(failure) => return Err(failure),
+            if let Some(offset) = at_destination.produce_if_writable(TOPIC, partition as i32, batch).await? {
+                offsets[partition] = offset;
+                waiting[partition] = false;
             }
         }
         sleep(Duration::from_millis(2)).await;

@@ -229,12 +229,13 @@ macro_rules! take_field {
 }
 
 /// The fields of a struct, in the order of their bytes. New fields come last, each with the level of
-/// `kagami.metadata.version` that allows it: `fields!(Endpoint { name, host, @7 zone });`
+/// `kagami.metadata.version` that allows it: `fields!(Endpoint { name, host, @7 zone });` A field after `without` is
+/// not stored, and is read as its default.
 macro_rules! fields {
-    ($type:ident { $($(@ $level:literal)? $field:ident),* $(,)? }) => {
+    ($type:ident { $($(@ $level:literal)? $field:ident),* $(,)? } $(without $unstored:ident)?) => {
         impl $crate::metadata::fields::Field for $type {
             fn put(&self, out: &mut $crate::metadata::fields::Writer) {
-                let $type { $($field),* } = self;
+                let $type { $($field,)* $($unstored: _)? } = self;
                 out.sized(|out| {
                     $($crate::metadata::fields::put_field!(out, $field $(, $level)?);)*
                 });
@@ -244,7 +245,10 @@ macro_rules! fields {
                 input: &mut $crate::metadata::fields::Reader<'_>,
             ) -> Result<$type, $crate::metadata::fields::FieldError> {
                 let mut fields = input.sized()?;
-                let value = $type { $($field: $crate::metadata::fields::take_field!(fields $(, $level)?)),* };
+                let value = $type {
+                    $($field: $crate::metadata::fields::take_field!(fields $(, $level)?),)*
+                    $($unstored: Default::default())?
+                };
                 fields.end(stringify!($type))?;
                 Ok(value)
             }

@@ -120,7 +120,7 @@ fields!(KafkaPreview { topics, changes, notes, pause_ms, @4 carried });
 fields!(PreviewedTopic { name, partitions, to_push, kept_there, repairs, pads, shifts, is_copied_whole });
 fields!(KafkaChange { kind, name, text });
 fields!(PreviewNote { reason, group });
-fields!(DescribedReason { code, fails, topic, text, command, more });
+fields!(DescribedReason { code, fails, topic, text, command, more } without arguments);
 fields!(PartitionLoss { topic, topic_id, partition, cut, older_records, stricter_configs });
 fields!(LostRange { from, end, last_epoch });
 fields!(StricterConfig { name, old_value, new_value });

@@ -43,11 +43,6 @@ fn advice(code: ReasonCode) -> Option<&'static str> {
     })
 }
 
-/// For the refusals that have no code of their own.
-pub fn with_fields(sentence: &str) -> String {
-    sentence.replace("add --despite-failover", "set `despite_failover` to true")
-}
-
 /// The text for `codes`. `None`: the cluster's own sentence fits.
 pub fn text_for(codes: &[ReasonCode]) -> Option<String> {
     codes.iter().find_map(|code| advice(*code))?;

@@ -5,6 +5,7 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use common::network::http::text_of;
 use kagami_mirror::reason::ReasonCode;
+use kagami_mirror::reason::sentences::with_http_fields;
 use protocol::ErrorCode;
 use protocol::outcome::first_error;
 use serde::Serialize;
@@ -86,7 +87,7 @@ fn status_of(code: ErrorCode) -> StatusCode {
 pub fn check(response: &protocol::Response) -> Result<(), ApiError> {
     let Some((code, message)) = first_error(response) else { return Ok(()) };
     let code = ErrorCode::from_peer(code);
-    let mut error = ApiError::new(code, advice::with_fields(message.as_deref().unwrap_or(code.message())));
+    let mut error = ApiError::new(code, with_http_fields(message.as_deref().unwrap_or(code.message())));
     let reason = match response {
         protocol::Response::StartMirrorOperation(response) => {
             error.topic = response.refused_topic.as_deref().map(str::to_owned);

@@ -13,11 +13,15 @@ use common::words::{flag, quoted};
 use protocol::mirror::list_mirrors::PeerMirror;
 
 use super::{SourceMirrors, choice, shared_name};
-use crate::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
+use crate::reason::{CLUSTER_FLAGS, Reason, ReasonArgument, ReasonCode};
 use crate::role::{MOST_SAMPLES, copies, keeps_roles, living, partner_of, source_of};
 
-/// The status puts the user's name for the source in its place, or else the source's address.
-pub const SOURCE_NAME: &str = "SOURCE";
+/// A command of the repair, with the mirror that gets the topics.
+enum Step<'a> {
+    Failover,
+    Add(&'a str),
+    Failback(&'a str),
+}
 
 /// `sees` tells whether the client may see a topic.
 pub fn reasons(
@@ -78,13 +82,9 @@ impl Repair<'_> {
                 topics: topics.iter().take(MOST_SAMPLES).map(|topic| topic.name.to_string().into()).collect(),
                 ..Default::default()
             };
-            let reverse = flag("--mirror", &choice::in_image(image, &peer, |other| other != mirror));
+            let reverse = choice::in_image(image, &peer, |other| other != mirror);
             let cause = format!("mirror '{mirror}' is the reverse mirror of both '{own}' and '{name}'");
-            self.next_step(
-                &cause,
-                topics,
-                &format!("failback {CLUSTER_FLAGS} --from {SOURCE_NAME} {reverse} --force"),
-            )
+            self.next_step(&cause, topics, Step::Failback(&reverse))
         });
         others.collect()
     }
@@ -126,24 +126,23 @@ impl Repair<'_> {
                 let reason = Reason::new(ReasonCode::PairsMerged, format!("{cause}. {step}"));
                 return Some(reason.mended_by(set_list(other, INCLUDE)));
             }
-            let add = format!("add {CLUSTER_FLAGS} {}", flag("--mirror", other));
-            (!foreign.is_empty() && !rest.is_empty()).then(|| self.next_step(&cause, &foreign, &add))
+            (!foreign.is_empty() && !rest.is_empty())
+                .then(|| self.next_step(&cause, &foreign, Step::Add(other)))
         });
         of_idle.collect()
     }
 
-    /// `join` is the verb, with its flags, that takes the topics into their own mirror.
-    fn next_step(&self, cause: &str, topics: &[&TopicImage], join: &str) -> Reason {
+    /// `join` takes the topics into their own mirror.
+    fn next_step(&self, cause: &str, topics: &[&TopicImage], join: Step<'_>) -> Reason {
         let (left, copied): (Vec<&TopicImage>, Vec<&TopicImage>) =
             topics.iter().partition(|topic| topic.is_failover_accepted());
-        let leave = format!("failover {CLUSTER_FLAGS} {}", flag("--mirror", self.mirror));
         let (due, verb, step) = match copied.is_empty() {
             true => {
                 (left, join, "Step 2 of 2: copy these topics again, in their own mirror. Do not undo step 1")
             }
             false => (
                 copied,
-                &*leave,
+                Step::Failover,
                 "Step 1 of 2: take these topics out. Keep their producers away from this cluster",
             ),
         };
@@ -164,7 +163,16 @@ impl Repair<'_> {
         if names.is_empty() {
             return reason;
         }
+        let choice = format!("--topic {} --dry-run", Vec::from_iter(names).join(" "));
+        let (verb, mirror) = match verb {
+            Step::Failover => ("failover", self.mirror),
+            Step::Add(mirror) => ("add", mirror),
+            Step::Failback(mirror) => {
+                let flags = format!("{} --force {choice}", flag("--mirror", mirror));
+                return reason.with_argument(ReasonArgument::Failback(flags));
+            }
+        };
         reason
-            .mended_by(format!("kagami mirror {verb} --topic {} --dry-run", Vec::from_iter(names).join(" ")))
+            .mended_by(format!("kagami mirror {verb} {CLUSTER_FLAGS} {} {choice}", flag("--mirror", mirror)))
     }
 }

@@ -1,15 +1,16 @@
 //! PURE: why a copy differs from its source, or waits. Programs decide by the code, and people read the sentence.
 
+pub mod sentences;
 mod table;
 
 use std::fmt;
 use std::sync::Arc;
 
 use protocol::ErrorCode;
-use protocol::mirror::describe_mirrors::PartitionDetail;
 use protocol::mirror::plan_mirror::{PlannedPartition, PlannedTopic};
-use protocol::mirror::reason::DescribedReason;
+use protocol::mirror::reason::{DescribedReason, ReasonArguments};
 
+pub use self::sentences::{codes_in, codes_of};
 pub use self::table::{ReasonCode, Row};
 use crate::evidence::Question;
 
@@ -82,22 +83,15 @@ impl ReasonCode {
     }
 }
 
-/// The codes of a sentence that a state record or an older node has without codes. No other function reads our own
-/// sentences. A detail can quote the source, so only the words at the beginning name a failure.
-pub fn codes_in(sentence: &str) -> Vec<ReasonCode> {
-    use ReasonCode::{Coordinator, Paused};
-    let after_pause = sentence.strip_prefix(Paused.text()).map(|rest| rest.trim_start_matches(SEPARATOR));
-    let rest = after_pause.unwrap_or(sentence);
-    let first = ReasonCode::ALL.iter().copied().find(|code| rest.starts_with(code.text()));
-    let waits = rest.split(SEPARATOR).skip(1).any(|part| part.starts_with(Coordinator.text()));
-    [after_pause.map(|_| Paused), first, waits.then_some(Coordinator)].into_iter().flatten().collect()
-}
-
-pub fn codes_of(partition: &PartitionDetail) -> Vec<ReasonCode> {
-    match &partition.reason_codes {
-        Some(names) => names.iter().filter_map(|name| ReasonCode::from_name(name)).collect(),
-        None => partition.reason.as_deref().map(codes_in).unwrap_or_default(),
-    }
+/// What an interface needs to show a reason with its user's names for other clusters. Flags are quoted for a shell.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ReasonArgument {
+    /// The id of the cluster that has taken over from the source.
+    Successor(String),
+    /// The remedy is `kagami acl add` at the source, with these flags.
+    Grant(String),
+    /// The remedy is `kagami mirror failback` from the source, with these flags.
+    Failback(String),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -108,22 +102,49 @@ pub struct Reason {
     pub detail: String,
     /// A command line that mends the difference. The command fills in [`BOOTSTRAP`] and [`CLUSTER_FLAGS`].
     pub command: Option<String>,
+    pub argument: Option<Box<ReasonArgument>>,
 }
 
 /// In a mending command: the addresses of this cluster, for Kafka's tools.
 pub const BOOTSTRAP: &str = "$BOOTSTRAP";
 /// In a mending command: the flags with which `kagami` reaches this cluster.
 pub const CLUSTER_FLAGS: &str = "$CLUSTER_FLAGS";
+/// In a mending command: the source, as long as the user's name for it is not known.
+pub const SOURCE_NAME: &str = "SOURCE";
 
 impl Reason {
     pub fn new(code: ReasonCode, detail: impl Into<String>) -> Reason {
-        Reason { code, topic: None, detail: detail.into(), command: None }
+        Reason { code, topic: None, detail: detail.into(), command: None, argument: None }
     }
 
     pub fn of_topic(self, topic: impl Into<Arc<str>>) -> Reason {
         Reason { topic: Some(topic.into()), ..self }
     }
 
+    pub fn with_argument(self, argument: ReasonArgument) -> Reason {
+        let command = match &argument {
+            ReasonArgument::Successor(_) => self.command,
+            ReasonArgument::Grant(flags) => Some(format!("{}{flags}", sentences::GRANT_AT_SOURCE)),
+            ReasonArgument::Failback(flags) => {
+                Some(format!("kagami mirror failback {CLUSTER_FLAGS} --from {SOURCE_NAME} {flags}"))
+            }
+        };
+        Reason { command, argument: Some(Box::new(argument)), ..self }
+    }
+
+    /// For a status. A record would drop the arguments, so an operation takes [`Reason::described`].
+    pub fn reported(&self) -> DescribedReason {
+        let mut arguments = ReasonArguments { detail: self.detail.clone().into(), ..Default::default() };
+        match self.argument.as_deref().cloned() {
+            Some(ReasonArgument::Successor(id)) => arguments.successor_id = Some(id.into()),
+            Some(ReasonArgument::Grant(flags)) => arguments.grant_flags = Some(flags.into()),
+            Some(ReasonArgument::Failback(flags)) => arguments.failback_flags = Some(flags.into()),
+            None => {}
+        }
+        DescribedReason { arguments: Some(Box::new(arguments)), ..self.described() }
+    }
+
+    /// As records store it.
     pub fn described(&self) -> DescribedReason {
         DescribedReason {
             code: self.code.name().into(),
@@ -132,6 +153,7 @@ impl Reason {
             text: self.to_string().into(),
             command: self.command.clone().map(Into::into),
             more: 0,
+            arguments: None,
         }
     }
 
@@ -191,7 +213,7 @@ impl Refusal {
     fn planned(error: i16, cause: &str, why: &str) -> Refusal {
         let code = ErrorCode::from_code(error).filter(|code| *code != ErrorCode::None);
         let mut refusal = Refusal::new(code.unwrap_or(ErrorCode::InvalidRequest), why);
-        let cause = ReasonCode::from_name(cause).or_else(|| codes_in(why).first().copied());
+        let cause = sentences::code_or_words(cause, why);
         refusal.reason.code = cause.unwrap_or(refusal.reason.code);
         refusal
     }
@@ -207,35 +229,5 @@ impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.code.text())?;
         if self.detail.is_empty() { Ok(()) } else { write!(f, ": {}", self.detail) }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::ReasonCode::*;
-    use super::*;
-
-    #[test]
-    fn the_words_of_older_brokers_are_understood_also_in_a_pause() {
-        for (sentence, codes) in [
-            ("the mirror is paused", &[Paused][..]),
-            ("source is this cluster: a; check bootstrap.servers", &[OwnCluster]),
-            ("the mirror is paused; source is another cluster: a", &[Paused, OtherSourceCluster]),
-            ("corrupt batch: the mirror is paused; source is this cluster", &[CorruptBatch]),
-            ("the line is slow; mirror coordinator: too few replicas", &[Coordinator]),
-            (
-                "source topic was deleted: the source made a new one with the same name; all",
-                &[SourceReplaced],
-            ),
-        ] {
-            assert_eq!(codes_in(sentence), codes, "{sentence}");
-        }
-    }
-
-    #[test]
-    fn the_words_of_no_code_hide_another_code() {
-        for &code in ReasonCode::ALL {
-            assert_eq!((codes_in(code.text()), ReasonCode::from_name(code.name())), (vec![code], Some(code)));
-        }
     }
 }

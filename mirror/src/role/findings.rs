@@ -11,7 +11,7 @@ use super::{
     copies, heard_by, keeps_roles, listener, living, mirrors_of, own_id, partner_of, role_of, source_of,
     taken_over, text, unstored,
 };
-use crate::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
+use crate::reason::{CLUSTER_FLAGS, Reason, ReasonArgument, ReasonCode};
 use crate::summary::NAMED;
 
 /// The stored roles, and the role of each other mirror that has topics.
@@ -72,12 +72,9 @@ pub fn source_superseded(mirror: &str, successor: &str, address: &str) -> Reason
         .mended_by(format!("kagami mirror change-source {CLUSTER_FLAGS} {mirror} {from} --dry-run"))
 }
 
-/// The status puts the flags of the source in place of the last two words, if it knows them.
-pub const ACL_AT_SOURCE: &str = "kagami acl add --cluster SOURCE";
-
 /// Only the source knows the principal of the mirror's credentials. The command refuses the placeholder.
-pub fn grant(operation: &str, resource: &str, name: &str) -> String {
-    format!("{ACL_AT_SOURCE} --principal MIRROR_USER --operation {operation} {}", flag(resource, name))
+pub fn grant(operation: &str, resource: &str, name: &str) -> ReasonArgument {
+    ReasonArgument::Grant(format!("--principal MIRROR_USER --operation {operation} {}", flag(resource, name)))
 }
 
 /// `listeners` are the bootstrap listeners of this broker.
@@ -114,6 +111,7 @@ pub fn reasons(image: &MetadataImage, mirror: &str, listeners: &[ListenerFacts])
             let detail =
                 format!("cluster {} at {}", successor.cluster_id.as_str(), successor.address.as_str());
             source_superseded(mirror, &detail, &successor.address)
+                .with_argument(ReasonArgument::Successor(successor.cluster_id.to_string()))
         }));
     }
     if is_copy && role.is_none_or(|role| role.role == Role::Standby) {
@@ -169,7 +167,7 @@ fn ambiguous_listeners(
 
 pub fn lacking_permission(code: ReasonCode, mirror: &str) -> Reason {
     Reason::new(code, format!("the mirror's user lacks ALTER on the mirror '{mirror}' at the source"))
-        .mended_by(grant("alter", "--mirror", mirror))
+        .with_argument(grant("alter", "--mirror", mirror))
 }
 
 /// Why the notice of a failover would not close the bootstrap listener of the source.

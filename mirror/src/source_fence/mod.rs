@@ -21,6 +21,7 @@ use common::words::count;
 use protocol::mirror::roles::{AlterSiteRoleRequest, RoleAction};
 use protocol::mirror::source_fence::{SourceFenceAnswer, SourceFenceRequest, TopicToStop};
 
+use super::reason::sentences::{FENCE_DENIED, denied_fences};
 use super::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
 use super::role::asking::{self, Asker};
 use super::role::findings::{grant, lacking_permission};
@@ -110,9 +111,6 @@ pub fn request(
     }
 }
 
-const DENIED: &str =
-    "the mirror's user needs ALTER on the mirror and ALTER_CONFIGS on the topics at the source";
-
 /// The source only counts the topics that it has denied. Its answer about the role tells which permission is missing.
 fn of_trouble(
     image: &MetadataImage,
@@ -121,11 +119,11 @@ fn of_trouble(
     due: &[(&TopicImage, Mandate)],
 ) -> Vec<Reason> {
     let code = ReasonCode::SourceNotFenced;
-    match (trouble.strip_prefix(DENIED), heard_by(image, mirror)) {
+    match (denied_fences(trouble), heard_by(image, mirror)) {
         (Some(how_many), Some(heard)) if heard.answer.may_alter => {
             let detail = format!("the mirror's user lacks ALTER_CONFIGS at the source{how_many}");
             let of_topic = |(topic, _): &(&TopicImage, Mandate)| {
-                Reason::new(code, detail.as_str()).of_topic(topic.name.clone()).mended_by(grant(
+                Reason::new(code, detail.as_str()).of_topic(topic.name.clone()).with_argument(grant(
                     "alter-configs",
                     "--topic",
                     &topic.name,
@@ -141,7 +139,7 @@ fn of_trouble(
 /// Empty: each topic is fenced, or needs no fence.
 pub fn trouble_in(answer: &SourceFenceAnswer) -> String {
     let causes = [
-        (answer.denied, DENIED),
+        (answer.denied, FENCE_DENIED),
         (answer.outranked, "the source has taken the writes back, or another cluster has taken over"),
         (answer.held_by_switchover, "a switchover has not ended at the source"),
     ];

@@ -138,7 +138,7 @@ pub fn missing_permissions(image: &MetadataImage, mirror: &str) -> Vec<Reason> {
     let of_topics = answer.lacks_alter_configs.then(|| {
         let detail = "the mirror's user lacks ALTER_CONFIGS on some topics at the source. --fence-source needs it on \
                       each TOPIC of the mirror";
-        Reason::new(code, detail).mended_by(grant("alter-configs", "--topic", "TOPIC"))
+        Reason::new(code, detail).with_argument(grant("alter-configs", "--topic", "TOPIC"))
     });
     of_mirror.into_iter().chain(of_topics).collect()
 }

@@ -138,6 +138,8 @@ structure! {
         90 => syncs_at_failovers: Vec<super::failover_report::SyncsAtFailover>,
         /// Comes with `readiness`. Null: the node is older.
         128 => evidence: Option<Vec<super::evidence::DescribedEvidence>>,
+        /// Comes with `source_error`, unless the node is older.
+        129 => source_error_parts: Option<Box<super::reason::SourceErrorParts>>,
     }
 
     /// A topic of the source that fits the mirror's patterns, and that the mirror does not copy.
@@ -220,6 +222,8 @@ structure! {
         2 => groups_in_turn: i32,
         /// What the present round waits for. Null: no transaction, or not known.
         51 => open_transaction: Option<super::transactions::AwaitedTransaction>,
+        /// The mirror is set to copy no group. Older brokers tell that only in `obstacle`.
+        129 => is_off: bool,
     }
 
     pub struct GroupLeftAlone {

@@ -2,7 +2,8 @@
 //! fills in the connection flags when it shows the command.
 
 use common::words::{quoted, unescaped};
-use kagami_mirror::reason::{BOOTSTRAP, CLUSTER_FLAGS};
+use kagami_mirror::reason::{BOOTSTRAP, CLUSTER_FLAGS, ReasonArgument, SOURCE_NAME, sentences};
+use protocol::mirror::reason::DescribedReason;
 
 /// How the user reaches a cluster. The flags are quoted for a shell.
 #[derive(Clone, Debug, Default)]
@@ -42,6 +43,10 @@ pub enum Argument {
     ClusterFlags,
     /// The value of `--bootstrap-server` for Kafka's tools, and then the user's `--command-config`.
     Bootstrap,
+    /// The flags with which `kagami` reaches the mirror's source.
+    SourceFlags,
+    /// `--from` with the name of the mirror's source.
+    FromSource,
     Pipe,
 }
 
@@ -65,6 +70,28 @@ impl Command {
 
     pub fn runbook(name: &str) -> Command {
         Command::parse(&format!("kagami runbook {name}")).to("shows all steps")
+    }
+
+    pub fn of_reason(reason: &DescribedReason) -> Option<Command> {
+        let line = reason.command.as_deref()?;
+        let (mut command, source, flags) = match sentences::argument_of(reason) {
+            Some(ReasonArgument::Grant(flags)) => {
+                (Command::parse("kagami acl add"), Argument::SourceFlags, flags)
+            }
+            Some(ReasonArgument::Failback(flags)) => {
+                (Command::kagami("mirror failback"), Argument::FromSource, flags)
+            }
+            _ => return Some(Command::parse(line)),
+        };
+        command.arguments.push(source);
+        Some(command.with(&flags.replace(char::is_control, " ")))
+    }
+
+    /// Puts the arguments of `value` in the place of `placeholder`.
+    pub fn fill(&mut self, placeholder: &Argument, value: Command) {
+        if let Some(at) = self.arguments.iter().position(|argument| argument == placeholder) {
+            self.arguments.splice(at..=at, value.arguments);
+        }
     }
 
     /// From a line that is quoted for a shell, as reasons carry it.
@@ -120,6 +147,8 @@ impl Argument {
             Argument::Word(word) => vec![word.clone()],
             Argument::ClusterFlags => shell_words(&access.flags).into_iter().map(|(_, word)| word).collect(),
             Argument::Bootstrap => access.tool_arguments(),
+            Argument::SourceFlags => vec!["--cluster".to_owned(), SOURCE_NAME.to_owned()],
+            Argument::FromSource => vec!["--from".to_owned(), SOURCE_NAME.to_owned()],
             Argument::Pipe => vec!["|".to_owned()],
         }
     }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::words::{number, some_of};
+use kagami_mirror::reason::sentences::detail_of;
 use kagami_mirror::reason::{Reason, ReasonCode};
 use protocol::mirror::reason::DescribedReason;
 
@@ -235,8 +236,7 @@ impl From<&DescribedReason> for Finding {
         let (finding, detail) = match ReasonCode::from_name(&reason.code) {
             Some(code) => {
                 let row = code.row();
-                let detail =
-                    text.strip_prefix(code.text()).map_or(text, |rest| rest.trim_start_matches([':', ' ']));
+                let detail = detail_of(reason, code);
                 (Finding::new(code.name(), severity, row.problem).so(row.so).fix(row.fix), detail)
             }
             None => (Finding::new(&reason.code, severity, text), ""),
@@ -253,7 +253,7 @@ impl From<&DescribedReason> for Finding {
         let own = is_told.then(|| Detail { topics: topics.clone(), text });
         Finding {
             details: own.into_iter().chain(rest).collect(),
-            remedy: Vec::from_iter(reason.command.as_deref().map(Command::parse)),
+            remedy: Vec::from_iter(Command::of_reason(reason)),
             topics,
             ..finding
         }
@@ -262,7 +262,7 @@ impl From<&DescribedReason> for Finding {
 
 impl From<&Reason> for Finding {
     fn from(reason: &Reason) -> Finding {
-        Finding::from(&reason.described())
+        Finding::from(&reason.reported())
     }
 }
 

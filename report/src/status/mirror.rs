@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use common::config::mirror::COPIES_NO_GROUPS;
 use common::mirror_state::MirrorState;
 use common::words::{clock, count, duration_ms, number};
 use kagami_mirror::partitions::not_negative;
 use kagami_mirror::readiness::{BEHIND_MS, of_partition};
-use kagami_mirror::reason::{Reason, ReasonCode, codes_in, codes_of};
+use kagami_mirror::reason::sentences::{copies_no_groups, source_error_cause, source_error_code};
+use kagami_mirror::reason::{Reason, ReasonCode, codes_of};
 use kagami_mirror::summary::{NAMED, Spoken};
 use kagami_mirror::synchronous::status::{SyncStatus, join_sync};
 use protocol::mirror::alter_fence::{FenceStage, ListedFence};
@@ -26,11 +26,9 @@ const UNRECORDED: &str = "the leader has not recorded the failover yet";
 const SAME_MOMENT_MS: i64 = 2_000;
 
 /// Why the mirror's patterns find no new topic. A mirror without topics has no partition that could tell this.
-pub fn listing_error(told: &DescribedMirror) -> Option<String> {
+pub fn listing_error(told: &DescribedMirror, error: Option<&str>) -> Option<String> {
     let matters = told.listing_fails && told.patterns_active && told.pause.is_none();
-    matters.then(|| {
-        told.source_error.as_deref().unwrap_or("no reason was reported").replace(char::is_control, "?")
-    })
+    matters.then(|| error.unwrap_or("no reason was reported").replace(char::is_control, "?"))
 }
 
 /// How partitions stand. What needs attention most comes first.
@@ -299,7 +297,7 @@ impl MirrorStatus {
         for (told, own) in all.iter().zip(&spoken.by_broker) {
             let own: Vec<Group> = own.iter().map(|group| Group::of(group, told)).collect();
             if own.iter().any(|group| group.kind == Kind::Silent) {
-                deaf_brokers.push((told.broker, told.mirror.source_error.as_deref().map(str::to_owned)));
+                deaf_brokers.push((told.broker, source_error_cause(&told.mirror).map(str::to_owned)));
             }
             groups.extend(own);
         }
@@ -326,11 +324,12 @@ impl MirrorStatus {
                 count(hidden, "topic")
             ));
         }
-        let errors = || all.iter().filter_map(|told| told.mirror.source_error.as_deref());
+        let failing = || all.iter().map(|told| &told.mirror).filter(|told| told.source_error.is_some());
         // After a failover the source no longer matters, and a FAILED partition tells the error itself.
         let is_unreached = described.source_cluster_id.is_none()
             && groups.iter().all(|group| !matches!(group.kind, Kind::Writable | Kind::Failed));
-        let first_contact_error = errors().next().filter(|_| is_unreached).map(str::to_owned);
+        let unreached = failing().next().filter(|_| is_unreached);
+        let first_contact_error = unreached.and_then(source_error_cause).map(str::to_owned);
 
         let (mut verdict, is_complete) = (Verdict::default(), missing.is_empty());
         for told in all {
@@ -338,8 +337,10 @@ impl MirrorStatus {
             verdict.add_evidence(told.mirror.evidence.as_deref());
         }
         missing.into_iter().for_each(|what| verdict.add_unknown(what));
-        let unreached =
-            first_contact_error.iter().map(|why| Reason::new(ReasonCode::FirstContact, why).described());
+        let unreached = unreached
+            .and_then(|told| told.source_error.as_deref())
+            .into_iter()
+            .map(|why| Reason::new(ReasonCode::FirstContact, why).reported());
         verdict.add(Some(unreached.collect()));
         // Where brokers only disagree, none of them has a reason.
         if synchronous::needs_person(&sync) && !verdict.reasons().iter().any(synchronous::is_told) {
@@ -347,7 +348,8 @@ impl MirrorStatus {
         }
         verdict.conclude();
         let of_groups = groups.iter().flat_map(|group| group.codes.clone());
-        let is_wrong_cluster = errors().flat_map(codes_in).chain(of_groups).any(ReasonCode::is_wrong_cluster);
+        let is_wrong_cluster =
+            failing().filter_map(source_error_code).chain(of_groups).any(ReasonCode::is_wrong_cluster);
         MirrorStatus {
             production: Production::Unknown,
             of_role: Vec::new(),
@@ -357,7 +359,9 @@ impl MirrorStatus {
             described,
             groups,
             deaf_brokers,
-            listing_error: all.iter().find_map(|told| listing_error(&told.mirror)),
+            listing_error: all
+                .iter()
+                .find_map(|told| listing_error(&told.mirror, source_error_cause(&told.mirror))),
             first_contact_error,
             is_known: !all.is_empty(),
             is_complete,
@@ -460,9 +464,11 @@ impl MirrorStatus {
 
     /// The mirror copies records and should copy group offsets, but no broker knows of a full round.
     pub fn lacks_first_round(&self) -> bool {
-        let is_settled = self.described.group_offsets.as_ref().is_some_and(|told| {
-            told.full_round_ended_ms_ago >= 0 || told.obstacle.as_deref() == Some(COPIES_NO_GROUPS)
-        });
+        let is_settled = self
+            .described
+            .group_offsets
+            .as_ref()
+            .is_some_and(|told| told.full_round_ended_ms_ago >= 0 || copies_no_groups(told));
         self.hears_source() && !is_settled
     }
 

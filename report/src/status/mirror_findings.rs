@@ -3,17 +3,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::config::mirror::COPIES_NO_GROUPS;
 use common::config::mirror::topics::INCLUDE;
 use common::words::{clock, count, some_of};
-use kagami_mirror::pairs::merged::SOURCE_NAME;
 use kagami_mirror::readiness::BEHIND_MS;
+use kagami_mirror::reason::sentences::copies_no_groups;
 use kagami_mirror::reason::{Reason, ReasonCode};
 use kagami_mirror::third_site::is_truncation;
 use protocol::mirror::reason::DescribedReason;
 use protocol::mirror::synchronous::SyncState;
 
-use super::command::{Access, Command};
+use super::command::{Access, Argument, Command};
 use super::finding::{Detail, Finding, Severity, are_calm, merged};
 use super::mirror::{Group, Kind, MirrorStatus};
 use super::synchronous;
@@ -153,27 +152,19 @@ impl MirrorStatus {
     fn with_source_name(&self, mut found: Finding) -> Finding {
         let name = self.source.as_ref().map(|source| source.name.as_str());
         let Some(source) = name.or(self.described.source_bootstrap.as_deref()) else { return found };
-        let placeholder = Command::parse("").option("--from", SOURCE_NAME).arguments;
         for command in &mut found.remedy {
-            if let Some(at) = command.arguments.windows(2).position(|words| *words == placeholder[..]) {
-                command.arguments.splice(at..at + 2, Command::parse("").option("--from", source).arguments);
-            }
+            command.fill(&Argument::FromSource, Command::parse("").option("--from", source));
         }
         found
     }
 
     /// Only the command knows how its user reaches the source.
     fn with_grants(&self, mut found: Finding) -> Finding {
-        let unaddressed = Command::parse(kagami_mirror::role::findings::ACL_AT_SOURCE);
-        let mut has_grant = false;
-        for command in &mut found.remedy {
-            let Some(rest) = command.arguments.strip_prefix(unaddressed.arguments.as_slice()) else {
-                continue;
-            };
-            let at_source = self.source.as_ref().map(|source| Command::kagami_at("acl add", source));
-            let mut addressed = at_source.unwrap_or_else(|| unaddressed.clone());
-            addressed.arguments.extend_from_slice(rest);
-            (*command, has_grant) = (addressed, true);
+        let has_grant = found.remedy.iter().any(|command| command.arguments.contains(&Argument::SourceFlags));
+        if let Some(source) = &self.source {
+            for command in &mut found.remedy {
+                command.fill(&Argument::SourceFlags, Command::parse(&source.flags));
+            }
         }
         if has_grant {
             found = found.fix(
@@ -254,14 +245,12 @@ impl MirrorStatus {
         if let Some(why) = &self.first_contact_error {
             let problem = format!("the mirror has never reached {}", self.source_name());
             let finding = Finding::new(ReasonCode::FirstContact.name(), Severity::NotReady, problem)
-                .detail(error_of_source(why))
+                .detail(why)
                 .so("It has copied nothing, so a failover would have no records, group offsets or ACLs.")
                 .fix("check bootstrap.servers and the credentials of the mirror, and the network link.");
             return Some(finding);
         }
-        self.listing_error
-            .as_ref()
-            .map(|why| explained(ReasonCode::ListingFails).detail(error_of_source(why)))
+        self.listing_error.as_ref().map(|why| explained(ReasonCode::ListingFails).detail(why))
     }
 
     fn of_silence(&self) -> Finding {
@@ -277,7 +266,7 @@ impl MirrorStatus {
             .of_topics(self.verdict.topics_with(ReasonCode::SourceSilent));
         let mut by_error: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
         for (broker, error) in &self.deaf_brokers {
-            by_error.entry(error.as_deref().map_or("no answer", error_of_source)).or_default().push(*broker);
+            by_error.entry(error.as_deref().unwrap_or("no answer")).or_default().push(*broker);
         }
         for (error, brokers) in by_error {
             let noun = if brokers.len() == 1 { "broker" } else { "brokers" };
@@ -478,7 +467,7 @@ impl MirrorStatus {
             found.details = causes.map(|text| Detail { topics: BTreeSet::new(), text }).collect();
         }
         let is_recent = (0..=BEHIND_MS).contains(&told.full_round_ended_ms_ago);
-        let obstacle = told.obstacle.as_deref().filter(|why| !is_recent && *why != COPIES_NO_GROUPS);
+        let obstacle = told.obstacle.as_deref().filter(|_| !is_recent && !copies_no_groups(told));
         let texts = obstacle
             .map(str::to_owned)
             .into_iter()
@@ -504,8 +493,4 @@ impl MirrorStatus {
             }),
         }
     }
-}
-
-fn error_of_source(error: &str) -> &str {
-    error.trim_start_matches("could not ask the source: ")
 }

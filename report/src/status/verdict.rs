@@ -8,7 +8,8 @@ use common::words::{number, quoted};
 use kagami_mirror::answers::{Answer, MissingEvidence, Reporters, answers, is_ready};
 use kagami_mirror::evidence::Evidence;
 use kagami_mirror::readiness::shortened;
-use kagami_mirror::reason::{Reason, ReasonCode};
+use kagami_mirror::reason::sentences::argument_of;
+use kagami_mirror::reason::{Reason, ReasonArgument, ReasonCode};
 use kagami_mirror::role::findings::source_superseded;
 use kagami_mirror::summary::NAMED;
 use protocol::mirror::evidence::DescribedEvidence;
@@ -97,11 +98,17 @@ impl Verdict {
         for reason in
             self.reasons.iter_mut().filter(|reason| code(reason) == Some(ReasonCode::SourceSuperseded))
         {
-            match known.iter().find(|(id, _)| reason.text.contains(&format!("cluster {id}"))) {
+            let successor = match argument_of(reason) {
+                Some(ReasonArgument::Successor(id)) => known.get_key_value(&id),
+                _ => None,
+            };
+            match successor {
                 Some((id, name)) => {
-                    let named =
-                        source_superseded(mirror, &format!("{name} (cluster {id})"), name).described();
-                    (reason.text, reason.command) = (named.text, named.command);
+                    let named = source_superseded(mirror, &format!("{name} (cluster {id})"), name)
+                        .with_argument(ReasonArgument::Successor(id.clone()))
+                        .reported();
+                    (reason.text, reason.command, reason.arguments) =
+                        (named.text, named.command, named.arguments);
                 }
                 None => are_named = false,
             }

@@ -1,5 +1,6 @@
 //! The verdict on what would differ if production moved to the copy.
 
+mod arguments;
 mod missing_partitions;
 mod reference;
 

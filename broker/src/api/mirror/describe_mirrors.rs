@@ -105,7 +105,7 @@ pub async fn handle(
                 TopicImage::is_failover_accepted,
             );
             for reason in missing {
-                described.readiness.get_or_insert_default().push(reason.described());
+                described.readiness.get_or_insert_default().push(reason.reported());
             }
         }
         response.mirrors.push(described);
@@ -156,7 +156,7 @@ pub fn damage_outside_mirrors(mirroring: &Mirroring, image: &MetadataImage) -> V
     let topics = image.topics.by_id.values();
     let ordinary =
         topics.filter(|topic| topic.mirror.as_ref().is_none_or(|of| !image.mirrors.contains_key(&of.mirror)));
-    ordinary.flat_map(|topic| mirroring.log_damage(topic)).map(|reason| reason.described()).collect()
+    ordinary.flat_map(|topic| mirroring.log_damage(topic)).map(|reason| reason.reported()).collect()
 }
 
 /// A mirror as far as this broker knows it, for the metrics.
@@ -196,8 +196,10 @@ fn describe(
     described.warning = super::warning_of(image, name).map(text);
     described.source_cluster_id = mirror.source_cluster_id.clone().map(text);
     described.group_offsets = mirroring.manager.mirrors().group_offsets(name);
-    described.source_error =
-        mirroring.manager.mirrors().current_trouble(name, image).map(|trouble| text(trouble.why));
+    if let Some(trouble) = mirroring.manager.mirrors().current_trouble(name, image) {
+        described.source_error = Some(text(trouble.why.to_string()));
+        described.source_error_parts = Some(Box::new(trouble.why.parts()));
+    }
     described.listing_fails = mirroring.manager.mirrors().listing_fails(name);
     described.acls = mirroring.manager.mirrors().acls(name);
     described.skipped_topics = mirroring.manager.mirrors().skipped_topics(name);
@@ -363,6 +365,8 @@ fn led(
         detail.reason = (!seen.reason.is_empty()).then(|| text(seen.reason));
         let code = entry.report.reason_code.or(seen.is_stalled.then_some(ReasonCode::Stalled));
         let code = code.or(seen.awaits_eviction.then_some(ReasonCode::AwaitsEviction));
+        let awaits_release = entry.report.state == MirrorState::Stopped && topic.is_failover_accepted();
+        let code = code.or_else(|| entry.report.wait.filter(|_| !awaits_release)?.code());
         detail.reason_codes = code.map(|code| {
             let codes = entry.paused.then_some(ReasonCode::Paused).into_iter().chain([code]);
             codes.map(|code| code.name().into()).collect()
@@ -370,7 +374,7 @@ fn led(
         detail.since_ms = entry.report.since_ms;
         detail.attempt = i32::try_from(entry.report.attempt).unwrap_or(i32::MAX);
         detail.next_retry_ms = entry.report.next_retry_ms;
-        if entry.report.state == MirrorState::Stopped && topic.is_failover_accepted() {
+        if awaits_release {
             detail.reason = Some(text("not writable yet: the release is not committed"));
         }
     }

@@ -20,7 +20,7 @@ pub(super) fn faults_of_mirror(broker: &BrokerContext, observed: &[Evidence]) ->
     if !observed.contains(&EvidenceKind::ControllerWrite.with(Observation::NotUsed))
         && let (_, Some(why)) = broker.controller.pulses.controller_write()
     {
-        faults.push(Reason::new(ReasonCode::QuorumCannotWrite, why).described());
+        faults.push(Reason::new(ReasonCode::QuorumCannotWrite, why).reported());
     }
     faults
 }
@@ -29,7 +29,7 @@ pub(super) fn faults_of_listeners(broker: &BrokerContext) -> Vec<DescribedReason
     let faults = broker.moving.pairs().iter().filter_map(|pair| {
         let why = pair.last_probe().1?;
         let detail = format!("{} at broker {}: {why}", pair.config.name, broker.node.id);
-        Some(Reason::new(ReasonCode::ListenerFaulty, detail).described())
+        Some(Reason::new(ReasonCode::ListenerFaulty, detail).reported())
     });
     faults.collect()
 }

@@ -106,7 +106,7 @@ fn add_points_and_sweep(broker: &BrokerContext, facts: &PointFacts, reasons: &mu
 pub fn described(call: &Call, broker: &BrokerContext, image: &MetadataImage) -> Option<Box<DescribedTier>> {
     let (partitions, summary) = survey(broker, image)?;
     if !call.may_quietly(Operation::Describe, Resource::Cluster) {
-        let reasons = summary.reasons.into_iter().map(|reason| without_details(reason).described());
+        let reasons = summary.reasons.into_iter().map(|reason| without_details(reason).reported());
         return Some(Box::new(DescribedTier { reasons: reasons.collect(), ..Default::default() }));
     }
     Some(Box::new(DescribedTier {
@@ -115,7 +115,7 @@ pub fn described(call: &Call, broker: &BrokerContext, image: &MetadataImage) -> 
         led: i32::try_from(summary.led).unwrap_or(-1),
         figures: summary.figures.described(),
         newest_point_ms: image.tiers.points.back().map_or(0, |point| point.listed_ms),
-        reasons: summary.reasons.iter().map(Reason::described).collect(),
+        reasons: summary.reasons.iter().map(Reason::reported).collect(),
         topics: Vec::new(),
     }))
 }

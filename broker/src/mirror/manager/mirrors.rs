@@ -501,8 +501,10 @@ impl Mirrors {
         sync: &SyncHandle,
     ) -> Result<DropGuard, &'static str> {
         let client = self.own_client(name, image);
-        client.settings().check().map_err(|_| "the mirror's configuration cannot be used")?;
-        let config = client.settings().groups.clone().ok_or(COPIES_NO_GROUPS)?;
+        let settings = client.settings();
+        sync.offsets_report.lock().is_off = settings.check().is_ok() && settings.groups.is_none();
+        settings.check().map_err(|_| "the mirror's configuration cannot be used")?;
+        let config = settings.groups.clone().ok_or(COPIES_NO_GROUPS)?;
         if client.identity().source_cluster_id.is_none() {
             return Err("the source has not told its cluster id yet");
         }
@@ -697,7 +699,7 @@ impl Mirrors {
         let running = self.running.lock();
         let mirror = running.get(mirror)?;
         let sync = mirror.sync.as_ref()?;
-        let trouble = mirror.client.trouble().map(|trouble| trouble.why);
+        let trouble = mirror.client.trouble().map(|trouble| trouble.why.to_string());
         Some(trouble.or_else(|| sync.waiting.reason(topic)).unwrap_or_default())
     }
 

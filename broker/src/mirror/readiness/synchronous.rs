@@ -51,7 +51,7 @@ impl Mirroring {
                 found.extend(self.sync_findings.commit_lines(name).lock().trouble(self.clock.steady_ms()));
             }
         }
-        sync.reason = reason_in(sync.state, found).map(|reason| reason.described());
+        sync.reason = reason_in(sync.state, found).map(|reason| reason.reported());
         if with_progress {
             sync.progress = progress.topics;
             sync.progress

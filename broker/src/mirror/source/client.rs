@@ -105,7 +105,7 @@ pub struct Trouble {
     /// From the first failed question to the newest failure.
     pub lasted: Duration,
     pub since: Instant,
-    pub why: String,
+    pub why: SourceFailure,
 }
 
 /// A connection whose cluster was checked, and what its Metadata answer told by the way.
@@ -303,18 +303,18 @@ impl SourceClient {
         let result = match tokio::time::timeout(PATIENCE, &mut asking).await {
             Ok(result) => result,
             Err(_) => {
-                self.note_trouble(since, "could not ask the source: it does not answer".to_owned());
+                self.note_trouble(since, SourceFailure::CouldNotAsk("it does not answer".to_owned()));
                 asking.await
             }
         };
         match &result {
             Ok(_) => *self.trouble.lock() = None,
-            Err(why) => self.note_trouble(since, why.to_string()),
+            Err(why) => self.note_trouble(since, why.clone()),
         }
         result
     }
 
-    fn note_trouble(&self, since: Instant, why: String) {
+    fn note_trouble(&self, since: Instant, why: SourceFailure) {
         let mut trouble = self.trouble.lock();
         let since = trouble.as_ref().map_or(since, |earlier| earlier.since);
         *trouble = Some(Trouble { lasted: since.elapsed(), since, why });

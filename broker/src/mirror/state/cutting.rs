@@ -6,7 +6,7 @@ use common::mirror_state::MirrorState;
 use common::words::{flag, topic_flag};
 use kagami_mirror::loss::LossKind;
 
-use super::effect::MirrorEffect;
+use super::effect::{MirrorEffect, WaitCause};
 use super::event::{NotSaved, SourceBounds};
 use super::failure::Moment;
 use super::{Action, Effects, MirrorPartition};
@@ -40,7 +40,7 @@ impl MirrorPartition {
     pub(super) fn prepare_at(&mut self, cut: PlannedCut, local_end: Offset, at: Moment, out: &mut Effects) {
         // After a failed attempt the reason of that attempt tells the operator more.
         let takes_records = cut.offset < local_end || cut.later_source.is_some();
-        if takes_records && !self.shown.reason.starts_with(NOT_SAVED) {
+        if takes_records && self.shown.wait != Some(WaitCause::Salvage) {
             self.show(MirrorState::Preparing, "the leader saves records before the cut".to_owned(), at, out);
         }
         self.begin(Action::Salvage(cut), out);
@@ -82,10 +82,10 @@ impl MirrorPartition {
             Err(NotSaved { why, .. }) => {
                 let command = self.command_to_repeat();
                 let why = format!(
-                    "{NOT_SAVED}: {why}. Nothing is cut, and the leader tries again. Make room in \
+                    "the records cannot be saved: {why}. Nothing is cut, and the leader tries again. Make room in \
                      mirror.salvage.dir, or {command} with --no-salvage"
                 );
-                return self.pause(Action::Salvage(cut), why, at, out);
+                return self.pause_for(Some(WaitCause::Salvage), Action::Salvage(cut), why, at, out);
             }
         };
         self.show_record(out);
@@ -109,5 +109,3 @@ impl MirrorPartition {
         self.pause(action, why, at, out);
     }
 }
-
-const NOT_SAVED: &str = "the records cannot be saved";

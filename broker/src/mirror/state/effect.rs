@@ -125,6 +125,26 @@ pub enum MirrorEffect {
     },
 }
 
+/// What a partition that has not failed waits for, where a decision depends on it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WaitCause {
+    Coordinator,
+    WritableSource,
+    Consent,
+    Salvage,
+}
+
+impl WaitCause {
+    pub fn code(self) -> Option<ReasonCode> {
+        match self {
+            WaitCause::Coordinator => Some(ReasonCode::Coordinator),
+            WaitCause::WritableSource => Some(ReasonCode::ReadOnlySource),
+            WaitCause::Consent => Some(ReasonCode::NeedsConsent),
+            WaitCause::Salvage => None,
+        }
+    }
+}
+
 /// What List, Describe, logs and metrics show of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MirrorReport {
@@ -133,6 +153,7 @@ pub struct MirrorReport {
     pub reason: String,
     /// Of a recorded failure.
     pub reason_code: Option<ReasonCode>,
+    pub wait: Option<WaitCause>,
     pub since_ms: i64,
     pub attempt: u32,
     /// -1: no retry is planned.

@@ -3,7 +3,9 @@
 use std::fmt;
 
 pub use kagami_mirror::reason::ReasonCode as FailureKind;
+use kagami_mirror::reason::sentences::COULD_NOT_ASK;
 use protocol::ErrorCode;
+use protocol::mirror::reason::SourceErrorParts;
 
 use crate::mirror::record::StateRecord;
 
@@ -68,6 +70,15 @@ pub enum SourceFailure {
 }
 
 impl SourceFailure {
+    pub fn parts(&self) -> SourceErrorParts {
+        let (code, cause) = match self {
+            SourceFailure::CouldNotAsk(why) | SourceFailure::OwnLog(why) => (None, why.clone()),
+            SourceFailure::Denied(_) => (Some(FailureKind::SourceDenies.name().into()), self.to_string()),
+            SourceFailure::Failed(reason) => (Some(reason.kind.name().into()), reason.to_string()),
+        };
+        SourceErrorParts { code, cause: cause.into() }
+    }
+
     /// For an error with which the source answers for a topic or a partition.
     pub fn answered(error_code: i16, why: String) -> SourceFailure {
         match ErrorCode::from_code(error_code) {
@@ -93,7 +104,7 @@ impl SourceFailure {
 impl fmt::Display for SourceFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            SourceFailure::CouldNotAsk(why) => write!(f, "could not ask the source: {why}"),
+            SourceFailure::CouldNotAsk(why) => write!(f, "{COULD_NOT_ASK}{why}"),
             SourceFailure::Denied(why) => write!(f, "{}: {why}", FailureKind::SourceDenies.text()),
             SourceFailure::OwnLog(why) => f.write_str(why),
             SourceFailure::Failed(reason) => reason.fmt(f),

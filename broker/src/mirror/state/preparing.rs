@@ -12,7 +12,7 @@ use super::event::{LastMirrored, SourceBounds, SourcePosition};
 use super::facts::MirrorFacts;
 use super::failure::{Moment, SourceFailure};
 use super::shared::deleted_by;
-use super::{Action, Effects, MirrorPartition};
+use super::{Action, Effects, MirrorPartition, WaitCause};
 
 /// What the source's answer allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -168,7 +168,14 @@ impl MirrorPartition {
             return self.pause(again, "the local log changed while it was compared".to_owned(), at, out);
         }
         match decide_cut(&position, &self.facts) {
-            CutDecision::Wait(waiting) => self.pause(again, waiting.to_string(), at, out),
+            CutDecision::Wait(waiting) => {
+                let wait = match waiting {
+                    Waiting::SourceIsReadOnly => Some(WaitCause::WritableSource),
+                    Waiting::NotShown { .. } => Some(WaitCause::Consent),
+                    _ => None,
+                };
+                self.pause_for(wait, again, waiting.to_string(), at, out);
+            }
             CutDecision::Cut(offset) => {
                 // The cuts the source made up to this answer are in it: offset and id are of one answer and
                 // are committed together.

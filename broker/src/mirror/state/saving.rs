@@ -4,10 +4,10 @@ use common::mirror_state::{MirrorState, SourceGone};
 
 use crate::mirror::record::{Heard, StateEpoch, StateRecord};
 
-use super::effect::{MirrorEffect, MirrorReport};
+use super::effect::{MirrorEffect, MirrorReport, WaitCause};
 use super::event::StoreError;
 use super::failure::{FailureKind, FailureReason, Moment};
-use super::{Action, Effects, MirrorPartition, PendingSave, Phase, Then, describe};
+use super::{Action, Effects, MirrorPartition, PendingSave, Phase, Then};
 
 impl MirrorPartition {
     pub(super) fn state_written(
@@ -21,14 +21,14 @@ impl MirrorPartition {
             // The outcome is unknown. The same write again is either the first, or refused because
             // the first was done; then the record is read.
             Err(error @ StoreError::Unavailable(_)) => {
-                self.pause(Action::Save(save), describe(&error), at, out)
+                self.await_coordinator(Action::Save(save), &error, at, out)
             }
             // A write beside the last fetch has arrived. A failover must not pause for that.
             Err(StoreError::FencedStateEpoch) if self.heard_is_doubtful => {
                 self.heard_is_doubtful = false;
                 self.begin(Action::Read, out);
             }
-            Err(error) => self.pause(Action::Read, describe(&error), at, out),
+            Err(error) => self.await_coordinator(Action::Read, &error, at, out),
             Ok(state_epoch) => {
                 self.pauses = 0;
                 self.heard_is_doubtful = false;
@@ -144,6 +144,7 @@ impl MirrorPartition {
             state: record.state,
             reason: record.reason.clone(),
             reason_code: record.reason_code,
+            wait: None,
             since_ms: record.since_ms,
             attempt: record.attempt,
             next_retry_ms: record.next_retry_ms,
@@ -155,7 +156,7 @@ impl MirrorPartition {
     }
 
     pub(super) fn show(&mut self, state: MirrorState, reason: String, at: Moment, out: &mut Effects) {
-        self.show_with_code(state, reason, None, at, out);
+        self.show_with_code(state, reason, None, None, at, out);
     }
 
     pub(super) fn show_with_code(
@@ -163,6 +164,7 @@ impl MirrorPartition {
         state: MirrorState,
         reason: String,
         reason_code: Option<FailureKind>,
+        wait: Option<WaitCause>,
         at: Moment,
         out: &mut Effects,
     ) {
@@ -170,8 +172,15 @@ impl MirrorPartition {
             return;
         }
         let since_ms = if self.shown.state == state { self.shown.since_ms } else { at.now_ms };
-        self.shown =
-            MirrorReport { state, reason, reason_code, since_ms, attempt: self.attempt, next_retry_ms: -1 };
+        self.shown = MirrorReport {
+            state,
+            reason,
+            reason_code,
+            wait,
+            since_ms,
+            attempt: self.attempt,
+            next_retry_ms: -1,
+        };
         out.push(MirrorEffect::Report(self.shown.clone()));
     }
 }

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use common::process::clock::{Clock, SystemClock};
 use common::process::fault;
-use kagami_mirror::reason::{ReasonCode, codes_in};
+use kagami_mirror::reason::{ReasonCode, sentences};
 use kagami_mirror::report::claim::Moment;
 use kagami_mirror::report::compose;
 use kagami_mirror::report::facts::{Facts, PartitionFacts, copied_metadata};
@@ -267,9 +267,7 @@ impl Preview {
     pub fn source(&self) -> String {
         let MirrorLook { head, partitions, .. } = &self.look;
         let codes = partitions.iter().flat_map(|one| one.reason_codes.iter().copied());
-        let is_wrong = codes
-            .chain(codes_in(head.source_error.as_deref().unwrap_or_default()))
-            .any(ReasonCode::is_wrong_cluster);
+        let is_wrong = codes.chain(sentences::source_error_code(head)).any(ReasonCode::is_wrong_cluster);
         source_at(head.source_bootstrap.as_deref().filter(|_| !is_wrong))
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use common::mirror_state::MirrorState;
 use kagami_mirror::operation::switchover::Side;
 use kagami_mirror::operation::switchover::checks::stops_switchover;
-use kagami_mirror::reason::{ReasonCode, codes_in};
+use kagami_mirror::reason::{ReasonCode, sentences};
 use protocol::mirror::alter_fence::TopicStanding;
 use protocol::mirror::describe_mirrors::GroupOffsets;
 use tokio::time::Instant;
@@ -79,10 +79,7 @@ async fn report_of_offsets(pair: &mut Pair) -> Option<GroupOffsets> {
 /// A longer `--max-pause` helps only a round that waits.
 fn no_full_round(told: &GroupOffsets) -> String {
     let obstacle = told.obstacle.as_deref();
-    let code = match &told.obstacle_code {
-        Some(name) => ReasonCode::from_name(name),
-        None => obstacle.and_then(|why| codes_in(why).first().copied()),
-    };
+    let code = sentences::obstacle_code(told);
     let cause = obstacle.map(|why| format!(": {}", printable(why))).unwrap_or_default();
     let advice = if obstacle.is_none() || code == Some(ReasonCode::WaitsForRecords) {
         ". If a transaction at the source is still open, give a longer --max-pause"

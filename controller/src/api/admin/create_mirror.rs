@@ -1,6 +1,7 @@
 //! CreateMirror.
 
 use common::service::Call;
+use kagami_mirror::reason::sentences::WAY_BACK;
 use protocol::mirror::{CreateMirrorRequest, CreateMirrorResponse};
 
 use super::{acls, commands, failure};
@@ -12,7 +13,7 @@ use crate::control::mirror::{config_checks, history};
 
 pub async fn handle(call: &Call, context: &ApiContext, request: CreateMirrorRequest) -> CreateMirrorResponse {
     let way_back = request.way_back;
-    let detail = if way_back { history::WAY_BACK } else { "" };
+    let detail = if way_back { WAY_BACK } else { "" };
     let mirror = NewMirror {
         name: request.mirror_name.map(|name| name.to_string()),
         configs: request

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use common::config::mirror::topics::{INCLUDE, has_active_patterns, stopped_patterns};
+use common::config::mirror::topics::{has_active_patterns, stopped_patterns};
 use common::ids::TopicId;
 use common::metadata::commands::{CommandResult, Effect, MirrorCommand};
 use common::metadata::failover_reports::FAILOVER_REPORTS_LEVEL;
@@ -11,6 +11,7 @@ use common::metadata::mirror_mode::OPERATIONS_LEVEL;
 use common::metadata::operations::MirrorOperation;
 use common::metadata::record::ConfigResourceType;
 use common::metadata::{MetadataImage, MetadataRecord};
+use kagami_mirror::reason::sentences;
 use protocol::ErrorCode;
 use protocol::mirror::{AlterFenceRequest, CommandNote, ControlMirrorRequest};
 
@@ -20,8 +21,6 @@ use crate::control::result::{ControlError, refuse};
 pub(super) const TIMER: &str = "(timer)";
 
 pub(super) const NAMED_TOPICS: usize = 10;
-/// The detail of a "create" whose patterns can copy topics before the failback has an entry of its own.
-pub const WAY_BACK: &str = "for the way back";
 const LINE_BYTES: usize = 400;
 const REPORT_BYTES: usize = 2_000;
 
@@ -145,11 +144,9 @@ pub fn note_fewer_replicas(records: &mut [MetadataRecord]) {
     const CONSENT: &str = "accepts fewer replicas";
     for record in records {
         let MetadataRecord::MirrorCommand { command } = record else { continue };
-        // Released commands read the end of a detail, so its remarks stay last.
-        command.detail = match command.detail.split_once(", ") {
-            _ if command.effect == Effect::Confirms => CONSENT.to_owned(),
-            Some((topics, remarks)) => format!("{topics}, {CONSENT}, {remarks}"),
-            None => format!("{}, {CONSENT}", command.detail),
+        command.detail = match command.effect {
+            Effect::Confirms => CONSENT.to_owned(),
+            _ => sentences::with_first_remark(&command.detail, CONSENT),
         };
     }
 }
@@ -239,7 +236,7 @@ pub(super) fn in_failback(image: &MetadataImage, mirror: &str) -> impl Fn(TopicI
         if matches!(entry.verb.as_str(), "create" | "failback") || !entry.copied.is_empty() {
             newest = Some(entry);
         }
-        had_patterns |= entry.verb == "alter" && entry.detail.contains(INCLUDE);
+        had_patterns |= sentences::alters_patterns(entry);
     }
     // An entry names only its first topics, and none of the topics that the patterns of its mirror create.
     let of_unnamed = newest.filter(|entry| had_patterns || entry.topics.len() >= NAMED_TOPICS);
@@ -247,7 +244,8 @@ pub(super) fn in_failback(image: &MetadataImage, mirror: &str) -> impl Fn(TopicI
         let entries = by_id.get(&id).into_iter().chain(by_name.get(name)).copied();
         let last = entries.max_by_key(|entry| entry.number).or(of_unnamed);
         last.is_some_and(|entry| {
-            entry.detail == WAY_BACK || (entry.verb == "failback" && entry.result != CommandResult::Done)
+            sentences::creates_reverse_mirror(entry)
+                || (entry.verb == "failback" && entry.result != CommandResult::Done)
         })
     }
 }

@@ -61,7 +61,10 @@ pub(super) fn acls_only_here<'a>(reasons: impl Iterator<Item = &'a DescribedReas
         Some(ReasonCode::AclsDiffer) => reason.command.is_some(),
         _ => false,
     };
-    reasons.filter(names_acl).map(|reason| PreviewNote { reason: reason.clone(), group: None }).collect()
+    // The driver compares its proposal with the stored progress, which has no arguments.
+    let stored =
+        reasons.filter(names_acl).map(|reason| DescribedReason { arguments: None, ..reason.clone() });
+    stored.map(|reason| PreviewNote { reason, group: None }).collect()
 }
 
 #[cfg(test)]

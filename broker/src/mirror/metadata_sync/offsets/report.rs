@@ -106,6 +106,8 @@ pub struct Report {
     /// When that round began, or else the first round that had a topic.
     pub awaited_since_ms: Option<i64>,
     pub obstacle: Option<String>,
+    /// The mirror is set to copy no group.
+    pub is_off: bool,
     /// The source hides its cluster from the mirror's user, so no round is full.
     pub refusal: Option<Reason>,
     /// The obstacle is a wait for records.
@@ -162,6 +164,7 @@ impl Report {
         let obstacle_code = obstacle.is_some().then(|| code.name().into());
         let mut told =
             GroupOffsets { obstacle, obstacle_code, without_full_round_ms, ..GroupOffsets::default() };
+        told.is_off = self.is_off;
         told.open_transaction = self.open_transaction.clone().filter(|_| self.is_waiting);
         if let Some((began_ms, ended_ms)) = self.full_round_ms {
             told.full_round_began_ms_ago = (now_ms - began_ms).max(0);

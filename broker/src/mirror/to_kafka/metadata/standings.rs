@@ -8,7 +8,7 @@ use common::metadata::MetadataImage;
 use common::mirror_state::MirrorState;
 use common::process::concurrent::join_all;
 use kagami_mirror::operation::to_kafka::{PushStanding, Standings};
-use kagami_mirror::reason::{Reason, ReasonCode, codes_of};
+use kagami_mirror::reason::{Reason, ReasonCode, codes_of, sentences};
 use protocol::Response;
 use protocol::mirror::DescribeMirrorsRequest;
 use protocol::mirror::describe_mirrors::PartitionDetail;
@@ -52,12 +52,8 @@ pub async fn of_leaders(
 
 fn standing(told: PartitionDetail) -> Option<PushStanding> {
     let code = codes_of(&told).first().copied().unwrap_or(ReasonCode::NotPushing);
-    let reason = told.reason.as_deref().map(|sentence| {
-        Reason::new(
-            code,
-            sentence.strip_prefix(code.text()).map_or(sentence, |rest| rest.trim_start_matches(": ")),
-        )
-    });
+    let reason =
+        told.reason.as_deref().map(|sentence| Reason::new(code, sentences::detail_in(sentence, code)));
     Some(PushStanding {
         is_pushing: told.state.as_str() == PUSHING,
         has_failed: told.state.as_str() == MirrorState::Failed.name(),

@@ -677,7 +677,7 @@ fn a_topic_that_a_failback_has_created_has_the_mark_too() {
 
 #[test]
 fn a_failback_that_has_only_created_its_mirror_marks_the_topics_of_the_patterns() {
-    let way_back = history::WAY_BACK;
+    let way_back = kagami_mirror::reason::sentences::WAY_BACK;
     for (detail, is_finished, is_doubtful) in
         [(way_back, false, true), (way_back, true, false), ("", false, false)]
     {

@@ -1,0 +1,173 @@
+//! PURE: the only module that reads our own sentences (ADR 129). Stored records and older nodes have nothing else.
+//! Where a typed field can come with a sentence, that field wins. The words that this module reads never change.
+
+use common::config::mirror::COPIES_NO_GROUPS;
+use common::config::mirror::topics::INCLUDE;
+use common::metadata::commands::MirrorCommand;
+use protocol::mirror::describe_mirrors::{DescribedMirror, GroupOffsets, PartitionDetail};
+use protocol::mirror::reason::DescribedReason;
+
+use super::{ReasonArgument, ReasonCode, SEPARATOR};
+
+pub const COULD_NOT_ASK: &str = "could not ask the source: ";
+pub(super) const GRANT_AT_SOURCE: &str = "kagami acl add --cluster SOURCE ";
+pub(crate) const FENCE_DENIED: &str =
+    "the mirror's user needs ALTER on the mirror and ALTER_CONFIGS on the topics at the source";
+/// The detail of a "create" whose patterns can copy topics before the failback has an entry of its own.
+pub const WAY_BACK: &str = "for the way back";
+
+/// A detail can quote the source, so only the words at the beginning name a failure.
+pub fn codes_in(sentence: &str) -> Vec<ReasonCode> {
+    use ReasonCode::{Coordinator, Paused};
+    let after_pause = sentence.strip_prefix(Paused.text()).map(|rest| rest.trim_start_matches(SEPARATOR));
+    let rest = after_pause.unwrap_or(sentence);
+    let first = ReasonCode::ALL.iter().copied().find(|code| rest.starts_with(code.text()));
+    let waits = rest.split(SEPARATOR).skip(1).any(|part| part.starts_with(Coordinator.text()));
+    [after_pause.map(|_| Paused), first, waits.then_some(Coordinator)].into_iter().flatten().collect()
+}
+
+pub fn codes_of(partition: &PartitionDetail) -> Vec<ReasonCode> {
+    match &partition.reason_codes {
+        Some(names) => names.iter().filter_map(|name| ReasonCode::from_name(name)).collect(),
+        None => partition.reason.as_deref().map(codes_in).unwrap_or_default(),
+    }
+}
+
+/// Adds the codes where a state record, a heartbeat or a waiting topic has given only a sentence.
+pub(crate) fn complete_codes(partition: &mut PartitionDetail) {
+    if partition.reason_codes.is_none() && partition.reason.is_some() {
+        partition.reason_codes = Some(codes_of(partition).iter().map(|code| code.name().into()).collect());
+    }
+}
+
+pub(super) fn code_or_words(name: &str, sentence: &str) -> Option<ReasonCode> {
+    ReasonCode::from_name(name).or_else(|| codes_in(sentence).first().copied())
+}
+
+pub fn detail_in(sentence: &str, code: ReasonCode) -> &str {
+    sentence.strip_prefix(code.text()).map_or(sentence, |rest| rest.trim_start_matches([':', ' ']))
+}
+
+pub fn detail_of(reason: &DescribedReason, code: ReasonCode) -> &str {
+    match &reason.arguments {
+        Some(arguments) => arguments.detail.as_str(),
+        None => detail_in(&reason.text, code),
+    }
+}
+
+pub fn argument_of(reason: &DescribedReason) -> Option<ReasonArgument> {
+    use ReasonArgument::{Failback, Grant, Successor};
+    match &reason.arguments {
+        Some(told) => {
+            let successor = told.successor_id.as_deref().map(|id| Successor(id.to_owned()));
+            let grant = told.grant_flags.as_deref().map(|flags| Grant(flags.to_owned()));
+            let failback = told.failback_flags.as_deref().map(|flags| Failback(flags.to_owned()));
+            successor.or(grant).or(failback)
+        }
+        None if reason.code.as_str() == ReasonCode::SourceSuperseded.name() => {
+            let rest = detail_in(&reason.text, ReasonCode::SourceSuperseded).strip_prefix("cluster ")?;
+            Some(Successor(rest.split(' ').next()?.to_owned()))
+        }
+        None => Some(Grant(reason.command.as_deref()?.strip_prefix(GRANT_AT_SOURCE)?.to_owned())),
+    }
+}
+
+pub fn source_error_code(told: &DescribedMirror) -> Option<ReasonCode> {
+    match &told.source_error_parts {
+        Some(parts) => ReasonCode::from_name(parts.code.as_deref()?),
+        None => codes_in(told.source_error.as_deref()?).first().copied(),
+    }
+}
+
+/// For a text that says already that the source could not be asked.
+pub fn source_error_cause(told: &DescribedMirror) -> Option<&str> {
+    match &told.source_error_parts {
+        Some(parts) => Some(parts.cause.as_str()),
+        None => Some(told.source_error.as_deref()?.trim_start_matches(COULD_NOT_ASK)),
+    }
+}
+
+pub fn obstacle_code(told: &GroupOffsets) -> Option<ReasonCode> {
+    match &told.obstacle_code {
+        Some(name) => ReasonCode::from_name(name),
+        None => codes_in(told.obstacle.as_deref()?).first().copied(),
+    }
+}
+
+pub fn copies_no_groups(told: &GroupOffsets) -> bool {
+    told.is_off || told.obstacle.as_deref() == Some(COPIES_NO_GROUPS)
+}
+
+// The metadata stores the following sentences without typed fields.
+
+/// For a detail of a preview.
+pub fn begins_with_partition_of(detail: &str, topic: &str) -> bool {
+    detail.strip_prefix(topic).is_some_and(|rest| rest.starts_with('-'))
+}
+
+/// For the trouble of a fence order: the words that count the topics, if the source has denied them.
+pub(crate) fn denied_fences(trouble: &str) -> Option<&str> {
+    trouble.strip_prefix(FENCE_DENIED)
+}
+
+pub fn alters_patterns(entry: &MirrorCommand) -> bool {
+    entry.verb == "alter" && entry.detail.contains(INCLUDE)
+}
+
+pub fn creates_reverse_mirror(entry: &MirrorCommand) -> bool {
+    entry.detail == WAY_BACK
+}
+
+/// Released commands read the end of a history's detail, so its other remarks stay last.
+pub fn with_first_remark(detail: &str, remark: &str) -> String {
+    match detail.split_once(", ") {
+        Some((topics, remarks)) => format!("{topics}, {remark}, {remarks}"),
+        None => format!("{detail}, {remark}"),
+    }
+}
+
+/// For a history's detail, which stays stored as the releases wrote it.
+pub fn in_present_words(detail: &str) -> String {
+    detail.replace("may cut records", "may truncate records")
+}
+
+// The following refusals have only Kafka's error code and a message. Nothing is decided by them.
+
+/// The cluster suggests this command without connection flags, because it does not know them.
+pub fn with_cluster_flags(refusal: &str, flags: &str) -> String {
+    refusal.replace("`kagami mirror alter --mirror ", &format!("`kagami mirror alter {flags} --mirror "))
+}
+
+pub fn with_http_fields(refusal: &str) -> String {
+    refusal.replace("add --despite-failover", "set `despite_failover` to true")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::ReasonCode::*;
+    use super::*;
+
+    #[test]
+    fn the_words_of_older_brokers_are_understood_also_in_a_pause() {
+        for (sentence, codes) in [
+            ("the mirror is paused", &[Paused][..]),
+            ("source is this cluster: a; check bootstrap.servers", &[OwnCluster]),
+            ("the mirror is paused; source is another cluster: a", &[Paused, OtherSourceCluster]),
+            ("corrupt batch: the mirror is paused; source is this cluster", &[CorruptBatch]),
+            ("the line is slow; mirror coordinator: too few replicas", &[Coordinator]),
+            (
+                "source topic was deleted: the source made a new one with the same name; all",
+                &[SourceReplaced],
+            ),
+        ] {
+            assert_eq!(codes_in(sentence), codes, "{sentence}");
+        }
+    }
+
+    #[test]
+    fn the_words_of_no_code_hide_another_code() {
+        for &code in ReasonCode::ALL {
+            assert_eq!((codes_in(code.text()), ReasonCode::from_name(code.name())), (vec![code], Some(code)));
+        }
+    }
+}
