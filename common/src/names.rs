@@ -1,5 +1,7 @@
 //! Which names a topic may have, and the names that the cluster gives itself.
 
+use uuid::Uuid;
+
 /// Where groups and their offsets are stored.
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// Where transaction coordinators store the state of transactional ids.
@@ -8,6 +10,17 @@ pub const TRANSACTION_TOPIC: &str = "__transaction_state";
 pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
 /// With a copy's cluster id, the topic name on which that copy needs rights to learn the decisions of transactions.
 pub const MIRROR_COMMITS_PREFIX: &str = "__mirror_commits-";
+/// With the id of a drill, the topic that its test client uses for a moment.
+pub const DRILL_TOPIC_PREFIX: &str = "__kagami_drill-";
+
+pub fn drill_topic(drill: Uuid) -> String {
+    format!("{DRILL_TOPIC_PREFIX}{drill}")
+}
+
+/// `None`: `drill_topic` has not made this name.
+pub fn drill_of_topic(name: &str) -> Option<Uuid> {
+    Uuid::try_parse(name.strip_prefix(DRILL_TOPIC_PREFIX)?).ok().filter(|drill| drill_topic(*drill) == name)
+}
 
 /// As Kafka: metrics and directories are named after topics.
 pub const MAX_TOPIC_NAME_LENGTH: usize = 249;

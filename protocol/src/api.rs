@@ -303,6 +303,8 @@ apis! {
     PreviewMirrorOperation = 12822, flexible 0, 0..=0, broker answered;
     // Ours: which site is production.
     AlterSiteRole = 12824, flexible 0, 0..=0, both forwarded;
+    // Ours: what the brokers have observed in a drill.
+    DescribeDrill = 12825, flexible 0, 0..=0, broker answered;
     // Ours: SCRAM users move without their passwords.
     ImportScramCredentials = 12830, flexible 0, 0..=0, both forwarded;
     ExportScramCredentials = 12831, flexible 0, 0..=0, broker answered;
@@ -370,7 +372,7 @@ mod tests {
             assert!(!spec.forwarded || spec.controller, "{} is forwarded to nobody", spec.name);
         }
         // Kafka 4.4 has no gap from 0 to 94.
-        assert_eq!(ApiKey::ALL.len(), 95 + 37);
+        assert_eq!(ApiKey::ALL.len(), 95 + 38);
         assert_eq!(spec(95), None);
         assert_eq!(spec(12798), None);
     }

@@ -56,6 +56,8 @@ structure! {
     } tagged {
         0 => topic_id: Uuid,
         /// This tag and the next are ours. Kafka and older releases pass over a tag that they do not know.
+        /// Not zero: the group got its first offset in this drill, and this offset is of that drill too.
+        122 => created_in_drill: Uuid,
         /// The mirror has seen that its source no longer has this copied offset.
         123 => is_gone_at_source: bool,
         /// A mirror wrote the offset.

@@ -305,6 +305,7 @@ messages! {
     GatherCommits: GatherCommitsRequest by Own, GatherCommitsResponse by Own;
     FetchCommits: FetchCommitsRequest by Own, FetchCommitsResponse by Own;
     ListOpenTransactions: ListOpenTransactionsRequest by Own, ListOpenTransactionsResponse by Own;
+    DescribeDrill: DescribeDrillRequest by Own, DescribeDrillResponse by Own;
     DescribeDrain: DescribeDrainRequest by Own, DescribeDrainResponse by Own;
     PreviewMirrorOperation: PreviewMirrorOperationRequest by Own, PreviewMirrorOperationResponse by Own;
     ImportScramCredentials: ImportScramCredentialsRequest by Own, ImportScramCredentialsResponse by Own;

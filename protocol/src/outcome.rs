@@ -65,7 +65,7 @@ top_level_errors! {
         AddRaftVoter AddTopicsToMirror AlterPartitionReassignments CreateMirror DeleteMirror DescribeCluster
         ControlMirror DescribeMirrorHistory
         DescribeQuorum FindCoordinator LastMirroredOffsets ListMirrors ListPartitionReassignments ListSourceTopics
-        CheckMirrorSource
+        CheckMirrorSource DescribeDrill
         PlanMirror RemoveRaftVoter RemoveTopicsFromMirror TransferQuorumLeader
         BackUpMetadata UnregisterBroker UpdateFeatures
         VerifyMirror;

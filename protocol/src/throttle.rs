@@ -40,7 +40,7 @@ with_throttle_time! {
     DescribeTopicPartitions DescribeTransactions ElectLeaders EndTxn Fetch FindCoordinator Heartbeat
     IncrementalAlterConfigs InitProducerId JoinGroup LastMirroredOffsets LeaveGroup ListConfigResources ListGroups
     ListMirrors ListOffsets ListPartitionReassignments ListSourceTopics ListTransactions Metadata OffsetCommit
-    CheckMirrorSource
+    CheckMirrorSource DescribeDrill
     OffsetDelete OffsetFetch OffsetForLeaderEpoch PlanMirror Produce ReadMirrorStates RemoveRaftVoter
     RemoveTopicsFromMirror ShareAcknowledge ShareFetch ShareGroupDescribe ShareGroupHeartbeat SyncGroup
     TransferQuorumLeader TxnOffsetCommit UnregisterBroker UpdateFeatures UpdateRaftVoter VerifyMirror

@@ -129,7 +129,7 @@ fn known(
     let mut answer = DescribeTopicPartitionsResponseTopic::default();
     answer.name = Some(TopicName(StrBytes::from_string(topic.name.to_string())));
     answer.topic_id = topic.id.0;
-    answer.is_internal = topic_names::is_internal(&topic.name);
+    answer.is_internal = topic_names::is_listed_as_internal(&topic.name);
     let page = topic.partitions.iter().enumerate().skip(first).take(limit);
     answer.partitions = page
         .map(|(index, partition)| {

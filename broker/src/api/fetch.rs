@@ -37,6 +37,7 @@ use super::moving::is_from_mirror;
 use super::moving::refusals::amend_fetch;
 use super::topic_bytes::{TopicBytes, Traffic};
 use crate::log::{LogSlice, SlicePlace};
+use crate::mirror::drill_notes::RecordUse;
 use crate::replica::error::{PartitionError, ReadFailure};
 use crate::replica::fetch::{FetchAnswer, FetchParams, SessionMetadata};
 use crate::replica::fetch_session::{FetchPartition, FetchReader, FetchedPartition, PartitionKey};
@@ -163,6 +164,14 @@ fn withhold_log_starts(broker: &BrokerContext, image: &MetadataImage, answer: &m
     }
 }
 
+fn note_reads(call: &Call, broker: &BrokerContext, image: &MetadataImage, answer: &FetchAnswer) {
+    let has_records = |read: &ReadResult| read.records.as_ref().is_some_and(|slice| slice.length > 0);
+    let topics = answer.partitions.iter().filter(|it| it.result.as_ref().is_ok_and(has_records)).map(|it| {
+        it.key.topic.as_ref().and_then(|name| image.topic(&name.0)).map_or(it.key.topic_id, |topic| topic.id)
+    });
+    broker.mirroring.drills.note_use(call, RecordUse::Read, topics);
+}
+
 fn respond(
     call: &Call,
     broker: &BrokerContext,
@@ -176,6 +185,9 @@ fn respond(
             || amend_fetch(call, broker, &image, &mut answer));
     if !is_follower && is_from_mirror(call) {
         withhold_log_starts(broker, &image, &mut answer);
+    }
+    if !is_follower {
+        note_reads(call, broker, &image, &answer);
     }
     let mut encoder = Encoder {
         image: &image,

@@ -279,7 +279,7 @@ fn known_topic(image: &MetadataImage, topic: &TopicImage, view: &View) -> Metada
     let mut answer = MetadataResponseTopic::default();
     answer.name = Some(TopicName(StrBytes::from_string(topic.name.to_string())));
     answer.topic_id = topic.id.0;
-    answer.is_internal = topic_names::is_internal(&topic.name);
+    answer.is_internal = topic_names::is_listed_as_internal(&topic.name);
     answer.partitions = topic
         .partitions
         .iter()

@@ -277,6 +277,7 @@ async fn answer(call: &Call, broker: &BrokerContext, request: Request) -> Option
             mirror::list_open_transactions::handle(call, broker, request).await.into()
         }
         R::VerifyMirror(request) => mirror::verify_mirror::handle(call, broker, request).await.into(),
+        R::DescribeDrill(request) => mirror::drill::describe::handle(call, broker, request).await.into(),
         R::DescribeDrain(request) => mirror::describe_drain::handle(call, broker, request).await.into(),
         R::PreviewMirrorOperation(request) => {
             mirror::preview_operation::handle(call, broker, request).await.into()

@@ -33,6 +33,7 @@ use super::produce_limits::ProduceLimits;
 use super::topic_bytes::{TopicBytes, Traffic};
 use super::transaction::writes::{Verified, verify};
 use crate::log::{AppendError, AppendOrigin, RecordError};
+use crate::mirror::drill_notes::RecordUse;
 use crate::replica::permits::TransactionStep;
 use crate::replica::resuming::{self, Reach};
 use crate::replica::{AppendFailure, AppendOptions, ReplicaManager, Waiting};
@@ -87,6 +88,7 @@ pub async fn handle(call: &Call, broker: &BrokerContext, frame: Frame) -> Answer
     if let Some(counted) = &broker.topic_bytes {
         count_bytes(counted, &image, &request.topics, &responses);
     }
+    note_writes(call, broker, &image, &responses);
     let Produce { leaders, waiting, overtakes, .. } = produce;
     // What was written is on its way; the frame is not needed while followers fetch it.
     drop((turn, body, share));
@@ -110,6 +112,19 @@ pub async fn handle(call: &Call, broker: &BrokerContext, frame: Frame) -> Answer
     }
     amend_produce(call, broker, &mut response);
     Answer::Response(response.into())
+}
+
+fn note_writes(
+    call: &Call,
+    broker: &BrokerContext,
+    image: &MetadataImage,
+    responses: &[TopicProduceResponse],
+) {
+    let written =
+        responses.iter().filter(|topic| topic.partition_responses.iter().any(|it| it.error_code == 0));
+    let written =
+        written.map(|topic| image.topic(&topic.name).map_or(TopicId(topic.topic_id), |known| known.id));
+    broker.mirroring.drills.note_use(call, RecordUse::Write, written);
 }
 
 fn count_bytes(

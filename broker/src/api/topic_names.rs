@@ -11,6 +11,11 @@ pub fn is_internal(name: &str) -> bool {
     INTERNAL_TOPICS.contains(&name)
 }
 
+/// Clients are told that these topics are internal, so no mirror of any release copies them.
+pub fn is_listed_as_internal(name: &str) -> bool {
+    is_internal(name) || common::names::drill_of_topic(name).is_some()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -13,6 +13,7 @@
 //! - `mirrored/`: offsets that a mirror writes, and offsets of partitions that were cut.
 //! - `log_starts.rs`: what a consumer is told of a copied offset below the log start.
 //! - `saved.rs`: offsets for restore points.
+//! - `test_groups.rs`: the groups that the undo of a drill removes.
 //! - `share/`: the members of share groups.
 //! - `service.rs`: runs these operations at the coordinator of a group.
 
@@ -36,6 +37,7 @@ mod service;
 mod shard;
 pub mod share;
 mod sync;
+mod test_groups;
 mod tombstones;
 mod topic_offsets;
 

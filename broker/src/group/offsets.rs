@@ -82,6 +82,7 @@ impl GroupShard {
         for topic in &request.topics {
             let mut partitions = Vec::with_capacity(topic.partitions.len());
             let image = at.image.topic_by_id(TopicId(topic.topic_id)).map(|image| &**image);
+            let drill = image.and_then(|topic| self.creating_drill(at.image, &request.group_id, topic));
             for partition in &topic.partitions {
                 let stored = allowed.and_then(|()| {
                     if GoneAtSource::is_in(&partition.unknown_tagged_fields) && is_marked(topic) {
@@ -91,7 +92,8 @@ impl GroupShard {
                             partition.partition_index,
                         ));
                     }
-                    let mirrored = stored_fields(at.image, use_began, topic, partition)?;
+                    let mut mirrored = stored_fields(at.image, use_began, topic, partition)?;
+                    mirrored.created_in_drill = drill.unwrap_or_default();
                     let position = self.behind_cuts(
                         &soft.recent_cuts,
                         at.steady_ms,

@@ -81,6 +81,7 @@ pub(super) struct Rare {
 /// Our own fields of `OffsetValue`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Mirrored {
+    pub created_in_drill: uuid::Uuid,
     pub is_gone_at_source: bool,
     pub client_use: Option<ClientUse>,
     pub log_start: i64,
@@ -95,13 +96,14 @@ impl Committed {
             metadata,
             committed_ms,
             topic_id,
+            created_in_drill,
             is_gone_at_source,
             is_copied,
             client_use,
             log_start,
             copied_stamp,
         } = value;
-        let mirrored = Mirrored { is_gone_at_source, client_use, log_start, copied_stamp };
+        let mirrored = Mirrored { created_in_drill, is_gone_at_source, client_use, log_start, copied_stamp };
         let mirrored = (mirrored != Mirrored::default()).then(|| Box::new(mirrored));
         let rare = (!metadata.is_empty() || expires_ms.is_some() || mirrored.is_some())
             .then(|| Box::new(Rare { metadata: metadata.as_str().into(), expires_ms, mirrored }));
@@ -110,13 +112,15 @@ impl Committed {
 
     /// For a new record that changes only some fields.
     pub(super) fn value(&self) -> OffsetValue {
-        let Mirrored { is_gone_at_source, client_use, log_start, copied_stamp } = self.mirrored();
+        let Mirrored { created_in_drill, is_gone_at_source, client_use, log_start, copied_stamp } =
+            self.mirrored();
         OffsetValue {
             offset: self.offset,
             leader_epoch: self.leader_epoch,
             metadata: text(self.metadata()),
             committed_ms: self.committed_ms,
             topic_id: self.topic_id.0,
+            created_in_drill,
             is_gone_at_source,
             is_copied: self.is_copied,
             client_use,

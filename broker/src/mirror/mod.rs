@@ -17,6 +17,7 @@ mod abilities;
 pub mod context;
 pub mod coordinator;
 pub mod deps;
+pub mod drill_notes;
 pub mod driver;
 pub mod fetcher;
 pub mod lag;

@@ -45,6 +45,7 @@ pub struct Mirroring {
     /// Long comparisons for the check of a switchover, which must not hold up the other questions.
     pub room_jobs: super::to_kafka::prepare::Jobs,
     pub push_findings: super::to_kafka::metadata::Findings,
+    pub drills: super::drill_notes::DrillNotes,
     pub sync_findings: super::synchronous::findings::Findings,
 }
 
@@ -103,6 +104,7 @@ impl Mirroring {
             tail_jobs: Default::default(),
             room_jobs: Default::default(),
             push_findings: Default::default(),
+            drills: Default::default(),
             sync_findings: Default::default(),
         })
     }

@@ -14,7 +14,7 @@ use common::service::Logins;
 use super::bootstrap::BootstrapDoor;
 use super::opening::Bound;
 use super::{StartError, in_sync};
-use crate::api::mirror::controller_questions;
+use crate::api::mirror::{controller_questions, drill};
 use crate::api::{BrokerContext, old_metadata};
 use crate::metadata::lifecycle::is_unfenced;
 use crate::metadata::master_keys::MasterKeyCheck;
@@ -71,6 +71,10 @@ pub(super) fn serve_listeners(
     let (watching, shutdown) = (old_metadata::keep_watching(context.clone()), group.shutdown_token());
     group.spawn("left-behind", async move {
         shutdown.run_until_cancelled(watching).await;
+    });
+    let (following, shutdown) = (drill::keep_following(context.clone()), group.shutdown_token());
+    group.spawn("drills", async move {
+        shutdown.run_until_cancelled(following).await;
     });
     let shutdown = group.shutdown_token();
     group.spawn("controller-questions", async move {

@@ -251,6 +251,7 @@ fn sample(key: ApiKey, version: i16, topic_id: uuid::Uuid) -> Option<Request> {
         ApiKey::AdoptOwner => protocol::restore::AdoptOwnerRequest::default().into(),
         ApiKey::AssistRestore => protocol::restore::AssistRestoreRequest::default().into(),
         ApiKey::PlanMirror => PlanMirrorRequest::default().into(),
+        ApiKey::DescribeDrill => protocol::mirror::DescribeDrillRequest::default().into(),
         ApiKey::CheckMirrorSource => CheckMirrorSourceRequest::default().into(),
         ApiKey::DescribeBatches => protocol::replica::DescribeBatchesRequest::default().into(),
         _ => return None,

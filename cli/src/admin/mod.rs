@@ -2,6 +2,7 @@
 
 pub mod configs;
 pub mod control;
+pub mod drill;
 pub mod gather;
 pub mod history;
 pub mod metadata;

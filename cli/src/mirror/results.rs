@@ -105,6 +105,9 @@ results! {
         /// Records that the undo has saved and cut.
         cut_records: Option<i64>,
         verify: Value => "drill-verify.json",
+        /// The seven answers before the drill. A run that has joined the drill has them from after the undo.
+        answers: Value,
+        details: Value => "drill-details.json",
         /// The report as text.
         report: String,
     }

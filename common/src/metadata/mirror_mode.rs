@@ -1,5 +1,6 @@
 //! PURE: what operators have ordered for a whole mirror, and which topics a pattern must not bring back (ADR 38).
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use protocol::mirror::mirror_commands as wire;
@@ -17,6 +18,8 @@ use super::record::MetadataRecord;
 pub const OPERATIONS_LEVEL: i16 = 2;
 /// The first metadata level that keeps a typed answer, and an overdue pause.
 pub const CONSENT_LEVEL: i16 = 3;
+/// The first metadata level at which a drill runs a client, and marks the offsets of new groups (ADR 132).
+pub const DRILL_TESTS_LEVEL: i16 = 5;
 const REMEMBERED_DELETIONS: usize = 100_000;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -142,6 +145,15 @@ impl MetadataImage {
     pub fn drilled_by<'a>(&self, topic: &'a TopicImage) -> Option<&'a str> {
         let mirror = &topic.mirror.as_ref()?.mirror;
         self.mirrors.get(mirror)?.mode.drill.as_ref()?.topics.contains(&topic.id).then_some(&**mirror)
+    }
+
+    /// The drill, if an undo of these topics takes back some of it, and no real failover.
+    pub fn drill_of_undo<'a>(&self, mirror: &str, topics: impl Iterator<Item = &'a str>) -> Option<Uuid> {
+        let drill = self.mirrors.get(mirror)?.mode.drill.as_ref()?;
+        let drilled: HashSet<&TopicId> = drill.topics.iter().collect();
+        let mut returning =
+            topics.filter_map(|name| self.topic(name)).filter(|topic| !topic.is_copy_in(mirror)).peekable();
+        (returning.peek().is_some() && returning.all(|topic| drilled.contains(&topic.id))).then_some(drill.id)
     }
 
     /// Why an Add of the topic to `mirror` is refused. Another mirror would end the drill without its undo.

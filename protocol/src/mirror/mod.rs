@@ -15,6 +15,7 @@ pub mod credentials;
 pub mod cut_detail;
 pub mod delete_mirror;
 pub mod describe_drain;
+pub mod describe_drill;
 pub mod describe_mirrors;
 pub mod evidence;
 pub mod failover_report;
@@ -55,6 +56,7 @@ pub use credentials::{
 };
 pub use delete_mirror::{DeleteMirrorRequest, DeleteMirrorResponse};
 pub use describe_drain::{DescribeDrainRequest, DescribeDrainResponse};
+pub use describe_drill::{DescribeDrillRequest, DescribeDrillResponse};
 pub use describe_mirrors::{DescribeMirrorsRequest, DescribeMirrorsResponse};
 pub use last_mirrored_offsets::{LastMirroredOffsetsRequest, LastMirroredOffsetsResponse};
 pub use list_mirrors::{ListMirrorsRequest, ListMirrorsResponse};

@@ -77,6 +77,7 @@ fn mirror(request: &Request) -> Option<&str> {
         Request::AlterFence(request) => request.mirror_name.as_str(),
         Request::PlanMirror(request) => request.mirror_name.as_str(),
         Request::PreviewMirrorOperation(request) => request.mirror_name.as_str(),
+        Request::DescribeDrill(request) => request.mirror_name.as_str(),
         Request::ListSourceTopics(request) => request.mirror_name.as_str(),
         Request::VerifyMirror(request) => request.mirror_name.as_str(),
         _ => return None,

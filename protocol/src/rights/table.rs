@@ -214,6 +214,12 @@ pub(crate) const fn needs(api: Api) -> Option<&'static [Need]> {
         ],
         // The broker asks the source with the credentials of the mirror.
         Api::ListSourceTopics => &[Whole(Alter, Mirror)],
+        Api::DescribeDrill => &[
+            BrokerSuffices,
+            Whole(Alter, Mirror),
+            Handler("DESCRIBE on the topic and on the group (left out, and counted)"),
+            Handler("for the applications: DESCRIBE on the cluster (left out)"),
+        ],
         Api::CheckMirrorSource => {
             &[Handler("with configs: CREATE on the mirror; without: ALTER on the mirror (whole)")]
         }

@@ -276,6 +276,10 @@ fn mirrors() -> Vec<Row> {
             topics: vec![name(ORDERS)],
             ..Default::default()
         }),
+        row(&[(Alter, mirror)], |_| protocol::mirror::DescribeDrillRequest {
+            mirror_name: name(SPARE),
+            ..Default::default()
+        }),
         row(&[(Alter, mirror)], |_| message!(ListSourceTopicsRequest { mirror_name: name(SPARE) })),
         row(&[(Alter, mirror)], |_| message!(CheckMirrorSourceRequest { mirror_name: name(SPARE) })),
         row(&[(Create, mirror)], |_| CheckMirrorSourceRequest {

@@ -96,8 +96,9 @@ pub async fn handle(call: &Call, broker: &BrokerContext, mut body: Bytes) -> Ans
     };
     let mut envelope = forwarding::envelope(call, call.spec.key, version, body);
     // A broker without an authorizer cannot tell a broker from a client.
-    envelope.for_the_broker =
-        matches!(request, Request::CreateTopics(_)) && call.checks_rights() && call.is_from_a_broker();
+    envelope.for_the_broker = matches!(request, Request::CreateTopics(_) | Request::DeleteTopics(_))
+        && call.checks_rights()
+        && call.is_from_a_broker();
     match broker.controller.forward(envelope, FORWARD_TIMEOUT).await {
         Ok(response) => {
             // What a client has been told is done it finds at the broker that told it.

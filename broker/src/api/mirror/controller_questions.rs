@@ -33,6 +33,7 @@ const PASSED_ON: &[ApiKey] = &[
     ApiKey::AdoptOwner,
     ApiKey::CheckMirrorSource,
     ApiKey::ConsumerGroupDescribe,
+    ApiKey::DescribeDrill,
     ApiKey::DescribeGroups,
     ApiKey::DescribeMirrors,
     ApiKey::DescribeRestorePoints,

@@ -8,6 +8,7 @@ pub mod controller_questions;
 mod cuts;
 pub mod describe_drain;
 pub mod describe_mirrors;
+pub mod drill;
 pub mod evidence;
 pub mod export_scram_credentials;
 pub mod failback;

@@ -12,6 +12,7 @@ use uuid::Uuid;
 
 use crate::api::BrokerContext;
 use crate::api::current_leader::{CurrentLeaders, leads_elsewhere};
+use crate::mirror::drill_notes::RecordUse;
 use crate::share::delivery::{DeliveryError, FetchLimits, SessionError, SessionRequest};
 
 const WHOLE_BATCHES: i8 = 0;
@@ -53,6 +54,8 @@ async fn try_fetch(
     let fetched = turn.fetch(call, limits).await;
     let bytes = fetched.values().flatten().map(|delivered| delivered.batches.len()).sum();
     broker.node.quotas.charge(call, Quota::FetchedBytes, bytes);
+    let read = fetched.iter().filter(|(_, result)| result.as_ref().is_ok_and(|it| !it.batches.is_empty()));
+    broker.mirroring.drills.note_use(call, RecordUse::Read, read.map(|(id, _)| id.topic_id));
 
     let mut errors = Errors { call, broker, leaders: CurrentLeaders::default() };
     let mut partitions = BTreeMap::new();

@@ -14,6 +14,7 @@ use clap::Args;
 use common::process::clock::{Clock, SystemClock};
 use kagami_mirror::reason::ReasonCode;
 use kagami_report::status::report::voters;
+use protocol::mirror::describe_drill::{ClientResult, DescribedDrill};
 use protocol::mirror::mirror_commands::Drill;
 use protocol::mirror::operations::Kind;
 use tokio::time::sleep;
@@ -24,6 +25,7 @@ use super::choice::MirrorChoice;
 use super::pause::length;
 use super::{Selection, cuts, failover, rejoin};
 use crate::admin::control::check_drill;
+use crate::admin::drill::describe_drill;
 use crate::admin::gather::{DescribedPartition, describe_all, settled_verdict};
 use crate::admin::history::{self, Command, Ended, milliseconds};
 use crate::admin::operation::Operation;
@@ -160,6 +162,7 @@ pub async fn run(arguments: DrillArguments) -> Result<(), Failure> {
     }
     println!("At the end, the brokers save what your test has written in salvage files, and truncate it.");
     println!("Give the consumers of your test their own group ids.");
+    println!("The undo removes a group that is new, has no members, and does not exist at the source.");
     println!(
         "Nothing is copied during the drill. If the source is lost meanwhile, its newer records are lost too."
     );
@@ -191,6 +194,7 @@ pub async fn run(arguments: DrillArguments) -> Result<(), Failure> {
         began_ms,
         partitions: partitions.len(),
         readiness,
+        has_joined: running.is_some(),
         ..Report::default()
     };
     let (failover, undo) = (running.is_none().then_some(failover), Command::end_of_drill("drill", id));
@@ -369,15 +373,26 @@ impl Run {
                 Some(readiness(&mut self.session, &self.mirror, &partitions, false).await?);
         }
         self.report.groups = Box::pin(groups::after_undo(&mut self.session, &self.mirror, undone)).await;
+        self.session.renew();
+        let is_final = |drill: &DescribedDrill| {
+            !drill.is_open && !drill.is_undoing && drill.client_result != ClientResult::Running
+        };
+        self.report.details =
+            describe_drill(&mut self.session, (&self.mirror, self.id), None, is_final).await;
         self.report.verdict()
     }
 
-    /// Prints the report, gives the report to the history, and returns its text.
+    /// Prints the report, gives its summary to the history, and returns its text.
     async fn conclude(mut self, how: Ended) -> String {
+        if self.report.details.is_none() {
+            self.session.go_on_until(tokio::time::Instant::now() + LOOK_INTERVAL * 4);
+            self.report.details =
+                describe_drill(&mut self.session, (&self.mirror, self.id), None, |_| true).await;
+        }
         self.session.go_on_until(tokio::time::Instant::now() + LOOK_INTERVAL * 20);
         let entries = history::read(&mut self.session, Some(&self.mirror)).await.unwrap_or_default();
         self.report.principal = entries.iter().find_map(|entry| entry.author_of(self.id));
-        let text = self.report.text();
+        let (summary, text) = (self.report.summary(), self.report.text());
         println!("{text}");
         self.report.tell();
         if how != Ended::Done
@@ -392,7 +407,7 @@ impl Run {
             Some(failover) => (failover, self.report.writable_after, self.report.missing.unwrap_or_default()),
             None => (self.undo, self.report.mirroring_after, self.cut),
         };
-        command.with_report(text.clone()).ended(&mut self.session, &self.mirror, how, took, &missing).await;
+        command.with_report(summary).ended(&mut self.session, &self.mirror, how, took, &missing).await;
         text
     }
 }

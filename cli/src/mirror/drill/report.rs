@@ -1,10 +1,13 @@
-//! What a drill has measured. A step that was not measured is shown as such. The text names no topic, because
-//! everybody who may see the mirror can read the text in the history.
+//! What a drill has measured. A step that was not measured is shown as such. The summary names no topic, because
+//! everybody who may see the mirror can read it in the history.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kagami_mirror::reason::ReasonCode;
+use kagami_report::drill::{DrillDetails, client_text, names_text};
+use kagami_report::json::Answer;
+use protocol::mirror::describe_drill::{ClientResult, DescribedDrill};
 use serde_json::json;
 
 use crate::admin::history::milliseconds;
@@ -30,6 +33,9 @@ pub struct Report {
     pub verified: Option<Totals>,
     pub groups: Groups,
     pub readiness: Option<Verdict>,
+    /// Another run has begun the drill, so `readiness` is from after the undo.
+    pub has_joined: bool,
+    pub details: Option<Box<DescribedDrill>>,
 }
 
 /// The group offsets after the undo.
@@ -74,6 +80,11 @@ impl Report {
                 sentence(&reason)
             )));
         }
+        if let Some(drill) = &self.details
+            && matches!(drill.client_result, ClientResult::Failed | ClientResult::Running)
+        {
+            return Err(Failure::refused(format!("the drill's test client {}", client_text(drill))));
+        }
         match self.verified {
             Some(Totals { differing: 0, partitions_not_compared: 0, .. }) => self.groups.verdict(),
             _ => Err(Failure::refused(
@@ -83,6 +94,26 @@ impl Report {
     }
 
     pub fn text(&self) -> String {
+        match &self.details {
+            Some(drill) => format!("{}\n\n{}", self.summary(), names_text(drill).trim_end()),
+            None => self.summary(),
+        }
+    }
+
+    pub fn summary(&self) -> String {
+        let details = self.details.as_deref();
+        let client = details.map_or_else(
+            || "not tested: the brokers have not reported on this drill".to_owned(),
+            client_text,
+        );
+        let versions = details.map(|drill| {
+            let brokers = words::some_of(drill.broker_versions.iter().map(|version| version.as_str()));
+            format!(
+                "brokers {brokers}, metadata level {}, command {}",
+                drill.metadata_level,
+                env!("CARGO_PKG_VERSION")
+            )
+        });
         let partitions = words::count(self.partitions, "partition");
         let after =
             |state: &str, took: Duration| format!("{partitions} {state} after {}", words::duration(took));
@@ -119,10 +150,14 @@ impl Report {
         let warnings =
             Vec::from_iter(BTreeSet::from_iter(warnings.map(|reason| reason.code.to_string()))).join(", ");
         let rows = [
+            ("cluster id", details.map(|drill| drill.cluster_id.to_string())),
+            ("source id", details.and_then(|drill| drill.source_cluster_id.as_deref()).map(str::to_owned)),
+            ("versions", versions),
             ("ready", ready),
             ("warnings", (!warnings.is_empty()).then(|| format!("{warnings} (see `kagami status`)"))),
             ("failover", self.writable_after.map(|took| after("writable", took))),
             ("missing here", self.missing.clone()),
+            ("test client", Some(client)),
             ("test", self.tested.map(words::duration)),
             ("undo", self.mirroring_after.map(|took| after("MIRRORING", took))),
             ("truncated", self.cut_records.map(|records| words::count(records, "record"))),
@@ -139,7 +174,13 @@ impl Report {
         );
         let rows =
             rows.map(|(name, value)| format!("  {name:<14}{}", value.as_deref().unwrap_or("not measured")));
-        format!("{head}\n{}", rows.join("\n"))
+        let mut text = format!("{head}\n{}", rows.join("\n"));
+        if let Some(verdict) = &self.readiness {
+            text +=
+                if self.has_joined { "\nReadiness after the undo:" } else { "\nReadiness before the drill:" };
+            text.extend(verdict.answers().iter().map(|answer| format!("\n  {}", answer.line())));
+        }
+        text
     }
 
     /// For the JSON output.
@@ -150,7 +191,11 @@ impl Report {
                 "expired_here": totals.expired_here, "partitions_not_compared": totals.partitions_not_compared,
             })
         });
+        let answers =
+            self.readiness.as_ref().map(|verdict| Vec::from_iter(verdict.answers().iter().map(Answer::from)));
         tell!(Drill {
+            answers: json!(answers),
+            details: json!(self.details.as_deref().map(DrillDetails::from)),
             began: words::rfc3339(self.began_ms),
             failover_ms: self.writable_after.map(milliseconds),
             test_ms: self.tested.map(milliseconds),

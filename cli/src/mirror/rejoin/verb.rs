@@ -1,13 +1,17 @@
 //! What `failover --undo`, `failback` and `change-source` print and ask.
 
 use common::process::clock::{Clock, SystemClock};
+use kagami_report::drill::{DrillDetails, groups_text};
 use kagami_report::status::command::Access;
+use serde_json::json;
+use uuid::Uuid;
 
 use super::direction::check_undo;
 use super::pairs::Totals;
 use super::screen::{self, Screen};
 use super::{Rejoin, Rejoined};
 use crate::admin::control::check_drill;
+use crate::admin::drill::describe_drill;
 use crate::admin::history::{Command, milliseconds, newest_number};
 use crate::admin::wait::Standing;
 use crate::failure::Failure;
@@ -41,6 +45,18 @@ pub async fn undo(
         println!("The topics are read-only copies again. Compare both sides: {}", output::next(verify));
     }
     Ok(())
+}
+
+/// What the undo of `to_undo` will do with the groups of a drill's tests, and what earlier undos have done.
+async fn show_test_groups(session: &mut Session, drill: (&str, Uuid), to_undo: &[String]) {
+    session.renew();
+    if let Some(described) = describe_drill(session, drill, Some(to_undo), |drill| !drill.is_undoing).await {
+        output::fields(json!({ "drill": DrillDetails::from(&*described) }));
+        for line in groups_text(&described).lines() {
+            println!("{line}");
+        }
+    }
+    session.renew();
 }
 
 impl Rejoin {
@@ -106,6 +122,10 @@ impl Rejoin {
         if let Some(warnings) = preview::warnings(&request, &told, &access) {
             eprintln!("{warnings}");
         }
+        let drill = self.drill.as_ref().map(|drill| drill.id);
+        if let Some(id) = drill {
+            Box::pin(show_test_groups(session, (&mirror, id), &self.topics)).await;
+        }
         if consent.dry_run {
             println!("This was a dry run. Nothing was changed.");
             println!(
@@ -161,6 +181,9 @@ impl Rejoin {
         }
         command.ended(session, &mirror, standing.ended(), took, &cuts.remark()).await;
         standing.check()?;
+        if let Some(id) = drill {
+            Box::pin(show_test_groups(session, (&mirror, id), &[])).await;
+        }
         Box::pin(await_in_sync(session, &mirror)).await
     }
 }

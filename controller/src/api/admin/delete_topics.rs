@@ -1,6 +1,7 @@
 //! DeleteTopics. Version 5 has error messages, 6 names topics by id or name.
 
 use common::ids::TopicId;
+use common::names::drill_of_topic;
 use common::security::acl::{Operation, Resource};
 use common::service::Call;
 use common::service::gate::Denied;
@@ -13,6 +14,11 @@ use super::{failure, refusal, text};
 use crate::api::ApiContext;
 use crate::control::ControlError;
 use crate::control::topic::{TopicRef, delete_topics};
+
+/// A broker must always be able to remove the topic that it has created for a drill.
+pub fn is_of_drill_client(request: &DeleteTopicsRequest) -> bool {
+    matches!(&request.topics[..], [topic] if topic.name.as_ref().is_some_and(|name| drill_of_topic(name).is_some()))
+}
 
 pub async fn handle(call: &Call, context: &ApiContext, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
     let mut asked: Vec<Result<TopicRef, ControlError>> =
@@ -28,7 +34,7 @@ pub async fn handle(call: &Call, context: &ApiContext, request: DeleteTopicsRequ
             Err(ControlError::new(ErrorCode::InvalidRequest, "Neither topic name nor id were specified."))
         }
     }));
-    if !context.config.delete_topic_enable {
+    if !context.config.delete_topic_enable && !is_of_drill_client(&request) {
         let disabled =
             ControlError::new(ErrorCode::TopicDeletionDisabled, ErrorCode::TopicDeletionDisabled.message());
         asked.iter_mut().for_each(|topic| *topic = Err(disabled.clone()));

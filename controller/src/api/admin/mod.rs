@@ -175,6 +175,11 @@ async fn answer_forwarded(
         call.authorizer = None;
     }
     let decoded = call.decode(request.body).map_err(|error| Status::invalid_argument(error.to_string()))?;
+    if request.for_the_broker
+        && matches!(&decoded, Request::DeleteTopics(deletion) if delete_topics::is_of_drill_client(deletion))
+    {
+        call.authorizer = None;
+    }
     let not_served = || Status::invalid_argument(format!("{} is not served here", call.spec.name));
     let mut response = match decoded {
         Request::ControlMirror(report) if request.for_the_broker && report.action == REPORT_LOSS => {

@@ -218,7 +218,7 @@ pub fn require_rights(
     )
 }
 
-/// Adds the topic ids, and the newest entry of the history, where the request has left them out.
+/// Adds the topic ids, the newest entry of the history and the drill of an undo, where the request has left them out.
 pub(super) fn complete(image: &MetadataImage, operation: &mut MirrorOperation) {
     let kind = operation.kind;
     for asked in operation.topics.iter_mut().filter(|asked| asked.topic_id.is_nil()) {
@@ -228,5 +228,9 @@ pub(super) fn complete(image: &MetadataImage, operation: &mut MirrorOperation) {
     let has_check = matches!(kind, Kind::Add | Kind::Drill | Kind::Undo | Kind::Failback | Kind::Resume);
     if has_check && operation.note.history_seen < 0 && operation.note.ends_drill.is_nil() {
         operation.note.history_seen = image.commands.newest_number();
+    }
+    if kind == Kind::Undo && operation.note.ends_drill.is_nil() {
+        let names = operation.topics.iter().map(|topic| topic.name.as_str());
+        operation.note.ends_drill = image.drill_of_undo(&operation.mirror, names).unwrap_or_default();
     }
 }
