@@ -7,8 +7,8 @@ use utoipa::openapi::{Ref, RefOr, Schema};
 use utoipa::{OpenApi, PartialSchema, ToSchema};
 
 use super::{
-    checks, groups, history, mirrors, operations, partitions, pause, reports, restores, reverse_mirror,
-    roles, status, synchronous, verify,
+    checks, drills, groups, history, mirrors, operations, partitions, pause, reports, restores,
+    reverse_mirror, roles, status, synchronous, verify,
 };
 
 const SCHEMAS: &str = "#/components/schemas/";
@@ -56,6 +56,7 @@ json_of_the_command! {
         mirrors::delete_mirror,
         checks::check_source,
         checks::list_source_topics,
+        drills::get_drill,
         partitions::list_partitions,
         groups::list_groups,
         groups::get_group,

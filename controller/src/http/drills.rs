@@ -4,12 +4,15 @@ use axum::Json;
 use axum::extract::{Extension, Path};
 use common::client::QUICK;
 use kagami_report::drill::DrillDetails;
-use protocol::mirror::DescribeDrillRequest;
 use protocol::mirror::describe_drill::DescribedDrill;
+use protocol::mirror::operations::{Kind, StartMirrorOperationRequest};
+use protocol::mirror::{DescribeDrillRequest, DescribeMirrorsRequest};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::error::ApiError;
+use super::status::{ask_brokers, of_mirror};
+use super::verdict::MirrorStatus;
 use super::{Client, no_broker};
 
 #[derive(Serialize, ToSchema)]
@@ -32,8 +35,28 @@ async fn describe(
     Ok(client.ask_broker(broker, request, 3 * QUICK).await?.drill)
 }
 
+/// `None` unless the request begins a drill. A repeated request comes too late for the status before it.
+pub(super) async fn status_before(
+    client: &Client,
+    request: &StartMirrorOperationRequest,
+) -> Option<MirrorStatus> {
+    if request.kind != Kind::Drill
+        || request.validate_only
+        || client.context.image().operations.get(request.id).is_some()
+    {
+        return None;
+    }
+    let question = DescribeMirrorsRequest {
+        mirror_names: Some(vec![request.mirror_name.clone()]),
+        ..Default::default()
+    };
+    let brokers = ask_brokers(client, question).await.ok()?.brokers;
+    of_mirror(&request.mirror_name, brokers, &[], &[]).ok()
+}
+
 /// The open drill, for the dry run of an undo of these topics.
 pub(super) async fn before_undo(client: &Client, mirror: &str, topics: &[String]) -> Option<DrillDetails> {
+    client.context.image().mirrors.get(mirror)?.mode.drill.as_ref()?;
     let drill = describe(client, mirror, Some(topics)).await.ok()??;
     drill.is_open.then(|| DrillDetails::from(&*drill))
 }

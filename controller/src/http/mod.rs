@@ -6,6 +6,7 @@ mod advice;
 mod body;
 mod checks;
 mod document;
+mod drills;
 mod error;
 mod groups;
 mod heavy;
@@ -57,6 +58,7 @@ pub fn router(context: Arc<ApiContext>, listener: AdminListener) -> Router {
         .route("/v1/mirrors/{name}/partitions", get(partitions::list_partitions))
         .route("/v1/mirrors/{name}/groups", get(groups::list_groups))
         .route("/v1/mirrors/{name}/groups/{group}", get(groups::get_group))
+        .route("/v1/mirrors/{name}/drill", get(drills::get_drill))
         .route("/v1/mirrors/{name}/verify", post(verify::verify_mirror))
         .route("/v1/mirrors/{name}/history", get(history::get_mirror_history))
         .route("/v1/mirrors/{name}/reports", get(reports::get_reports))

@@ -8,6 +8,7 @@ use axum::http::StatusCode;
 use kagami_mirror::direction::Force;
 use kagami_mirror::reason::ReasonCode;
 use kagami_mirror::report::claim::{Moment, SyncFacts, conclude, with_settling};
+use kagami_report::drill::DrillDetails;
 use kagami_report::json::{FailoverReport, Plan, Reason};
 use kagami_report::status::command::Access;
 use protocol::ErrorCode;
@@ -147,7 +148,10 @@ pub struct Operation {
     /// command. Null: nothing was counted, or the metadata level is below 4.
     plan: Option<Plan>,
     /// The dry run of a `failover` or a `drill`: how the whole mirror stands now, and what its copy lacks.
+    /// The response that starts a `drill` has it too, from just before the drill.
     copy: Option<MirrorStatus>,
+    /// The dry run of an `undo` during a drill: that drill, with the groups that the undo would remove.
+    drill: Option<DrillDetails>,
     /// An operation with Apache Kafka: what it writes or changes there.
     at_kafka: Option<KafkaPreview>,
     /// A `failover`: the copy has each record of `sync_topics` that the source has acknowledged. False: not proven.
@@ -199,6 +203,7 @@ impl From<wire::DescribedOperation> for Operation {
             topics: operation.topics.iter().map(|topic| topic.name.to_string()).collect(),
             loss: operation.progress.loss.map(|losses| losses.into_iter().map(Into::into).collect()),
             copy: None,
+            drill: None,
             at_kafka: operation.progress.preview.map(Into::into),
             nothing_lost: claim.nothing_lost,
             covers_patterns: claim.covers_patterns,
@@ -315,6 +320,9 @@ async fn completed(client: &Client, told: Option<wire::DescribedOperation>) -> R
             reports::of_failover(client, named, &operation.topics, operation.started_ms).await;
         (operation.report_state, operation.report) = (Some(keeping.name().to_owned()), report);
     }
+    if operation.dry_run && operation.kind == Kind::Undo && operation.state != State::Running {
+        operation.drill = super::drills::before_undo(client, &operation.mirror, &operation.topics).await;
+    }
     let is_preview = operation.dry_run && matches!(operation.kind, Kind::Failover | Kind::Drill);
     if operation.state != State::Done || !is_preview {
         return Ok(operation);
@@ -392,7 +400,10 @@ pub(super) async fn start_operation(
     Path(name): Path<String>,
     Json(new): Json<NewOperation>,
 ) -> Result<(StatusCode, Json<Operation>), ApiError> {
-    let operation = start(&client, new.into_request(name)?).await?;
+    let request = new.into_request(name)?;
+    let before_drill = Box::pin(super::drills::status_before(&client, &request)).await;
+    let mut operation = start(&client, request).await?;
+    operation.copy = operation.copy.or(before_drill);
     Ok((operation.status(), Json(operation)))
 }
 

@@ -85,7 +85,7 @@ async fn each_route_needs_its_right_at_each_controller_and_no_secret_comes_back(
             routes.push((format!("{} {path}", method.to_uppercase()), body));
         }
     }
-    assert_eq!(routes.len(), 26);
+    assert_eq!(routes.len(), 27);
     for controller in secured.cluster.controllers() {
         let stranger = over_tls(&secured, controller);
         for (line, body) in &routes {

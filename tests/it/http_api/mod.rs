@@ -4,6 +4,7 @@ mod answers;
 mod bodies;
 mod controller_disks;
 mod deleted_topics;
+mod drills;
 mod fence_source;
 mod fewer_replicas;
 mod logins;

@@ -125,7 +125,10 @@ async fn cases_26_27_29_drills_end_in_three_ways_and_the_history_survives_a_rest
     let wanted =
         "create:done add:accepted drill:done undo:done drill:accepted undo:done drill:accepted undo:done";
     let before = history(&stage, wanted).await?;
-    assert_eq!(before[2]["report"], report.trim_end());
+    // Everybody who sees the mirror can read its history, so the names stay out of it.
+    let (summary, names) = report.split_once("\n\n").context("the report has no names")?;
+    ensure!(names.contains(ORDERS) && !summary.contains(ORDERS), "{report}");
+    assert_eq!(before[2]["report"], summary);
     ensure!(before[7]["missing"].as_str().is_some_and(|cut| cut.starts_with("cut: 6 records")), "{before:?}");
     let is_named =
         |entry: &Value| entry["address"].as_str().is_some_and(|address| address.starts_with("127."));
