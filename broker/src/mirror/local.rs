@@ -331,3 +331,31 @@ impl SourceConnection for Connection {
         Box::pin(async move { self.call_within(request, version, timeout).await.map_err(call_error) })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use common::security::reach::Forbidden;
+
+    use super::*;
+
+    #[test]
+    fn a_forbidden_address_and_a_failed_handshake_are_refusals_with_their_own_codes() {
+        let address = || "paris:9092".to_owned();
+        for (error, code) in [
+            (
+                ClientError::Forbidden { address: address(), reason: Forbidden::NotListed },
+                FailureKind::ForbiddenAddress,
+            ),
+            (
+                ClientError::Tls { address: address(), reason: "unknown issuer".to_owned() },
+                FailureKind::Authentication,
+            ),
+        ] {
+            let failure = connect_failure(&address(), &error, true);
+            assert!(
+                matches!(&failure, ConnectFailure::Refused(reason) if reason.kind == code),
+                "{failure:?}"
+            );
+        }
+    }
+}

@@ -320,6 +320,7 @@ pub struct LocalState {
     pub leader_epoch: i32,
     pub appends: usize,
     pub is_disk_full: bool,
+    pub is_disk_broken: bool,
     pub compacts: bool,
     pub compacted_end: i64,
     /// `None`: at the log's end.
@@ -373,8 +374,8 @@ impl LocalPartition for FakePartition {
         if under.0 != state.leader_epoch {
             return Err(MirrorAppendError::NotLeader);
         }
-        if state.is_disk_full {
-            return Err(MirrorAppendError::Storage("the disk is full".to_owned()));
+        if state.is_disk_full || state.is_disk_broken {
+            return Err(MirrorAppendError::Storage("the disk refuses the write".to_owned()));
         }
         let mut end = state.log_end;
         for batch in batches(records) {

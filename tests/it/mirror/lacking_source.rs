@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
+use kagami_mirror::reason::ReasonCode;
 use kagami_tests::client::text;
 use kagami_tests::cluster::{ClusterSpec, binary};
 use kagami_tests::process::run;
@@ -77,8 +78,9 @@ async fn create_names_each_request_that_the_source_lacks() -> Result<()> {
         ]);
         let told = run("create", create, LIMIT).await?;
         let wanted = format!(
-            "source lacks requests that a mirror needs: Metadata version 7 for leader epochs (it has version \
-             {metadata_version}), OffsetForLeaderEpoch for the ends of leader epochs. A source must serve"
+            "{}: Metadata version 7 for leader epochs (it has version \
+             {metadata_version}), OffsetForLeaderEpoch for the ends of leader epochs. A source must serve",
+            ReasonCode::SourceLacksRequest.text()
         );
         let words = Vec::from_iter(told.output.split_whitespace()).join(" ");
         ensure!(told.code == 1 && words.contains(&wanted), "{told:?}");

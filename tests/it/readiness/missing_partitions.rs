@@ -106,6 +106,7 @@ async fn a_failover_names_a_topic_that_could_not_be_created_before_a_restart() -
     stage.berlin.stop(1)?;
     stage.berlin.restart(1)?;
     stage.sites.run_until(preview, |told| told.output.contains("audit")).await?;
+    stage.sites.run_until(STATUS, |told| told.output.contains(ReasonCode::TopicSkipped.text())).await?;
     let page = stage.sites.kagami("mirror failover --cluster berlin --all").await?;
     ensure!(page.contains("audit"), "{page}");
     let history = "mirror history --cluster berlin -o json";

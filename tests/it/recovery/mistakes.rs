@@ -1,6 +1,7 @@
 //! Right commands at the wrong moment, and files in the wrong place.
 
 use anyhow::{Result, ensure};
+use kagami_mirror::reason::ReasonCode;
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::eventually::eventually;
 use kagami_tests::group_offset::GroupOffset;
@@ -150,6 +151,7 @@ async fn status_tells_of_stopped_patterns_and_of_a_failover_that_is_stuck() -> R
     ensure!(tells_stop(&page) && !page.contains("Clients"), "{page}");
     let stopped =
         stage.sites.run_until(status, |told| told.code == 1 && told.output.contains("NEW TOPICS")).await?;
+    ensure!(stopped.output.contains(ReasonCode::PatternsStopped.row().problem), "{stopped:?}");
     let page = stage.sites.kagami(create).await?;
     ensure!(page.contains("stopped the patterns") && !page.contains("add each new topic"), "{page}");
     // Case 6. The lines change the mirror, and `create` advises the same lines. So they run only once.

@@ -1,6 +1,7 @@
 //! Several mirrors between the same sites stay apart (ADR 122).
 
 use anyhow::{Result, ensure};
+use kagami_mirror::reason::ReasonCode;
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::dance::teams::Interface::{Command, Http};
 use kagami_tests::dance::teams::{Company, Listener, Move, Team};
@@ -127,7 +128,9 @@ async fn equal_names_need_level_5_and_the_upgrade_keeps_the_other_pairs() -> Res
         let flags = format!("--cluster {}", ["paris", "berlin"][site]);
         let (status, upgrade) = (format!("status {flags}"), format!("quorum upgrade {flags}"));
         let only_warns = |told: &Outcome| {
-            told.code == 0 && told.output.contains("a mirror of this name") && told.output.contains(&upgrade)
+            told.code == 0
+                && told.output.contains(ReasonCode::MirrorNameShared.text())
+                && told.output.contains(&upgrade)
         };
         company.sites.run_until(&status, only_warns).await?;
         company.sites.kagami(&upgrade).await?;

@@ -4,6 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use anyhow::ensure;
+use kagami_mirror::reason::ReasonCode;
 use protocol::ErrorCode;
 
 use super::*;
@@ -150,7 +151,10 @@ async fn a_restored_cluster_does_not_copy_from_its_own_copy() -> Result<()> {
     .await?;
 
     let failed = here.await_partitions(MIRROR, TOPIC, 1, Wanted::State("FAILED")).await?;
-    ensure!(failed[0].reason.as_ref().is_some_and(|reason| reason.contains("copy each other")), "{failed:?}");
+    ensure!(
+        failed[0].reason.as_ref().is_some_and(|reason| reason.contains(ReasonCode::NoWritableSide.text())),
+        "{failed:?}"
+    );
     here.remove(MIRROR, TOPIC).await?;
     here.await_partitions(MIRROR, TOPIC, 1, Wanted::Writable).await?;
     ensure!(here.write(TOPIC, 0, batch(&["after the failover"])).await? == 4);

@@ -313,6 +313,7 @@ async fn an_adoption_that_was_never_checked_deletes_nothing_and_its_points_can_b
     site.await_window().await?;
     ensure!(are_there(&site.s3, &objects), "the sweep has deleted the only copy");
     let status = await_status(&site.side, "does not count").await?;
+    ensure!(status["findings"].to_string().contains("sweep_stopped"), "{status}");
     follow_advice(&site.side, &status, "restore").await?;
     let points = site.s3.keys(&site.first_points());
     follow_advice(&site.side, &status, "adopt").await?;

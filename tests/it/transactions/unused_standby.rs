@@ -2,6 +2,7 @@
 
 use anyhow::{Result, ensure};
 use common::names::{OFFSETS_TOPIC, TRANSACTION_TOPIC};
+use kagami_mirror::reason::ReasonCode;
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::sites::{BERLIN, PARIS, Sites};
 use kagami_tests::transactional::{Producer, Refused, Version};
@@ -25,7 +26,7 @@ async fn commit(producer: &mut Producer) -> Result<()> {
 }
 
 async fn await_finding(stage: &Stage) -> Result<()> {
-    let words = "cannot create its transaction coordinators";
+    let words = ReasonCode::NoTransactionCoordinator.text();
     let told = stage.sites.run_until("status --cluster berlin", |told| told.output.contains(words)).await?;
     ensure!(told.code == 1 && told.output.contains(REPLICAS), "{told:?}");
     Ok(())

@@ -137,6 +137,8 @@ mod tests {
         let unreadable = SourceSettings::of(&ConfigMap::new());
         assert!(unreadable.bootstrap_servers.is_empty());
         assert!(unreadable.excludes("retention.ms"));
+        let checked = unreadable.check();
+        assert!(matches!(checked, Err(SourceFailure::Failed(why)) if why.kind == FailureKind::Configuration));
     }
 
     #[test]

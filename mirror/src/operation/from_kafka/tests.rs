@@ -71,3 +71,18 @@ fn an_accepted_probe_stops_its_mirror_however_many_operations_follow() {
     let code = |mirror| probe::obstacle(&image, mirror, &[]).map(|reason| reason.code);
     assert_eq!([code("dr"), code("other")], [Some(ReasonCode::ProbingStopped), None]);
 }
+
+#[test]
+fn a_switchover_waits_for_the_copy_of_a_new_topic_while_it_has_time() {
+    use protocol::mirror::patterns::{Coverage, TopicFilter};
+    let mut image = MetadataImage::default();
+    image.pending_mirror_topics.insert("new".into(), "dr".into());
+    let mut operation = MirrorOperation { mirror: "dr".into(), ..Default::default() };
+    let patterns = TopicFilter { include: ".*".into(), ..Default::default() };
+    operation.progress.coverage = Some(Coverage { patterns, ..Default::default() });
+    let listed = vec![OperationTopic { name: "new".into(), ..Default::default() }];
+    let answers = Answers { all_topics: Some(Ok(listed)), ..Answers::default() };
+    let widened = |has_time| Leaving::of(&operation, &image).widen(&answers, has_time);
+    assert!(matches!(widened(true), Err(Next::Wait(reason)) if reason.code == ReasonCode::NewTopic));
+    assert!(matches!(widened(false), Ok(notes) if notes[0].reason.code.as_str() == "topic_stays"));
+}

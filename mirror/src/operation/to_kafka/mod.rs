@@ -275,3 +275,6 @@ pub fn cancel(operation: &MirrorOperation, image: &MetadataImage) -> Result<Step
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -143,7 +143,7 @@ impl Homeward<'_> {
     }
 
     /// The push is nearly level if it needs at most half of the longest pause for what was here at one moment.
-    fn require_level(&self, told: &Standings, memory: &mut Memory, now_ms: i64) -> Turn {
+    pub(super) fn require_level(&self, told: &Standings, memory: &mut Memory, now_ms: i64) -> Turn {
         let allowed_ms = self.operation.options.duration_ms / 2;
         memory.mark.take_if(|(at_ms, ends)| !ends.is_empty() && now_ms - *at_ms > allowed_ms);
         let (_, ends) = memory.mark.get_or_insert_with(|| {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
+use kagami_mirror::reason::ReasonCode;
 use protocol::record_batch::BatchHeader;
 
 use super::site::{LIMIT, Site};
@@ -12,7 +13,7 @@ pub const WATCH: &str = "watch";
 pub const SURVIVORS: [&str; 3] = ["idle", "aged", "compacted"];
 /// Each is made anew in its own way.
 const VICTIMS: [&str; 6] = ["between", "same-end", "paused", "overtaken", "shorter", "restarted"];
-const UNPROVEN: &str = "may have been made anew";
+const UNPROVEN: &str = ReasonCode::ContinuityUnproven.text();
 const COMPACTED: [(&str, &str); 3] =
     [("cleanup.policy", "compact"), ("segment.ms", "1"), ("min.cleanable.dirty.ratio", "0.01")];
 const SHORT_RETENTION_MS: &str = "7654321";

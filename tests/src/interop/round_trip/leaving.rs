@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use common::process::clock::{Clock as _, SystemClock};
 use common::security::acl::{Acl, Filter, Operation, Resource};
+use kagami_mirror::reason::ReasonCode;
 use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use protocol::messages::{DeleteAclsRequest, ProduceRequest};
 use protocol::record_batch::BatchBuilder;
@@ -239,7 +240,7 @@ async fn an_open_transaction_ends_behind_the_fence_with_one_result(kafka: Kafka)
         producer.send(topic, 0, &[name.to_string()]).await?;
     }
     release(&trip, BEFORE_WRITE)?;
-    running.await_text("a transaction is open at Kafka").await?;
+    running.await_text(ReasonCode::KafkaTransactionOpen.text()).await?;
     ensure!(empty_write(&trip.berlin, topic).await? != ErrorCode::None, "berlin has taken over too early");
     for (name, producer) in &mut producers {
         producer.end(*name == "commits").await?;

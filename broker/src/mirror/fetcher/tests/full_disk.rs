@@ -17,3 +17,12 @@ async fn a_copy_whose_records_do_not_fit_waits_for_room_and_does_not_fail() {
     assert!(!fixture.lag.reading(0).awaits_eviction);
     fixture.manager.shutdown();
 }
+
+#[tokio::test]
+async fn a_disk_that_has_room_and_refuses_the_records_fails_the_copy() {
+    let mut fixture = Fixture::new(FakeSource::new(log()));
+    fixture.partition.state.lock().is_disk_broken = true;
+    fixture.start();
+    assert_eq!(fixture.failed().await, FailureKind::LocalStorage);
+    fixture.manager.shutdown();
+}

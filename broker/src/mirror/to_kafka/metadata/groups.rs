@@ -426,4 +426,12 @@ mod tests {
             assert_eq!((&found[..], !here.left.is_empty()), (pushed, is_named), "{gone:?}");
         }
     }
+
+    #[test]
+    fn a_refused_offset_is_tried_again_only_if_its_error_can_pass() {
+        for (error, may_pass) in [(ErrorCode::NotCoordinator, true), (ErrorCode::InvalidRequest, false)] {
+            let refusal = not_taken(error);
+            assert_eq!((refusal.reason.code, refusal.may_pass()), (ReasonCode::GroupNotPushed, may_pass));
+        }
+    }
 }

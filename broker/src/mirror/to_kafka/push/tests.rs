@@ -205,7 +205,21 @@ fn a_window_whose_record_was_cleaned_needs_a_new_epoch_and_the_right_to_pad() {
     assert_eq!(action, Action::Send(vec![Step::Pads { producer_epoch: 2, count: 1 }]));
     let answers = vec![Err(ErrorCode::ClusterAuthorizationFailed)];
     let action = push.step(Event::Sent { answers, high_watermark: -1 }, 0);
-    assert!(matches!(action, Action::Store(write) if write.record.failure.is_some()));
+    assert_eq!(stored_failure(action), Some(ReasonCode::PushRefused));
+}
+
+fn stored_failure(action: Action) -> Option<ReasonCode> {
+    let Action::Store(write) = action else { return None };
+    ReasonCode::from_name(&write.record.failure?.reason_code)
+}
+
+#[test]
+fn a_push_fails_if_kafkas_log_ends_before_the_confirmed_records() {
+    let (mut push, record) = (Push::new(TERMS), stored(0));
+    let end = record.window.kafka_end - 1;
+    push.step(Event::Loaded(Some(StoredPush { record, version: 3, ..Default::default() })), 0);
+    let action = push.step(Event::Ends { log_start: 0, log_end: end, high_watermark: end }, 0);
+    assert_eq!(stored_failure(action), Some(ReasonCode::PushLost));
 }
 
 #[test]

@@ -5,9 +5,11 @@ use common::security::acl::{Acl, Operation, Origin, Pattern, Resource};
 use protocol::mirror::push_state::Stretch;
 
 use super::super::Log;
+use super::super::preview::Preview;
 use super::acls::{Mention, effect_on_others, may_concern_mirror, mention, why_not_new};
 use super::configs::{names_excluded, stricter_keys};
 use super::records::Sides;
+use super::{Difference, Item, Left, Plan};
 use crate::borrowing::Shown;
 
 /// Both logs were equal below offset 20. Gives the new log start at Kafka, and the log start that is only named.
@@ -143,4 +145,28 @@ fn an_excluded_key_is_named_only_if_it_is_set_here_and_deletes_no_more() {
     assert!(names_excluded(&there, "retention.ms", Some("-1"), true));
     assert!(!names_excluded(&there, "retention.ms", Some("-1"), false));
     assert!(!names_excluded(&there, "retention.ms", Some("10"), true));
+}
+
+#[test]
+fn a_difference_that_stays_is_named_with_its_command() {
+    let config = Difference::Config { topic: "t".into(), key: "retention.ms", value: None };
+    let acl = Difference::Acl {
+        acl: Acl::allow("User:app", Operation::Read, Resource::Topic("t")),
+        is_added: true,
+    };
+    for (difference, code) in [(config, "not_carried_over"), (acl, "acls_differ")] {
+        let left = Some(Left::NeedsConsent);
+        let item = Item {
+            difference,
+            text: String::new(),
+            needs_consent: true,
+            mirror_lacks_permission: false,
+            left,
+        };
+        let mut preview = Preview::default();
+        preview.tools.bootstrap = "paris:9092".to_owned();
+        Plan { items: vec![item], ..Plan::default() }.show(&mut preview);
+        let told = preview.finished().notes.remove(0).reason;
+        assert_eq!((told.code.as_str(), told.fails, told.command.is_some()), (code, false, true));
+    }
 }

@@ -3,7 +3,7 @@ use common::metadata::operations::{MirrorOperation, OperationTopic};
 use common::metadata::roles::{Cause, HeardRole, PeerKind, Role, RoleAnswer, SiteRole};
 use common::mirror_state::REMOVED_SUFFIX;
 use common::security::acl::Operation;
-use kagami_mirror::borrowing::{Shown, take_fence};
+use kagami_mirror::borrowing::{Shown, take_fence, unsettled};
 use kagami_mirror::reason::ReasonCode;
 use kagami_mirror::source_fence::{is_withheld, reasons};
 use protocol::mirror::borrowed::BorrowChange;
@@ -69,6 +69,7 @@ fn kafka_is_fenced_once_and_not_after_a_cold_start_or_a_recovery() {
     let taken = borrowing(&image, OLD_BROKER);
     replay(&mut image, taken);
     assert!(image.borrowed.is_fenced("m", "t"));
+    assert_eq!(unsettled(&image, "m", ["t"]).map(|reason| reason.code), Some(ReasonCode::KafkaNotChanged));
     assert_eq!(borrowing(&image, OLD_BROKER), vec![]);
     assert!(is_withheld(&image, "m", "t", NEW_BROKER) && !is_withheld(&image, "m", "t", OLD_BROKER));
 }
