@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use kagami_tests::eventually::eventually;
+use kagami_tests::sites::Sites;
 use kagami_tests::{http, json_schema};
 use serde_json::{Value, json};
 
 use super::{Api, OPERATIONS, TOPIC, spec, start};
+use crate::recovery::status::run_next_commands;
 use crate::support::{LIMIT, Pair, Side};
 
 const RETENTION: &str = "mirror.deleted.topics.retention.ms";
@@ -104,6 +106,7 @@ async fn the_copy_of_a_deleted_topic_only_warns_and_expires_while_the_source_con
     let page =
         eventually("a healthy status", LIMIT, || async { succeeds(&here, "status").await.map(Some) }).await?;
     ensure!(page.contains("test") && page.contains("in about"), "{page}");
+    run_next_commands(&Sites::without_clusters()?, &page).await?;
     let metrics = http::get(&here.cluster.metrics_address(1), "/metrics").await?.body;
     ensure!(metrics.contains(r#"state="MIRRORING""#) && !metrics.contains(r#"state="FAILED""#), "{metrics}");
 

@@ -16,6 +16,7 @@ use kagami_tests::http::get;
 use kagami_tests::json_schema;
 use serde_json::Value;
 
+use crate::recovery::remedies::run_remedies;
 use crate::recovery::{DR, Stage};
 use crate::support::{LIMIT, Side, TOPIC_RESOURCE, Wanted, batch, slots, values};
 
@@ -80,6 +81,7 @@ async fn a_returned_source_whose_record_predates_the_failover_only_warns() -> Re
     let told =
         stage.sites.run_until("status --cluster berlin", |told| told.output.contains("lacks: 1")).await?;
     ensure!(told.output.contains(ReasonCode::LeftAtSource.text()), "{told:?}");
+    run_remedies(&stage.sites, "berlin", "left_at_source").await?;
     await_ready(&stage.berlin).await
 }
 
@@ -93,6 +95,7 @@ async fn a_site_whose_old_source_has_taken_over_again_is_told_to_fail_back() -> 
     stage.sites.kagami("mirror failover --cluster paris --all").await?;
     stage.paris.write("orders", 0, batch(&values("production", 3))).await?;
     await_failure(&stage.berlin, ReasonCode::SourceTakesWrites, "fail back here").await?;
+    run_remedies(&stage.sites, "berlin", "superseded").await?;
     await_failure(&stage.berlin, ReasonCode::TakenBack, "orders").await
 }
 

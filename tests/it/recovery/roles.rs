@@ -16,6 +16,7 @@ use protocol::messages::update_features_request::FeatureUpdateKey;
 use protocol::outcome::first_error;
 use serde_json::{Value, json};
 
+use super::remedies::run_remedies;
 use super::{DR, Stage};
 use crate::http_api::{Api, spec};
 use crate::support::{LIMIT, MIRROR_RESOURCE, Side, Wanted, batch};
@@ -187,6 +188,7 @@ async fn a_rehearsal_stops_no_producer_and_an_undo_or_an_operator_ends_the_notic
             site.get_until("/v1/status", |status| fails_as("production")(status) && names_both(status))
                 .await?;
         }
+        run_remedies(&stage.sites, if over_http { PARIS } else { BERLIN }, "two_production_sites").await?;
         berlin.operate(OPERATIONS, json!({"kind": "undo"}), "done").await?;
         for site in [&paris, &berlin] {
             site.get_until("/v1/status", |status| status["ready"] == true).await?;

@@ -7,6 +7,7 @@ use protocol::messages::update_features_request::FeatureUpdateKey;
 
 use super::sides::started_at_the_end;
 use super::*;
+use crate::recovery::remedies::run_remedies;
 use crate::support::{TOPIC_RESOURCE, batch};
 
 const SWITCHOVER: &str = "mirror switchover --cluster berlin --from paris --yes";
@@ -112,6 +113,7 @@ async fn a_copy_that_has_fallen_behind_the_log_start_keeps_its_history_until_an_
 
     let first_step = format!("--topic {TOPIC} --dry-run");
     stage.sites.run_until("status --cluster paris", |told| told.output.contains(&first_step)).await?;
+    run_remedies(&stage.sites, "paris", "gap_before_source").await?;
     let page = stage.sites.kagami(&format!("mirror failover --cluster paris --topic {TOPIC} --yes")).await?;
     ensure!(
         page.contains(&format!("--topic {TOPIC} --undo")) && !page.contains("Point the clients"),

@@ -5,6 +5,7 @@ use kagami_tests::transactional::Version;
 
 use super::teller::*;
 use super::*;
+use crate::recovery::remedies::await_remedies;
 
 /// The line needs most of a minute for the backlog.
 const BACKLOG_MEGABYTES: i64 = 16;
@@ -68,7 +69,9 @@ async fn older_transactions_go_on_and_delay_the_claim() -> Result<()> {
 
     stage.paris.faults(1).release(&marker)?;
     await_reason(&stage, "open transaction").await?;
+    let wait = await_remedies(&stage.sites, BERLIN, "sync_joining").await?.remove(0);
     open.commit().await?;
+    stage.sites.kagami(&wait).await?;
     await_sync(&stage.sites, BERLIN, "in_sync").await?;
     open.write(&BOOKS).await?;
     let _commit = open.commit_until(&stage.paris, STORED).await?;

@@ -7,6 +7,7 @@ use super::load::Load;
 use super::teller::*;
 use super::*;
 use crate::http_api::{Api, spec};
+use crate::recovery::remedies::run_remedies;
 use crate::share_delivery::member::{self, Member};
 
 /// Consumers of the leader and of the follower, and ListOffsets.
@@ -49,6 +50,7 @@ async fn nobody_sees_a_record_that_the_copy_lacks_and_other_topics_go_on() -> Re
     assert_eq!(await_hold(&stage.sites, PARIS, "blocked").await?.0, 1);
     let leader = stage.paris.leader(ORDERS, 0).await?;
     stage.paris.await_gauge(leader, "mirror_sync_blocked_partitions", 1.0..=1.0).await?;
+    run_remedies(&stage.sites, PARIS, "sync_blocked").await?;
     ensure_waits(&stage.paris, ORDERS, 0, repeated.clone()).await?;
     let refused = stage.paris.client.produce_with(ORDERS, 0, batch(&["acks=1"]), 1, SHORT_WAIT_MS).await?;
     ensure!(refused.error_code == ErrorCode::NotEnoughReplicas.code(), "{refused:?}");
@@ -148,6 +150,7 @@ async fn fallback_goes_on_alone_rejoins_by_itself_and_never_claims() -> Result<(
     let (code, hold) = await_hold(&stage.sites, PARIS, "lifted").await?;
     ensure!(code == 1 && hold["mode"] == "fallback", "exit code {code}: {hold}");
     stage.paris.await_gauge(1, "mirror_sync_lifted", 1.0..=1.0).await?;
+    run_remedies(&stage.sites, PARIS, "sync_lifted").await?;
     load.goes_on().await?;
 
     stage.sites.set_link(LINE);
@@ -210,5 +213,20 @@ async fn a_new_partition_and_a_new_topic_wait_from_their_first_record() -> Resul
     let told = done(&stage, FAILOVER).await?;
     ensure!(told["nothing_lost"] == true && told["sync_topics"] == both["topics"], "{told:#}");
     ensure!(told["covers_patterns"] == true, "{told:#}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_source_names_only_the_topics_whose_producers_are_blocked() -> Result<()> {
+    let mut stage = Stage::small().await?;
+    synchronise(&mut stage, &[(ORDERS, 1), (PAYMENTS, 1)], IMPATIENT).await?;
+    stage.berlin.faults(1).hold("mirror.append")?;
+    ensure_waits(&stage.paris, ORDERS, 0, batch(&["waits"])).await?;
+    await_hold(&stage.sites, PARIS, "blocked").await?;
+    let (_, status) = stage.sites.json("status --cluster paris").await?;
+    let mut findings = status["findings"].as_array().into_iter().flatten();
+    let blocked = findings.find(|found| found["code"] == "sync_blocked").context("no finding")?;
+    assert_eq!(blocked["problem"], format!("producers are blocked in 1 partition of {ORDERS}"));
+    assert_eq!(blocked["topics"], json!([ORDERS]));
     Ok(())
 }

@@ -3,7 +3,8 @@
 use anyhow::{Result, ensure};
 
 use super::trip::{FAIL_BACK, LEAVE};
-use super::{Case, Kafka, Trip};
+use super::{Case, Kafka, LIMIT, Trip};
+use crate::eventually::eventually;
 use crate::sites::Running;
 use crate::transactional::{Producer, Version};
 
@@ -62,7 +63,11 @@ async fn ensure_death_is_explained(mut trip: Trip, running: Running, topic: &str
     );
     let says_it = outcome.errors.contains("be fenced") && outcome.errors.trim_end().ends_with(&lift);
     ensure!(outcome.code != 0 && says_it, "{outcome:?}");
-    Ok(())
+    super::carrying::paste(&lift).await?;
+    eventually("the fence is lifted", LIMIT, || async {
+        Ok((trip.paris.configs(topic).await?["max.message.bytes"] == "500000").then_some(()))
+    })
+    .await
 }
 
 async fn a_switchover_that_loses_kagami_ends_with_the_way_to_lift_the_fence(kafka: Kafka) -> Result<()> {

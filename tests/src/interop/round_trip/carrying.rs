@@ -76,7 +76,7 @@ fn command<'a>(preview: &'a Value, words: &[&str]) -> Result<&'a str> {
 }
 
 /// As an operator pastes a line into a shell.
-async fn paste(line: &str) -> Result<()> {
+pub(super) async fn paste(line: &str) -> Result<()> {
     let mut shell = Command::new("bash");
     let tools = ["configs", "delete-records", "consumer-groups", "acls"]
         .map(|tool| format!("kafka-{tool}.sh() {{ \"$TOOL\" {tool} \"$@\"; }}; "));
