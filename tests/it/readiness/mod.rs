@@ -2,6 +2,7 @@
 
 mod arguments;
 mod missing_partitions;
+mod named_codes;
 mod reference;
 
 use std::time::Duration;
