@@ -1,5 +1,7 @@
 //! What a reverse mirror does not inherit. `parity` has the ordinary case.
 
+use kagami_tests::sites::Sites;
+
 use super::*;
 use crate::mirror::await_config;
 use crate::support::TOPIC_RESOURCE;
@@ -40,7 +42,16 @@ async fn a_dry_run_predicts_the_inherited_keys_and_the_others_only_warn() -> Res
         let configs = paris.get("/v1/mirrors/back").await?["configs"].take();
         assert_eq!(configs[acls], if dry_run { Value::Null } else { json!("TOPIC;orders") });
         assert_eq!(configs["mirror.groups.exclude"], "own");
+        for command in warnings.iter().filter(|_| !dry_run).filter_map(|one| one["command"].as_str()) {
+            let line = command.trim_start_matches("kagami ").replace("HOST:PORT", &pair.source.bootstrap());
+            Sites::without_clusters()?.kagami(&line).await?;
+        }
     }
+    let configs = paris.get("/v1/mirrors/back").await?["configs"].take();
+    ensure!(
+        configs[acls] == "TOPIC;orders,CLUSTER" && configs["mirror.groups.exclude"] == "test",
+        "{configs}"
+    );
     Ok(())
 }
 

@@ -184,6 +184,19 @@ impl SecuredMirror<'_> {
         Ok(commands)
     }
 
+    /// Waits for a finding of this mirror with this code, and returns its first command.
+    pub async fn await_remedy(self, code: &str) -> Result<String> {
+        eventually(code, LIMIT, || async {
+            let told = self.here.kagami("admin", &["status", "-o", "json"]).await?;
+            let status: Value = serde_json::from_str(&told.output)?;
+            let mut findings = status["findings"].as_array().into_iter().flatten();
+            let found = findings.find(|one| one["code"] == code && one["mirror"] == self.name);
+            ensure!(found.is_some(), "{}", status["findings"]);
+            Ok(found.and_then(|one| one["remedy"][0]["command"].as_str()).map(str::to_owned))
+        })
+        .await
+    }
+
     /// The user begins without rights and gets the rights one by one. The mirror names each missing right, and works
     /// with all of them.
     pub async fn needs_exactly_the_documented_rights(self) -> Result<()> {

@@ -8,6 +8,7 @@ use protocol::ErrorCode;
 use tokio::time::{Instant, sleep};
 
 use super::{action, ensure_refused, saved};
+use crate::recovery::status::next_commands;
 use crate::recovery::{DR, Stage};
 use crate::support::{LIMIT, Side, TOPIC_RESOURCE, Wanted, keyed, records_of, values_of};
 
@@ -55,6 +56,10 @@ async fn an_undo_cuts_what_was_written_here_although_the_source_has_compacted_th
         told.errors.contains("deleted keys can come back in compacted topics.\n  - Topic: orders"),
         "{told:?}"
     );
+    for line in next_commands(&told.errors)? {
+        let advised = stage.sites.run(line).await?;
+        ensure!(advised.code == 0 || advised.output.contains("DIFFERENT"), "{line}: {advised:?}");
+    }
     let done = action(&stage, "failover --cluster berlin --undo --yes", 0).await?;
     assert_eq!(done["cut"]["records"], 1);
     assert_eq!(values_of(&saved(&stage.berlin, 1, "orders", 0)?)?, ["test"]);

@@ -150,6 +150,11 @@ async fn a_stray_record_stops_the_switchover_until_a_repeated_failback(kafka: Ka
     trip.berlin.write(topic, 0, "later", 2).await?;
     let refusal = trip.refused(GO_HOME).await?;
     ensure!(refusal.contains("push_stray"), "{refusal}");
+    let page = trip.sites.run("status --cluster berlin").await?.output;
+    let mut advised = page.lines().filter_map(|line| line.strip_prefix("    kagami "));
+    let failback = advised.find(|line| line.starts_with("mirror failback")).unwrap_or_default();
+    ensure!(failback.contains("--dry-run"), "{page}");
+    trip.sites.kagami(failback).await?;
 
     let (early, late) = (trip.name("early"), trip.name("late"));
     for (group, offset) in [(early, 6), (late, 9)] {

@@ -59,7 +59,7 @@ async fn run_kafka_acls(mirror: SecuredMirror<'_>, remedy: &str) -> Result<()> {
     let words = remedy.split(' ').map(|word| match word {
         "kafka-acls.sh" => "acls",
         "admin.properties" => &login,
-        other => other,
+        other => other.trim_matches('\''),
     });
     kafka_tool(&words.collect::<Vec<_>>()).await?.success("kafka-acls").map(drop)
 }
@@ -70,7 +70,11 @@ async fn case_02_the_printed_command_gives_the_missing_right(mirror: SecuredMirr
     mirror.create(Protocol::SaslSsl, "PLAIN").await?;
     mirror.add().await?;
     mirror.copies().await?;
-    for remedy in mirror.remedies_for_another_user("bob").await? {
+    let remedies = mirror.remedies_for_another_user("bob").await?;
+    for code in ["source_cluster_hidden", "source_access_hidden"] {
+        run_kafka_acls(mirror, &mirror.await_remedy(code).await?).await?;
+    }
+    for remedy in remedies {
         run_kafka_acls(mirror, &remedy).await?;
     }
     mirror.copies().await?;
