@@ -4,6 +4,8 @@
 # chaos.sh --dance [--small] [--sync | --kafka] [--old-site] [--rounds N | --minutes N] [--seed S]
 # chaos.sh --teams --dance [--rounds N] [--seed S]
 # chaos.sh --sick-nodes [--case NAME,...] [--jobs N] [--seed S]
+# chaos.sh --mishaps [--kafka] [--case NAME,... [--without CODE]] [--jobs N] [--seed S]
+# chaos.sh --mishaps --calm --minutes N [--kafka] [--seed S]
 #
 # Breaks a cluster of three controllers and three brokers under load: kill -9 of one process or of all brokers at once,
 # SIGSTOP, clean restarts, links that are cut, slow or half-open, full disks. A second cluster copies from it and is
@@ -24,10 +26,13 @@
 # With --sick-nodes, a ready standby loses its source, and one of its nodes is dead, frozen, full or cut off. The failover
 # must end all the same. Each case prints the time until the last partition took a write (docs/development/testing.md).
 #
+# With --mishaps, a ready standby meets an ordinary mishap, such as a withdrawn permission. If its status stays healthy, a
+# failover must work. Otherwise the printed advice must work. With --calm, only harmless events happen, under load.
+#
 # KAGAMI_BIN is a folder with the built programs, `chaos` among them. Without it, the script makes a release build.
 set -euo pipefail
 here=$(cd -- "$(dirname -- "${BASH_SOURCE[0]}")" && pwd -P)
-case ${1:-} in -h | --help) sed -n '2,27s/^# \{0,1\}//p' "$0"; exit ;; esac
+case ${1:-} in -h | --help) sed -n '2,31s/^# \{0,1\}//p' "$0"; exit ;; esac
 [ -z "${KAGAMI_BIN:-}" ] || KAGAMI_BIN=$(realpath "$KAGAMI_BIN")
 cd "$here/.."
 if [ -z "${KAGAMI_BIN:-}" ]; then
@@ -35,7 +40,7 @@ if [ -z "${KAGAMI_BIN:-}" ]; then
   cargo build --release --locked --quiet -p kagami-tests --bin chaos
 fi
 chaos=${KAGAMI_BIN:-target/release}/chaos
-case " $* " in *" --dance "* | *" --lost-sites"* | *" --sick-nodes "*) exec "$chaos" "$@" ;; esac
+case " $* " in *" --dance "* | *" --lost-sites"* | *" --sick-nodes "* | *" --mishaps "*) exec "$chaos" "$@" ;; esac
 history=$(mktemp)
 trap 'rm -f "$history"' EXIT
 "$chaos" --history "$history" "$@"

@@ -7,6 +7,8 @@
 //! `chaos --money --lost-sites N [--sync] [--seed S]` moves the money test from a lost site to its copy, N times.
 //!
 //! `chaos --sick-nodes [--case NAME,...] [--jobs N] [--seed S]` fails over to a standby that has a sick node.
+//!
+//! `chaos --mishaps [--kafka] [--case NAME,...] [--jobs N] [--seed S]` checks that the status of a standby is true.
 
 // Tests start tasks as they like: the names and owners of clippy.toml are for the daemons.
 #![allow(clippy::disallowed_methods)]
@@ -20,7 +22,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::Parser;
-use kagami_tests::chaos::{self, Options, Until};
+use kagami_tests::chaos::{self, Options, Until, mishaps};
 use kagami_tests::dance::{self, Choice, Mode};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -49,7 +51,9 @@ struct Arguments {
     #[arg(long, conflicts_with = "lost_sites")]
     history: Option<PathBuf>,
     /// The long dance: failovers, failbacks, switchovers, drills and pauses between two clusters, under faults.
-    #[arg(long, group = "two_sites", conflicts_with_all = ["faults", "no_full_disks", "money", "history"])]
+    #[arg(long, groups = ["two_sites", "with_kafka"], conflicts_with_all = [
+        "faults", "no_full_disks", "money", "history",
+    ])]
     dance: bool,
     /// Ends the dance after so many rounds.
     #[arg(long, default_value_t = 200, requires = "dance")]
@@ -60,8 +64,8 @@ struct Arguments {
     /// Each Kagami cluster of the dance has one controller and one broker.
     #[arg(long, requires = "dance")]
     small: bool,
-    /// One site of the dance is a real Apache Kafka.
-    #[arg(long, requires = "dance", conflicts_with = "sync")]
+    /// One site of the dance, or the source of the mishap test, is a real Apache Kafka.
+    #[arg(long, requires = "with_kafka", conflicts_with = "sync")]
     kafka: bool,
     /// Up to three teams dance, each with a mirror of its own.
     #[arg(long, requires = "dance", conflicts_with_all = ["sync", "small", "kafka", "old_site", "minutes"])]
@@ -70,16 +74,27 @@ struct Arguments {
     #[arg(long, requires = "two_sites", conflicts_with = "kafka")]
     old_site: bool,
     /// Fails over to a standby with a dead, frozen, full or cut-off node, and prints the time of each case.
-    #[arg(long, conflicts_with_all = [
+    #[arg(long, group = "with_cases", conflicts_with_all = [
         "faults", "minutes", "no_full_disks", "money", "lost_sites", "history", "dance", "rounds", "sync", "small",
         "kafka",
     ])]
     sick_nodes: bool,
+    /// Applies ordinary mishaps to a standby. A healthy status must be true, and the advice of any other must work.
+    #[arg(long, groups = ["with_cases", "with_kafka"], conflicts_with_all = [
+        "faults", "no_full_disks", "money", "lost_sites", "history", "rounds", "sync", "small", "teams", "old_site",
+    ])]
+    mishaps: bool,
+    /// Only harmless events happen, under load. Prints for how long each answer of the status was unknown.
+    #[arg(long, requires_all = ["mishaps", "minutes"], conflicts_with_all = ["case", "jobs"])]
+    calm: bool,
+    /// The status of a debug build ignores this reason code, and each case must then expose a false "healthy".
+    #[arg(long, value_name = "CODE", requires_all = ["mishaps", "case"], conflicts_with_all = ["sick_nodes", "calm"])]
+    without: Option<String>,
     /// Runs only these cases, such as broker-full or broker-frozen+controller-dead.
-    #[arg(long, value_name = "NAME", value_delimiter = ',', requires = "sick_nodes")]
+    #[arg(long, value_name = "NAME", value_delimiter = ',', requires = "with_cases")]
     case: Vec<String>,
     /// Runs so many cases at once, one by default. More jobs disturb the times.
-    #[arg(long, requires = "sick_nodes")]
+    #[arg(long, requires = "with_cases")]
     jobs: Option<NonZeroUsize>,
 }
 
@@ -103,6 +118,7 @@ fn main() -> Result<ExitCode> {
         kafka: arguments.kafka,
         old_site: arguments.old_site,
     };
+    let jobs = arguments.jobs.map_or(1, NonZeroUsize::get);
     eprintln!("-- chaos, seed {}", options.seed);
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     runtime.block_on(async {
@@ -114,10 +130,18 @@ fn main() -> Result<ExitCode> {
                 Some(losses) => {
                     chaos::lost_site::run(options.seed, losses.get(), mode, arguments.old_site).await
                 }
-                None if arguments.sick_nodes => {
-                    let jobs = arguments.jobs.map_or(1, NonZeroUsize::get);
-                    chaos::sick::run(options.seed, &arguments.case, jobs).await
-                }
+                None if arguments.mishaps => match options.until {
+                    Until::Elapsed(lasts) => {
+                        anyhow::ensure!(arguments.calm, "--mishaps takes --minutes only with --calm");
+                        mishaps::calm::run(options.seed, arguments.kafka, lasts).await
+                    }
+                    Until::Faults(_) => {
+                        let (cases, kafka, without) = (arguments.case, arguments.kafka, arguments.without);
+                        mishaps::run(&mishaps::Options { seed: options.seed, cases, kafka, jobs, without })
+                            .await
+                    }
+                },
+                None if arguments.sick_nodes => chaos::sick::run(options.seed, &arguments.case, jobs).await,
                 None if arguments.teams => dance::teams::run(options.seed, arguments.rounds).await,
                 None if arguments.dance => dance::run(options.seed, options.until, choice).await,
                 None => Ok(chaos::run(&options).await?.line()),

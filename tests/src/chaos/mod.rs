@@ -18,6 +18,7 @@ mod copy;
 mod fault;
 mod groups;
 mod load;
+pub mod mishaps;
 mod money;
 pub mod sick;
 mod stage;
