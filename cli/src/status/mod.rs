@@ -2,6 +2,8 @@
 //! and `headline` and `page` display.
 
 pub mod headline;
+#[cfg(debug_assertions)]
+mod ignored_reasons;
 pub mod observe;
 mod page;
 #[cfg(test)]

@@ -99,6 +99,8 @@ impl Observer {
             Ok(seen) => seen,
             Err(why) => return Status::unreachable(access, now_ms(), &why),
         };
+        #[cfg(debug_assertions)]
+        super::ignored_reasons::drop_from(&mut report);
         self.remember(entry, &report.nodes);
         if report.other_production_sites().iter().any(|id| !self.known_clusters.contains_key(*id)) {
             self.known_clusters.extend(Box::pin(names_of_clusters()).await);
