@@ -77,7 +77,7 @@ impl MissingEvidence {
 
     pub fn reason(&self) -> DescribedReason {
         let reason = Reason::new(ReasonCode::NotKnown, self.detail());
-        DescribedReason { fails: self.affects_readiness(), ..reason.described() }
+        DescribedReason { fails: self.affects_readiness(), ..reason.reported() }
     }
 }
 
@@ -148,7 +148,8 @@ impl Answer {
     }
 }
 
-fn weakness(observation: &Observation) -> (bool, u8, i64) {
+/// Of several observations, the one with the greatest result counts.
+pub fn weakness(observation: &Observation) -> (bool, u8, i64) {
     let (rank, age_ms) = match *observation {
         Observation::NotUsed => (0, 0),
         Observation::Seen { age_ms, .. } => (1, age_ms),

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use common::metadata::MetadataImage;
+use kagami_mirror::answers::weakness;
 use kagami_mirror::evidence::{Evidence, EvidenceKind, Observation};
 
 use super::tier::uploads;
@@ -82,14 +83,5 @@ fn restore_point_read(broker: &BrokerContext, image: &MetadataImage) -> Observat
         None => Observation::NotUsed,
     };
     let unsaved = replicas.unsaved_records(image, limit_ms, config.tiering.copy_max_bytes_per_second);
-    unsaved.into_iter().chain([read]).max_by_key(|it| (it.is_overdue(), doubt(*it))).unwrap_or(read)
-}
-
-fn doubt(observation: Observation) -> (u8, i64) {
-    match observation {
-        Observation::NotUsed => (0, 0),
-        Observation::Seen { age_ms, .. } => (1, age_ms),
-        Observation::Unavailable => (2, 0),
-        Observation::Awaited { age_ms, .. } => (3, age_ms),
-    }
+    unsaved.into_iter().chain([read]).max_by_key(weakness).unwrap_or(read)
 }
