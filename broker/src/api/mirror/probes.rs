@@ -1,5 +1,6 @@
 //! The controllers' test writes and the test connections to the bootstrap listeners, as evidence and as reasons.
 
+use common::config::bootstrap::BootstrapListener;
 use kagami_mirror::evidence::{Evidence, EvidenceKind, Observation};
 use kagami_mirror::reason::{Reason, ReasonCode};
 use protocol::mirror::reason::DescribedReason;
@@ -27,9 +28,21 @@ pub(super) fn faults_of_mirror(broker: &BrokerContext, observed: &[Evidence]) ->
 
 pub(super) fn faults_of_listeners(broker: &BrokerContext) -> Vec<DescribedReason> {
     let faults = broker.moving.pairs().iter().filter_map(|pair| {
-        let why = pair.last_probe().1?;
+        let why = pair.last_probe().1.or_else(|| fault_of_mechanisms(broker, &pair.config))?;
         let detail = format!("{} at broker {}: {why}", pair.config.name, broker.node.id);
         Some(Reason::new(ReasonCode::ListenerFaulty, detail).reported())
     });
     faults.collect()
+}
+
+/// A client uses one SASL mechanism at both listeners, and a test connection ends before SASL.
+fn fault_of_mechanisms(broker: &BrokerContext, listener: &BootstrapListener) -> Option<&'static str> {
+    let config = broker.config.current();
+    let own = &config.security.sasl.get(&listener.name)?.mechanisms;
+    let ordinary = &config.security.sasl.get(&listener.hands_out)?.mechanisms;
+    let share_one = own.iter().any(|one| ordinary.iter().any(|other| one.mechanism == other.mechanism));
+    (!share_one).then_some(
+        "it sends clients to a listener that offers none of its SASL mechanisms. Give both listeners the same \
+         sasl.enabled.mechanisms, and restart the broker",
+    )
 }
