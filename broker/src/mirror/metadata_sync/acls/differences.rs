@@ -4,10 +4,20 @@ use common::security::acl::{Acl, Permission};
 use kagami_mirror::acl_command::{command, removal};
 use kagami_mirror::reason::{Reason, ReasonCode};
 
+/// The principal of an ACL that only closes its resource.
+pub const NO_CLIENT: &str = "User:skipped-by-mirror";
+
 /// An operator may have added the ACL for a client of this cluster, so no command removes it. After a failback it can
 /// also be the original of an ACL whose copy somebody has deleted. Nothing tells the two apart.
 pub fn only_here(acl: &Acl) -> Reason {
     Reason::new(ReasonCode::RemovedAtSource, format!("only this cluster has the ACL {acl}"))
+}
+
+/// An application that runs at the source could be refused after a failover, so this has a code that `status` shows.
+pub fn denies_only_here(acl: &Acl) -> Reason {
+    let detail =
+        format!("only this cluster has the ACL {acl}, so it can refuse clients that the source accepts");
+    Reason { command: removal(acl), ..Reason::new(ReasonCode::AclsDiffer, detail) }
 }
 
 /// The mirror has copied the ACL, and the source no longer lists it.
@@ -49,7 +59,7 @@ pub fn open_by_default() -> Reason {
 /// The command gives nobody a right, because the source has chosen the ACL (ADR 33).
 pub fn allows_more(skipped: &Acl) -> Reason {
     // `kagami acl add` takes only principals of the type User.
-    let for_nobody = Acl { principal: "User:skipped-by-mirror".into(), ..skipped.placeholder() };
+    let for_nobody = Acl { principal: NO_CLIENT.into(), ..skipped.placeholder() };
     let denies = skipped.permission == Permission::Deny;
     let closing = denies.then(|| command("add", skipped)).flatten().or_else(|| command("add", &for_nobody));
     Reason {
