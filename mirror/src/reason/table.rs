@@ -342,6 +342,9 @@ reason_codes! {
         so "Consumers cannot read these records from this replica."
         fix "check the disk or the bucket. The records are copied again if a running replica has them, or the source \
             while the topic is a copy." runbook "not-ready",
+    InvariantViolated "invariant_violated" Fails Records "a safety check has stopped a step of a broker"
+        so "This is a bug in Kagami. The records are unchanged, but the partition or the sweep may make no progress."
+        fix "save the broker's log for a bug report, and restart that broker." runbook "not-ready",
     StartsAboveSource "starts_above_source" Fails Coverage "the source has older records than the copy"
         so "After a failover, consumers could not read these records."
         fix "wait while this cluster copies them, or remove the obstacle named above.",
