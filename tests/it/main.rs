@@ -11,6 +11,8 @@ mod durability;
 mod failover;
 mod groups;
 mod http_api;
+#[cfg(debug_assertions)]
+mod invariants;
 mod json_schemas;
 mod markers;
 mod metadata;

@@ -439,6 +439,7 @@ impl MirrorPartition {
             Err(ProposalError::Refused(why) | ProposalError::Unavailable(why)) => {
                 self.pause(action, format!("controller: {why}"), at, out);
             }
+            Err(ProposalError::Violation(violation)) => self.pause(action, violation.to_string(), at, out),
         }
     }
 

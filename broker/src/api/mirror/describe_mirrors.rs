@@ -113,6 +113,8 @@ pub async fn handle(
     if request.include_readiness {
         response.log_damage = damage_outside_mirrors(mirroring, &image);
         response.evidence = Some(evidence::without_copy(&shared).iter().map(Evidence::described).collect());
+        let of_sweep = broker.replicas.violations().of_sweep(mirroring.broker);
+        response.log_damage.extend(of_sweep.map(|reason| reason.described()));
         response.login_trouble = broker.node.logins.readiness().err().map(text);
     }
     if request.include_tier {

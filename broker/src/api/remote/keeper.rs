@@ -243,6 +243,9 @@ async fn sweep(broker: &BrokerContext, image: &MetadataImage, deleted: &mut Dele
             gaps.iter().map(|(id, offset)| broker.replicas.suspect_at_leader(*id, *offset)).collect();
         join_all(asked).await;
     }
+    if let Err(SweepError::Violation(violation)) = &swept {
+        broker.replicas.violations().note_of_sweep(*violation);
+    }
     let error = if let Err(SweepError::Store(error)) = &swept { Some(error.clone()) } else { None };
     broker.points.note(|job| job.facts.sweep_error = error);
     swept.map_err(|error| error.to_string())

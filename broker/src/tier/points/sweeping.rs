@@ -1,6 +1,6 @@
 //! One sweep. It reads the kept points, and then lists and deletes a page at a time.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use common::ids::{Offset, TopicIdPartition};
 use common::metadata::MetadataImage;
@@ -14,8 +14,9 @@ use super::folders::{catalog, owner_object, release_of};
 use super::format::PointName;
 use super::reading::{self, AT_ONCE, ReadError, next_page};
 use super::release::MISSED_POINTS;
-use super::sweep::{Sweep, is_foreign, needs_of};
+use super::sweep::{Needed, Sweep, is_foreign, needs_of};
 use super::unlisted::Unlisted;
+use crate::invariant::{Violation, check, decides_wrongly};
 use crate::metadata::MetadataCache;
 use crate::tier::objects::Objects;
 use crate::tier::paths::{PROBES, Place, owner_folder, place_of};
@@ -42,6 +43,8 @@ pub enum SweepError {
     ListingIncomplete(String),
     #[error("the object `owner` is lost, or names an owner that has adopted this cluster's folder")]
     NotOwner,
+    #[error(transparent)]
+    Violation(#[from] Violation),
 }
 
 impl From<ReadError> for SweepError {
@@ -97,9 +100,12 @@ pub async fn sweep(
         return Err(SweepError::NotOwner);
     }
     sweep.needed.add(needs_of(&metadata.image()));
+    if decides_wrongly("wrong.sweep", owner.id) {
+        sweep.needed = Needed::default();
+    }
     let (mut has_logs, mut unlisted) = (false, Unlisted::of(&now, &folders));
     for folder in &folders {
-        has_logs |= sweep_folder(store, &sweep, folder, &catalog, deleted, &mut unlisted).await?;
+        has_logs |= sweep_folder(store, metadata, &sweep, folder, &catalog, deleted, &mut unlisted).await?;
     }
     gaps.extend(unlisted.gaps());
     let adoptions = image.tiers.earlier_owners.iter().filter(|earlier| earlier.adopted_ms.is_some()).count();
@@ -164,16 +170,18 @@ async fn plan(store: &Store, owner: &Owner, newest: PointName) -> Result<Option<
 /// Leaves the keys that this version does not write. Tells whether an object of a log stays.
 async fn sweep_folder(
     store: &Store,
+    metadata: &MetadataCache,
     sweep: &Sweep,
     folder: &Owner,
     catalog: &Catalog,
     deleted: &mut Deleted,
     unlisted: &mut Unlisted,
-) -> Result<bool, StoreError> {
+) -> Result<bool, SweepError> {
     let judged: BTreeSet<_> = catalog.of(folder).map(|name| (name.offset, name.term)).collect();
     let (mut listing, mut has_logs) = (store.list(&owner_folder(folder)), false);
     while let Some(page) = next_page(&mut listing).await? {
         let (mut keys, mut bytes) = (Vec::new(), 0_u64);
+        let mut of_logs: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for entry in page.objects {
             match place_of(folder, &entry.key) {
                 // A point that the first listing lacked may be of another history.
@@ -181,6 +189,9 @@ async fn sweep_folder(
                 Some(place) if sweep.deletes(folder, &place) => {
                     bytes = bytes.saturating_add(entry.size_bytes);
                     keys.push(entry.key);
+                    if let Place::Log(run, name) = place {
+                        of_logs.entry(run).or_default().push(name.offsets());
+                    }
                 }
                 Some(Place::Log(run, name)) => {
                     has_logs = true;
@@ -189,6 +200,7 @@ async fn sweep_folder(
                 _ => {}
             }
         }
+        check::sweep(&of_logs, metadata.image().tiers.partitions.values().flat_map(|tier| &tier.ranges))?;
         store.delete(&keys).await?;
         deleted.objects += keys.len() as u64;
         deleted.bytes = deleted.bytes.saturating_add(bytes);
