@@ -37,6 +37,8 @@ pub(super) struct Examiner {
     /// A reassignment waits for the next listing of all ranges.
     move_waits: bool,
     move_allowed_until_ms: Option<i64>,
+    /// A follower that moves away has not heard of a loss, and would delete what may be the last copy.
+    is_loss_untold: bool,
     /// With the time of its next check.
     unreadable: Option<(Unreadable, i64)>,
     /// Of the ranges at the last examination. Another run may be the mend.
@@ -145,7 +147,8 @@ impl Inner {
     pub(in crate::replica) fn obstacle_to_moving_away(&self, steady_ms: i64) -> Option<MoveObstacle> {
         let examiner = &self.repair.examiner;
         let is_listed = examiner.move_allowed_until_ms >= Some(steady_ms);
-        if (is_listed || examiner.move_waits) && self.has_what_bucket_lost() {
+        let is_untold = examiner.is_loss_untold && !self.log.read().remote_losses().is_empty();
+        if is_untold || ((is_listed || examiner.move_waits) && self.has_what_bucket_lost()) {
             return Some(MoveObstacle::LostObject);
         }
         (examiner.move_waits && !is_listed).then_some(MoveObstacle::AwaitsStore)
@@ -335,9 +338,15 @@ impl ReplicaManager {
             inner.repair.examiner.is_running = false;
         }
         if is_done {
-            stop.run_until_cancelled(self.tell_other_replicas(&partition)).await;
+            let have_heard =
+                stop.run_until_cancelled(self.tell_other_replicas(&partition)).await == Some(true);
             if due.is_for_move {
-                partition.lock().repair.examiner.move_allowed_until_ms = Some(now_ms + MOVE_ALLOWED_FOR_MS);
+                if !have_heard {
+                    warn!(%partition, "the move waits, because a leaving follower has not heard of a lost object");
+                }
+                let examiner = &mut partition.lock().repair.examiner;
+                examiner.move_allowed_until_ms = have_heard.then_some(now_ms + MOVE_ALLOWED_FOR_MS);
+                examiner.is_loss_untold = !have_heard;
             }
         }
     }
@@ -370,23 +379,25 @@ impl ReplicaManager {
     }
 
     /// A replica that is asked for uploaded offsets examines them too. So the leader learns what a follower has found,
-    /// and no election hides what the leader has found.
-    async fn tell_other_replicas(&self, partition: &Partition) {
-        let (losses, epoch) = {
+    /// and no election hides what the leader has found. Returns whether each running replica that moves away has heard.
+    async fn tell_other_replicas(&self, partition: &Partition) -> bool {
+        let (lost, epoch) = {
             let inner = partition.lock_for_job();
             let losses = inner.log.read().remote_losses();
-            (losses, inner.state.leader_epoch())
+            (Vec::from_iter(losses.iter().map(|lost| lost.start)), inner.state.leader_epoch())
         };
-        let replicas = self.image().partition(partition.id()).map(|it| it.registration.replicas.to_vec());
-        let (mut others, losses) = (replicas.unwrap_or_default(), &losses);
+        let (id, lost) = (partition.id(), &lost);
+        let replicas = self.image().partition(id).map(|it| it.registration.replicas.to_vec());
+        let mut others = replicas.unwrap_or_default();
         others.retain(|broker| *broker != self.context.local);
         let asking = others.into_iter().map(|broker| async move {
-            let replica = self.fetchers.donor(broker, partition.id(), epoch);
-            for lost in losses {
-                // The answer tells nothing that matters here, and the next examination asks again.
-                let _ = replica.read(lost.start, 1).await;
-            }
+            let has_heard = timeout(TELLING, self.fetchers.tell_losses(broker, id, epoch, lost)).await;
+            let leaves = self
+                .image()
+                .partition(id)
+                .is_some_and(|it| it.registration.removing_replicas.contains(&broker));
+            has_heard.unwrap_or(false) || !leaves || !self.context.is_alive(id, broker)
         });
-        let _ = timeout(TELLING, join_all(asking)).await;
+        !join_all(asking).await.contains(&false)
     }
 }
