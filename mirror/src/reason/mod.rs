@@ -29,11 +29,12 @@ pub enum Severity {
 pub const SEPARATOR: &str = "; ";
 
 impl ReasonCode {
-    pub const OF_THE_TIER: [ReasonCode; 7] = [
+    pub const OF_THE_TIER: [ReasonCode; 8] = [
         ReasonCode::RemoteUnreachable,
         ReasonCode::UploadBehind,
         ReasonCode::UploadsOff,
         ReasonCode::RestorePointOld,
+        ReasonCode::RestorePointUnreadable,
         ReasonCode::RestoreWindowTooLong,
         ReasonCode::RecordsForgotten,
         ReasonCode::SweepStopped,

@@ -653,6 +653,10 @@ reason_codes! {
     RestorePointOld "restore_point_old" Warns Backup "restore points are overdue"
         so "If newer records are deleted by mistake, you cannot restore them."
         fix "remove the cause named above. The unfenced broker with the lowest id writes the points.",
+    RestorePointUnreadable "restore_point_unreadable" Fails Backup "the newest restore point cannot be read"
+        so "A restore would have to use an older point, which can lack the newest records."
+        fix "stop whatever deletes, changes or denies objects in the bucket. Then wait for the next point, or restart \
+            the unfenced broker with the lowest id to get one at once.",
     RestoreWindowTooLong "restore_window_too_long" Warns Backup
         "the restore window needs more points than the cluster can list"
         so "While the list is full, the cluster accepts no new point. You could not restore the records of that time."

@@ -97,6 +97,8 @@ fn add_points_and_sweep(broker: &BrokerContext, facts: &PointFacts, reasons: &mu
             format!("broker {} has written none for {}{why}", broker.node.id, duration(facts.point_age));
         reasons.push(Reason::new(ReasonCode::RestorePointOld, detail));
     }
+    let unreadable = facts.unreadable_point.as_deref();
+    reasons.extend(unreadable.map(|why| Reason::new(ReasonCode::RestorePointUnreadable, why)));
     // Otherwise it would name the same cause again.
     if reasons.iter().all(|reason| reason.code != ReasonCode::RemoteUnreachable) {
         reasons.extend(facts.sweep_trouble.as_deref().map(|why| Reason::new(ReasonCode::SweepStopped, why)));
