@@ -80,4 +80,12 @@ mod tests {
         assert_eq!(acls_only_here(reasons[..2].iter()).len(), 2);
         assert!(acls_only_here(reasons[2..].iter()).is_empty());
     }
+
+    #[test]
+    fn each_fenced_topic_gets_the_command_that_lifts_its_fence() {
+        let fence = crate::borrowing::take_fence("orders", &Default::default());
+        let told = of(&[TopicStanding::default()], &[fence], "paris:9092").notes.remove(0).reason;
+        assert_eq!(told.code.as_str(), ReasonCode::KafkaStaysFenced.name());
+        assert!(told.command.unwrap().contains("paris:9092 --alter --topic orders --delete-config"));
+    }
 }

@@ -186,3 +186,16 @@ impl Report {
         told
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_wait_for_records_is_told_as_such() {
+        for (is_waiting, code) in [(true, ReasonCode::WaitsForRecords), (false, ReasonCode::NotKnown)] {
+            let report = Report { obstacle: Some("orders-0".to_owned()), is_waiting, ..Report::default() };
+            assert_eq!(report.described(0).obstacle_code.as_deref(), Some(code.name()));
+        }
+    }
+}
