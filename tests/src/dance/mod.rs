@@ -7,6 +7,7 @@ mod census;
 mod check;
 mod chores;
 mod defaults;
+mod drills;
 mod features;
 mod floor;
 mod groups;
@@ -272,7 +273,7 @@ impl Dance {
                 let undecided = self.floor.read(copy, &readable).await?;
                 let began = self.expect_writes_at_copy();
                 self.unused_standby = None;
-                self.floor.order(Verb::Drill, Some(round)).await?;
+                self.floor.drill(round).await?;
                 // The command has undone its failover already, so only the writes tell where the cut was.
                 let bounds = self.load.lowest_offsets(copy, readable.len(), began);
                 self.journal.note_failover(copy, &readable, &undecided, &bounds);
