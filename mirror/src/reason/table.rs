@@ -446,6 +446,9 @@ reason_codes! {
         so "Clients that list the bootstrap listeners find no cluster."
         fix "if this cluster is production, set mirror.bootstrap.first.cluster.id to its id, and restart the brokers. \
             If it has lost its data, fail over at the copy.",
+    ListenerFaulty "listener_faulty" Fails Clients "a bootstrap listener has failed its test connection"
+        so "Clients that use this address may not find production, now or after a failover."
+        fix "stop any other program that uses the port, or raise the limit named above. Otherwise restart the broker.",
     SourceStaysOpen "source_stays_open" Warns Clients "a failover would not close the bootstrap listener of the source"
         so "If the source returned after a failover, new clients could write there."
         fix "remove the cause named above.",
@@ -626,6 +629,9 @@ reason_codes! {
     LeaderImpaired "leader_impaired" Fails Failover "a leader cannot work, and no in-sync replica can take over"
         so "A failover cannot finish, and producers could not write after it."
         fix "remove the cause named above, or bring back another replica." runbook "failover-waits",
+    QuorumCannotWrite "quorum_cannot_write" Fails Failover "too few controllers have a working disk with free space"
+        so "A majority of the controllers must store a failover, so it might not finish."
+        fix "add space to these disks, or repair them. Remove none of the controllers' files." runbook "disk-full",
     BrokerImpaired "broker_impaired" Warns Cluster "a broker is impaired"
         so "Other in-sync replicas lead in its place where possible, so the cluster has less redundancy."
         fix "make room on its disk, or restore its network link. The broker then returns by itself.",
