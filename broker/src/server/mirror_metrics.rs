@@ -15,7 +15,7 @@ use protocol::mirror::roles::{DescribedRole, DescribedSite, ListenerState, Role}
 use protocol::mirror::synchronous::SyncState;
 
 use crate::api::BrokerContext;
-use crate::api::mirror::describe_mirrors::{damage_outside_mirrors, standing};
+use crate::api::mirror::describe_mirrors::{faults_outside_mirrors, standing};
 use crate::api::mirror::evidence;
 use crate::mirror::metrics::MirrorMetrics;
 use crate::mirror::to_kafka::push::Pushers;
@@ -61,7 +61,7 @@ pub(super) fn write(page: &mut Page<'_>, broker: &BrokerContext, image: &Metadat
     for (mirror, standing) in &standings {
         samples.add(&[("mirror", mirror)], f64::from(standing.is_ready));
     }
-    let mut reasons = damage_outside_mirrors(mirroring, image);
+    let mut reasons = faults_outside_mirrors(broker, image);
     reasons.extend(of_tier.iter().map(Reason::described));
     let of_cluster = answers(&reasons, &evidence::without_copy(&shared), Reporters::OneBroker);
     let help = "1 for this broker's answer to each question of the readiness check. The worst answer of all brokers counts";

@@ -35,7 +35,7 @@ use crate::mirror::lag::Silence;
 use crate::mirror::synchronous::settler;
 use crate::mirror::view::{Now, ViewEntry};
 
-use super::{bootstrap_of, evidence, text};
+use super::{bootstrap_of, evidence, probes, text};
 
 pub async fn handle(
     call: &Call,
@@ -90,7 +90,9 @@ pub async fn handle(
         if request.include_readiness && described.error_code == ErrorCode::None.code() {
             let observed = evidence::of_mirror(broker, &image, &described, &shared);
             described.evidence = Some(observed.iter().map(Evidence::described).collect());
-            described.readiness = Some(mirroring.readiness(&image, &described, &sees));
+            let mut reasons = mirroring.readiness(&image, &described, &sees);
+            reasons.extend(probes::faults_of_mirror(broker, &observed));
+            described.readiness = Some(reasons);
         }
         if request.include_consumers && call.may_quietly(Operation::ClusterAction, Resource::Cluster) {
             described.consumers = Box::pin(consumers::described(call, broker, &name)).await;
@@ -111,7 +113,7 @@ pub async fn handle(
         response.mirrors.push(described);
     }
     if request.include_readiness {
-        response.log_damage = damage_outside_mirrors(mirroring, &image);
+        response.log_damage = faults_outside_mirrors(broker, &image);
         response.evidence = Some(evidence::without_copy(&shared).iter().map(Evidence::described).collect());
         let of_sweep = broker.replicas.violations().of_sweep(mirroring.broker);
         response.log_damage.extend(of_sweep.map(|reason| reason.described()));
@@ -154,11 +156,16 @@ fn asked_names(request: &DescribeMirrorsRequest, image: &MetadataImage) -> Vec<S
     }
 }
 
-pub fn damage_outside_mirrors(mirroring: &Mirroring, image: &MetadataImage) -> Vec<DescribedReason> {
+pub fn faults_outside_mirrors(broker: &BrokerContext, image: &MetadataImage) -> Vec<DescribedReason> {
     let topics = image.topics.by_id.values();
     let ordinary =
         topics.filter(|topic| topic.mirror.as_ref().is_none_or(|of| !image.mirrors.contains_key(&of.mirror)));
-    ordinary.flat_map(|topic| mirroring.log_damage(topic)).map(|reason| reason.reported()).collect()
+    let damage =
+        ordinary.flat_map(|topic| broker.mirroring.log_damage(topic)).map(|reason| reason.reported());
+    // If there is a mirror, its check names the listeners.
+    let of_listeners =
+        if image.mirrors.is_empty() { probes::faults_of_listeners(broker) } else { Vec::new() };
+    damage.chain(of_listeners).collect()
 }
 
 /// A mirror as far as this broker knows it, for the metrics.
@@ -174,7 +181,8 @@ pub fn standing(broker: &BrokerContext, image: &MetadataImage, name: &str, share
     let mut described = describe(mirroring, image, name, &request, &HashMap::new());
     described.sync = mirroring.sync_part(image, &described, false, &|_| true);
     let observed = evidence::of_mirror(broker, image, &described, shared);
-    let reasons = mirroring.readiness(image, &described, &|_| true);
+    let mut reasons = mirroring.readiness(image, &described, &|_| true);
+    reasons.extend(probes::faults_of_mirror(broker, &observed));
     let answers = answers(&reasons, &observed, Reporters::OneBroker);
     let is_ready = is_ready(&reasons, answers.iter().flat_map(|answer| &answer.missing));
     Standing { is_ready, answers, sync: join_sync(&[described.sync.as_ref()], true).state }

@@ -17,6 +17,7 @@ pub fn of_broker(broker: &BrokerContext, image: &MetadataImage) -> Vec<Evidence>
         None => Observation::Seen { age_ms: 0, limit_ms: BEHIND_MS },
     };
     let mut evidence = vec![EvidenceKind::Coordinators.with(coordinators)];
+    evidence.extend(super::probes::evidence(broker));
     evidence.extend(storage_evidence::of_broker(broker, image));
     evidence
 }
