@@ -43,8 +43,12 @@ impl Mirroring {
         let is_accepted = image.synchronous.requests.get(name).is_some_and(|request| request.is_accepted);
         if sync.state != SyncState::Leaving {
             found.extend(idle_partition(image, described, self.broker.0));
-            // Before the source holds, a confirmation means nothing.
-            let troubles = progress.troubles.iter().filter(|_| is_accepted);
+            // Before the source holds, only a refusal matters, because it keeps the copy from joining.
+            let is_explained = found.iter().any(|reason| reason.code == ReasonCode::SyncRefused);
+            let troubles = progress
+                .troubles
+                .iter()
+                .filter(|(_, trouble)| is_accepted || (*trouble != LeaderTrouble::Silent && !is_explained));
             let worst = troubles.min_by_key(|(id, trouble)| (*trouble == LeaderTrouble::Silent, *id));
             found.extend(worst.and_then(|(id, trouble)| of_trouble(image, *id, trouble)));
             if is_accepted && coordinator == Some(self.broker) && commit_fetcher::is_wanted(image, name) {
