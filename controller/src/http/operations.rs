@@ -189,7 +189,10 @@ impl From<wire::DescribedOperation> for Operation {
         let planned = plan.iter().flat_map(|plan| &plan.reasons).filter(|one| !one.reason.fails);
         let planned = Vec::from_iter(planned.map(|one| reason_of_operation(one.reason.clone())));
         let plan = plan.map(|plan| Plan::of(operation.kind, &operation.mirror_name, plan, &access));
-        let wire::Inheritance { configs, warnings } = operation.progress.inheritance.unwrap_or_default();
+        let wire::Inheritance { configs, mut warnings } = operation.progress.inheritance.unwrap_or_default();
+        for command in warnings.iter_mut().filter_map(|reason| reason.command.as_mut()) {
+            *command = access.fill(command).into();
+        }
         let config = |one: MirrorConfig| (one.name.to_string(), one.value.map(|value| value.to_string()));
         Operation {
             plan,
