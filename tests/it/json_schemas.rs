@@ -31,6 +31,7 @@ impl Schemas {
             .with::<shapes::BootstrapListener>("bootstrap-listeners.json", Form::ListOrNull)
             .with::<shapes::Answer>("answer.json", Form::One)
             .with::<shapes::Check>("checks.json", Form::List)
+            .with::<kagami_report::drill::DrillDetails>("drill-details.json", Form::OneOrNull)
             .with::<shapes::FailoverReport>("failover-report.json", Form::OneOrNull)
             .with::<shapes::Finding>("finding.json", Form::One)
             .with::<shapes::OneGroup>("group-describe.json", Form::One)
