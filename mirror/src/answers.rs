@@ -200,12 +200,14 @@ pub fn answers(reasons: &[DescribedReason], evidence: &[Evidence], reporters: Re
     Question::ALL.map(answer).into()
 }
 
-/// Production could move here. A reason that fails makes its question `no`, or belongs to the health of the cluster.
+/// Production could move here: neither the health of the cluster nor any question but `backup` fails.
 pub fn is_ready<'a>(
     reasons: &[DescribedReason],
     missing: impl IntoIterator<Item = &'a MissingEvidence>,
 ) -> bool {
-    !reasons.iter().any(|reason| reason.fails) && !missing.into_iter().any(MissingEvidence::affects_readiness)
+    let question = |reason: &DescribedReason| ReasonCode::from_name(&reason.code)?.question();
+    !reasons.iter().any(|reason| reason.fails && question(reason) != Some(Question::Backup))
+        && !missing.into_iter().any(MissingEvidence::affects_readiness)
 }
 
 #[cfg(test)]
@@ -272,6 +274,14 @@ mod tests {
                 (expected, Some(10), [code].into())
             );
         }
+    }
+
+    #[test]
+    fn a_broken_backup_leaves_the_copy_ready() {
+        let codes = [ReasonCode::RestorePointUnreadable];
+        let (answer, is_ready) =
+            checked(EvidenceKind::RestorePointRead, &[FRESH], &codes, Reporters::AllBrokers);
+        assert_eq!((answer.outcome, is_ready), (No, true));
     }
 
     #[test]
