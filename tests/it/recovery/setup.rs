@@ -59,8 +59,7 @@ async fn cases_01_03_create_checks_the_source_and_may_be_repeated() -> Result<()
     comes_to(&stage, &format!("{dry_run} --topic taken"), 1, &["topics FAILED taken (the name exists here"])
         .await?;
     comes_to(&stage, &format!("{CREATE} --source berlin"), 1, &["identity FAILED"]).await?;
-    comes_to(&stage, &format!("{CREATE} --source 169.254.169.254:80"), 1, &["mirror.source.allowed.hosts"])
-        .await?;
+    comes_to(&stage, &format!("{CREATE} --source [fe80::1]:80"), 1, &["mirror.source.allowed.hosts"]).await?;
 
     one_broken_pair_is_named(&stage, &dry_run).await?;
     stage.sites.set_link_to(PARIS, 2, Link::Refused);

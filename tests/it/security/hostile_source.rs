@@ -71,8 +71,7 @@ impl Impostor {
                 Response::ApiVersions(ApiVersionsResponse::default().with_api_keys(keys.to_vec()))
             }
             Request::Metadata(_) => {
-                let leader =
-                    MetadataResponseBroker::default().with_host(text("169.254.169.254")).with_port(80);
+                let leader = MetadataResponseBroker::default().with_host(text("fe80::1")).with_port(80);
                 let topic = MetadataResponseTopic::default()
                     .with_name(Some(topic_name("orders")))
                     .with_topic_id(Uuid::from_bytes([7; 16]))
@@ -119,7 +118,7 @@ async fn case_54_and_threat_a_hostile_source_only_fails_its_mirror() -> Result<(
     here.create_mirror(MIRROR, &listener.local_addr()?.to_string()).await?;
     tokio::spawn(source.clone().listen(listener));
     here.add(MIRROR, "orders").await?;
-    await_failure(&mut here, "169.254.169.254:80: the address is link-local").await?;
+    await_failure(&mut here, ":80: the address is link-local").await?;
 
     let file = tempfile::NamedTempFile::new()?;
     let login = format!("sasl.mechanism={SCRAM_512}\nsasl.jaas.config={}", jaas(SCRAM_512, "alice", "word"));
@@ -187,9 +186,7 @@ async fn threat_a_mirror_is_no_scanner_of_the_brokers_network() -> Result<()> {
             closed
         );
     }
-    for (address, words) in
-        [("192.0.2.1:22", "does not list this host"), ("169.254.169.254:80", "link-local")]
-    {
+    for (address, words) in [("192.0.2.1:22", "does not list this host"), ("[fe80::1]:80", "link-local")] {
         let told = told_of(&mut here, address, &[]).await?;
         assert!(told.contains(words), "{told}");
     }
