@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use common::ids::{BrokerEpoch, BrokerId};
 use common::metadata::MetadataImage;
+use common::network::probe::Reception;
 use common::network::{self, Entrance, Limits};
 use common::service::Dispatcher;
 use kagami_mirror::role::listener;
@@ -61,6 +62,12 @@ fn bound(address: SocketAddr) -> io::Result<TcpSocket> {
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     Ok(socket)
+}
+
+/// A test connection tries one address, but a program on any address of the host keeps a wildcard listener from opening.
+/// Linux refuses this bind only if a socket listens.
+fn is_taken(address: SocketAddr) -> bool {
+    cfg!(target_os = "linux") && bound(address).is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
 }
 
 pub(super) struct BootstrapDoor {
@@ -159,7 +166,10 @@ impl BootstrapDoor {
     ) {
         loop {
             let should_be_open = *is_open.borrow();
-            let reception = self.entrance.probe.connect(address, is_served.load(Ordering::Relaxed)).await;
+            let reception = match is_served.load(Ordering::Relaxed) {
+                false if is_taken(address) => Some(Reception::Stranger),
+                is_served => self.entrance.probe.connect(address, is_served).await,
+            };
             let pause = self.pair.note_probe(should_be_open, reception);
             if timeout(pause, becomes(&mut is_open, !should_be_open)).await == Ok(false) {
                 return;
@@ -209,4 +219,19 @@ impl BootstrapDoor {
 /// `false`: the sender is gone.
 async fn becomes(is_open: &mut watch::Receiver<bool>, wanted: bool) -> bool {
     is_open.wait_for(|is_open| *is_open == wanted).await.is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn a_program_on_one_address_takes_a_closed_wildcard_port() {
+        let closed = bound(SocketAddr::from(([0, 0, 0, 0], 0))).unwrap();
+        let address = closed.local_addr().unwrap();
+        assert!(!is_taken(address));
+        let _other = std::net::TcpListener::bind(("127.0.0.2", address.port())).unwrap();
+        assert!(is_taken(address));
+    }
 }

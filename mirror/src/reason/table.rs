@@ -448,7 +448,8 @@ reason_codes! {
             If it has lost its data, fail over at the copy.",
     ListenerFaulty "listener_faulty" Fails Clients "a bootstrap listener has failed its test connection"
         so "Clients that use this address may not find production, now or after a failover."
-        fix "stop any other program that uses the port, or raise the limit named above. Otherwise restart the broker.",
+        fix "remove the cause named above. Restart the broker only if no other program has the port, because it \
+            could not start then.",
     SourceStaysOpen "source_stays_open" Warns Clients "a failover would not close the bootstrap listener of the source"
         so "If the source returned after a failover, new clients could write there."
         fix "remove the cause named above.",
