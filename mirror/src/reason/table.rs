@@ -553,7 +553,8 @@ reason_codes! {
     GroupOffsetsDiffer "group_offsets_differ" Warns Applications "group offsets can differ from the source"
         so "After a failover, consumers may not continue where they stopped."
         fix "if groups have their own offsets, stop their consumers in this cluster. The mirror's description lists \
-            them as left alone. If a setting is named above, change it unless it is intended.",
+            them as left alone, and says which of them to delete. If a setting is named above, change it \
+            unless it is intended.",
     NoAuthorizer "no_authorizer" Fails Applications "the source has ACLs, but this cluster has no authorizer"
         so "After a failover, every client could read and write every topic."
         fix "turn the authorizer on, or set mirror.acl.include=NONE on the mirror.",
