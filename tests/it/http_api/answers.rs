@@ -37,7 +37,7 @@ async fn await_answers(side: &Side, mirror: &str, answers: &str, is_healthy: boo
 }
 
 #[tokio::test]
-async fn the_answers_follow_a_copy_through_the_loss_of_its_source_and_a_failover() -> Result<()> {
+async fn the_answers_follow_a_copy_through_a_pause_the_loss_of_its_source_and_a_failover() -> Result<()> {
     let Pair { mut source, here } = start(spec(1), spec(1)).await?;
     let api = Api::of(&here.cluster, 101);
     api.mirror(&source).await?;
@@ -47,6 +47,11 @@ async fn the_answers_follow_a_copy_through_the_loss_of_its_source_and_a_failover
         "{text}"
     );
     await_answers(&source, "", NO_COPY, true).await?;
+
+    here.kagami(&["mirror", "pause", "--bootstrap-server", &here.bootstrap()]).await?;
+    await_answers(&here, "dr", "unknown no yes unknown yes not_used not_used", false).await?;
+    here.kagami(&["mirror", "resume", "--bootstrap-server", &here.bootstrap()]).await?;
+    await_answers(&here, "dr", COPYING, true).await?;
 
     source.stop(1)?;
     api.get_until("/v1/mirrors/dr", |dr| dr["answers"][1]["reasons"] == json!(["source_silent"])).await?;

@@ -47,6 +47,11 @@ pub fn of_mirror(
         of_jobs.retain(|evidence| evidence.kind == EvidenceKind::TopicListing);
         return [without_copy(shared), of_jobs].concat();
     }
+    if is_drill || image.is_paused(name) {
+        // The jobs rest, and the metric of a single broker could not tell that from jobs that run elsewhere.
+        let resting = [EvidenceKind::TopicListing, EvidenceKind::ConfigSync];
+        of_jobs.extend(resting.map(|kind| kind.with(Observation::Unavailable)));
+    }
     let fetches = EvidenceKind::SourceFetch.with(source_fetches(described, broker.mirroring.broker.0));
     [shared, &of_jobs, &[fetches]].concat()
 }
