@@ -159,5 +159,6 @@ pub fn readiness(status: &Status) -> Option<String> {
             Vec::from_iter(answers.iter().filter(|it| it.outcome == outcome).map(|it| it.question.id()));
         if ids.is_empty() { String::new() } else { format!(" {label}: {}.", ids.join(", ")) }
     });
-    Some(format!("Ready.{}", lists.concat()))
+    let result = if lists[0].is_empty() { "No fault is known" } else { "Ready" };
+    Some(format!("{result}.{}", lists.concat()))
 }

@@ -632,5 +632,8 @@ fn old_evidence_is_one_finding_and_an_old_backup_leaves_the_copy_ready() {
 #[test]
 fn an_older_broker_leaves_the_answers_unknown_and_the_status_healthy() {
     let status = status(vec![copying()], |report| report.nodes[0].evidence = None);
-    assert!(status.is_healthy() && page::text(&status).contains("Ready. Not checked: coverage, current"));
+    assert!(
+        status.is_healthy()
+            && page::text(&status).contains("No fault is known. Not checked: coverage, current")
+    );
 }
