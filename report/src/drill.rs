@@ -26,7 +26,7 @@ pub struct DrillDetails {
     /// The groups that an undo would remove now.
     groups_to_remove: Vec<String>,
     groups_removed: Vec<String>,
-    /// The other groups that have all their offsets from this drill.
+    /// The other groups that have got their first offset in this drill.
     groups_kept: Vec<String>,
     /// Why the lists may be incomplete.
     gaps: Vec<String>,

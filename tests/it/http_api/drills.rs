@@ -133,7 +133,7 @@ async fn the_undo_of_a_drill_removes_only_new_idle_groups_that_the_source_lacks(
     api.operate(OPERATIONS, json!({"kind": "undo", "topics": [TOPIC]}), "done").await?;
     let ended = await_drill(&api, "state", "ended").await?;
     assert_eq!(ended["groups_removed"], json!(["test"]));
-    assert_eq!(ended["groups_kept"], json!(["at-source", "with-member"]));
+    assert_eq!(ended["groups_kept"], json!(["at-source", "wider", "with-member"]));
     ensure!(!has_offset(&pair.here, "test").await?);
     for group in staying {
         ensure!(has_offset(&pair.here, group).await?, "{group} is gone");

@@ -10,10 +10,10 @@ use uuid::Uuid;
 use crate::group::rebalance::text;
 use crate::group::shard::{AllMembers, Group, GroupShard};
 
-/// A group that has all its offsets from one drill.
+/// A group that has got its first offset in a drill.
 pub struct TestGroup {
     pub id: StrBytes,
-    /// It has no member and no open transaction, and all its topics are undone.
+    /// It has no member, no open transaction and no offset from outside the drill, and all its topics are undone.
     pub is_removable: bool,
 }
 
@@ -48,14 +48,16 @@ impl GroupShard {
         will_be_undone: impl Fn(&str) -> bool,
     ) -> Option<TestGroup> {
         let group = self.group(id).filter(|group| !group.topics.is_empty())?;
-        if drill.is_nil() || group.creating_drills().any(|other| other != drill) {
+        if drill.is_nil() || !group.creating_drills().any(|id| id == drill) {
             return None;
         }
         let is_copy = |name: &str| {
             image.topic(name).and_then(|topic| topic.mirror.as_ref()).is_some_and(|of| !of.removed)
         };
         let is_undone = group.topics.iter().all(|(name, _)| is_copy(name) || will_be_undone(name));
-        let is_removable = is_undone && group.pending.is_empty() && !self.has_members(soft, id);
+        let is_only_of_drill = group.creating_drills().all(|id| id == drill);
+        let is_removable =
+            is_only_of_drill && is_undone && group.pending.is_empty() && !self.has_members(soft, id);
         Some(TestGroup { id: text(id), is_removable })
     }
 }

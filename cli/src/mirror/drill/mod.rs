@@ -162,7 +162,9 @@ pub async fn run(arguments: DrillArguments) -> Result<(), Failure> {
     }
     println!("At the end, the brokers save what your test has written in salvage files, and truncate it.");
     println!("Give the consumers of your test their own group ids.");
-    println!("The undo removes a group that is new, has no members, and does not exist at the source.");
+    println!(
+        "From metadata level 5, the undo removes a new group that has no members and is not at the source."
+    );
     println!(
         "Nothing is copied during the drill. If the source is lost meanwhile, its newer records are lost too."
     );

@@ -149,12 +149,16 @@ impl Report {
         let warnings = warnings.filter(|reason| code(reason) != Some(ReasonCode::RemovedAtSource));
         let warnings =
             Vec::from_iter(BTreeSet::from_iter(warnings.map(|reason| reason.code.to_string()))).join(", ");
+        let warnings = match warnings.is_empty() {
+            true => ready.as_ref().map(|_| "none".to_owned()),
+            false => Some(format!("{warnings} (see `kagami status`)")),
+        };
         let rows = [
             ("cluster id", details.map(|drill| drill.cluster_id.to_string())),
             ("source id", details.and_then(|drill| drill.source_cluster_id.as_deref()).map(str::to_owned)),
             ("versions", versions),
             ("ready", ready),
-            ("warnings", (!warnings.is_empty()).then(|| format!("{warnings} (see `kagami status`)"))),
+            ("warnings", warnings),
             ("failover", self.writable_after.map(|took| after("writable", took))),
             ("missing here", self.missing.clone()),
             ("test client", Some(client)),
