@@ -163,6 +163,11 @@ impl World {
             leads: local.partition.registration.leader == Some(node.id()),
         };
         let cuts = &local.partition.mirror.cuts;
+        if let Some(disk) = &mut self.broker_mut(node).disks[partition] {
+            // A restored log can be newer than the notes beside it.
+            let passed = cut::newest_passed(cuts, disk.log.epoch_at(disk.log.end() - 1));
+            disk.applied_cut = disk.applied_cut.max(passed);
+        }
         let Some(disk) = &self.broker(node).disks[partition] else { return };
         let noted = if self.is(Mutation::CutIsAppliedTwice) { None } else { disk.applied_cut };
         let Some(mut plan) = cut::plan(cuts, noted, replica) else { return };
