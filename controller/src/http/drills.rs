@@ -3,12 +3,18 @@
 use axum::Json;
 use axum::extract::{Extension, Path};
 use common::client::QUICK;
+use common::metadata::MetadataImage;
+use common::metadata::commands::Effect;
+use common::metadata::failover_reports::FAILOVER_REPORTS_LEVEL;
+use kagami_mirror::reason::{Reason, ReasonCode};
 use kagami_report::drill::DrillDetails;
-use protocol::mirror::describe_drill::DescribedDrill;
-use protocol::mirror::operations::{Kind, StartMirrorOperationRequest};
+use protocol::mirror::describe_drill::{ClientResult, DescribedDrill};
+use protocol::mirror::operations::{Kind, StartMirrorOperationRequest, State, Step};
+use protocol::mirror::reason::DescribedReason;
 use protocol::mirror::{DescribeDrillRequest, DescribeMirrorsRequest};
 use serde::Serialize;
 use utoipa::ToSchema;
+use uuid::Uuid;
 
 use super::error::ApiError;
 use super::status::{ask_brokers, of_mirror};
@@ -19,6 +25,35 @@ use super::{Client, no_broker};
 pub struct NewestDrill {
     /// Null: no broker remembers a drill of this mirror.
     drill: Option<DrillDetails>,
+    /// `running`, `undone`, `test_client_failed`, `became_failover` or `unknown`. Null if `drill` is.
+    result: Option<&'static str>,
+}
+
+fn result(image: &MetadataImage, mirror: &str, drill: &DescribedDrill) -> &'static str {
+    let undos = image.operations.iter().filter(|undo| {
+        undo.note.ends_drill == drill.id && !undo.validate_only && undo.progress.step == Step::Preparing
+    });
+    let undo = undos.max_by_key(|undo| undo.revision).map(|undo| undo.progress.state);
+    // This controller's metadata can be older than that of the brokers.
+    let open = image.mirrors.get(mirror).and_then(|known| known.mode.drill.as_ref());
+    let is_running = open.is_some_and(|open| open.id == drill.id) || undo == Some(State::Running);
+    match (has_become_failover(image, mirror, drill.id), drill.client_result) {
+        _ if is_running || drill.is_open || drill.is_undoing => "running",
+        (Some(true), _) => "became_failover",
+        (_, ClientResult::Running) => "running",
+        (_, ClientResult::Failed) => "test_client_failed",
+        (Some(false), _) if undo == Some(State::Done) => "undone",
+        _ => "unknown",
+    }
+}
+
+/// `None`: the history does not tell.
+fn has_become_failover(image: &MetadataImage, mirror: &str, drill: Uuid) -> Option<bool> {
+    let mut entries = image.commands.iter().filter(|entry| entry.mirror == mirror);
+    entries.find(|entry| entry.id == drill)?;
+    let mut until_next = entries.take_while(|entry| entry.verb != "drill");
+    (image.metadata_level() >= FAILOVER_REPORTS_LEVEL)
+        .then(|| until_next.any(|entry| entry.effect == Effect::MakesDrillFinal))
 }
 
 async fn describe(
@@ -61,6 +96,22 @@ pub(super) async fn before_undo(client: &Client, mirror: &str, topics: &[String]
     drill.is_open.then(|| DrillDetails::from(&*drill))
 }
 
+/// The drill that this undo has taken back, with a warning if its test client has failed.
+pub(super) async fn after_undo(
+    client: &Client,
+    mirror: &str,
+    undo: Uuid,
+) -> Option<(DrillDetails, Option<DescribedReason>)> {
+    let id = client.context.image().operations.get(undo)?.note.ends_drill;
+    if id.is_nil() {
+        return None;
+    }
+    let drill = describe(client, mirror, None).await.ok()?.filter(|drill| drill.id == id)?;
+    let warning = (drill.client_result == ClientResult::Failed)
+        .then(|| Reason::new(ReasonCode::TestClientFailed, drill.client_detail.to_string()).described());
+    Some((DrillDetails::from(&*drill), warning))
+}
+
 /// Shows what the brokers have observed in the newest drill: its test client, its applications and their groups.
 #[utoipa::path(
     get, path = "/v1/mirrors/{name}/drill", params(("name" = String, Path)),
@@ -74,5 +125,6 @@ pub(super) async fn get_drill(
     Path(name): Path<String>,
 ) -> Result<Json<NewestDrill>, ApiError> {
     let drill = describe(&client, &name, None).await?;
-    Ok(Json(NewestDrill { drill: drill.as_deref().map(DrillDetails::from) }))
+    let result = drill.as_deref().map(|drill| result(&client.context.image(), &name, drill));
+    Ok(Json(NewestDrill { drill: drill.as_deref().map(DrillDetails::from), result }))
 }

@@ -151,6 +151,7 @@ pub struct Operation {
     /// The response that starts a `drill` has it too, from just before the drill.
     copy: Option<MirrorStatus>,
     /// The dry run of an `undo` during a drill: that drill, with the groups that the undo would remove.
+    /// An `undo` that is done has its drill too, and a warning if the test client has failed by then.
     drill: Option<DrillDetails>,
     /// An operation with Apache Kafka: what it writes or changes there.
     at_kafka: Option<KafkaPreview>,
@@ -325,6 +326,15 @@ async fn completed(client: &Client, told: Option<wire::DescribedOperation>) -> R
     }
     if operation.dry_run && operation.kind == Kind::Undo && operation.state != State::Running {
         operation.drill = super::drills::before_undo(client, &operation.mirror, &operation.topics).await;
+    }
+    if operation.kind == Kind::Undo
+        && operation.state == State::Done
+        && !operation.dry_run
+        && let Some((drill, warning)) =
+            super::drills::after_undo(client, &operation.mirror, operation.id).await
+    {
+        operation.drill = Some(drill);
+        operation.warnings.extend(warning.as_ref().map(Reason::of));
     }
     let is_preview = operation.dry_run && matches!(operation.kind, Kind::Failover | Kind::Drill);
     if operation.state != State::Done || !is_preview {

@@ -253,6 +253,7 @@ reason_codes! {
     Unconfirmed "unconfirmed" Fails Failover "a leader has not confirmed that it accepts writes",
     LeftOutOfDrill "left_out_of_drill" Warns Coverage "the drill leaves out a topic that the source has deleted",
     NotInherited "not_inherited" Warns Failover "the reverse mirror has not inherited a config",
+    TestClientFailed "test_client_failed" Warns Applications "the drill has not passed, because its test client failed",
     TakenOver "taken_over" Fails Failover "the copy has taken over",
     TombstonesExpired "tombstones_expired" Warns Records "deleted keys can come back",
     OldestNotCopied "oldest_not_copied" Warns Coverage "the copy will at first lack the oldest records",

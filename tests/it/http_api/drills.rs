@@ -41,6 +41,10 @@ async fn await_drill(api: &Api, field: &str, value: &str) -> Result<Value> {
     Ok(api.get_until(DRILL, |told| told["drill"][field] == value).await?["drill"].clone())
 }
 
+async fn await_result(api: &Api) -> Result<Value> {
+    Ok(api.get_until(DRILL, |told| told["result"] != "running").await?["result"].clone())
+}
+
 async fn commit(side: &Side, group: &str, topic: &str) -> Result<()> {
     GroupOffset { group, topic }.commit(side.client.another(), 1, -1).await
 }
@@ -66,13 +70,14 @@ async fn await_no_client_topic(side: &Side) -> Result<()> {
 #[tokio::test]
 async fn a_drill_runs_a_client_and_its_report_names_what_was_tested() -> Result<()> {
     let (mut pair, api) = standby(spec(1).with("delete.topic.enable", "false")).await?;
-    assert_eq!(api.get(DRILL).await?, json!({"drill": null}));
+    assert_eq!(api.get(DRILL).await?, json!({"drill": null, "result": null}));
     pair.here.consume(TOPIC, 0).await?;
     let told = whole_drill(&pair.here, 0).await?;
     let (details, report) = (&told["details"], told["report"].as_str().unwrap_or_default());
     ensure!(details["test_client"] == "passed" && details["topics"] == json!([TOPIC]), "{told}");
     ensure!(details["applications"] == json!([]) && details["gaps"] == json!([]), "{told}");
     assert_eq!(api.get(DRILL).await?["drill"], *details);
+    assert_eq!(await_result(&api).await?, "undone");
     for side in [&pair.here, &pair.source] {
         let id = side.client.another().metadata(None).await?.cluster_id;
         ensure!(id.is_some_and(|id| report.contains(id.as_str())), "{report}");
@@ -149,14 +154,17 @@ async fn a_drill_that_has_become_a_failover_removes_no_group() -> Result<()> {
     api.operate(OPERATIONS, json!({"kind": "failover"}), "done").await?;
     command(&pair.here, 0, "mirror failover --undo --all --yes").await?;
     assert_eq!(await_drill(&api, "state", "ended").await?["groups_kept"], json!(["production"]));
+    assert_eq!(await_result(&api).await?, "became_failover");
 
     // For the next drill, the group is not new.
     api.operate(OPERATIONS, json!({"kind": "drill"}), "done").await?;
     for group in ["production", "test"] {
         commit(&pair.here, group, TOPIC).await?;
     }
+    assert_eq!(api.get(DRILL).await?["result"], "running");
     let undone = command(&pair.here, 0, "mirror failover --undo --yes").await?;
     ensure!(undone.contains("removed:\n  test\n"), "{undone}");
+    assert_eq!(await_result(&api).await?, "undone");
     ensure!(has_offset(&pair.here, "production").await? && !has_offset(&pair.here, "test").await?);
     Ok(())
 }
@@ -193,11 +201,21 @@ async fn a_drill_passes_untested_without_the_permissions_of_its_client() -> Resu
 
 #[tokio::test]
 async fn a_drill_fails_if_the_cluster_refuses_a_request_of_its_client() -> Result<()> {
-    let (mut pair, _) = standby(spec(1)).await?;
+    let (mut pair, api) = standby(spec(1)).await?;
     ensure!(!has_offset(&pair.here, "creates-the-offsets-topic").await?);
     pair.here.set_config(TOPIC_RESOURCE, OFFSETS_TOPIC, "max.message.bytes", "150").await?;
     let told = whole_drill(&pair.here, 1).await?;
     ensure!(told["details"]["test_client"] == "failed" && told["readiness"]["ready"] == true, "{told}");
+
+    api.operate(OPERATIONS, json!({"kind": "drill"}), "done").await?;
+    await_drill(&api, "state", "open").await?;
+    await_drill(&api, "test_client", "failed").await?;
+    let undo = api.operate(OPERATIONS, json!({"kind": "undo"}), "done").await?;
+    ensure!(
+        undo["warnings"][0]["code"] == "test_client_failed" && undo["drill"]["test_client"] == "failed",
+        "{undo}"
+    );
+    assert_eq!(await_result(&api).await?, "test_client_failed");
     await_no_client_topic(&pair.here).await
 }
 
