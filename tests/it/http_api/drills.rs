@@ -16,6 +16,8 @@ use crate::support::{LIMIT, Pair, Side, TOPIC_RESOURCE, batch};
 
 const DRILL: &str = "/v1/mirrors/dr/drill";
 const OTHER: &str = "other";
+#[cfg(debug_assertions)]
+const REMOVAL: &str = "drill.client.remove";
 
 async fn standby(here: ClusterSpec) -> Result<(Pair, Api)> {
     let pair = start(spec(1), here).await?;
@@ -222,7 +224,6 @@ async fn a_drill_fails_if_the_cluster_refuses_a_request_of_its_client() -> Resul
 #[cfg(debug_assertions)]
 #[tokio::test]
 async fn a_broker_that_dies_in_a_drill_leaves_no_topic_behind() -> Result<()> {
-    const REMOVAL: &str = "drill.client.remove";
     let (mut pair, api) = standby(spec(1)).await?;
     let faults = pair.here.faults(1);
     faults.hold(REMOVAL)?;
@@ -233,4 +234,24 @@ async fn a_broker_that_dies_in_a_drill_leaves_no_topic_behind() -> Result<()> {
     pair.here.kill(1)?;
     pair.here.restart(1)?;
     await_no_client_topic(&pair.here).await
+}
+
+#[cfg(debug_assertions)]
+#[tokio::test]
+async fn a_broker_gives_up_on_a_topic_that_it_cannot_delete_and_names_it() -> Result<()> {
+    let (mut pair, api) = standby(spec(1)).await?;
+    let faults = pair.here.faults(1);
+    faults.hold(REMOVAL)?;
+    api.operate(OPERATIONS, json!({"kind": "drill"}), "done").await?;
+    faults.reached(REMOVAL).await?;
+    pair.here.kill(101)?;
+    faults.release(REMOVAL)?;
+    eventually("the broker's warning", LIMIT, || async {
+        Ok(pair.here.cluster.log(1).contains("client was not deleted").then_some(()))
+    })
+    .await?;
+    pair.here.restart(101)?;
+    api.get_until(DRILL, |told| told["drill"]["gaps"].to_string().contains(DRILL_TOPIC_PREFIX))
+        .await
+        .map(drop)
 }

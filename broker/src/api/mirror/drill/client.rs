@@ -26,7 +26,7 @@ use protocol::outcome::first_error;
 use protocol::record_batch::BatchBuilder;
 use protocol::{ApiRequest, ErrorCode, Request, Response, StrBytes};
 use tokio::time::{Instant, sleep};
-use tracing::info;
+use tracing::{info, warn};
 use uuid::Uuid;
 
 use crate::api::BrokerContext;
@@ -36,7 +36,8 @@ use crate::api::admin::coordinator_topics::CoordinatorTopic;
 const PATIENCE: Duration = Duration::from_secs(20);
 const TIMEOUT_MS: i32 = 10_000;
 const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
-const LEFTOVER_PAUSE: Duration = Duration::from_secs(5);
+const REMOVAL_PATIENCE: Duration = Duration::from_secs(10);
+const REMOVAL_PAUSE: Duration = Duration::from_secs(1);
 const MOST_REPLICAS: i16 = 3;
 /// The protocol and the instance id of the member. As a static member, a second attempt replaces the first.
 const MEMBER: &str = "kagami-drill";
@@ -77,22 +78,20 @@ pub async fn run(broker: Arc<BrokerContext>, drill: Uuid) {
     };
     info!(%drill, result = result.name(), %detail, "the client of a drill has ended");
     fault::point("drill.client.remove", broker.mirroring.broker).await;
+    let began = Instant::now();
     // A failure must reach the report even if the same cause holds up the removal.
     if result != ClientResult::Failed {
-        client.remove().await;
+        let _ = client.remove().await;
     }
     broker.mirroring.drills.change(drill, |notes| {
         (notes.described.client_result, notes.described.client_detail) = (result, detail.into());
     });
-    remove_leftovers(broker.clone(), drill).await;
+    client.finish_removal(drill, began).await;
 }
 
 pub async fn remove_leftovers(broker: Arc<BrokerContext>, drill: Uuid) {
     let client = Client { broker: &broker, name: drill_topic(drill).into() };
-    while client.has_topic() {
-        client.remove().await;
-        sleep(LEFTOVER_PAUSE).await;
-    }
+    client.finish_removal(drill, Instant::now()).await;
 }
 
 struct Client<'a> {
@@ -227,10 +226,27 @@ impl Client<'_> {
         Err(Stop::Failed("the marker of the aborted transaction has not reached the partition".to_owned()))
     }
 
-    /// Errors do not count: the caller looks whether the topic is gone, and a group without offsets expires.
-    async fn remove(&self) {
+    /// Gives up after a while, but returns only when the topic is gone. Otherwise each change of the metadata would
+    /// start the removal again.
+    async fn finish_removal(&self, drill: Uuid, began: Instant) {
+        let topic = self.name.as_str();
+        while let Err(Stop::NotTested(why) | Stop::Failed(why) | Stop::Refused(why)) = self.remove().await {
+            if began.elapsed() >= REMOVAL_PATIENCE && self.has_topic() {
+                warn!(topic, %why, "the topic of a drill's client was not deleted");
+                let gap = format!("could not delete the test client's topic {topic}: {why}");
+                self.broker.mirroring.drills.change(drill, |notes| notes.add_gap(&gap));
+                break;
+            }
+            sleep(REMOVAL_PAUSE).await;
+        }
+        let mut images = self.broker.metadata.watch();
+        let _ = images.wait_for(|image| image.topic(topic).is_none()).await;
+    }
+
+    /// Only the topic's deletion counts, because a group without offsets expires.
+    async fn remove(&self) -> Result<(), Stop> {
         if !self.has_topic() {
-            return;
+            return Ok(());
         }
         let coordinator = self.broker.groups.coordinator_of(&self.broker.metadata.image(), &self.name);
         if let Some(coordinator) = coordinator {
@@ -243,7 +259,7 @@ impl Client<'_> {
         }
         let topic = DeleteTopicState::default().with_name(Some(TopicName(self.name.clone())));
         let request = DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
-        let _ = self.ask(self.broker.mirroring.broker, request).await;
+        self.ask(self.broker.mirroring.broker, request).await.map(drop)
     }
 
     /// A cluster may be too small for transactions on purpose. The readiness check tells whether the source uses them.
