@@ -2,18 +2,27 @@
 
 use std::time::Duration;
 
+use kagami_mirror::reason::ReasonCode;
 use protocol::mirror::DescribeMirrorsRequest;
 use protocol::mirror::roles::{ClientListener, DescribedListener, DescribedSite, ListenerState, Role};
 use tokio::time::{Instant, sleep};
 
 use crate::admin::printable;
 use crate::session::Session;
+use crate::verdict::Verdict;
 
 /// A broker opens its listener a moment after it shows the partitions as writable.
 const OPENS_WITHIN: Duration = Duration::from_secs(2);
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
-/// The name of a bootstrap listener of the mirror that is open. `None`: the cluster has reported none.
+pub const FAULTY: &str =
+    "The bootstrap listener is FAULTY, so clients may not move by themselves. `kagami status` tells why.";
+
+pub fn has_faulty_listener(verdict: &Verdict) -> bool {
+    verdict.with_code(ReasonCode::ListenerFaulty).next().is_some()
+}
+
+/// The name of a bootstrap listener of the mirror that its role opens. `None`: the cluster has reported none.
 pub async fn open_listener(session: &mut Session, mirror: &str) -> Option<String> {
     let began = Instant::now();
     loop {

@@ -97,7 +97,12 @@ async fn another_program_on_the_bootstrap_port_fails_the_check_before_and_after_
     let other_program = TcpListener::bind(&bootstrap_listeners::addresses(&here.cluster)[0]).await?;
     here.await_gauge(1, &gauge("dr", "clients", "no"), 1.0..).await?;
     ensure!(!await_one_answer(&here, Some("listener_faulty")).await?);
-    api.operate(OPERATIONS, json!({"kind": "failover"}), "done").await?;
+    here.await_gauge(1, &gauge("", "clients", "no"), 1.0..).await?;
+    let told = here.kagami(&["mirror", "failover", "--bootstrap-server", &here.bootstrap(), "--all"]).await?;
+    ensure!(
+        told.contains("is FAULTY") && told.contains("bootstrap.servers=") && !told.contains("is open"),
+        "{told}"
+    );
     await_log(&here, "cannot open the bootstrap listener").await?;
     let status = await_answer(&api, "clients", "no").await?;
     ensure!(status["findings"].to_string().contains("BOOT at broker 1: another program"), "{status}");
@@ -123,8 +128,18 @@ async fn production_without_a_mirror_finds_a_full_listener_and_counts_no_test_co
 
     side.await_gauge(1, &gauge("", "clients", "no"), 1.0..).await?;
     await_one_answer(&side, Some("listener_faulty")).await?;
+
+    // A mirror that the listener does not follow neither gets the fault nor hides it.
+    let (api, third) = (Api::of(&side.cluster, 101), Side::start(spec(1)).await?);
+    api.expect(201, "PUT /v1/mirrors/other", json!({"configs": {"bootstrap.servers": third.bootstrap()}}))
+        .await?;
+    side.await_gauge(1, &gauge("other", "clients", "not_used"), 1.0..).await?;
+    let status = await_answer(&api, "clients", "no").await?;
+    ensure!(answer(&status["mirrors"][0], "clients")["answer"] == "not_used", "{status}");
+    side.kagami(&["mirror", "delete", "--bootstrap-server", &side.bootstrap(), "--mirror", "other"]).await?;
+
     drop(client);
-    await_answer(&Api::of(&side.cluster, 101), "clients", "yes").await?;
+    await_answer(&api, "clients", "yes").await?;
     await_one_answer(&side, None).await?;
     side.await_gauge(1, r#"connections_accepted_total{listener="BOOT"}"#, 1.0..=1.0).await?;
     side.await_gauge(1, r#"connections_refused_total{listener="BOOT"}"#, ..=0.0).await

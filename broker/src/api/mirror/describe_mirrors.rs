@@ -91,7 +91,7 @@ pub async fn handle(
             let observed = evidence::of_mirror(broker, &image, &described, &shared);
             described.evidence = Some(observed.iter().map(Evidence::described).collect());
             let mut reasons = mirroring.readiness(&image, &described, &sees);
-            reasons.extend(probes::faults_of_mirror(broker, &observed));
+            reasons.extend(probes::faults_of_mirror(broker, &image, &name, &observed));
             described.readiness = Some(reasons);
         }
         if request.include_consumers && call.may_quietly(Operation::ClusterAction, Resource::Cluster) {
@@ -162,9 +162,10 @@ pub fn faults_outside_mirrors(broker: &BrokerContext, image: &MetadataImage) -> 
         topics.filter(|topic| topic.mirror.as_ref().is_none_or(|of| !image.mirrors.contains_key(&of.mirror)));
     let damage =
         ordinary.flat_map(|topic| broker.mirroring.log_damage(topic)).map(|reason| reason.reported());
-    // If there is a mirror, its check names the listeners.
-    let of_listeners =
-        if image.mirrors.is_empty() { probes::faults_of_listeners(broker) } else { Vec::new() };
+    // The check of a mirror names the listeners that follow it.
+    let of_listeners = probes::faults_of_listeners(broker, |pair| {
+        !image.mirrors.keys().any(|name| pair.follows_mirror(image, name))
+    });
     damage.chain(of_listeners).collect()
 }
 
@@ -182,7 +183,7 @@ pub fn standing(broker: &BrokerContext, image: &MetadataImage, name: &str, share
     described.sync = mirroring.sync_part(image, &described, false, &|_| true);
     let observed = evidence::of_mirror(broker, image, &described, shared);
     let mut reasons = mirroring.readiness(image, &described, &|_| true);
-    reasons.extend(probes::faults_of_mirror(broker, &observed));
+    reasons.extend(probes::faults_of_mirror(broker, image, name, &observed));
     let answers = answers(&reasons, &observed, Reporters::OneBroker);
     let is_ready = is_ready(&reasons, answers.iter().flat_map(|answer| &answer.missing));
     Standing { is_ready, answers, sync: join_sync(&[described.sync.as_ref()], true).state }

@@ -40,6 +40,9 @@ pub fn of_mirror(
     shared: &[Evidence],
 ) -> Vec<Evidence> {
     let name = described.mirror_name.as_str();
+    let mut of_broker = super::probes::evidence_of_listeners(broker, |pair| pair.follows_mirror(image, name));
+    of_broker.extend(shared.iter().filter(|evidence| evidence.kind != EvidenceKind::ListenerProbe));
+    let shared = of_broker.as_slice();
     let mut of_jobs = broker.mirroring.manager.mirrors().evidence(name);
     let is_drill = image.mirrors.get(name).is_some_and(|mirror| mirror.mode.drill.is_some());
     if mirrored(image, name).next().is_none() && !is_drill {

@@ -18,7 +18,7 @@ pub mod list_open_transactions;
 pub mod list_source_topics;
 pub mod plan_mirror;
 pub mod preview_operation;
-mod probes;
+pub mod probes;
 pub mod read_mirror_states;
 pub mod resume;
 mod source_groups;

@@ -1,23 +1,40 @@
 //! The controllers' test writes and the test connections to the bootstrap listeners, as evidence and as reasons.
 
 use common::config::bootstrap::BootstrapListener;
+use common::metadata::MetadataImage;
 use kagami_mirror::evidence::{Evidence, EvidenceKind, Observation};
 use kagami_mirror::reason::{Reason, ReasonCode};
 use protocol::mirror::reason::DescribedReason;
 
 use crate::api::BrokerContext;
+use crate::api::moving::ListenerPair;
 
 pub(super) fn evidence(broker: &BrokerContext) -> Vec<Evidence> {
-    let pairs = broker.moving.pairs();
-    let of_listeners =
-        pairs.iter().map(|pair| pair.last_probe().0).chain(pairs.is_empty().then_some(Observation::NotUsed));
-    let of_controllers = EvidenceKind::ControllerWrite.with(broker.controller.pulses.controller_write().0);
-    of_listeners.map(|seen| EvidenceKind::ListenerProbe.with(seen)).chain([of_controllers]).collect()
+    let mut evidence = evidence_of_listeners(broker, |_| true);
+    evidence.push(EvidenceKind::ControllerWrite.with(broker.controller.pulses.controller_write().0));
+    evidence
+}
+
+pub(super) fn evidence_of_listeners(
+    broker: &BrokerContext,
+    counts: impl Fn(&ListenerPair) -> bool,
+) -> Vec<Evidence> {
+    let pairs = broker.moving.pairs().iter().filter(|pair| counts(pair));
+    let mut observed = Vec::from_iter(pairs.map(|pair| pair.last_probe().0));
+    if observed.is_empty() {
+        observed.push(Observation::NotUsed);
+    }
+    observed.into_iter().map(|seen| EvidenceKind::ListenerProbe.with(seen)).collect()
 }
 
 /// `observed` is the mirror's evidence. A mirror without a copy needs no failover.
-pub(super) fn faults_of_mirror(broker: &BrokerContext, observed: &[Evidence]) -> Vec<DescribedReason> {
-    let mut faults = faults_of_listeners(broker);
+pub(super) fn faults_of_mirror(
+    broker: &BrokerContext,
+    image: &MetadataImage,
+    mirror: &str,
+    observed: &[Evidence],
+) -> Vec<DescribedReason> {
+    let mut faults = faults_of_listeners(broker, |pair| pair.follows_mirror(image, mirror));
     if !observed.contains(&EvidenceKind::ControllerWrite.with(Observation::NotUsed))
         && let (_, Some(why)) = broker.controller.pulses.controller_write()
     {
@@ -26,8 +43,11 @@ pub(super) fn faults_of_mirror(broker: &BrokerContext, observed: &[Evidence]) ->
     faults
 }
 
-pub(super) fn faults_of_listeners(broker: &BrokerContext) -> Vec<DescribedReason> {
-    let faults = broker.moving.pairs().iter().filter_map(|pair| {
+pub fn faults_of_listeners(
+    broker: &BrokerContext,
+    counts: impl Fn(&ListenerPair) -> bool,
+) -> Vec<DescribedReason> {
+    let faults = broker.moving.pairs().iter().filter(|pair| counts(pair)).filter_map(|pair| {
         let why = pair.last_probe().1.or_else(|| fault_of_mechanisms(broker, &pair.config))?;
         let detail = format!("{} at broker {}: {why}", pair.config.name, broker.node.id);
         Some(Reason::new(ReasonCode::ListenerFaulty, detail).reported())

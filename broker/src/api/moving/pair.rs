@@ -52,6 +52,14 @@ impl ListenerPair {
         self.known.read().facts.clone()
     }
 
+    /// Whether this mirror of the cluster decides the state of the listener.
+    pub fn follows_mirror(&self, image: &MetadataImage, mirror: &str) -> bool {
+        match listener::followed(image, &self.facts()) {
+            Some(role) => role.has_local(mirror),
+            None => *self.config.mirror == *mirror,
+        }
+    }
+
     pub(super) fn by_role(&self, image: &MetadataImage) -> ListenerState {
         let judged = self.known.read().by_role;
         if let Some((_, state)) = judged.filter(|(offset, _)| *offset == image.offset) {

@@ -385,6 +385,9 @@ fn next_steps(before: &Preview, places: &Places) -> Vec<String> {
         }
         None => vec![format!("1. Point the clients to {here}{servers}")],
     };
+    if clients::has_faulty_listener(&before.look.verdict) {
+        steps.push(format!("   {}", clients::FAULTY));
+    }
     steps.extend([
         format!("2. Check that the consumers have reconnected: kagami group list {broker_flags} {mirror}"),
         format!(

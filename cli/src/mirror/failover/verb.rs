@@ -173,12 +173,15 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
     if !consent.will_ask() {
         println!("{}", pages::beginning(&before, &places));
     }
+    let has_faulty_listener = clients::has_faulty_listener(&before.look.verdict);
     let mut progress = Progress::begin();
     let mut on_progress = |standing: &Standing| progress.show(&standing.line("writable"));
     let over = finish(&mut session, &mirror, before, &command, began, &mut on_progress).await?;
     drop(progress);
     if over.standing.left.is_empty() {
-        places.open_listener = Box::pin(clients::open_listener(&mut session, &mirror)).await;
+        if !has_faulty_listener {
+            places.open_listener = Box::pin(clients::open_listener(&mut session, &mirror)).await;
+        }
         if places.open_listener.is_none() {
             places.bootstrap = Box::pin(clients::bootstrap_servers(&mut session)).await;
         }

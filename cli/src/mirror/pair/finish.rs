@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::steps::step_done;
 use super::way_back::WayBack;
 use super::{PEER_PATIENCE, Pair, and, left_behind, pause_since, topic_names};
-use crate::admin::gather::describe_all;
+use crate::admin::gather::{describe_all, settled_verdict};
 use crate::admin::history::milliseconds;
 use crate::admin::wait::Standing;
 use crate::failure::Failure;
@@ -77,7 +77,15 @@ pub async fn tell_end(
         Err(failure) => return Err(and(failure, &Box::pin(outlook(pair, topics)).await)),
     };
     step_done(5, &format!("{source} copies from {copy}: {count} of {count} MIRRORING")).await;
-    match Box::pin(clients::open_listener(&mut pair.copy, &pair.mirror)).await {
+    let mut listener = Box::pin(clients::open_listener(&mut pair.copy, &pair.mirror)).await;
+    if listener.is_some()
+        && let Ok(verdict) = settled_verdict(&mut pair.copy, &pair.mirror, |_| true).await
+        && clients::has_faulty_listener(&verdict)
+    {
+        println!("{}", clients::FAULTY);
+        listener = None;
+    }
+    match listener {
         Some(listener) => println!("{}", clients::advice(&listener, &copy, &source).join("\n")),
         None => match Box::pin(clients::bootstrap_servers(&mut pair.copy)).await {
             Some(servers) => println!("Clients: bootstrap.servers={servers}"),
