@@ -100,6 +100,7 @@ async fn cases_26_27_29_drills_end_in_three_ways_and_the_history_survives_a_rest
     }
     let preview = stage.sites.kagami("mirror drill --cluster berlin --for 1s --dry-run").await?;
     ensure!(preview.contains("The drill makes 1 partition writable"), "{preview}");
+    ensure!(preview.contains("only until the drill ends"), "{preview}");
 
     let told = mirror(&stage, 0, "drill --for 1s --yes --report drill.txt").await?;
     ensure!(told["failover_ms"].is_i64() && told["undo_ms"].is_i64(), "{told}");

@@ -156,6 +156,9 @@ pub async fn run(arguments: DrillArguments) -> Result<(), Failure> {
         }
         let count = words::count(scope.partitions.len(), "partition");
         println!("The drill makes {count} writable here for {}.", words::duration(arguments.length));
+        println!(
+            "The effects of its failover last only until the drill ends. Then the mirror catches up with the source."
+        );
         for (name, text) in preview.rows(&preview.source()) {
             println!("  {name:<16}{text}");
         }
