@@ -14,7 +14,7 @@ use protocol::StrBytes;
 use protocol::messages::describe_configs_response::DescribeConfigsResult;
 use protocol::mirror::borrowed::{BorrowAction, BorrowChange};
 
-use super::kafka_tools::quoted;
+use super::kafka_tools::{KafkaTools, quoted};
 use super::reason::{Reason, ReasonCode};
 
 /// Kafka's values reach the metadata log and the operator's terminal. All keys that a mirror borrows have short values.
@@ -209,7 +209,7 @@ pub fn reasons<'a>(image: &'a MetadataImage, mirror: &'a str) -> impl Iterator<I
             (BorrowStage::Lost, _) => Reason::new(ReasonCode::FenceLost, "somebody has lifted it at Kafka"),
             (BorrowStage::Held, Purpose::PermanentFence) if is_copy => {
                 Reason::new(ReasonCode::ReadOnlySource, "the fence of a switchover stands at Kafka")
-                    .mended_by(lift_command(bootstrap_of(image, mirror), topic, &borrowed.keys))
+                    .mended_by(lift_command(&tools_for_source(image, mirror), topic, &borrowed.keys))
             }
             _ => return None,
         };
@@ -222,16 +222,17 @@ pub fn bootstrap_of<'a>(image: &'a MetadataImage, mirror: &str) -> &'a str {
     configs.and_then(|configs| configs.get("bootstrap.servers")).map_or("", String::as_str)
 }
 
+pub fn tools_for_source(image: &MetadataImage, mirror: &str) -> KafkaTools {
+    let configs = image.config(common::metadata::record::ConfigResourceType::Mirror, mirror);
+    configs.map(|configs| KafkaTools::for_source(bootstrap_of(image, mirror), configs)).unwrap_or_default()
+}
+
 /// With this line an operator gives the keys back without Kagami.
-pub fn lift_command(bootstrap: &str, topic: &str, keys: &[BorrowedKey]) -> String {
+pub fn lift_command(tools: &KafkaTools, topic: &str, keys: &[BorrowedKey]) -> String {
     let old = keys.iter().filter_map(|key| Some(format!("{}={}", key.name.as_str(), key.old.as_deref()?)));
     let absent = keys.iter().filter(|key| key.old.is_none()).map(|key| key.name.to_string());
     let lists = [("--add-config", Vec::from_iter(old)), ("--delete-config", Vec::from_iter(absent))];
-    let mut line = format!(
-        "kafka-configs.sh --bootstrap-server {} --alter --topic {}",
-        quoted(bootstrap),
-        quoted(topic)
-    );
+    let mut line = format!("kafka-configs.sh {} --alter --topic {}", tools.connection_flags(), quoted(topic));
     for (flag, list) in lists.iter().filter(|(_, list)| !list.is_empty()) {
         line += &format!(" {flag} {}", quoted(&list.join(",")));
     }

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use common::config::mirror::login::Login;
+use common::metadata::image::ConfigMap;
 use common::security::acl::{Acl, Operation, Permission, Resource, ResourceType};
 
 use super::reason::BOOTSTRAP;
@@ -50,10 +52,19 @@ pub fn delete_records_here(topic: &str, below: &[(i32, i64)]) -> String {
 }
 
 impl KafkaTools {
+    /// `configs` are those of the mirror. They may lack its secrets, so the principal stays unknown.
+    pub fn for_source(bootstrap: &str, configs: &ConfigMap) -> KafkaTools {
+        let is_secured = Login::of(configs).is_secured();
+        KafkaTools { bootstrap: bootstrap.to_owned(), is_secured, ..KafkaTools::default() }
+    }
+
+    pub(super) fn connection_flags(&self) -> String {
+        let file = if self.is_secured { " --command-config admin.properties" } else { "" };
+        format!("--bootstrap-server {}{file}", quoted(&self.bootstrap))
+    }
+
     fn line(&self, tool: &str, verb: &str, options: &[(&str, &str)]) -> Option<String> {
-        let mut line = format!("{tool} --bootstrap-server {}", quoted(&self.bootstrap));
-        line += if self.is_secured { " --command-config admin.properties" } else { "" };
-        line += &format!(" {verb}");
+        let mut line = format!("{tool} {} {verb}", self.connection_flags());
         for (flag, value) in options {
             if value.contains(char::is_control) {
                 return None;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use kagami_mirror::kafka_tools::KafkaTools;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
@@ -40,6 +41,13 @@ pub async fn configs_of(session: &mut Session, mirror: &str) -> Result<Option<St
     Ok(Some(
         set.map(|config| (config.name.to_string(), config.value.as_deref().map(str::to_owned))).collect(),
     ))
+}
+
+/// Only advice depends on it, so configs that cannot be read stop nothing.
+pub async fn tools_for_source(session: &mut Session, mirror: &str, bootstrap: &str) -> KafkaTools {
+    let stored = Box::pin(configs_of(session, mirror)).await.ok().flatten().unwrap_or_default();
+    let shown = stored.into_iter().filter_map(|(key, value)| Some((key, value?)));
+    KafkaTools::for_source(bootstrap, &shown.collect())
 }
 
 /// A user may have the right to create a mirror, and lack the right to read its configs.

@@ -20,6 +20,7 @@ use protocol::{ApiKey, ErrorCode};
 use tokio::time::Instant;
 use uuid::Uuid;
 
+use super::configs::tools_for_source;
 use super::{NOTHING_CHANGED, printable, text};
 use crate::failure::{Failure, and};
 use crate::session::Session;
@@ -323,9 +324,13 @@ async fn fence_at_kafka(kagami: &mut Session, mirror: &str) -> Vec<String> {
     let Some(described) = kagami.call(request).await.ok().and_then(|mut told| told.mirrors.pop()) else {
         return Vec::new();
     };
+    if described.borrowed.is_empty() {
+        return Vec::new();
+    }
     let bootstrap = described.source_bootstrap.as_deref().unwrap_or_default();
+    let tools = tools_for_source(kagami, mirror, bootstrap).await;
     let fences = described.borrowed.iter().filter(|one| one.purpose == Purpose::PermanentFence);
-    fences.map(|one| printable(&lift_command(bootstrap, &one.topic, &one.keys))).collect()
+    fences.map(|one| printable(&lift_command(&tools, &one.topic, &one.keys))).collect()
 }
 
 /// The operation may go on for a moment, to take its steps back.

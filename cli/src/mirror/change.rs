@@ -14,7 +14,7 @@ use super::choice::{MirrorChoice, list_mirrors};
 use super::exclusion::{self, ConfigConsent, EXCLUDE, NewlyCopied};
 use super::synchronous::tell_of_mode;
 use super::wish::is_connection_key;
-use crate::admin::configs::alter_mirror;
+use crate::admin::configs::{alter_mirror, tools_for_source};
 use crate::admin::control::check_delete;
 use crate::admin::history::Command;
 use crate::admin::{text, was_found};
@@ -151,9 +151,11 @@ pub async fn delete(arguments: DeleteArguments) -> Result<(), Failure> {
 async fn lift_commands(session: &mut Session, mirror: &str) -> Result<Vec<String>, Failure> {
     let mirror_names = Some(vec![text(mirror)]);
     let request = DescribeMirrorsRequest { mirror_names, summary_only: true, ..Default::default() };
-    let Some(described) = session.call(request).await?.mirrors.pop() else { return Ok(Vec::new()) };
+    let described = session.call(request).await?.mirrors.pop();
+    let Some(described) = described.filter(|one| !one.borrowed.is_empty()) else { return Ok(Vec::new()) };
     let bootstrap = described.source_bootstrap.as_deref().unwrap_or_default();
-    Ok(described.borrowed.iter().map(|one| lift_command(bootstrap, &one.topic, &one.keys)).collect())
+    let tools = tools_for_source(session, mirror, bootstrap).await;
+    Ok(described.borrowed.iter().map(|one| lift_command(&tools, &one.topic, &one.keys)).collect())
 }
 
 fn warn_of_borrowed_configs(lifts: &[String]) {

@@ -56,7 +56,7 @@ fn readers_see_the_old_values_behind_a_fence() {
 #[test]
 fn one_line_lifts_the_fence() {
     assert_eq!(
-        lift_command("a:1, b:2", "t", &fence(false).keys),
+        lift_command(&KafkaTools::for_source("a:1, b:2", &ConfigMap::new()), "t", &fence(false).keys),
         "kafka-configs.sh --bootstrap-server 'a:1, b:2' --alter --topic t --add-config max.message.bytes=5000 \
          --delete-config compression.type"
     );

@@ -4,9 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::config::topic::copying::{ConfigPlan, DescribedTopic, LocalTopic, Obstacle, is_record_key};
 use common::config::topic::{deleting, validate_topic_config};
-use common::metadata::MetadataImage;
 use common::words::flag;
-use kagami_mirror::borrowing::bootstrap_of;
 use kagami_mirror::kafka_tools::KafkaTools;
 use kagami_mirror::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
 
@@ -20,10 +18,6 @@ const WOULD_DELETE: &str = "in mirror.topic.properties.exclude; the source's val
 const OWN_RETENTION: &str = "each cluster has its own retention, by mirror.topic.properties.exclude";
 
 const IS_FENCE: &str = "a fence of the source, which a copy never takes";
-
-pub fn tools_for_source(image: &MetadataImage, mirror: &str) -> KafkaTools {
-    KafkaTools { bootstrap: bootstrap_of(image, mirror).to_owned(), ..KafkaTools::default() }
-}
 
 /// The differences that stay after the plan: one reason for all keys with the same cause.
 pub fn reasons(

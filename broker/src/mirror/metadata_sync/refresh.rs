@@ -14,7 +14,7 @@ use common::metadata::image::{ConfigMap, TopicImage};
 use common::metadata::record::ConfigResourceType;
 use common::mirror_state::SourceGone;
 use common::process::fault;
-use kagami_mirror::borrowing::described_before;
+use kagami_mirror::borrowing::{described_before, tools_for_source};
 use kagami_mirror::reason::{Reason, ReasonCode};
 use kagami_mirror::skipped;
 use kagami_mirror::third_site::fenced_by_another;
@@ -489,7 +489,7 @@ impl Refresh {
             }
             planned.push((topic, source, here, plan, is_cut));
         }
-        let tools = configs::tools_for_source(&image, &self.mirror);
+        let tools = tools_for_source(&image, &self.mirror);
         let mut disputed = agreement::disputed_changes(&self.client, &deleting, found).await;
         // A retention that the source has chosen for itself alone must not come back through a reverse mirror.
         keeping_less.extend(deleting.iter().cloned());

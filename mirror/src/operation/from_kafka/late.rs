@@ -13,7 +13,7 @@ use protocol::mirror::borrowed::BorrowChange;
 use protocol::mirror::operations::{PreviewNote, StepProposal};
 
 use super::{Answers, Leaving, MOST_TOPICS, Next, Question, STILL_MS, Turn, of_kafka, preview};
-use crate::borrowing::{bootstrap_of, take_fence};
+use crate::borrowing::{take_fence, tools_for_source};
 use crate::fitting::{Fit, Fitting};
 use crate::operation::switchover::standings;
 use crate::reason::{Reason, ReasonCode};
@@ -106,7 +106,7 @@ impl Leaving<'_> {
         let mut proposal = self.go_to(self.operation.progress.step);
         if self.operation.progress.step == Step::Fenced {
             let added = standings(self.image, &late);
-            let more = preview::of(&added, &fences, bootstrap_of(self.image, &self.operation.mirror));
+            let more = preview::of(&added, &fences, &tools_for_source(self.image, &self.operation.mirror));
             let shown = proposal.progress.preview.get_or_insert_default();
             shown.topics.extend(more.topics);
             shown.changes.extend(more.changes);

@@ -353,7 +353,7 @@ impl<'a> Leaving<'a> {
     }
 
     fn preview(&self, fences: &[BorrowChange]) -> KafkaPreview {
-        preview::of(&self.topics, fences, borrowing::bootstrap_of(self.image, &self.operation.mirror))
+        preview::of(&self.topics, fences, &borrowing::tools_for_source(self.image, &self.operation.mirror))
     }
 
     /// The round comes before the fence. Behind the fence, an application can commit input whose output is refused.

@@ -6,10 +6,11 @@ use protocol::mirror::operations::{ChangeKind, KafkaChange, KafkaPreview, Previe
 use protocol::mirror::reason::DescribedReason;
 
 use crate::borrowing::lift_command;
+use crate::kafka_tools::KafkaTools;
 use crate::reason::{Reason, ReasonCode};
 
 /// `fences` has the old values, in the order of `topics`.
-pub(super) fn of(topics: &[TopicStanding], fences: &[BorrowChange], bootstrap: &str) -> KafkaPreview {
+pub(super) fn of(topics: &[TopicStanding], fences: &[BorrowChange], tools: &KafkaTools) -> KafkaPreview {
     let mut preview = KafkaPreview::default();
     for (topic, fence) in topics.iter().zip(fences) {
         let name = &fence.topic;
@@ -28,7 +29,7 @@ pub(super) fn of(topics: &[TopicStanding], fences: &[BorrowChange], bootstrap: &
             "if the Kagami cluster is lost, lift the fence by hand",
         );
         preview.notes.push(note(&lift.of_topic(name.as_str()).mended_by(lift_command(
-            bootstrap,
+            tools,
             name,
             &fence.keys,
         ))));
@@ -84,7 +85,8 @@ mod tests {
     #[test]
     fn each_fenced_topic_gets_the_command_that_lifts_its_fence() {
         let fence = crate::borrowing::take_fence("orders", &Default::default());
-        let told = of(&[TopicStanding::default()], &[fence], "paris:9092").notes.remove(0).reason;
+        let tools = KafkaTools { bootstrap: "paris:9092".to_owned(), ..KafkaTools::default() };
+        let told = of(&[TopicStanding::default()], &[fence], &tools).notes.remove(0).reason;
         assert_eq!(told.code.as_str(), ReasonCode::KafkaStaysFenced.name());
         assert!(told.command.unwrap().contains("paris:9092 --alter --topic orders --delete-config"));
     }
