@@ -31,6 +31,7 @@ pub(crate) mod tiered;
 mod tiered_copy;
 mod tools;
 mod tools_quorum;
+mod tools_remedies;
 mod tools_replication;
 mod transactions;
 mod undo;
@@ -151,6 +152,7 @@ fn release_scenarios() -> Vec<Scenario> {
         "suite-franz-go", 600, Whole, tools::franz_go, "the tests of the Go client";
         "suite-java", 720, Whole, tools::case_30_java_clients_work_as_on_kafka, "Kafka's own tools";
         "tools-replication", 600, Shared, tools_replication::replication, "Kafka's tools move replicas, elect leaders, change configurations";
+        "tools-remedies", 300, Shared, tools_remedies::run, "the status advises Kafka's tools for too few replicas, stale offsets and a short retention at the source";
         "tools-quorum", 300, Shared, tools_quorum::run, "Kafka's tools for controllers, features and brokers";
         "nearest-replica", 180, Shared, nearest_replica::run_all, "kcat and Kafka's consumer read from the follower in their rack";
         "spring-failover", 420, Shared, frameworks::spring::failover, "a running transactional listener of Spring Kafka follows a failover to a standby that no client has used; Maven fetches it";

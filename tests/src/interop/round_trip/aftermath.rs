@@ -63,7 +63,7 @@ async fn ensure_death_is_explained(mut trip: Trip, running: Running, topic: &str
     );
     let says_it = outcome.errors.contains("be fenced") && outcome.errors.trim_end().ends_with(&lift);
     ensure!(outcome.code != 0 && says_it, "{outcome:?}");
-    super::carrying::paste(&lift).await?;
+    crate::remedy::paste(&lift).await?;
     eventually("the fence is lifted", LIMIT, || async {
         Ok((trip.paris.configs(topic).await?["max.message.bytes"] == "500000").then_some(()))
     })

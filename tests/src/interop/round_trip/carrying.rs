@@ -8,7 +8,6 @@ use protocol::messages::{
     CreateAclsRequest, DeleteAclsRequest, DeleteGroupsRequest, GroupId, ListOffsetsRequest,
 };
 use serde_json::{Value, json};
-use tokio::process::Command;
 
 use super::operations::{changes, create_acls, failed_over, operate};
 use super::trip::GO_HOME;
@@ -16,9 +15,8 @@ use super::{Case, Kafka, LIMIT, Side, Trip};
 use crate::client::{text, topic_name};
 use crate::cluster::ClusterSpec;
 use crate::eventually::eventually;
-use crate::foreign::script;
 use crate::group_offset::GroupOffset;
-use crate::process::run;
+use crate::remedy::paste;
 use crate::secured::{SecuredKafka, SecuredSpec};
 use crate::{json_schema, ports};
 
@@ -73,15 +71,6 @@ fn command<'a>(preview: &'a Value, words: &[&str]) -> Result<&'a str> {
         [note] => note["command"].as_str().with_context(|| format!("no command: {note:#}")),
         _ => bail!("not exactly one note has {words:?}: {preview:#}"),
     }
-}
-
-/// As an operator pastes a line into a shell.
-pub(super) async fn paste(line: &str) -> Result<()> {
-    let mut shell = Command::new("bash");
-    let tools = ["configs", "delete-records", "consumer-groups", "acls"]
-        .map(|tool| format!("kafka-{tool}.sh() {{ \"$TOOL\" {tool} \"$@\"; }}; "));
-    shell.arg("-c").arg(tools.concat() + line).env("TOOL", script("kafka/kafka-tool.sh"));
-    run(line, shell, LIMIT * 2).await?.success(line).map(drop)
 }
 
 async fn deleted_records_and_groups_and_changed_configs_come_home(kafka: Kafka) -> Result<()> {

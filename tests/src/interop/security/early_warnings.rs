@@ -3,13 +3,17 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use protocol::ErrorCode;
+use protocol::record_batch::BatchBuilder;
 use serde_json::Value;
 
 use crate::acls::{kagami, small_cluster};
 use crate::eventually::eventually;
 use crate::foreign::kafka_tool;
+use crate::remedy::{await_command, await_repair, paste, paste_at_source};
 use crate::secured::mirror::{SecuredMirror, admin, rights};
 use crate::secured::{Access, Protocol, Secured, SecuredKafka, SecuredSpec};
+use crate::transactional::batch_of;
 
 const TOPIC: &str = "orders";
 const CODES: [&str; 3] = ["cannot_fence", "passwords_differ", "pattern_too_wide"];
@@ -51,12 +55,47 @@ pub async fn status_drill_and_preview_warn_and_the_advice_works() -> Result<()> 
     // The warning outlasts Kafka, and the broker that has found its cause.
     admin(&kafka)?.create_topic("orders-eu", 1, 1, &[]).await?;
     await_warnings(&here, &CODES[..1]).await?;
+    admin(&here)?.await_leaders("orders-eu", 1).await?;
     kafka.kafka.kill()?;
     here.cluster.kill(1)?;
     here.cluster.start_node(1)?;
     eventually("the preview warns", LIMIT, || async {
         let preview = kagami(&here, "mirror failover --all --fence-source --dry-run").await?;
         ensure!(preview.contains("ALTER_CONFIGS") && preview.contains("WARNING"), "{preview}");
+        Ok(Some(()))
+    })
+    .await?;
+    Box::pin(repeat_the_order_and_lift_the_fence(&kafka, &mut here)).await
+}
+
+/// Kafka is down. The order to fence it lapses with each restart of the only broker.
+async fn repeat_the_order_and_lift_the_fence(kafka: &SecuredKafka, here: &mut Secured) -> Result<()> {
+    for choice in ["--topic orders", "--all"] {
+        kagami(here, &format!("mirror failover {choice} --fence-source --yes")).await?;
+        here.cluster.stop(1)?;
+        here.cluster.start_node(1)?;
+        paste(&await_command(here, "fence_awaits_order", choice).await?).await?;
+        await_repair(here, "fence_awaits_order").await?;
+    }
+    kafka.kafka.start_again().await?;
+    let grant = "acl add --principal User:alice --topic orders-eu --operation alter-configs";
+    eventually("Kafka is back", LIMIT, || async { kagami(kafka, grant).await.map(Some) }).await?;
+    await_write(kafka, ErrorCode::MessageTooLarge).await?;
+
+    let (here, delete) = (&here.access, "mirror delete --mirror orders -o json");
+    let deleted = eventually(delete, LIMIT, || async { kagami(here, delete).await.map(Some) }).await?;
+    let deleted: Value = serde_json::from_str(&deleted)?;
+    for line in deleted["lift_commands"].as_array().context("no commands")? {
+        paste_at_source(kafka, line.as_str().context("no command")?).await?;
+    }
+    await_write(kafka, ErrorCode::None).await
+}
+
+async fn await_write(kafka: &Access, wanted: ErrorCode) -> Result<()> {
+    eventually(&format!("Kafka answers a write with {}", wanted.name()), LIMIT, || async {
+        let batch = batch_of(BatchBuilder::new(), &["late".to_owned()]);
+        let produced = admin(kafka)?.produce(TOPIC, 0, batch).await?;
+        ensure!(produced.error_code == wanted.code(), "{produced:?}");
         Ok(Some(()))
     })
     .await

@@ -10,6 +10,7 @@ use crate::acls::{kagami, small_cluster};
 use crate::eventually::eventually;
 use crate::http::get;
 use crate::interop::note;
+use crate::remedy::{await_command, paste};
 use crate::secured::mirror::{SCRAM_512, SecuredMirror, admin, rights};
 use crate::secured::{Access, Protocol, Secured, SecuredKafka, SecuredSpec, password};
 
@@ -65,7 +66,8 @@ async fn fail_over_from(version: &str) -> Result<()> {
     }
 
     let directory = kafka.kafka.data_directory(1);
-    kagami(&here, &format!("user import --yes --kafka-metadata {}", directory.display())).await?;
+    let import = await_command(&here, "users_missing", "user import").await?;
+    paste(&import.replace(" DIR", &format!(" {} --yes", directory.display()))).await?;
     await_codes(&here, 0, &["delegation_tokens", "quotas_differ"]).await?;
     mirror.command(&["mirror", "alter", "--config", "mirror.quotas.include=*"]).await?;
     await_codes(&here, 0, &["delegation_tokens"]).await?;
