@@ -1,6 +1,6 @@
 //! What a reverse mirror does not inherit. `parity` has the ordinary case.
 
-use kagami_tests::sites::Sites;
+use kagami_tests::remedy::paste;
 
 use super::*;
 use crate::mirror::await_config;
@@ -43,8 +43,7 @@ async fn a_dry_run_predicts_the_inherited_keys_and_the_others_only_warn() -> Res
         assert_eq!(configs[acls], if dry_run { Value::Null } else { json!("TOPIC;orders") });
         assert_eq!(configs["mirror.groups.exclude"], "own");
         for command in warnings.iter().filter(|_| !dry_run).filter_map(|one| one["command"].as_str()) {
-            let line = command.trim_start_matches("kagami ").replace("HOST:PORT", &pair.source.bootstrap());
-            Sites::without_clusters()?.kagami(&line).await?;
+            paste(&command.replace("HOST:PORT", &pair.source.bootstrap())).await?;
         }
     }
     let configs = paris.get("/v1/mirrors/back").await?["configs"].take();
@@ -57,12 +56,16 @@ async fn a_dry_run_predicts_the_inherited_keys_and_the_others_only_warn() -> Res
 
 #[tokio::test]
 async fn keys_that_cannot_be_read_stop_no_failback() -> Result<()> {
-    let (_pair, paris, berlin) = failed_over(json!({})).await?;
+    let (pair, paris, berlin) = failed_over(json!({})).await?;
     berlin.expect(204, "DELETE /v1/mirrors/dr", Value::Null).await?;
     // The broker answers only when it knows of the deletion.
     berlin.get_until("/v1/status", |status| status["brokers"][0]["trouble"].is_null()).await?;
     let ended = paris.operate(BACK, json!({"kind": "failback"}), "done").await?;
     assert_eq!((&ended["inherited"], &ended["warnings"][0]["code"]), (&json!({}), &json!("not_inherited")));
     ensure!(ended["warnings"][0]["text"].to_string().contains("mirror.sync.mode"), "{ended}");
+    let line = ended["warnings"][0]["command"].as_str().context("no command")?;
+    let line = line.replace("HOST:PORT", &pair.source.bootstrap());
+    paste(&line.replace("KEY=VALUE", "mirror.sync.mode=strict")).await?;
+    assert_eq!(paris.get("/v1/mirrors/back").await?["configs"]["mirror.sync.mode"], "strict");
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! The dry run of the command and that of HTTP give the same numbers and codes, and both predict the real run.
 
 use kagami_tests::eventually::eventually;
+use kagami_tests::remedy::{command_below, command_of, paste_and_confirm, try_paste};
 use protocol::ErrorCode;
 use serde_json::json;
 use uuid::Uuid;
@@ -130,7 +131,19 @@ async fn no_interface_begins_an_add_that_would_hang_or_a_drill_of_a_failed_parti
     let plan = berlin.same_plan("drill --for 1s", json!({"kind": "drill"}), "failed").await?;
     let real = berlin.api.operate(OPERATIONS, json!({"kind": "drill"}), "failed").await?;
     assert_eq!(plan["findings"], json!([[real["reason"]["code"], "not_ready", [TOPIC]]]));
-    Ok(())
+
+    let (_, drill) = berlin.command("mirror drill --for 1s --dry-run").await?;
+    let code = real["reason"]["code"].as_str().context("no code")?;
+    let status = try_paste(command_of(&drill["plan"], code)?).await?;
+    ensure!(
+        status.code == 1 && status.output.contains("runbook") && status.output.contains(TOPIC),
+        "{status:?}"
+    );
+
+    let add = format!("kagami mirror add --bootstrap-server {} --topic twin", berlin.side.bootstrap());
+    let refused = try_paste(&format!("{add} --dry-run")).await?;
+    paste_and_confirm(command_below(&refused.errors, "cannot find the last offset")?).await?;
+    berlin.side.await_end("twin", 0, 1).await
 }
 
 #[tokio::test]

@@ -286,6 +286,7 @@ async fn the_commands_of_the_status_take_topics_out_of_the_strict_mirror_of_anot
     company.fail_over(0, false, Command).await?;
     company.sites.kagami("mirror add --cluster paris --mirror pay --topic 'shop-.*' --wait").await?;
     let limit = company.remedy(PARIS, "mirror.sync.topics=LIST").await?;
+    company.sites.kagami(&limit.replace("LIST", "'pay-.*'")).await?;
     company.sites.kagami(&limit.replace("LIST --dry-run", "'pay-.*'")).await?;
     let leave = company.remedy(PARIS, "mirror failover").await?.replace("--dry-run", "--yes");
     let told = company.sites.run_until(&leave, |told| told.code == 0).await?;

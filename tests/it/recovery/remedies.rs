@@ -1,14 +1,20 @@
 //! The commands that findings print run as printed. Other tests do the same for the states that they reach anyway.
 
 use anyhow::{Context, Result, ensure};
+use common::metadata::features::METADATA_FEATURE;
+use common::metadata::roles::ROLES_LEVEL;
 use kagami_mirror::reason::ReasonCode;
 use kagami_tests::bootstrap_listeners;
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::eventually::eventually;
 use kagami_tests::process::Outcome;
 use kagami_tests::proxy::Link;
+use kagami_tests::remedy::command_below;
 use kagami_tests::sites::{BERLIN, PARIS, Sites};
 use kagami_tests::status::{await_status, await_sync};
+use protocol::messages::UpdateFeaturesRequest;
+use protocol::messages::update_features_request::FeatureUpdateKey;
+use protocol::outcome::first_error;
 use serde_json::{Value, json};
 
 use super::Stage;
@@ -64,6 +70,18 @@ async fn repair(sites: &Sites, site: &str, code: &str) -> Result<()> {
     await_status(sites, site, |status| findings(status, code).next().is_none()).await.map(drop)
 }
 
+/// Waits until a preview has an obstacle with these words. Gives its command without the program's name.
+async fn await_obstacle(sites: &Sites, preview: &str, words: &str) -> Result<String> {
+    let told = sites.run_until(preview, |told| told.code == 1 && told.errors.contains(words)).await?;
+    Ok(command_below(&told.errors, words)?.replacen("kagami ", "", 1))
+}
+
+fn with_authorizer() -> ClusterSpec {
+    ClusterSpec::new(1, 1)
+        .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
+        .with("allow.everyone.if.no.acl.found", "true")
+}
+
 async fn mirrored() -> Result<Stage> {
     let mut stage = Stage::small().await?;
     stage.mirror(&[("orders", 1)]).await?;
@@ -72,10 +90,7 @@ async fn mirrored() -> Result<Stage> {
 
 /// Paris lets the mirror copy `orders`, and change nothing.
 async fn with_few_permissions() -> Result<Stage> {
-    let paris = ClusterSpec::new(1, 1)
-        .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
-        .with("allow.everyone.if.no.acl.found", "true");
-    let mut stage = Stage::start(paris, ClusterSpec::new(1, 1)).await?;
+    let mut stage = Stage::start(with_authorizer(), ClusterSpec::new(1, 1)).await?;
     add_listeners(&mut stage).await?;
     stage.mirror(&[("orders", 1)]).await?;
     for acl in ["--mirror dr --operation describe", "--topic orders --operation read,describe-configs"] {
@@ -98,6 +113,66 @@ async fn the_printed_grants_let_a_failover_notify_and_fence_its_source() -> Resu
     await_status(sites, BERLIN, |status| findings(status, "source_not_fenced").any(names_topic)).await?;
     repair(sites, BERLIN, "source_not_fenced").await?;
     await_status(sites, PARIS, |status| status.to_string().contains("fenced_by_failover")).await.map(drop)
+}
+
+#[tokio::test]
+async fn the_printed_failover_sets_the_fence_that_its_user_was_not_allowed_to_order() -> Result<()> {
+    let mut stage = Stage::start(ClusterSpec::new(1, 1), with_authorizer()).await?;
+    stage.mirror(&[("orders", 1)]).await?;
+    let (sites, acl) = (&stage.sites, "--cluster berlin --principal User:ANONYMOUS --topic orders");
+    let denial = format!("{acl} --operation alter-configs --permission deny");
+    // Only a repeated failover goes on without that permission.
+    sites.kagami(FAILOVER).await?;
+    sites.kagami(&format!("acl add {acl} --operation all")).await?;
+    sites.kagami(&format!("acl add {denial}")).await?;
+    sites.kagami(&format!("{FAILOVER} --fence-source")).await?;
+    await_remedies(sites, BERLIN, "source_not_fenced").await?;
+    sites.kagami(&format!("acl remove {denial}")).await?;
+    repair(sites, BERLIN, "source_not_fenced").await?;
+    await_status(sites, PARIS, |status| status.to_string().contains("fenced_by_failover")).await.map(drop)
+}
+
+#[tokio::test]
+async fn the_printed_failback_follows_a_source_that_has_taken_over_again_without_a_notice() -> Result<()> {
+    const UNSAFE_DOWNGRADE: i8 = 3;
+    let mut stage = Stage::small().await?;
+    // With roles, the finding `superseded` would take the place of `taken_back`.
+    for side in [&mut stage.paris, &mut stage.berlin] {
+        let update = FeatureUpdateKey::default().with_feature(METADATA_FEATURE.into());
+        let update = update.with_max_version_level(ROLES_LEVEL - 1).with_upgrade_type(UNSAFE_DOWNGRADE);
+        let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
+        side.call(request.into(), |answer| first_error(answer).map_or(0, |error| error.0)).await?;
+    }
+    stage.mirror(&[("orders", 1)]).await?;
+    stage.sites.kagami(FAILOVER).await?;
+    stage.sites.kagami("mirror failback --cluster paris --from berlin --yes").await?;
+    stage.sites.kagami("mirror failover --cluster paris --all").await?;
+    stage.paris.write("orders", 0, batch(&values("production", 3))).await?;
+    await_status(&stage.sites, BERLIN, |status| status.to_string().contains("taken_back")).await?;
+    repair(&stage.sites, BERLIN, "source_takes_writes").await?;
+    stage.caught_up("orders", 0).await.map(drop)
+}
+
+#[tokio::test]
+async fn the_printed_commands_of_a_preview_end_a_pause_and_name_a_missing_leader() -> Result<()> {
+    let berlin = ClusterSpec::new(1, 2).with("default.replication.factor", "1");
+    let mut stage = Stage::start(ClusterSpec::new(1, 1), berlin).await?;
+    stage.mirror(&[("orders", 1), ("payments", 2)]).await?;
+    stage.sites.kagami("mirror failover --cluster berlin --topic payments --yes").await?;
+    let add = "mirror add --cluster berlin --topic payments --dry-run";
+
+    stage.sites.kagami("mirror pause --cluster berlin").await?;
+    let resume = await_obstacle(&stage.sites, add, "end the pause first").await?;
+    stage.sites.kagami(&resume).await?;
+    stage.sites.kagami(&resume.replace(" --dry-run", "")).await?;
+    stage.sites.run_until(add, |told| told.code == 0).await?;
+
+    stage.berlin.stop(2)?;
+    let status =
+        await_obstacle(&stage.sites, &format!("{add} --timeout 4"), "the brokers cannot count").await?;
+    let told = stage.sites.run(&status).await?;
+    ensure!(told.code == 1 && told.output.contains("broker 2"), "{told:?}");
+    Ok(())
 }
 
 #[tokio::test]
@@ -189,12 +264,19 @@ async fn a_source_whose_listener_does_not_know_the_first_cluster_says_so() -> Re
 }
 
 #[tokio::test]
-async fn http_gives_the_code_for_a_topic_that_would_be_a_copy_on_both_sides() -> Result<()> {
+async fn http_gives_the_codes_for_a_copy_on_both_sides_and_for_a_failback_without_topics() -> Result<()> {
     let mut stage = Stage::start(spec(1), spec(1)).await?;
     stage.mirror(&[("orders", 1)]).await?;
     stage.paris.create_mirror("back", &stage.sites.far_address(BERLIN)).await?;
     let (paris, add) = (Api::of(&stage.paris.cluster, 101), json!({"kind": "add", "topics": ["orders"]}));
     let ended = paris.operate("POST /v1/mirrors/back/operations", add, "failed").await?;
     assert_eq!(ended["reason"]["code"], "copied_from_here");
+
+    // Without any topic at the source, a failback has nothing to take.
+    stage.sites.kagami(&format!("{FAILOVER} --yes")).await?;
+    stage.berlin.delete_topic("orders").await?;
+    let ended =
+        paris.operate("POST /v1/mirrors/back/operations", json!({"kind": "failback"}), "failed").await?;
+    assert_eq!(ended["reason"]["code"], ReasonCode::Refused.name(), "{ended}");
     Ok(())
 }

@@ -5,6 +5,7 @@ use kagami_mirror::reason::ReasonCode;
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::group_offset::GroupOffset;
 use kagami_tests::json_schema;
+use kagami_tests::remedy::{command_below, paste_and_confirm};
 use protocol::ErrorCode;
 use serde_json::{Value, json};
 use tokio::time::{Duration, Instant, sleep};
@@ -55,12 +56,15 @@ async fn a_third_site_follows_the_site_that_took_over_and_saves_what_only_it_has
     let (code, told) = change_source(&rome, &berlin, "--yes").await?;
     ensure!(code == 1 && told.to_string().contains("does not accept writes"), "{told}");
 
-    // Only rome copies this topic, and berlin has its own with that name.
+    // Only rome copies these topics, and berlin has its own topic with one of the names.
     for side in [&mut paris, &mut berlin] {
         side.client.create_topic("twice", 1, 1, &[]).await?;
     }
-    rome.add(DR, "twice").await?;
-    rome.await_partitions(DR, "twice", 1, Wanted::State("MIRRORING")).await?;
+    paris.client.create_topic("once", 1, 1, &[]).await?;
+    for topic in ["twice", "once"] {
+        rome.add(DR, topic).await?;
+        rome.await_partitions(DR, topic, 1, Wanted::State("MIRRORING")).await?;
+    }
 
     // rome still copies from paris, and gets ahead of berlin.
     berlin.kagami(&["mirror", "pause", "--bootstrap-server", &berlin.bootstrap()]).await?;
@@ -73,9 +77,11 @@ async fn a_third_site_follows_the_site_that_took_over_and_saves_what_only_it_has
     berlin.write(TOPIC, 0, batch(&["new-1", "new-2"])).await?;
 
     let (code, told) = change_source(&rome, &berlin, "--dry-run").await?;
-    let told = told.to_string();
-    ensure!(code == 1 && told.contains("with the same name") && !told.contains("network link"), "{told}");
-    rome.delete_topic("twice").await?;
+    let text = told["error"].as_str().context("no error")?;
+    ensure!(code == 1 && text.contains("with the same name") && !text.contains("network link"), "{told}");
+    for obstacle in ["with the same name", "has no copy of these topics"] {
+        paste_and_confirm(command_below(text, obstacle)?).await?;
+    }
 
     let (code, told) = change_source(&rome, &berlin, "--dry-run").await?;
     ensure!(code == 0 && told["plan"]["topics"][0]["cut_records"] == 2, "{told}");

@@ -6,6 +6,7 @@ use common::security::sasl::{Credentials, ScramHash, Stretch};
 use kagami_tests::acls::{self, kagami, small_cluster};
 use kagami_tests::eventually::eventually;
 use kagami_tests::json_schema;
+use kagami_tests::remedy::{await_command, await_repair, paste};
 use kagami_tests::secured::{Access, Protocol, Secured, dialer_of, jaas};
 use protocol::record_batch::BatchBuilder;
 use serde_json::{Value, json};
@@ -190,6 +191,28 @@ async fn a_mirror_copies_credentials_only_with_tls_and_the_permissions_of_both_c
     await_login(&here, "shop", "second").await?;
     kagami(&source, "user delete --user shop").await?;
     await_listed(&here, "user list", json!([])).await
+}
+
+#[tokio::test]
+async fn the_printed_commands_copy_or_create_a_missing_user() -> Result<()> {
+    let _slots = slots::take(&[&small_cluster().cluster; 2]).await?;
+    let (source, here) = tokio::try_join!(Secured::start(small_cluster()), Secured::start(small_cluster()))?;
+    source.client(acls::SASL, "admin")?.create_topic("orders", 1, 1, &[]).await?;
+    let reader = |user| Acl::allow(user, Operation::Read, Resource::Topic("orders"));
+    acls::set(&source, &["User:shop", "User:till"].map(reader)).await?;
+    set_password(&source, "create", "shop", "first").await?;
+    let settings = source.settings(Protocol::SaslSsl, "admin")?;
+    acls::mirror(&here, "admin", source.bootstrap(Protocol::SaslSsl), settings, "orders").await?;
+    paste(&await_command(&here, "users_missing", "mirror alter").await?).await?;
+    await_login(&here, "shop", "first").await?;
+    await_repair(&here, "users_missing").await?;
+
+    kagami(&here, "mirror alter --mirror dr --config mirror.users.include=shop").await?;
+    set_password(&source, "create", "till", "second").await?;
+    let create = await_command(&here, "users_missing", "user create").await?.replace(" NAME", " till");
+    paste(&format!("echo second | {create} --password-stdin")).await?;
+    await_login(&here, "till", "second").await?;
+    await_repair(&here, "users_missing").await
 }
 
 #[tokio::test]

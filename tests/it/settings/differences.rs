@@ -9,6 +9,7 @@ use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::eventually::eventually;
 use kagami_tests::group_offset::GroupOffset;
 use kagami_tests::process::Outcome;
+use kagami_tests::remedy::{await_repair, paste};
 use kagami_tests::secured::{ClientSettings, Secured, SecuredSpec};
 use protocol::messages::{DeleteGroupsRequest, GroupId};
 use serde_json::Value;
@@ -138,10 +139,10 @@ async fn only_an_acl_that_the_source_has_removed_gets_a_command() -> Result<()> 
     acls::await_exactly(&here, &acls::list(&source).await?).await?;
     acls::set(&source, &[]).await?;
     let found = await_secured(&here, RemovedAtSource).await?;
-    let (_, flags) =
-        found["command"].as_str().and_then(|line| line.split_once("--topic")).context("no command")?;
-    let flags = flags.strip_suffix(" --dry-run").context("the command removes the ACL unseen")?;
-    acls::kagami(&here, &format!("acl remove --topic{}", flags.replace('\'', ""))).await?;
+    let line = found["command"].as_str().context("no command")?;
+    paste(line).await?;
+    paste(line.strip_suffix(" --dry-run").context("the command removes the ACL unseen")?).await?;
+    await_repair(&here, RemovedAtSource.name()).await?;
     acls::await_exactly(&here, &[]).await?;
 
     // A client of this cluster may need an ACL that the source never had.

@@ -7,7 +7,7 @@ use super::load::Load;
 use super::teller::*;
 use super::*;
 use crate::http_api::{Api, spec};
-use crate::recovery::remedies::run_remedies;
+use crate::recovery::remedies::{await_remedies, run_remedies};
 use crate::share_delivery::member::{self, Member};
 
 /// Consumers of the leader and of the follower, and ListOffsets.
@@ -75,6 +75,23 @@ async fn nobody_sees_a_record_that_the_copy_lacks_and_other_topics_go_on() -> Re
         "the member skips records"
     );
     await_hold(&stage.sites, PARIS, "holding").await?;
+    await_sync(&stage.sites, BERLIN, "in_sync").await.map(drop)
+}
+
+#[tokio::test]
+async fn the_printed_commands_of_a_copy_that_confirms_no_commit_show_who_waits() -> Result<()> {
+    const CONFIRMING: &str = "mirror.commits.stored";
+    let stage = bank(small(), small(), IMPATIENT).await?;
+    let mut teller = Teller::start(&stage.paris, "teller", Version::Two).await?;
+    teller.write(&BOOKS).await?;
+    // Without the network link, the finding `source_silent` would take the place of `sync_unknown`.
+    stage.berlin.faults(1).hold(CONFIRMING)?;
+    let commit = teller.commit_meanwhile();
+    let lines = await_remedies(&stage.sites, BERLIN, "sync_unknown").await?;
+    stage.sites.run_until(&lines[0], |told| told.code == 1 && told.output.contains("blocked")).await?;
+    stage.sites.kagami(&lines[1]).await?;
+    stage.berlin.faults(1).release(CONFIRMING)?;
+    commit.succeeds().await?;
     await_sync(&stage.sites, BERLIN, "in_sync").await.map(drop)
 }
 
