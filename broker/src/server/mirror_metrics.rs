@@ -16,7 +16,7 @@ use protocol::mirror::synchronous::SyncState;
 
 use crate::api::BrokerContext;
 use crate::api::mirror::describe_mirrors::{faults_outside_mirrors, standing};
-use crate::api::mirror::evidence;
+use crate::api::mirror::{evidence, probes};
 use crate::mirror::metrics::MirrorMetrics;
 use crate::mirror::to_kafka::push::Pushers;
 use crate::mirror::view::{MirrorLag, MirrorView, Now, Seen};
@@ -62,6 +62,8 @@ pub(super) fn write(page: &mut Page<'_>, broker: &BrokerContext, image: &Metadat
         samples.add(&[("mirror", mirror)], f64::from(standing.is_ready));
     }
     let mut reasons = faults_outside_mirrors(broker, image);
+    // The cluster's evidence covers all listeners, so its answer needs the faults of all.
+    reasons.extend(probes::faults_of_listeners(broker, |_| true));
     reasons.extend(of_tier.iter().map(Reason::described));
     let of_cluster = answers(&reasons, &evidence::without_copy(&shared), Reporters::OneBroker);
     let help = "1 for this broker's answer to each question of the readiness check. The worst answer of all brokers counts";
