@@ -207,7 +207,8 @@ reason_codes! {
     SourceDenies "source_denies" Fails Current "the source denies the mirror access to a topic"
         so "The source runs, but these topics are not copied. Either no ACL allows the mirror's user to READ them, or \
             an ACL denies it."
-        fix "ask the source's administrator to give the mirror's user READ on these topics.",
+        fix "ask the source's administrator to give the mirror's user READ on these topics, and to remove any DENY \
+            that covers it.",
     Preparing "preparing" Fails Current "copying has not begun"
         so "A failover now would lack the records of these topics."
         fix "wait. If this lasts, remove the obstacle named above.",
@@ -386,6 +387,11 @@ reason_codes! {
     LeftAtSource "left_at_source" Warns Current "the old source has records that were not copied"
         so "Consumers of this cluster do not see them."
         fix "if you need these records, read them at the old source before a failback.",
+    FailedOverAlone "failed_over_alone" Fails Coverage
+        "a topic has failed over alone, and the source has records of it that were not copied"
+        so "The mirror no longer copies its records or group offsets. If the source is lost, they are lost too."
+        fix "if the topic's clients still use the source, undo its failover. If they have moved to this cluster, \
+            read the records that you need at the source, and repeat the topic's failover with --fence-source.",
     OnlyAtOldSource "only_at_old_source" Warns Coverage
         "only the old source has a topic that matches the mirror's patterns"
         so "Clients of this cluster do not see its records, and a failback does not move it."
@@ -511,7 +517,8 @@ reason_codes! {
         so "A failover would lack this topic." fix "add the topic by its name, or name it in mirror.topics.exclude.",
     ConfigsUnreadable "configs_unreadable" Fails Applications "the mirror cannot read the topic configs of the source"
         so "The copy may keep, compact or refuse records differently from the source."
-        fix "give the mirror's user DESCRIBE and DESCRIBE_CONFIGS on these topics at the source.",
+        fix "give the mirror's user DESCRIBE and DESCRIBE_CONFIGS on these topics at the source, and remove any DENY \
+            that covers them.",
     ConfigNotCopied "config_not_copied" Fails Applications "a config that deletes or refuses records is not copied"
         so "After a failover, the topic could delete or refuse other records than at the source."
         fix "set a value at the source that both clusters accept, or exclude the key.",
@@ -565,10 +572,15 @@ reason_codes! {
     SourceClusterHidden "source_cluster_hidden" Fails Applications
         "the mirror's user may not describe the source cluster"
         so "No offset sync is complete, no ACLs can be copied, and a synchronous mirror cannot get in sync."
-        fix "give that user DESCRIBE on the cluster at the source. The mirror notices it at its next refresh.",
+        fix "give that user DESCRIBE on the cluster at the source, and remove any DENY that covers it. The mirror \
+            notices it at its next refresh.",
     ResourceOpen "resource_open" Fails Applications "clients may do more in this cluster than at the source"
         so "The mirror skips an ACL that restricts them, so they keep that access after a failover."
         fix "let the mirror copy the ACL, or add one yourself. First check that no client here needs the access.",
+    StandbyDenies "standby_denies" Fails Applications "this cluster denies access that the source allows"
+        so "After a failover, these clients would be refused."
+        fix "remove the DENY in this cluster. If it is intended, name its user in mirror.users.exclude, or narrow \
+            mirror.acl.include so that no rule selects it.",
     AclsDiffer "acls_differ" Warns Applications "ACLs differ between the clusters"
         so "After a change of sides, clients can have other permissions than before."
         fix "check that each client has the permissions that it needs in both clusters.",
