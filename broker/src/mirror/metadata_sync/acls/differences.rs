@@ -1,6 +1,6 @@
 //! PURE: the ACLs that differ between the clusters after a round, in words for the operator.
 
-use common::security::acl::{Acl, Permission};
+use common::security::acl::{Acl, Pattern, Permission, ResourceType, WILDCARD};
 use kagami_mirror::acl_command::{command, removal};
 use kagami_mirror::reason::{Reason, ReasonCode};
 
@@ -13,11 +13,14 @@ pub fn only_here(acl: &Acl) -> Reason {
     Reason::new(ReasonCode::RemovedAtSource, format!("only this cluster has the ACL {acl}"))
 }
 
-/// An application that runs at the source could be refused after a failover, so this has a code that `status` shows.
-pub fn denies_only_here(acl: &Acl) -> Reason {
-    let detail =
-        format!("only this cluster has the ACL {acl}, so it can refuse clients that the source accepts");
-    Reason { command: removal(acl), ..Reason::new(ReasonCode::AclsDiffer, detail) }
+/// The source allows `principal` a request that the ACL denies.
+pub fn refuses_client(acl: &Acl, principal: &str) -> Reason {
+    let detail = format!("the source accepts {principal}, but this cluster has the ACL {acl}");
+    // A switchover or a drill of other topics may go on.
+    let is_of_one_topic =
+        (acl.resource_type, acl.pattern) == (ResourceType::Topic, Pattern::Literal) && *acl.name != *WILDCARD;
+    let topic = is_of_one_topic.then(|| acl.name.clone());
+    Reason { topic, command: removal(acl), ..Reason::new(ReasonCode::StandbyDenies, detail) }
 }
 
 /// The mirror has copied the ACL, and the source no longer lists it.

@@ -1,5 +1,6 @@
 //! Copies the ACLs of the source, in rounds (docs/run/acl-sync.md).
 
+mod denials;
 mod differences;
 pub mod plan;
 pub mod uncopied;
@@ -132,8 +133,11 @@ impl SyncJob for AclSync {
     /// A failure goes into the report, and into the log only when the failure is new.
     async fn cycle(&self, missing: &mut Missing) -> Result<(), SourceFailure> {
         if !copies_records(&self.deps, &self.client.mirror).await {
-            self.report.lock().obstacle =
-                Some("no partition is known to be PREPARING or MIRRORING".to_owned());
+            let has_copies = mirrored(&self.deps.metadata.image(), &self.client.mirror).next().is_some();
+            let mut report = self.report.lock();
+            report.obstacle = Some("no partition is known to be PREPARING or MIRRORING".to_owned());
+            // After a failover no round would end this reason.
+            report.differences.retain(|reason| has_copies || reason.code != ReasonCode::StandbyDenies);
             return Ok(());
         }
         let began_ms = self.deps.clock.steady_ms();
@@ -248,10 +252,10 @@ impl AclSync {
             let taken_over = taken_over_by_others(&image, &planner.mirror);
             let siblings = Siblings::of(&image, &planner.mirror, Some(&planner.policy));
             let planner = Planner { taken_over, siblings, ..Planner::clone(&planner) };
-            (planner.plan(&listing, &image.acls, &topics, &mut lent, now_ms), lent)
+            (planner.plan(&listing, &image.acls, &topics, &mut lent, now_ms), lent, listing)
         });
-        let plan;
-        (plan, *missing) = planning.await.map_err(|error| error.to_string())?;
+        let (plan, listing);
+        (plan, *missing, listing) = planning.await.map_err(|error| error.to_string())?;
         let plan = plan?;
         if plan.newly_missing > 0 {
             warn!(
@@ -265,9 +269,22 @@ impl AclSync {
             self.commit(&plan).await?;
         }
         let (planner, image) = (self.planner.clone(), self.deps.metadata.image());
+        let mirror_principal = self.client.settings().tools().principal;
         let naming = spawn_blocking(move || {
             let topics = mirrored(&image, &planner.mirror).map(|topic| &*topic.name).collect();
-            (planner.differences(&plan, &image.acls, &topics), plan.round)
+            let mut differences = planner.differences(&plan, &image.acls, &topics);
+            if let Some(mirror_configs) = image.config(ConfigResourceType::Mirror, &planner.mirror) {
+                let scope = denials::Scope {
+                    topics: &topics,
+                    mirror_configs,
+                    mirror_principal: &mirror_principal,
+                    include: &planner.config.include,
+                    policy: &planner.policy,
+                };
+                let listed = wire::listed(&listing).flatten().map(|listed| listed.acl);
+                differences.extend(scope.reasons(&image.acls, listed));
+            }
+            (differences, plan.round)
         });
         let (mut differences, round) = naming.await.map_err(|error| error.to_string())?;
         differences.extend(self.planner.policy.allow_if_no_acl.then(differences::open_by_default));

@@ -163,10 +163,7 @@ impl Planner {
         let skipped = plan.skipped.iter().filter(allows_more).map(differences::allows_more);
         let lost = plan.lost_here.iter().map(differences::lost_here);
         let deleted = plan.deleted_at_source.iter().map(differences::deleted_at_source);
-        let only_here = plan.only_here.iter().map(|acl| match denies_applications(acl, topics) {
-            true => differences::denies_only_here(acl),
-            false => differences::only_here(acl),
-        });
+        let only_here = plan.only_here.iter().map(differences::only_here);
         let outliving = plan.outliving.iter().map(differences::outlives_source);
         let kept = plan.kept_for_sibling.iter().map(differences::kept_for_sibling);
         let known = bounded(skipped.chain(lost).chain(outliving).chain(kept).chain(deleted).chain(only_here));
@@ -243,20 +240,9 @@ impl Planner {
     }
 }
 
-fn fitting<'a>(acl: &'a Acl, topics: &'a BTreeSet<&'a str>) -> impl Iterator<Item = &'a str> {
+pub(super) fn fitting<'a>(acl: &'a Acl, topics: &'a BTreeSet<&'a str>) -> impl Iterator<Item = &'a str> {
     let first = if acl.fits_name("") { "" } else { &*acl.name };
     topics.range(first..).copied().take_while(|name| acl.fits_name(name))
-}
-
-fn denies_applications(acl: &Acl, topics: &BTreeSet<&str>) -> bool {
-    let is_used = match acl.resource_type {
-        ResourceType::Topic => fitting(acl, topics).next().is_some(),
-        other => matches!(other, ResourceType::Group | ResourceType::TransactionalId),
-    };
-    is_used
-        && acl.permission == Permission::Deny
-        && !acl.is_placeholder()
-        && *acl.principal != *differences::NO_CLIENT
 }
 
 fn announce(round: &mut AclRound, acl: &Acl, wait_ms: i64) {
@@ -351,20 +337,6 @@ mod tests {
             plan.copy.iter().for_each(|acl| here.set(acl.clone(), Origin::operator()));
             assert!(!planner.policy.is_open(&here, Resource::Topic("t")), "{rules} {principal}");
             assert_eq!(planner.differences(&plan, &here, &["t"].into()).len(), named, "{rules} {principal}");
-        }
-    }
-
-    #[test]
-    fn only_a_denial_that_an_application_can_meet_is_a_warning() {
-        let denial = |principal, resource| Acl::deny(principal, Operation::Read, resource);
-        for (acl, warns) in [
-            (denial("User:a", Resource::Topic("t")), true),
-            (denial("User:*", Resource::Group("g")), true),
-            (denial("User:a", Resource::Topic("other")), false),
-            (denial(differences::NO_CLIENT, Resource::Topic("t")), false),
-            (Acl::allow("User:a", Operation::Read, Resource::Topic("t")), false),
-        ] {
-            assert_eq!(denies_applications(&acl, &["t"].into()), warns, "{acl}");
         }
     }
 
