@@ -101,13 +101,17 @@ impl MirrorStatus {
                 return Finding { advice: String::new(), remedy: Vec::new(), ..found };
             }
             // Their own advice would contradict the next step of the repair.
-            Some(ReasonCode::SourceTakesWrites | ReasonCode::LeftAtSource | ReasonCode::TopicOffRole)
-                if self.verdict.with_code(ReasonCode::PairsMerged).next().is_some() =>
-            {
+            Some(
+                ReasonCode::SourceTakesWrites
+                | ReasonCode::LeftAtSource
+                | ReasonCode::FailedOverAlone
+                | ReasonCode::TopicOffRole,
+            ) if self.verdict.with_code(ReasonCode::PairsMerged).next().is_some() => {
                 return Finding { remedy: Vec::new(), ..found }
                     .fix("first part the two pairs, as their finding says.");
             }
             Some(ReasonCode::PairsMerged) => return self.with_source_name(found),
+            Some(ReasonCode::FailedOverAlone) => return self.with_undo_and_fence(found),
             Some(ReasonCode::TakenBack) => return self.of_taken_back(found, here),
             Some(
                 ReasonCode::SourceStaysOpen
@@ -149,6 +153,15 @@ impl MirrorStatus {
         failover.with("--dry-run").to("shows what the failover would do")
     }
 
+    /// The operator decides for each topic. The next status names the next one.
+    fn with_undo_and_fence(&self, found: Finding) -> Finding {
+        let Some(topic) = found.topics.first() else { return found };
+        let failover = self.command("failover").option("--topic", topic);
+        found
+            .run(failover.clone().with("--undo --dry-run").to("shows what an undo would truncate and copy"))
+            .run(failover.with("--fence-source --dry-run").to("shows the failover that fences the source"))
+    }
+
     fn with_source_name(&self, mut found: Finding) -> Finding {
         let name = self.source.as_ref().map(|source| source.name.as_str());
         let Some(source) = name.or(self.described.source_bootstrap.as_deref()) else { return found };
@@ -161,6 +174,12 @@ impl MirrorStatus {
     /// Only the command knows how its user reaches the source.
     fn with_grants(&self, mut found: Finding) -> Finding {
         let has_grant = found.remedy.iter().any(|command| command.arguments.contains(&Argument::SourceFlags));
+        if let Some(topic) = found.topics.first().filter(|_| found.is(ReasonCode::SourceDenies)) {
+            let mut list = Command::parse("kagami acl list");
+            list.arguments.push(Argument::SourceFlags);
+            let list = list.option("--topic", topic).with("--effective --permission deny");
+            found.remedy.push(list.to("shows each DENY that covers this topic"));
+        }
         if let Some(source) = &self.source {
             for command in &mut found.remedy {
                 command.fill(&Argument::SourceFlags, Command::parse(&source.flags));
@@ -169,7 +188,8 @@ impl MirrorStatus {
         if has_grant {
             found = found.fix(
                 "ask the source's administrator to run each command below. Replace MIRROR_USER with the mirror's \
-                 principal, such as User:mirror.",
+                 principal, such as User:mirror. A DENY for that principal or for User:* overrides a grant, and must \
+                 be removed.",
             );
         }
         found

@@ -12,7 +12,7 @@ use common::names::is_valid_topic_name;
 use kagami_mirror::borrowing;
 use kagami_mirror::pairs::SourceMirrors;
 use kagami_mirror::reason::{Reason, ReasonCode};
-use kagami_mirror::role::{heard_by, role_of};
+use kagami_mirror::role::{copies, heard_by, role_of};
 use kagami_mirror::source_fence::is_ordered;
 use protocol::mirror::describe_mirrors::DescribedMirror;
 use uuid::Uuid;
@@ -129,6 +129,12 @@ fn is_confirmed_as_production(image: &MetadataImage, mirror: &str) -> bool {
         })
 }
 
+/// The source is still production, although some topics may have failed over.
+fn is_standby(image: &MetadataImage, mirror: &str) -> bool {
+    role_of(image, mirror).is_none_or(|role| role.role == Role::Standby)
+        && copies(image, mirror).next().is_some()
+}
+
 /// In a drill the source is meant to take writes.
 pub fn watched_topics(image: &MetadataImage, mirror: &str) -> Vec<Arc<TopicImage>> {
     let drill = image.mirrors.get(mirror).and_then(|mirror| mirror.mode.drill.as_ref());
@@ -176,6 +182,16 @@ impl Findings {
         let is_outdated = !self.is_after_failback && has_failed_back(image, mirror);
         // A repair or a detaching fails topics over without claiming production, so a failback would be the wrong way.
         let source_is_standby = is_confirmed_as_production(image, mirror);
+        // A quiet log at production does not show that its producers have moved. Only a fence does.
+        let source_is_production = !self.beyond_release.is_empty() && is_standby(image, mirror);
+        let graded = |reason: Reason, topic: &TopicImage| {
+            let is_fenced =
+                is_ordered(image, mirror, topic.id) || image.borrowed.is_fenced(mirror, &topic.name);
+            match reason.code == ReasonCode::LeftAtSource && source_is_production && !is_fenced {
+                true => Reason { code: ReasonCode::FailedOverAlone, ..reason },
+                false => reason,
+            }
+        };
         let writes = self
             .beyond_release
             .iter()
@@ -190,6 +206,7 @@ impl Findings {
                 false => vec![
                     beyond
                         .reason(now_ms)
+                        .map(|reason| graded(reason, topic))
                         .filter(|it| !(is_outdated && it.code == ReasonCode::LeftAtSource))?,
                 ],
             };
