@@ -1,8 +1,10 @@
 //! The verdict on what would differ if production moved to the copy.
 
 mod arguments;
+mod denials;
 mod missing_partitions;
 mod named_codes;
+mod partial_failover;
 mod reference;
 
 use std::time::Duration;

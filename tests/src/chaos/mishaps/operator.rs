@@ -17,9 +17,8 @@ use crate::sites::{BERLIN, PARIS, Sites};
 const LIMIT: Duration = Duration::from_secs(90);
 /// With these functions, a printed command runs without a change.
 const PROGRAMS: &str = r#"kagami() { "$KAGAMI" "$@"; }; command_not_found_handle() { "$KAFKA_TOOL" "$@"; }"#;
-/// They leave the exit code at 0, but name something that a restore or a failover would lack.
-const GRAVE_WARNINGS: [&str; 5] =
-    ["uploads_off", "upload_behind", "restore_point_old", "left_at_source", "acls_differ"];
+/// They leave the exit code at 0, but name something that a restore would lack.
+const GRAVE_WARNINGS: [&str; 3] = ["uploads_off", "upload_behind", "restore_point_old"];
 
 #[derive(Clone)]
 pub struct Operator {
