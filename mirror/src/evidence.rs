@@ -1,5 +1,7 @@
 //! PURE: the seven questions of the readiness check, and the observations on which their answers rest (ADR 128).
 
+use std::time::Duration;
+
 use protocol::mirror::evidence::DescribedEvidence;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -102,6 +104,11 @@ impl EvidenceKind {
     pub const fn with(self, observation: Observation) -> Evidence {
         Evidence { kind: self, observation }
     }
+}
+
+/// For the age or the limit of an observation.
+pub fn ms(time: Duration) -> i64 {
+    i64::try_from(time.as_millis()).unwrap_or(i64::MAX)
 }
 
 /// Each age is measured on the clock of the node that reports it. An age above its limit fails the check.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use common::metadata::MetadataImage;
 use kagami_mirror::answers::weakness;
-use kagami_mirror::evidence::{Evidence, EvidenceKind, Observation};
+use kagami_mirror::evidence::{Evidence, EvidenceKind, Observation, ms};
 
 use super::tier::uploads;
 use crate::api::BrokerContext;
@@ -25,10 +25,6 @@ pub(super) fn of_broker(broker: &BrokerContext, image: &MetadataImage) -> [Evide
         EvidenceKind::ObjectRead.with(object_read(broker, image)),
         EvidenceKind::RestorePointRead.with(restore_point_read(broker, image)),
     ]
-}
-
-fn ms(time: Duration) -> i64 {
-    i64::try_from(time.as_millis()).unwrap_or(i64::MAX)
 }
 
 /// So a store that fails is `remote_unreachable` before any evidence is overdue.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kagami_mirror::evidence::Observation;
+use kagami_mirror::evidence::{Observation, ms};
 use kagami_mirror::readiness::BEHIND_MS;
 use tokio::time::Instant;
 
@@ -28,7 +28,6 @@ impl LastSuccess {
 
     /// `period` is the usual time from one success to the next.
     pub fn observation(self, period: Duration) -> Observation {
-        let ms = |time: Duration| i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
         let limit_ms = ms(period.saturating_mul(PERIODS_IN_LIMIT)).saturating_add(BEHIND_MS);
         match self {
             LastSuccess::NoneSince(start) => Observation::Awaited { age_ms: ms(start.elapsed()), limit_ms },
