@@ -78,6 +78,25 @@ async fn the_evidence_of_the_scrub_survives_a_restart_and_its_loss_fails_nothing
 }
 
 #[tokio::test]
+async fn a_restart_does_not_postpone_a_scrub_that_is_due() -> Result<()> {
+    const HOUR_MS: i64 = 3_600_000;
+    let s3 = S3::start()?;
+    let mut side = start(&s3, &[], &[]).await?;
+    fill(&mut side, TOPIC, "a", 1).await?;
+    await_scrub_checkpoint(&side, |text| text.contains("complete")).await?;
+    side.stop(1)?;
+    // The stored pass is then older than the default pause of a day, but within its limit.
+    side.cluster.faults(1).skew_clock(48 * HOUR_MS)?;
+    side.restart(1)?;
+    eventually("a new pass", LIMIT, || async {
+        let answer = await_answer(&side, "records", "yes", true, "").await?;
+        ensure!(answer["age_ms"].as_i64().is_some_and(|age_ms| age_ms < HOUR_MS), "{answer}");
+        Ok(Some(()))
+    })
+    .await
+}
+
+#[tokio::test]
 async fn a_restarted_broker_continues_the_pass_of_its_scrub() -> Result<()> {
     let s3 = S3::start()?;
     let mut side = start(&s3, &[(STALLED_SCRUB.0, "5000")], &[]).await?;

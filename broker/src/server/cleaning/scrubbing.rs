@@ -41,6 +41,13 @@ pub async fn scrub_for_ever(
     tokio::join!(scrubbing.keep_reading(), scrubbing.keep_saving(&metadata));
 }
 
+/// If each start began with a pause, a broker that restarts often would never renew its evidence. A long pass gives way
+/// to the start until half of the limit is used, because the other half is enough for it.
+fn is_due_at_start(stored: Observation, pass_ms: i64, pause_ms: i64) -> bool {
+    let Observation::Seen { age_ms, limit_ms } = stored else { return false };
+    age_ms >= if pass_ms <= SHORT_PASS_MS { pause_ms } else { limit_ms / 2 }
+}
+
 impl Scrubbing {
     async fn keep_reading(&self) {
         let pause_ms = self.config.current().log_scrub_interval_ms;
@@ -53,10 +60,12 @@ impl Scrubbing {
             progress.pass_ms = pass_ms;
             progress.observation(pause_ms)
         };
-        if pass_ms <= SHORT_PASS_MS && !matches!(observation, Observation::Seen { .. }) {
-            self.pass().await;
+        if !is_due_at_start(observation, pass_ms, pause_ms) {
+            if pass_ms <= SHORT_PASS_MS && !matches!(observation, Observation::Seen { .. }) {
+                self.pass().await;
+            }
+            sleep(pause.min(FIRST_PAUSE)).await;
         }
-        sleep(pause.min(FIRST_PAUSE)).await;
         loop {
             // An incomplete pass is repeated before the evidence is overdue.
             let is_complete = self.pass().await;
@@ -134,5 +143,17 @@ impl Scrubbing {
             let _ = spawn_blocking(move || logs.write_scrub_checkpoint(checkpoint)).await;
             sleep(BETWEEN_CHECKPOINTS).await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_start_delays_a_long_pass_only_while_the_evidence_is_far_from_its_limit() {
+        let is_due =
+            |age_ms| is_due_at_start(Observation::Seen { age_ms, limit_ms: 1_260_000 }, 60_000, 60_000);
+        assert_eq!([60_000, 629_999, 630_000].map(is_due), [false, false, true]);
     }
 }
