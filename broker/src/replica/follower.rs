@@ -152,7 +152,7 @@ impl Partition {
             inner.lacks_room =
                 matches!(&appended, Err(AppendError::Storage(error)) if error.is_out_of_space());
             match appended {
-                Ok(_) => {}
+                Ok(_) => inner.note_follower_arrivals(self.context.steady_ms()),
                 // The eviction that makes room needs the leader's high watermark.
                 Err(AppendError::Storage(error))
                     if inner.tier.is_some() && error.is_exhausted() && error.is_out_of_space() =>

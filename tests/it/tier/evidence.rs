@@ -219,3 +219,45 @@ async fn the_age_of_the_backup_counts_from_a_record_that_waits_for_its_upload() 
     })
     .await
 }
+
+#[tokio::test]
+async fn a_backlog_is_healthy_only_while_its_uploads_move() -> Result<()> {
+    let s3 = S3::start()?;
+    let throttle = [("remote.log.manager.copy.max.bytes.per.second", "16384")];
+    let mut side = start(&s3, &[SHORT_LIMIT, &throttle[..]].concat(), EVICTING).await?;
+    side.cluster.faults(1).hold("tier.upload.put")?;
+    // These uploads take more than a minute.
+    fill(&mut side, TOPIC, "a", 120).await?;
+    await_answer(&side, "backup", "unknown", false, "not_known").await?;
+    side.cluster.faults(1).release("tier.upload.put")?;
+    await_answer(&side, "backup", "unknown", true, "upload_behind").await.map(drop)
+}
+
+#[tokio::test]
+async fn an_election_does_not_reset_the_wait_of_a_record() -> Result<()> {
+    let s3 = S3::start()?;
+    let mut side = Side::start(super::spec(&s3, 2).with("log.remote.upload.deadline.ms", "600000")).await?;
+    side.client.create_topic(TOPIC, 1, 2, EVICTING).await?;
+    fill(&mut side, TOPIC, "a", 1).await?;
+    let written_ms = now_ms();
+    // A reset then loses more time than a status takes.
+    await_wait_of_record(&side, || 3_000).await?;
+    let leader = side.leader(TOPIC, 0).await?;
+    side.stop(leader)?;
+    await_wait_of_record(&side, || now_ms() - written_ms).await
+}
+
+/// With an upload deadline of 10 minutes, whose limit tells the record's evidence from that of the point.
+async fn await_wait_of_record(side: &Side, least_ms: impl Fn() -> i64) -> Result<()> {
+    eventually("the wait of the record", LIMIT, || async {
+        let least_ms = least_ms();
+        let (_, output, errors) =
+            side.run_kagami(&["status", "--bootstrap-server", &side.bootstrap(), "-o", "json"]).await?;
+        let status: Value = serde_json::from_str(&output).context(errors)?;
+        let evidence = &entry(&status["answers"], "id", "backup")["evidence"][0];
+        let is_of_record = evidence["limit_ms"].as_i64() > Some(1_200_000);
+        ensure!(is_of_record && evidence["age_ms"].as_i64() >= Some(least_ms), "{least_ms} ms: {evidence}");
+        Ok(Some(()))
+    })
+    .await
+}

@@ -78,6 +78,6 @@ fn restore_point_read(broker: &BrokerContext, image: &MetadataImage) -> Observat
         }
         None => Observation::NotUsed,
     };
-    let unsaved = replicas.unsaved_records(image, limit_ms, config.tiering.copy_max_bytes_per_second);
+    let unsaved = replicas.unsaved_records(image, limit_ms);
     unsaved.into_iter().chain([read]).max_by_key(weakness).unwrap_or(read)
 }

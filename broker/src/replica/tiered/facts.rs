@@ -62,7 +62,7 @@ pub struct UploadFacts {
     pub remote_bytes: Option<u64>,
     /// Of the batches from the remote end to the log end. `None`: unknown.
     pub lag_bytes: Option<u64>,
-    /// How long the oldest of them has waited at this leader. 0 if none waits.
+    /// How long the oldest of them has waited at this broker. 0 if none waits.
     pub lag_ms: i64,
     pub stall: Option<Stall>,
     /// Since then each PUT has failed, by the steady clock.

@@ -101,7 +101,7 @@ impl ReplicaManager {
             // The controller accepts no proposal of a former epoch, so the log stays an ordinary one.
             let _ = inner.log.write().set_tier(None);
         }
-        let Some(epoch) = epoch else { return };
+        let Some(epoch) = epoch else { return inner.note_follower_arrivals(self.context.steady_ms()) };
         let has_work = inner.tiered.settings.uploads
             || inner.log.read().is_tiered()
             || image.tiers.cleaned_below.get(&partition.id) == Some(&None);

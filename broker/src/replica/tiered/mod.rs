@@ -59,6 +59,8 @@ pub(super) struct Tiered {
     /// They outlast a leader epoch, because a mirror may raise that often.
     arrivals: Arrivals,
     unsaved: unsaved::Commits,
+    /// When this replica last saw a commit of records that were late.
+    backlog_moved_ms: Option<i64>,
     follower_awaits_until_ms: Option<i64>,
     evictions: eviction::Attempts,
 }
@@ -155,7 +157,7 @@ impl ReplicaManager {
             let Some(tier) = image.tier(id) else { continue };
             let Some(partition) = self.partition(id) else { continue };
             let mut inner = partition.lock();
-            inner.note_commit(tier, image);
+            inner.note_commit(tier, image, self.context.steady_ms());
             if inner.tier.replace(tier.clone()).is_none_or(|before| before != *tier) {
                 partition.tell_tier(&mut inner);
             }

@@ -50,7 +50,7 @@ impl Conditions {
     }
 }
 
-/// When the leader first saw the offsets that wait for an upload.
+/// When a replica first saw the offsets that wait for an upload.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Arrivals {
     /// Exclusive ends, each with the time of its first offset.

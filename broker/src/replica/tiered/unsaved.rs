@@ -1,17 +1,20 @@
 //! How long records have waited for a restore point: first for their upload, and then for the next point.
 
+use std::cell::LazyCell;
+
 use common::ids::{MetadataOffset, Offset};
 use common::metadata::MetadataImage;
 use common::metadata::tier::PartitionTier;
 use kagami_mirror::evidence::Observation;
 
-use super::facts::{Stall, TierFacts};
+use super::facts::Stall;
+use super::plan::Arrivals;
 use crate::replica::manager::ReplicaManager;
 use crate::replica::partition::Inner;
 
 const MOST_COMMITS: usize = 32;
-/// A backlog gets the time that this rate needs, unless the configured rate is lower.
-const SURE_BYTES_PER_SECOND: i64 = 1 << 20;
+/// An upload belongs to a backlog if its records have waited for two deadlines and this time.
+const USUAL_UPLOAD_MS: i64 = 5_000;
 
 /// The uploads of this replica that no listed point has, each with the arrival of its first record.
 #[derive(Default)]
@@ -38,46 +41,70 @@ fn newest_point(image: &MetadataImage) -> Option<MetadataOffset> {
 
 impl Inner {
     /// Before the replica takes this tier.
-    pub(super) fn note_commit(&mut self, tier: &PartitionTier, image: &MetadataImage) {
+    pub(super) fn note_commit(&mut self, tier: &PartitionTier, image: &MetadataImage, now_ms: i64) {
         if !tier.has_ranges() {
             self.tiered.unsaved = Commits::default();
         } else if self.tier.as_ref().is_none_or(|before| before.remote_end < tier.remote_end)
             && let Some(arrived_ms) = self.awaits_upload_since_ms()
         {
-            self.tiered.unsaved.note(image.offset, arrived_ms, newest_point(image));
+            if self.is_uploader() {
+                self.tiered.unsaved.note(image.offset, arrived_ms, newest_point(image));
+            }
+            if now_ms - arrived_ms - USUAL_UPLOAD_MS > self.tiered.settings.deadline_ms.saturating_mul(2) {
+                self.tiered.backlog_moved_ms = Some(now_ms);
+            }
         }
     }
 
-    fn awaits_upload_since_ms(&self) -> Option<i64> {
-        let remote_end = self.tier.as_ref().map_or(Offset::ZERO, |tier| tier.remote_end);
-        let has_looked = self.tiered.leading.as_ref().is_some_and(|leading| leading.facts.is_some());
-        self.tiered.arrivals.since_ms(remote_end).filter(|_| has_looked)
+    /// A follower times its records too. Otherwise each election would postpone their upload, and hide their wait.
+    pub(in crate::replica) fn note_follower_arrivals(&mut self, now_ms: i64) {
+        if !self.tiered.settings.uploads {
+            self.tiered.arrivals = Arrivals::default();
+            return;
+        }
+        let log = self.log.read();
+        let from = self.tier.as_ref().map_or(log.log_start_offset(), |tier| tier.remote_end);
+        self.tiered.arrivals.note(from, log.log_end_offset(), self.tiered.settings.deadline_ms, now_ms);
     }
+
+    fn awaits_upload_since_ms(&self) -> Option<i64> {
+        self.tiered.arrivals.since_ms(self.tier.as_ref().map_or(Offset::ZERO, |tier| tier.remote_end))
+    }
+
+    /// The replica leads, and has looked at what waits.
+    fn is_uploader(&self) -> bool {
+        self.tiered.leading.as_ref().is_some_and(|leading| leading.facts.is_some())
+    }
+}
+
+/// The first upload of a large topic takes hours, so the limit counts from the last progress of a backlog.
+fn of_backlog(age_ms: i64, limit_ms: i64, moved_ms_ago: Option<i64>) -> Observation {
+    let excused_ms = moved_ms_ago.map_or(0, |ago_ms| (age_ms - ago_ms).max(0));
+    Observation::Awaited { age_ms, limit_ms: limit_ms.saturating_add(excused_ms) }
 }
 
 impl ReplicaManager {
     /// One observation for each replica that knows of records which the newest point lacks. `point_ms` is the time that
     /// a point may take after the upload. It wakes no replica.
-    pub fn unsaved_records(
-        &self,
-        image: &MetadataImage,
-        point_ms: i64,
-        copy_bytes_per_second: i64,
-    ) -> Vec<Observation> {
+    pub fn unsaved_records(&self, image: &MetadataImage, point_ms: i64) -> Vec<Observation> {
         let (replicas, point) = (self.partitions(), newest_point(image));
-        let (mut observations, mut backlog_ms) = (Vec::new(), None);
-        let upload_all_ms = || {
-            let bytes: u64 = replicas.iter().filter_map(|replica| led_bytes(&replica.tier_facts()?)).sum();
-            let rate = (copy_bytes_per_second / 2).clamp(1, SURE_BYTES_PER_SECOND);
-            i64::try_from(bytes).unwrap_or(i64::MAX).saturating_mul(1_000) / rate
-        };
+        let mut observations = Vec::new();
+        // The leaders take turns, so one may wait long behind the backlog of the others. Uploads that are on time
+        // excuse nothing.
+        let any_moved_ms = LazyCell::new(|| {
+            let leaders =
+                replicas.iter().map(|replica| replica.lock_for_job()).filter(|inner| inner.is_uploader());
+            leaders.filter_map(|inner| inner.tiered.backlog_moved_ms).max()
+        });
         for replica in &replicas {
             let inner = replica.lock_for_job();
-            let settings = inner.tiered.settings;
-            let since_ms = inner.tiered.unsaved.oldest_ms(point).or_else(|| inner.awaits_upload_since_ms());
+            let (settings, own_moved_ms) = (inner.tiered.settings, inner.tiered.backlog_moved_ms);
+            let on_disk_ms = inner.awaits_upload_since_ms().filter(|_| inner.is_uploader());
+            let since_ms = inner.tiered.unsaved.oldest_ms(point).or(on_disk_ms);
             drop(inner);
             let Some(since_ms) = since_ms.filter(|_| settings.uploads) else { continue };
-            let age_ms = self.context.steady_ms() - since_ms;
+            let now_ms = self.context.steady_ms();
+            let age_ms = now_ms - since_ms;
             let limit_ms = settings.deadline_ms.saturating_mul(2).saturating_add(point_ms);
             if age_ms <= limit_ms {
                 observations.push(Observation::Seen { age_ms, limit_ms });
@@ -88,10 +115,9 @@ impl ReplicaManager {
                 Some(Stall::TurnedOff | Stall::Compacted | Stall::WasCompacted(_)) => {
                     Observation::Unavailable
                 }
-                // The first upload of a large topic takes hours. A store that keeps failing is a finding of its own.
+                // A store that keeps failing is a finding of its own.
                 None | Some(Stall::Store(_) | Stall::Owner(_) | Stall::Controller(_) | Stall::Refill) => {
-                    let limit_ms = limit_ms.saturating_add(*backlog_ms.get_or_insert_with(upload_all_ms));
-                    Observation::Awaited { age_ms, limit_ms }
+                    of_backlog(age_ms, limit_ms, own_moved_ms.max(*any_moved_ms).map(|at_ms| now_ms - at_ms))
                 }
                 Some(_) => Observation::Seen { age_ms, limit_ms },
             });
@@ -100,15 +126,15 @@ impl ReplicaManager {
     }
 }
 
-/// This sum does not shrink while a backlog is uploaded.
-fn led_bytes(facts: &TierFacts) -> Option<u64> {
-    let leader = facts.leader.as_ref()?;
-    Some(leader.lag_bytes.unwrap_or(facts.local_bytes).saturating_add(leader.remote_bytes.unwrap_or(0)))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_backlog_of_any_age_fails_only_without_progress_within_the_limit() {
+        let is_overdue = |moved_ms_ago| of_backlog(1_000_000, 100, moved_ms_ago).is_overdue();
+        assert_eq!([Some(0), Some(100), Some(101), None].map(is_overdue), [false, false, true, true]);
+    }
 
     #[test]
     fn a_point_saves_only_the_commits_before_it_however_many_wait() {
