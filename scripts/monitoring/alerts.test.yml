@@ -175,6 +175,27 @@ tests:
               summary: Mirror dr at berlin is not ready to take over.
               next: kagami status --cluster berlin
               runbook: not-ready
+  - name: KagamiCopyNotReady fires until some broker runs the sync jobs of a copy
+    interval: 1m
+    input_series:
+      - series: kagami_readiness_answer{cluster="berlin",mirror="dr",instance="a",question="failover",answer="yes"}
+        values: 1x10
+      - series: kagami_readiness_answer{cluster="berlin",mirror="dr",instance="a",question="coverage",answer="not_used"}
+        values: 1x10
+      - series: kagami_readiness_answer{cluster="berlin",mirror="dr",instance="b",question="coverage",answer="yes"}
+        values: _x7 1x3
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: KagamiCopyNotReady
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: berlin, mirror: dr}
+            exp_annotations:
+              summary: Mirror dr at berlin is not ready to take over.
+              next: kagami status --cluster berlin
+              runbook: not-ready
+      - eval_time: 8m
+        alertname: KagamiCopyNotReady
+        exp_alerts: []
   - name: KagamiCopyNotReady is quiet in a pause
     interval: 1m
     input_series:
@@ -946,12 +967,30 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, cluster: berlin, question: clients}
             exp_annotations:
-              summary: The readiness check of berlin answers "no" for clients.
+              summary: The readiness check of berlin fails for clients.
+              next: kagami status --cluster berlin
+              runbook: not-ready
+  - name: KagamiClusterCheckFails fires if the backup is overdue at one broker
+    interval: 1m
+    input_series:
+      - series: kagami_readiness_evidence_overdue{cluster="berlin",instance="a",question="backup"}
+        values: 1x20
+      - series: kagami_readiness_evidence_overdue{cluster="berlin",instance="b",question="backup"}
+        values: 0x20
+    alert_rule_test:
+      - eval_time: 16m
+        alertname: KagamiClusterCheckFails
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: berlin, question: backup}
+            exp_annotations:
+              summary: The readiness check of berlin fails for backup.
               next: kagami status --cluster berlin
               runbook: not-ready
   - name: KagamiClusterCheckFails is quiet before the first scrub, and for a mirror
     interval: 1m
     input_series:
+      - series: kagami_readiness_evidence_overdue{cluster="berlin",instance="a",question="records"}
+        values: 0x20
       - series: kagami_readiness_answer{cluster="berlin",instance="a",question="records",answer="unknown"}
         values: 1x20
       - series: kagami_readiness_answer{cluster="berlin",mirror="dr",instance="a",question="current",answer="no"}

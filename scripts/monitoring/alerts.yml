@@ -88,10 +88,13 @@ groups:
           next: kagami status --cluster {{ $labels.cluster }}
           runbook: not-ready
 
-      # The verdict of `kagami status`. A pause and a drill have alerts of their own.
+      # The verdict of `kagami status`. A pause and a drill have alerts of their own. The second condition finds a
+      # copy whose sync jobs run at no broker, which no single broker can know.
       - alert: KagamiCopyNotReady
         expr: >-
-          min by (namespace, cluster, mirror) (kagami_mirror_ready) == 0
+          (min by (namespace, cluster, mirror) (kagami_mirror_ready) == 0
+          or count by (namespace, cluster, mirror) (kagami_readiness_answer{question="failover",answer="yes"})
+          unless on (namespace, cluster, mirror) kagami_readiness_answer{question="coverage",answer!="not_used"})
           unless on (namespace, cluster, mirror)
           ((kagami_mirror_paused == 1 or kagami_mirror_drill_active == 1)
           and on (namespace, cluster, instance) kagami_quorum_has_leader == 1)
@@ -103,13 +106,16 @@ groups:
           next: kagami status --cluster {{ $labels.cluster }}
           runbook: not-ready
 
-      # KagamiCopyNotReady covers only mirrors. `unknown` raises nothing, because a first scrub can take hours.
+      # KagamiCopyNotReady covers only mirrors, and never `backup`. `unknown` counts only once the evidence is overdue,
+      # because a first scrub can take hours.
       - alert: KagamiClusterCheckFails
-        expr: max by (namespace, cluster, question) (kagami_readiness_answer{mirror="",answer="no"}) == 1
+        expr: >-
+          max by (namespace, cluster, question)
+          (kagami_readiness_answer{mirror="",answer="no"} or kagami_readiness_evidence_overdue) == 1
         for: 15m
         labels: {severity: ticket}
         annotations:
-          summary: The readiness check of {{ $labels.cluster }} answers "no" for {{ $labels.question }}.
+          summary: The readiness check of {{ $labels.cluster }} fails for {{ $labels.question }}.
           next: kagami status --cluster {{ $labels.cluster }}
           runbook: not-ready
 

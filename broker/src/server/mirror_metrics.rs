@@ -77,6 +77,13 @@ pub(super) fn write(page: &mut Page<'_>, broker: &BrokerContext, image: &Metadat
         }
     }
     let help =
+        "1 if this broker's evidence for a question about the cluster itself is older than its limit, else 0";
+    let mut samples = page.gauge("readiness_evidence_overdue", help);
+    for answer in &of_cluster {
+        let is_overdue = answer.evidence.values().any(|observation| observation.is_overdue());
+        samples.add(&[("question", answer.question.id())], f64::from(is_overdue));
+    }
+    let help =
         "1 for the state of synchronous mirroring as far as this broker knows, and 0 for the other states";
     let mut samples = page.gauge("mirror_sync_state", help);
     for (mirror, standing) in &standings {

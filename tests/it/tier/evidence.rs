@@ -222,6 +222,7 @@ async fn the_age_of_the_backup_counts_from_a_record_that_waits_for_its_upload() 
 
 #[tokio::test]
 async fn a_backlog_is_healthy_only_while_its_uploads_move() -> Result<()> {
+    const OVERDUE: &str = r#"readiness_evidence_overdue{question="backup"}"#;
     let s3 = S3::start()?;
     let throttle = [("remote.log.manager.copy.max.bytes.per.second", "16384")];
     let mut side = start(&s3, &[SHORT_LIMIT, &throttle[..]].concat(), EVICTING).await?;
@@ -229,8 +230,10 @@ async fn a_backlog_is_healthy_only_while_its_uploads_move() -> Result<()> {
     // These uploads take more than a minute.
     fill(&mut side, TOPIC, "a", 120).await?;
     await_answer(&side, "backup", "unknown", false, "not_known").await?;
+    side.await_gauge(1, OVERDUE, 1.0..).await?;
     side.cluster.faults(1).release("tier.upload.put")?;
-    await_answer(&side, "backup", "unknown", true, "upload_behind").await.map(drop)
+    await_answer(&side, "backup", "unknown", true, "upload_behind").await?;
+    side.await_gauge(1, OVERDUE, ..1.0).await
 }
 
 #[tokio::test]
