@@ -9,9 +9,6 @@ use kagami_mirror::reason::ReasonCode;
 
 use crate::structure::root;
 
-/// It takes millions of differing keys, or a compaction between the check and the start of a push.
-const WITHOUT_TEST: [ReasonCode; 1] = [ReasonCode::RepairRefused];
-
 /// `path` counts from the repository's root.
 fn collect_names(path: &Path, names: &mut HashSet<String>) -> Result<()> {
     let whole = root().join(path);
@@ -19,7 +16,7 @@ fn collect_names(path: &Path, names: &mut HashSet<String>) -> Result<()> {
         return fs::read_dir(whole)?
             .try_for_each(|entry| collect_names(&path.join(entry?.file_name()), names));
     }
-    if path.extension().is_none_or(|extension| extension != "rs") || path.ends_with(file!()) {
+    if path.extension().is_none_or(|extension| extension != "rs") {
         return Ok(());
     }
     let text = fs::read_to_string(whole)?;
@@ -46,6 +43,6 @@ fn a_test_names_each_reason_code() -> Result<()> {
     }
     let mut unnamed = ReasonCode::ALL.to_vec();
     unnamed.retain(|code| !names.contains(code.name()) && !names.contains(&format!("{code:?}")));
-    assert_eq!(unnamed, WITHOUT_TEST, "each code needs a test in which the product produces it");
+    assert!(unnamed.is_empty(), "each code needs a test in which the product produces it: {unnamed:?}");
     Ok(())
 }

@@ -26,6 +26,7 @@ pub(super) fn cases() -> Vec<Case> {
         a_tail_is_saved_and_stays_at_kafka_and_groups_skip_it,
         a_writer_or_another_partition_at_kafka_stops_a_failback,
         repairs_make_the_tables_equal_also_after_a_crash,
+        a_compaction_after_the_preview_stops_a_failback_until_it_is_repeated,
         a_key_whose_tombstone_has_expired_here_is_deleted_at_kafka,
         a_busy_compacted_topic_gets_repairs_only_for_tombstones_that_may_expire_soon,
         a_transaction_that_only_kafka_has_committed_is_repaired,
@@ -195,12 +196,17 @@ async fn repairs_make_the_tables_equal_also_after_a_crash(kafka: Kafka) -> Resul
     Ok(())
 }
 
-async fn a_key_whose_tombstone_has_expired_here_is_deleted_at_kafka(kafka: Kafka) -> Result<()> {
-    let trip = Trip::start_as(&kafka, ClusterSpec::new(1, 1).with("log.cleaner.backoff.ms", "50")).await?;
+async fn fail_over_two_keys(kafka: &Kafka) -> Result<(Trip, &'static str)> {
+    let trip = Trip::start_as(kafka, ClusterSpec::new(1, 1).with("log.cleaner.backoff.ms", "50")).await?;
     let topic = trip.topic("table", 1, COMPACTED).await?;
     trip.paris.write_keys(topic, 0, &[("gone", Some("old")), ("stays", Some("old"))]).await?;
     trip.mirror().await?;
     trip.fail_over().await?;
+    Ok((trip, topic))
+}
+
+/// Deletes the key `gone` at berlin, and lets the cleaner remove its tombstone.
+async fn expire_tombstone(trip: &Trip, topic: &str) -> Result<()> {
     let eager = [("segment.ms", "1"), ("min.cleanable.dirty.ratio", "0"), ("delete.retention.ms", "1")];
     trip.berlin.set_configs(topic, &eager.map(|(key, value)| (key, Some(value)))).await?;
     trip.berlin.write_keys(topic, 0, &[("gone", None)]).await?;
@@ -210,7 +216,29 @@ async fn a_key_whose_tombstone_has_expired_here_is_deleted_at_kafka(kafka: Kafka
         Ok(records.iter().all(|record| record.key.as_deref() != Some("gone")).then_some(()))
     })
     .await?;
-    trip.berlin.set_configs(topic, &eager.map(|(key, _)| (key, None))).await?;
+    trip.berlin.set_configs(topic, &eager.map(|(key, _)| (key, None))).await
+}
+
+async fn a_compaction_after_the_preview_stops_a_failback_until_it_is_repeated(kafka: Kafka) -> Result<()> {
+    const BEFORE_PUSH: &str = "switchover.before@Starting";
+    let (trip, topic) = fail_over_two_keys(&kafka).await?;
+    let faults = trip.cluster.faults(trip.cluster.brokers()[0]);
+    faults.hold(BEFORE_PUSH)?;
+    let compacting = async {
+        faults.reached(BEFORE_PUSH).await?;
+        expire_tombstone(&trip, topic).await?;
+        faults.release(BEFORE_PUSH)
+    };
+    tokio::try_join!(ensure_refused(&trip, FAIL_BACK, "repair_refused"), compacting)?;
+    ensure!(trip.paris.end(topic, 0).await? == 2, "Kafka has got a repair that no preview has shown");
+
+    ensure_row(&trip.fail_back("").await?, topic, json!({"repairs": 1}))?;
+    ensure_tables(&trip, topic, &[("filler", "new"), ("stays", "old")]).await
+}
+
+async fn a_key_whose_tombstone_has_expired_here_is_deleted_at_kafka(kafka: Kafka) -> Result<()> {
+    let (trip, topic) = fail_over_two_keys(&kafka).await?;
+    expire_tombstone(&trip, topic).await?;
 
     let told = trip.fail_back("").await?;
     ensure_row(&told, topic, json!({"kept_there": 0, "repairs": 1, "shifts": [1]}))?;
