@@ -11,6 +11,7 @@ use common::process::telemetry::Page;
 use kagami_mirror::answers::{Reporters, answers};
 use kagami_mirror::expiry::only_warns;
 use kagami_mirror::reason::Reason;
+use kagami_report::status::{fences, roles};
 use protocol::mirror::roles::{DescribedRole, DescribedSite, ListenerState, Role};
 use protocol::mirror::synchronous::SyncState;
 
@@ -64,7 +65,10 @@ pub(super) fn write(page: &mut Page<'_>, broker: &BrokerContext, image: &Metadat
     let mut reasons = faults_outside_mirrors(broker, image);
     // The cluster's evidence covers all listeners, so its answer needs the faults of all.
     reasons.extend(probes::faults_of_listeners(broker, |_| true));
-    reasons.extend(of_tier.iter().map(Reason::described));
+    // The status derives these itself, so no report of a broker has them.
+    let mut derived = Vec::from_iter(image.listed_fences(|_| true).iter().filter_map(fences::reason));
+    derived.extend(broker.moving.described(image).listeners.iter().filter_map(roles::closed_at_source));
+    reasons.extend(of_tier.iter().chain(&derived).map(Reason::described));
     let of_cluster = answers(&reasons, &evidence::without_copy(&shared), Reporters::OneBroker);
     let help = "1 for this broker's answer to each question of the readiness check. The worst answer of all brokers counts";
     let mut samples = page.gauge("readiness_answer", help);

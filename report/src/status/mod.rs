@@ -3,7 +3,7 @@
 
 mod cluster;
 pub mod command;
-mod fences;
+pub mod fences;
 pub mod finding;
 pub mod mirror;
 pub mod mirror_findings;

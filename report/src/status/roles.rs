@@ -20,6 +20,13 @@ fn not_empty(text: &str) -> Option<&str> {
     Some(text).filter(|text| !text.is_empty())
 }
 
+pub fn closed_at_source(listener: &DescribedListener) -> Option<Reason> {
+    (listener.state == ListenerState::Closed && listener.follows_nothing && listener.has_copy).then(|| {
+        let detail = format!("{} of mirror {}", listener.name.as_str(), listener.mirror_name.as_str());
+        Reason::new(ReasonCode::SourceListenerClosed, detail)
+    })
+}
+
 impl ClusterReport {
     pub(crate) fn sites(&self) -> impl Iterator<Item = (i32, &DescribedSite)> {
         self.nodes.iter().filter_map(|node| Some((node.id, node.site.as_ref()?)))
@@ -160,15 +167,10 @@ impl ClusterReport {
     /// Each reason with its finding, unless another finding tells of it.
     pub(super) fn role_findings(&self, here: &Access) -> Vec<(Reason, Option<Finding>)> {
         let mut all = Vec::from_iter(self.roles().into_iter().flat_map(|role| self.claims(role, here)));
-        let listeners = self.listeners();
-        let unopened = listeners
-            .iter()
-            .filter(|(_, one)| one.state == ListenerState::Closed && one.follows_nothing && one.has_copy);
-        all.extend(unopened.map(|(broker, one)| {
-            let detail = format!("{} of mirror {}", one.name.as_str(), one.mirror_name.as_str());
-            let reason = Reason::new(ReasonCode::SourceListenerClosed, detail);
-            let finding = Finding::from(&reason).of_nodes([*broker]);
-            (reason, Some(finding))
+        all.extend(self.listeners().into_iter().filter_map(|(broker, one)| {
+            let reason = closed_at_source(one)?;
+            let finding = Finding::from(&reason).of_nodes([broker]);
+            Some((reason, Some(finding)))
         }));
         all
     }

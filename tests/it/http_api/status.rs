@@ -196,6 +196,7 @@ async fn the_status_names_a_fence_and_a_dead_standby() -> Result<()> {
     let answer = paris.client.call_any(fence.into(), 0).await?;
     ensure!(first_error(&answer).is_none(), "{answer:?}");
     api.get_until("/v1/status", |status| has_reason(status, "waits_for_peer")).await?;
+    paris.await_gauge(1, r#"readiness_answer{mirror="",question="failover",answer="no"}"#, 1.0..).await?;
 
     paris.kill(standby)?;
     api.get_until("/v1/status", |status| status["silent_controllers"] == json!([standby])).await.map(drop)

@@ -260,7 +260,8 @@ async fn a_source_whose_listener_does_not_know_the_first_cluster_says_so() -> Re
     stage.paris.await_start().await?;
     stage.mirror(&[("orders", 1)]).await?;
     let is_told = |status: &Value| findings(status, ReasonCode::SourceListenerClosed.name()).next().is_some();
-    await_status(&stage.sites, PARIS, is_told).await.map(drop)
+    await_status(&stage.sites, PARIS, is_told).await?;
+    stage.paris.await_gauge(1, r#"readiness_answer{mirror="",question="clients",answer="no"}"#, 1.0..).await
 }
 
 #[tokio::test]
