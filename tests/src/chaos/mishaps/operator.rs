@@ -7,16 +7,12 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use serde::Deserialize;
 use serde_json::Value;
-use tokio::process::Command;
 
-use crate::cluster::binary;
-use crate::foreign::script;
 use crate::process::{self, Outcome};
+use crate::remedy;
 use crate::sites::{BERLIN, PARIS, Sites};
 
 const LIMIT: Duration = Duration::from_secs(90);
-/// With these functions, a printed command runs without a change.
-const PROGRAMS: &str = r#"kagami() { "$KAGAMI" "$@"; }; command_not_found_handle() { "$KAFKA_TOOL" "$@"; }"#;
 /// They leave the exit code at 0, but name something that a restore would lack.
 const GRAVE_WARNINGS: [&str; 3] = ["uploads_off", "upload_behind", "restore_point_old"];
 
@@ -40,14 +36,10 @@ impl Operator {
     /// As in `Sites`, a line runs at the site that its first `--cluster` names.
     pub async fn shell(&self, line: &str) -> Result<Outcome> {
         let named = line.split_whitespace().skip_while(|word| *word != "--cluster").nth(1);
-        let mut shell = Command::new("bash");
+        let mut shell = remedy::shell(line)?;
         shell
-            .args(["-c", &format!("{PROGRAMS}; {line}")])
-            .env("KAGAMI", std::path::absolute(binary("kagami")?)?)
-            .env("KAFKA_TOOL", script("kafka/kafka-tool.sh"))
             .env("KAGAMI_CLUSTERS", &self.cluster_files[usize::from(named != Some(PARIS))])
             .env("KAGAMI_FAULTS", &self.faults)
-            .env_remove("KAGAMI_CLUSTER")
             .current_dir(&self.directory);
         process::run(line, shell, LIMIT).await
     }
