@@ -2,6 +2,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use kagami_tests::cluster::ClusterSpec;
+use kagami_tests::remedy::command_below;
 use kagami_tests::segments;
 use kagami_tests::sites::PARIS;
 use protocol::ErrorCode;
@@ -97,8 +98,11 @@ async fn an_undo_keeps_no_log_that_only_the_cleaner_here_has_thinned() -> Result
 
     let recopy = "add --cluster berlin --mirror dr --topic orders --recopy --delete-local-records";
     ensure_refused(&stage, "failover --cluster berlin --undo --yes", 1, recopy).await?;
+    let preview = stage.sites.run("mirror failover --cluster berlin --undo --dry-run").await?;
+    let advised = command_below(&preview.errors, "has removed records")?.replacen("kagami ", "", 1);
     set_policy(&mut stage.berlin, "delete").await?;
-    stage.sites.kagami(&format!("mirror {recopy} --wait")).await?;
+    stage.sites.kagami(&advised).await?;
+    stage.sites.kagami(&advised.replace("--dry-run", "--wait")).await?;
     assert_eq!(values_of(&saved(&stage.berlin, 1, "orders", 0)?)?[0], "second");
     assert_eq!(values_of(&stage.berlin.replica(1, "orders", 0)?)?[..2], ["first", "second"]);
     stage.sites.kagami(verify).await.map(drop)
