@@ -20,6 +20,8 @@ use crate::metadata::MetadataCache;
 const SHORTEST_PAUSE: Duration = Duration::from_millis(500);
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 const LONGEST_PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(10);
+/// A listing moves no records, so it can cover more replicas than the reads do.
+const LISTED_IN_TURN: usize = 16;
 
 #[derive(Clone, Copy, Debug)]
 pub enum Sampled {
@@ -53,6 +55,22 @@ pub fn next_sampled(
     }
 }
 
+/// The replicas that follow `last`, each at most once.
+fn listed_in_turn<Id: Copy + PartialEq>(
+    last: Option<Id>,
+    next: impl Fn(Option<Id>) -> Option<Id>,
+) -> Vec<Id> {
+    let first = next(last);
+    let round = std::iter::successors(first, |id| next(Some(*id)).filter(|id| Some(*id) != first));
+    round.take(LISTED_IN_TURN).collect()
+}
+
+/// Otherwise the brokers would repeat each other's samples, and frequent restarts would spare the last replicas.
+fn random_start(image: &MetadataImage) -> Option<TopicIdPartition> {
+    let partitions = &image.tiers.partitions;
+    partitions.keys().nth(fastrand::usize(..=partitions.len())).copied()
+}
+
 impl Sampler {
     pub(super) fn new(applied: Arc<MetadataCache>) -> Sampler {
         Sampler { applied, state: Mutex::new(Sampled::Nothing) }
@@ -69,10 +87,12 @@ impl Sampler {
         broker: BrokerId,
         interval: Duration,
     ) {
-        let (mut images, mut last, mut retry_pause) = (self.applied.watch(), None, SHORTEST_PAUSE);
-        let mut listed_below = HashMap::<TopicIdPartition, Offset>::new();
+        let (mut images, mut last, mut retry_pause) =
+            (self.applied.watch(), None::<TopicIdPartition>, SHORTEST_PAUSE);
+        let (mut listed_below, mut last_listed) = (HashMap::<TopicIdPartition, Offset>::new(), None);
         loop {
             let image = images.borrow_and_update().clone();
+            last = last.or_else(|| random_start(&image));
             let (next, is_own_bucket) = (next_sampled(&image, broker, last), ownership.check(&image).is_ok());
             listed_below.retain(|id, _| image.tier(*id).is_some());
             drop(image);
@@ -97,12 +117,37 @@ impl Sampler {
                 continue;
             }
             *self.state.lock() = Sampled::ReadAt(Instant::now());
-            let from = listed_below.remove(&id).unwrap_or(Offset::ZERO);
-            if let Some(end) = reader.test_listing(id, &tier, from).await {
-                listed_below.insert(id, end);
+            let began = Instant::now();
+            let next = |after| Some(next_sampled(&self.applied.image(), broker, after)?.0);
+            for id in listed_in_turn(last_listed.or(last), next) {
+                last_listed = Some(id);
+                let Some(tier) = self.applied.image().tier(id).cloned() else { continue };
+                let from = listed_below.remove(&id).unwrap_or(Offset::ZERO);
+                if let Some(end) = reader.test_listing(id, &tier, from).await {
+                    listed_below.insert(id, end);
+                }
+                // Slow listings must not let the evidence of the reads expire.
+                if began.elapsed() > interval {
+                    break;
+                }
             }
             retry_pause = SHORTEST_PAUSE;
             sleep(interval).await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_turn_lists_the_next_replicas_up_to_its_budget_and_none_twice() {
+        let listed = |count: usize, last| {
+            listed_in_turn(last, |id| id.map_or(0, |id: usize| id + 1).checked_rem(count))
+        };
+        assert_eq!(listed(0, None), Vec::<usize>::new());
+        assert_eq!(listed(3, Some(0)), [1, 2, 0]);
+        assert_eq!(listed(30, Some(19)), Vec::from_iter((20..30).chain(0..6)));
     }
 }
