@@ -85,7 +85,7 @@ impl MissingEvidence {
 pub struct Answer {
     pub question: Question,
     pub outcome: Outcome,
-    /// Of all reasons of this question, including those that only warn.
+    /// Of all reasons of this question, including those that only warn or cast doubt on its evidence.
     pub codes: BTreeSet<ReasonCode>,
     /// The weakest report of each kind that is in use.
     pub evidence: BTreeMap<EvidenceKind, Observation>,
@@ -123,6 +123,11 @@ impl Answer {
                 .evidence
                 .iter()
                 .find_map(doubt)
+                .or_else(|| {
+                    let cause =
+                        self.codes.iter().find(|code| casts_doubt_on(**code) == Some(self.question))?;
+                    Some(cause.name().to_owned())
+                })
                 .unwrap_or_else(|| "a broker has not reported its evidence".to_owned()),
         }
     }
@@ -159,6 +164,17 @@ pub fn weakness(observation: &Observation) -> (bool, u8, i64) {
     (observation.is_overdue(), rank, age_ms)
 }
 
+/// The question whose evidence proves too little while this reason holds.
+fn casts_doubt_on(code: ReasonCode) -> Option<Question> {
+    match code {
+        // A readable restore point says nothing about the objects that it names.
+        ReasonCode::RemoteUnreachable | ReasonCode::LogDamaged => Some(Question::Backup),
+        // The source's listing may leave topics out.
+        ReasonCode::PatternTooWide => Some(Question::Coverage),
+        _ => None,
+    }
+}
+
 /// One answer for each of the seven questions, in their order.
 pub fn answers(reasons: &[DescribedReason], evidence: &[Evidence], reporters: Reporters) -> Vec<Answer> {
     let names = BTreeSet::from_iter(reasons.iter().map(|reason| (reason.code.as_str(), reason.fails)));
@@ -193,6 +209,12 @@ pub fn answers(reasons: &[DescribedReason], evidence: &[Evidence], reporters: Re
             if is_missing {
                 answer.codes.insert(ReasonCode::NotKnown);
                 answer.missing.push(MissingEvidence { kind, overdue: weakest });
+            }
+        }
+        if matches!(answer.outcome, Outcome::Yes | Outcome::Unknown) {
+            for (code, _) in codes.iter().filter(|(code, _)| casts_doubt_on(*code) == Some(question)) {
+                answer.outcome = Outcome::Unknown;
+                answer.codes.insert(*code);
             }
         }
         answer
@@ -272,6 +294,25 @@ mod tests {
             assert_eq!(
                 ((answer.outcome, is_ready), answer.age_ms(), answer.codes),
                 (expected, Some(10), [code].into())
+            );
+        }
+    }
+
+    #[test]
+    fn fresh_evidence_proves_nothing_about_lost_objects_or_hidden_topics() {
+        for (kind, code, stays_ready) in [
+            (EvidenceKind::RestorePointRead, ReasonCode::LogDamaged, false),
+            (EvidenceKind::RestorePointRead, ReasonCode::RemoteUnreachable, false),
+            (EvidenceKind::TopicListing, ReasonCode::PatternTooWide, true),
+        ] {
+            let (answer, is_ready) = checked(kind, &[FRESH], &[code], Reporters::AllBrokers);
+            assert_eq!(
+                (answer.outcome, answer.grounds(), is_ready),
+                (Unknown, code.name().into(), stays_ready)
+            );
+            assert_eq!(
+                checked(kind, &[Observation::NotUsed], &[code], Reporters::AllBrokers).0.outcome,
+                NotUsed
             );
         }
     }

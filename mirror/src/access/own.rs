@@ -37,7 +37,7 @@ pub fn reasons(gaps: &OwnGaps, here: Here<'_>) -> Vec<Reason> {
         ..Reason::new(ReasonCode::CannotFence, LACKS_ALTER_CONFIGS).of_topic(topic.clone())
     });
     let hidden = gaps.hidden_examples.iter().map(|name| {
-        Reason::new(ReasonCode::PatternTooWide, format!("it may not describe a name such as {name}"))
+        Reason::new(ReasonCode::PatternTooWide, format!("it may not describe the made-up name {name}"))
     });
     too_old.into_iter().chain(denied).chain(hidden).collect()
 }

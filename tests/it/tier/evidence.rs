@@ -133,6 +133,8 @@ async fn test_reads_find_flipped_bits_at_both_ends_and_a_lost_object_between_the
         let words = format!("offsets {} to {}", offsets.start, offsets.end - 1);
         await_answer(&side, "records", "no", false, &words).await?;
     }
+    let backup = await_answer(&side, "backup", "unknown", false, "").await?;
+    ensure!(backup["reasons"].to_string().contains("log_damaged"), "{backup}");
     Ok(())
 }
 
