@@ -171,7 +171,8 @@ reason_codes! {
         fix "check that this cluster has an active controller.",
     Authentication "authentication" Fails Current "authentication failed"
         problem "the mirror cannot authenticate to the source" so NOTHING_ARRIVES
-        fix "correct the credentials or certificates of the mirror. It retries by itself.",
+        fix "correct the credentials or certificates of the mirror, with the flag --mirror-config of \
+            `kagami mirror alter`. It retries by itself.",
     ForbiddenAddress "forbidden_address" Fails Current "source address is not allowed"
         problem "the brokers may not connect to an address of the source" so NOTHING_ARRIVES
         fix "correct the address, or allow it in the configuration of the brokers.",
@@ -546,7 +547,9 @@ reason_codes! {
         so "After a failover, consumers would begin at their auto.offset.reset."
         fix "remove the obstacle if one is named above, such as a missing permission at the source. Otherwise wait.",
     GroupOffsetsOld "group_offsets_old" Lags Applications "group offsets have not been copied for more than a minute"
-        so READ_AGAIN fix "remove the obstacle named above, or look at the offset sync with `kagami mirror describe`.",
+        so READ_AGAIN
+        fix "remove the obstacle named above, or look at the offset sync with `kagami mirror describe`. At the source, \
+            the mirror's user needs DESCRIBE on the groups.",
     GroupOffsetsAhead "group_offsets_ahead" Lags Applications
         "group offsets were copied ahead of the records of lagging partitions"
         so "After a failover, applications could skip work whose results were not copied."
