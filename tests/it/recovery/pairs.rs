@@ -1,7 +1,9 @@
 //! Several mirrors between the same sites stay apart (ADR 122).
 
 use anyhow::{Result, ensure};
+use common::metadata::commands::KEPT_COMMANDS;
 use kagami_mirror::reason::ReasonCode;
+use kagami_tests::client::text;
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::dance::teams::Interface::{Command, Http};
 use kagami_tests::dance::teams::{Company, Listener, Move, Team};
@@ -9,11 +11,13 @@ use kagami_tests::eventually::eventually;
 use kagami_tests::json_schema;
 use kagami_tests::process::Outcome;
 use kagami_tests::proxy::Link;
+use protocol::messages::IncrementalAlterConfigsRequest;
+use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use serde_json::{Value, json};
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::http_api::Api;
-use crate::support::{LIMIT, slots};
+use crate::support::{LIMIT, MIRROR_RESOURCE, slots};
 
 const PARIS: usize = 0;
 const BERLIN: usize = 1;
@@ -22,6 +26,7 @@ const SHOP: Team =
 const PAY: Team = Team { name: "pay", mirror: "pay", is_strict: true, listener: Listener::None, ..SHOP };
 const SEARCH: Team = Team { name: "search", mirror: "search", home: BERLIN, ..SHOP };
 const FAILBACK: &str = "mirror failback --cluster paris --from berlin";
+const SET_PATTERNS: &str = "mirror alter --cluster berlin --mirror pay --config mirror.topics.include=";
 
 async fn room() -> Result<OwnedSemaphorePermit> {
     slots::take(&[&ClusterSpec::new(2, 2)]).await
@@ -157,9 +162,9 @@ async fn merged_pairs_fail_the_status_and_its_commands_part_them() -> Result<()>
     company.go_home(Command).await
 }
 
-#[tokio::test]
-async fn merged_pairs_do_not_switch_over_and_stay_named_after_a_failback() -> Result<()> {
-    let (_room, mut company) = (room().await?, Company::start(&[SHOP, PAY]).await?);
+/// At berlin, `shop` has the topics of both teams. Only the history tells those of `pay`, which has no patterns.
+async fn merged_by_a_failback() -> Result<Company> {
+    let mut company = Company::start(&[SHOP, PAY]).await?;
     company.check().await?;
     company.carry_out(Move::Switchover, 0, Command).await?;
     company.fail_over(1, false, Command).await?;
@@ -169,11 +174,40 @@ async fn merged_pairs_do_not_switch_over_and_stay_named_after_a_failback() -> Re
     company.fail_over(0, false, Command).await?;
     company.production.fill(PARIS);
     company.fail_back(&[0], Command).await?;
-    let set_patterns = "mirror alter --cluster berlin --mirror pay --config mirror.topics.include=";
-    company.sites.kagami(set_patterns).await?;
+    company.sites.kagami(SET_PATTERNS).await?;
+    Ok(company)
+}
+
+#[tokio::test]
+#[ignore = "slow: the history keeps 1,000 commands"]
+async fn the_printed_commands_part_pairs_whose_failover_the_history_has_dropped() -> Result<()> {
+    let (_room, mut company) = (room().await?, Box::pin(merged_by_a_failback()).await?);
+    let mut berlin = company.client(BERLIN);
+    for number in 0..KEPT_COMMANDS {
+        let config = AlterableConfig::default()
+            .with_name(text("mirror.groups.exclude"))
+            .with_value(Some(text(&format!("test-{number}"))));
+        let pay = AlterConfigsResource::default()
+            .with_resource_type(MIRROR_RESOURCE)
+            .with_resource_name(text("pay"));
+        let alter =
+            IncrementalAlterConfigsRequest::default().with_resources(vec![pay.with_configs(vec![config])]);
+        berlin.call_any(alter.into(), 1).await?;
+    }
+    let list = company.remedy(BERLIN, "mirror.topics.include=LIST").await?.replace("LIST", "'pay-.*'");
+    company.sites.kagami(&list).await?;
+    company.sites.kagami(&list.replace(" --dry-run", "")).await?;
     company.follow_remedy(BERLIN, "mirror failover").await?;
     company.follow_remedy(BERLIN, "mirror add").await?;
-    company.sites.kagami(&format!("{set_patterns}'pay-.*'")).await?;
+    company.check().await
+}
+
+#[tokio::test]
+async fn merged_pairs_do_not_switch_over_and_stay_named_after_a_failback() -> Result<()> {
+    let (_room, mut company) = (room().await?, Box::pin(merged_by_a_failback()).await?);
+    company.follow_remedy(BERLIN, "mirror failover").await?;
+    company.follow_remedy(BERLIN, "mirror add").await?;
+    company.sites.kagami(&format!("{SET_PATTERNS}'pay-.*'")).await?;
     company.check().await?;
     company.carry_out(Move::Switchover, 1, Command).await?;
     company.go_home(Command).await

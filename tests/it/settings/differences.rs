@@ -203,7 +203,7 @@ async fn an_acl_that_the_source_has_from_here_and_that_is_lost_here_fails() -> R
     acls::mirror(&east, "admin", west.bootstrap(SASL), west.settings(SASL, "admin")?, "payments").await?;
     let found = await_secured(&east, AclsNotCopied).await?;
     ensure!(found["fails"] == true && found.to_string().contains("User:alice"), "{found}");
-    acls::set(&east, &original).await?;
+    paste(found["command"].as_str().context("no command")?).await?;
     // The status goes on to fail, because the other site has taken over.
     eventually("the ACL counts as copied", LIMIT, || async {
         let told = east.kagami("admin", &["status", "-o", "json"]).await?;

@@ -288,15 +288,18 @@ async fn only_acls_of_the_mirrors_topics_and_groups_come_home(kafka: Kafka) -> R
     let read = |user: &str, resource| Acl::allow(user, Operation::Read, resource);
     let on_topic = |user| read(user, Resource::Topic(topic));
     let (revoked, later) = (on_topic("User:revoked"), on_topic("User:added-at-kafka"));
-    create_acls(&secured, std::slice::from_ref(&revoked)).await?;
+    let withdrawn = on_topic("User:withdrawn-at-kafka");
+    create_acls(&secured, &[revoked.clone(), withdrawn.clone()]).await?;
     trip.paris.write(topic, 0, "shared", 5).await?;
     let group = GroupOffset { group: trip.name("billing"), topic };
     group.commit(&trip.paris, 2, -1).await?;
     trip.mirror().await?;
-    await_acls(&trip.berlin, &[&revoked], &[]).await?;
+    await_acls(&trip.berlin, &[&revoked, &withdrawn], &[]).await?;
     group.becomes(&trip.berlin, 2).await?;
     trip.fail_over().await?;
     create_acls(&secured, std::slice::from_ref(&later)).await?;
+    let deletion = DeleteAclsRequest::default().with_filters(vec![Filter::exactly(&withdrawn).deletion()]);
+    trip.paris.client().call_any(deletion.into(), 3).await?;
 
     let prefixed = |name| Acl { pattern: Pattern::Prefixed, ..read("User:app", Resource::Topic(name)) };
     let carried =
@@ -320,6 +323,12 @@ async fn only_acls_of_the_mirrors_topics_and_groups_come_home(kafka: Kafka) -> R
     let told = trip.succeed(&format!("{GO_HOME} --dry-run")).await?;
     let removal = command(&told["preview"], &["User:revoked", FLAG])?;
     ensure!(removal.contains("--remove") && changes(&told, "add_acl", topic).is_empty(), "{told:#}");
+    let removal = command(&told["preview"], &["Kafka has deleted the ACL"])?.replacen("kagami ", "", 1);
+    trip.sites.kagami(&removal).await?;
+    trip.sites
+        .kagami(removal.strip_suffix(" --dry-run").context("the command removes the ACL unseen")?)
+        .await?;
+    await_acls(&trip.berlin, &[], &[&withdrawn]).await?;
     let told = trip.succeed(&format!("{GO_HOME} {FLAG}")).await?;
     ensure!(
         changes(&told, "add_acl", topic).len() == 1 && changes(&told, "remove_acl", topic).len() == 1,
