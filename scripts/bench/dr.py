@@ -55,8 +55,7 @@ def add(copy: Site) -> float:
 
 def record_idle(stage: Stage, cases: dict[str, Site], seconds: int) -> None:
     os.sync()
-    # The broker writes a snapshot of its metadata soon after a large add, and that is no idle work.
-    time.sleep(stage.sized(60, 1))
+    time.sleep(stage.sized(6, 1))
     with bench.Meter({name: pid for site in cases.values() for name, pid in site.pids().items()}) as meter:
         time.sleep(stage.sized(seconds, 1))
     for case, site in cases.items():
