@@ -26,7 +26,7 @@ pub const ENCRYPTION: &str = "remote.log.store.encryption";
 pub const KMS_KEY: &str = "remote.log.store.kms.key.id";
 const TIMEOUT: &str = "remote.log.store.timeout.ms";
 const MEMORY: &str = "remote.log.memory.bytes";
-const KEY_PREFIX: &str = "remote.log.store.";
+pub const KEY_PREFIX: &str = "remote.log.store.";
 /// S3 allows 1,024 bytes for the whole name of an object.
 const LONGEST_URL_BYTES: usize = 512;
 
@@ -121,6 +121,8 @@ pub struct StoreConfig {
     /// For a request without progress.
     pub timeout: Duration,
     pub memory_bytes: u64,
+    /// The store's client sends nothing that could change the bucket. No key sets this, so no file can undo it.
+    pub is_read_only: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -234,6 +236,7 @@ impl StoreConfig {
             put_headers: put_headers(reader)?,
             timeout: Duration::from_millis(reader.number(TIMEOUT)?),
             memory_bytes: reader.number(MEMORY)?,
+            is_read_only: false,
         }))
     }
 }

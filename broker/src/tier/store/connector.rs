@@ -39,6 +39,7 @@ pub(super) struct Connector {
     /// Exactly if the server's scheme is `https`.
     pub tls: Option<TlsContext>,
     pub timeout: Duration,
+    pub is_read_only: bool,
     pub counters: Arc<Counters>,
     /// The newest is last. The store's turns limit their number.
     pub idle: Arc<Mutex<Vec<(Instant, Connection)>>>,
@@ -46,6 +47,10 @@ pub(super) struct Connector {
 
 impl Connector {
     async fn send(&self, call: Call, mut request: HttpRequest) -> Result<Response<Bytes>, StoreError> {
+        // Each request passes here, so no caller and no later kind of call can forget this check.
+        if self.is_read_only && request.method() != Method::GET {
+            return Err(StoreError::ReadOnly);
+        }
         let unsendable =
             || StoreError::Unexpected("the library has made a request for another server".to_owned());
         let is_ours =

@@ -97,6 +97,8 @@ pub enum StoreError {
     Tls(String),
     #[error("the object store gave an unexpected answer: {0}. Check that {ENDPOINT} names an S3 server")]
     Unexpected(String),
+    #[error("this cluster only looks into a backup, and changes nothing in the bucket")]
+    ReadOnly,
 }
 
 fn other_cause_of_denial(call: Call) -> String {

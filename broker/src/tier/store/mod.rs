@@ -82,6 +82,7 @@ impl Store {
             server: server.clone(),
             tls: tls.clone(),
             timeout: config.timeout,
+            is_read_only: config.is_read_only,
             counters: counters.clone(),
             idle: Arc::default(),
         };
