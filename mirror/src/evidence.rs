@@ -73,6 +73,7 @@ evidence_kinds! {
     OffsetSync "offset_sync" Applications "sync of the group offsets",
     AclSync "acl_sync" Applications "sync of the ACLs",
     UserCheck "user_check" Applications "comparison of the users",
+    PasswordSync "password_sync" Applications "comparison of the SCRAM passwords",
     Coordinators "coordinators" Applications "report that the group and transaction coordinators are loaded",
     ControllerWrite "controller_write" Failover "test write by a majority of the controllers",
     ListenerProbe "listener_probe" Clients "test connection to the bootstrap listeners",
@@ -97,7 +98,14 @@ impl EvidenceKind {
         use EvidenceKind::*;
         matches!(
             self,
-            TopicListing | SourceFetch | SourceRole | ConfigSync | OffsetSync | AclSync | UserCheck
+            TopicListing
+                | SourceFetch
+                | SourceRole
+                | ConfigSync
+                | OffsetSync
+                | AclSync
+                | UserCheck
+                | PasswordSync
         )
     }
 
@@ -125,6 +133,11 @@ pub enum Observation {
 }
 
 impl Observation {
+    /// A comparison that had to leave something out proves nothing. If it is overdue, it still fails the check.
+    pub fn unless_partial(self, is_partial: bool) -> Observation {
+        if is_partial && !self.is_overdue() { Observation::Unavailable } else { self }
+    }
+
     pub fn is_overdue(self) -> bool {
         matches!(self, Self::Seen { age_ms, limit_ms } | Self::Awaited { age_ms, limit_ms } if age_ms > limit_ms)
     }

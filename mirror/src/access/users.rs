@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
-use common::config::mirror::users::{INCLUDE, copies_any, is_excluded};
+use common::config::mirror::users::{INCLUDE, copies_any, is_copied, is_excluded};
 use common::metadata::access::{MissingUser, SourceCredential, UserGaps};
 use common::security::acl::{Acl, Operation, Permission, ResourceType, WILDCARD, wire};
 use common::security::sasl::ScramHash;
@@ -81,6 +81,23 @@ pub fn compare(answer: &DescribeUserScramCredentialsResponse, here: Here<'_>) ->
     gaps.other_iterations.sort_by_key(|there| (there.user.clone(), there.hash));
     gaps.other_iterations.truncate(MOST_STORED);
     UserGaps { unoffered: unoffered.into_iter().collect(), ..gaps }
+}
+
+/// The users of both clusters whose passwords nothing compares. Only a mirror that copies a password can see it.
+pub fn with_separate_passwords(answer: &DescribeUserScramCredentialsResponse, here: Here<'_>) -> Vec<String> {
+    let own_user = here.own_user();
+    let can_authenticate = |user: &str| {
+        ScramHash::ALL.into_iter().any(|hash| {
+            here.offered.contains(&hash.mechanism()) && here.image.scram.get(hash, user).is_some()
+        })
+    };
+    let listed =
+        answer.results.iter().filter(|result| result.error_code == 0).map(|result| result.user.as_str());
+    listed
+        .filter(|user| can_authenticate(user) && **user != *own_user)
+        .filter(|user| !is_excluded(here.configs, user) && !is_copied(here.configs, user))
+        .map(str::to_owned)
+        .collect()
 }
 
 /// Drops the users whom the source's ACLs keep from all `topics`. Without `permissions`, each user is needed.

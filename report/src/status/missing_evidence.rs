@@ -11,7 +11,8 @@ impl From<&MissingEvidence> for Finding {
     fn from(missing: &MissingEvidence) -> Finding {
         use EvidenceKind::*;
         let advice = match missing.kind {
-            TopicListing | SourceFetch | SourceRole | ConfigSync | OffsetSync | AclSync | UserCheck => {
+            TopicListing | SourceFetch | SourceRole | ConfigSync | OffsetSync | AclSync | UserCheck
+            | PasswordSync => {
                 "check the source's load and quotas, and read the logs of this cluster's brokers. If they name no cause, \
                  restart these brokers one at a time."
             }

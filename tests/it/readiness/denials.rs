@@ -6,11 +6,42 @@ use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::sites::BERLIN;
 
 use super::{await_failure, await_ready};
+use crate::http_api::Api;
 use crate::recovery::Stage;
 use crate::recovery::remedies::run_remedies;
 
 const AUTHORIZER: (&str, &str) =
     ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
+
+async fn await_applications(stage: &Stage, outcome: &str, words: &str) -> Result<()> {
+    let api = Api::of(&stage.berlin.cluster, 101);
+    let answered = api.get_until("/v1/status", |status| {
+        let answer = &status["answers"][3];
+        answer["answer"] == outcome && answer.to_string().contains(words)
+    });
+    answered.await.map(drop)
+}
+
+fn open_by_default() -> ClusterSpec {
+    ClusterSpec::new(1, 1)
+        .with(AUTHORIZER.0, AUTHORIZER.1)
+        .with("super.users", "User:ANONYMOUS")
+        .with("allow.everyone.if.no.acl.found", "true")
+}
+
+#[tokio::test]
+async fn an_acl_that_closes_a_topic_which_is_open_at_the_source_makes_the_answer_unknown() -> Result<()> {
+    for (paris, words) in [(open_by_default(), "acls_differ"), (ClusterSpec::new(1, 1), "unavailable")] {
+        let mut stage = Stage::start(paris, open_by_default()).await?;
+        stage.mirror(&[("orders", 1)]).await?;
+        let acl = "--cluster berlin --principal User:audit --topic orders --operation read";
+        stage.sites.kagami(&format!("acl add {acl}")).await?;
+        await_applications(&stage, "unknown", words).await?;
+        stage.sites.kagami(&format!("acl remove {acl}")).await?;
+        await_applications(&stage, "yes", "").await?;
+    }
+    Ok(())
+}
 
 #[tokio::test]
 async fn a_denial_at_the_standby_fails_while_it_would_refuse_a_client_of_the_source() -> Result<()> {
@@ -23,12 +54,18 @@ async fn a_denial_at_the_standby_fails_while_it_would_refuse_a_client_of_the_sou
     let deny = "acl add --cluster berlin --principal User:shop --topic orders --permission deny --operation";
     sites.kagami(&format!("{deny} read,write")).await?;
     await_failure(berlin, ReasonCode::StandbyDenies, "User:shop").await?;
+    await_applications(&stage, "no", "standby_denies").await?;
 
     // The source lets nobody write, so that DENY may stay.
     let lines = run_remedies(sites, BERLIN, "standby_denies").await?;
     ensure!(lines.len() == 1, "{lines:?}");
     sites.kagami(lines[0].strip_suffix(" --dry-run").context("the command removes the ACL unseen")?).await?;
     await_ready(berlin).await?;
+
+    // No ACL of the source names this user, who may be a super user there.
+    await_applications(&stage, "yes", "").await?;
+    sites.kagami(&format!("{} read", deny.replace("shop", "root"))).await?;
+    await_applications(&stage, "unknown", "acls_differ").await?;
 
     sites.kagami(&format!("{deny} all")).await?;
     let alter = "mirror alter --cluster berlin --mirror dr --config";

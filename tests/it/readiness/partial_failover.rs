@@ -5,6 +5,7 @@ use kagami_mirror::reason::ReasonCode;
 use kagami_tests::sites::BERLIN;
 
 use super::{await_failure, await_ready};
+use crate::http_api::Api;
 use crate::recovery::Stage;
 use crate::recovery::remedies::run_remedies;
 use crate::support::batch;
@@ -21,6 +22,8 @@ async fn records_at_an_idle_source_fail_until_their_topic_is_copied_again_or_fen
         stage.paris.write(topic, 0, batch(&["not copied"])).await?;
     }
     stage.berlin.restart(1)?;
+    let api = Api::of(&stage.berlin.cluster, 101);
+    api.get_until("/v1/status", |status| status["answers"][0]["reasons"][0] == "failed_over_alone").await?;
 
     for (topic, flag) in [("mistaken", "--undo"), ("moved", "--fence-source")] {
         await_failure(&stage.berlin, ReasonCode::FailedOverAlone, topic).await?;

@@ -212,7 +212,23 @@ async fn the_printed_commands_copy_or_create_a_missing_user() -> Result<()> {
     let create = await_command(&here, "users_missing", "user create").await?.replace(" NAME", " till");
     paste(&format!("echo second | {create} --password-stdin")).await?;
     await_login(&here, "till", "second").await?;
-    await_repair(&here, "users_missing").await
+    await_repair(&here, "users_missing").await?;
+
+    // The mirror would not notice a new password of the user that it does not copy.
+    await_applications(&here, "unknown", "unavailable").await?;
+    kagami(&here, "mirror alter --mirror dr --config mirror.users.exclude=till").await?;
+    await_applications(&here, "yes", "password_sync").await
+}
+
+async fn await_applications(cluster: &Access, outcome: &str, words: &str) -> Result<()> {
+    eventually(outcome, LIMIT, || async {
+        let status: Value =
+            serde_json::from_str(&cluster.kagami("admin", &["status", "--json"]).await?.output)?;
+        let answer = &status["answers"][3];
+        ensure!(answer["answer"] == outcome && answer.to_string().contains(words), "{answer}");
+        Ok(Some(()))
+    })
+    .await
 }
 
 #[tokio::test]

@@ -335,7 +335,7 @@ async fn missing_users(
     topics: &[Arc<str>],
 ) -> Option<Reason> {
     let gaps =
-        access::users(client, operations, standby, topics.iter().cloned().collect()).await.ok()?.ok()?;
+        access::users(client, operations, standby, topics.iter().cloned().collect()).await.ok()?.ok()?.gaps;
     users::reasons(&gaps, standby.here()).into_iter().find(|reason| reason.code == ReasonCode::UsersMissing)
 }
 

@@ -42,6 +42,8 @@ pub struct Report {
     /// The beginning of the newest try that has ended.
     pub tried: Option<Instant>,
     pub surveyed: LastSuccess,
+    /// An application's password could change at the source without the mirror noticing.
+    pub has_separate_passwords: bool,
     /// How often a switchover has asked for a survey.
     pub hurried: usize,
 }
@@ -125,7 +127,13 @@ impl AccessSync {
         let known = self.report.lock().gaps.clone();
         let mut gaps = AccessGaps::clone(known.as_ref().unwrap_or(&stored));
         match users.unwrap_or(Err(Hidden::Untold)) {
-            Ok(users) => (gaps.users, gaps.users_hidden) = (users, None),
+            Ok(users) => {
+                // Each cluster has its own administrators and nodes.
+                let privileged = standby.image.acls.privileged_users(Some(&self.policy));
+                self.report.lock().has_separate_passwords =
+                    users.with_separate_passwords.iter().any(|user| !privileged.contains(user.as_str()));
+                (gaps.users, gaps.users_hidden) = (users.gaps, None);
+            }
             Err(hidden) => gaps.users_hidden = Some(hidden),
         }
         match quotas.unwrap_or(Err(Hidden::Untold)) {

@@ -98,13 +98,18 @@ async fn ask<R: ApiRequest>(
     }
 }
 
+pub struct UserSurvey {
+    pub gaps: UserGaps,
+    pub with_separate_passwords: Vec<String>,
+}
+
 /// Reads the source's ACLs only if a user is missing.
 pub async fn users(
     client: &SourceClient,
     operations: ClusterOperations,
     standby: &Standby,
     topics: Topics,
-) -> Told<UserGaps> {
+) -> Told<UserSurvey> {
     let request = DescribeUserScramCredentialsRequest::default().with_users(None);
     let answer =
         match ask(client, operations.may(Operation::Describe), request, |told| told.error_code).await? {
@@ -112,8 +117,9 @@ pub async fn users(
             Err(hidden) => return Ok(Err(hidden)),
         };
     let gaps = users::compare(&answer, standby.here());
+    let with_separate_passwords = users::with_separate_passwords(&answer, standby.here());
     if gaps.missing.is_empty() {
-        return Ok(Ok(gaps));
+        return Ok(Ok(UserSurvey { gaps, with_separate_passwords }));
     }
     let acls = ask(client, true, Filter::default().listing(), |told| told.error_code).await?.ok();
     let (is_kagami, allow_if_no_acl) = (client.serves(ApiKey::ListMirrors).await?, standby.allow_if_no_acl);
@@ -122,7 +128,8 @@ pub async fn users(
         users::judge(gaps, acls.as_ref().map(|acls| Permissions::of(acls, &topics, allow_if_no_acl)))
     });
     let gaps = judging.await.map_err(|error| SourceFailure::CouldNotAsk(error.to_string()))?;
-    Ok(Ok(UserGaps { source_is_kagami: is_kagami && !gaps.missing.is_empty(), ..gaps }))
+    let gaps = UserGaps { source_is_kagami: is_kagami && !gaps.missing.is_empty(), ..gaps };
+    Ok(Ok(UserSurvey { gaps, with_separate_passwords }))
 }
 
 pub async fn quotas(client: &SourceClient, operations: ClusterOperations) -> Told<SourceQuotas> {

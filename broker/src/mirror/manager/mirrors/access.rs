@@ -47,6 +47,10 @@ impl AccessHandle {
         }
     }
 
+    pub(super) fn has_separate_passwords(&self) -> bool {
+        self.report.lock().has_separate_passwords
+    }
+
     /// `None`: the survey can find nothing that the readiness check must wait for.
     pub(super) fn checked(&self) -> Option<Checked> {
         self.is_awaited.then(|| self.report.lock().checked.clone())

@@ -20,11 +20,17 @@ impl Mirrors {
             )
         });
         let acls = match sync.acls_job.is_some() || sync.acls_watch.is_some() {
-            true => sync.acls_report.lock().compared.observation(interval),
+            true => {
+                let report = sync.acls_report.lock();
+                report.compared.observation(interval).unless_partial(report.is_undecided)
+            }
             false => Observation::NotUsed,
         };
         let users = sync.access.observation(interval);
-        let passwords = sync.credentials.as_ref().map(|job| job.report.lock().compared.observation(interval));
+        let passwords = sync
+            .credentials
+            .as_ref()
+            .map_or(Observation::NotUsed, |job| job.report.lock().compared.observation(interval));
         let role = mirror.role.as_ref().map(|job| job.findings.lock().answered).unwrap_or_default();
         let refresh = sync.differences.lock();
         vec![
@@ -34,7 +40,7 @@ impl Mirrors {
             EvidenceKind::OffsetSync.with(offsets),
             EvidenceKind::AclSync.with(acls),
             EvidenceKind::UserCheck.with(users),
-            EvidenceKind::UserCheck.with(passwords.unwrap_or(Observation::NotUsed)),
+            EvidenceKind::PasswordSync.with(passwords.unless_partial(sync.access.has_separate_passwords())),
             EvidenceKind::SourceRole.with(role.observation(interval)),
         ]
     }

@@ -1,4 +1,4 @@
-//! PURE: the DENY ACLs of this cluster that would refuse a client which the source accepts.
+//! PURE: the ACLs of this cluster that would refuse a client which the source accepts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -62,6 +62,37 @@ impl Scope<'_> {
         }))
     }
 
+    /// An ACL of this cluster whose harm depends on what the source does not tell: its super users, or who uses a
+    /// resource that is open to everybody there.
+    pub fn undecided<'a>(&self, here: &'a Acls, listed: impl Iterator<Item = Acl>) -> Option<&'a Acl> {
+        let can_refuse = |acl: &Acl, origin: &Origin| {
+            origin.operator
+                && (self.policy.allow_if_no_acl || self.can_meet_application(acl, origin))
+                && self.include.matches(acl)
+        };
+        let own = BTreeSet::from_iter(
+            here.iter().filter(|(acl, origin)| can_refuse(acl, origin)).map(|(acl, _)| acl),
+        );
+        if own.is_empty() {
+            return None;
+        }
+        let (mut source, mut named) = (Acls::default(), BTreeSet::new());
+        for acl in listed.filter(|acl| acl.check().is_ok()) {
+            named.insert(acl.principal.clone());
+            source.set(acl, Origin::operator());
+        }
+        let groups = CopiedGroups::of(self.mirror_configs);
+        own.into_iter().find(|acl| {
+            let may_deny_super_user = acl.permission == Permission::Deny
+                && &*acl.principal != EVERYBODY
+                && self.is_application(&acl.principal)
+                && !named.contains(&acl.principal);
+            self.covers_any(acl, groups.as_ref(), |resource| {
+                may_deny_super_user || self.policy.is_open(&source, resource)
+            })
+        })
+    }
+
     fn can_meet_application(&self, acl: &Acl, origin: &Origin) -> bool {
         // The source has denied the mirror for a while, and the copy of that ACL awaits its deletion.
         let is_of_mirror = !origin.operator && *acl.principal == *self.mirror_principal;
@@ -92,17 +123,27 @@ impl Scope<'_> {
                     && self.policy.decide(source, asker, *operation, resource).allows()
             })
         };
+        !denial.host.contains_nobody() && self.covers_any(denial, groups, allows)
+    }
+
+    /// Whether `holds` is true of a resource that the ACL covers and that the mirror's applications may use.
+    fn covers_any(
+        &self,
+        acl: &Acl,
+        groups: Option<&CopiedGroups>,
+        holds: impl Fn(Resource<'_>) -> bool,
+    ) -> bool {
         // No ACL has this name, so it stands for the other names of a prefix or a wildcard.
-        let longer = format!("{}\0", denial.name);
-        let is_pattern = denial.fits_name(&longer);
-        let name = if is_pattern { &*longer } else { &*denial.name };
-        match denial.resource_type {
-            _ if denial.host.contains_nobody() => false,
-            ResourceType::Topic => fitting(denial, self.topics).any(|name| allows(Resource::Topic(name))),
+        let longer = format!("{}\0", acl.name);
+        let is_pattern = acl.fits_name(&longer);
+        let name = if is_pattern { &*longer } else { &*acl.name };
+        match acl.resource_type {
+            ResourceType::Topic => fitting(acl, self.topics).any(|name| holds(Resource::Topic(name))),
             ResourceType::Group => {
-                groups.is_none_or(|groups| groups.may_have(name, is_pattern)) && allows(Resource::Group(name))
+                groups.is_none_or(|groups| groups.may_have(name, is_pattern)) && holds(Resource::Group(name))
             }
-            _ => allows(Resource::TransactionalId(name)),
+            ResourceType::TransactionalId => holds(Resource::TransactionalId(name)),
+            _ => false,
         }
     }
 }

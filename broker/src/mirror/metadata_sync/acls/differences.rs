@@ -23,6 +23,13 @@ pub fn refuses_client(acl: &Acl, principal: &str) -> Reason {
     Reason { topic, command: removal(acl), ..Reason::new(ReasonCode::StandbyDenies, detail) }
 }
 
+pub fn may_refuse_client(acl: &Acl) -> Reason {
+    let detail = format!(
+        "only this cluster has the ACL {acl}. It may refuse a client that needs no ACL at the source"
+    );
+    Reason::new(ReasonCode::AclsDiffer, detail)
+}
+
 /// The mirror has copied the ACL, and the source no longer lists it.
 pub fn deleted_at_source(acl: &Acl) -> Reason {
     let reason = Reason::new(ReasonCode::RemovedAtSource, format!("the source has deleted the ACL {acl}"));

@@ -56,6 +56,8 @@ pub struct Report {
     /// The beginning of the newest round that has ended.
     tried_ms: Option<i64>,
     pub compared: LastSuccess,
+    /// The source's ACLs do not show whether this cluster accepts all of its clients.
+    pub is_undecided: bool,
     /// How often a switchover has asked for a round.
     pub hurried: usize,
     /// Why the ACLs of the source are not all here.
@@ -230,7 +232,10 @@ impl AclSync {
     fn name_all_copies(&self) {
         let image = self.deps.metadata.image();
         let copies = image.acls.iter().filter(|(_, origin)| origin.has_mirror(&self.client.mirror));
-        self.report.lock().differences = bounded(copies.map(|(acl, _)| differences::only_here(acl)));
+        let mut report = self.report.lock();
+        report.differences = bounded(copies.map(|(acl, _)| differences::only_here(acl)));
+        // The source accepts everybody, and does not tell who its clients are.
+        report.is_undecided = !self.planner.policy.allow_if_no_acl || image.acls.iter().next().is_some();
     }
 
     async fn listing(&self) -> Result<DescribeAclsResponse, String> {
@@ -273,6 +278,7 @@ impl AclSync {
         let naming = spawn_blocking(move || {
             let topics = mirrored(&image, &planner.mirror).map(|topic| &*topic.name).collect();
             let mut differences = planner.differences(&plan, &image.acls, &topics);
+            let mut undecided = None;
             if let Some(mirror_configs) = image.config(ConfigResourceType::Mirror, &planner.mirror) {
                 let scope = denials::Scope {
                     topics: &topics,
@@ -281,14 +287,18 @@ impl AclSync {
                     include: &planner.config.include,
                     policy: &planner.policy,
                 };
-                let listed = wire::listed(&listing).flatten().map(|listed| listed.acl);
-                differences.extend(scope.reasons(&image.acls, listed));
+                let listed = || wire::listed(&listing).flatten().map(|listed| listed.acl);
+                differences.extend(scope.reasons(&image.acls, listed()));
+                undecided = scope.undecided(&image.acls, listed()).map(differences::may_refuse_client);
             }
-            (differences, plan.round)
+            (differences, undecided, plan.round)
         });
-        let (mut differences, round) = naming.await.map_err(|error| error.to_string())?;
+        let (mut differences, undecided, round) = naming.await.map_err(|error| error.to_string())?;
         differences.extend(self.planner.policy.allow_if_no_acl.then(differences::open_by_default));
-        self.report.lock().differences = differences;
+        let mut report = self.report.lock();
+        report.is_undecided = undecided.is_some();
+        differences.extend(undecided);
+        report.differences = differences;
         Ok(round)
     }
 
