@@ -26,7 +26,7 @@ pub const ENCRYPTION: &str = "remote.log.store.encryption";
 pub const KMS_KEY: &str = "remote.log.store.kms.key.id";
 const TIMEOUT: &str = "remote.log.store.timeout.ms";
 const MEMORY: &str = "remote.log.memory.bytes";
-pub const KEY_PREFIX: &str = "remote.log.store.";
+const KEY_PREFIX: &str = "remote.log.store.";
 /// S3 allows 1,024 bytes for the whole name of an object.
 const LONGEST_URL_BYTES: usize = 512;
 
@@ -195,6 +195,18 @@ impl fmt::Display for StoreUrl {
 }
 
 impl StoreConfig {
+    /// For a command that only reads the bucket. A broker's other keys do not count, so its certificates and
+    /// directories need not be on this machine.
+    pub fn for_reading(properties: &Properties) -> Result<StoreConfig, ConfigError> {
+        let (reader, _) = Reader::new(KEYS, &[], properties)?;
+        let config = StoreConfig::read(&reader, properties, &mut Vec::new())?.ok_or_else(|| {
+            let allowed =
+                "give the file of a broker, which names the bucket as s3://BUCKET/PREFIX".to_owned();
+            ConfigError::Missing { key: URL.to_owned(), allowed }
+        })?;
+        Ok(StoreConfig { is_read_only: true, ..config })
+    }
+
     /// `None`: the file names no bucket.
     pub(super) fn read(
         reader: &Reader<'_>,
