@@ -133,9 +133,12 @@ pub fn unmoved<'a>(image: &'a MetadataImage, mirror: &str) -> Vec<&'a TopicImage
 
 /// Production has never written to such a topic, so the topic was not left behind.
 pub fn is_restored_at_standby(image: &MetadataImage, mirror: &str, id: TopicId) -> bool {
+    // A rebuild restores all topics, also those that were left behind.
+    let rebuilt_at = image.rebuilt.as_ref().map(|rebuilt| rebuilt.point_offset);
     image.tiers.restored.contains_key(&id)
-        && (role_of(image, mirror).zip(image.topic_by_id(id)))
-            .is_some_and(|(role, topic)| role.role == Role::Standby && role.since < topic.created_at)
+        && (role_of(image, mirror).zip(image.topic_by_id(id))).is_some_and(|(role, topic)| {
+            role.role == Role::Standby && role.since < topic.created_at && rebuilt_at < Some(topic.created_at)
+        })
 }
 
 /// The command has no switchover of single topics. It names the topics only so that it needs no permission on others.

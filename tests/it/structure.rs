@@ -153,6 +153,8 @@ const EMBEDDED: &[&str] = &[
     "cli/src/embedded.rs",
     "cli/src/quorum/recover.rs",
     "cli/src/remote/bucket.rs",
+    "cli/src/storage/rebuild/mod.rs",
+    "cli/src/storage/rebuild/preview.rs",
     "cli/src/storage/restore.rs",
     "cli/src/storage/separate.rs",
     "cli/src/topic/dump.rs",

@@ -235,6 +235,25 @@ fn samples() -> Vec<MetadataRecord> {
             point: RestorePoint { owner: owner(), offset: MetadataOffset(1), term: Term(2), listed_ms: 3 },
             dropped: 2,
         },
+        R::Rebuilt {
+            rebuilt: Arc::new(super::rebuilt::Rebuilt {
+                point_offset: MetadataOffset(1),
+                point_ms: 3,
+                unplaced: Some(super::rebuilt::Unplaced {
+                    brokers: vec![broker_id],
+                    replication_factors: [(topic_id, 1)].into(),
+                }),
+                pending_groups: Some(super::rebuilt::PendingGroups {
+                    point: RestorePoint {
+                        owner: owner(),
+                        offset: MetadataOffset(1),
+                        term: Term(2),
+                        listed_ms: 3,
+                    },
+                    partitions: vec![0, 2],
+                }),
+            }),
+        },
         R::LastRun { number: RunId(71) },
         R::RestoredTopic {
             topic_id,

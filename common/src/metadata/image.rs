@@ -28,6 +28,7 @@ use super::operations::Operations;
 use super::orphans::OrphanAges;
 use super::pushes::Pushes;
 use super::quotas::QuotaLimits;
+use super::rebuilt::Rebuilt;
 use super::roles::Roles;
 use super::scram::ScramUsers;
 use super::settlements::Settlements;
@@ -53,6 +54,7 @@ pub struct MetadataImage {
     pub impairments: Impairments,
     pub topics: TopicsImage,
     pub tiers: Tiers,
+    pub rebuilt: Option<Arc<Rebuilt>>,
     pub configs: Configs,
     pub lowered_min_isr: LoweredMinIsr,
     pub quotas: QuotaLimits,

@@ -37,6 +37,7 @@ pub mod pairs;
 mod producer_ids;
 pub mod pushes;
 pub mod quotas;
+pub mod rebuilt;
 pub mod record;
 mod replay;
 pub mod roles;

@@ -33,6 +33,7 @@ pub use super::mirrors::{
 use super::operations::MirrorOperation;
 use super::pushes::TopicPush;
 use super::quotas::{Entity, Quota};
+use super::rebuilt::Rebuilt;
 use super::roles::{HeardRole, SiteRole};
 use super::scram::ScramCredential;
 use super::settlements::SettledTopic;
@@ -379,6 +380,9 @@ records! {
 
     /// A restore has created this topic, whose partitions end there (ADR 118).
     135 @5 RestoredTopic { topic_id: TopicId, ends: Arc<Vec<RestoredEnd>> },
+
+    /// The cluster was rebuilt from a restore point, or that rebuild has taken a step (ADR 133).
+    136 @5 Rebuilt { rebuilt: Arc<Rebuilt> },
 
     /// The topics that matched the mirror's patterns at its last listing of the source, and got no copy.
     145 @5 SkippedTopics { name: Arc<str>, topics: Vec<String> },

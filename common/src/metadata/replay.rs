@@ -279,6 +279,7 @@ impl MetadataImage {
                 self.set_cleaned_below(id(*topic_id, *partition), *offset, delta)?;
             }
             R::RestoredTopic { topic_id, ends } => self.set_restored(*topic_id, ends)?,
+            R::Rebuilt { rebuilt } => self.rebuilt = Some(rebuilt.clone()),
             R::LastRun { number } => self.tiers.last_run = self.tiers.last_run.max(Some(*number)),
             R::RemoteOwner { owner } => self.tiers.set_owner(owner, delta),
             R::RemoteStore { store } => {

@@ -134,6 +134,7 @@ fn restate(image: &MetadataImage, take: impl FnMut(MetadataRecord)) {
         impairments,
         topics,
         tiers,
+        rebuilt,
         configs,
         lowered_min_isr,
         quotas,
@@ -166,6 +167,7 @@ fn restate(image: &MetadataImage, take: impl FnMut(MetadataRecord)) {
     super::impairments::restate(impairments, &mut out);
     topics::restate(topics, &mut out);
     tiers.restate(&mut out);
+    out.extend(rebuilt.clone().map(|rebuilt| MetadataRecord::Rebuilt { rebuilt }));
     configs::restate(configs, &mut out);
     super::min_isr::restate(lowered_min_isr, &mut out);
     quotas::restate(quotas, &mut out);

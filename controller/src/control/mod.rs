@@ -29,6 +29,7 @@ pub mod pulses;
 pub mod quorum_probe;
 pub mod quota;
 pub mod reassignment;
+pub mod rebuild;
 pub mod restore;
 pub mod result;
 pub mod safe_stop;

@@ -36,6 +36,10 @@ pub enum TierProposal {
         restore: TopicRestore,
         validate_only: bool,
     },
+    /// After a rebuild: these partitions of `__consumer_offsets` have the offsets of the point.
+    GroupsRebuilt {
+        partitions: Vec<i32>,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -167,6 +171,7 @@ variants!(TierProposal {
     3 Adopt { adoption, validate_only },
     4 ListPoint { point },
     5 RestoreTopic { restore, validate_only },
+    10 GroupsRebuilt { partitions },
 });
 
 variants!(TierChange {

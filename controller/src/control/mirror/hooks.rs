@@ -12,6 +12,7 @@ use super::to_kafka::borrowed_configs;
 use super::topics::overdue_pause;
 use super::{separation, synchronous, topic_events};
 use crate::control::fewer_replicas;
+use crate::control::rebuild::progress;
 use crate::control::settings::ControlSettings;
 
 /// Completes a batch with the records that must be committed together with it. `image` is the image before the batch,
@@ -47,7 +48,7 @@ pub fn after_change(image: &MetadataImage) -> Vec<Hook> {
 
 /// These run as time passes.
 pub fn on_tick(image: &MetadataImage) -> Vec<Hook> {
-    let mut hooks = vec![LIFT_EXPIRED_FENCES];
+    let mut hooks = vec![PLACE_REBUILT, LIFT_EXPIRED_FENCES];
     hooks.extend(after_change(image));
     hooks.extend([END_FENCE_ORDERS, RETURN_BORROWED_CONFIGS, END_PAUSES, CREATE_STATE_TOPIC, MARK_CLONES]);
     hooks
@@ -56,6 +57,12 @@ pub fn on_tick(image: &MetadataImage) -> Vec<Hook> {
 fn has_running_operation(image: &MetadataImage) -> bool {
     image.operations.running().next().is_some()
 }
+
+const PLACE_REBUILT: Hook = Hook {
+    cause: "all brokers of the rebuild run",
+    is_due: progress::is_placement_due,
+    settle: |deciding| progress::place_all(deciding.image),
+};
 
 const LIFT_EXPIRED_FENCES: Hook = Hook {
     cause: "its time is over",

@@ -11,6 +11,7 @@ use common::metadata::{MetadataBatch, MetadataDelta, MetadataImage, MetadataReco
 use protocol::error_code::ErrorCode;
 
 use super::broker::{Sender, check_broker_epoch};
+use super::rebuild::progress::groups_committed;
 use super::result::{ControlError, ControllerResult, refuse};
 use super::settings::ControlSettings;
 use super::topic::Randomness;
@@ -45,6 +46,7 @@ pub fn propose(
             TierProposal::Adopt { adoption, validate_only } => {
                 (owners::adopt(&draft, adoption, wall_ms)?, *validate_only)
             }
+            TierProposal::GroupsRebuilt { partitions } => (groups_committed(&draft, partitions), false),
             TierProposal::ListPoint { point } => (points::list(&draft, point, wall_ms)?, false),
             TierProposal::RestoreTopic { restore: asked, validate_only } => {
                 (restore::restore_topic(&draft, settings, asked, random)?, *validate_only)

@@ -354,6 +354,16 @@ pub fn batches() -> Vec<MetadataBatch> {
                 name: "restated".into(),
                 created_at: MetadataOffset(4),
             },
+            MetadataRecord::Rebuilt {
+                rebuilt: common::metadata::rebuilt::Rebuilt {
+                    unplaced: Some(common::metadata::rebuilt::Unplaced {
+                        brokers: vec![broker_id],
+                        replication_factors: [(TopicId(Uuid::from_bytes([11; 16])), 1)].into(),
+                    }),
+                    ..Default::default()
+                }
+                .into(),
+            },
             MetadataRecord::RestoredTopic {
                 topic_id: TopicId(Uuid::from_bytes([11; 16])),
                 ends: vec![common::metadata::tier::RestoredEnd {

@@ -127,6 +127,7 @@ impl Target for TierProposals {
         );
         seeds.extend([
             TierProposal::DrawOwner,
+            TierProposal::GroupsRebuilt { partitions: vec![0, 2] },
             TierProposal::ConfirmOwner { owner: adopter, url: "s3://tier".into() },
             TierProposal::Adopt { adoption, validate_only: false },
             TierProposal::ListPoint { point: NewPoint::of(&self.image, 1000).expect("a confirmed owner") },
