@@ -29,7 +29,8 @@ pub enum Severity {
 pub const SEPARATOR: &str = "; ";
 
 impl ReasonCode {
-    pub const OF_THE_TIER: [ReasonCode; 8] = [
+    pub const OF_THE_TIER: [ReasonCode; 9] = [
+        ReasonCode::Rebuilding,
         ReasonCode::RemoteUnreachable,
         ReasonCode::UploadBehind,
         ReasonCode::UploadsOff,

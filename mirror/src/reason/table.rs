@@ -689,6 +689,10 @@ reason_codes! {
     RecordsForgotten "records_forgotten" Warns Backup "the bucket has records that are missing in their topics"
         so "The metadata or the disks went back to an older state. The bucket may have the only copy of these records, \
             and keeps them for now." fix "restore them as a new topic. Do that before you adopt their owner.",
+    Rebuilding "rebuilding" Fails Cluster "the rebuild from a restore point has not finished"
+        so "Consumer groups cannot work yet, and the cluster writes no restore point."
+        fix "wait, or remove the cause named above. If you cannot, empty all log directories and rebuild again, with \
+            other brokers or from another point.",
     SweepStopped "sweep_stopped" Warns Backup "unused objects are not being deleted from the bucket"
         so "Objects that no log uses stay in the bucket, and cost money." fix "remove the cause named above.",
 }
