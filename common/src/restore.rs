@@ -23,6 +23,19 @@ fn coordinators_value(brokers: &[i32]) -> Value {
     brokers.iter().map(|broker| json!(known(i64::from(*broker)))).collect()
 }
 
+fn moment_value(moment: &DescribedMoment) -> Value {
+    let partitions = moment.partitions.iter().map(|it| {
+        json!({
+            "topic": it.topic.as_str(), "partition": it.partition_index, "late": it.is_late,
+            "lacks_results": it.lacks_results, "complete_until": known(it.complete_ms).map(rfc3339),
+        })
+    });
+    json!({
+        "complete": moment.late == 0, "late": moment.late, "lack_results": moment.lack_results,
+        "partitions": Value::from_iter(partitions),
+    })
+}
+
 fn point_value(point: &DescribedPoint) -> Value {
     let topic = point.topic.as_ref().map(|topic| {
         json!({
@@ -37,6 +50,7 @@ fn point_value(point: &DescribedPoint) -> Value {
         "trouble": point.trouble.as_deref(), "tiered_topics": is_read.then_some(point.tiered_topics),
         "silent_coordinators": is_read.then(|| coordinators_value(&point.silent_coordinators)), "topic": topic,
         "listed": known(i64::from(point.listed)).map(|listed| listed > 0),
+        "moment": point.moment.as_deref().map(moment_value),
     })
 }
 

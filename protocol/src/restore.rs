@@ -48,6 +48,25 @@ structure! {
     tagged {
         /// 0: the metadata does not list the point, but the bucket has it. -1: not known.
         0 => listed: i8 = -1,
+        /// Null: the point was written below metadata level 5.
+        1 => moment: Option<Box<DescribedMoment>>,
+    }
+
+    pub struct DescribedMoment {
+        late: i32,
+        lack_results: i32,
+        /// Those of both kinds, up to a limit. The partitions of the request's topic come first.
+        partitions: Vec<LackingPartition>,
+    }
+
+    pub struct LackingPartition {
+        topic: StrBytes,
+        partition_index: i32,
+        is_late: bool,
+        /// The point's group offsets may be ahead of this partition's records.
+        lacks_results: bool,
+        /// The point has the partition's records up to this time. -1: not known.
+        complete_ms: i64 = -1,
     }
 
     pub struct TopicInPoint {
@@ -244,6 +263,41 @@ structure! {
         validate_only: bool,
         counts_incomplete: bool,
     }
+    tagged {
+        /// Tell where the logs end that the receiver leads, and that restore points hold.
+        0 => notes_ends: bool,
+        /// Upload up to these ends, and tell at once how far that has come.
+        1 => save: Vec<NotedEnd>,
+        /// The writer waits no longer, so the answers must also describe the ends that fall short.
+        2 => is_last: bool,
+        /// The writer's pause between two points.
+        3 => interval_ms: i64,
+    }
+
+    pub struct NotedEnd {
+        topic_id: Uuid,
+        partition_index: i32,
+        leader_epoch: i32,
+        log_end: i64,
+        last_stable_offset: i64,
+        /// So long ago, the source of a copy had no record beyond the log end. 0 for other logs. -1: not known.
+        complete_ms_ago: i64 = -1,
+        /// The leader uploads for this point, so it is worth waiting for.
+        uploads: bool,
+    }
+
+    /// Where a restore point can end a partition.
+    pub struct SavedEnd {
+        topic_id: Uuid,
+        partition_index: i32,
+        end: i64,
+        /// The bucket has all batches below the noted log end.
+        is_reached: bool,
+        /// The last batch below `end`. Empty: there is none.
+        mark: Bytes,
+        /// The first offsets of the transactions that are open at `end`, and have a COMMIT below the noted log end.
+        committed: Vec<i64>,
+    }
 
     pub struct GroupPage {
         /// Of `__consumer_offsets`.
@@ -256,7 +310,7 @@ structure! {
         throttle_time_ms: i32,
         error_code: i16,
         error_message: Option<StrBytes>,
-        /// The groups that were read know of no later metadata.
+        /// The groups and the ends know of no later metadata.
         metadata_offset: i64,
         groups: Bytes,
         /// Null: this was the last page.
@@ -265,5 +319,10 @@ structure! {
         results: Vec<i16>,
         /// Tiered partitions that the receiver leads, and that lack offsets.
         incomplete_partitions: i32,
+    }
+    tagged {
+        0 => noted: Vec<NotedEnd>,
+        /// Without the partitions that the receiver no longer leads under the noted epoch.
+        1 => saved: Vec<SavedEnd>,
     }
 }

@@ -857,6 +857,7 @@ fn partition_tier() -> PartitionTier {
         open_run: Some(OpenRun { run: run(72), leader_epoch: LeaderEpoch(5) }),
         mend_run: Some(OpenRun { run: run(73), leader_epoch: LeaderEpoch(6) }),
         older_end: Offset(200),
+        committed: vec![Offset(480)],
     }
 }
 

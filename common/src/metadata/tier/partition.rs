@@ -95,9 +95,12 @@ pub struct PartitionTier {
     /// Older records were added, and only the objects know their transactions. So a replica that applies a cut below
     /// this offset attaches. 0: none were added.
     pub older_end: Offset,
+    /// The first offsets of transactions whose COMMIT lay beyond the end of a restore point. Only the writer of a point
+    /// adds them, to its snapshot. So a running cluster has them only in restored partitions.
+    pub committed: Vec<Offset>,
 }
 
-fields!(PartitionTier { log_start, remote_end, ranges, mark, open_run, mend_run, older_end });
+fields!(PartitionTier { log_start, remote_end, ranges, mark, open_run, mend_run, older_end, @5 committed });
 
 impl PartitionTier {
     pub fn empty(log_start: Offset) -> PartitionTier {
@@ -109,6 +112,7 @@ impl PartitionTier {
             open_run: None,
             mend_run: None,
             older_end: Offset::ZERO,
+            committed: Vec::new(),
         }
     }
 
@@ -180,6 +184,7 @@ impl PartitionTier {
         }
         self.log_start = self.log_start.min(end);
         (self.remote_end, self.mark) = (end, None);
+        self.committed.clear();
         self.ranges = self.ranges_within(self.log_start, end);
     }
 
