@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use common::config::mirror::{
-    GROUPS_EXCLUDE, GROUPS_INCLUDE, KEYS_OF_LEVEL_4, acls, mirror_config_def, quotas, synchronous, topics,
-    users,
+    GROUPS_EXCLUDE, GROUPS_INCLUDE, KEYS_OF_LEVEL_4, acls, mirror_config_def, own_retention, quotas,
+    synchronous, topics, users,
 };
 use common::config::topic::deleting;
 use common::metadata::MetadataImage;
@@ -33,6 +33,7 @@ pub const FAMILIES: &[&[&str]] = &[
     &[topics::INCLUDE, topics::EXCLUDE],
     &[GROUPS_INCLUDE, GROUPS_EXCLUDE],
     &[EXCLUDED_CONFIGS],
+    &[own_retention::TOPICS],
     &synchronous::KEYS,
     &[users::EXCLUDE],
     &[users::INCLUDE],
@@ -126,6 +127,7 @@ pub fn modest(first: &Keys) -> Keys {
     modest.retain(|key, _| ![topics::INCLUDE, topics::EXCLUDE].contains(&key.as_str()));
     modest.retain(|key, _| !synchronous::KEYS.contains(&key.as_str()));
     modest.retain(|key, _| !KEYS_OF_LEVEL_4.contains(&key.as_str()));
+    modest.remove(own_retention::TOPICS);
     modest.entry(acls::INCLUDE.to_owned()).and_modify(|rules| *rules = Include::NONE.to_owned());
     modest
 }

@@ -11,10 +11,10 @@ use serde_json::json;
 
 use super::check::connection::check_change;
 use super::choice::{MirrorChoice, list_mirrors};
-use super::exclusion::{self, ConfigConsent, EXCLUDE, NewlyCopied};
+use super::exclusion::{self, ConfigConsent, NewlyCopied};
 use super::synchronous::tell_of_mode;
 use super::wish::is_connection_key;
-use crate::admin::configs::{alter_mirror, tools_for_source};
+use crate::admin::configs::tools_for_source;
 use crate::admin::control::check_delete;
 use crate::admin::history::Command;
 use crate::admin::{text, was_found};
@@ -81,9 +81,9 @@ pub async fn alter(arguments: AlterArguments) -> Result<(), Failure> {
     let mirror = arguments.mirror.name(&mut session).await?;
     let consent = Consent { dry_run: arguments.dry_run, yes: arguments.yes };
     let changes_connection = changes.keys().any(|key| is_connection_key(key));
-    if changes_connection || changes.contains_key(EXCLUDE) {
+    if changes_connection || changes.keys().any(|key| exclusion::protects_records(key)) {
         // No broker tries an address or a list that the controller would refuse.
-        alter_mirror(&mut session, &mirror, &changes, true).await?;
+        exclusion::validate(&mut session, &mirror, &changes).await?;
     }
     if changes_connection {
         Box::pin(check_change(&mut session, &mirror, &changes, consent)).await?;

@@ -1,10 +1,12 @@
 //! The topic configs that a mirror does not copy. An excluded config can protect the last copy of records, so `alter`
-//! and `apply` ask the brokers before the mirror begins to copy that config (ADR 36).
+//! and `apply` ask the brokers before the mirror begins to copy that config (ADR 36). The same holds for a copy that
+//! loses its own retention (ADR 138).
 
 use std::collections::BTreeMap;
 
 use clap::Args;
-use common::config::mirror::TopicPropertiesExclude;
+use common::config::mirror::own_retention::TOPICS as OWN_RETENTION;
+use common::config::mirror::{TopicPropertiesExclude, list_items, validate_mirror_config};
 pub use kagami_mirror::operation::following::EXCLUDE;
 use kagami_mirror::operation::following::{self, no_longer_excluded};
 use protocol::mirror::create_mirror::MirrorConfig;
@@ -27,13 +29,18 @@ use crate::stakes::{AtStake, Stakes};
 #[derive(Args, Clone, Copy, Default)]
 pub struct ConfigConsent {
     /// Go on although the change makes the mirror copy topic configs that delete more records, such as a shorter
-    /// retention. These records are not saved.
+    /// retention, or takes a copy out of mirror.own.retention.topics. These records are not saved.
     #[arg(long)]
     pub delete_older_records: bool,
 }
 
 pub fn excluded(list: Option<String>) -> Result<TopicPropertiesExclude, Failure> {
     following::excluded(list).map_err(Failure::refused)
+}
+
+/// Whether a change of this mirror config can delete records.
+pub fn protects_records(key: &str) -> bool {
+    [EXCLUDE, OWN_RETENTION].contains(&key)
 }
 
 /// The cluster counts again, and holds the change to the flag, and to the loss that a person has seen.
@@ -44,24 +51,51 @@ pub async fn alter(
     consent: ConfigConsent,
     seen: Option<&NewlyCopied>,
 ) -> Result<(), Failure> {
-    // An operation cannot keep a secret during its check.
-    if !(changes.contains_key(EXCLUDE) || asks_source_to_wait(changes)) || has_secret(changes) {
-        return alter_mirror(session, mirror, changes, false).await;
+    let needs_check = changes.keys().any(|key| protects_records(key)) || asks_source_to_wait(changes);
+    // An operation cannot keep a secret during its check, and only an operation can end a copy's own retention.
+    let is_one_operation = needs_check && !has_secret(changes);
+    let (checked, plain): (Stored, Stored) =
+        changes.clone().into_iter().partition(|(key, _)| is_one_operation || key == OWN_RETENTION);
+    if !checked.is_empty() {
+        let mut operation = operation(mirror, &checked);
+        operation.request.consent.delete_older_records = consent.delete_older_records;
+        operation.shown = seen.and_then(|seen| seen.counted.limit());
+        operation.start(session).await?;
     }
-    let mut operation = operation(mirror, changes);
-    operation.request.consent.delete_older_records = consent.delete_older_records;
-    operation.shown = seen.and_then(|seen| seen.counted.limit());
-    operation.start(session).await
+    if is_one_operation { Ok(()) } else { alter_mirror(session, mirror, &plain, false).await }
+}
+
+/// Whether the controller accepts the values. Changes nothing.
+pub async fn validate(session: &mut Session, mirror: &str, changes: &Stored) -> Result<(), Failure> {
+    let mut plain = changes.clone();
+    if let Some(new) = changes.get(OWN_RETENTION) {
+        validate_mirror_config(OWN_RETENTION, new.as_deref().unwrap_or_default())
+            .map_err(|error| Failure::refused(error.to_string()))?;
+        // This request has no consent, so the controller would refuse a shorter list.
+        if may_end_own_retention(&configs_of(session, mirror).await?.unwrap_or_default(), changes) {
+            plain.remove(OWN_RETENTION);
+        }
+    }
+    alter_mirror(session, mirror, &plain, true).await
+}
+
+/// Whether an expression leaves the list. The cluster finds out whether a copy leaves with it.
+fn may_end_own_retention(stored: &Stored, changes: &Stored) -> bool {
+    let (Some(Some(old)), Some(new)) = (stored.get(OWN_RETENTION), changes.get(OWN_RETENTION)) else {
+        return false;
+    };
+    let kept = list_items(OWN_RETENTION, new.as_deref().unwrap_or_default());
+    list_items(OWN_RETENTION, old).iter().any(|expression| !kept.contains(expression))
 }
 
 /// The checks of `alter`, without the count of `NewlyCopied`. Changes nothing.
 pub async fn check_alter(session: &mut Session, mirror: &str, changes: &Stored) -> Result<(), Failure> {
-    alter_mirror(session, mirror, changes, true).await?;
+    validate(session, mirror, changes).await?;
     if !asks_source_to_wait(changes) || has_secret(changes) {
         return Ok(());
     }
     let mut operation = operation(mirror, changes);
-    operation.request.configs.retain(|config| config.name.as_str() != EXCLUDE);
+    operation.request.configs.retain(|config| !protects_records(config.name.as_str()));
     operation.validate(session).await
 }
 
@@ -81,6 +115,7 @@ fn operation(mirror: &str, changes: &Stored) -> Operation {
 /// What the copies delete under a new list.
 pub struct NewlyCopied {
     keys: Vec<&'static str>,
+    ends_own_retention: bool,
     counted: Resumption,
 }
 
@@ -92,18 +127,29 @@ impl NewlyCopied {
         changes: &BTreeMap<String, Option<String>>,
         consent: ConfigConsent,
     ) -> Result<Option<NewlyCopied>, Failure> {
-        let Some(new) = changes.get(EXCLUDE) else { return Ok(None) };
-        let old = configs_of(session, mirror).await?.and_then(|mut stored| stored.remove(EXCLUDE)?);
-        let keys = no_longer_excluded(old, new.clone()).map_err(Failure::refused)?;
-        if keys.is_empty() {
+        let lists = changes.iter().filter(|(key, _)| protects_records(key));
+        let configs = Vec::from_iter(
+            lists.map(|(key, new)| MirrorConfig { name: text(key), value: new.as_deref().map(text) }),
+        );
+        if configs.is_empty() {
             return Ok(None);
         }
-        let configs = vec![MirrorConfig { name: text(EXCLUDE), value: new.as_deref().map(text) }];
+        let mut stored = configs_of(session, mirror).await?.unwrap_or_default();
+        let keys = match changes.get(EXCLUDE) {
+            Some(new) => {
+                no_longer_excluded(stored.remove(EXCLUDE).flatten(), new.clone()).map_err(Failure::refused)?
+            }
+            None => Vec::new(),
+        };
+        let ends_own_retention = may_end_own_retention(&stored, changes);
+        if keys.is_empty() && !ends_own_retention {
+            return Ok(None);
+        }
         let mut request =
             Request { mirror_name: text(mirror), kind: Kind::Alter, configs, ..Default::default() };
         request.consent.delete_older_records = consent.delete_older_records;
         let counted = Box::pin(Resumption::ask(session, &request)).await;
-        Ok(Some(NewlyCopied { keys, counted }))
+        Ok(Some(NewlyCopied { keys, ends_own_retention, counted }))
     }
 
     pub fn as_value(&self) -> Value {
@@ -121,15 +167,24 @@ impl NewlyCopied {
 
     /// `None`: no copy deletes more.
     pub fn loss(&self) -> Option<String> {
-        let stricter =
-            self.counted.older.stricter_configs().map(|text| format!("With the new {EXCLUDE}, {text}."));
-        let unknown = self.counted.unknown.as_ref().map(|why| {
+        let (older, list) = (&self.counted.older, if self.keys.is_empty() { OWN_RETENTION } else { EXCLUDE });
+        let history = (older.retained > 0).then(|| {
             format!(
-                "Whether the source's {} would delete more records here is not known: {why}.",
-                self.keys.join(", ")
+                "Without their own retention, the copies delete {} that the source no longer has. No broker saves them.",
+                older.amount()
             )
         });
-        [stricter, unknown].into_iter().flatten().reduce(|first, second| format!("{first} {second}"))
+        let stricter = older.stricter_configs().map(|text| format!("With the new {list}, {text}."));
+        let unknown = self.counted.unknown.as_ref().map(|why| {
+            let causes = self.keys_and("retention");
+            format!("Whether the source's {causes} would delete more records here is not known: {why}.")
+        });
+        [history, stricter, unknown].into_iter().flatten().reduce(|first, second| format!("{first} {second}"))
+    }
+
+    /// The newly copied keys, and these words if a copy may lose its own retention.
+    fn keys_and(&self, words: &'static str) -> String {
+        Vec::from_iter(self.keys.iter().copied().chain(self.ends_own_retention.then_some(words))).join(", ")
     }
 
     /// Shows the loss if the operator has accepted it, and refuses otherwise.
@@ -142,7 +197,7 @@ impl NewlyCopied {
         Err(Failure::refused(format!(
             "mirror {mirror} was not altered. {loss}\n  To keep the records, leave {} in the list.\n  To accept the \
              loss, add --delete-older-records",
-            self.keys.join(", ")
+            self.keys_and("the topics")
         )))
     }
 }
@@ -177,7 +232,7 @@ mod tests {
             [(None, false, true), (Some("down"), false, false), (Some("down"), true, true)]
         {
             let counted = Resumption { unknown: unknown.map(str::to_owned), ..Default::default() };
-            let copied = NewlyCopied { keys: vec!["cleanup.policy"], counted };
+            let copied = NewlyCopied { keys: vec!["cleanup.policy"], ends_own_retention: false, counted };
             assert_eq!(copied.check("dr", ConfigConsent { delete_older_records }).is_ok(), passes);
         }
     }

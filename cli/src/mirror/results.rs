@@ -71,7 +71,7 @@ results! {
         plan: Value => "plan.json",
         altered: bool,
         keys: Vec<String>,
-        /// Only if a config that can delete records leaves mirror.topic.properties.exclude.
+        /// Only if a change of mirror.topic.properties.exclude or mirror.own.retention.topics can delete records.
         older: Value => "older.json",
     }
     Resume in "mirror-resume.json" at "" {

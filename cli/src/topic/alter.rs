@@ -212,7 +212,8 @@ async fn warn_of_copies(session: &mut Session, topics: &[&str], changes: &Change
     if !copies.is_empty() {
         eprintln!(
             "warning: a mirror copies the configs of {}. If the source has another value for {copied}, the mirror \
-             replaces yours, unless its mirror.topic.properties.exclude names the key",
+             replaces yours, unless its mirror.topic.properties.exclude names the key. A topic in \
+             mirror.own.retention.topics keeps its retention",
             some_of(copies)
         );
     }

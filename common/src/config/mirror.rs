@@ -13,7 +13,6 @@ use crate::expression::{
     Alternative, Expression, ExpressionError, PROGRAM_BYTES, check_classes, split_expressions,
 };
 use crate::metadata::MetadataImage;
-use crate::metadata::deletions::OwnRetention;
 use crate::metadata::record::ConfigResourceType;
 
 mod compiled;
@@ -29,6 +28,7 @@ pub mod deleted_topics;
 pub mod failback;
 pub mod issued;
 pub mod login;
+pub mod own_retention;
 pub mod quotas;
 pub mod start;
 pub mod synchronous;
@@ -48,6 +48,7 @@ pub const GROUPS_INCLUDE: &str = "mirror.groups.include";
 pub const GROUPS_WAIT_EXCLUDE: &str = "mirror.groups.wait.exclude";
 const TOPIC_PROPERTIES_EXCLUDE: &str = "mirror.topic.properties.exclude";
 const LISTS_OF_EXPRESSIONS: &[&str] = &[
+    own_retention::TOPICS,
     start::EXEMPT_TOPICS,
     TOPIC_PROPERTIES_EXCLUDE,
     GROUPS_INCLUDE,
@@ -144,6 +145,7 @@ pub static MIRROR_CONFIGS: &[ConfigDef] = &[
         "Group offsets wait until the records before them are copied. They do not wait for a partition that lags \
          longer than this.",
     ),
+    own_retention::TOPICS_KEY,
     quotas::INCLUDE_KEY,
     start::EXEMPT_TOPICS_KEY,
     start::OFFSET_KEY,
@@ -333,13 +335,6 @@ pub fn copies_no_groups(image: &MetadataImage, mirror: &str) -> bool {
     values
         .and_then(|values| values.get(GROUPS_INCLUDE))
         .is_some_and(|value| split_list(value).next().is_none())
-}
-
-/// The configs of the retention that a mirror does not copy. The default list has none of them.
-pub fn own_retention(image: &MetadataImage, mirror: &str) -> OwnRetention {
-    let values = image.config(ConfigResourceType::Mirror, mirror);
-    let list = values.and_then(|values| values.get(TOPIC_PROPERTIES_EXCLUDE));
-    OwnRetention::of(|key| list.is_some_and(|list| compiled::is_match(TOPIC_PROPERTIES_EXCLUDE, list, key)))
 }
 
 /// A list of regular expressions, each of which has to match a whole name. `None`: the list is empty.

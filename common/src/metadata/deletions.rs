@@ -73,6 +73,8 @@ pub struct SourceStarts {
     pub chosen: ChosenStarts,
     /// Each of the two sites has its own retention, so the retention of the source deletes nothing here.
     pub has_separate_retention: bool,
+    /// `mirror.own.retention.topics` names the copy. That has the same effect with any source (ADR 138).
+    pub has_own_retention: bool,
     /// Clients have deleted these offsets at the source.
     pub requested: Option<OffsetRange>,
     /// Otherwise `requested` tells nothing.
@@ -93,19 +95,27 @@ impl SourceStarts {
     pub fn followed(&self, source: Offset, own: Offset) -> Offset {
         let reaching = self.requested.filter(|deleted| deleted.from <= own);
         let start = reaching.map_or(own, |deleted| deleted.end.max(own));
-        let keeps = self.has_separate_retention || self.chosen.any_within(start, source);
+        let keeps =
+            self.has_separate_retention || self.has_own_retention || self.chosen.any_within(start, source);
         if keeps { start.min(source) } else { source }
     }
 
     /// The deletion that [`SourceStarts::followed`] leaves to an operator.
     pub fn waiting(&self, source: Offset, own: Offset) -> Option<WaitingDeletion> {
-        let deleted = match self.records_requests {
+        // The operator wants the history of such a copy, so a mere expiry must not bring the advice to delete it.
+        let is_requested = self.records_requests || self.has_own_retention;
+        let deleted = match is_requested {
             true => self.requested?,
             false => OffsetRange { from: self.chosen.highest(), end: source },
         };
         let (from, end) = (deleted.from.max(own).max(self.followed(source, own)), deleted.end.min(source));
         let offsets = OffsetRange { from, end };
-        (from < end).then_some(WaitingDeletion { offsets, is_requested: self.records_requests })
+        (from < end).then_some(WaitingDeletion { offsets, is_requested })
+    }
+
+    /// The copy keeps what a client deletes at the source, and cannot name it.
+    pub fn misses_deletions(&self) -> bool {
+        self.has_own_retention && !self.records_requests
     }
 }
 
@@ -137,7 +147,13 @@ mod tests {
         ];
         for (chosen, has_separate_retention, requested, source, own, followed) in table {
             let chosen = ChosenStarts::of_wire(chosen);
-            let starts = SourceStarts { chosen, has_separate_retention, requested, records_requests: true };
+            let starts = SourceStarts {
+                chosen,
+                has_separate_retention,
+                requested,
+                records_requests: true,
+                ..Default::default()
+            };
             assert_eq!(
                 starts.followed(Offset(source), Offset(own)),
                 Offset(followed),
@@ -160,11 +176,31 @@ mod tests {
             (false, None, 150, 120, Some(range(120, 150))),
         ] {
             let chosen = ChosenStarts::of_wire(&[100]);
-            let starts = SourceStarts { chosen, has_separate_retention: true, requested, records_requests };
+            let starts = SourceStarts {
+                chosen,
+                has_separate_retention: true,
+                requested,
+                records_requests,
+                ..Default::default()
+            };
             let expected = waiting.map(|offsets| WaitingDeletion { offsets, is_requested: records_requests });
             assert_eq!(starts.waiting(Offset(source), Offset(own)), expected, "{starts:?} {source} {own}");
         }
         assert_eq!(SourceStarts::default().waiting(Offset(150), Offset::ZERO), None, "the copy follows");
+    }
+
+    #[test]
+    fn a_copy_with_its_own_retention_follows_or_names_only_what_a_client_has_deleted() {
+        // DeleteRecords at a source that starts at 100 -> the log start here, the offsets that wait
+        for (requested, followed, waiting) in
+            [(None, 0, None), (Some(range(0, 40)), 40, None), (Some(range(90, 100)), 0, Some(range(90, 100)))]
+        {
+            let records_requests = requested.is_some();
+            let starts =
+                SourceStarts { has_own_retention: true, requested, records_requests, ..Default::default() };
+            assert_eq!(starts.followed(Offset(100), Offset::ZERO), Offset(followed), "{starts:?}");
+            assert_eq!(starts.waiting(Offset(100), Offset::ZERO).map(|it| it.offsets), waiting, "{starts:?}");
+        }
     }
 
     #[test]

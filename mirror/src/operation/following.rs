@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::config::MirrorConfig;
-use common::config::mirror::TopicPropertiesExclude;
+use common::config::mirror::{TopicPropertiesExclude, own_retention};
 use common::config::topic::deleting;
 use common::metadata::MetadataImage;
 use common::metadata::operations::{Kind, MirrorOperation};
@@ -53,10 +53,16 @@ pub(super) fn check(
     let is_paused = image.is_paused(&operation.mirror) || operation.is_unstored();
     let may_lose = !keys.is_empty() || (operation.kind == Kind::Resume && is_paused);
     let copies = image.topics.by_id.values().filter(|topic| may_lose && topic.is_copy_in(&operation.mirror));
+    let mut at_risk = BTreeSet::from_iter(copies.map(|topic| &*topic.name));
+    let new_list = operation.configs.get(own_retention::TOPICS).map(|list| list.clone().unwrap_or_default());
+    if let Some(list) = &new_list {
+        at_risk.extend(own_retention::leaving(image, &operation.mirror, list));
+    }
     let plan = seen.planned(PlanMirrorRequest {
         resume: true,
         only_configs: keys.into_iter().map(Into::into).collect(),
-        ..plan_of(operation, BTreeSet::from_iter(copies.map(|topic| &*topic.name)).into_iter())
+        own_retention_topics: new_list.map(Into::into),
+        ..plan_of(operation, at_risk.into_iter())
     })?;
     proposal.progress.loss = Some(Losses::of_following(plan).listed());
     require_none(refusals(operation, &Vec::from_iter(plan)))

@@ -91,5 +91,7 @@ structure! {
         79 => deleted_end: i64,
         /// The answerer's metadata level lets it record DeleteRecords.
         80 => records_deletions: bool,
+        /// It records DeleteRecords also in partitions that were never a copy.
+        81 => records_all_deletions: bool,
     }
 }

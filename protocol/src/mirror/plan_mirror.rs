@@ -38,6 +38,9 @@ structure! {
         /// Not for an Add: what the copies would delete if the mirror had the cluster with this id as its source. With
         /// `config`, the mirror would also have these configs.
         92 => new_source: StrBytes,
+        /// With `resume`: the value that `mirror.own.retention.topics` will have. The leaders count the older records
+        /// of each topic that leaves it, also with `only_configs`. Null: as the mirror has it now.
+        93 => own_retention_topics: Option<StrBytes>,
     }
 
     pub struct TopicToPlan {

@@ -1,5 +1,5 @@
-//! Records which offsets clients delete in failed-over partitions, and in a cluster that has its own retention. By that
-//! record, a reverse mirror tells DeleteRecords from retention (ADR 76).
+//! Records which offsets clients delete. By that record, a copy with its own retention tells DeleteRecords from expiry
+//! (ADR 76, ADR 138). At metadata level 4, only failed-over partitions and clusters with their own retention record it.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -22,9 +22,10 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// goes on without the controllers. A copy with a separate retention then keeps the records, and shows that.
 pub(super) async fn announce(broker: &BrokerContext, deletions: Vec<(TopicIdPartition, Range<Offset>)>) {
     let image = broker.mirroring.cache.image();
-    let has_own_retention = image.mirrors.keys().any(|mirror| own_retention(&image, mirror).is_any());
+    let records_all = image.metadata_level() >= own_retention::LEVEL
+        || image.mirrors.keys().any(|mirror| own_retention::of_mirror(&image, mirror).is_any());
     let announced = deletions.into_iter().filter_map(|(id, offsets)| {
-        let is_relevant = |it: &&Arc<PartitionImage>| has_own_retention || it.mirror.release.is_some();
+        let is_relevant = |it: &&Arc<PartitionImage>| records_all || it.mirror.release.is_some();
         let partition = image.partition(id).filter(is_relevant).filter(|_| !offsets.is_empty())?;
         Some(wire::Deletion {
             topic_id: Bytes::copy_from_slice(id.topic_id.0.as_bytes()),

@@ -163,6 +163,7 @@ impl FetcherManager {
             let confirmations = fetcher.confirmations.as_ref();
             (fetcher.added.clone(), confirmations.map(|task| (task.added.clone(), task.line.clone())))
         };
+        let has_own_retention = log_start::excludes_retention(client, &topic);
         let slot = Arc::new(FetchSlot::new(
             id,
             topic,
@@ -183,7 +184,6 @@ impl FetcherManager {
             rate: key.throttled.then(|| self.rate.clone()),
             clock: self.clock.clone(),
         });
-        let has_own_retention = log_start::has_own_retention(client);
         partition.set_source(MirrorSource { donor, has_own_retention });
         // A task lives as long as its sender.
         for task in confirmations.map(|(added, _)| added).into_iter().chain([added]) {

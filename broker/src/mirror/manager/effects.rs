@@ -285,7 +285,12 @@ impl ManagerTask {
         let client = self.mirrors.start_client(&facts.mirror, &self.image);
         match (client, self.deps.replicas.partition(id)) {
             (Some(client), Some(partition)) if partition.withheld().is_none() => {
-                partition.set_start_points(facts.start.offset(), source_starts);
+                // The mirror may have been altered since the source was checked.
+                let has_own_retention = client.settings().has_own_retention(&facts.topic);
+                partition.set_start_points(
+                    facts.start.offset(),
+                    SourceStarts { has_own_retention, ..source_starts },
+                );
                 let (topic, lag) = (facts.topic.clone(), entry.lag.clone());
                 let fetchers = &self.fetchers;
                 fetchers.start(

@@ -112,7 +112,7 @@ async fn disputed(
     let settings = client.settings();
     let is_disputed = |name: &&Arc<str>| {
         let mut of_topic = told.iter().filter(|result| result.resource_name.as_str() == &***name);
-        let is_excluded = |key: &str| settings.excludes(key);
+        let is_excluded = |key: &str| settings.excludes_for(name, key);
         found
             .get(*name)
             .is_some_and(|wanted| of_topic.any(|result| differs(&wanted.own, result, on_error, is_excluded)))

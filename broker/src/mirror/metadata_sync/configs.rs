@@ -15,16 +15,22 @@ pub use crate::mirror::source::configs::{refusal, request};
 const WOULD_DELETE: &str = "in mirror.topic.properties.exclude; the source's value would delete records here";
 
 /// The operator has chosen both values, so no advice makes them equal.
-const OWN_RETENTION: &str = "each cluster has its own retention, by mirror.topic.properties.exclude";
+const OWN_RETENTION: &str = "each cluster has its own retention";
+
+/// An exclusion alone keeps a longer history only after a change of sides (ADR 76).
+const FOLLOWS_LOG_START: &str = "excluded from copying, but a copy deletes what its source deletes, except after a \
+    change of sides; to keep a longer history, use mirror.own.retention.topics";
 
 const IS_FENCE: &str = "a fence of the source, which a copy never takes";
 
 /// The differences that stay after the plan: one reason for all keys with the same cause.
+/// `keeps_older`: the copy is known to keep the records that expire at its source.
 pub fn reasons(
     topic: &str,
     source: &DescribedTopic,
     here: LocalTopic<'_>,
     plan: &ConfigPlan,
+    keeps_older: bool,
     tools: &KafkaTools,
 ) -> Vec<Reason> {
     if plan.differing.is_empty() {
@@ -37,7 +43,10 @@ pub fn reasons(
         let cause = match obstacle {
             // `third_site::fenced_by_another` reports it.
             Obstacle::Fence if source.has_fence_of_mirror() => continue,
-            Obstacle::Excluded if deleting::is_retention(key) => (ReasonCode::ConfigDiffers, OWN_RETENTION),
+            Obstacle::Excluded if deleting::is_retention(key) => {
+                let is_in_force = keeps_older || !keeps_less(key, source, here);
+                (ReasonCode::ConfigDiffers, if is_in_force { OWN_RETENTION } else { FOLLOWS_LOG_START })
+            }
             Obstacle::Excluded if keeps_less(key, source, here) => (ReasonCode::ConfigDiffers, WOULD_DELETE),
             _ => cause(key, *obstacle, source),
         };
@@ -56,7 +65,8 @@ pub fn reasons(
             let longest = keys.iter().filter_map(|key| Some((*key, here.highest_limit(key)?.as_str())));
             tools.set_configs(topic, &Vec::from_iter(longest))
         } else {
-            command(topic, &keys, source).filter(|_| ![IS_FENCE, OWN_RETENTION].contains(&why))
+            command(topic, &keys, source)
+                .filter(|_| ![IS_FENCE, OWN_RETENTION, FOLLOWS_LOG_START].contains(&why))
         };
         Reason { command, ..reason.of_topic(topic) }
     };
@@ -150,6 +160,7 @@ pub(crate) mod tests {
             source,
             here,
             plan,
+            false,
             &KafkaTools { bootstrap: "paris:9092".into(), ..Default::default() },
         )
     }
@@ -166,12 +177,12 @@ pub(crate) mod tests {
 
     #[test]
     fn an_excluded_retention_is_shown_without_advice_at_both_sites() {
-        for (own, there) in [("5000", "-1"), ("-1", "5000")] {
+        for (own, there, why) in [("5000", "-1", OWN_RETENTION), ("-1", "5000", FOLLOWS_LOG_START)] {
             let source = DescribedTopic::of(&source(&[("retention.ms", there, 1)]));
             let copy = LocalTopic { own: &here(&[("retention.ms", own)]), defaults: &[ConfigMap::new()] };
             let told = reasons("t", &source, copy, &copy.plan(&source, |_| true, MayKeepLess::OwnValues));
             assert_eq!((told.len(), &told[0].command), (1, &None));
-            assert!(told[0].detail.ends_with(&format!("({OWN_RETENTION})")), "{}", told[0]);
+            assert!(told[0].detail.ends_with(&format!("({why})")), "{}", told[0]);
         }
     }
 

@@ -392,7 +392,12 @@ impl Refresh {
                     continue;
                 };
                 created.push(name.clone());
-                let configs = new_topic.plan(configs, |key| settings.excludes(key), MayKeepLess::AnyValue);
+                // A default of this cluster must not make a copy that shall keep more keep less (ADR 138).
+                let is_excluded = |key: &str| {
+                    settings.excludes(key)
+                        || (settings.excludes_for(name, key) && !new_topic.is_longer_at(configs, key))
+                };
+                let configs = new_topic.plan(configs, is_excluded, MayKeepLess::AnyValue);
                 let replicas = listing.topics.get(name).map_or(0, |there| there.replication_factor());
                 creates.push(wire::Create {
                     mirror: self.mirror.to_string(),
@@ -472,7 +477,6 @@ impl Refresh {
 
     async fn copy_configs(&self, found: &Configs, defaults: &[ConfigMap], memory: &mut Memory) {
         let (image, settings) = (self.metadata.image(), self.client.settings());
-        let is_excluded = |key: &str| settings.excludes(key);
         let (mut planned, mut deleting, mut keeping_less) = (Vec::new(), Vec::new(), Vec::new());
         for (name, source) in found {
             let (Some(topic), Some(own)) = (image.topic(name), image.config(ConfigResourceType::Topic, name))
@@ -480,7 +484,7 @@ impl Refresh {
                 continue;
             };
             let here = LocalTopic { own, defaults };
-            let plan = here.plan(source, is_excluded, MayKeepLess::OwnValues);
+            let plan = here.plan(source, |key| settings.excludes_for(name, key), MayKeepLess::OwnValues);
             let is_cut = topic.partitions.iter().all(|partition| partition.mirror.preparing_cut.is_some());
             if is_cut && !here.stricter(&plan).is_empty() {
                 deleting.push((name.clone(), topic.id));
@@ -500,7 +504,8 @@ impl Refresh {
         for (topic, source, here, full_plan, is_cut) in planned {
             let name = &topic.name;
             let of_source = separate.get(&topic.id).filter(|keys| keys.is_any());
-            let is_excluded = |key: &str| is_excluded(key) || of_source.is_some_and(|keys| keys.has(key));
+            let is_excluded =
+                |key: &str| settings.excludes_for(name, key) || of_source.is_some_and(|keys| keys.has(key));
             let full_plan =
                 of_source.map_or(full_plan, |_| here.plan(source, is_excluded, MayKeepLess::OwnValues));
             let is_agreed = !disputed.contains(name);
@@ -513,7 +518,8 @@ impl Refresh {
             let is_settled = cautious.as_ref().is_none_or(|plan| plan.changes == full_plan.changes);
             let plan = cautious.unwrap_or(full_plan);
             let settled_for = association(&image, name).filter(|_| is_settled);
-            let mut reasons = configs::reasons(name, source, here, &plan, &tools);
+            let keeps_older = settings.has_own_retention(name) || of_source.is_some();
+            let mut reasons = configs::reasons(name, source, here, &plan, keeps_older, &tools);
             reasons.extend(fenced_by_another(&self.mirror, name, source));
             memory.compared.insert(name.clone(), Compared { settled_for, reasons, at: Instant::now() });
             if !plan.changes.is_empty() {

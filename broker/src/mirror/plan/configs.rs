@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use common::config::TopicConfigSources;
+use common::config::mirror::own_retention;
 use common::config::topic::copying::{self, DescribedTopic, LocalTopic, MayKeepLess};
 use common::config::topic::deleting;
 use common::ids::*;
@@ -79,6 +80,28 @@ impl Plan {
         }
     }
 
+    /// Whether `mirror.own.retention.topics` names the topic after the planned command.
+    pub(super) fn has_own_retention(&self, topic: &str) -> bool {
+        match &self.request.own_retention_topics {
+            Some(list) => own_retention::names(list, topic),
+            None => self.client.settings().has_own_retention(topic),
+        }
+    }
+
+    /// Otherwise the topic only begins to follow the configs in `only_configs`.
+    pub(super) fn counts_all_losses(&self, topic: &str) -> bool {
+        self.request.only_configs.is_empty()
+            || (self.client.settings().has_own_retention(topic) && !self.has_own_retention(topic))
+    }
+
+    fn will_copy(&self, topic: &str, key: &str) -> bool {
+        if deleting::is_retention(key) && self.has_own_retention(topic) {
+            return false;
+        }
+        self.request.only_configs.iter().any(|named| named.as_str() == key)
+            || (self.counts_all_losses(topic) && !self.excludes(key))
+    }
+
     /// Whether the planned command makes the topic follow its source.
     pub(super) fn will_follow(&self, topic: &TopicImage) -> bool {
         match topic.mirror.as_ref().filter(|copy| !copy.removed) {
@@ -109,12 +132,6 @@ impl Plan {
                 at_risk.push((topic, indexes));
             }
         }
-        let only = &self.request.only_configs;
-        let is_copied = |key: &&str| match only.is_empty() {
-            true => !self.excludes(key),
-            false => only.iter().any(|named| named.as_str() == *key),
-        };
-        let copied: Vec<&str> = deleting::keys().filter(is_copied).collect();
         let names = at_risk.iter().map(|(topic, _)| topic.name.clone()).collect();
         told.ask(&self.client, names).await;
         for (topic, indexes) in at_risk {
@@ -124,6 +141,7 @@ impl Plan {
                 &self.defaults.properties,
                 &topic.name,
             );
+            let copied = Vec::from_iter(deleting::keys().filter(|key| self.will_copy(&topic.name, key)));
             let changes = told.of(&topic.name).and_then(|told| stricter(here, told, &copied));
             for index in indexes {
                 let Some(planned) = found.get_mut(&topic.id).and_then(|all| all.get_mut(&index)) else {

@@ -50,8 +50,8 @@ impl Plan {
     pub(super) async fn after_pause(&self) -> HashMap<TopicId, Partitions> {
         let mut found: HashMap<TopicId, Partitions> = HashMap::new();
         let mut copies = Vec::new();
-        let counts = self.request.only_configs.is_empty();
         for topic in self.topics() {
+            let counts = self.counts_all_losses(&topic.name);
             for (index, partition) in (0..).zip(topic.partitions.iter()) {
                 if partition.registration.leader != Some(self.mirroring.broker) {
                     continue;
@@ -103,17 +103,25 @@ impl Plan {
         for (topic, id, log) in copies {
             if matches!(bounds.get(id), Some(Ok(source)) if source.log_start > log.log_start) {
                 asked.push(Asked { topic: topic.clone(), id: *id, seen: None });
-                logs.push((*id, *log));
+                logs.push((topic, *id, *log));
             }
         }
-        // Without an answer the records count as lost, which only asks for more consent.
-        if asked.is_empty() || self.client.serves(ApiKey::LastMirroredOffsets).await != Ok(true) {
+        if asked.is_empty() {
             return;
         }
-        for ((id, log), told) in logs.into_iter().zip(position::ask(&self.client, &asked).await) {
-            if let (Some(Ok(source)), Ok(told)) = (bounds.get_mut(&id), told) {
-                source.log_start =
-                    source_starts(&self.client, Some(told)).followed(source.log_start, log.log_start);
+        // Without an answer the records count as lost, which only asks for more consent.
+        let Ok(is_kagami) = self.client.serves(ApiKey::LastMirroredOffsets).await else { return };
+        let answers = if is_kagami { position::ask(&self.client, &asked).await } else { Vec::new() };
+        let mut answers = answers.into_iter();
+        for (topic, id, log) in logs {
+            if let (Some(Ok(source)), Ok(told)) = (bounds.get_mut(&id), answers.next().transpose()) {
+                let mut starts = source_starts(&self.client, topic, told);
+                starts.has_own_retention = self.has_own_retention(topic);
+                if !self.request.only_configs.is_empty() {
+                    // The same command may end the exclusion that has separated the retentions.
+                    starts.has_separate_retention = told.is_some_and(|told| told.own_retention.is_any());
+                }
+                source.log_start = starts.followed(source.log_start, log.log_start);
             }
         }
     }

@@ -362,7 +362,7 @@ async fn position_of(
     let SourceBounds { log_start, log_end } = bounds;
     // A log has no gaps, so older records can only stay if they reach up to the source's log.
     let log_start = match log_start <= shared_end.unwrap_or(local.log_end) {
-        true => source_starts(client, recorded).followed(log_start, local.log_start),
+        true => source_starts(client, &question.topic, recorded).followed(log_start, local.log_start),
         false => log_start,
     };
     Ok(SourcePosition { log_start, log_end, last_mirrored, newest_cut, local, shared_end })
@@ -455,7 +455,7 @@ fn check_of(
     Ok(SourceCheck {
         leader: pending.leader.clone(),
         cuts: pending.recorded.map(|recorded| recorded.cuts),
-        source_starts: source_starts(client, pending.recorded),
+        source_starts: source_starts(client, &pending.question.topic, pending.recorded),
         local_start: pending.question.local.0.log_range().log_start,
         local_end,
         end_of_last_epoch: match end.cloned().transpose()? {

@@ -11,20 +11,24 @@ use protocol::api::ApiKey;
 use super::client::SourceClient;
 use super::position::{self, Asked, Recorded};
 
-/// The operator has excluded a key of the retention from the copied configs.
-pub fn has_own_retention(client: &SourceClient) -> bool {
-    OwnRetention::of(|key| client.settings().excludes(key)).is_any()
+/// The mirror does not copy some key of the topic's retention, so the source's log start alone cannot enforce it.
+pub fn excludes_retention(client: &SourceClient, topic: &str) -> bool {
+    OwnRetention::of(|key| client.settings().excludes_for(topic, key)).is_any()
 }
 
 /// `None`: the source is Apache Kafka, which tells nothing.
-pub fn source_starts(client: &SourceClient, told: Option<Recorded>) -> SourceStarts {
-    let Some(told) = told else { return SourceStarts::default() };
+pub fn source_starts(client: &SourceClient, topic: &str, told: Option<Recorded>) -> SourceStarts {
+    let settings = client.settings();
+    let has_own_retention = settings.has_own_retention(topic);
+    let Some(told) = told else { return SourceStarts { has_own_retention, ..SourceStarts::default() } };
     let may_hold_less = told.was_copy || told.chosen_starts != ChosenStarts::default();
+    let is_excluded = OwnRetention::of(|key| settings.excludes(key)).is_any();
     SourceStarts {
         chosen: told.chosen_starts,
-        has_separate_retention: told.own_retention.is_any() || (may_hold_less && has_own_retention(client)),
+        has_separate_retention: told.own_retention.is_any() || (may_hold_less && is_excluded),
+        has_own_retention,
         requested: told.deleted,
-        records_requests: told.records_deletions,
+        records_requests: told.records_all_deletions || (may_hold_less && told.records_deletions),
     }
 }
 

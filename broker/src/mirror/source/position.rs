@@ -38,6 +38,8 @@ pub struct Recorded {
     pub deleted: Option<OffsetRange>,
     /// Otherwise `deleted` tells nothing.
     pub records_deletions: bool,
+    /// Each DeleteRecords that moves this log start is recorded, even if the source was never a copy.
+    pub records_all_deletions: bool,
 }
 
 impl Recorded {
@@ -126,6 +128,9 @@ pub fn interpret(answer: &OffsetResponsePartition) -> Result<Recorded, SourceFai
         deleted: Some(OffsetRange { from: Offset(answer.deleted_from), end: Offset(answer.deleted_end) })
             .filter(|offsets| offsets.from < offsets.end),
         records_deletions: answer.records_deletions,
+        // A source that is itself a copy follows deletions without recording them.
+        records_all_deletions: answer.records_all_deletions
+            && !matches!(last_mirrored, LastMirrored::NotWritable { .. }),
     })
 }
 

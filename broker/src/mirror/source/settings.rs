@@ -5,7 +5,10 @@ use std::time::Duration;
 
 use common::client::Security;
 use common::config::mirror::login::Login;
-use common::config::mirror::{MirrorConfig, MirrorGroups, TopicPropertiesExclude, client_properties};
+use common::config::mirror::{
+    MirrorConfig, MirrorGroups, TopicPropertiesExclude, client_properties, own_retention,
+};
+use common::config::topic::deleting::is_retention;
 use common::metadata::image::ConfigMap;
 use common::process::concurrent::spawn_blocking;
 use kagami_mirror::kafka_tools::KafkaTools;
@@ -101,7 +104,17 @@ impl SourceSettings {
         made.map_err(|error| SourceFailure::CouldNotAsk(error.to_string()))?.clone().map_err(failure)
     }
 
-    /// Whether a topic config stays as the destination has it.
+    /// Whether `mirror.own.retention.topics` names the topic.
+    pub fn has_own_retention(&self, topic: &str) -> bool {
+        self.values.get(own_retention::TOPICS).is_some_and(|list| own_retention::names(list, topic))
+    }
+
+    /// Whether a config of this topic stays as the destination has it.
+    pub fn excludes_for(&self, topic: &str, key: &str) -> bool {
+        self.excludes(key) || (is_retention(key) && self.has_own_retention(topic))
+    }
+
+    /// The same for all topics of the mirror.
     pub fn excludes(&self, key: &str) -> bool {
         // Without a readable list nothing is copied.
         self.exclude.as_ref().is_none_or(|exclude| exclude.is_excluded(key))

@@ -33,7 +33,9 @@ impl StartPoints {
     /// Whether a client may have deleted records at the source after it was last asked, which this copy still has.
     pub(super) fn asks_again(&mut self, log_start: Offset) -> bool {
         let Some(source) = self.source_start_above(log_start) else { return false };
-        let asks = !self.of_source.chosen.contains(source) && self.asked_at != Some(source);
+        let asks = !self.of_source.misses_deletions()
+            && !self.of_source.chosen.contains(source)
+            && self.asked_at != Some(source);
         if asks {
             self.asked_at = Some(source);
         }
@@ -65,8 +67,13 @@ impl StartPoints {
     pub(super) fn kept(&self, log_start: Offset) -> Option<Reason> {
         let end =
             self.source_start_above(log_start).filter(|_| self.waiting_deletion(log_start).is_none())?;
+        let unreported = match self.of_source.misses_deletions() {
+            true => ". The source does not report DeleteRecords, so repeat each erasure at this cluster",
+            false => "",
+        };
         let detail = format!(
-            "offsets {log_start} to {} stay until the retention here or DeleteRecords at this cluster removes them",
+            "offsets {log_start} to {} stay until the retention here or DeleteRecords at this cluster removes \
+             them{unreported}",
             end.plus(-1)
         );
         Some(Reason::new(ReasonCode::OlderRecordsKept, detail))

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use common::config::mirror::TopicPropertiesExclude;
+use common::config::mirror::{TopicPropertiesExclude, own_retention};
 use common::config::topic::copying::DescribedTopic;
 use kagami_mirror::operation::switchover::checks::differing_key;
 use protocol::messages::DescribeConfigsRequest;
@@ -29,6 +29,7 @@ pub const LAST_LOOK: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub struct Comparison {
     excluded: TopicPropertiesExclude,
+    own_retention_topics: String,
     /// The topics that have not been equal yet.
     open: Vec<String>,
 }
@@ -36,7 +37,11 @@ pub struct Comparison {
 impl Comparison {
     pub async fn new(pair: &mut Pair, topics: &[TopicStanding]) -> Result<Comparison, Failure> {
         let mut stored = configs_of(&mut pair.copy, &pair.mirror).await?.unwrap_or_default();
-        Ok(Comparison { excluded: excluded(stored.remove(EXCLUDE).flatten())?, open: topic_names(topics) })
+        Ok(Comparison {
+            excluded: excluded(stored.remove(EXCLUDE).flatten())?,
+            own_retention_topics: stored.remove(own_retention::TOPICS).flatten().unwrap_or_default(),
+            open: topic_names(topics),
+        })
     }
 
     /// Says what the copy still lacks. `None`: nothing.
@@ -47,7 +52,11 @@ impl Comparison {
         )?;
         let mut first = None;
         for ((topic, there), here) in std::mem::take(&mut self.open).into_iter().zip(&there).zip(&here) {
-            if let Some(key) = differing_key(there, here, |key| self.excluded.is_excluded(key)) {
+            let is_excluded = |key: &str| {
+                self.excluded.is_excluded(key)
+                    || own_retention::excludes(&self.own_retention_topics, &topic, key)
+            };
+            if let Some(key) = differing_key(there, here, is_excluded) {
                 first.get_or_insert_with(|| {
                     format!("the mirror has not copied the config {key} of topic {topic}")
                 });

@@ -5,7 +5,7 @@ use std::cell::RefCell;
 
 use super::Patterns;
 
-const REMEMBERED: usize = 4;
+const REMEMBERED: usize = 8;
 
 thread_local! {
     static LISTS: RefCell<Vec<(String, Option<Patterns>)>> = const { RefCell::new(Vec::new()) };

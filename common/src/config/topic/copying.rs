@@ -258,6 +258,13 @@ impl LocalTopic<'_> {
         limits.max_by(|one, other| one.0.total_cmp(&other.0)).map(|(_, value)| value)
     }
 
+    /// Of a limit of the retention: whether the source's value keeps more than that of each broker here.
+    pub fn is_longer_at(&self, source: &DescribedTopic, key: &str) -> bool {
+        self.highest_limit(key)
+            .zip(source.value(key))
+            .is_some_and(|(here, there)| deleting::is_longer(there, here))
+    }
+
     /// The value in force at each broker.
     pub fn values(&self, key: &str) -> impl Iterator<Item = &String> {
         self.defaults.iter().filter_map(move |defaults| self.own.get(key).or_else(|| defaults.get(key)))

@@ -64,6 +64,12 @@ pub fn is_retention(key: &str) -> bool {
     matches!(key, "retention.ms" | "retention.bytes")
 }
 
+/// For two values of such a limit.
+pub fn is_longer(one: &str, other: &str) -> bool {
+    let limit = |value: &str| value.trim().parse::<i64>().ok();
+    limit(one).zip(limit(other)).is_some_and(|(one, other)| is_lower(one, other))
+}
+
 /// The changes that delete more records: the key, the old value and the new value.
 pub fn stricter(old: &TopicConfig, new: &TopicConfig) -> Vec<(&'static str, String, String)> {
     let found = DELETING_CONFIGS.iter().filter(|config| (config.deletes_more)(old, new));

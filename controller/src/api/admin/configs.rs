@@ -28,6 +28,7 @@ fn completion<C>(
         (commands::asker(call), commands::rights(call), acls::may_create(call));
     move |op, resources, decided| {
         let decided = guard_change(op.image, resources, decided, may_create_acls);
+        let decided = config_checks::guard_own_retention(op.image, resources, decided);
         let mut decided = config_checks::guard_change(op.image, resources, decided, &may);
         if validate_only {
             decided.records.clear();

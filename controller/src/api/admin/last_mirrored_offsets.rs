@@ -1,6 +1,7 @@
 //! LastMirroredOffsets: from the committed image, after the quorum has confirmed that no
 //! other controller is active.
 
+use common::config::mirror::own_retention;
 use common::ids::TopicId;
 use common::metadata::deletions::DELETIONS_LEVEL;
 use common::service::Call;
@@ -36,6 +37,7 @@ pub async fn handle(
     }
     let image = context.image();
     let records_deletions = image.metadata_level() >= DELETIONS_LEVEL;
+    let records_all_deletions = image.metadata_level() >= own_retention::LEVEL;
     let asker = match request.cluster_id {
         Some(id) => Asker::Cluster(id.to_string()),
         None => Asker::MirrorName(request.mirror_name.to_string()),
@@ -68,6 +70,7 @@ pub async fn handle(
                         .unwrap_or_else(|| last_mirrored_offset(&image, &asker, &question));
                     OffsetResponsePartition {
                         records_deletions,
+                        records_all_deletions,
                         ..partition_answer(asked.partition_index, answer)
                     }
                 })

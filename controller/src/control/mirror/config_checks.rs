@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use common::config::mirror::start::{EXEMPT_TOPICS, EXEMPT_TOPICS_LEVEL};
 use common::config::mirror::topics::{EXCLUDE, INCLUDE, expressions};
-use common::config::mirror::{KEYS_OF_LEVEL_4, beyond_level_2, redirecting_key};
+use common::config::mirror::{KEYS_OF_LEVEL_4, beyond_level_2, own_retention, redirecting_key};
 use common::metadata::mirror_mode::MirrorMode;
 use common::metadata::record::ConfigResourceType;
 use common::metadata::writer_epochs::WRITER_EPOCHS_LEVEL;
@@ -51,12 +51,12 @@ pub fn check(
             format!("{key}: {what} needs `kagami quorum upgrade` first"),
         );
     }
-    if image.metadata_level() < EXEMPT_TOPICS_LEVEL && after.contains_key(EXEMPT_TOPICS) {
-        let why = format!("{EXEMPT_TOPICS}: this key needs `kagami quorum upgrade` first");
-        return refuse(ErrorCode::UnsupportedVersion, why);
-    }
-    if image.metadata_level() < 4
-        && let Some(key) = KEYS_OF_LEVEL_4.iter().find(|key| after.contains_key(**key))
+    let mut levels = KEYS_OF_LEVEL_4
+        .iter()
+        .map(|key| (*key, 4))
+        .chain([(EXEMPT_TOPICS, EXEMPT_TOPICS_LEVEL), (own_retention::TOPICS, own_retention::LEVEL)]);
+    if let Some((key, _)) =
+        levels.find(|(key, level)| image.metadata_level() < *level && after.contains_key(*key))
     {
         let why = format!("{key}: this key needs `kagami quorum upgrade` first");
         return refuse(ErrorCode::UnsupportedVersion, why);
@@ -135,6 +135,37 @@ pub fn guard_change<C>(
                 decided.records.retain(|record| change_of(record, &mirror.name).is_none());
                 *result = Err(refusal);
             }
+        }
+    }
+    decided
+}
+
+/// Takes out all changes of a mirror if one of its copies would lose its own retention. Kafka's requests for configs
+/// carry no consent, so only the operation `alter` may do that (ADR 138).
+pub fn guard_own_retention<C>(
+    image: &MetadataImage,
+    resources: &[AlterResource<C>],
+    mut decided: ControllerResult<AlterResults>,
+) -> ControllerResult<AlterResults> {
+    for (resource, result) in resources.iter().zip(&mut decided.response) {
+        if resource.resource_type != ConfigResourceType::Mirror.code() || result.is_err() {
+            continue;
+        }
+        let mirror = resource.name.as_str();
+        let drops_a_copy =
+            decided.records.iter().filter_map(|record| change_of(record, mirror)).any(|(key, new)| {
+                key == own_retention::TOPICS
+                    && !own_retention::leaving(image, mirror, new.map_or("", String::as_str)).is_empty()
+            });
+        if drops_a_copy {
+            decided.records.retain(|record| change_of(record, mirror).is_none());
+            // The client may not even see the topic, so the text does not name it.
+            let why = format!(
+                "this change takes a copy out of {}, so the copy would delete the records that its source no \
+                 longer has. Use `kagami mirror alter`, which counts these records and asks for consent",
+                own_retention::TOPICS
+            );
+            *result = refuse(ErrorCode::PolicyViolation, why);
         }
     }
     decided

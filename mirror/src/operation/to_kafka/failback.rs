@@ -134,6 +134,9 @@ impl Homeward<'_> {
         self.preview_creations(answers, kafka, &mut preview)?;
         for (topic, there) in self.topics().filter_map(|topic| Some((topic, kafka.get(&topic.name)?))) {
             self.preview_configs(topic, there, &mut preview);
+            if let Some(reason) = self.shorter_retention_at_kafka(topic, there) {
+                preview.warn(reason);
+            }
         }
         self.plan_longer_retention(kafka, rules).show(&mut preview);
         if !self.operation.options.no_padding && !*answer(&answers.may_pad, || Question::MayPad)? {

@@ -190,8 +190,20 @@ impl Homeward<'_> {
         let plan = answer(&answers.way_back, || Question::WayBack(Box::new(request())))?;
         require_none(plan.iter().filter_map(|topic| refusals(topic, |_| true)))?;
         let (whole, cut): (Vec<_>, Vec<_>) = plan.iter().cloned().partition(needs_whole_copy);
+        require_none(whole.iter().filter_map(|topic| self.losing_history(topic.name.as_str())))?;
         replaced.extend(whole.iter().map(|topic| topic.topic_id));
         Ok(WayBack { cut, replaced })
+    }
+
+    /// For a topic that is copied whole, although the push has not sent all of it to Kafka (ADR 138).
+    fn losing_history(&self, topic: &str) -> Option<Refusal> {
+        (self.has_own_retention(topic) && !self.operation.consent.delete_older_records).then(|| {
+            let detail = format!(
+                "{topic} has its own retention, and must be copied anew from Kafka. Its older records would then be \
+                 only in salvage files. To allow that, give --delete-older-records"
+            );
+            Reason::new(ReasonCode::NeedsConsent, detail).of_topic(topic).into()
+        })
     }
 
     /// As a copy, a topic follows Kafka's log start and Kafka's configs (ADR 36).

@@ -76,7 +76,7 @@ async fn require_configs(
                 image.config(ConfigResourceType::Topic, name).map(|own| (**own).clone()).unwrap_or_default();
             if let Some(key) =
                 checks::differing_key(&described_before(&image, &operation.mirror, told), &here, |key| {
-                    settings.excludes(key)
+                    settings.excludes_for(name, key)
                 })
             {
                 return Err(format!("the mirror has not copied the config {key} of topic {name}"));

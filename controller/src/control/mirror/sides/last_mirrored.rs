@@ -177,7 +177,7 @@ fn tell_as_copy_of(
         image.mirrors.values().filter(|mirror| mirror.source_cluster_id.as_deref() == Some(asker));
     let of_mirror = from_asker
         .filter(|mirror| topic.mirror.as_ref().is_none_or(|copy| copy.mirror == mirror.name))
-        .map(|mirror| own_retention(image, &mirror.name))
+        .map(|mirror| own_retention::of_topic(image, &mirror.name, &topic.name))
         // A topic that was created here after a failover has the retention of this site too.
         .filter(|own| topic.mirror.is_some() || own.is_any())
         .reduce(OwnRetention::or);

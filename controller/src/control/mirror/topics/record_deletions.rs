@@ -40,12 +40,12 @@ pub fn at_release(
     source_cluster_id: &str,
     id: TopicIdPartition,
 ) -> Option<MetadataRecord> {
-    let facts = &image.partition(id)?.mirror;
+    let (topic, facts) = (image.topic_by_id(id.topic_id)?, &image.partition(id)?.mirror);
     let had_other_source = facts.history.iter().any(|release| release.source_cluster_id != source_cluster_id);
     let earlier = if had_other_source { facts.deletions } else { Deletions::default() };
     let chosen = facts.start.map(|start| start.chosen_starts()).unwrap_or_default();
     let deletions = Deletions {
-        own_retention: own_retention(image, mirror).or(earlier.own_retention),
+        own_retention: own_retention::of_topic(image, mirror, &topic.name).or(earlier.own_retention),
         start_point: chosen.highest().max(earlier.start_point),
         requested: None,
     };

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use common::config::mirror::own_retention;
 use common::config::topic::copying::{ConfigPlan, LocalTopic, is_fence_size, is_record_key, is_same};
 use common::config::topic::{deleting, validate_topic_config};
 use common::metadata::image::TopicImage;
@@ -10,6 +11,7 @@ use common::security::acl::Operation;
 use super::super::{Homeward, KafkaTopic, Rules, keys_at_kafka};
 use super::{Difference, Item, Left};
 use crate::borrowing::Shown;
+use crate::reason::{Reason, ReasonCode};
 
 const EXCLUDED: &str = "The key is in mirror.topic.properties.exclude";
 const IS_FENCE: &str = "With this value Kafka would refuse all records";
@@ -36,14 +38,36 @@ pub(super) fn names_excluded(there: &Shown, key: &str, value: Option<&str>, is_s
     is_set_here && stricter_keys(there, ConfigPlan { changes, ..ConfigPlan::default() }).is_empty()
 }
 
-/// A negative limit means none.
-fn is_longer(here: &str, there: &str) -> bool {
-    let limit =
-        |value: &str| value.trim().parse::<i64>().ok().map(|limit| u64::try_from(limit).unwrap_or(u64::MAX));
-    limit(here).zip(limit(there)).is_some_and(|(here, there)| here > there)
-}
-
 impl Homeward<'_> {
+    pub(in crate::operation::to_kafka) fn has_own_retention(&self, topic: &str) -> bool {
+        own_retention::names(own_retention::list_of(self.image, &self.operation.mirror), topic)
+    }
+
+    /// Each cluster keeps its own value on purpose, so no difference is named either.
+    fn is_own_limit(&self, topic: &TopicImage, key: &str) -> bool {
+        deleting::is_retention(key) && self.has_own_retention(&topic.name)
+    }
+
+    /// The copy later fetches the pushed records again. Its history only stays if Kafka still has them all by then.
+    pub(in crate::operation::to_kafka) fn shorter_retention_at_kafka(
+        &self,
+        topic: &TopicImage,
+        there: &KafkaTopic,
+    ) -> Option<Reason> {
+        let shown = there.configs.as_ref()?;
+        let (key, limit) = deleting::keys().filter(|key| self.is_own_limit(topic, key)).find_map(|key| {
+            let (here, limit) = (self.in_force_here(topic, key)?, shown.in_force(key)?);
+            deleting::is_longer(here, limit).then_some((key, limit))
+        })?;
+        let detail = format!(
+            "Kafka keeps its {key}={limit} for {}, which is in {}. If that would expire a record written since the \
+             failover, raise it at Kafka before the push, and lower it when Kagami is a ready copy again",
+            topic.name,
+            own_retention::TOPICS
+        );
+        Some(Reason::new(ReasonCode::ConfigDiffers, detail).of_topic(topic.name.clone()))
+    }
+
     /// `None`: the key needs no change. The inner `None` removes the key at Kafka.
     fn value_for_kafka(&self, topic: &TopicImage, key: &str, there: &Shown) -> Option<Option<String>> {
         let (here, at_kafka) = (self.in_force_here(topic, key)?.to_owned(), there.in_force(key)?);
@@ -91,6 +115,7 @@ impl Homeward<'_> {
         let Some(shown) = self.unchanged(topic, there) else { return Vec::new() };
         let changed = keys_at_kafka()
             .into_iter()
+            .filter(|key| !self.is_own_limit(topic, key))
             .filter_map(|key| Some((key, self.value_for_kafka(topic, key, &shown)?)));
         let changed = Vec::from_iter(changed.filter(|(key, value)| {
             !rules.excludes(key)
@@ -122,10 +147,13 @@ impl Homeward<'_> {
         let Some(shown) = &there.configs else { return Vec::new() };
         let item = |key: &'static str| {
             let (here, old) = (self.in_force_here(topic, key)?, shown.in_force(key)?);
-            is_longer(here, old).then(|| self.config_item(topic, there, key, old, Some(here.to_owned())))
+            deleting::is_longer(here, old)
+                .then(|| self.config_item(topic, there, key, old, Some(here.to_owned())))
         };
         deleting::keys()
-            .filter(|key| deleting::is_retention(key) && !rules.excludes(key))
+            .filter(|key| {
+                deleting::is_retention(key) && !rules.excludes(key) && !self.is_own_limit(topic, key)
+            })
             .filter_map(item)
             .collect()
     }

@@ -83,7 +83,8 @@ impl Sides {
 
 impl Homeward<'_> {
     pub(super) fn sides_of(&self, topic: &TopicImage, logs: &Logs, rules: &Rules) -> Turn<Vec<Sides>> {
-        let has_own_retention = OwnRetention::of(|key| rules.excludes(key)).is_any();
+        let has_own_retention =
+            OwnRetention::of(|key| rules.excludes(key)).is_any() || self.has_own_retention(&topic.name);
         let sides = |id: TopicIdPartition| {
             let (log, start) = (logs.get(&id)?, self.image.pushes.get(&topic.id)?.start_of(id.partition));
             let copy = &self.image.partition(id)?.mirror;
