@@ -223,6 +223,7 @@ fn add_mode(call: &Call, described: &mut DescribedMirror) {
     described.pause = mirror.mode.pause.map(|pause| pause.described());
     let sees = |topic: &str| call.sees(Resource::Topic(topic));
     described.drill = mirror.mode.drill.as_ref().map(|drill| drill.described(&call.image, sees));
+    described.rebuilt = crate::rebuilt::described(&call.image, &mirror.name, sees).map(Box::new);
     described.borrowed = call.image.borrowed.described(&mirror.name, sees);
 }
 

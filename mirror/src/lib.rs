@@ -21,6 +21,7 @@ pub mod pause;
 pub mod preview;
 pub mod readiness;
 pub mod reason;
+pub mod rebuilt;
 pub mod report;
 pub mod reverse;
 pub mod role;

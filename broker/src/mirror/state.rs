@@ -107,7 +107,7 @@ enum Phase {
         /// The record of a write that is under way beside the fetch.
         writing: Option<Box<StateRecord>>,
     },
-    /// MIRRORING, but an operator has paused the mirror: the source is not asked.
+    /// The mirror is paused, so the source is not asked.
     Held,
     /// STOPPED, and the release waits for the mirror's coordinator (ADR 75).
     AwaitingSettlement,
@@ -444,7 +444,12 @@ impl MirrorPartition {
     }
 
     fn begin(&mut self, action: Action, out: &mut Effects) {
-        if self.facts.paused && matches!(action, Action::CheckSource | Action::RestartLog { .. }) {
+        let is_held = match action {
+            Action::CheckSource | Action::RestartLog { .. } => self.facts.paused,
+            Action::AskSource { .. } => self.facts.is_paused_by_rebuild,
+            _ => false,
+        };
+        if is_held {
             return self.hold(out);
         }
         self.step = self.step.wrapping_add(1);

@@ -63,6 +63,7 @@ pub fn facts() -> MirrorFacts {
         paused: false,
         is_synchronous: false,
         awaits_settling: false,
+        is_paused_by_rebuild: false,
         recopy: false,
         has_new_source: false,
         consent: Default::default(),

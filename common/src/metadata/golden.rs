@@ -239,6 +239,7 @@ fn samples() -> Vec<MetadataRecord> {
             rebuilt: Arc::new(super::rebuilt::Rebuilt {
                 point_offset: MetadataOffset(1),
                 point_ms: 3,
+                complete_ms: [(topic_id, vec![Some(2), None])].into(),
                 unplaced: Some(super::rebuilt::Unplaced {
                     brokers: vec![broker_id],
                     replication_factors: [(topic_id, 1)].into(),
@@ -266,7 +267,8 @@ fn samples() -> Vec<MetadataRecord> {
         R::MirrorMode {
             name: mirror.clone(),
             mode: MirrorMode {
-                pause: Some(Pause { since_ms: 1, until_ms: Some(2) }),
+                pause: Some(Pause { since_ms: 1, until_ms: Some(2), is_of_rebuild: true }),
+                dropped_sync_mode: super::synchronous::SyncMode::Strict,
                 drill: Some(Drill {
                     id: Uuid::from_bytes([0x55; 16]),
                     since_ms: 3,
@@ -685,6 +687,7 @@ fn site_role() -> super::roles::SiteRole {
         has_failed_back: true,
         has_handed_over: true,
         took_over_earlier: true,
+        is_affirmed: true,
         pair: Some(super::pairs::MirrorPair {
             id: "m1#2".into(),
             local: Some("back".into()),

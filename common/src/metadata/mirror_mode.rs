@@ -13,6 +13,7 @@ use super::detachment::Detachment;
 use super::fields::fields;
 use super::image::{MetadataImage, TopicImage};
 use super::record::MetadataRecord;
+use super::synchronous::SyncMode;
 
 /// The first metadata level with pauses, drills, patterns and the history.
 pub const OPERATIONS_LEVEL: i16 = 2;
@@ -39,9 +40,14 @@ pub struct MirrorMode {
     pub has_rejoined: bool,
     /// Ask `MetadataImage::is_detached`, which also knows a clone below level 5.
     pub detachment: Option<Detachment>,
+    /// The value of `mirror.sync.mode` that a rebuild has removed (ADR 134).
+    pub dropped_sync_mode: SyncMode,
 }
 
-fields!(MirrorMode { pause, drill, patterns_stopped, @3 overdue, @4 inherits, @4 source_change, @4 has_rejoined, @5 detachment });
+fields!(MirrorMode {
+    pause, drill, patterns_stopped, @3 overdue, @4 inherits, @4 source_change, @4 has_rejoined, @5 detachment,
+    @5 dropped_sync_mode
+});
 
 /// Why a pause goes on. Both fields are empty until a broker has counted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -58,9 +64,11 @@ fields!(Overdue { topic, loss });
 pub struct Pause {
     pub since_ms: i64,
     pub until_ms: Option<i64>,
+    /// A rebuild has begun this pause, so the mirror does not even connect to its source (ADR 134).
+    pub is_of_rebuild: bool,
 }
 
-fields!(Pause { since_ms, until_ms });
+fields!(Pause { since_ms, until_ms, @5 is_of_rebuild });
 
 impl Pause {
     pub fn described(self) -> wire::Pause {
@@ -134,6 +142,10 @@ impl DeletedTopics {
 impl MetadataImage {
     pub fn is_paused(&self, mirror: &str) -> bool {
         self.mirrors.get(mirror).is_some_and(|mirror| mirror.mode.pause.is_some())
+    }
+
+    pub fn is_paused_by_rebuild(&self, mirror: &str) -> bool {
+        self.mirrors.get(mirror).and_then(|mirror| mirror.mode.pause).is_some_and(|pause| pause.is_of_rebuild)
     }
 
     /// Whether the association began with a change of source. Its logs then hold what another source has written.

@@ -19,9 +19,11 @@ pub struct Rebuilt {
     pub point_ms: i64,
     pub unplaced: Option<Unplaced>,
     pub pending_groups: Option<PendingGroups>,
+    /// For each partition of a copy, the time up to which the point has its source's records. `None`: not known.
+    pub complete_ms: BTreeMap<TopicId, Vec<Option<i64>>>,
 }
 
-fields!(Rebuilt { point_offset, point_ms, unplaced, pending_groups });
+fields!(Rebuilt { point_offset, point_ms, unplaced, pending_groups, complete_ms });
 
 /// Only a broker knows its rack, so the partitions get their replicas when all these brokers run.
 #[derive(Clone, Debug, PartialEq)]

@@ -62,6 +62,8 @@ pub struct SiteRole {
     pub took_over_earlier: bool,
     /// `None` below metadata level 5. Each of the two names then counts at both sites.
     pub pair: Option<MirrorPair>,
+    /// This cluster was rebuilt from a restore point, and an operator has made it production since (ADR 134).
+    pub is_affirmed: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -88,7 +90,8 @@ fields!(SiteRole {
     rival,
     notice,
     took_over_earlier,
-    @5 pair
+    @5 pair,
+    @5 is_affirmed
 });
 fields!(Notice { address, keeps_listener, topics });
 fields!(HeardRole { answer, asked_since, highest_generation, successor });

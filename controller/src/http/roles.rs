@@ -1,4 +1,4 @@
-//! The route that overrules the notice of another site (ADR 89).
+//! The route that overrules the notice of another site (ADR 89), and that opens a rebuilt cluster (ADR 134).
 
 use axum::Json;
 use axum::extract::{Extension, Path};

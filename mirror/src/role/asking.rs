@@ -18,6 +18,7 @@ use super::{
     HIGHEST_GENERATION, MOST_SAMPLES, copies, heard_by, highest_generation, keeps_roles, living, own_id,
     partner_of, role_of, source_of, taken_over, text,
 };
+use crate::rebuilt::may_claim;
 
 /// What only the asking broker knows.
 #[derive(Clone, Copy, Default)]
@@ -44,6 +45,7 @@ fn paired_role<'a>(image: &'a MetadataImage, mirror: &str) -> Option<&'a SiteRol
 /// A failover or a switchover has made this site production in place of the mirror's source.
 pub fn notifies(image: &MetadataImage, mirror: &str) -> bool {
     paired_role(image, mirror)
+        .filter(|role| may_claim(image, Some(role)))
         .is_some_and(|role| role.role == Role::Production && role.has_taken_over() && role.has_local(mirror))
 }
 

@@ -18,6 +18,7 @@ use super::{
     partner_of, presumed_partner, source_of, taken_over, unstored,
 };
 use crate::fitting::means_whole_mirror;
+use crate::rebuilt::affirmed;
 
 /// What a switchover that begins now does to the roles. The copy decides that before the fence, and the source reads
 /// it. So a topic that arrives later changes nothing (rules.md#halves-agree).
@@ -293,7 +294,7 @@ impl Batch<'_> {
             let old = paired(old, ends);
             let new =
                 changed(&old, Role::Production, Cause::TakeOver, next_generation(after, &old), after.offset);
-            SiteRole { has_failed_back, ..new }
+            affirmed(after, SiteRole { has_failed_back, ..new })
         };
         roles.map(taken).collect()
     }
@@ -442,7 +443,8 @@ impl Batch<'_> {
             .filter(|role| is_last || role.has_remote(&lifted.peer_cluster_id, &lifted.mirror))
             .map(|old| {
                 let generation = if is_forced { next_generation(after, old) } else { old.generation };
-                changed(old, Role::Production, Cause::Return, generation, after.offset)
+                let new = changed(old, Role::Production, Cause::Return, generation, after.offset);
+                if is_forced { affirmed(after, new) } else { new }
             });
         reopened.collect()
     }

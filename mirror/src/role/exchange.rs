@@ -19,6 +19,7 @@ use super::{
     HIGHEST_GENERATION, MOST_SAMPLES, copies, keeps_roles, mirrors_of, next_generation, own_id, text,
 };
 use crate::reason::Refusal;
+use crate::rebuilt::{affirmed, awaits_unfence};
 
 /// A record outlives its mirror, and another cluster can make one.
 pub const MOST_ROLES: usize = 1_000;
@@ -243,7 +244,9 @@ fn overruled(
         ));
     };
     if old.role == Role::Production && old.rival.is_none() {
-        return Ok(None);
+        // The generation stays, so the notice of a site that has taken over after the restore point still wins.
+        let confirmed = SiteRole { confirmed_at: image.offset.next(), ..old.clone() };
+        return Ok(awaits_unfence(image, old).then(|| affirmed(image, confirmed)));
     }
     if old.role == Role::Standby {
         if mirrors_of(image, old).any(|mirror| copies(image, mirror).next().is_some()) {
@@ -272,7 +275,8 @@ fn overruled(
     }
     // A site that has taken over goes on to tell its old source.
     let cause = if old.cause == Cause::TakeOver { Cause::TakeOver } else { Cause::Return };
-    Ok(Some(changed(old, Role::Production, cause, next_generation(image, old), image.offset.next())))
+    let new = changed(old, Role::Production, cause, next_generation(image, old), image.offset.next());
+    Ok(Some(affirmed(image, new)))
 }
 
 /// For a third site, which may know the topics under another name of the mirror.

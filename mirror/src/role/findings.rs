@@ -12,6 +12,7 @@ use super::{
     taken_over, text, unstored,
 };
 use crate::reason::{CLUSTER_FLAGS, Reason, ReasonArgument, ReasonCode};
+use crate::rebuilt;
 use crate::summary::NAMED;
 
 /// The stored roles, and the role of each other mirror that has topics.
@@ -32,6 +33,7 @@ pub fn described(image: &MetadataImage) -> Vec<DescribedRole> {
             rival_cluster_id: text(role.rival.as_deref().or_else(heard).unwrap_or_default()),
             has_failed_back: role.role == Role::Production && role.has_failed_back,
             is_first_source: role.role == Role::Production && !role.has_taken_over(),
+            is_unaffirmed: rebuilt::awaits_unfence(image, role),
             pair: role.pair.as_ref().map(|pair| DescribedPair {
                 id: text(&pair.id),
                 local_mirror: pair.local.as_deref().or_else(joining).map(text),
@@ -106,6 +108,7 @@ pub fn reasons(image: &MetadataImage, mirror: &str, listeners: &[ListenerFacts])
     }));
     if is_copy {
         reasons.extend(forgotten_failover(image, mirror));
+        reasons.extend(rebuilt::dropped_sync_mode(image, mirror));
         let successor = heard_by(image, mirror).and_then(|heard| heard.successor.as_ref());
         reasons.extend(successor.filter(|one| *one.cluster_id != *own_id(image)).map(|successor| {
             let detail =

@@ -8,6 +8,7 @@ use common::names::is_valid_topic_name;
 use protocol::mirror::roles::{ListenerFacts, ListenerState};
 
 use super::{copies, heard_by, inference, keeps_roles, living, mirrors_of, role_of, taken_over, text};
+use crate::rebuilt::may_claim;
 use crate::source_fence::receiving::is_fenced_by_successor;
 
 /// Of a broker that starts, in the order of `listeners`.
@@ -89,6 +90,13 @@ pub fn follows_nothing(image: &MetadataImage, listener: &ListenerFacts) -> bool 
 
 /// The state without the wait after a start.
 pub fn by_role(image: &MetadataImage, listener: &ListenerFacts) -> ListenerState {
+    match by_role_alone(image, listener) {
+        ListenerState::Open if !may_claim(image, followed(image, listener)) => ListenerState::Closed,
+        state => state,
+    }
+}
+
+fn by_role_alone(image: &MetadataImage, listener: &ListenerFacts) -> ListenerState {
     let Some(role) = followed(image, listener) else { return inference::state(image, listener) };
     let is_open = match (role.role, role.cause) {
         (Role::Production, Cause::TakeOver) => {

@@ -12,6 +12,7 @@ use protocol::mirror::roles::AlterSiteRoleRequest;
 
 use super::naming::Naming;
 use super::{MOST_SAMPLES, last_mirror, mirrors_of, role_of, source_of, unstored};
+use crate::rebuilt::awaits_unfence;
 
 pub struct AskedPair {
     /// If no role is stored, this is the role that a notice would replace.
@@ -64,7 +65,7 @@ impl<'a> Lookup<'a> {
         let all = self.image.roles.own.values().map(|role| &**role);
         let stored = all.filter(|&role| naming.is_meant(role.into(), name)).min_by_key(|role| {
             (
-                role.role != Role::Superseded && role.rival.is_none(),
+                role.role != Role::Superseded && role.rival.is_none() && !awaits_unfence(self.image, role),
                 role.role == Role::Production,
                 *role.name != *name,
             )

@@ -140,6 +140,18 @@ structure! {
         128 => evidence: Option<Vec<super::evidence::DescribedEvidence>>,
         /// Comes with `source_error`, unless the node is older.
         129 => source_error_parts: Option<Box<super::reason::SourceErrorParts>>,
+        /// Null: the mirror does not stem from a restore point.
+        134 => rebuilt: Option<Box<RebuiltMirror>>,
+    }
+
+    pub struct RebuiltMirror {
+        point_ms: i64,
+        /// -1: the point has left the restore window.
+        point_id: i64 = -1,
+        /// The pause that the rebuild has begun still lasts.
+        is_waiting: bool,
+        /// One of the copies whose records are in the bucket, and that the client may see.
+        tiered_topic: Option<StrBytes>,
     }
 
     /// A topic of the source that fits the mirror's patterns, and that the mirror does not copy.

@@ -212,6 +212,8 @@ structure! {
         9 => is_first_source: bool,
         /// Null below metadata level 5, where only the names tell the pairs apart.
         122 => pair: Option<DescribedPair>,
+        /// The role `Production` stems from a restore point, and no operator has affirmed it.
+        134 => is_unaffirmed: bool,
     }
 
     pub struct DescribedPair {
@@ -244,6 +246,8 @@ structure! {
     tagged {
         /// Without DESCRIBE on the cluster, at most the listener of the request.
         125 => client_listeners: Vec<ClientListener>,
+        /// The cluster was rebuilt from a restore point.
+        134 => is_rebuilt: bool,
     }
 
     /// A listener that is not reserved for the brokers.

@@ -22,6 +22,7 @@ impl ClusterReport {
         let mut reasons = Vec::from_iter(self.fences.iter().filter_map(fences::reason));
         let here = Access { name: "this cluster".to_owned(), ..Access::default() };
         reasons.extend(self.role_findings(&here).into_iter().map(|(reason, _)| reason));
+        reasons.extend(self.closed_by_rebuild());
         reasons.extend(self.without_leader());
         reasons.extend(
             (self.hidden_mirrors > 0).then(|| unknown("the client lacks DESCRIBE on a mirror".into())),
@@ -79,7 +80,8 @@ pub fn findings(report: &ClusterReport, here: &Access, now_ms: i64) -> Vec<Findi
     let mut found =
         Vec::from_iter(report.fences.iter().map(|listed| report.fence_finding(listed, here, now_ms)));
     found.extend(report.role_findings(here).into_iter().filter_map(|(_, finding)| finding));
-    found.extend(synchronous::of_holds(&report.holds(), &here.name));
+    found.extend(report.unaffirmed_roles());
+    found.extend(synchronous::of_holds(&report.holds(), &here.name, report.is_rebuilt()));
     found.extend(report.quorum_error.as_ref().map(of_quorum));
     for node in &report.nodes {
         found.extend(of_node(node, now_ms).into_iter().map(|finding| finding.of_nodes([node.id])));

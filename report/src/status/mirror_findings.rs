@@ -88,7 +88,7 @@ impl MirrorStatus {
         merged(all.into_iter().map(|found| Finding { mirror: Some(self.name.clone()), ..found }).collect())
     }
 
-    fn command(&self, verb: &str) -> Command {
+    pub(super) fn command(&self, verb: &str) -> Command {
         Command::kagami(&format!("mirror {verb}")).option("--mirror", &self.name)
     }
 
@@ -348,7 +348,7 @@ impl MirrorStatus {
                 .detail(format!("the pause began at {} and {end}", self.at(pause.since_ms)))
                 .run(self.command("resume").to("ends the pause"))
         });
-        drill.into_iter().chain(pause).collect()
+        drill.into_iter().chain(pause.map(|found| self.with_steps_after_rebuild(found))).collect()
     }
 
     fn of_partitions(&self, here: &Access) -> Vec<Finding> {
@@ -376,7 +376,10 @@ impl MirrorStatus {
                         let failover = self.command("failover").option("--topic", topic).with("--dry-run");
                         failover.to("shows the first step, and the command of the second")
                     });
-                    first_step.into_iter().fold(failed(""), Finding::run)
+                    let restore = group.topics.first().and_then(|topic| self.restore_history(topic));
+                    let restore =
+                        restore.map(|command| command.to("first keeps the older records under another name"));
+                    restore.into_iter().chain(first_step).fold(failed(""), Finding::run)
                 }
                 // A failover would make this cluster a second production site.
                 Kind::Failed if cause.is_some_and(is_truncation) && is_superseded => failed("")

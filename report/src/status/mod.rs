@@ -9,6 +9,7 @@ pub mod mirror;
 pub mod mirror_findings;
 mod missing_evidence;
 pub mod production;
+mod rebuilt;
 pub mod report;
 pub mod roles;
 pub mod synchronous;

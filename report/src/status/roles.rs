@@ -103,7 +103,7 @@ impl ClusterReport {
         answers.any(|told| told.mirror.source_cluster_id.as_deref() == Some(cluster_id))
     }
 
-    fn unfence_preview(&self, role: &DescribedRole) -> Command {
+    pub(super) fn unfence_preview(&self, role: &DescribedRole) -> Command {
         let name = Naming::described(self.roles()).name_for(role.into());
         Command::kagami("mirror unfence").option("--mirror", name).with("--force --dry-run")
     }

@@ -131,14 +131,25 @@ pub fn unsync(hold: &DescribedHold, flags: &str, is_name_shared: bool) -> String
 }
 
 /// At the source, which is called `here`.
-pub(super) fn of_holds(all: &[HoldStatus], here: &str) -> Vec<Finding> {
-    let findings = all.iter().map(|status| {
+pub(super) fn of_holds(all: &[HoldStatus], here: &str, is_rebuilt: bool) -> Vec<Finding> {
+    let command = |status: &HoldStatus| {
         let namesakes = all.iter().filter(|other| other.hold.mirror_name == status.hold.mirror_name);
         let unsync = unsync(&status.hold, CLUSTER_FLAGS, namesakes.count() > 1);
-        of_hold(status, here, Command::parse(&format!("kagami {unsync}")))
+        Command::parse(&format!("kagami {unsync}"))
+    };
+    let findings = all.iter().map(|status| {
+        of_hold(status, here, command(status))
             .of_topics(blocked_topics(status).unwrap_or_else(|| topic_names(&status.hold)))
     });
-    let findings = findings.chain(all.iter().filter_map(unconfirmed));
+    let findings = findings.chain(all.iter().filter_map(|status| {
+        let mut found = unconfirmed(status)?;
+        if is_rebuilt {
+            let purpose =
+                "if the copy has not followed this cluster since its rebuild, and has not taken over";
+            found.remedy.insert(0, command(status).with("--force").to(purpose));
+        }
+        Some(found)
+    }));
     findings.chain(all.iter().filter_map(|status| mixed(&status.hold))).collect()
 }
 
@@ -239,7 +250,7 @@ mod tests {
             assert_eq!(sentences(&sync, "paris").is_empty(), state == SyncState::Off, "{state:?}");
         }
         for state in HoldState::ALL.iter().copied().map(Some).chain([None]) {
-            let found = of_holds(&[hold("dr", "b", state)], "paris").remove(0);
+            let found = of_holds(&[hold("dr", "b", state)], "paris", false).remove(0);
             let is_calm = state == Some(HoldState::Holding);
             assert_eq!(
                 (found.severity.needs_attention(), found.remedy.is_empty()),
@@ -260,8 +271,9 @@ mod tests {
         ] {
             let mut status = hold("dr", "b", Some(state));
             (status.hold.mode, status.hold.unconfirmed_partitions) = (mode, partitions);
-            let found =
-                of_holds(&[status], "paris").into_iter().find(|found| found.code == "sync_unconfirmed");
+            let found = of_holds(&[status], "paris", false)
+                .into_iter()
+                .find(|found| found.code == "sync_unconfirmed");
             assert_eq!(
                 found.map(|found| found.severity),
                 warns.then_some(Severity::Warning),
@@ -285,7 +297,7 @@ mod tests {
         let mut status = hold("dr", "b", Some(HoldState::Holding));
         status.hold.mixed_topics = vec!["audit".into()];
         assert_eq!(crate::json::Hold::of(&status).mixed_topics, ["audit"]);
-        let found = of_holds(&[status], "paris").remove(1);
+        let found = of_holds(&[status], "paris", false).remove(1);
         assert!(found.problem.ends_with("also used audit") && !found.severity.needs_attention());
     }
 
@@ -294,7 +306,7 @@ mod tests {
         let blocked = Some(HoldState::Blocked);
         let all = [hold("--delete", "$(x)", blocked), hold("--delete", "b", blocked)];
         assert_eq!(
-            of_holds(&all, "paris")[0].remedy[0]
+            of_holds(&all, "paris", false)[0].remedy[0]
                 .line(&Access { flags: "--cluster paris".into(), ..Access::default() }),
             "kagami mirror unsync --cluster paris --mirror=--delete --copy-cluster-id '$(x)' --dry-run"
         );

@@ -50,7 +50,7 @@ impl ReservedNames {
             fitting.truncate(NAMES_IN_A_QUESTION);
             let Some(first) = fitting.first().cloned() else { continue };
             let Ok(mut next_question) = reservation.next_question.clone().try_lock_owned() else { continue };
-            if Instant::now() < *next_question {
+            if Instant::now() < *next_question || image.is_paused_by_rebuild(&mirror) {
                 continue;
             }
             let Some(client) = mirroring.manager.source(&mirror, image) else { continue };

@@ -18,6 +18,7 @@ use kagami_mirror::expiry::Expiry;
 use kagami_mirror::gate::shown;
 use kagami_mirror::hindrance::Hindrances;
 use kagami_mirror::reason::ReasonCode;
+use kagami_mirror::rebuilt;
 use kagami_mirror::synchronous::settling::obstacle;
 use kagami_mirror::synchronous::status::{described_holds, join_sync};
 use protocol::ErrorCode;
@@ -243,6 +244,12 @@ fn describe(
                         detail.reason_codes = Some(vec![why.code.name().into()]);
                     }
                     add_bounds(mirroring, id, &mut detail);
+                    if detail.complete_ms_ago < 0 {
+                        let at_ms =
+                            rebuilt::complete_ms(image, topic, index, Offset(detail.destination_offset));
+                        detail.complete_ms_ago =
+                            at_ms.map_or(-1, |at_ms| now.wall_ms.saturating_sub(at_ms).max(0));
+                    }
                     if is_pushed {
                         mirroring.manager.pushers().describe(id, request.include_push_maps, &mut detail);
                     }

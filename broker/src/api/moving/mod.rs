@@ -54,7 +54,12 @@ impl Moving {
 
     pub fn described(&self, image: &MetadataImage) -> DescribedSite {
         let listeners = self.0.iter().map(|pair| pair.described(image)).collect();
-        DescribedSite { roles: findings::described(image), listeners, ..Default::default() }
+        DescribedSite {
+            roles: findings::described(image),
+            listeners,
+            is_rebuilt: image.rebuilt.is_some(),
+            ..Default::default()
+        }
     }
 
     /// Adds to the controller's answer to another site what only a broker knows.

@@ -235,9 +235,13 @@ fn a_paused_mirror_writes_no_offset() {
     let mut copying = Copying::new();
     copying.apply(MetadataRecord::Mirror { name: "m".into() });
     let mark = copying.mark();
-    for (pause, expected) in
-        [(Some(Pause { since_ms: 0, until_ms: None }), Some(ErrorCode::FencedStateEpoch)), (None, TAKEN)]
-    {
+    for (pause, expected) in [
+        (
+            Some(Pause { since_ms: 0, until_ms: None, is_of_rebuild: false }),
+            Some(ErrorCode::FencedStateEpoch),
+        ),
+        (None, TAKEN),
+    ] {
         let mode = MirrorMode { pause, ..MirrorMode::default() };
         copying.apply(MetadataRecord::MirrorMode { name: "m".into(), mode });
         assert_eq!(copying.copy(10, mark), expected);

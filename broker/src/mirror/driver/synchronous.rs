@@ -183,7 +183,9 @@ impl Job {
     async fn look_for_forgotten_hold(&mut self, image: &MetadataImage) -> Option<Duration> {
         let mirroring = self.mirroring.clone();
         let mirrors = mirroring.manager.mirrors();
-        if !mirrors.differences(&self.mirror).is_some_and(|found| found.is_complete) {
+        if kagami_mirror::rebuilt::awaits_sync_mode(image, &self.mirror)
+            || !mirrors.differences(&self.mirror).is_some_and(|found| found.is_complete)
+        {
             return Some(LONGEST_PAUSE);
         }
         let later = Some(mirrors.refresh_interval());

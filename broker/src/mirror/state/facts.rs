@@ -37,6 +37,8 @@ pub struct MirrorFacts {
     pub source_gone: Option<SourceGone>,
     /// An operator has paused the mirror, and this topic is not failed over.
     pub paused: bool,
+    /// Unlike an operator's pause, this one also holds PREPARING, whose consent is older than the restore point.
+    pub is_paused_by_rebuild: bool,
     /// Producers at the source may wait for this copy.
     pub is_synchronous: bool,
     /// The controller would refuse the release.
@@ -85,6 +87,7 @@ impl MirrorFacts {
         let is_synchronous = image.sync_request_of(topic).is_some();
         Some(MirrorFacts {
             paused,
+            is_paused_by_rebuild: paused && image.is_paused_by_rebuild(&facts.mirror),
             is_synchronous,
             awaits_settling: image.awaits_settling(topic),
             has_new_source: image.is_source_change(&facts.mirror, facts.association),
@@ -110,6 +113,7 @@ impl MirrorFacts {
             paused: false,
             is_synchronous: false,
             awaits_settling: false,
+            is_paused_by_rebuild: false,
             recopy: mirror.recopy,
             has_new_source: false,
             consent: Consent::stored(mirror, &image.mirror),

@@ -1,5 +1,5 @@
 //! `unfence --force` without a fence: this cluster is production again, although another site has told it of a
-//! failover. The cluster decides (ADR 89).
+//! failover, or although it was rebuilt from a restore point. The cluster decides (ADR 89, ADR 134).
 
 use kagami_mirror::role::naming::Naming;
 use protocol::mirror::alter_fence::ListedFence;
@@ -60,7 +60,7 @@ impl Overruling<'_> {
                 continue;
             }
             let named = (role.clone(), naming.name_for(role.into()).to_owned());
-            if role.role == Role::Superseded || !role.rival_cluster_id.is_empty() {
+            if role.role == Role::Superseded || !role.rival_cluster_id.is_empty() || role.is_unaffirmed {
                 chosen.push(named);
             } else if self.force && self.mirror.is_some() && role.role == Role::Standby {
                 standbys.push(named);
@@ -81,7 +81,15 @@ impl Overruling<'_> {
         let chosen = Box::pin(self.chosen(session)).await?;
         for (role, mirror) in &chosen {
             let peer = role.peer_cluster_id.as_str();
+            let mut condition = "that cluster is lost, or was a clone";
             match role.role {
+                Role::Production if role.rival_cluster_id.is_empty() => {
+                    condition = "the lost cluster has stopped, and no other site has taken over";
+                    println!(
+                        "{here} was rebuilt from a restore point in which it was production for mirror {mirror}."
+                    );
+                    println!("  It does not know whether another site has taken over since.");
+                }
                 Role::Superseded => {
                     println!("Cluster {peer} has told {here} that it has taken over mirror {mirror}.")
                 }
@@ -96,7 +104,7 @@ impl Overruling<'_> {
             if !self.force {
                 let forced =
                     format!("kagami mirror unfence {flags} --mirror {} --force", words::quoted(mirror));
-                println!("  Only if that cluster is lost, or was a clone: {}", output::next(forced));
+                println!("  Only if {condition}: {}", output::next(forced));
             }
         }
         if chosen.is_empty() || !self.force {

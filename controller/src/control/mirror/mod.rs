@@ -3,7 +3,7 @@
 //!
 //! Each module uses only those below it in this list, which `tests/it/structure.rs` checks:
 //!
-//! 1. `hooks`, `separation`, `topic_events` and `propose`: what the writer of the log and the brokers call
+//! 1. `hooks`, `rebuilt`, `separation`, `topic_events` and `propose`: what the writer of the log and the brokers call
 //! 2. `operation`: failovers, failbacks, switchovers and the other stored operations
 //! 3. `config_checks`, `access`, `create` and `delete`: a mirror's definition
 //! 4. `sides`: which cluster accepts writes
@@ -21,6 +21,7 @@ pub mod lookup;
 pub mod operation;
 pub mod permissions;
 pub mod propose;
+pub mod rebuilt;
 mod separation;
 pub mod sides;
 pub mod state_topic;

@@ -3,14 +3,13 @@
 
 use std::sync::Arc;
 
-use common::config::mirror::synchronous::{MODE, mode_of};
+use common::config::mirror::synchronous::MODE;
 use common::metadata::detachment::{DETACHMENT_LEVEL, Detachment, SEPARATE};
 use common::metadata::fences::FenceStage;
 use common::metadata::image::MirrorImage;
 use common::metadata::mirror_mode::MirrorMode;
 use common::metadata::operations::{MirrorOperation, State};
 use common::metadata::record::{ConfigResource, ConfigResourceType};
-use common::metadata::synchronous::SyncMode;
 use common::metadata::{MetadataImage, MetadataRecord};
 use kagami_mirror::reason::{Reason, ReasonCode};
 use kagami_mirror::source_fence::order;
@@ -29,14 +28,12 @@ pub fn follow(image: &MetadataImage, wall_ms: i64, batch: &[MetadataRecord]) -> 
     };
     let asker = Asker { principal: "(controller)".to_owned(), ..Asker::default() };
     let detail = format!("detaches the mirror in this clone of cluster {original}");
-    let mut records = order::forgotten(image);
+    let mut records = forget_requests(image);
     for name in image.mirrors.keys() {
         records.extend(history::done(image, &asker, wall_ms, name, SEPARATE, &detail));
-        records.extend(make_asynchronous(image, name));
         records.extend(borrowed_configs::forget(image, name));
     }
     history::renumber(image, &mut records);
-    records.extend(image.pushes.keys().map(|id| MetadataRecord::TopicPush { topic_id: *id, push: None }));
     records.extend(cancel_switchovers(image, wall_ms));
     records.extend(image.mirrors.values().filter_map(|mirror| mark(image, mirror)));
     records
@@ -56,9 +53,19 @@ fn mark(image: &MetadataImage, mirror: &MirrorImage) -> Option<MetadataRecord> {
     changed(mirror, mode).filter(|_| image.metadata_level() >= DETACHMENT_LEVEL)
 }
 
+/// Drops the fence orders, synchronous modes, pushes and tickets, and tells no other cluster.
+pub(super) fn forget_requests(image: &MetadataImage) -> Vec<MetadataRecord> {
+    let mut records = order::forgotten(image);
+    records.extend(image.mirrors.keys().flat_map(|name| make_asynchronous(image, name)));
+    records.extend(image.pushes.keys().map(|id| MetadataRecord::TopicPush { topic_id: *id, push: None }));
+    let tickets = image.fences.iter().filter(|(_, fence)| fence.stage == FenceStage::Expected);
+    records.extend(tickets.map(|(id, _)| MetadataRecord::Fence { topic_id: *id, fence: None }));
+    records
+}
+
 fn make_asynchronous(image: &MetadataImage, mirror: &Arc<str>) -> Vec<MetadataRecord> {
     let mut records = Vec::new();
-    if mode_of(image, mirror) != SyncMode::Off {
+    if image.config(ConfigResourceType::Mirror, mirror).is_some_and(|configs| configs.contains_key(MODE)) {
         let resource = ConfigResource { resource_type: ConfigResourceType::Mirror, name: mirror.clone() };
         records.push(MetadataRecord::Config { resource, key: MODE.to_owned(), value: None });
     }
@@ -71,9 +78,7 @@ fn make_asynchronous(image: &MetadataImage, mirror: &Arc<str>) -> Vec<MetadataRe
 
 /// An ordinary cancellation would lift the original's fence at Kafka.
 fn cancel_switchovers(image: &MetadataImage, wall_ms: i64) -> Vec<MetadataRecord> {
-    let tickets = image.fences.iter().filter(|(_, fence)| fence.stage == FenceStage::Expected);
-    let mut records =
-        Vec::from_iter(tickets.map(|(id, _)| MetadataRecord::Fence { topic_id: *id, fence: None }));
+    let mut records = Vec::new();
     for running in image.operations.running().filter(|running| affects_source(running.kind)) {
         let mut operation = MirrorOperation::clone(running);
         operation.progress.state = State::Cancelled;

@@ -51,6 +51,7 @@ pub(super) fn added() -> MirrorFacts {
         paused: false,
         is_synchronous: false,
         awaits_settling: false,
+        is_paused_by_rebuild: false,
         recopy: false,
         has_new_source: false,
         consent: Consent::Nothing,

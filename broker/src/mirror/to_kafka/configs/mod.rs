@@ -29,7 +29,10 @@ pub async fn run(mirroring: Arc<Mirroring>, controller: Arc<ControllerChannel>, 
         let image = images.borrow_and_update().clone();
         tasks.retain(|mirror, task| image.mirrors.contains_key(mirror) && !task.is_finished());
         for mirror in image.borrowed.mirrors() {
-            if !tasks.contains_key(mirror) && mirroring.states.coordinates_mirror(mirror) {
+            if !tasks.contains_key(mirror)
+                && !image.is_paused_by_rebuild(mirror)
+                && mirroring.states.coordinates_mirror(mirror)
+            {
                 let keeping = keeper::keep(mirroring.clone(), controller.clone(), mirror.clone());
                 let task = spawn_on(&mirroring.runtime, "mirror-borrowed-configs", keeping);
                 tasks.insert(mirror.clone(), AbortOnDropHandle::new(task));

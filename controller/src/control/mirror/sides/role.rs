@@ -2,12 +2,13 @@
 
 use common::metadata::{MetadataImage, MetadataRecord};
 use kagami_mirror::role::exchange::{Circumstances, Judged, judge};
-use kagami_mirror::role::{asking, change, listener};
+use kagami_mirror::role::{asking, change, listener, lookup, role_of};
 use protocol::mirror::roles::RoleAction;
 use protocol::mirror::{AlterSiteRoleRequest, AlterSiteRoleResponse, ControlMirrorRequest};
 
 use crate::control::mirror::history::{self, Asker};
-use crate::control::mirror::lookup::replayed;
+use crate::control::mirror::lookup::{copied_or_pending, replayed};
+use crate::control::mirror::topics::pause_and_drill::resume;
 use crate::control::result::{ControlError, ControllerResult};
 
 #[cfg(test)]
@@ -35,6 +36,8 @@ pub fn alter_role(
     if request.action == RoleAction::Overrule && !records.is_empty() {
         let (mirror, detail) = (response.answer.mirror_name.as_str(), "makes this cluster production again");
         records.extend(history::done(image, asker, wall_ms, mirror, "overrule", detail));
+        records.extend(resume_idle_mirrors(image, request, asker, wall_ms)?);
+        history::renumber(image, &mut records);
     }
     records.extend(super::source_fence::at_source(
         image,
@@ -44,6 +47,23 @@ pub fn alter_role(
         &mut response,
     )?);
     Ok(ControllerResult::new(records, response))
+}
+
+/// Ends the pause of a rebuild for the pair's mirrors. One that has copies needs a resume, which counts its loss.
+fn resume_idle_mirrors(
+    image: &MetadataImage,
+    request: &AlterSiteRoleRequest,
+    asker: &Asker,
+    wall_ms: i64,
+) -> Result<Vec<MetadataRecord>, ControlError> {
+    let (pair, mut records) = (lookup::of_request(image, request).role, Vec::new());
+    for mirror in image.mirrors.keys().filter(|mirror| image.is_paused_by_rebuild(mirror)) {
+        let is_of_pair = role_of(image, mirror).is_some_and(|role| role.key() == pair.key());
+        if is_of_pair && copied_or_pending(image, mirror).next().is_none() {
+            records.extend(resume(image, asker, wall_ms, mirror)?);
+        }
+    }
+    Ok(records)
 }
 
 /// What a broker has heard from a source, or knows of a listener.

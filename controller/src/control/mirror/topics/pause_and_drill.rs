@@ -113,6 +113,7 @@ pub fn pause(
     let pause = Pause {
         since_ms: mirror.mode.pause.map_or(now_ms, |pause| pause.since_ms.min(now_ms)),
         until_ms: duration_ms.map(|ms| end_of(now_ms, ms)).transpose()?,
+        is_of_rebuild: image.is_paused_by_rebuild(name),
     };
     // An earlier end takes a pause back as a resume does.
     let end_ms = |pause: Pause| pause.until_ms.unwrap_or(i64::MAX);
