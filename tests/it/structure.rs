@@ -68,7 +68,7 @@ const INNER_LAYERS: &[(&str, &[&str], Layers)] = &[
         "controller",
         &["control", "mirror"],
         &[
-            &["hooks"],
+            &["hooks", "rebuilt"],
             &["separation", "topic_events", "propose"],
             &["operation"],
             &["config_checks"],

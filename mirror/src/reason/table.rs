@@ -197,6 +197,11 @@ reason_codes! {
         fix "end the drill at the source. The copy then goes on by itself.",
     Paused "paused" Fails Current "the mirror is paused"
         so NOTHING_ARRIVES fix "resume the mirror.",
+    SyncModeDropped "sync_mode_dropped" Fails Current "a rebuild has turned synchronous mirroring off"
+        so "This cluster confirms no records, so producers at a strict source may be blocked. A failover can lose \
+            acknowledged records."
+        fix "make sure that the lost standby no longer runs, and set mirror.sync.mode again. With the value off, the \
+            source stops waiting.",
     Drill "drill" Fails Current "a drill has not ended"
         problem "a drill (a test failover) has not ended"
         so "Its topics are writable in this cluster and are not copied, so a real failover would lack newer records."
@@ -429,6 +434,11 @@ reason_codes! {
     Superseded "superseded" Fails Cluster "another cluster has taken over from this one"
         so "Clients that are connected to this cluster can still write, but production never sees their records."
         fix "move these clients to production, and make this cluster a copy with a failback." runbook "failback",
+    RebuiltProduction "rebuilt_production" Fails Cluster "this cluster was rebuilt, and does not act as production yet"
+        so "Another site may have taken over after the restore point. So the bootstrap listeners stay closed, and this \
+            cluster sends no notice of an earlier failover."
+        fix "if the lost cluster has stopped and no other site has taken over, run `kagami mirror unfence --force`. \
+            Otherwise keep the clients away from this cluster.",
     TwoProductionSites "two_production_sites" Fails Cluster "two clusters claim production"
         so "Clients can write to both, and the records of one of them will be truncated."
         fix "decide where production runs. At the other cluster, undo its failover or fail back. If that cluster no \

@@ -57,6 +57,12 @@ impl Plan {
                     continue;
                 }
                 let id = TopicIdPartition::new(topic.id, index);
+                // Such a log looks empty, although the bucket has its records.
+                if let Some(why) = self.mirroring.replicas.partition(id).and_then(|local| local.withheld()) {
+                    let planned = unknown(index, ErrorCode::LeaderNotAvailable, why);
+                    found.entry(topic.id).or_default().insert(index, planned);
+                    continue;
+                }
                 let planned = match self.log_range(id) {
                     Some(log) if counts && self.will_follow(topic) && log.log_end > log.log_start => {
                         copies.push((topic.name.clone(), id, log));
