@@ -18,7 +18,7 @@ use super::listener::{
 use super::properties::Properties;
 use super::reader::Reader;
 use super::security::{NodeFile, SecurityConfig};
-use super::tiering::{SYSTEM_ENABLE, TIER_NEW_TOPICS};
+use super::tiering::{BACKUP_COMPACTED, SYSTEM_ENABLE, TIER_NEW_TOPICS};
 use super::topic::TopicConfig;
 
 pub use super::controller_keys::CONTROLLER_CONFIGS;
@@ -41,6 +41,8 @@ pub struct ControllerConfig {
     pub remote_storage_system_enable: bool,
     /// `log.remote.storage.enable`
     pub tier_new_topics: bool,
+    /// `remote.log.backup.compacted.enable`
+    pub backs_up_compacted: bool,
     /// A controller has one data directory.
     pub log_dir: PathBuf,
     pub metrics_listener: Option<HostPort>,
@@ -118,6 +120,7 @@ impl ControllerConfig {
             auto_join_enable: reader.boolean("controller.quorum.auto.join.enable")?,
             remote_storage_system_enable: reader.boolean(SYSTEM_ENABLE)?,
             tier_new_topics: reader.boolean(TIER_NEW_TOPICS)?,
+            backs_up_compacted: reader.boolean(BACKUP_COMPACTED)?,
             admin_listener: admin_listener(&reader, &listeners, &security)?,
             security,
             node_id: ControllerId(node_id),
@@ -164,12 +167,12 @@ impl ControllerConfig {
     }
 
     fn check(&self) -> Result<(), ConfigError> {
-        if self.tier_new_topics && !self.remote_storage_system_enable {
-            return Err(ConfigError::inconsistent(
-                TIER_NEW_TOPICS,
-                true,
-                format!("it needs {SYSTEM_ENABLE}=true"),
-            ));
+        for (key, is_on) in
+            [(TIER_NEW_TOPICS, self.tier_new_topics), (BACKUP_COMPACTED, self.backs_up_compacted)]
+        {
+            if is_on && !self.remote_storage_system_enable {
+                return Err(ConfigError::inconsistent(key, true, format!("it needs {SYSTEM_ENABLE}=true")));
+            }
         }
         if self.quorum_heartbeat_interval_ms >= self.quorum_election_timeout_ms {
             return Err(ConfigError::inconsistent(

@@ -112,6 +112,12 @@ const KEYS: &[ConfigDef] = &[
         "Whether each new topic or copy that may be tiered gets remote.storage.enable=true.",
     ),
     ConfigDef::new(
+        super::tiering::BACKUP_COMPACTED,
+        ValueType::Boolean,
+        Some("false"),
+        "Whether restore points hold the compacted topics too. It takes effect at metadata level 5.",
+    ),
+    ConfigDef::new(
         "quorum.listener",
         ValueType::String,
         None,

@@ -10,6 +10,8 @@ pub const UPLOAD_DEADLINE: &str = "remote.upload.deadline.ms";
 pub const SYSTEM_ENABLE: &str = "remote.log.storage.system.enable";
 /// The controller's key that tiers new topics.
 pub const TIER_NEW_TOPICS: &str = "log.remote.storage.enable";
+/// The controller's key that puts compacted topics into the restore points.
+pub const BACKUP_COMPACTED: &str = "remote.log.backup.compacted.enable";
 
 /// Each site decides for itself where it keeps a topic. No mirror copies, removes, pushes or compares these keys.
 pub fn belongs_to_site(topic_key: &str) -> bool {

@@ -24,7 +24,10 @@ use super::record::*;
 use super::scram::ScramCredential;
 use super::settlements::SettledTopic;
 use super::synchronous::{HeldTopic, InSync, Lift, SyncHold, SyncMode, SyncRequest};
-use super::tier::{Mark, OpenRun, Owner, PartitionTier, RemoteRange, RemoteStore, RestorePoint, Run};
+use super::tier::{
+    Chain, ChainBase, ChainCommit, ChainState, Mark, OpenRun, Owner, PartitionTier, RemoteRange, RemoteStore,
+    RestorePoint, Run,
+};
 use super::writer_epochs::WriterEpoch;
 use super::{MetadataDelta, MetadataImage, codec, snapshot};
 
@@ -254,6 +257,22 @@ fn samples() -> Vec<MetadataRecord> {
                     partitions: vec![0, 2],
                 }),
             }),
+        },
+        R::CompactedBackup { is_enabled: true },
+        R::PartitionChain { topic_id, partition, state: Arc::new(chain_state()) },
+        R::ChainEnd {
+            topic_id,
+            partition,
+            commit: ChainCommit {
+                run: RunId(72),
+                base: Some(CHAIN_BASE),
+                log_start: Offset(90),
+                from: Offset(100),
+                end: Offset(500),
+                mark: Some(MARK),
+                bytes: 7_000,
+                objects: 2,
+            },
         },
         R::LastRun { number: RunId(71) },
         R::RestoredTopic {
@@ -848,6 +867,21 @@ const MARK: Mark = Mark {
 
 fn owner() -> Owner {
     Owner { cluster_id: "paris".into(), id: OwnerId(Uuid::from_bytes([0x66; 16])) }
+}
+
+const CHAIN_BASE: ChainBase =
+    ChainBase { compacted_end: Offset(300), lowest_end: Offset(310), stale_below: Some(Offset(150)) };
+
+fn chain_state() -> ChainState {
+    let chain = Chain {
+        tier: partition_tier(),
+        base: CHAIN_BASE,
+        first_bytes: 7_000,
+        later_bytes: 900,
+        later_objects: 3,
+        cut_to: Some(Offset(400)),
+    };
+    ChainState { open_run: partition_tier().open_run, ..ChainState::restored(chain) }
 }
 
 fn partition_tier() -> PartitionTier {

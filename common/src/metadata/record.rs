@@ -39,7 +39,9 @@ use super::scram::ScramCredential;
 use super::settlements::SettledTopic;
 use super::start_points::{FirstListing, StartPoint};
 use super::synchronous::{InSync, SyncHold, SyncRequest};
-use super::tier::{Mark, Owner, PartitionTier, RemoteStore, RestorePoint, RestoredEnd};
+use super::tier::{
+    ChainCommit, ChainState, Mark, Owner, PartitionTier, RemoteStore, RestorePoint, RestoredEnd,
+};
 pub use super::topics::{LeaderRecoveryState, PartitionChange, PartitionRegistration};
 use super::writer_epochs::WriterChain;
 
@@ -386,6 +388,15 @@ records! {
 
     /// The topics that matched the mirror's patterns at its last listing of the source, and got no copy.
     145 @5 SkippedTopics { name: Arc<str>, topics: Vec<String> },
+
+    /// Whether restore points hold the compacted topics (ADR 137).
+    170 @5 CompactedBackup { is_enabled: bool },
+
+    /// All that is known of the backup of a compacted log. The default value removes it.
+    171 @5 PartitionChain { topic_id: TopicId, partition: i32, state: Arc<ChainState> },
+
+    /// An upload continues the partition's chain, or replaces it.
+    172 @5 ChainEnd { topic_id: TopicId, partition: i32, commit: ChainCommit },
 
     // From here on: records of snapshots. They restate what the image holds, and decide nothing.
 

@@ -280,6 +280,13 @@ impl MetadataImage {
             }
             R::RestoredTopic { topic_id, ends } => self.set_restored(*topic_id, ends)?,
             R::Rebuilt { rebuilt } => self.rebuilt = Some(rebuilt.clone()),
+            R::CompactedBackup { is_enabled } => self.set_compacted_backup(*is_enabled, delta),
+            R::PartitionChain { topic_id, partition, state } => {
+                self.set_chain(id(*topic_id, *partition), state, delta)?;
+            }
+            R::ChainEnd { topic_id, partition, commit } => {
+                self.commit_chain(id(*topic_id, *partition), commit, delta)?;
+            }
             R::LastRun { number } => self.tiers.last_run = self.tiers.last_run.max(Some(*number)),
             R::RemoteOwner { owner } => self.tiers.set_owner(owner, delta),
             R::RemoteStore { store } => {

@@ -33,6 +33,8 @@ pub struct ControlSettings {
     pub remote_storage_system_enable: bool,
     /// `log.remote.storage.enable`
     pub tier_new_topics: bool,
+    /// `remote.log.backup.compacted.enable`
+    pub backs_up_compacted: bool,
     /// The properties file: what the topic configs fall back to.
     pub properties: Arc<Properties>,
 }
@@ -56,6 +58,7 @@ impl ControlSettings {
             has_scram_listener: mechanisms.any(|enabled| enabled.mechanism.scram_hash().is_some()),
             remote_storage_system_enable: config.remote_storage_system_enable,
             tier_new_topics: config.tier_new_topics,
+            backs_up_compacted: config.backs_up_compacted,
             properties: Arc::new(config.properties.clone()),
         }
     }
@@ -79,6 +82,7 @@ impl Default for ControlSettings {
             has_scram_listener: false,
             remote_storage_system_enable: false,
             tier_new_topics: false,
+            backs_up_compacted: false,
             properties: Arc::new(Properties::default()),
         }
     }

@@ -29,11 +29,12 @@ pub enum Severity {
 pub const SEPARATOR: &str = "; ";
 
 impl ReasonCode {
-    pub const OF_THE_TIER: [ReasonCode; 9] = [
+    pub const OF_THE_TIER: [ReasonCode; 10] = [
         ReasonCode::Rebuilding,
         ReasonCode::RemoteUnreachable,
         ReasonCode::UploadBehind,
         ReasonCode::UploadsOff,
+        ReasonCode::NotInBackup,
         ReasonCode::RestorePointOld,
         ReasonCode::RestorePointUnreadable,
         ReasonCode::RestoreWindowTooLong,

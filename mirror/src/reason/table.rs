@@ -684,6 +684,9 @@ reason_codes! {
         so "Their newer records stay on the brokers' disks. If those are deleted or lost, you cannot restore them."
         fix "turn the uploads on again. If you have turned them off on purpose, this warning ends when the retention \
             has removed the records in the bucket.",
+    NotInBackup "not_in_backup" Warns Backup "a rebuild would return topics empty"
+        so "The restore points have the configs of these topics, but none of their records."
+        fix "change the setting named above, unless you have left these topics out on purpose.",
     RestorePointOld "restore_point_old" Warns Backup "restore points are overdue"
         so "If newer records are deleted by mistake, you cannot restore them."
         fix "remove the cause named above. The unfenced broker with the lowest id writes the points.",

@@ -1,5 +1,6 @@
 //! PURE: which objects of the bucket form a log, who owns them, and which restore points are listed (ADR 103).
 
+mod chain;
 mod owners;
 mod partition;
 mod proposal;
@@ -13,9 +14,10 @@ use super::delta::MetadataDelta;
 use super::image::{MetadataImage, TopicImage};
 use super::record::{CutKind, MetadataRecord};
 
+pub use chain::{CHAIN_LEVEL, Chain, ChainBase, ChainCommit, ChainState};
 pub use owners::{EarlierOwner, MOST_POINTS, Owner, QUIET_BEFORE_ADOPTION_MS, RemoteStore, RestorePoint};
 pub use partition::{Mark, OpenRun, PartitionTier, RemoteRange, Run};
-pub use proposal::{Adoption, MendCommit, NewPoint, TierChange, TierProposal};
+pub use proposal::{Adoption, ChainChange, MendCommit, NewPoint, TierChange, TierProposal};
 pub use restore::{RESTORED_LEVEL, RestoredEnd, RestoredPartition, TopicRestore};
 
 /// The first level of `kagami.metadata.version` that has tiered logs.
@@ -39,6 +41,9 @@ pub struct Tiers {
     pub points: imbl::Vector<RestorePoint>,
     /// The topics that a restore has created, each with its partitions of that time.
     pub restored: imbl::OrdMap<TopicId, Arc<Vec<RestoredEnd>>>,
+    /// `remote.log.backup.compacted.enable` of the active controller.
+    pub backs_up_compacted: bool,
+    pub chains: imbl::OrdMap<TopicIdPartition, Arc<ChainState>>,
 }
 
 impl MetadataImage {
@@ -102,6 +107,9 @@ impl Tiers {
             Arc::make_mut(tier).cut(kind, offset);
             delta.tiers.insert(id);
         }
+        if let Some(state) = self.chains.get_mut(&id) {
+            Arc::make_mut(state).cut(offset);
+        }
         if let Some(Some(end)) = self.cleaned_below.get_mut(&id).filter(|_| kind != CutKind::Loss) {
             *end = offset.min(*end);
             delta.tiers.insert(id);
@@ -114,14 +122,25 @@ impl Tiers {
         for partition in 0..topic.partitions.len() as i32 {
             let id = TopicIdPartition::new(topic.id, partition);
             self.cleaned_below.remove(&id);
+            self.chains.remove(&id);
             delta.tiers.extend(self.partitions.remove(&id).map(|_| id));
         }
     }
 
     /// The owners come first, because the replay of an owner closes runs and ends adoptions.
     pub(super) fn restate(&self, out: &mut impl Extend<MetadataRecord>) {
-        let Tiers { partitions, cleaned_below, last_run, owner, earlier_owners, store, points, restored } =
-            self;
+        let Tiers {
+            partitions,
+            cleaned_below,
+            last_run,
+            owner,
+            earlier_owners,
+            store,
+            points,
+            restored,
+            backs_up_compacted,
+            chains,
+        } = self;
         let owners = earlier_owners.iter().map(|earlier| &earlier.owner).chain(owner);
         out.extend(owners.map(|owner| MetadataRecord::RemoteOwner { owner: owner.clone() }));
         out.extend(earlier_owners.iter().filter_map(|EarlierOwner { owner, adopted_ms }| {
@@ -136,6 +155,12 @@ impl Tiers {
             topic_id: id.topic_id,
             partition: id.partition,
             tier: tier.clone(),
+        }));
+        out.extend(backs_up_compacted.then_some(MetadataRecord::CompactedBackup { is_enabled: true }));
+        out.extend(chains.iter().map(|(id, state)| MetadataRecord::PartitionChain {
+            topic_id: id.topic_id,
+            partition: id.partition,
+            state: state.clone(),
         }));
         out.extend(cleaned_below.iter().map(|(id, offset)| MetadataRecord::CleanedBelow {
             topic_id: id.topic_id,

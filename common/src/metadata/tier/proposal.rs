@@ -7,7 +7,7 @@ use crate::metadata::features::RELEASED_METADATA_LEVEL;
 use crate::metadata::fields::{Field, FieldError, Reader, Writer, fields};
 use crate::metadata::image::MetadataImage;
 
-use super::{Mark, Owner, RemoteRange, TopicRestore};
+use super::{ChainCommit, Mark, Owner, RemoteRange, TopicRestore};
 
 /// One item of the call ProposeTier.
 #[derive(Clone, Debug, PartialEq)]
@@ -78,6 +78,23 @@ pub enum TierChange {
     CleanedBelow {
         log_end: Offset,
     },
+    Chain {
+        change: ChainChange,
+    },
+}
+
+/// For the backup of a compacted log.
+#[derive(Clone, Debug, PartialEq)]
+pub enum ChainChange {
+    /// Opens a new run, in place of any other.
+    OpenRun,
+    Commit {
+        commit: ChainCommit,
+    },
+    /// The topic is no longer backed up in this way. Older restore points keep the chain.
+    Drop,
+    /// After a restore or a rebuild: the leader's disk has the whole chain.
+    Loaded,
 }
 
 /// Puts the second open run in the place of the offsets `from..end`. A `from` below the log start lowers that start.
@@ -183,6 +200,14 @@ variants!(TierChange {
     5 Mend { mend },
     6 Extend { ranges, mark },
     7 CleanedBelow { log_end },
+    20 Chain { change },
+});
+
+variants!(ChainChange {
+    0 OpenRun {},
+    1 Commit { commit },
+    2 Drop {},
+    3 Loaded {},
 });
 
 impl TierProposal {

@@ -8,7 +8,7 @@ use crate::metadata::image::{ConfigMap, MetadataImage, TopicImage};
 use crate::metadata::record::ConfigResourceType;
 use crate::security::acl::Acl;
 
-use super::{Mark, PartitionTier};
+use super::{Chain, Mark, PartitionTier};
 
 /// The first level of `kagami.metadata.version` that remembers which topics were restored (ADR 118).
 pub const RESTORED_LEVEL: i16 = 5;
@@ -34,11 +34,12 @@ fields!(TopicRestore { point, topic_id, name, replication_factor, configs, parti
 pub struct RestoredPartition {
     /// As in the point.
     pub leader_epoch: LeaderEpoch,
-    /// `None`: nothing was uploaded, so the partition comes back empty.
+    /// A partition has a tier or a chain. Without both it comes back empty.
     pub tier: Option<PartitionTier>,
+    pub chain: Option<Chain>,
 }
 
-fields!(RestoredPartition { leader_epoch, tier });
+fields!(RestoredPartition { leader_epoch, tier, @5 chain });
 
 /// Where the restored records of a partition end, and its own begin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,9 +78,11 @@ impl MetadataImage {
 impl TopicRestore {
     /// All that the point has of a topic. `snapshot` is the point's metadata, and `topic` one of its topics.
     pub fn of(snapshot: &MetadataImage, topic: &TopicImage, name: &str, topic_id: TopicId) -> TopicRestore {
-        let partitions = (0..).zip(&topic.partitions).map(|(partition, image)| RestoredPartition {
-            leader_epoch: image.registration.leader_epoch,
-            tier: snapshot.tier(TopicIdPartition::new(topic.id, partition)).map(|tier| (**tier).clone()),
+        let partitions = (0..).zip(&topic.partitions).map(|(partition, image)| {
+            let id = TopicIdPartition::new(topic.id, partition);
+            let chain = snapshot.chain(id).cloned();
+            let tier = snapshot.tier(id).filter(|_| chain.is_none()).map(|tier| (**tier).clone());
+            RestoredPartition { leader_epoch: image.registration.leader_epoch, tier, chain }
         });
         let replicas = topic.partitions.front().map_or(1, |first| {
             first.registration.replicas.len().saturating_sub(first.registration.adding_replicas.len())
@@ -98,6 +101,11 @@ impl TopicRestore {
 }
 
 impl RestoredPartition {
+    /// The offsets and ranges that come back.
+    pub fn saved(&self) -> Option<&PartitionTier> {
+        self.chain.as_ref().map(|chain| &chain.tier).or(self.tier.as_ref())
+    }
+
     /// For `--before`: ends the partition after this batch. `None`: no batch is old enough.
     pub fn end_after(&mut self, last: Option<Mark>) {
         let Some(tier) = &mut self.tier else { return };

@@ -14,6 +14,7 @@ use super::{separation, synchronous, topic_events};
 use crate::control::fewer_replicas;
 use crate::control::rebuild::progress;
 use crate::control::settings::ControlSettings;
+use crate::control::tier::chain;
 
 /// Completes a batch with the records that must be committed together with it. `image` is the image before the batch,
 /// and each step sees the records of the steps before it.
@@ -51,6 +52,7 @@ pub fn on_tick(image: &MetadataImage) -> Vec<Hook> {
     let mut hooks = vec![PLACE_REBUILT, LIFT_EXPIRED_FENCES];
     hooks.extend(after_change(image));
     hooks.extend([END_FENCE_ORDERS, RETURN_BORROWED_CONFIGS, END_PAUSES, CREATE_STATE_TOPIC, MARK_CLONES]);
+    hooks.push(PUBLISH_COMPACTED_BACKUP);
     hooks
 }
 
@@ -104,6 +106,12 @@ const CREATE_STATE_TOPIC: Hook = Hook {
     cause: "mirror state topic",
     is_due: |image| !image.mirrors.is_empty() && image.topic(MIRROR_STATE_TOPIC).is_none(),
     settle: |deciding| mirror_state_topic(deciding.image, deciding.settings, deciding.random),
+};
+
+const PUBLISH_COMPACTED_BACKUP: Hook = Hook {
+    cause: "the controller's file says so",
+    is_due: chain::has_level,
+    settle: |deciding| chain::publish_key(deciding.image, deciding.settings),
 };
 
 const MARK_CLONES: Hook = Hook {

@@ -1,5 +1,6 @@
 //! The rules of tiered logs (ADR 103). Controllers never call the store: brokers read it, and propose what they found.
 
+pub mod chain;
 pub mod configs;
 pub mod owners;
 pub mod partition;

@@ -9,7 +9,7 @@ use common::metadata::tier::{Mark, MendCommit, OpenRun, PartitionTier, RemoteRan
 use common::metadata::{MetadataImage, MetadataRecord};
 use protocol::error_code::ErrorCode;
 
-use super::{Decided, configs, outdated};
+use super::{Decided, chain, configs, outdated};
 use crate::control::mirror::topics::cut::raised_epoch;
 use crate::control::partition::led_partition;
 use crate::control::result::{ControlError, refuse};
@@ -50,6 +50,7 @@ pub fn change(
         TierChange::Mend { mend } => led.mend(mend),
         TierChange::Extend { ranges, mark } => led.extend(ranges, *mark),
         TierChange::CleanedBelow { log_end } => led.cleaned_below(*log_end),
+        TierChange::Chain { change } => chain::change(image, id, leader, change, led.new_run()),
     }
 }
 

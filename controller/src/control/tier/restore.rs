@@ -8,7 +8,7 @@ use common::metadata::{MetadataImage, MetadataRecord};
 use common::security::acl::{Acl, Pattern, Resource};
 use protocol::error_code::ErrorCode;
 
-use super::{Decided, configs, partition};
+use super::{Decided, chain, configs, partition};
 use crate::control::acl;
 use crate::control::config::validate_topic;
 use crate::control::placement::PlacementSeed;
@@ -70,8 +70,12 @@ pub fn restore_topic(
     });
     for ((index, registration), restored) in registrations.zip(partitions) {
         registration.leader_epoch = first_epoch(restored)?;
-        let offset = restored.tier.as_ref().map_or(Offset::ZERO, |tier| tier.remote_end);
+        let offset = restored.saved().map_or(Offset::ZERO, |tier| tier.remote_end);
         ends.push(RestoredEnd { offset, leader_epoch: registration.leader_epoch });
+        if let Some(saved) = &restored.chain {
+            tiers.push(chain::restored(image, TopicIdPartition::new(*topic_id, index), saved)?);
+            continue;
+        }
         let Some(mut tier) = restored.tier.clone() else { continue };
         if !tier.is_consistent() {
             return refuse(
@@ -109,7 +113,7 @@ fn acl_records(image: &MetadataImage, settings: &ControlSettings, restore: &Topi
 
 /// No batch may have a higher epoch than its partition.
 fn first_epoch(restored: &RestoredPartition) -> Result<LeaderEpoch, ControlError> {
-    let marked = restored.tier.as_ref().and_then(|tier| tier.mark).map(|mark| mark.leader_epoch);
+    let marked = restored.saved().and_then(|tier| tier.mark).map(|mark| mark.leader_epoch);
     match restored.leader_epoch.max(marked.unwrap_or(LeaderEpoch::UNKNOWN)).next() {
         LeaderEpoch::LAST => {
             refuse(ErrorCode::InvalidRequest, "no leader epoch is left above those of the point")

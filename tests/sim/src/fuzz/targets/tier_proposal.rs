@@ -45,6 +45,21 @@ fn run(owner: Owner, number: i64) -> Run {
     Run { owner, number: RunId(number), term: Term(3) }
 }
 
+fn chain_commit(from: i64, end: i64) -> ChainCommit {
+    let base = ChainBase { compacted_end: Offset(20), lowest_end: Offset(30), stale_below: None };
+    let (base, mark) = ((from == 0).then_some(base), Some(mark(end)));
+    ChainCommit {
+        run: RunId(4),
+        base,
+        log_start: Offset::ZERO,
+        from: Offset(from),
+        end: Offset(end),
+        mark,
+        bytes: 900,
+        objects: 1,
+    }
+}
+
 /// One of each kind. They give partition 0 of `orders` the offsets 10 to 49.
 pub fn records() -> Vec<MetadataRecord> {
     let open = |number| Some(OpenRun { run: run(owner(2), number), leader_epoch: LeaderEpoch(2) });
@@ -60,6 +75,13 @@ pub fn records() -> Vec<MetadataRecord> {
         MetadataRecord::PartitionTier { topic_id: ORDERS, partition: 0, tier: Arc::new(tier) },
         MetadataRecord::RemoteEnd { topic_id: ORDERS, partition: 0, end: Offset(50), mark: mark(50) },
         MetadataRecord::LogStart { topic_id: ORDERS, partition: 0, offset: Offset(10) },
+        MetadataRecord::CompactedBackup { is_enabled: true },
+        MetadataRecord::PartitionChain {
+            topic_id: ORDERS,
+            partition: 0,
+            state: Arc::new(ChainState { open_run: open(4), ..ChainState::default() }),
+        },
+        MetadataRecord::ChainEnd { topic_id: ORDERS, partition: 0, commit: chain_commit(0, 50) },
         MetadataRecord::LastRun { number: RunId(6) },
         MetadataRecord::CleanedBelow { topic_id: ORDERS, partition: 0, offset: None },
     ]
@@ -110,6 +132,10 @@ impl Target for TierProposals {
             TierChange::Commit { run: RunId(5), from, end, mark: mark(60) },
             TierChange::MoveLogStart { log_start: end },
             TierChange::LowerLogStart { old_log_start: log_start, log_start: Offset::ZERO },
+            TierChange::Chain { change: ChainChange::OpenRun },
+            TierChange::Chain { change: ChainChange::Commit { commit: chain_commit(50, 60) } },
+            TierChange::Chain { change: ChainChange::Drop },
+            TierChange::Chain { change: ChainChange::Loaded },
             TierChange::OpenMend,
             TierChange::Mend { mend },
             TierChange::Extend { ranges, mark: mark(60) },
@@ -168,6 +194,7 @@ impl Target for TierProposals {
         }
         let tiers = after(&self.image, records).tiers;
         assert!(tiers.partitions.values().all(|tier| tier.is_consistent()), "{tiers:?}");
+        assert!(tiers.chains.values().flat_map(|it| &it.complete).all(Chain::is_consistent), "{tiers:?}");
         trail
     }
 }
