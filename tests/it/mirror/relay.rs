@@ -26,6 +26,8 @@ pub struct Script {
     pub knows_nothing: bool,
     /// How many listings of all topics were answered so.
     pub blank_listings: usize,
+    /// The answers to ApiVersions leave this API out.
+    pub hidden_api: Option<ApiKey>,
     /// Client ids.
     pub fetchers: BTreeSet<String>,
     /// How many connections have carried a request of a fetcher, closed connections included.
@@ -86,7 +88,11 @@ impl Relay {
 
     fn changed(&self, mut request: Bytes, answer: Bytes) -> Result<Bytes> {
         let header = protocol::frame::decode_request_header(&mut request)?;
-        let key = [ApiKey::Metadata, ApiKey::Fetch].into_iter().find(|key| key.code() == header.api_key);
+        let versions = self.script().hidden_api.map(|_| ApiKey::ApiVersions);
+        let key = [ApiKey::Metadata, ApiKey::Fetch]
+            .into_iter()
+            .chain(versions)
+            .find(|key| key.code() == header.api_key);
         let Some(key) = key else { return Ok(answer) };
         let (_, mut answer) = protocol::decode_response(key, header.api_version, answer)?;
         let mut script = self.script();
@@ -104,6 +110,11 @@ impl Relay {
             }
             Response::Metadata(metadata) => {
                 metadata.brokers.iter_mut().for_each(|broker| broker.port = self.address.port().into());
+            }
+            Response::ApiVersions(versions) => {
+                versions
+                    .api_keys
+                    .retain(|api| script.hidden_api.is_none_or(|hidden| hidden.code() != api.api_key));
             }
             Response::Fetch(fetch) => {
                 script.fetchers.extend(header.client_id.map(|id| id.to_string()));

@@ -2,6 +2,8 @@
 
 mod choices;
 mod kept_history;
+#[cfg(debug_assertions)]
+mod longer_history;
 mod sides;
 
 use std::time::{Duration, UNIX_EPOCH};

@@ -1,4 +1,4 @@
-//! A copy with a start point goes to Kafka and back.
+//! A copy with a start point or a longer history goes to Kafka and back.
 
 use anyhow::{Result, ensure};
 
@@ -7,7 +7,10 @@ use super::{Kafka, LIMIT, Side, Trip};
 use crate::eventually::eventually;
 
 pub(super) fn cases() -> Vec<super::Case> {
-    cases![an_idle_partition_at_its_start_point_costs_the_copy_no_record]
+    cases![
+        an_idle_partition_at_its_start_point_costs_the_copy_no_record,
+        a_longer_history_survives_the_failback_to_kafka
+    ]
 }
 
 /// Until the partition has exactly so many records from this offset on, and none before it.
@@ -17,7 +20,7 @@ async fn holds(side: &Side, topic: &str, partition: i32, from: i64, count: usize
             (side.records(topic, partition, from).await?.len(), side.end(topic, partition).await?);
         ensure!((found, end) == (count, from + count as i64), "it has {found}, and ends at {end}");
         let older = side.client().fetch_all(topic, partition, from - 1, None, false).await;
-        ensure!(older.is_err(), "it has older records");
+        ensure!(from == 0 || older.is_err(), "it has older records");
         Ok(Some(()))
     })
     .await
@@ -48,4 +51,33 @@ async fn an_idle_partition_at_its_start_point_costs_the_copy_no_record(kafka: Ka
     trip.paris.write(topic, 1, "late", 3).await?;
     holds(&trip.berlin, topic, 0, 10, 105).await?;
     holds(&trip.berlin, topic, 1, 10, 3).await
+}
+
+async fn a_longer_history_survives_the_failback_to_kafka(kafka: Kafka) -> Result<()> {
+    const DAY: &str = "86400000";
+    let trip = Trip::start(&kafka).await?;
+    let topic = trip.topic("orders", 2, &[("retention.ms", DAY)]).await?;
+    let create = format!(
+        "mirror create --cluster berlin --mirror dr --source paris --topic {topic} \
+         --config mirror.own.retention.topics={topic}"
+    );
+    trip.sites.run_until(&create, |outcome| outcome.code == 0).await?;
+    // Of the second partition, Kafka keeps no record that the logs could be compared by.
+    for (partition, start) in [(0, 10), (1, 15)] {
+        for (word, count) in [("old", 10), ("newer", 5)] {
+            trip.paris.write(topic, partition, word, count).await?;
+        }
+        holds(&trip.berlin, topic, partition, 0, 15).await?;
+        trip.paris.delete_records(topic, partition, start).await?;
+    }
+    trip.fail_over().await?;
+    trip.berlin.write(topic, 0, "here", 5).await?;
+    trip.fail_back("").await?;
+    trip.await_pushed(topic).await?;
+    trip.succeed(&format!("{GO_HOME} --force")).await?;
+    for (partition, count) in [(0, 23), (1, 18)] {
+        trip.paris.write(topic, partition, "late", 3).await?;
+        holds(&trip.berlin, topic, partition, 0, count).await?;
+    }
+    trip.paris.await_configs(topic, &[("retention.ms", DAY)]).await
 }

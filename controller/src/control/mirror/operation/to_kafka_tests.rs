@@ -44,6 +44,7 @@ struct World {
     pushed: i64,
     failed_partition: Option<i32>,
     is_served: bool,
+    needs_whole_copy: bool,
     consumers: TopicConsumers,
     has_transactions: bool,
     transactions_per_second: i64,
@@ -74,6 +75,7 @@ impl World {
             pushed: END,
             failed_partition: None,
             is_served: true,
+            needs_whole_copy: false,
             consumers: TopicConsumers { topic_id: topic_id(1).0, quiet_ms: 60_000, ..Default::default() },
             has_transactions: false,
             transactions_per_second: -1,
@@ -215,6 +217,7 @@ impl World {
                 let cut = PlannedPartition {
                     log_end_offset: END,
                     records_to_delete: 4,
+                    lacks_records: self.needs_whole_copy,
                     older_records: 0,
                     ..Default::default()
                 };
@@ -538,6 +541,33 @@ fn what_has_expired_under_a_separate_retention_stays_at_kafka_although_the_exclu
     replay(&mut world.image, records.collect());
     let step = world.run(Kind::SwitchoverToKafka).step;
     assert_eq!((step, world.carried.borrow().len()), (Step::Preparing, 0));
+}
+
+/// Kafka keeps `t` for a shorter time than this cluster.
+fn pushing_a_longer_history() -> World {
+    let mut world = World::new();
+    set_config(&mut world.image, ConfigResourceType::Mirror, "m", "mirror.own.retention.topics", Some("t"));
+    set_config(&mut world.image, ConfigResourceType::Topic, "t", "retention.ms", Some("9000"));
+    world.configs_at_kafka.own = [("retention.ms".into(), "1000".into())].into();
+    let notes = world.run(Kind::FailbackToKafka).preview.unwrap().notes;
+    assert!(notes.iter().any(|note| note.reason.text.contains("keeps its retention.ms=1000")), "{notes:?}");
+    world
+}
+
+#[test]
+fn kafka_does_not_get_the_own_retention_of_a_copy() {
+    let mut world = pushing_a_longer_history();
+    let step = world.run(Kind::SwitchoverToKafka).step;
+    assert_eq!((step, world.carried.take()), (Step::Preparing, Vec::new()));
+}
+
+#[test]
+fn a_topic_with_its_own_retention_is_copied_whole_only_with_consent() {
+    let mut world = World { needs_whole_copy: true, ..pushing_a_longer_history() };
+    let refused = world.run(Kind::SwitchoverToKafka).reason.unwrap();
+    assert_eq!(refused.code.as_str(), ReasonCode::NeedsConsent.name());
+    world.consent.delete_older_records = true;
+    assert_eq!(world.run(Kind::SwitchoverToKafka).step, Step::Preparing);
 }
 
 #[test]

@@ -752,3 +752,11 @@ fn only_a_real_failover_at_level_4_gets_a_report_and_gets_it_once() {
         assert!(Due::oldest(&std::sync::Arc::new(restored)).is_none());
     }
 }
+
+#[test]
+fn an_own_retention_needs_its_metadata_level() {
+    let key = config("mirror.own.retention.topics", ".*");
+    let at =
+        |level| config_checks::check(&mirrored(level), "m", &key, &|_, _| true).map_err(|error| error.code);
+    assert_eq!([4, 5].map(at), [Err(ErrorCode::UnsupportedVersion), Ok(false)]);
+}

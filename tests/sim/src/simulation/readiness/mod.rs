@@ -1,7 +1,9 @@
 //! A source and a copy with different broker defaults, over weeks (docs/development/testing.md#readiness).
 //!
 //! `log.rs` and `settings.rs` are one site. `pair.rs` has the events and the verdict, and `oracle.rs` the invariant.
+//! `history.rs` has a second pair, whose copy has its own retention.
 
+mod history;
 mod log;
 mod oracle;
 mod pair;
@@ -14,6 +16,8 @@ use super::world::Violation;
 use pair::{Event, Pair};
 
 pub const READY_IS_COMPLETE: &str = "a ready copy has each record that its source serves";
+pub const HISTORY_STAYS: &str = "a copy with its own retention keeps what has only expired at its source";
+pub const ERASURE_IS_SEEN: &str = "such a copy follows each erasure, names it, or says that it cannot";
 const BECOMES_READY: &str = "after the last fault the copy becomes ready";
 const STEPS: usize = 200;
 
@@ -28,6 +32,10 @@ mutations! {
     OldLagCounts,
     /// a copy owes each record from its start point on
     StartPointExcusesLaterLosses,
+    /// a copy with its own retention does not take its source's log start
+    OwnRetentionFollowsExpiry,
+    /// a source records DeleteRecords in each partition
+    OnlyFormerCopiesRecordErasures,
 }
 
 pub fn run(seed: u64, mutation: Option<Mutation>, trace: bool) -> Outcome {
@@ -53,5 +61,5 @@ pub fn run(seed: u64, mutation: Option<Mutation>, trace: bool) -> Outcome {
     }
     let violation =
         (!is_ready).then(|| Violation { rule: BECOMES_READY, detail: format!("{:?}", pair.verdict()) });
-    Outcome { violation, ..outcome }
+    Outcome { violation: violation.or_else(|| history::run(seed, mutation)), ..outcome }
 }
