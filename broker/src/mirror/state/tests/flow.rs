@@ -456,6 +456,17 @@ fn a_synchronous_partition_asks_for_its_release_when_the_image_has_the_settlemen
 }
 
 #[test]
+fn a_preparing_partition_of_a_rebuilt_cluster_asks_its_source_only_after_the_resume() {
+    let mut machine = Machine::lead(MirrorFacts { paused: true, is_paused_by_rebuild: true, ..added() });
+    machine.read(None);
+    machine.saved(MirrorState::Preparing);
+    machine.quiesced(100);
+    assert!(!machine.wants(|effect| matches!(effect, MirrorEffect::AskLastMirroredOffset { .. })));
+    machine.facts(added());
+    assert_eq!(names(machine.quiesced(100)), ["AskLastMirroredOffset"]);
+}
+
+#[test]
 fn a_failed_partition_goes_on_to_its_stopping_cut() {
     let mut machine = Machine::lead(cut());
     machine.read(Some(record(MirrorState::Failed, 6)));

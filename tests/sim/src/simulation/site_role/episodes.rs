@@ -50,11 +50,13 @@ impl World {
             self.come_to_rest()?;
         }
         let (old, new) = (self.production, self.standby());
+        let at_rest = self.sites.clone();
         match self.random.below(3) {
             0 => self.two_copies(old, new),
             1 => self.standby_goes_back(new),
             _ => self.fenced_failover(old, new),
-        }
+        }?;
+        self.rebuild_beside(at_rest)
     }
 
     fn come_to_rest(&mut self) -> Checked {

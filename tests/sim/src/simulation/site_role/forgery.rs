@@ -40,6 +40,7 @@ impl World {
             return Some(record);
         };
         let mut new = SiteRole::clone(new);
+        new.is_affirmed &= mutation != Mutation::StepAffirmsNothing;
         let Some(old) = self.sites[site].role() else {
             if let Some(notice) = new.notice.as_mut() {
                 notice.keeps_listener |= mutation == Mutation::NoticeOpensListener;

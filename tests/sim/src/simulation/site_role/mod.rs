@@ -9,6 +9,7 @@ mod fencing;
 mod forgery;
 mod network;
 mod oracle;
+mod rebuilding;
 mod site;
 
 use super::Outcome;
@@ -81,6 +82,22 @@ mutations! {
     UndoKeepsFence,
     /// ADR 90: a Kagami source judges the fence by its generation
     LateFenceWins,
+    /// rules.md#rebuilt-claims-nothing: the role of a restore point opens no listener
+    RebuildLeavesNoMark,
+    /// rules.md#rebuilt-claims-nothing: each mirror starts paused
+    RebuildPausesNothing,
+    /// rules.md#rebuilt-claims-nothing: unfinished operations fail
+    RebuildKeepsOperations,
+    /// rules.md#rebuilt-claims-nothing: the request to wait and its proof are dropped
+    RebuildKeepsProof,
+    /// rules.md#rebuilt-claims-nothing: an order to fence the source is dropped
+    RebuildKeepsFenceOrder,
+    /// rules.md#rebuilt-claims-nothing: each rebuild needs a step of its own
+    RebuildKeepsEarlierStep,
+    /// rules.md#rebuilt-claims-nothing: a resume makes no site production
+    ResumeAffirmsRole,
+    /// rules.md#rebuilt-claims-nothing: a failover or a forced unfence opens the listener
+    StepAffirmsNothing,
 }
 
 type Checked<T = ()> = Result<T, Violation>;

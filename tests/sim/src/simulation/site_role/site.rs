@@ -36,6 +36,7 @@ const BROKER: BrokerId = BrokerId(1);
 
 pub type Decided = Result<Vec<MetadataRecord>, ControlError>;
 
+#[derive(Clone)]
 pub struct Site {
     pub name: &'static str,
     /// The mirror need not exist yet.
