@@ -20,6 +20,7 @@
 # With --dance, an operator moves production between two such clusters under faults, for 200 rounds unless --rounds says
 # otherwise (docs/development/testing.md). The seed draws the features, such as a start point or strict mirrors. --sync
 # forces strict mirrors, --small gives each cluster one controller and one broker, and --kafka makes one site Apache Kafka.
+# If the seed draws tiered topics, the standby is destroyed before one round in five, and rebuilt from its bucket.
 # With --old-site, one site runs the programs in the folder KAGAMI_OLD_BIN, also with --lost-sites.
 # With --teams, up to three mirrors change sides between two small clusters.
 #
@@ -32,7 +33,7 @@
 # KAGAMI_BIN is a folder with the built programs, `chaos` among them. Without it, the script makes a release build.
 set -euo pipefail
 here=$(cd -- "$(dirname -- "${BASH_SOURCE[0]}")" && pwd -P)
-case ${1:-} in -h | --help) sed -n '2,31s/^# \{0,1\}//p' "$0"; exit ;; esac
+case ${1:-} in -h | --help) sed -n '2,32s/^# \{0,1\}//p' "$0"; exit ;; esac
 [ -z "${KAGAMI_BIN:-}" ] || KAGAMI_BIN=$(realpath "$KAGAMI_BIN")
 cd "$here/.."
 if [ -z "${KAGAMI_BIN:-}" ]; then

@@ -12,6 +12,7 @@ mod monitoring;
 mod moving_clients;
 mod operations;
 mod pairs;
+mod rebuilt;
 pub mod remedies;
 pub mod restore;
 mod roles;

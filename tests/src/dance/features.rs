@@ -86,6 +86,8 @@ pub struct Features {
     pub store_goes_back: bool,
     /// Only if `tiered`. The history outgrows the disks of berlin.
     pub small_disks: bool,
+    /// Only if `tiered`. Before some rounds, the standby loses all its disks and is rebuilt from the bucket.
+    pub rebuilds: bool,
     /// No producer and no group comes to berlin before it first takes writes.
     pub unused_standby: bool,
 }
@@ -119,6 +121,7 @@ impl Features {
             // The last release evicts without a look at the bucket.
             store_goes_back: tiered && goes_back && !choice.old_site,
             small_disks,
+            rebuilds: tiered && !choice.kafka && !choice.old_site,
             unused_standby: Random::new(seed.rotate_left(12)).chance(333) && !choice.kafka,
         }
     }

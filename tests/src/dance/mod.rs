@@ -19,6 +19,7 @@ mod older_store;
 mod operator;
 mod plan;
 mod readiness;
+mod rebuild;
 mod roles;
 mod round_trip;
 mod small_disks;
@@ -217,6 +218,9 @@ impl Dance {
 
     async fn round(&mut self, round: &Round) -> Result<()> {
         Box::pin(self.outgrow_small_disks()).await.context("while the history outgrows the disks")?;
+        if round.rebuilds_standby {
+            Box::pin(self.rebuild_standby()).await.context("after the standby was destroyed")?;
+        }
         if round.store_goes_back {
             Box::pin(self.take_store_back()).await.context("after the store has gone back")?;
         }

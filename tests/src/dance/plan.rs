@@ -87,6 +87,8 @@ pub struct Round {
     pub outage: Option<Fault>,
     /// Before the chore.
     pub store_goes_back: bool,
+    /// Before the chore.
+    pub rebuilds_standby: bool,
 }
 
 impl Round {
@@ -156,6 +158,7 @@ pub fn rounds(seed: u64, features: Features) -> impl Iterator<Item = Round> {
         (Random::new(seed.rotate_left(24)), Vec::new(), Vec::new());
     let (mut for_outages, mut outages) = (Random::new(seed.rotate_left(8)), Vec::new());
     let (mut for_store, mut setbacks) = (Random::new(seed.rotate_left(40)), Vec::new());
+    let (mut for_rebuilds, mut rebuilds) = (Random::new(seed.rotate_left(44)), Vec::new());
     let (mut new_partitions, mut late_topics) = (0, 0);
     std::iter::repeat_with(move || {
         let random = &mut random;
@@ -192,6 +195,8 @@ pub fn rounds(seed: u64, features: Features) -> impl Iterator<Item = Round> {
             outage: draw(&mut for_outages, &mut outages, &OUTAGES).filter(|_| features.tiered),
             store_goes_back: features.store_goes_back
                 && draw(&mut for_store, &mut setbacks, &[true, false, false]),
+            rebuilds_standby: features.rebuilds
+                && draw(&mut for_rebuilds, &mut rebuilds, &[true, false, false, false, false]),
             figure,
             trouble: draw(random, &mut troubles, &TROUBLES),
             meets_second: random.chance(500),
@@ -283,6 +288,7 @@ mod tests {
             names.extend(round.outage.map(|fault| format!("a store with {fault:?}")));
             let restores = features.tiered && features.kafka.is_none();
             names.extend(restores.then(|| format!("a restore, {:?}", features.interface)));
+            names.extend(round.rebuilds_standby.then(|| "a rebuilt standby".to_owned()));
             names.extend(round.store_goes_back.then(|| "a round after the store has gone back".to_owned()));
             names.extend(
                 (features.small_disks && round.figure == Figure::GoHome)
@@ -329,6 +335,20 @@ mod tests {
                 .map(|tiered| Vec::from_iter(rounds(seed, Features { tiered, ..drawn }).take(10)));
             assert!(OUTAGES.iter().all(|outage| with[..5].iter().any(|round| round.outage == *outage)));
             assert_eq!(Vec::from_iter(with.into_iter().map(|it| Round { outage: None, ..it })), without);
+        }
+    }
+
+    #[test]
+    fn one_round_in_five_rebuilds_the_standby_and_no_other_draw_changes() {
+        for seed in 0..100 {
+            let drawn = Features::draw(seed, Choice::default());
+            let [with, without] = [true, false]
+                .map(|rebuilds| Vec::from_iter(rounds(seed, Features { rebuilds, ..drawn }).take(10)));
+            assert_eq!(with.iter().filter(|round| round.rebuilds_standby).count(), 2);
+            assert_eq!(
+                Vec::from_iter(with.into_iter().map(|it| Round { rebuilds_standby: false, ..it })),
+                without
+            );
         }
     }
 
