@@ -34,6 +34,7 @@ pub mod s3;
 pub mod salvage;
 pub mod secured;
 pub mod segments;
+pub mod site_loss;
 pub mod sites;
 pub mod small_disk;
 pub mod status;
