@@ -13,7 +13,8 @@ use protocol::{ApiKey, ErrorCode, StrBytes};
 use super::rebalance::text;
 use super::service::{GroupCoordinator, answered};
 use super::shard::GroupShard;
-use crate::tier::points::format::{SavedGroup, SavedOffset, is_tiered};
+use crate::tier::moment::is_saved;
+use crate::tier::points::format::{SavedGroup, SavedOffset};
 
 /// A page ends with the group that passes this size.
 const PAGE_BYTES: usize = 4 << 20;
@@ -27,13 +28,13 @@ pub struct SavedPage {
 }
 
 impl GroupShard {
-    /// Only the offsets of tiered topics, because no other topic comes back with records.
+    /// Only the offsets of the topics that a point holds, because no other topic comes back with records.
     fn saved(&self, image: &MetadataImage, id: &str) -> SavedGroup {
         let request = OffsetFetchRequestGroup::default().with_group_id(GroupId(text(id))).with_topics(None);
         let mut offsets = Vec::new();
         for topic in self.fetch(image, &request, false).topics {
             let topic_id = TopicId(topic.topic_id);
-            if !is_tiered(image, topic_id) {
+            if !is_saved(image, topic_id) {
                 continue;
             }
             let committed = topic.partitions.iter().filter(|partition| partition.committed_offset >= 0);

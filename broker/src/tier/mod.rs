@@ -6,7 +6,7 @@
 //! - `objects`: uploads and reads of a log's objects, within the broker's memory and rates.
 //! - `reader`: reads of evicted offsets, for all readers of a log. `sampler`: the test reads.
 //! - `proposer` and `ownership`: what a broker asks the controller, and whether the bucket is this cluster's.
-//! - `points`: restore points, and the sweep.
+//! - `points`: restore points, and the sweep. `moment`: where a point ends each log.
 
 pub mod base_note;
 mod batch_search;
@@ -17,6 +17,7 @@ mod listings;
 mod lru;
 pub mod marks;
 pub mod memory;
+pub mod moment;
 pub mod objects;
 pub mod owner_object;
 pub mod ownership;

@@ -3,7 +3,9 @@
 use clap::Args;
 use common::ids::OwnerId;
 use common::restore::points_value;
-use protocol::restore::{DescribeRestorePointsRequest, DescribeRestorePointsResponse, DescribedPoint};
+use protocol::restore::{
+    DescribeRestorePointsRequest, DescribeRestorePointsResponse, DescribedMoment, DescribedPoint,
+};
 
 use super::{partitions, restore_command, silent, time, timeout_ms};
 use crate::failure::Failure;
@@ -81,6 +83,11 @@ fn show(
     if is_folded {
         println!("Points with equal rows can have different group offsets. To list all points, add -o json.");
     }
+    if told.points.iter().any(|point| point.moment.as_ref().is_some_and(|moment| moment.late > 0)) {
+        println!(
+            "A late partition does not end at the time of its point. To see how far it is complete, add -o json."
+        );
+    }
     match (topic, session) {
         (Some(topic), _) => advise(told, topic, session),
         (None, Some(session)) => show_adoptions(told, session),
@@ -111,8 +118,21 @@ fn row(point: &DescribedPoint, has_topic: bool, with_owner: bool) -> Vec<String>
     }
     notes.extend((point.listed == 0).then(|| format!("not listed, of owner {}", OwnerId(point.owner))));
     notes.extend((!point.silent_coordinators.is_empty()).then(|| silent(&point.silent_coordinators)));
+    notes.extend(point.moment.as_deref().and_then(lacking));
     cells.push(notes.join("; "));
     cells
+}
+
+/// A late partition usually lacks results too, so a row has room only for the worse of the two.
+fn lacking(moment: &DescribedMoment) -> Option<String> {
+    let is_late = moment.late > 0;
+    let (what, all) =
+        if is_late { ("late:", moment.late) } else { ("group offsets may be ahead of", moment.lack_results) };
+    let named = moment.partitions.iter().filter(|it| it.is_late == is_late).take(PARTITIONS_IN_A_ROW);
+    let mut names = Vec::from_iter(named.map(|it| format!("{}-{}", it.topic.as_str(), it.partition_index)));
+    let more = all.saturating_sub(names.len() as i32);
+    names.extend((more > 0).then(|| count(more, "other partition")));
+    (all > 0).then(|| format!("{what} {}", names.join(", ")))
 }
 
 /// Keeps the first and the last of equal rows.

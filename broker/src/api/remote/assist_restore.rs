@@ -1,19 +1,21 @@
 //! AssistRestore: what only a group's coordinator or a partition's leader knows.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use common::ids::{BrokerId, MetadataOffset};
+use common::ids::{BrokerId, MetadataOffset, TopicId, TopicIdPartition};
 use common::metadata::MetadataImage;
-use common::process::concurrent::join_all;
+use common::process::concurrent::{join_all, spawn_blocking};
 use common::service::Call;
 use common::words::refusal;
-use protocol::restore::{AssistRestoreRequest, AssistRestoreResponse};
+use protocol::restore::{AssistRestoreRequest, AssistRestoreResponse, NotedEnd, SavedEnd};
 use protocol::{ErrorCode, Response};
 use tokio::time::{Instant, sleep};
 
 use super::{METADATA_PATIENCE, Refusal};
 use crate::api::BrokerContext;
 use crate::log::SharedLog;
+use crate::tier::moment::saved_partitions;
 use crate::tier::points::format::SavedGroup;
 
 /// Their commits share the batches of the coordinators' logs.
@@ -62,7 +64,41 @@ pub(super) async fn handle(
         response.incomplete_partitions =
             logs.iter().filter(|log| is_incomplete(broker, &image, log)).count() as i32;
     }
+    if request.notes_ends {
+        response.noted = note_ends(broker, request.interval_ms);
+    }
+    if !request.save.is_empty() {
+        response.saved = save_ends(broker, request).await?;
+    }
+    if request.notes_ends || !request.save.is_empty() {
+        response.metadata_offset = broker.replicas.image().offset.0;
+    }
     Ok(response)
+}
+
+pub(super) fn id_of(noted: &NotedEnd) -> TopicIdPartition {
+    TopicIdPartition::new(TopicId(noted.topic_id), noted.partition_index)
+}
+
+fn note_ends(broker: &BrokerContext, interval_ms: i64) -> Vec<NotedEnd> {
+    let copied = |id: TopicIdPartition| {
+        let now_ms = broker.mirroring.clock.steady_ms();
+        let reading = broker.mirroring.manager.view().get(id)?.lag.reading(now_ms);
+        Some((reading.destination?, now_ms.saturating_sub(reading.complete_ms?).max(0)))
+    };
+    let ids = saved_partitions(&broker.metadata.image()).into_iter();
+    ids.filter_map(|id| broker.replicas.partition(id)?.note_end(interval_ms, copied(id))).collect()
+}
+
+async fn save_ends(broker: &BrokerContext, request: &AssistRestoreRequest) -> Result<Vec<SavedEnd>, Refusal> {
+    let (replicas, interval_ms, is_last) = (broker.replicas.clone(), request.interval_ms, request.is_last);
+    let ends = BTreeMap::from_iter(request.save.iter().map(|noted| (id_of(noted), noted.clone())));
+    let save = move |(id, noted): (TopicIdPartition, NotedEnd)| {
+        let saved = replicas.partition(id)?.save_end(&noted, interval_ms, is_last)?;
+        Some(SavedEnd { topic_id: noted.topic_id, partition_index: id.partition, ..saved })
+    };
+    let saved = spawn_blocking(move || Vec::from_iter(ends.into_iter().filter_map(save))).await;
+    saved.map_err(|error| Refusal::new(ErrorCode::UnknownServerError, error))
 }
 
 async fn commit(broker: &BrokerContext, mut bytes: &[u8], validate_only: bool) -> Result<Vec<i16>, Refusal> {

@@ -1,6 +1,8 @@
 //! The unfenced broker with the lowest id writes the restore points and sweeps. If two brokers do so for a while, no
 //! harm comes of it.
 
+mod moment;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,12 +20,14 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
+use self::moment::Moments;
 use super::assist_restore::ask;
 use super::findings;
 use super::read_back::keep_reading_back;
 use super::{METADATA_PATIENCE, Points, Refusal, objects, propose};
 use crate::api::BrokerContext;
 use crate::metadata::lifecycle::is_unfenced;
+use crate::tier::moment::MOMENT_LEVEL;
 use crate::tier::ownership::{OwnerCheck, OwnerProblem};
 use crate::tier::points::format::{self, MOST_SECTION_BYTES, PointName, Summary, TieredTopic};
 use crate::tier::points::needs_of;
@@ -118,6 +122,7 @@ impl Rest {
 fn has_job(broker: &BrokerContext, image: &MetadataImage, rest: Option<&Rest>) -> bool {
     let me = broker.replicas.broker_id();
     image.tiers.confirmed_owner().is_some()
+        && !image.is_rebuilding()
         && is_unfenced(image, me, broker.controller.broker_epoch())
         && image.brokers.iter().all(|(id, other)| *id >= me || other.fenced)
         && !rest.is_some_and(|rest| rest.holds(image))
@@ -160,8 +165,10 @@ pub(super) fn tell(known: &mut Option<String>, trouble: Option<String>, what: &s
 async fn keep_writing(broker: &BrokerContext) {
     let interval = Duration::from_millis(broker.config.current().tiering.restore_interval_ms);
     let mut pause = FIRST_POINT_PAUSE.min(interval);
+    let mut moments = Moments::new(broker);
     loop {
-        let trouble = match timeout(POINT_PATIENCE, write_point(broker)).await {
+        let began = Instant::now();
+        let trouble = match timeout(POINT_PATIENCE, write_point(broker, &mut moments)).await {
             Ok(written) => written.err().map(|refusal| refusal.why),
             Err(_) => Some("the object store is too slow".to_owned()),
         };
@@ -177,7 +184,8 @@ async fn keep_writing(broker: &BrokerContext) {
             let mut owner = broker.replicas.tiering().ownership.watch();
             let adopted =
                 owner.wait_for(|it| matches!(it.check, OwnerCheck::Invalid(OwnerProblem::Adopted(_))));
-            let _ = timeout(interval, adopted).await;
+            // The interval counts from start to start, so that the next point comes before the upload deadlines pass.
+            let _ = timeout(interval.saturating_sub(began.elapsed()).max(interval / 4), adopted).await;
         } else {
             sleep(pause).await;
         }
@@ -252,7 +260,7 @@ async fn sweep(broker: &BrokerContext, image: &MetadataImage, deleted: &mut Dele
 }
 
 /// The groups come first. So no offset lies in records that a later cut has put in the place of the snapshot's.
-async fn write_point(broker: &BrokerContext) -> Result<(), Refusal> {
+async fn write_point(broker: &BrokerContext, moments: &mut Moments<'_>) -> Result<(), Refusal> {
     let before = broker.metadata.image();
     let ownership = broker.replicas.tiering().ownership.check(&before);
     // An adopted cluster still writes points, without listing them. They stop the adopter's sweep.
@@ -261,19 +269,27 @@ async fn write_point(broker: &BrokerContext) -> Result<(), Refusal> {
     }
     let objects = objects(broker)?;
     let Gathered { pages, silent, metadata_offset } = gather(broker, &before).await;
+    let has_moment = ownership.is_ok() && before.metadata_level() >= MOMENT_LEVEL;
+    let seen = if has_moment { Some(moments.observe(size_bytes(&pages) > 0).await) } else { None };
+    let metadata_offset = seen.as_ref().map_or(metadata_offset, |it| it.metadata_offset.max(metadata_offset));
     let outdated = |why: &str| Refusal::new(ErrorCode::InvalidUpdateVersion, why);
     if !broker.metadata.wait_for(metadata_offset, METADATA_PATIENCE).await {
-        return Err(outdated("this broker's metadata is behind that of the group coordinators"));
+        return Err(outdated("this broker's metadata is behind that of the other brokers"));
     }
     let image = broker.metadata.image();
     let point = NewPoint::of(&image, broker.config.current().tiering.restore_window_ms);
     let owner = image.tiers.owner.clone().filter(|owner| before.tiers.owner.as_ref() == Some(owner));
     let (point, owner) = point.zip(owner).ok_or_else(|| outdated("the cluster has a new owner"))?;
     let name = PointName { owner, offset: image.offset, term: image.term };
-    let (key, written_ms, groups_read_at) = (name.key(), SystemClock::new().now_ms(), before.offset);
+    let (key, groups_read_at, mut snapshot) = (name.key(), before.offset, MetadataImage::clone(&image));
+    let seen = seen.filter(|_| image.metadata_level() >= MOMENT_LEVEL);
+    let (moment_ms, moment) = seen.map(|seen| moments.conclude(seen, &before, &mut snapshot)).unzip();
+    let written_ms = moment_ms.unwrap_or_else(|| SystemClock::new().now_ms());
     let encoding = spawn_blocking(move || {
-        let summary = Summary { written_ms, groups_read_at, silent, topics: TieredTopic::all(&image) };
-        format::encode(&name, &image, &summary, pages)
+        let topics = TieredTopic::all(&snapshot, moment.as_ref());
+        let summary = Summary { written_ms, groups_read_at, silent, topics, moment };
+        // The logs also need the objects beyond the moment.
+        format::encode(&name, &snapshot, &needs_of(&image), &summary, pages)
     });
     let parts = encoding.await.map_err(|error| Refusal::new(ErrorCode::UnknownServerError, error))?;
     let mut parts = parts.map_err(|error| Refusal::new(ErrorCode::PolicyViolation, error))?;

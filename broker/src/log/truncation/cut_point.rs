@@ -1,7 +1,7 @@
 //! Producer state at an earlier offset, and where a log can be cut without losing the decision of a
 //! transaction (rules.md#stopping-cut).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use common::ids::{Offset, ProducerId};
@@ -50,6 +50,40 @@ impl Log {
             })?;
         }
         Ok(end)
+    }
+
+    /// The first offset and the producer of each. Reads the headers of up to one segment.
+    pub fn transactions_open_at(&self, end: Offset) -> Result<Vec<(Offset, ProducerId)>, LogError> {
+        self.check_not_retired()?;
+        Ok(self.producer_state_at(end.0)?.open_transactions().collect())
+    }
+
+    /// `open` are the transactions that are open at `end`. Returns the first offsets of those with a COMMIT below `below`.
+    pub fn committed_of(
+        &self,
+        open: &[(Offset, ProducerId)],
+        end: Offset,
+        below: Offset,
+    ) -> Result<Vec<Offset>, LogError> {
+        let (mut open, mut committed) =
+            (BTreeMap::from_iter(open.iter().map(|(first, id)| (*id, *first))), Vec::new());
+        if open.is_empty() {
+            return Ok(committed);
+        }
+        self.check_not_retired()?;
+        // Behind evicted or missing batches, a producer's next marker can be that of a later transaction.
+        let holes = self.missing_ranges().into_iter().filter(|hole| hole.end > end.0);
+        let below = holes.map(|hole| hole.start).fold(below.0, i64::min);
+        if self.has_evicted() && end.0 < self.evicted_end {
+            return Err(LogError::MustAttach { path: self.directory.to_path_buf(), offset: end });
+        }
+        self.each_producer_batch(end.0, below, |batch| {
+            if let BatchContent::Marker { commit, .. } = batch.content {
+                committed.extend(open.remove(&batch.producer_id).filter(|_| commit));
+            }
+            if open.is_empty() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        })?;
+        Ok(committed)
     }
 
     /// The state of producers as of `end`: the newest snapshot at or below, and the batches since.

@@ -77,6 +77,7 @@ pub fn doubts_transactions(tier: &PartitionTier, producers: &ProducerState, owed
 
 /// Uploads end at the last stable offset. So an uploaded transaction has ended, and if it is open here, its marker is
 /// lost. `owed` are the markers of a failover, and `open_in_bucket` the transactions that are open at the remote end.
+/// The tier of a restored partition names those that were committed (rules.md#tier-moment).
 pub fn lost_markers(
     tier: &PartitionTier,
     producers: &ProducerState,
@@ -84,13 +85,15 @@ pub fn lost_markers(
     open_in_bucket: &[ProducerId],
 ) -> Vec<Marker> {
     let marker = |(first, id): (Offset, ProducerId)| {
+        let committed = tier.committed.contains(&first);
         if let Some(owed) = owed.iter().find(|marker| marker.producer.id == id) {
-            return Some(*owed);
+            let end = EndTxnMarker { committed: committed || owed.end.committed, ..owed.end };
+            return Some(Marker { end, ..*owed });
         }
         let known = producers.get(id).filter(|_| first >= tier.log_start || open_in_bucket.contains(&id))?;
         Some(Marker {
             producer: Producer { id, epoch: known.producer_epoch },
-            end: EndTxnMarker { committed: false, coordinator_epoch: known.coordinator_epoch.max(0) },
+            end: EndTxnMarker { committed, coordinator_epoch: known.coordinator_epoch.max(0) },
             raises_epoch: false,
         })
     };
@@ -170,5 +173,11 @@ mod tests {
         assert_eq!(ends(&owed, &[]), [(90, true), (100, false), (499, false)]);
         assert!(!doubts_transactions(&tier(), &producers, &owed), "a failover needs no object");
         assert!(lost_markers(&PartitionTier::empty(Offset(600)), &producers, &[], &[]).is_empty());
+
+        // The failover of a rebuilt copy would abort the first of these.
+        let restored = PartitionTier { committed: vec![Offset(90), Offset(499)], ..tier() };
+        let abort = Marker { end: EndTxnMarker { committed: false, coordinator_epoch: 0 }, ..owed[0] };
+        let markers = lost_markers(&restored, &producers, &[abort], &[]);
+        assert_eq!(Vec::from_iter(markers.iter().map(|marker| marker.end.committed)), [true, false, true]);
     }
 }

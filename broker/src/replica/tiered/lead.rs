@@ -10,6 +10,7 @@ use tokio::time::timeout;
 use tokio_util::sync::DropGuard;
 
 use super::facts::UploadFacts;
+use super::point_end::ForPoints;
 use super::uploader::Uploader;
 use crate::replica::manager::ReplicaManager;
 use crate::replica::partition::{Inner, Partition};
@@ -32,6 +33,7 @@ pub(super) struct Leading {
     /// As the uploader last saw them.
     pub facts: Option<UploadFacts>,
     pub remote_bytes: Option<u64>,
+    pub for_points: ForPoints,
 }
 
 impl Leading {
@@ -120,6 +122,7 @@ impl ReplicaManager {
                 has_proposed_run: false,
                 facts: None,
                 remote_bytes: None,
+                for_points: ForPoints::default(),
             });
             let lead = Lead { partition: partition.clone(), epoch, news };
             self.tasks.spawn("tier-leader", async move {

@@ -4,6 +4,7 @@
 //! - `sight`, `object` and `plan`: what the uploader sees, the steps that it takes, and its decisions.
 //! - `eviction`: the broker's task for all replicas. `confirming`: what a replica checks before it drops records.
 //! - `gap`: uploads that a recovery has forgotten. `unsaved`: records that no restore point has yet.
+//! - `point_end`: where a restore point ends the log.
 
 mod confirming;
 mod eviction;
@@ -12,6 +13,7 @@ mod gap;
 mod lead;
 mod object;
 mod plan;
+mod point_end;
 mod pressure;
 mod sight;
 mod starts;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use common::ids::Offset;
+use common::ids::{Offset, ProducerId};
 use common::metadata::tier::{Mark, Run, TierChange};
 use common::process::concurrent::spawn_blocking;
 use common::process::fault;
@@ -60,6 +60,8 @@ pub(super) struct Object {
 pub(super) struct Stored {
     pub object: RemoteObject,
     pub mark: Mark,
+    /// The transactions that are open at its end.
+    pub open: Vec<(Offset, ProducerId)>,
     source: UploadSource,
 }
 
@@ -71,7 +73,8 @@ pub(super) struct Predecessor {
 
 impl Object {
     pub fn into_stored(self) -> Stored {
-        Stored { object: self.built.object, mark: mark_of(self.built.last_batch), source: self.source }
+        let open = self.built.producers.open_transactions().collect();
+        Stored { object: self.built.object, mark: mark_of(self.built.last_batch), open, source: self.source }
     }
 }
 
@@ -147,7 +150,7 @@ impl Lead {
 
     /// Moves the remote end from `from` to the end of `last`.
     pub(super) async fn commit(self, run: Run, from: Offset, last: Stored) -> Result<(), Failure> {
-        let Stored { object, mark, source } = last;
+        let Stored { object, mark, source, .. } = last;
         fault::point("tier.upload.flush", self.partition.id).await;
         // After a power cut some replica must still have the markers of the uploaded transactions.
         on_disk(self.tiering(), move || source.flush()).await??;

@@ -8,6 +8,7 @@ use common::metadata::tier::{Mark, PartitionTier};
 
 use super::facts::Stall;
 use crate::log::Stretch;
+use crate::tier::moment::history;
 use crate::tier::ownership::OwnerProblem;
 
 /// The ages that `Arrivals` tells are too high by at most this part of the deadline, or of the oldest age.
@@ -161,11 +162,7 @@ pub(super) fn evictable<'a>(
     applied: &MetadataImage,
     id: TopicIdPartition,
 ) -> Option<(&'a PartitionTier, Mark)> {
-    let history = |image: &MetadataImage| {
-        let newest_cut = image.partition(id)?.mirror.cuts.iter().map(|cut| cut.id).max();
-        Some((image.topic_by_id(id.topic_id)?.created_at, newest_cut))
-    };
-    let tier = synced.tier(id).filter(|_| history(synced) == history(applied))?;
+    let tier = synced.tier(id).filter(|_| history(synced, id) == history(applied, id))?;
     Some((&**tier, tier.mark?))
 }
 

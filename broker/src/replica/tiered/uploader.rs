@@ -152,7 +152,8 @@ impl Uploader {
             // Older records may have lowered the remote end.
             self.chain = Chain::new();
         }
-        for Stored { object, mark, .. } in self.chain.follow(sight.tier.remote_end) {
+        for Stored { object, mark, open, .. } in self.chain.follow(sight.tier.remote_end) {
+            self.lead.update(|leading| leading.for_points.open_at = Some((object.name.end, open)));
             // The log start may have passed the object instead.
             if let Some(range) = sight.tier.range_at(mark.last_offset).filter(|range| Some(&range.run) == run)
                 && let Some(objects) = &self.lead.tiering().objects
@@ -175,8 +176,15 @@ impl Uploader {
             Ok(bytes) => (bytes, None),
             Err(stall) => (Some(0), Some(stall)),
         };
-        let since_ms = self.lead.if_serving(|inner| inner.tiered.arrivals.since_ms(from)).flatten();
-        let due_ms = due_ms(waiting_bytes, since_ms, object_bytes, sight.settings.deadline_ms);
+        let since_ms =
+            self.lead.if_serving(|inner| {
+                let (since_ms, wish) =
+                    (inner.tiered.arrivals.since_ms(from)?, inner.tiered.leading.as_ref()?.for_points.wish);
+                Some(wish.map_or(since_ms, |wish| {
+                    wish.deadline_start_ms(from, since_ms, sight.settings.deadline_ms)
+                }))
+            });
+        let due_ms = due_ms(waiting_bytes, since_ms.flatten(), object_bytes, sight.settings.deadline_ms);
         let is_due = due_ms.is_some_and(|due_ms| due_ms <= now_ms);
         let may_ask = self.asking.is_none() && self.ask_retry.at_ms <= now_ms;
         if let Some(run) = self.run.clone() {

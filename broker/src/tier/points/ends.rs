@@ -34,7 +34,7 @@ pub struct Survey {
     pub size_bytes: u64,
     /// No object has these offsets.
     pub missing: Vec<RemoteRange>,
-    /// The producers whose transactions are open at the end. `None`: not counted.
+    /// The producers whose transactions are open at the end, and get an ABORT. `None`: not counted.
     pub open: Option<Vec<ProducerId>>,
 }
 
@@ -116,7 +116,10 @@ pub async fn survey(
         let bytes = objects.size_bytes(&range.run, range.from..range.end).await;
         survey.size_bytes = survey.size_bytes.saturating_add(bytes.map_err(ObjectError::NotNow)?);
     }
-    survey.open = open_at(objects, &last, end, count_until).await;
+    let is_aborted = |first: &Offset| end < tier.remote_end || !tier.committed.contains(first);
+    let open = open_at(objects, &last, end, count_until).await;
+    survey.open =
+        open.map(|open| open.iter().filter(|(first, _)| is_aborted(first)).map(|(_, id)| *id).collect());
     Ok(survey)
 }
 
@@ -180,16 +183,21 @@ async fn last_batch(
     Ok(None)
 }
 
-async fn open_at(objects: &Objects, last: &Opened, end: Offset, until: Instant) -> Option<Vec<ProducerId>> {
+async fn open_at(
+    objects: &Objects,
+    last: &Opened,
+    end: Offset,
+    until: Instant,
+) -> Option<Vec<(Offset, ProducerId)>> {
     let trailer = &*last.trailer;
     if end >= trailer.offsets.end {
-        return Some(trailer.after.open_transactions().iter().map(|(_, producer)| *producer).collect());
+        return Some(trailer.after.open_transactions().to_vec());
     }
     let has_markers = !trailer.aborted.is_empty()
         || trailer.after.state().ok()?.active().iter().any(|producer| producer.coordinator_epoch >= 0);
     if !has_markers {
         let open = trailer.after.open_transactions().iter().filter(|(first, _)| *first < end);
-        return Some(open.map(|(_, producer)| *producer).collect());
+        return Some(open.copied().collect());
     }
     let (mut state, mut at) = (trailer.before.state().ok()?, trailer.offsets.start);
     while at < end {
@@ -201,5 +209,5 @@ async fn open_at(objects: &Objects, last: &Opened, end: Offset, until: Instant) 
         let bytes = last.read(objects, blocks).await.ok()?;
         state.replay(&bytes, at).ok()?;
     }
-    Some(state.open_transactions().map(|(_, producer)| producer).collect())
+    Some(state.open_transactions().collect())
 }

@@ -1,6 +1,7 @@
 //! PURE: the bytes of a restore point: a header, and sections that can be read one by one. All numbers are big-endian.
 //! docs/reference/storage.md has the layout.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use bytes::{BufMut, Bytes};
@@ -12,11 +13,13 @@ use crc_fast::{CrcAlgorithm, Digest, crc32_iscsi};
 use thiserror::Error;
 use uuid::Uuid;
 
-use super::sweep::needs_of;
+use crate::tier::moment::Moment;
 use crate::tier::paths::point_key;
 
 const MAGIC: [u8; 4] = *b"KGMP";
-const VERSION: u16 = 1;
+const FIRST_VERSION: u16 = 1;
+/// Its summary ends with the moment.
+const MOMENT_VERSION: u16 = 2;
 const SECTIONS: usize = 5;
 /// Each version begins with so many bytes: first the magic and the version, and last the CRC of the others.
 pub const HEADER_BYTES: usize = 4 + 2 + 16 + 8 + 8 + SECTIONS * 8 + 4;
@@ -82,7 +85,7 @@ impl Header {
             return Err(PointError::Damaged("its header has a wrong CRC"));
         }
         match u16::from_be_bytes([body[4], body[5]]) {
-            VERSION => whole(&body[6..], Input::header),
+            FIRST_VERSION | MOMENT_VERSION => whole(&body[6..], Input::header),
             version => Err(PointError::Newer(version)),
         }
     }
@@ -107,13 +110,15 @@ impl Header {
 /// What a listing shows of a point.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Summary {
-    /// By the writer's clock.
+    /// By the writer's clock. With a moment, it is the time of that moment.
     pub written_ms: i64,
     /// The groups' offsets follow all cuts up to this metadata offset, and perhaps not the later ones.
     pub groups_read_at: MetadataOffset,
     /// The partitions of `__consumer_offsets` whose groups are missing, each with its leader or -1.
     pub silent: Vec<(i32, BrokerId)>,
     pub topics: Vec<TieredTopic>,
+    /// `None`: each partition ends with its last upload, as below metadata level 5.
+    pub moment: Option<Moment>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -131,21 +136,27 @@ pub fn is_tiered(image: &MetadataImage, topic: TopicId) -> bool {
 
 impl TieredTopic {
     pub fn of(image: &MetadataImage, topic: &TopicImage) -> Option<TieredTopic> {
+        is_tiered(image, topic.id).then(|| TieredTopic::new(image, topic))
+    }
+
+    fn new(image: &MetadataImage, topic: &TopicImage) -> TieredTopic {
         let offsets = |index: usize| match image.tier(TopicIdPartition::new(topic.id, index as i32)) {
             Some(tier) => tier.log_start..tier.remote_end,
             None => Offset::ZERO..Offset::ZERO,
         };
-        is_tiered(image, topic.id).then(|| TieredTopic {
+        TieredTopic {
             name: topic.name.to_string(),
             id: topic.id,
             partitions: (0..topic.partitions.len()).map(offsets).collect(),
-        })
+        }
     }
 
-    /// In the order of their names.
-    pub fn all(image: &MetadataImage) -> Vec<TieredTopic> {
+    /// In the order of their names. A topic without an upload is among them if the moment names it.
+    pub fn all(image: &MetadataImage, moment: Option<&Moment>) -> Vec<TieredTopic> {
+        let named = BTreeSet::from_iter(moment.into_iter().flat_map(Moment::named).map(|id| id.topic_id));
         let topics = image.topics.by_name.values().filter_map(|id| image.topic_by_id(*id));
-        topics.filter_map(|topic| TieredTopic::of(image, topic)).collect()
+        let topics = topics.filter(|topic| is_tiered(image, topic.id) || named.contains(&topic.id));
+        topics.map(|topic| TieredTopic::new(image, topic)).collect()
     }
 }
 
@@ -167,6 +178,14 @@ impl Summary {
             out.put_slice(topic.id.0.as_bytes());
             put_list(out, &topic.partitions, put_offsets);
         });
+        if let Some(moment) = &self.moment {
+            out.put_i64(moment.complete_ms);
+            put_list(&mut out, &Vec::from_iter(&moment.late), |out, (id, complete_ms)| {
+                put_partition(out, id);
+                out.put_i64(complete_ms.unwrap_or(-1));
+            });
+            put_list(&mut out, &Vec::from_iter(moment.lack_results.iter().copied()), put_partition);
+        }
         out
     }
 
@@ -249,8 +268,7 @@ impl SavedGroup {
     pub fn put(&self, out: &mut Vec<u8>) {
         put_text(out, &self.id);
         put_list(out, &self.offsets, |out, saved| {
-            out.put_slice(saved.id.topic_id.0.as_bytes());
-            out.put_i32(saved.id.partition);
+            put_partition(out, &saved.id);
             out.put_i64(saved.offset.0);
             put_text(out, &saved.metadata);
         });
@@ -269,13 +287,15 @@ impl SavedGroup {
 pub fn encode(
     name: &PointName,
     image: &MetadataImage,
+    needs: &[RemoteRange],
     summary: &Summary,
     groups: Vec<Bytes>,
 ) -> Result<Vec<Bytes>, PointError> {
+    let version = if summary.moment.is_some() { MOMENT_VERSION } else { FIRST_VERSION };
     let [summary, lists, needs, snapshot] =
-        [summary.encode(), Lists::of(image).encode(), encode_needs(&needs_of(image)), snapshot::write(image)]
+        [summary.encode(), Lists::of(image).encode(), encode_needs(needs), snapshot::write(image)]
             .map(|section| vec![Bytes::from(section)]);
-    assemble(name, [summary, lists, needs, snapshot, groups])
+    assemble(name, version, [summary, lists, needs, snapshot, groups])
 }
 
 /// Version 0.4.0 reads only the header and the sections, so it overlooks this.
@@ -290,9 +310,13 @@ pub fn parse_footer(bytes: &[u8]) -> Option<u64> {
 }
 
 /// The sections are in the order of `Section`, each in parts.
-pub fn assemble(name: &PointName, sections: [Vec<Bytes>; SECTIONS]) -> Result<Vec<Bytes>, PointError> {
+pub fn assemble(
+    name: &PointName,
+    version: u16,
+    sections: [Vec<Bytes>; SECTIONS],
+) -> Result<Vec<Bytes>, PointError> {
     let mut header = MAGIC.to_vec();
-    header.put_u16(VERSION);
+    header.put_u16(version);
     header.put_slice(name.owner.id.0.as_bytes());
     header.put_i64(name.offset.0);
     header.put_u64(name.term.0);
@@ -325,6 +349,11 @@ fn put_text(out: &mut Vec<u8>, text: &str) {
 fn put_owner(out: &mut Vec<u8>, owner: &Owner) {
     put_text(out, &owner.cluster_id);
     out.put_slice(owner.id.0.as_bytes());
+}
+
+fn put_partition(out: &mut Vec<u8>, id: &TopicIdPartition) {
+    out.put_slice(id.topic_id.0.as_bytes());
+    out.put_i32(id.partition);
 }
 
 fn put_offsets(out: &mut Vec<u8>, offsets: &Range<Offset>) {
@@ -403,7 +432,24 @@ impl<'a> Input<'a> {
             groups_read_at: MetadataOffset(self.i64()?),
             silent: self.list(|input| Some((input.i32()?, BrokerId(input.i32()?))))?,
             topics: self.list(Input::topic)?,
+            moment: if self.0.is_empty() { None } else { Some(self.moment()?) },
         })
+    }
+
+    fn moment(&mut self) -> Option<Moment> {
+        let complete_ms = self.i64()?;
+        let late =
+            self.list(|input| Some((input.partition()?, input.i64().filter(|at_ms| *at_ms >= -1)?)))?;
+        let lack_results = self.list(Input::partition)?;
+        (late.is_sorted_by(|a, b| a.0 < b.0) && lack_results.is_sorted_by(|a, b| a < b)).then(|| Moment {
+            complete_ms,
+            late: late.into_iter().map(|(id, at_ms)| (id, (at_ms >= 0).then_some(at_ms))).collect(),
+            lack_results: lack_results.into_iter().collect(),
+        })
+    }
+
+    fn partition(&mut self) -> Option<TopicIdPartition> {
+        Some(TopicIdPartition::new(TopicId(self.uuid()?), self.i32()?))
     }
 
     fn topic(&mut self) -> Option<TieredTopic> {
@@ -434,7 +480,7 @@ impl<'a> Input<'a> {
     }
 
     fn saved_offset(&mut self) -> Option<SavedOffset> {
-        let id = TopicIdPartition::new(TopicId(self.uuid()?), self.i32()?);
+        let id = self.partition()?;
         Some(SavedOffset { id, offset: Offset(self.i64()?), metadata: self.text()?.to_owned() })
     }
 }

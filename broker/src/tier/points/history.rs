@@ -1,16 +1,19 @@
 //! PURE: what a row of points has of one topic, and after which of them the most records were deleted.
 
+use std::collections::HashMap;
 use std::ops::Range;
 
 use common::ids::Offset;
 use common::metadata::MetadataImage;
 use common::words::total;
-use protocol::restore::{DescribedPoint, Span, TopicInPoint};
+use protocol::restore::{DescribedMoment, DescribedPoint, LackingPartition, Span, TopicInPoint};
 
 use super::format::{PointName, Summary, TieredTopic};
 
 /// Of one answer. Beyond that, only the suggested point tells its partitions.
 const MOST_SPANS: usize = 200_000;
+/// Of the partitions of one point that are late or lack results.
+const MOST_NAMED: usize = 100;
 
 pub struct History {
     topic: Option<String>,
@@ -55,6 +58,7 @@ impl History {
             partitions: (topic.partitions.len() <= self.most_partitions).then(|| spans(topic)),
             ..Default::default()
         });
+        let moment = self.moment_of(&summary);
         self.points.push(DescribedPoint {
             id: name.offset.0,
             owner: name.owner.id.0,
@@ -63,8 +67,29 @@ impl History {
             tiered_topics: summary.topics.len() as i32,
             silent_coordinators: summary.silent_coordinators(),
             topic,
+            moment,
             ..Default::default()
         });
+    }
+
+    fn moment_of(&self, summary: &Summary) -> Option<Box<DescribedMoment>> {
+        let moment = summary.moment.as_ref()?;
+        let names: HashMap<_, _> = summary.topics.iter().map(|topic| (topic.id, &topic.name)).collect();
+        let mut named =
+            Vec::from_iter(moment.named().into_iter().filter_map(|id| Some((*names.get(&id.topic_id)?, id))));
+        named.sort_by_key(|&(name, id)| {
+            (Some(name) != self.topic.as_ref(), !moment.late.contains_key(&id), name)
+        });
+        named.truncate(MOST_NAMED.min(self.most_partitions));
+        let partitions = named.into_iter().map(|(name, id)| LackingPartition {
+            topic: name.clone().into(),
+            partition_index: id.partition,
+            is_late: moment.late.contains_key(&id),
+            lacks_results: moment.lack_results.contains(&id),
+            complete_ms: moment.complete_ms_of(id).unwrap_or(-1),
+        });
+        let (late, lack_results) = (moment.late.len() as i32, moment.lack_results.len() as i32);
+        Some(Box::new(DescribedMoment { late, lack_results, partitions: partitions.collect() }))
     }
 
     pub fn push_unreadable(&mut self, name: &PointName, time_ms: i64, why: String) {

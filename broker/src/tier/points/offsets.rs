@@ -47,7 +47,7 @@ fn shared_end(saved: &PartitionTier, present: &PartitionTier) -> Option<Offset> 
 }
 
 /// The coordinators may have answered before these cuts.
-fn lowest_cut_after(partition: &PartitionImage, since: MetadataOffset) -> Option<Offset> {
+pub(super) fn lowest_cut_after(partition: &PartitionImage, since: MetadataOffset) -> Option<Offset> {
     let later = partition.mirror.cuts.iter().filter(|cut| cut.id.0 > since.0);
     // After an unclean election the new leader keeps its whole log.
     later.map(|cut| cut.log_end.filter(|_| cut.kind == CutKind::Loss).unwrap_or(cut.offset)).min()

@@ -45,7 +45,7 @@ fn summary(topic: Option<(TopicId, i64, i64)>) -> Summary {
         partitions: Vec::from_iter(Some(Offset(start)..Offset(end))),
     });
     let (groups_read_at, silent) = (MetadataOffset(8), vec![(4, BrokerId(2))]);
-    Summary { written_ms: 1_000, groups_read_at, silent, topics: Vec::from_iter(topics) }
+    Summary { written_ms: 1_000, groups_read_at, silent, topics: Vec::from_iter(topics), moment: None }
 }
 
 fn group(offset: i64) -> SavedGroup {
@@ -115,7 +115,7 @@ fn the_bytes_of_a_point_are_fixed_and_no_bit_can_change_unseen() {
     let lists = Lists { last_run: Some(RunId(71)), adopted: vec![owner(2)], points: vec![point(1, 6)] };
     group(450).put(&mut groups);
     let sections = [summary.encode(), lists.encode(), encode_needs(&needs), b"snapshot".to_vec(), groups];
-    let parts = assemble(&point(1, 9), sections.map(|section| vec![Bytes::from(section)])).unwrap();
+    let parts = assemble(&point(1, 9), 1, sections.map(|section| vec![Bytes::from(section)])).unwrap();
     assert_eq!(parts.concat(), golden);
 
     let (header, mut read) = (Header::parse(&golden).unwrap(), sections_of(&golden).unwrap());
@@ -130,9 +130,24 @@ fn the_bytes_of_a_point_are_fixed_and_no_bit_can_change_unseen() {
     }
 
     let mut newer = golden[..HEADER_BYTES - 4].to_vec();
-    newer[5] = 2;
+    newer[5] = 3;
     newer.extend(crc_fast::crc32_iscsi(&newer).to_be_bytes());
-    assert_eq!(Header::parse(&newer), Err(PointError::Newer(2)));
+    assert_eq!(Header::parse(&newer), Err(PointError::Newer(3)));
+}
+
+#[test]
+fn the_bytes_of_a_moment_are_fixed_and_follow_those_of_an_old_summary() {
+    let [first, second] = [0, 1].map(|index| TopicIdPartition::new(ORDERS, index));
+    let late = [(first, Some(700)), (second, None)].into();
+    let moment = crate::tier::moment::Moment { complete_ms: 990, late, lack_results: [second].into() };
+    let (old, id) = (summary(None).encode(), ORDERS.0.into_bytes());
+    let late = [&id[..], &[0; 4], &700_i64.to_be_bytes(), &id, &[0, 0, 0, 1], &[0xff; 8]].concat();
+    let golden =
+        [&old[..], &990_i64.to_be_bytes(), &[0, 0, 0, 2], &late, &[0, 0, 0, 1], &id, &[0, 0, 0, 1]].concat();
+    let new = Summary { moment: Some(moment), ..summary(None) };
+    assert_eq!(new.encode(), golden);
+    assert_eq!(Summary::parse(&golden), Ok(new));
+    assert!((old.len() + 1..golden.len()).all(|length| Summary::parse(&golden[..length]).is_err()));
 }
 
 #[test]

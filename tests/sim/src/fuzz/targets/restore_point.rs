@@ -1,5 +1,6 @@
 //! The parts of a restore point, and the note of an adoption. The target `metadata` has its snapshot.
 
+use broker::tier::moment::Moment;
 use broker::tier::points::format::*;
 use broker::tier::points::release::Release;
 use bytes::Bytes;
@@ -16,23 +17,28 @@ impl Target for RestorePoints {
         let owner = Owner { cluster_id: "c".into(), id: OwnerId::ZERO };
         let name = PointName { owner: owner.clone(), offset: MetadataOffset(9), term: Term(3) };
         let partitions = vec![Offset(5)..Offset(500), Offset(0)..Offset(0)];
+        let id = TopicIdPartition::new(TopicId::ZERO, 0);
         let summary = Summary {
             written_ms: 1_000,
             groups_read_at: MetadataOffset(8),
             silent: vec![(4, BrokerId(2))],
             topics: vec![TieredTopic { name: "orders".to_owned(), id: TopicId::ZERO, partitions }],
+            moment: Some(Moment {
+                complete_ms: 990,
+                late: [(id, Some(700))].into(),
+                lack_results: [id].into(),
+            }),
         };
         let lists =
             Lists { last_run: Some(RunId(71)), adopted: vec![owner.clone()], points: vec![name.clone()] };
         let run = Run { owner, number: RunId(71), term: Term(3) };
         let needs = encode_needs(&[RemoteRange { run, from: Offset(5), end: Offset(500) }]);
-        let id = TopicIdPartition::new(TopicId::ZERO, 0);
         let offsets = vec![SavedOffset { id, offset: Offset(450), metadata: "m".to_owned() }];
         let mut groups = Vec::new();
         SavedGroup { id: "g".to_owned(), offsets }.put(&mut groups);
         let sections = [summary.encode(), lists.encode(), needs, b"snapshot".to_vec(), groups];
         let parts =
-            assemble(&name, sections.map(|section| vec![Bytes::from(section)])).expect("a small point");
+            assemble(&name, 2, sections.map(|section| vec![Bytes::from(section)])).expect("a small point");
         let newest_points = vec![(OwnerId::ZERO, MetadataOffset(9))];
         let release = Release { adopter: OwnerId::ZERO, at: MetadataOffset(12), newest_points };
         let others = [encode_footer(300_000), Bytes::from(release.encode())];

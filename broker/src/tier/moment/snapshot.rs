@@ -1,0 +1,64 @@
+//! PURE: which logs a restore point holds, and their ends in its metadata. A restore reads only that metadata.
+
+use std::sync::Arc;
+
+use common::config::tiering::{REMOTE_COPY_DISABLE, REMOTE_STORAGE_ENABLE};
+use common::ids::{TopicId, TopicIdPartition};
+use common::metadata::MetadataImage;
+use common::metadata::record::ConfigResourceType;
+
+use super::{Ending, History, InSnapshot};
+use crate::tier::points::format::is_tiered;
+
+/// Also before the first upload, which the point itself may cause.
+pub fn is_saved(image: &MetadataImage, id: TopicId) -> bool {
+    let configs =
+        image.topic_by_id(id).and_then(|topic| image.config(ConfigResourceType::Topic, &topic.name));
+    let is_true = |key: &str| {
+        configs.and_then(|it| it.get(key)).is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
+    };
+    is_tiered(image, id) || (is_true(REMOTE_STORAGE_ENABLE) && !is_true(REMOTE_COPY_DISABLE))
+}
+
+pub fn saved_partitions(image: &MetadataImage) -> Vec<TopicIdPartition> {
+    let mut all = Vec::new();
+    for topic in image.topics.by_id.values().filter(|topic| is_saved(image, topic.id)) {
+        all.extend((0..).take(topic.partitions.len()).map(|index| TopicIdPartition::new(topic.id, index)));
+    }
+    all
+}
+
+pub fn history(image: &MetadataImage, id: TopicIdPartition) -> Option<History> {
+    let newest_cut = image.partition(id)?.mirror.cuts.iter().map(|cut| cut.id).max();
+    Some((image.topic_by_id(id.topic_id)?.created_at, newest_cut))
+}
+
+pub fn in_snapshot(image: &MetadataImage, id: TopicIdPartition) -> Option<InSnapshot> {
+    Some(InSnapshot {
+        history: history(image, id)?,
+        leader_epoch: image.partition(id)?.registration.leader_epoch,
+        uploaded_end: image.tier(id).map(|tier| tier.remote_end),
+    })
+}
+
+/// Leaves out what was uploaded after the moment. `false`: the ending does not fit, and the partition stays whole.
+pub fn end_at(snapshot: &mut MetadataImage, id: TopicIdPartition, ending: &Ending) -> bool {
+    let Some(whole) = snapshot.tier(id) else { return true };
+    if ending.end >= whole.remote_end && ending.committed.is_empty() {
+        return true;
+    }
+    let mut tier = (**whole).clone();
+    if ending.end < tier.remote_end {
+        tier.shorten(ending.end.max(tier.log_start));
+        tier.mark = ending.mark.filter(|_| tier.has_ranges());
+    }
+    // A restored partition may not have uploaded its markers yet, and a rebuilt copy has none.
+    tier.committed = [&whole.committed[..], &ending.committed[..]].concat();
+    tier.committed.sort_unstable();
+    tier.committed.dedup();
+    let fits = tier.is_consistent();
+    if fits {
+        snapshot.tiers.partitions.insert(id, Arc::new(tier));
+    }
+    fits
+}
