@@ -57,7 +57,7 @@ use crate::api::BrokerContext;
 use crate::api::admin::coordinator_topics::prepare_for_transactions;
 use crate::api::mirror::resume::count_overdue_pauses;
 use crate::api::moving::Moving;
-use crate::api::remote::keeper;
+use crate::api::remote::{keeper, rebuilding};
 use crate::coordinator::ProducerIds;
 use crate::coordinator::share_states::ShareStates;
 use crate::group::GroupCoordinator;
@@ -354,6 +354,7 @@ impl BrokerServer {
             "transaction-topic",
             prepare_for_transactions(context.clone(), listeners.shutdown_token()),
         );
+        listeners.spawn("rebuilt-groups", rebuilding::run(context.clone(), listeners.shutdown_token()));
         listeners.spawn("restore-points", keeper::run(context.clone(), listeners.shutdown_token()));
         let health = HealthWatch {
             mirroring: mirroring.clone(),

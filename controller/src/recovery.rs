@@ -15,7 +15,7 @@ use raft_log::recovery::{self, NewerState};
 pub use raft_log::recovery::{Plan, Position, RecoveryError, StoppedVoter};
 use thiserror::Error;
 
-pub use self::restore::{RestoreError, restore};
+pub use self::restore::{RestoreError, begin_with};
 use crate::control::restore::comparable_end;
 pub use crate::control::restore::{Newest, Refusal, Remains};
 use crate::quorum::listener::MetadataListener;

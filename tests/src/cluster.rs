@@ -337,6 +337,15 @@ impl Cluster {
         self.format_storage(self.properties(id), self.nodes[&id].kind)
     }
 
+    /// For the directories that are formatted from now on.
+    pub fn set_cluster_id(&mut self, cluster_id: &str) {
+        cluster_id.clone_into(&mut self.cluster_id);
+    }
+
+    pub fn spec(&self) -> &ClusterSpec {
+        &self.spec
+    }
+
     fn voters(&self) -> String {
         let port = QUORUM_PORT + if self.spec.linked || self.spec.linked_quorum { FRONT } else { 0 };
         let voter =

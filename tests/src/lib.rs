@@ -27,6 +27,7 @@ pub mod proxy;
 pub mod random;
 pub mod raw;
 pub mod real_store;
+pub mod rebuild;
 pub mod remedy;
 pub mod restore_point;
 pub mod rights;

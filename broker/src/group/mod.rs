@@ -12,7 +12,7 @@
 //! - `pending.rs`: offsets of open transactions.
 //! - `mirrored/`: offsets that a mirror writes, and offsets of partitions that were cut.
 //! - `log_starts.rs`: what a consumer is told of a copied offset below the log start.
-//! - `saved.rs`: offsets for restore points.
+//! - `saved.rs`: offsets for restore points. `rebuilt.rs`: the first offsets of a rebuilt cluster.
 //! - `test_groups.rs`: the groups that the undo of a drill removes.
 //! - `share/`: the members of share groups.
 //! - `service.rs`: runs these operations at the coordinator of a group.
@@ -31,6 +31,7 @@ mod mirrored;
 mod offsets;
 mod pending;
 mod rebalance;
+mod rebuilt;
 mod routing;
 mod saved;
 mod service;

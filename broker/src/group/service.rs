@@ -267,6 +267,7 @@ impl GroupCoordinator {
         if request.states_filter.len() + request.types_filter.len() > MOST_FILTERS {
             return Err(ErrorCode::InvalidRequest);
         }
+        self.check_rebuilt()?;
         let mut listed = Vec::new();
         for partition in self.runtime.partitions() {
             let request = request.clone();
@@ -327,6 +328,7 @@ impl GroupCoordinator {
         + Send
         + 'static,
     ) -> Result<R, ErrorCode> {
+        self.check_rebuilt()?;
         match self.locator.place(&self.metadata.image(), group) {
             Place::Here(partition) => {
                 self.runtime.write(partition, operation).await.map_err(|error| error.code())

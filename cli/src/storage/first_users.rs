@@ -9,11 +9,11 @@ use common::config::broker::node_id_and_log_dirs;
 use common::metadata::scram::ScramUsers;
 use common::process::properties_file;
 use common::process::storage::{self, StorageError, first_users};
-use common::security::sealing;
+use common::security::{MasterKeys, sealing};
 
 use crate::failure::Failure;
 
-#[derive(Args)]
+#[derive(Args, Default)]
 pub struct FirstUsers {
     /// A user of the new cluster, as SCRAM-SHA-256=[name=NAME,password=PASSWORD]. Give all controllers the same users.
     /// Other people on this machine can see arguments, so prefer --add-scram-file.
@@ -43,11 +43,7 @@ impl FirstUsers {
             ));
         }
         let keys = sealing::load(properties).map_err(refused)?;
-        let mut users = ScramUsers::default();
-        for (place, entry) in &entries {
-            first_users::add(&mut users, entry, cluster_id, &keys)
-                .map_err(|error| Failure::usage(format!("{place}: {error}")))?;
-        }
+        let users = sealed(&entries, cluster_id, &keys)?;
         for dir in node_id_and_log_dirs(properties).map_err(refused)?.1 {
             if !matches!(storage::load(&dir), Err(StorageError::NotFormatted(_))) {
                 return Ok(Some("No SCRAM user was stored: only a new directory takes users.".to_owned()));
@@ -58,6 +54,11 @@ impl FirstUsers {
         }
         let stored = if dry_run { "to store" } else { "stored" };
         Ok(Some(format!("SCRAM credentials {stored} for the cluster's first start: {}.", users.count())))
+    }
+
+    #[cfg(feature = "embedded")]
+    pub fn sealed(&self, cluster_id: &str, keys: &MasterKeys) -> Result<ScramUsers, Failure> {
+        sealed(&self.entries()?, cluster_id, keys)
     }
 
     /// Each entry with the words that name its place in an error.
@@ -76,6 +77,15 @@ impl FirstUsers {
         }
         Ok(entries)
     }
+}
+
+fn sealed(entries: &[(String, String)], cluster_id: &str, keys: &MasterKeys) -> Result<ScramUsers, Failure> {
+    let mut users = ScramUsers::default();
+    for (place, entry) in entries {
+        first_users::add(&mut users, entry, cluster_id, keys)
+            .map_err(|error| Failure::usage(format!("{place}: {error}")))?;
+    }
+    Ok(users)
 }
 
 fn refused(error: impl Display) -> Failure {

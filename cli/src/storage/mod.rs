@@ -3,6 +3,8 @@
 
 mod first_users;
 #[cfg(feature = "embedded")]
+pub mod rebuild;
+#[cfg(feature = "embedded")]
 pub mod restore;
 #[cfg(feature = "embedded")]
 mod separate;
@@ -38,6 +40,9 @@ pub enum StorageCommand {
         #[cfg(feature = "embedded")]
         #[command(flatten)]
         restore: restore::Restore,
+        #[cfg(feature = "embedded")]
+        #[command(flatten)]
+        rebuild: rebuild::Rebuild,
         /// Leave directories alone that are formatted already.
         #[arg(long)]
         ignore_formatted: bool,
@@ -73,6 +78,10 @@ pub async fn run(command: StorageCommand) -> Result<(), Failure> {
         StorageCommand::RandomUuid => {
             let id = random_uuid();
             output::done(&id, json!({ "cluster_id": id }))
+        }
+        #[cfg(feature = "embedded")]
+        StorageCommand::Format { files, restore, rebuild, users, dry_run, .. } if rebuild.is_asked() => {
+            Box::pin(rebuild.run(&load(&files)?, &restore, users, dry_run)).await
         }
         #[cfg(feature = "embedded")]
         StorageCommand::Format { files, cluster_id: None, restore, dry_run, .. } => {

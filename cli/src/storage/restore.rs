@@ -8,7 +8,8 @@ use clap::Args;
 use common::config::Properties;
 use common::ids::BrokerId;
 use common::metadata::{MetadataImage, snapshot};
-use controller::recovery::{Remains, restore};
+use common::process::storage::random_uuid;
+use controller::recovery::{Remains, begin_with};
 use serde_json::json;
 
 use crate::failure::Failure;
@@ -23,19 +24,19 @@ pub struct Restore {
     #[arg(long, value_name = "FILE", group = "identity")]
     #[arg(conflicts_with_all = ["ignore_formatted", "add_scram", "add_scram_file"])]
     restore: Option<PathBuf>,
-    /// With --restore, if the quorum had several controllers: the node id of the one controller that is restored.
+    /// With --restore or --rebuild-from, if there are several controllers: the node id of the one that is restored.
     #[arg(long, value_name = "ID", conflicts_with = "cluster_id")]
-    keep: Option<i32>,
+    pub(super) keep: Option<i32>,
     /// With --restore, for each broker: a copy of metadata.snapshot from its first log directory.
     #[arg(long, value_name = "ID=FILE", value_parser = id_and_file, conflicts_with = "cluster_id")]
     broker: Vec<(BrokerId, PathBuf)>,
     /// With --restore: brokers whose disks are gone too.
     #[arg(long, value_name = "ID,...", value_delimiter = ',', conflicts_with = "cluster_id")]
     lost_broker: Vec<i32>,
-    /// With --restore: the controller is formatted but has no metadata, and may be running. Its next start completes
-    /// the restore.
+    /// With --restore or --rebuild-from: the controller is formatted but has no metadata, and may be running. Its next
+    /// start completes the restore.
     #[arg(long, conflicts_with = "cluster_id")]
-    at_next_start: bool,
+    pub(super) at_next_start: bool,
 }
 
 pub fn id_and_file(text: &str) -> Result<(BrokerId, PathBuf), &'static str> {
@@ -65,7 +66,8 @@ impl Restore {
             lost_brokers: self.lost_broker.into_iter().map(BrokerId).collect(),
         };
         let newest = remains.newest().map_err(|error| Failure::refused(error.to_string()))?;
-        let restored = restore(config, &newest, self.keep, self.at_next_start, dry_run).await;
+        let image = newest.restored(random_uuid().0.as_u64_pair().1);
+        let restored = begin_with(config, &image, self.keep, self.at_next_start, dry_run).await;
         let directory = restored.map_err(|error| Failure::refused(error.to_string()))?;
 
         let (offset, backup_offset) = (newest.image.offset.0, remains.backup.offset.0);

@@ -116,7 +116,12 @@ pub fn of_the_original(image: &MetadataImage, settings: &ControlSettings) -> Vec
 
 /// The number of sealed values that [`of_the_original`] leaves out. Under the new cluster id no key opens them.
 pub fn lost_by_separation(image: &MetadataImage, keys: &MasterKeys) -> usize {
-    stored(image).map(|(_, record)| opened(record, image, keys)).filter(Option::is_none).count()
+    unreadable(image, keys).len()
+}
+
+/// The records of the secrets that these keys do not open.
+pub fn unreadable(image: &MetadataImage, keys: &MasterKeys) -> Vec<MetadataRecord> {
+    stored(image).map(|(_, record)| record).filter(|it| opened(it.clone(), image, keys).is_none()).collect()
 }
 
 /// A rotation to this key waits for these nodes. If a controller with another first key became active, it would seal

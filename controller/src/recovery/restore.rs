@@ -1,16 +1,15 @@
-//! `kagami storage format --restore`: an unformatted controller becomes the only voter of a cluster that has lost all
-//! its controllers.
+//! `kagami storage format --restore` and `--rebuild-from`: an unformatted controller becomes the only voter of a
+//! cluster that has lost all its controllers.
 
 use std::path::PathBuf;
 
 use common::config::{ConfigError, ControllerConfig, Properties};
-use common::metadata::snapshot;
+use common::metadata::{MetadataImage, snapshot};
 use common::network::grpc::{Transport, TransportError};
 use common::process::storage::{self, DirectoryLock, MetaProperties, StorageError};
 use raft_log::recovery::{self, Beginning, RecoveryError};
 use thiserror::Error;
 
-use crate::control::restore::Newest;
 use crate::server::{announced_address, configured_voters, voter_id};
 
 #[derive(Debug, Error)]
@@ -46,9 +45,9 @@ pub enum RestoreError {
 
 /// Gives the controller's directory. A dry run makes the same checks and writes nothing. `keep` is the node id of
 /// the controller that the operator wants to restore. With `at_next_start`, its directory may be formatted and in use.
-pub async fn restore(
+pub async fn begin_with(
     properties: &Properties,
-    newest: &Newest<'_>,
+    image: &MetadataImage,
     keep: Option<i32>,
     at_next_start: bool,
     dry_run: bool,
@@ -62,7 +61,7 @@ pub async fn restore(
         None if config.controller_quorum_voters.len() > 1 => return Err(RestoreError::NotChosen(own)),
         _ => {}
     }
-    let directory = config.log_dir.clone();
+    let (directory, cluster_id) = (config.log_dir.clone(), image.cluster_id.as_deref().unwrap_or_default());
     let formatted = match storage::load(&directory) {
         Err(StorageError::NotFormatted(_)) => None,
         Err(error) => return Err(error.into()),
@@ -70,33 +69,32 @@ pub async fn restore(
         Ok(_) => return Err(RestoreError::Formatted(directory)),
     };
     let address = announced_address(&config).ok_or(RestoreError::NoAddress)?;
-    let transport = Transport::open(&config.security.quorum, newest.cluster_id, None)?;
+    let transport = Transport::open(&config.security.quorum, cluster_id, None)?;
     let mut voters = configured_voters(&config);
     if let Some(meta) = formatted {
-        meta.check(&directory, newest.cluster_id, own)?;
+        meta.check(&directory, cluster_id, own)?;
         voters.push((voter_id(&meta).node_id, address.clone()));
-        recovery::check_no_log(&transport, newest.cluster_id, &voters).await?;
+        recovery::check_no_log(&transport, cluster_id, &voters).await?;
         if !dry_run {
-            recovery::prepare(&directory, beginning(newest, &meta, address)).await?;
+            recovery::prepare(&directory, beginning(image, &meta, address)).await?;
         }
         return Ok(directory);
     }
-    recovery::check_all_lost(&transport, &directory, newest.cluster_id, &voters).await?;
+    recovery::check_all_lost(&transport, &directory, cluster_id, &voters).await?;
     if dry_run {
         return Ok(directory);
     }
     storage::create_dir_durably(&directory)?;
     let _lock = DirectoryLock::acquire(&directory)?;
-    let (cluster_id, directory_id) = (newest.cluster_id.to_owned(), storage::random_uuid());
+    let (cluster_id, directory_id) = (cluster_id.to_owned(), storage::random_uuid());
     let meta = MetaProperties { cluster_id, node_id: own, directory_id };
-    recovery::restore(&directory, beginning(newest, &meta, address)).await?;
+    recovery::restore(&directory, beginning(image, &meta, address)).await?;
     // Last: a formatted directory without a store would found an empty cluster.
     storage::write(&directory, &meta)?;
     Ok(directory)
 }
 
-fn beginning(newest: &Newest<'_>, meta: &MetaProperties, address: String) -> Beginning {
-    let image = newest.restored(storage::random_uuid().0.as_u64_pair().1);
-    let (voter, state, term) = (voter_id(meta), snapshot::write(&image), image.term.0);
+fn beginning(image: &MetadataImage, meta: &MetaProperties, address: String) -> Beginning {
+    let (voter, state, term) = (voter_id(meta), snapshot::write(image), image.term.0);
     Beginning { cluster_id: meta.cluster_id.clone(), voter, address, state, term }
 }

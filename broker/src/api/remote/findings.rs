@@ -31,6 +31,7 @@ fn adopt_command(owner: OwnerId, flags: &str) -> String {
 /// `reasons` are those that this broker has found so far.
 pub fn add(broker: &BrokerContext, image: &MetadataImage, reasons: &mut Vec<Reason>) {
     let Some(owner) = &image.tiers.owner else { return };
+    reasons.extend(super::rebuilding::finding(broker, image));
     let checked = broker.replicas.tiering().ownership.check(image);
     if matches!(checked, Err(OwnerProblem::Missing(_) | OwnerProblem::Unreadable(_))) {
         for reason in reasons.iter_mut().filter(|reason| reason.code == ReasonCode::RemoteUnreachable) {

@@ -8,6 +8,7 @@ pub mod findings;
 pub mod keeper;
 mod present_owner;
 mod read_back;
+pub mod rebuilding;
 mod restore_ends;
 mod restore_groups;
 mod restore_topic;
@@ -42,11 +43,16 @@ const MOST_PROPOSAL_BYTES: usize = 4_000_000;
 pub struct Points {
     turns: Semaphore,
     job: Mutex<Option<keeper::Job>>,
+    rebuild_trouble: Mutex<Option<String>>,
 }
 
 impl Default for Points {
     fn default() -> Points {
-        Points { turns: Semaphore::new(REQUESTS_AT_ONCE), job: Mutex::new(None) }
+        Points {
+            turns: Semaphore::new(REQUESTS_AT_ONCE),
+            job: Mutex::new(None),
+            rebuild_trouble: Mutex::new(None),
+        }
     }
 }
 

@@ -71,6 +71,17 @@ pub async fn catalog(store: &Store, image: &MetadataImage) -> Result<Catalog, St
     catalog_of(store, owners).await
 }
 
+/// Of all cluster ids, without the owners that have no point.
+pub(super) async fn whole_catalog(store: &Store) -> Result<Catalog, StoreError> {
+    let mut owners = Vec::new();
+    for cluster in folders_in(store, "").await? {
+        owners.extend(owners_of(store, cluster.trim_end_matches('/')).await?);
+    }
+    let mut catalog = catalog_of(store, owners).await?;
+    catalog.0.retain(|_, points| !points.is_empty());
+    Ok(catalog)
+}
+
 /// All points of all clusters, whether a cluster lists them or not.
 pub async fn describe_bucket(
     store: &Store,

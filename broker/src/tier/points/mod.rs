@@ -6,6 +6,7 @@
 //! - `catalog`: all points of the bucket, listed or not. `anchor`: when an unlisted one is safe from the sweep.
 //! - `forgotten` and `audit`: the records that only unused objects still have. `release`: the note of an adoption.
 //! - `rehearsals`: the owners whose records the cluster does not miss. `unlisted`: the losses that a sweep notices.
+//! - `rebuild`: the point from which a whole cluster comes back.
 
 pub mod anchor;
 pub mod audit;
@@ -18,6 +19,7 @@ mod history;
 pub mod offsets;
 pub mod older;
 pub mod reading;
+pub mod rebuild;
 pub mod rehearsals;
 pub mod release;
 mod sweep;

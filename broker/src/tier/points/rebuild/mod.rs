@@ -1,0 +1,83 @@
+//! Reads the restore point from which a cluster is rebuilt (ADR 133). It only lists and gets objects.
+
+pub mod choice;
+pub mod groups;
+pub mod losses;
+
+use common::ids::TopicId;
+use common::metadata::MetadataImage;
+use common::metadata::tier::Owner;
+use thiserror::Error;
+
+use self::choice::{NoChoice, candidates};
+use super::folders::whole_catalog;
+use super::format::{PointName, SavedGroup, Section, Summary};
+use super::reading::{ReadError, StoredPoint};
+use crate::tier::moment::{Moment, is_saved};
+use crate::tier::store::{Store, StoreError};
+
+#[derive(Debug, Error)]
+pub enum FindError {
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error(transparent)]
+    Choice(#[from] NoChoice),
+    #[error("restore point {0} cannot be read: {1}. Leave out --point to take the newest readable point")]
+    Unreadable(i64, String),
+    #[error("no restore point of this owner can be read. The newest is {0}: {1}")]
+    NoneReadable(i64, String),
+}
+
+pub struct FoundPoint {
+    /// As `kagami remote points --config` shows it.
+    pub id: i64,
+    pub name: PointName,
+    pub summary: Summary,
+    pub snapshot: MetadataImage,
+    pub groups: usize,
+    /// The ids of the newer points, each with the reason why it cannot be read.
+    pub skipped: Vec<(i64, String)>,
+    /// These have points too.
+    pub other_owners: Vec<Owner>,
+}
+
+impl FoundPoint {
+    /// `None`: the point does not tell up to when it has this topic.
+    pub fn moment_of(&self, topic: TopicId) -> Option<&Moment> {
+        self.summary.moment.as_ref().filter(|_| is_saved(&self.snapshot, topic))
+    }
+}
+
+/// A store that does not answer says nothing about a point, so that ends the search.
+pub async fn find(store: &Store, owner: Option<&str>, point: Option<i64>) -> Result<FoundPoint, FindError> {
+    let catalog = whole_catalog(store).await?;
+    let (ids, mut skipped) = (catalog.derived_ids(None), Vec::new());
+    for name in candidates(&catalog, owner, point)? {
+        let id = ids.get(&name).copied().unwrap_or(name.offset.0);
+        match read_whole(store, &name).await {
+            Ok((summary, snapshot, groups)) => {
+                let other_owners = catalog.0.keys().filter(|other| **other != name.owner).cloned().collect();
+                return Ok(FoundPoint { id, name, summary, snapshot, groups, skipped, other_owners });
+            }
+            Err(ReadError::Unreadable { why, .. }) => skipped.push((id, why)),
+            Err(ReadError::Store(error)) => return Err(error.into()),
+        }
+    }
+    let (id, why) = skipped.into_iter().next().ok_or(NoChoice::NoPoints)?;
+    Err(if point.is_some() { FindError::Unreadable(id, why) } else { FindError::NoneReadable(id, why) })
+}
+
+/// The new cluster lists the point, so its sweep and its coordinators need the other sections later.
+async fn read_whole(store: &Store, name: &PointName) -> Result<(Summary, MetadataImage, usize), ReadError> {
+    let point = StoredPoint::open(store, name).await?;
+    for section in [Section::Lists, Section::Needs] {
+        point.section(section).await?;
+    }
+    let bytes = point.section(Section::Groups).await?;
+    let (mut rest, mut groups) = (&bytes[..], 0);
+    while !rest.is_empty() {
+        SavedGroup::take(&mut rest).map_err(|error| point.unreadable(error))?;
+        groups += 1;
+    }
+    Ok((point.summary().await?, point.snapshot().await?, groups))
+}

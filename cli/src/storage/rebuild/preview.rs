@@ -1,0 +1,176 @@
+//! PURE: what a rebuild brings back and what it does not, as text and as JSON.
+
+use std::collections::BTreeSet;
+
+use broker::tier::points::rebuild::FoundPoint;
+use broker::tier::points::rebuild::losses::Losses;
+use common::config::tiering::{REMOTE_COPY_DISABLE, REMOTE_STORAGE_ENABLE};
+use common::ids::TopicIdPartition;
+use common::metadata::image::TopicImage;
+use common::metadata::record::ConfigResourceType;
+use common::words::{count, rfc3339, some_of, total};
+use controller::control::mirror::lookup::INTERNAL_TOPICS;
+use controller::control::settings::MIN_INSYNC_REPLICAS_CONFIG;
+use serde_json::{Value, json};
+
+use super::Plan;
+
+pub(super) struct Preview {
+    found: FoundPoint,
+    topics: usize,
+    /// The point has none of their records.
+    empty: Vec<String>,
+    /// Each topic with what it lacks.
+    short: Vec<(String, String)>,
+    dropped_secrets: Vec<String>,
+}
+
+fn ids(topic: &TopicImage) -> impl Iterator<Item = TopicIdPartition> {
+    (0..).take(topic.partitions.len()).map(move |index| TopicIdPartition::new(topic.id, index))
+}
+
+fn shortfalls(found: &FoundPoint, losses: &Losses, topic: &TopicImage) -> Vec<String> {
+    let (mut all, moment) = (Vec::new(), found.moment_of(topic.id));
+    for id in ids(topic) {
+        let partition = id.partition;
+        all.extend(losses.get(&id).into_iter().flatten().map(|lost| {
+            format!(
+                "the bucket has lost offsets {} to {} of partition {partition}",
+                lost.start,
+                lost.end.plus(-1)
+            )
+        }));
+        all.extend(moment.and_then(|moment| moment.late.get(&id)).map(|complete_ms| match complete_ms {
+            Some(ms) => format!("partition {partition} is complete only up to {}", rfc3339(*ms)),
+            None => format!("partition {partition} may lack its newest records"),
+        }));
+        if moment.is_some_and(|moment| moment.lack_results.contains(&id)) {
+            all.push(format!("partition {partition} may lack results of records that groups have committed"));
+        }
+    }
+    let configs = found.snapshot.config(ConfigResourceType::Topic, &topic.name);
+    let is_on = |key: &str| {
+        configs.and_then(|own| own.get(key)).is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
+    };
+    let is_tiered = ids(topic).any(|id| found.snapshot.tier(id).is_some_and(|tier| tier.has_ranges()));
+    if is_tiered && (is_on(REMOTE_COPY_DISABLE) || !is_on(REMOTE_STORAGE_ENABLE)) {
+        all.insert(0, "its uploads were turned off".to_owned());
+    }
+    all
+}
+
+impl Preview {
+    pub(super) fn new(found: FoundPoint, losses: &Losses, dropped_secrets: Vec<String>) -> Preview {
+        let (snapshot, mut topics, mut empty, mut short) = (&found.snapshot, 0, Vec::new(), Vec::new());
+        let all = snapshot.topics.by_name.values().filter_map(|id| snapshot.topic_by_id(*id));
+        for topic in all.filter(|topic| !INTERNAL_TOPICS.contains(&&*topic.name)) {
+            topics += 1;
+            if !ids(topic).any(|id| snapshot.saved(id).is_some_and(|log| log.has_ranges())) {
+                empty.push(topic.name.to_string());
+            }
+            let lacks = shortfalls(&found, losses, topic);
+            short.extend((!lacks.is_empty()).then(|| (topic.name.to_string(), some_of(lacks))));
+        }
+        Preview { found, topics, empty, short, dropped_secrets }
+    }
+
+    /// What the point has of the records and of the groups.
+    fn content(&self) -> Vec<(&'static str, String)> {
+        let FoundPoint { summary, snapshot, groups, .. } = &self.found;
+        let offsets =
+            total(snapshot.all_saved().map(|(_, log)| log.remote_end.0.saturating_sub(log.log_start.0)));
+        let topics = count(self.topics - self.empty.len(), "topic");
+        let mut rows = vec![(
+            "Records",
+            format!("{} in {topics}. Records after the point are missing.", count(offsets, "offset")),
+        )];
+        if summary.moment.is_none() {
+            rows.push((
+                "Records",
+                "Each partition ends at its last upload, which can be minutes earlier.".to_owned(),
+            ));
+        }
+        rows.extend(self.empty.iter().map(|topic| ("Empty topics", topic.clone())));
+        rows.extend(self.short.iter().map(|(topic, lacks)| ("Short topics", format!("{topic}: {lacks}"))));
+        rows.push(("Group offsets", format!("{}. Share groups are not restored.", count(groups, "group"))));
+        if !summary.silent.is_empty() {
+            let partitions = count(summary.silent.len(), "partition");
+            let text = format!(
+                "The point lacks the groups of {partitions} of __consumer_offsets. Another --point may have them."
+            );
+            rows.push(("Group offsets", text));
+        }
+        rows.extend(self.dropped_secrets.iter().map(|secret| ("Lost secrets", secret.clone())));
+        rows
+    }
+}
+
+impl Plan {
+    pub fn preview(&self) -> String {
+        let found = &self.preview.found;
+        let mut lines = Vec::from_iter(found.skipped.iter().map(|(id, why)| {
+            format!("Warning: restore point {id} cannot be read, so an older one is taken: {why}.")
+        }));
+        lines.push(format!(
+            "Cluster {} comes back as of {}, from restore point {}.\n",
+            self.cluster_id,
+            rfc3339(self.time_ms),
+            self.point_id
+        ));
+        let mut last_label = "";
+        for (label, text) in [self.preview.content(), self.new_cluster()].concat() {
+            lines.push(format!("  {:<15}{text}", if label == last_label { "" } else { label }));
+            last_label = label;
+        }
+        lines.join("\n")
+    }
+
+    fn new_cluster(&self) -> Vec<(&'static str, String)> {
+        let (image, found) = (&self.image, &self.preview.found);
+        let factors =
+            BTreeSet::from_iter(image.unplaced().into_iter().flat_map(|it| it.replication_factors.values()));
+        let mut replicas = format!("replication factor {}", some_of(factors));
+        let minimum =
+            image.config(ConfigResourceType::Broker, "").and_then(|all| all.get(MIN_INSYNC_REPLICAS_CONFIG));
+        replicas.extend(
+            minimum.map(|minimum| format!(", and by default {MIN_INSYNC_REPLICAS_CONFIG}={minimum}")),
+        );
+        let mut rows = vec![
+            ("ACLs, users", "as of the point. Deleted ACLs and old passwords can be valid again.".to_owned()),
+            ("Brokers", some_of(image.awaited_by_rebuild())),
+            ("Replicas", replicas),
+        ];
+        if !image.mirrors.is_empty() {
+            rows.push(("Paused mirrors", some_of(image.mirrors.keys())));
+        }
+        let (before, after) = (found.snapshot.metadata_level(), image.metadata_level());
+        if before < after {
+            rows.push((
+                "Metadata level",
+                format!("rises from {before} to {after}, so all nodes need this version."),
+            ));
+        }
+        if !found.other_owners.is_empty() {
+            let others = some_of(found.other_owners.iter().map(|owner| owner.id));
+            rows.push(("Owner", format!("{}. The bucket also has points of {others}.", found.name.owner.id)));
+        }
+        rows
+    }
+
+    pub(super) fn value(&self) -> Value {
+        let Preview { found, topics, empty, short, dropped_secrets } = &self.preview;
+        json!({
+            "point": self.point_id,
+            "owner": found.name.owner.id.to_string(),
+            "time": rfc3339(self.time_ms),
+            "skipped_points": Vec::from_iter(found.skipped.iter().map(|(id, why)| json!({ "point": id, "detail": why }))),
+            "topics": topics,
+            "empty_topics": empty,
+            "short_topics": Vec::from_iter(short.iter().map(|(topic, lacks)| json!({ "topic": topic, "detail": lacks }))),
+            "groups": found.groups,
+            "has_all_groups": found.summary.silent.is_empty(),
+            "dropped_secrets": dropped_secrets,
+            "brokers": Vec::from_iter(self.image.awaited_by_rebuild().iter().map(|id| id.0)),
+        })
+    }
+}

@@ -1,0 +1,77 @@
+use common::metadata::snapshot;
+use common::metadata::tier::Owner;
+
+use super::progress::{groups_committed, place_all};
+use super::*;
+use crate::control::testing::*;
+
+/// From two brokers, with six topics of one partition and `__consumer_offsets` with two.
+fn rebuilt(brokers: &[i32], replication_factor: Option<i16>) -> Result<MetadataImage, RebuildRefusal> {
+    let mut snapshot = with_brokers(&[1, 2]);
+    snapshot.cluster_id = Some("here".into());
+    let partition = registration(&[1, 2], &[1, 2], Some(1));
+    for number in 1..=6 {
+        add_topic(&mut snapshot, &format!("t{number}"), topic_id(number), vec![partition.clone()]);
+    }
+    add_topic(&mut snapshot, OFFSETS_TOPIC, topic_id(7), vec![partition; 2]);
+    set_config(&mut snapshot, ConfigResourceType::Broker, "", "min.insync.replicas", Some("1"));
+    set_config(&mut snapshot, ConfigResourceType::Broker, "1", "log.retention.ms", Some("1"));
+    let owner = Owner { cluster_id: "here".into(), id: OwnerId(topic_id(9).0) };
+    let point = RestorePoint { owner, offset: snapshot.offset, term: snapshot.term, listed_ms: 5 };
+    let saved = SavedCluster {
+        point,
+        snapshot,
+        has_groups: true,
+        complete_ms: BTreeMap::new(),
+        url: "s3://b/".into(),
+    };
+    let layout =
+        Layout { brokers: ids(brokers), replication_factor, controllers: vec![101], min_insync_replicas: 2 };
+    let (image, _) = first_image(saved, &layout, &NewSecrets::default(), 3, 9)?;
+    Ok(snapshot::read(&snapshot::write(&image)).unwrap())
+}
+
+#[test]
+fn partitions_spread_over_the_racks_of_the_named_brokers_once_all_of_them_run() {
+    let mut image = rebuilt(&[4, 5, 6, 7], Some(2)).unwrap();
+    for (id, rack) in [(9, "c"), (4, "a"), (5, "a"), (6, "b"), (7, "b")] {
+        let epoch = replay(&mut image, vec![register(id, Some(rack))]);
+        assert_eq!(place_all(&image), []);
+        replay(&mut image, vec![fence(id, epoch.0, false)]);
+    }
+    let records = place_all(&image);
+    replay(&mut image, records);
+    let mut leaders = Vec::new();
+    for partition in image.topics.by_id.values().flat_map(|topic| &topic.partitions) {
+        let mut replicas = Vec::from_iter(partition.registration.replicas.iter().map(|id| id.0));
+        replicas.sort_unstable();
+        assert!(matches!(replicas[..], [4 | 5, 6 | 7]), "{replicas:?}");
+        leaders.extend(partition.registration.leader);
+    }
+    leaders.sort_unstable();
+    assert_eq!(leaders, ids(&[4, 4, 5, 5, 6, 6, 7, 7]));
+    for partition in [1, 1, 0] {
+        assert!(image.is_rebuilding());
+        let records = groups_committed(&image, &[partition]);
+        replay(&mut image, records);
+    }
+    assert!(!image.is_rebuilding());
+}
+
+#[test]
+fn brokers_that_cannot_hold_the_cluster_are_refused() {
+    assert_eq!(rebuilt(&[], None).unwrap().awaited_by_rebuild(), ids(&[1, 2]));
+    assert!(matches!(rebuilt(&[1], None), Err(RebuildRefusal::TooFewBrokers { factor: 2, .. })));
+    assert!(matches!(rebuilt(&[], Some(3)), Err(RebuildRefusal::TooFewBrokers { factor: 3, .. })));
+    assert_eq!(rebuilt(&[1, 1], None), Err(RebuildRefusal::Twice(BrokerId(1))));
+    assert_eq!(rebuilt(&[1, 101], None), Err(RebuildRefusal::NoBrokerId(BrokerId(101))));
+}
+
+#[test]
+fn a_new_replication_factor_brings_the_minimum_of_the_new_file() {
+    for (factor, minimum) in [(None, 1), (Some(1), 1), (Some(3), 2)] {
+        let image = rebuilt(&[1, 2, 3], factor).unwrap();
+        assert_eq!(settings().min_insync_replicas(&image, "t1"), minimum);
+        assert_eq!(image.config(ConfigResourceType::Broker, "1"), None);
+    }
+}
