@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use common::ids::{MetadataOffset, Offset, TopicIdPartition};
-use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+use super::cleaner::CleanerBound;
 use super::error::LogError;
 use super::log::Log;
 use super::manager::directory::LogDirectory;
@@ -22,6 +23,8 @@ pub struct SharedLog {
     written: AtomicBool,
     /// Stands in the directory's list of logs that the cleaner has to look at.
     touched: AtomicBool,
+    /// No other lock is taken under this one.
+    cleaner_bound: Mutex<Option<CleanerBound>>,
 }
 
 impl SharedLog {
@@ -50,6 +53,7 @@ impl SharedLog {
             high_watermark: AtomicI64::new(high_watermark.0),
             written: AtomicBool::new(false),
             touched: AtomicBool::new(false),
+            cleaner_bound: Mutex::new(None),
         }
     }
 
@@ -106,6 +110,22 @@ impl SharedLog {
         if self.high_watermark.swap(high_watermark.0, Ordering::AcqRel) != high_watermark.0 {
             self.directory.high_watermark_moved.store(true, Ordering::Relaxed);
         }
+    }
+
+    pub fn bound_cleaner(&self, bound: Option<CleanerBound>) {
+        *self.cleaner_bound.lock() = bound;
+    }
+
+    /// The backup has made progress, so the cleaner's patience begins anew.
+    pub fn renew_cleaner_bound(&self) {
+        if let Some(bound) = self.cleaner_bound.lock().as_mut() {
+            bound.renew();
+        }
+    }
+
+    pub(super) fn cleanable_end(&self, now_ms: i64) -> Offset {
+        let high_watermark = self.high_watermark();
+        self.cleaner_bound.lock().as_mut().map_or(high_watermark, |bound| bound.limit(high_watermark, now_ms))
     }
 
     /// Passes a result on; a failed disk takes the directory offline.

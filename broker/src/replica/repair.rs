@@ -104,6 +104,10 @@ impl Repair {
         self.missed.is_some_and(|missed| missed.is_stale && !missed.is_verified)
     }
 
+    pub(super) fn is_running(&self) -> bool {
+        self.is_running
+    }
+
     pub(super) fn forget_source(&mut self) {
         if self.source.take().is_some() {
             (self.upstream, self.lowered_from, self.older) = (None, None, Older::Unseen);

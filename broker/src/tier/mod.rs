@@ -6,10 +6,12 @@
 //! - `objects`: uploads and reads of a log's objects, within the broker's memory and rates.
 //! - `reader`: reads of evicted offsets, for all readers of a log. `sampler`: the test reads.
 //! - `proposer` and `ownership`: what a broker asks the controller, and whether the bucket is this cluster's.
+//! - `chains`: the backups of compacted logs.
 //! - `points`: restore points, and the sweep. `moment`: where a point ends each log.
 
 pub mod base_note;
 mod batch_search;
+pub mod chains;
 pub mod examination;
 mod flights;
 pub mod format;

@@ -18,6 +18,7 @@ use crate::metadata::{ControllerChannel, MetadataCache};
 
 const DISK_TURNS: usize = 8;
 const LISTING_TURNS: usize = 16;
+const PINNED_FILES: usize = 256;
 const SHORTEST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 
@@ -37,6 +38,8 @@ pub struct Tiering {
     pub disk_turns: Arc<Semaphore>,
     /// For the leaders' listings, so that the readers' calls do not wait behind thousands of them.
     pub listing_turns: Semaphore,
+    /// For the segments that the uploads of compacted logs keep open.
+    pub pinned_files: Semaphore,
 }
 
 impl Tiering {
@@ -57,6 +60,7 @@ impl Tiering {
             synced: Arc::default(),
             disk_turns: Arc::new(Semaphore::new(DISK_TURNS)),
             listing_turns: Semaphore::new(LISTING_TURNS),
+            pinned_files: Semaphore::new(PINNED_FILES),
         }
     }
 

@@ -2,6 +2,7 @@
 //! and LastMirroredOffsets go to the active controller.
 
 pub mod add_topics;
+mod backup_coverage;
 pub mod check_mirror_source;
 pub mod confirm_copies;
 pub mod controller_questions;

@@ -6,6 +6,7 @@ use common::metadata::MetadataImage;
 use kagami_mirror::answers::weakness;
 use kagami_mirror::evidence::{Evidence, EvidenceKind, Observation, ms};
 
+use super::backup_coverage::has_chains;
 use super::tier::uploads;
 use crate::api::BrokerContext;
 use crate::tier::points::release::MISSED_POINTS;
@@ -54,10 +55,14 @@ fn object_read(broker: &BrokerContext, image: &MetadataImage) -> Observation {
 /// One broker reads the point back, and the leaders know which records it lacks.
 fn restore_point_read(broker: &BrokerContext, image: &MetadataImage) -> Observation {
     let replicas = &broker.replicas;
-    let has_objects = image.tiers.partitions.values().any(|tier| tier.has_ranges());
+    let has_objects = image.all_saved().any(|(_, tier)| tier.has_ranges());
     let is_used = has_objects
         || (replicas.knows_tiering()
-            && image.topics.by_id.values().any(|topic| uploads(broker, image, topic)));
+            && image
+                .topics
+                .by_id
+                .values()
+                .any(|topic| uploads(broker, image, topic) || has_chains(broker, image, topic)));
     if !is_used {
         return Observation::NotUsed;
     }

@@ -39,7 +39,7 @@ pub struct Tiered {
 /// The tiered partitions of the whole cluster, and this broker's part. `None`: there is nothing to tell.
 pub fn survey(broker: &BrokerContext, image: &MetadataImage) -> Option<(Tiered, TierSummary)> {
     let replicas = &broker.replicas;
-    if !replicas.knows_tiering() {
+    if !replicas.knows_tiering() && !image.tiers.backs_up_compacted {
         return None;
     }
     let (mut partitions, mut turned_off) = (Tiered::default(), Vec::new());
@@ -52,7 +52,8 @@ pub fn survey(broker: &BrokerContext, image: &MetadataImage) -> Option<(Tiered, 
         }
     }
     // An operator who has given tiering up may remove the store's keys.
-    if partitions.uploading + partitions.not_uploading == 0 && replicas.tiering().objects.is_none() {
+    let is_used = partitions.uploading + partitions.not_uploading > 0 || image.tiers.backs_up_compacted;
+    if !is_used && replicas.tiering().objects.is_none() {
         return None;
     }
     let mut summary = replicas.tier_summary(replicas.partitions());
@@ -61,6 +62,9 @@ pub fn survey(broker: &BrokerContext, image: &MetadataImage) -> Option<(Tiered, 
         summary.figures = summary.figures.without_lag();
     }
     summary.reasons.append(&mut turned_off);
+    if is_used {
+        summary.reasons.extend(super::backup_coverage::left_out(broker, image));
+    }
     if let Some(facts) = broker.points.facts() {
         add_points_and_sweep(broker, &facts, &mut summary.reasons);
     }
@@ -177,11 +181,11 @@ fn ids(topic: &TopicImage) -> impl Iterator<Item = TopicIdPartition> {
     (0..).take(topic.partitions.len()).map(move |index| TopicIdPartition::new(topic.id, index))
 }
 
-fn with_ranges(image: &MetadataImage, topic: &TopicImage) -> usize {
+pub(super) fn with_ranges(image: &MetadataImage, topic: &TopicImage) -> usize {
     ids(topic).filter(|id| image.tier(*id).is_some_and(|tier| tier.has_ranges())).count()
 }
 
-fn config_of(broker: &BrokerContext, image: &MetadataImage, topic: &TopicImage) -> TopicConfig {
+pub(super) fn config_of(broker: &BrokerContext, image: &MetadataImage, topic: &TopicImage) -> TopicConfig {
     let file = &broker.certificates.file.properties;
     TopicConfig::resolve(&topic_config_sources(image, BrokerId(broker.node.id), file, &topic.name))
 }

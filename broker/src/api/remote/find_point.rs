@@ -87,8 +87,7 @@ pub(super) async fn anchor(
                    `kagami status` names the cause";
         return Err(Refusal::new(ErrorCode::RequestTimedOut, why));
     }
-    let ranges =
-        Vec::from_iter(partitions.iter().filter_map(|it| it.tier.as_ref()).flat_map(|tier| &tier.ranges));
+    let ranges = Vec::from_iter(partitions.iter().filter_map(|it| it.saved()).flat_map(|tier| &tier.ranges));
     check_strangers(broker, store, &image, &catalog, &ranges).await?;
     let mut swept = Swept::default();
     let is_stopped = catalog.foreign(&image).next().is_some();

@@ -9,6 +9,7 @@ pub mod keeper;
 mod present_owner;
 mod read_back;
 pub mod rebuilding;
+mod restore_chains;
 mod restore_ends;
 mod restore_groups;
 mod restore_topic;

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use tracing::info;
 
 use super::restore_ends::{older_behind, survey_all, wanted_ends};
-use super::{Refusal, find_point, objects, propose, time_limit};
+use super::{Refusal, find_point, objects, propose, restore_chains, time_limit};
 use crate::api::BrokerContext;
 use crate::tier::paths::run_folder;
 use crate::tier::points::ends::Survey;
@@ -71,6 +71,7 @@ pub(super) async fn handle(
         .replication_factor
         .min(i16::try_from(image.undrained_brokers().count().max(1)).unwrap_or(i16::MAX));
 
+    restore_chains::check(&objects, &restore.partitions, request).await?;
     let in_point = restore.partitions.clone();
     let ends = wanted_ends(&objects, &in_point, request).await?;
     let counting = if request.validate_only { COUNTING_TIME } else { Duration::ZERO };
@@ -92,7 +93,7 @@ pub(super) async fn handle(
         warnings: Vec::from_iter(needs_level.then(|| NEEDS_LEVEL.into())),
         ..report(&restore, surveys)
     };
-    if !restore.partitions.iter().any(|it| it.tier.as_ref().is_some_and(PartitionTier::has_ranges)) {
+    if !restore.partitions.iter().any(|it| it.saved().is_some_and(PartitionTier::has_ranges)) {
         return Err(would_be_empty(request, &response, name.offset));
     }
     restore.point = find_point::anchor(broker, &name, &restore.partitions).await?;
@@ -168,9 +169,15 @@ fn no_records(topic: &str, point: MetadataOffset, limit: &str) -> Refusal {
 
 fn report(restore: &TopicRestore, surveys: Vec<Survey>) -> RestoreTopicResponse {
     let span = |tier: &PartitionTier| Span { start: tier.log_start.0, end: tier.remote_end.0 };
-    let partitions = restore.partitions.iter().map(|it| it.tier.as_ref().map(span).unwrap_or_default());
+    let partitions = restore.partitions.iter().map(|it| it.saved().map(span).unwrap_or_default());
     let mut response = RestoreTopicResponse { partitions: partitions.collect(), ..Default::default() };
     let (mut producers, mut is_counted) = (BTreeSet::new(), true);
+    for chain in restore.partitions.iter().filter_map(|it| it.chain.as_ref()) {
+        let size_bytes = chain.first_bytes.saturating_add(chain.later_bytes);
+        response.size_bytes = response.size_bytes.saturating_add_unsigned(size_bytes);
+        // Only the leader that loads all batches finds the open transactions.
+        is_counted = false;
+    }
     for (partition_index, Survey { size_bytes, missing, open }) in (0_i32..).zip(surveys) {
         response.size_bytes = response.size_bytes.saturating_add_unsigned(size_bytes);
         is_counted &= open.is_some();

@@ -116,7 +116,8 @@ impl LogCleaner {
                 state.uncleanable.remove(&id);
             }
             let config = guard.config().clone();
-            let plan = if config.compact { guard.cleanable(log.high_watermark(), now_ms) } else { Ok(None) };
+            let plan =
+                if config.compact { guard.cleanable(log.cleanable_end(now_ms), now_ms) } else { Ok(None) };
             drop(guard);
             let plan = match plan {
                 Ok(Some(plan)) => plan,

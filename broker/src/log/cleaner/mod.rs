@@ -6,6 +6,7 @@
 //! log; [`source`] is where it meets the log, [`replace`] how files change places so that a crash does
 //! no harm. [`manager`] chooses the dirtiest among the logs that were written.
 
+mod bound;
 mod cleaned_segment;
 mod filter;
 mod manager;
@@ -23,6 +24,7 @@ mod transactions;
 
 use std::time::Duration;
 
+pub use bound::CleanerBound;
 pub use manager::LogCleaner;
 pub use metrics::CleanerMetrics;
 pub(super) use replace::{CLEANED, SWAP, complete_interrupted};

@@ -1,11 +1,12 @@
 //! What a log does for a tier (ADR 102). The log knows no store and no metadata: its owner tells it plain values.
 //!
 //! `base` is what a log needs of the batches that its disk lacks. `evict` and `attach` write a base, `standing`
-//! compares the log with the mark, and `upload` reads for an object.
+//! compares the log with the mark, and `upload` reads for an object. `pinned` does so in a compacted log.
 
 pub(super) mod attach;
 pub(super) mod base;
 pub(super) mod evict;
+pub(super) mod pinned;
 pub(super) mod standing;
 pub(super) mod upload;
 

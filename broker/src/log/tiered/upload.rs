@@ -200,14 +200,14 @@ fn check_uncleaned(log: &Log) -> Result<(), UploadError> {
 }
 
 /// The batches before the first damaged batch.
-struct Sound {
-    length: usize,
-    end: Offset,
+pub(super) struct Sound {
+    pub length: usize,
+    pub end: Offset,
     last: Option<BatchMark>,
     newest_ms: i64,
 }
 
-fn sound_batches(bytes: &[u8], offsets: Range<Offset>, epochs: &[(LeaderEpoch, Offset)]) -> Sound {
+pub(super) fn sound_batches(bytes: &[u8], offsets: Range<Offset>, epochs: &[(LeaderEpoch, Offset)]) -> Sound {
     let mut sound = Sound { length: 0, end: offsets.start, last: None, newest_ms: -1 };
     // No CRC covers the offset and the epoch.
     let fits = |header: &BatchHeader, sound: &Sound| {

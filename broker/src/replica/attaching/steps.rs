@@ -42,7 +42,7 @@ enum StepError {
     Unsaved { first_offset: i64, why: String },
 }
 
-fn not_now(why: impl ToString) -> Unread {
+pub(super) fn not_now(why: impl ToString) -> Unread {
     Unread::NotNow(why.to_string())
 }
 
@@ -51,6 +51,12 @@ impl ReplicaManager {
         let Some(partition) = self.partition(id) else {
             return self.open_refused_log(id).await.map_err(|unread| self.believed(unread).to_string());
         };
+        if let Err(unread) = self.load_chain(&partition).await {
+            let unread = self.believed(unread);
+            partition.lock().takeover.obstacle =
+                matches!(unread, Unread::Damaged { .. }).then_some(Obstacle::LostChain);
+            return Err(unread.to_string());
+        }
         if let Some(step) = partition.next_step() {
             let done = self.take_step(&partition, step).await.map_err(|error| match error {
                 StepError::Unread(unread) => StepError::Unread(self.believed(unread)),
@@ -82,7 +88,7 @@ impl ReplicaManager {
         }
     }
 
-    fn history_of<'a>(&'a self, tier: &'a PartitionTier) -> Result<History<'a>, Unread> {
+    pub(super) fn history_of<'a>(&'a self, tier: &'a PartitionTier) -> Result<History<'a>, Unread> {
         let objects = self.tiering().objects.as_deref().ok_or_else(|| not_now(OwnerProblem::NoStore))?;
         Ok(History { objects, tier })
     }

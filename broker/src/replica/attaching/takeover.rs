@@ -25,6 +25,7 @@ pub(in crate::replica) struct Takeover {
     /// The transactions that are open behind this batch, as its object tells.
     pub(super) open_in_bucket: Option<(Mark, Vec<ProducerId>)>,
     pub(super) may_lack_markers: bool,
+    pub(super) has_loaded_chain: bool,
     /// Why the last step has failed, if waiting for the store does not help.
     pub(super) obstacle: Option<Obstacle>,
 }
@@ -33,6 +34,8 @@ pub(in crate::replica) struct Takeover {
 pub(super) enum Obstacle {
     /// The marked object is lost or damaged.
     LostObject,
+    /// An object of the chain to load is lost or damaged.
+    LostChain,
     /// The leader cannot save the records that differ from the bucket's.
     Salvage,
 }
@@ -91,9 +94,19 @@ impl Partition {
     pub(in crate::replica) fn withholds(&self, inner: &mut Inner, assignment: &Assignment) -> bool {
         let (epoch, before) = (assignment.leader_epoch, inner.takeover.withheld.take());
         inner.takeover.obstacle = inner.takeover.obstacle.filter(|_| before == Some(epoch));
+        inner.takeover.has_loaded_chain &= before == Some(epoch);
         let leads_already = inner.state.is_leader() && inner.state.leader_epoch() == epoch;
         if assignment.leader != Some(self.context.local) || leads_already {
             return false;
+        }
+        if self.context.image.load().chain_to_load(self.id).is_some() {
+            self.withhold(inner, epoch);
+            return true;
+        }
+        if std::mem::take(&mut inner.takeover.has_loaded_chain) {
+            // These records are committed, so consumers need not wait for the followers.
+            let remote_end = inner.state.log_end_offset();
+            self.apply(inner, ReplicaEvent::Uploaded { remote_end });
         }
         let Some(tier) = inner.tier_to_meet() else { return false };
         match self.leader_need(inner, &tier, epoch) {
@@ -109,10 +122,14 @@ impl Partition {
             Ok(Some(_)) => {}
             Err(error) => self.fail_storage(inner, &error),
         }
+        self.withhold(inner, epoch);
+        true
+    }
+
+    fn withhold(&self, inner: &mut Inner, epoch: LeaderEpoch) {
         inner.takeover.withheld = Some(epoch);
         self.apply(inner, ReplicaEvent::Withheld);
         self.context.attaches.want(self.id);
-        true
     }
 
     pub(super) fn leader_need(
@@ -139,7 +156,9 @@ impl Partition {
 
     pub(in crate::replica) fn attach_obstacle(&self) -> Option<MoveObstacle> {
         self.attach_trouble().map(|(trouble, _)| match trouble {
-            Trouble::LostObject(_) | Trouble::FollowerLacksObject => MoveObstacle::LostObject,
+            Trouble::LostObject(_) | Trouble::LostChain | Trouble::FollowerLacksObject => {
+                MoveObstacle::LostObject
+            }
             Trouble::Salvage => MoveObstacle::NoRoom,
             Trouble::Leader | Trouble::Follower => MoveObstacle::AwaitsStore,
         })
@@ -153,6 +172,13 @@ impl Partition {
             (Some((_, tier)), _) => (Trouble::LostObject(tier.remote_end), "lead"),
             (None, Some(_)) if inner.takeover.obstacle == Some(Obstacle::Salvage) => {
                 return Some((Trouble::Salvage, format!("{self} cannot lead: {why}")));
+            }
+            (None, Some(_)) if self.context.image.load().chain_to_load(self.id).is_some() => {
+                let is_lost = inner.takeover.obstacle == Some(Obstacle::LostChain);
+                let text = format!(
+                    "{self} cannot lead until it has loaded its records from the object store: {why}"
+                );
+                return Some((if is_lost { Trouble::LostChain } else { Trouble::Leader }, text));
             }
             (None, Some(_)) => (Trouble::Leader, "lead"),
             (None, None) if inner.takeover.obstacle == Some(Obstacle::LostObject) => {
@@ -172,6 +198,7 @@ impl Partition {
 enum Trouble {
     /// With the remote end.
     LostObject(Offset),
+    LostChain,
     Salvage,
     Leader,
     Follower,
@@ -198,6 +225,10 @@ impl ReplicaManager {
             Trouble::LostObject(end) => {
                 let fix = format!("delete the records below offset {end} with kafka-delete-records.sh");
                 Reason::new(ReasonCode::LogDamaged, format!("{text}. Put the object back, or {fix}{others}"))
+            }
+            Trouble::LostChain => {
+                let fix = "Put the object back, or delete the topic and restore it from another point";
+                Reason::new(ReasonCode::LogDamaged, format!("{text}. {fix}{others}"))
             }
             Trouble::FollowerLacksObject => Reason::new(ReasonCode::LogDamaged, format!("{text}{others}")),
             Trouble::Salvage => Reason::new(

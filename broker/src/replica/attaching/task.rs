@@ -64,6 +64,13 @@ impl Attaches {
         progress.failure.clone().or_else(|| (progress.since.elapsed() > SLOW).then(slow))
     }
 
+    /// A long load is no trouble while it moves.
+    pub(super) fn note_progress(&self, id: TopicIdPartition) {
+        if let Some(progress) = self.tasks.lock().get_mut(&id) {
+            (progress.since, progress.failure) = (Instant::now(), None);
+        }
+    }
+
     /// Returns whether the task goes on.
     fn note_step(&self, id: TopicIdPartition, result: Result<(), String>) -> bool {
         let mut tasks = self.tasks.lock();

@@ -22,6 +22,10 @@ pub enum Stall {
     WasCompacted(Option<Offset>),
     #[error("the first upload waits until the replicas have copied the records that they lack")]
     Refill,
+    #[error(
+        "the leader's compacted log is stale or has lost records, so the earlier backup stays until that is repaired"
+    )]
+    NotWhole,
     #[error("the leader lacks the records at offset {0}, and uploads go on when it has them again")]
     Missing(Offset),
     /// A recovery has forgotten commits.

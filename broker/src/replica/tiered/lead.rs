@@ -89,6 +89,7 @@ impl Lead {
 impl ReplicaManager {
     /// Starts, wakes or ends the task, after a change of the partition, of its tier or of its configs.
     pub(in crate::replica) fn tend_tier(&self, partition: &Arc<Partition>, image: &MetadataImage) {
+        self.tend_chain(partition, image);
         let mut inner = partition.lock();
         if inner.tiered.settings.uploads {
             self.tiering().ownership.want();

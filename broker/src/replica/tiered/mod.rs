@@ -5,7 +5,9 @@
 //! - `eviction`: the broker's task for all replicas. `confirming`: what a replica checks before it drops records.
 //! - `gap`: uploads that a recovery has forgotten. `unsaved`: records that no restore point has yet.
 //! - `point_end`: where a restore point ends the log.
+//! - `chain`: the backup of a compacted log, which stays whole on the disks.
 
+mod chain;
 mod confirming;
 mod eviction;
 mod facts;
@@ -50,6 +52,8 @@ pub struct TierSettings {
     pub uploads: bool,
     /// `remote.storage.enable` alone.
     pub is_enabled: bool,
+    /// The topic is compacted, and lacks `remote.log.copy.disable`.
+    pub may_have_chain: bool,
     pub deadline_ms: i64,
     pub local_retention: Retention,
 }
@@ -58,6 +62,7 @@ pub struct TierSettings {
 pub(super) struct Tiered {
     pub(super) settings: TierSettings,
     leading: Option<Leading>,
+    chain: chain::Chained,
     /// They outlast a leader epoch, because a mirror may raise that often.
     arrivals: Arrivals,
     unsaved: unsaved::Commits,
@@ -71,6 +76,7 @@ impl Tiered {
     /// The replica was removed, or is offline.
     pub(super) fn end_task(&mut self) {
         self.leading = None;
+        self.chain = chain::Chained::default();
     }
 
     /// From then on the run's objects fix the leader's history.

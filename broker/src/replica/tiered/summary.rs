@@ -97,11 +97,13 @@ impl ReplicaManager {
         summary.reasons.extend(self.attach_findings(&replicas));
         let unreadable = self.unreadable_objects(&replicas);
         for replica in replicas {
-            let Some(facts) = replica.tier_facts() else { continue };
-            let leads = replica.status().is_leader();
-            summary.led += usize::from(leads);
-            parts.push(if leads { of_leader(&facts) } else { only_local(facts.local_bytes) });
-            let Some(leader) = facts.leader else { continue };
+            let of_tier = replica.tier_facts().and_then(|facts| {
+                let leads = replica.status().is_leader();
+                summary.led += usize::from(leads);
+                parts.push(if leads { of_leader(&facts) } else { only_local(facts.local_bytes) });
+                Some((facts.leader?, if facts.uploads { facts.deadline_ms } else { i64::MAX }))
+            });
+            let Some((leader, deadline_ms)) = replica.chain_facts().or(of_tier) else { continue };
             // A store that serves `owner` but takes no object lets the disks fill up, and then a copy pauses.
             let has_lasted =
                 |since_ms: i64| self.context.steady_ms() - since_ms >= self.patience().as_millis() as i64;
@@ -110,7 +112,7 @@ impl ReplicaManager {
             {
                 refusal = Some(error.to_string());
             }
-            if facts.uploads && leader.lag_ms >= facts.deadline_ms.saturating_mul(2) {
+            if leader.lag_ms >= deadline_ms.saturating_mul(2) {
                 let worst = longest.entry(replica.topic().clone()).or_insert((-1, 0, None));
                 if leader.lag_ms > worst.0 {
                     *worst = (leader.lag_ms, replica.id().partition, leader.stall);

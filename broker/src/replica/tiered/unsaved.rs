@@ -21,7 +21,7 @@ const USUAL_UPLOAD_MS: i64 = 5_000;
 pub(super) struct Commits(Vec<(MetadataOffset, i64)>);
 
 impl Commits {
-    fn note(&mut self, at: MetadataOffset, arrived_ms: i64, point: Option<MetadataOffset>) {
+    pub(super) fn note(&mut self, at: MetadataOffset, arrived_ms: i64, point: Option<MetadataOffset>) {
         self.0.retain(|(at, _)| Some(*at) > point);
         match self.0.get_mut(MOST_COMMITS - 1) {
             // The records then seem older than they are, and never younger.
@@ -30,7 +30,7 @@ impl Commits {
         }
     }
 
-    fn oldest_ms(&self, point: Option<MetadataOffset>) -> Option<i64> {
+    pub(super) fn oldest_ms(&self, point: Option<MetadataOffset>) -> Option<i64> {
         self.0.iter().find(|(at, _)| Some(*at) > point).map(|(_, arrived_ms)| *arrived_ms)
     }
 }
@@ -78,7 +78,7 @@ impl Inner {
 }
 
 /// The first upload of a large topic takes hours, so the limit counts from the last progress of a backlog.
-fn of_backlog(age_ms: i64, limit_ms: i64, moved_ms_ago: Option<i64>) -> Observation {
+pub(super) fn of_backlog(age_ms: i64, limit_ms: i64, moved_ms_ago: Option<i64>) -> Observation {
     let excused_ms = moved_ms_ago.map_or(0, |ago_ms| (age_ms - ago_ms).max(0));
     Observation::Awaited { age_ms, limit_ms: limit_ms.saturating_add(excused_ms) }
 }
@@ -97,12 +97,15 @@ impl ReplicaManager {
             leaders.filter_map(|inner| inner.tiered.backlog_moved_ms).max()
         });
         for replica in &replicas {
+            observations.extend(replica.unsaved_in_chain(point, point_ms));
             let inner = replica.lock_for_job();
             let (settings, own_moved_ms) = (inner.tiered.settings, inner.tiered.backlog_moved_ms);
             let on_disk_ms = inner.awaits_upload_since_ms().filter(|_| inner.is_uploader());
             let since_ms = inner.tiered.unsaved.oldest_ms(point).or(on_disk_ms);
             drop(inner);
-            let Some(since_ms) = since_ms.filter(|_| settings.uploads) else { continue };
+            let Some(since_ms) = since_ms.filter(|_| settings.uploads && !replica.has_chain()) else {
+                continue;
+            };
             let now_ms = self.context.steady_ms();
             let age_ms = now_ms - since_ms;
             let limit_ms = settings.deadline_ms.saturating_mul(2).saturating_add(point_ms);

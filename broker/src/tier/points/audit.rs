@@ -14,6 +14,7 @@ use super::folders::{release_of, runs_of};
 use super::forgotten::{Claim, Claims, distinct};
 use super::format::PointName;
 use super::reading::{self, AT_ONCE, ReadError, StoredPoint, next_page};
+use crate::tier::chains::CHAIN_EPOCH;
 use crate::tier::objects::{ObjectError, Objects};
 use crate::tier::paths::{Place, key_before, place_of, run_folder};
 use crate::tier::store::{Store, StoreError};
@@ -188,6 +189,14 @@ async fn confirmed(
 
 /// The parts of a claim that exist, and that no log has in another run.
 async fn confirm(objects: &Objects, now: &MetadataImage, claim: &Claim) -> Result<Vec<Claim>, StoreError> {
+    // Two chains of one log differ wherever a cleaner has been, so only the last batch is compared.
+    let last = claim.range.end.plus(-1);
+    let in_chain = claim.home.as_ref().and_then(|home| now.chain(home.id)?.tier.range_at(last));
+    if let Some(own) = in_chain
+        && has_equal_batch(objects, [&claim.range.run, &own.run], last).await?
+    {
+        return Ok(Vec::new());
+    }
     // A point's word counts even if a listing does not show the objects.
     let stretches = match claim.point {
         Some(_) => Vec::from_iter(Some(claim.offsets())),
@@ -215,7 +224,7 @@ async fn uploaded(store: &Store, range: &RemoteRange) -> Result<Vec<Range<Offset
             let Some(Place::Log(_, name)) = place_of(&range.run.owner, &entry.key) else { continue };
             let end = name.end.min(range.end);
             match stretches.last_mut() {
-                _ if name.first >= range.end => return Ok(stretches),
+                _ if name.first >= range.end || name.epoch == CHAIN_EPOCH => return Ok(stretches),
                 Some(last) if name.first <= last.end => last.end = last.end.max(end),
                 _ => stretches.push(name.first..end),
             }

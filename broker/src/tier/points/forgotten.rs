@@ -48,7 +48,7 @@ impl Claim {
         let Some(partition) = now.partition(home.id) else {
             return Vec::from_iter(home.known_at.is_none().then(|| self.clone()));
         };
-        let log_start = now.tier(home.id).map_or(Offset::ZERO, |tier| tier.log_start);
+        let log_start = now.saved(home.id).map_or(Offset::ZERO, |tier| tier.log_start);
         let cuts = partition.mirror.cuts.iter().filter(|cut| {
             cut.kind != CutKind::Loss && home.known_at.is_some_and(|known_at| cut.id.0 > known_at.0)
         });
@@ -96,6 +96,17 @@ impl<'a> Claims<'a> {
                 let home = Some(Home { topic: topic.clone(), id, known_at: None });
                 self.claims.push(Claim { range: range.clone(), home, point: Some(name.clone()) });
             }
+        }
+        // The last range stands for a whole chain, because a restore takes all of it.
+        for id in snapshot.tiers.chains.keys().copied().filter(|_| is_forgotten) {
+            let last = snapshot.chain(id).and_then(|chain| chain.tier.ranges.last());
+            let Some(range) = last.filter(|range| range.run.owner == *self.folder) else { continue };
+            let home = snapshot.topic_by_id(id.topic_id).map(|it| Home {
+                topic: it.name.clone(),
+                id,
+                known_at: None,
+            });
+            self.claims.push(Claim { range: range.clone(), home, point: Some(name.clone()) });
         }
         if name.owner == *self.folder {
             self.claim_later_uploads(snapshot);
@@ -148,6 +159,7 @@ impl<'a> Claims<'a> {
         claims.sort_by_key(|claim| claim.point.is_none());
         let (mut used, mut unused) = (Needed::default(), Vec::new());
         used.add(needs_of(now));
+        used.add(now.tiers.chains.values().filter_map(|state| state.restored_from.clone()).collect());
         for claim in claims {
             let parts = used.without(&claim.range.run, claim.offsets());
             unused.extend(parts.into_iter().map(|offsets| claim.within(offsets)));

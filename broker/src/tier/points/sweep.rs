@@ -20,6 +20,11 @@ pub fn needs_of(image: &MetadataImage) -> Vec<RemoteRange> {
             needs.extend(run.map(|run| RemoteRange { run: run.clone(), from, end: Offset(i64::MAX) }));
         }
     }
+    for (id, state) in &image.tiers.chains {
+        needs.extend(
+            image.partition(*id).into_iter().flat_map(|it| state.needs(it.registration.leader_epoch)),
+        );
+    }
     needs
 }
 

@@ -200,7 +200,7 @@ async fn sweep_folder(
                 _ => {}
             }
         }
-        check::sweep(&of_logs, metadata.image().tiers.partitions.values().flat_map(|tier| &tier.ranges))?;
+        check::sweep(&of_logs, metadata.image().all_saved().flat_map(|(_, tier)| &tier.ranges))?;
         store.delete(&keys).await?;
         deleted.objects += keys.len() as u64;
         deleted.bytes = deleted.bytes.saturating_add(bytes);

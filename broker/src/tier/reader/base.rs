@@ -1,8 +1,11 @@
-//! What a replica needs of the objects to begin its local log behind them.
+//! What a replica needs of the objects to begin its local log behind them, or to load them.
 
+use bytes::Bytes;
 use common::ids::Offset;
 use protocol::record_batch::batches;
 
+use super::PIECE_BYTES;
+use super::batches::Batches;
 use super::history::{History, Unread};
 use crate::log::{BatchMark, LocalBase, ProducerState};
 use crate::tier::base_note;
@@ -30,6 +33,17 @@ impl History<'_> {
             None => self.marks_from(end.plus(-1)).await?.into_iter().find(|mark| mark.last_offset < end),
         };
         Ok(LocalBase { log_start, producers, epochs, mark, note })
+    }
+
+    /// Some batches from the one that holds `from`, and the offset at which the next call goes on.
+    pub async fn batches_from(&self, from: Offset) -> Result<(Bytes, Offset), Unread> {
+        let served = self.served(from).await?;
+        let trailer = self.trailer(&served).await?;
+        let blocks = trailer.blocks_for(served.offsets.clone(), PIECE_BYTES);
+        let end = blocks.last().map_or(served.offsets.end, |last| last.offsets.end.min(served.offsets.end));
+        let bytes = self.read(&served, blocks).await?;
+        let piece = Batches::of(&bytes, end).map_err(|error| served.damaged(error))?;
+        Ok((piece.starting_at(from).map(|(_, bytes)| bytes).unwrap_or_default(), end))
     }
 
     /// As `Log::marks_from`, up to the end of one block. Only an empty list says that no batch follows.

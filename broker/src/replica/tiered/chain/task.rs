@@ -1,0 +1,233 @@
+//! The task that keeps a chain up to date, under one leader epoch. It makes one upload at a time.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use common::ids::{LeaderEpoch, Offset};
+use common::metadata::tier::{ChainChange, Run, TierChange};
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
+use tracing::{debug, warn};
+
+use crate::log::{Log, SharedLog, Standing};
+use crate::replica::partition::{Inner, Partition};
+use crate::replica::tiered::facts::Stall;
+use crate::replica::tiered::lead::{LOOK_AGAIN, Lead};
+use crate::replica::tiered::object::Failure;
+use crate::replica::tiered::sight::bytes_between;
+use crate::tier::chains::missing;
+use crate::tier::chains::rules::{Cause, LeaderLog, Next};
+use crate::tier::marks::batch_mark;
+use crate::tier::ownership::OwnerProblem;
+
+/// A busy partition is looked at four times in each deadline, within these pauses. A waiting point gets the shorter.
+const LOOKS_MS: (i64, i64) = (20, 1_000);
+/// Nobody reads a chain, so its leader lists it after so many deadlines. By default that is once an hour.
+const LISTING_DEADLINES: i64 = 12;
+const LEAST_IDLE_MS: i64 = 1_000;
+
+pub(super) struct ChainTask {
+    pub partition: Arc<Partition>,
+    pub epoch: LeaderEpoch,
+    news: Arc<Notify>,
+    /// The log of which the next two fields speak. A refill or a move replaces it.
+    log: Weak<SharedLog>,
+    inherited_end: Offset,
+    pub has_begun_chain: bool,
+    pub flaw: Option<Cause>,
+    /// Only while all its objects are committed. The cleaner may change the batches between two tries.
+    pub run: Option<Run>,
+    listed_ms: i64,
+}
+
+enum Due {
+    Upload {
+        begins: bool,
+    },
+    Listing,
+    /// Until a change of the log and the pause have both come, or for the longest time.
+    Sleep {
+        pause_ms: i64,
+        longest_ms: i64,
+    },
+}
+
+fn duration(ms: i64) -> Duration {
+    Duration::from_millis(u64::try_from(ms).unwrap_or(0))
+}
+
+impl ChainTask {
+    pub fn new(partition: Arc<Partition>, epoch: LeaderEpoch, news: Arc<Notify>) -> ChainTask {
+        let listed_ms = partition.context.steady_ms();
+        ChainTask {
+            partition,
+            epoch,
+            news,
+            log: Weak::new(),
+            inherited_end: Offset::ZERO,
+            has_begun_chain: false,
+            flaw: None,
+            run: None,
+            listed_ms,
+        }
+    }
+
+    pub async fn run(mut self, is_wanted: bool) {
+        let (partition, mut pauses) = (self.partition.clone(), Lead::pauses());
+        if !is_wanted {
+            while self.if_serving(|_, _| ()).is_err() || self.propose(ChainChange::Drop).await.is_err() {
+                sleep(pauses.after_failure()).await;
+            }
+            return;
+        }
+        loop {
+            let changed = partition.changed();
+            let done = match self.if_serving(ChainTask::look) {
+                Ok(Due::Upload { begins }) => self.upload(begins).await,
+                Ok(Due::Listing) => self.list().await,
+                Ok(Due::Sleep { pause_ms, longest_ms }) => {
+                    let has_changed = async { tokio::join!(changed, sleep(duration(pause_ms))) };
+                    tokio::select! {
+                        _ = timeout(duration(longest_ms), has_changed) => {}
+                        () = self.news.notified() => {}
+                    }
+                    continue;
+                }
+                Err(_) => {
+                    let _ = timeout(LOOK_AGAIN, changed).await;
+                    continue;
+                }
+            };
+            let Err(failure) = done else {
+                pauses.reset();
+                continue;
+            };
+            if let Failure::Stalled(why) = failure {
+                debug!(%partition, %why, "the backup of the compacted log waits");
+                let _ = self.if_serving(|_, inner| inner.tiered.chain.progress.stall = Some(why));
+            }
+            sleep(pauses.after_failure()).await;
+        }
+    }
+
+    pub fn if_serving<T>(
+        &mut self,
+        work: impl FnOnce(&mut ChainTask, &mut Inner) -> T,
+    ) -> Result<T, Failure> {
+        let partition = self.partition.clone();
+        let mut inner = partition.lock_for_job();
+        let is_own = inner.tiered.chain.task.as_ref().is_some_and(|it| Arc::ptr_eq(&it.news, &self.news));
+        if !is_own || Partition::check_leader(&inner, Some(self.epoch)).is_err() {
+            return Err(Failure::Changed);
+        }
+        Ok(work(self, &mut inner))
+    }
+
+    pub async fn propose(&self, change: ChainChange) -> Result<(), Stall> {
+        self.partition.propose_tier(self.epoch, TierChange::Chain { change }).await.map_err(Stall::Controller)
+    }
+
+    /// The caller holds the log's lock, so the cleaner changes nothing before the caller has pinned the batches.
+    pub fn decide(&mut self, inner: &Inner, log: &Log) -> Result<(Next, LeaderLog), Stall> {
+        let end = log.last_batch_end();
+        if !std::ptr::eq(self.log.as_ptr(), Arc::as_ptr(&inner.log)) {
+            (self.log, self.inherited_end, self.has_begun_chain) = (Arc::downgrade(&inner.log), end, false);
+        }
+        let image = self.partition.context.image.load();
+        let owner = image.tiers.confirmed_owner().ok_or(Stall::Owner(OwnerProblem::Unchecked))?;
+        let chain = image.chain(self.partition.id);
+        let standing =
+            chain.and_then(|chain| Some(log.standing(chain.end(), Some(batch_mark(chain.tier.mark?)))));
+        let standing = standing.transpose().map_err(|error| Stall::Unreadable(error.to_string()))?;
+        let missed = inner.missed_cleaning(log);
+        let seen = LeaderLog {
+            log_start: log.log_start_offset(),
+            high_watermark: inner.state.high_watermark().clamp(log.log_start_offset(), end),
+            compacted_end: log.compacted_end().min(end),
+            inherited_end: self.inherited_end.min(end),
+            stale_below: missed.map(|missed| missed.below),
+            size_bytes: log.size_bytes(),
+            is_whole: !missed.is_some_and(|missed| missed.is_stale)
+                && !inner.repair.is_running()
+                && log.hole().is_none()
+                && log.lost_end().is_none(),
+            is_copy: inner.mirroring,
+            has_marked_batch: matches!(standing, Some(Standing::Holds | Standing::Cleaned)),
+            has_begun_chain: self.has_begun_chain,
+            flaw: self.flaw,
+        };
+        Ok((seen.next(chain, owner), seen))
+    }
+
+    fn look(&mut self, inner: &mut Inner) -> Due {
+        let shared = inner.log.clone();
+        let log = shared.read();
+        let (now_ms, deadline_ms) = (self.partition.context.steady_ms(), inner.tiered.settings.deadline_ms);
+        let (decided, high_watermark) = (self.decide(inner, &log), inner.state.high_watermark());
+        let chained = &mut inner.tiered.chain;
+        let next = decided.map(|(next, _)| next);
+        let mut wanted_end = None;
+        if let Some(running) = &mut chained.task {
+            running.is_chain_current =
+                matches!(next, Ok(Next::Rest | Next::Continue { .. } | Next::Begin(Cause::Outgrown)));
+            let reached = chained.known_end.filter(|_| running.is_chain_current);
+            running.wanted_end.take_if(|end| Some(*end) <= reached);
+            wanted_end = running.wanted_end;
+        }
+        let pause_ms =
+            if wanted_end.is_some() { LOOKS_MS.0 } else { (deadline_ms / 4).clamp(LOOKS_MS.0, LOOKS_MS.1) };
+        let idle_ms = deadline_ms.max(LEAST_IDLE_MS);
+        let is_listing_due =
+            now_ms - self.listed_ms >= deadline_ms.saturating_mul(LISTING_DEADLINES).max(LEAST_IDLE_MS);
+        let progress = &mut chained.progress;
+        if next == Ok(Next::Rest) && log.last_batch_end() <= high_watermark {
+            (progress.waits_since_ms, progress.stall, progress.puts_fail_since_ms) = (None, None, None);
+            // Nothing announces that the cleaner has shrunk the log.
+            return if is_listing_due { Due::Listing } else { Due::Sleep { pause_ms, longest_ms: idle_ms } };
+        }
+        let left_ms = progress.waits_since_ms.get_or_insert(now_ms).saturating_add(deadline_ms) - now_ms;
+        let is_due = left_ms <= 0 || wanted_end.is_some_and(|end| end <= high_watermark);
+        let fills_object =
+            |from| bytes_between(&log, from, high_watermark) >= Some(self.partition.tiering().object_bytes);
+        progress.stall = match self.partition.own_objects().and(next) {
+            Err(stall) => Some(stall),
+            Ok(Next::AwaitRefill) => Some(Stall::NotWhole),
+            Ok(Next::Rest | Next::AwaitReplicas) => Some(Stall::Unreplicated(high_watermark)),
+            Ok(Next::Begin(cause)) if is_due || cause != Cause::NothingShared => {
+                return Due::Upload { begins: true };
+            }
+            Ok(_) if is_listing_due => return Due::Listing,
+            // A new leader does not know how long the records have waited.
+            Ok(Next::Continue { from, .. }) if is_due || from < self.inherited_end || fills_object(from) => {
+                return Due::Upload { begins: false };
+            }
+            Ok(_) => None,
+        };
+        Due::Sleep {
+            pause_ms,
+            longest_ms: if progress.stall.is_some() {
+                LOOKS_MS.1.min(deadline_ms).max(LOOKS_MS.0)
+            } else {
+                left_ms
+            },
+        }
+    }
+
+    async fn list(&mut self) -> Result<(), Failure> {
+        let partition = self.partition.clone();
+        self.listed_ms = partition.context.steady_ms();
+        let chain = partition.context.image.load().chain(partition.id).cloned();
+        let Some(chain) = chain else { return Ok(()) };
+        let _turn = partition.tiering().listing_turns.acquire().await;
+        let objects = partition.own_objects()?;
+        let listed = missing(objects, &chain).await;
+        // A store that hangs only in listings must leave time for the uploads.
+        self.listed_ms = partition.context.steady_ms();
+        if let Some(lost) = listed.map_err(Stall::Store)?.first() {
+            warn!(%partition, from = %lost.from, end = %lost.end,
+                "the bucket has lost a part of the compacted log's backup: uploads the log again");
+            self.flaw = Some(Cause::LostObject);
+        }
+        Ok(())
+    }
+}
