@@ -1,9 +1,11 @@
 //! Logs with a tier in a bucket (docs/development/testing.md#object-storage, ADR 105).
 //!
-//! A seed runs three small models. `partition` has the replicas of one log, `points` has whole clusters that share a
+//! A seed runs several small models. `partition` has the replicas of one log, `points` has whole clusters that share a
 //! bucket, and `compaction` has cleaners. `ranges.rs` is the metadata of a log in all of them.
+//! `moment` has the writer of the restore points.
 
 mod compaction;
+mod moment;
 mod partition;
 mod points;
 mod ranges;
@@ -198,6 +200,37 @@ mutations! {
     /// rules.md#tier-points: a restored offset is lowered to the cuts since the point
     GroupIgnoresLaterCuts,
 
+    /// rules.md#tier-moment: a point leaves out what was uploaded after its moment
+    PointEndsWithUploads,
+    /// rules.md#tier-moment: a partition whose uploads fall short is late
+    LateUploadIsNotNamed,
+    /// rules.md#tier-moment: the time of a copy counts its lag
+    TimeIgnoresLag,
+    /// rules.md#tier-moment: the records behind an open transaction count
+    TimeIgnoresTransactions,
+    /// rules.md#tier-moment: each time is compared with the moment, and not with the other times
+    TimesAreOnlyCompared,
+    /// rules.md#tier-moment: a note counts only under its leader epoch
+    NoteOutlivesItsLeader,
+    /// rules.md#tier-moment: a cut voids the time of an earlier point
+    TimeOutlivesCut,
+    /// rules.md#tier-moment: a transaction whose COMMIT lies beyond the end is committed
+    RestoreAbortsAllOpen,
+    /// rules.md#tier-moment: each other open transaction is aborted
+    RestoreCommitsAllOpen,
+    /// rules.md#tier-moment: without an answer, the outcomes of the previous point stay
+    SilentLeaderLosesOutcomes,
+    /// rules.md#tier-moment: the group offsets are read before the moment
+    GroupsFollowMoment,
+    /// rules.md#tier-moment: the results of the group offsets are stable at the moment
+    ResultsNeedNoMarker,
+    /// rules.md#tier-moment: a deadline as long as the interval waits a little for the next point
+    DeadlineRacesPoint,
+    /// rules.md#tier-moment: the upload deadline stays in force
+    PointsReplaceDeadline,
+    /// rules.md#tier-moment: a partition keeps a deadline that is longer than the interval
+    PointHurriesLongDeadline,
+
     /// rules.md#tier-compaction: a log with ranges is never cleaned
     CleansLogWithRanges,
     /// rules.md#tier-compaction: the controller refuses the first commit of a compacted topic
@@ -260,12 +293,14 @@ pub fn run(seed: u64, mutation: Option<Mutation>, trace: bool) -> Outcome {
     let is_from = |first: Mutation| mutation.is_some_and(|mutation| mutation as usize >= first as usize);
     let checked = if is_from(Mutation::CleansLogWithRanges) {
         compaction::play(&mut play)
+    } else if is_from(Mutation::PointEndsWithUploads) {
+        moment::play(&mut play)
     } else if is_from(Mutation::RunOutlivesItsLeader) {
         points::play(&mut play)
     } else if mutation.is_some() {
         partition::play(&mut play)
     } else {
-        [partition::play, points::play, compaction::play].iter().try_for_each(|model| {
+        [partition::play, points::play, moment::play, compaction::play].iter().try_for_each(|model| {
             // As with a mutation. Otherwise a seed could seem to catch one, although it fails anyway.
             play.random = Random::new(seed);
             model(&mut play)
