@@ -12,6 +12,7 @@ mod forgotten;
 mod full_disks;
 mod log_starts;
 mod mending;
+mod moments;
 mod ownership;
 mod reading;
 mod refused_reads;
