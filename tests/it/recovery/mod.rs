@@ -10,6 +10,7 @@ mod lagging_controller;
 mod mistakes;
 mod monitoring;
 mod moving_clients;
+mod opened_backup;
 mod operations;
 mod pairs;
 mod rebuilt;
