@@ -133,7 +133,7 @@ async fn one_machine_comes_back_as_three_brokers_that_answer_groups_only_with_th
     await_status(&side, 0, "").await?;
     ensure!(are_there(&s3, &objects), "an object of the earlier owner is gone");
 
-    let again = preview(&machines(side.cluster.spec().clone())?, &[])?;
+    let again = preview(&machines(ClusterSpec { host: None, ..side.cluster.spec().clone() })?, &[])?;
     ensure!(again["owner"] != told["owner"] && again["groups"] == 2, "{again}");
     Ok(())
 }

@@ -2,13 +2,14 @@
 //!
 //! A seed runs several small models. `partition` has the replicas of one log, `points` has whole clusters that share a
 //! bucket, and `compaction` has cleaners. `ranges.rs` is the metadata of a log in all of them.
-//! `moment` has the writer of the restore points.
+//! `moment` has the writer of the restore points, and `rebuild` a cluster that comes back from one.
 
 mod compaction;
 mod moment;
 mod partition;
 mod points;
 mod ranges;
+mod rebuild;
 
 use super::Outcome;
 use super::mutation::mutations;
@@ -231,6 +232,17 @@ mutations! {
     /// rules.md#tier-moment: a partition keeps a deadline that is longer than the interval
     PointHurriesLongDeadline,
 
+    /// rules.md#rebuild-choice: an owner that ran beside another is not the default
+    RebuildTakesLatestOwner,
+    /// rules.md#rebuild-choice: the metadata offsets must agree with the store's times
+    RebuildTrustsStoreTimes,
+    /// rules.md#rebuild-groups: no coordinator answers before the saved offsets are committed
+    CoordinatorAnswersBeforeRebuild,
+    /// rules.md#rebuild-groups: a saved offset is lowered to the rebuilt end
+    RebuiltOffsetFollowsLogEnd,
+    /// rules.md#rebuild-groups: no saved offset is written once clients are admitted
+    LateRebuildOverwritesCommit,
+
     /// rules.md#tier-compaction: a log with ranges is never cleaned
     CleansLogWithRanges,
     /// rules.md#tier-compaction: the controller refuses the first commit of a compacted topic
@@ -293,6 +305,8 @@ pub fn run(seed: u64, mutation: Option<Mutation>, trace: bool) -> Outcome {
     let is_from = |first: Mutation| mutation.is_some_and(|mutation| mutation as usize >= first as usize);
     let checked = if is_from(Mutation::CleansLogWithRanges) {
         compaction::play(&mut play)
+    } else if is_from(Mutation::RebuildTakesLatestOwner) {
+        rebuild::play(&mut play)
     } else if is_from(Mutation::PointEndsWithUploads) {
         moment::play(&mut play)
     } else if is_from(Mutation::RunOutlivesItsLeader) {
@@ -300,11 +314,13 @@ pub fn run(seed: u64, mutation: Option<Mutation>, trace: bool) -> Outcome {
     } else if mutation.is_some() {
         partition::play(&mut play)
     } else {
-        [partition::play, points::play, moment::play, compaction::play].iter().try_for_each(|model| {
-            // As with a mutation. Otherwise a seed could seem to catch one, although it fails anyway.
-            play.random = Random::new(seed);
-            model(&mut play)
-        })
+        [partition::play, points::play, moment::play, rebuild::play, compaction::play].iter().try_for_each(
+            |model| {
+                // As with a mutation. Otherwise a seed could seem to catch one, although it fails anyway.
+                play.random = Random::new(seed);
+                model(&mut play)
+            },
+        )
     };
     let trace = play.trace.unwrap_or_default();
     Outcome { seed, steps: play.steps, simulated_ms: 0, violation: checked.err(), trace }

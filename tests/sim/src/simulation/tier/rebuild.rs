@@ -17,15 +17,8 @@ use controller::control::rebuild::progress::groups_committed;
 use uuid::Uuid;
 
 use super::Mutation::*;
-use super::{Checked, Mutation, Play, require};
+use super::{Checked, Play, require};
 
-pub(super) const MUTATIONS: [Mutation; 5] = [
-    RebuildTakesLatestOwner,
-    RebuildTrustsStoreTimes,
-    CoordinatorAnswersBeforeRebuild,
-    RebuiltOffsetFollowsLogEnd,
-    LateRebuildOverwritesCommit,
-];
 const TOPIC: TopicId = TopicId(Uuid::from_u128(1));
 const EPISODES: usize = 4;
 const STEPS: usize = 60;
