@@ -6,5 +6,6 @@ mod fixture;
 mod interface;
 mod migration;
 mod mirror_state;
+mod rebuild;
 mod true_answers;
 mod verbs;

@@ -15,6 +15,7 @@ mod mending;
 mod moments;
 mod ownership;
 mod reading;
+pub mod rebuilding;
 mod refused_reads;
 mod restores;
 mod restoring;
