@@ -115,7 +115,7 @@ impl Rest {
     }
 
     fn holds(&self, image: &MetadataImage) -> bool {
-        *self == Rest::of(image) && !image.tiers.partitions.values().any(|tier| tier.has_ranges())
+        *self == Rest::of(image) && !image.all_saved().any(|(_, tier)| tier.has_ranges())
     }
 }
 

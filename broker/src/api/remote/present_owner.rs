@@ -105,7 +105,7 @@ async fn check_bucket(
     }
     let is_proven = match image.tiers.points.back() {
         Some(_) => catalog.lacks_newest_listed(image).is_none(),
-        None => !image.tiers.partitions.values().any(|tier| tier.has_ranges()),
+        None => !image.all_saved().any(|(_, tier)| tier.has_ranges()),
     };
     if is_proven || request.accepts_loss {
         return Ok(());

@@ -68,7 +68,7 @@ async fn read(broker: &BrokerContext, name: &PointName) -> Option<(Summary, u64)
 
 fn has_all_uploads(point: &Summary, now: &MetadataImage) -> bool {
     let topics: HashMap<_, _> = point.topics.iter().map(|topic| (topic.id, &topic.partitions)).collect();
-    now.tiers.partitions.iter().filter(|(_, tier)| tier.has_ranges()).all(|(id, tier)| {
+    now.all_saved().filter(|(_, tier)| tier.has_ranges()).all(|(id, tier)| {
         let saved = topics.get(&id.topic_id).and_then(|partitions| partitions.get(id.partition as usize));
         saved.is_some_and(|saved| saved.start <= tier.log_start && saved.end == tier.remote_end)
     })

@@ -21,7 +21,6 @@ use super::{Refusal, find_point, objects, propose, restore_chains, time_limit};
 use crate::api::BrokerContext;
 use crate::tier::paths::run_folder;
 use crate::tier::points::ends::Survey;
-use crate::tier::points::format::is_tiered;
 use crate::tier::points::older::Search;
 use crate::tier::points::reading::StoredPoint;
 
@@ -62,7 +61,7 @@ pub(super) async fn handle(
     let point = StoredPoint::open(objects.store(), &name).await?;
     let time_ms = point.summary().await?.written_ms;
     let snapshot = point.snapshot().await?;
-    let saved = snapshot.topic(topic).filter(|saved| is_tiered(&snapshot, saved.id));
+    let saved = snapshot.topic(topic).filter(|saved| snapshot.is_saved(saved.id));
     let saved = saved.ok_or_else(|| no_records(topic, name.offset, ""))?;
     let mut restore = TopicRestore::of(&snapshot, saved, new_name, new_id);
     restore.acls = acls(broker, &snapshot, saved, new_name)?;

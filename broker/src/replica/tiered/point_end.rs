@@ -35,13 +35,17 @@ impl Partition {
             log_end: log.log_end_offset().0,
             last_stable_offset: log.last_stable_offset(inner.state.high_watermark()).0,
             complete_ms_ago: if inner.writable { 0 } else { copied.map_or(-1, |(_, ago_ms)| ago_ms) },
-            uploads: settings.uploads && Wish::is_granted(settings.deadline_ms, interval_ms),
+            uploads: (settings.uploads || inner.tiered.chain.is_wanted)
+                && Wish::is_granted(settings.deadline_ms, interval_ms),
         })
     }
 
     /// Begins the upload, and does not wait for it. Reads headers. `None`: this leader cannot tell an end.
     pub fn save_end(&self, noted: &NotedEnd, interval_ms: i64, is_last: bool) -> Option<SavedEnd> {
         let (epoch, wanted) = (LeaderEpoch(noted.leader_epoch), Offset(noted.log_end));
+        if self.has_chain() {
+            return self.save_chain(epoch, wanted, interval_ms, is_last);
+        }
         // The replica learns of a commit before the image whose offset the writer waits for.
         let tier = self.context.image.load().tier(self.id).cloned();
         let (shared, mut kept) = {

@@ -60,6 +60,13 @@ pub enum Next {
     Begin(Cause),
 }
 
+impl Next {
+    /// Whether the chain is an earlier state of this log, so that a restore point may count on it.
+    pub fn is_chain_current(self) -> bool {
+        matches!(self, Next::Rest | Next::Continue { .. } | Next::Begin(Cause::Outgrown))
+    }
+}
+
 impl LeaderLog {
     pub fn base(&self) -> ChainBase {
         let LeaderLog { compacted_end, inherited_end, stale_below, .. } = *self;

@@ -129,18 +129,13 @@ pub struct TieredTopic {
     pub partitions: Vec<Range<Offset>>,
 }
 
-pub fn is_tiered(image: &MetadataImage, topic: TopicId) -> bool {
-    let all = TopicIdPartition::new(topic, 0)..=TopicIdPartition::new(topic, i32::MAX);
-    image.tiers.partitions.range(all).next().is_some()
-}
-
 impl TieredTopic {
     pub fn of(image: &MetadataImage, topic: &TopicImage) -> Option<TieredTopic> {
-        is_tiered(image, topic.id).then(|| TieredTopic::new(image, topic))
+        image.is_saved(topic.id).then(|| TieredTopic::new(image, topic))
     }
 
     fn new(image: &MetadataImage, topic: &TopicImage) -> TieredTopic {
-        let offsets = |index: usize| match image.tier(TopicIdPartition::new(topic.id, index as i32)) {
+        let offsets = |index: usize| match image.saved(TopicIdPartition::new(topic.id, index as i32)) {
             Some(tier) => tier.log_start..tier.remote_end,
             None => Offset::ZERO..Offset::ZERO,
         };
@@ -155,7 +150,7 @@ impl TieredTopic {
     pub fn all(image: &MetadataImage, moment: Option<&Moment>) -> Vec<TieredTopic> {
         let named = BTreeSet::from_iter(moment.into_iter().flat_map(Moment::named).map(|id| id.topic_id));
         let topics = image.topics.by_name.values().filter_map(|id| image.topic_by_id(*id));
-        let topics = topics.filter(|topic| is_tiered(image, topic.id) || named.contains(&topic.id));
+        let topics = topics.filter(|topic| image.is_saved(topic.id) || named.contains(&topic.id));
         topics.map(|topic| TieredTopic::new(image, topic)).collect()
     }
 }

@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::ids::*;
-use common::metadata::MetadataImage;
 use common::metadata::image::{PartitionImage, TopicImage};
 use common::metadata::record::CutKind;
-use common::metadata::tier::{PartitionTier, RemoteRange};
+use common::metadata::tier::{Chain, RemoteRange};
+use common::metadata::{History, MetadataImage};
 use protocol::restore::RestoredGroup;
 
 use super::format::{SavedGroup, SavedOffset};
@@ -38,12 +38,30 @@ pub struct Targets {
 }
 
 /// A cut closes a run. So two logs that take an offset from one run have the same records up to that offset.
-fn shared_end(saved: &PartitionTier, present: &PartitionTier) -> Option<Offset> {
+fn shared_end(saved: &[RemoteRange], present: &[RemoteRange]) -> Option<Offset> {
     let overlap = |old: &RemoteRange, new: &RemoteRange| {
         let end = old.end.min(new.end);
         (old.run == new.run && old.from.max(new.from) < end).then_some(end)
     };
-    present.ranges.iter().rev().find_map(|new| saved.ranges.iter().rev().find_map(|old| overlap(old, new)))
+    present.iter().rev().find_map(|new| saved.iter().rev().find_map(|old| overlap(old, new)))
+}
+
+/// A compacted log shares no run with its earlier chains, so its origin must show that it has the chain's records.
+fn shared_with_chain(
+    (snapshot, old): (&MetadataImage, TopicIdPartition),
+    chain: &Chain,
+    (image, id): (&MetadataImage, TopicIdPartition),
+) -> Option<Offset> {
+    let is_same_log = id == old
+        && image.topic_by_id(id.topic_id)?.created_at <= snapshot.offset
+        && image.history(snapshot.offset, snapshot.term) == History::Shared;
+    let (end, since) = if is_same_log {
+        (chain.end(), snapshot.offset)
+    } else {
+        let origin = image.tiers.chains.get(&id)?.restored_from.as_slice();
+        (shared_end(&chain.tier.ranges, origin)?, image.topic_by_id(id.topic_id)?.created_at)
+    };
+    [Some(end), chain.cut_to, lowest_cut_after(image.partition(id)?, since)].into_iter().flatten().min()
 }
 
 /// The coordinators may have answered before these cuts.
@@ -67,7 +85,7 @@ impl Targets {
                 return Err(Unfit::ReadOnly);
             }
             let (old, id) = (TopicIdPartition::new(saved.id, index), TopicIdPartition::new(topic.id, index));
-            let lowest = match image.tier(id) {
+            let lowest = match image.saved(id) {
                 Some(tier) => tier.log_start,
                 // Only its replicas know where this log starts.
                 None if id == old => {
@@ -76,7 +94,13 @@ impl Targets {
                 }
                 None => Offset::ZERO,
             };
-            let shared = snapshot.tier(old).zip(image.tier(id)).and_then(|(old, new)| shared_end(old, new));
+            let shared = match snapshot.chain(old) {
+                Some(chain) => shared_with_chain((snapshot, old), chain, (image, id)),
+                None => snapshot
+                    .tier(old)
+                    .zip(image.tier(id))
+                    .and_then(|(old, new)| shared_end(&old.ranges, &new.ranges)),
+            };
             is_related |= shared.is_some();
             // A topic id can come back, so the offsets may be those of an earlier topic.
             let end = shared.filter(|_| saved.created_at <= groups_read_at).unwrap_or(lowest);
@@ -92,7 +116,7 @@ impl Targets {
         for index in (0..).take(topic.partitions.len()).filter(|index| topic.is_writable(*index)) {
             let id = TopicIdPartition::new(topic.id, index);
             // If a log without a tier starts later, the consumer resets, as it would have without an offset.
-            starts.push((id, image.tier(id).map_or(Offset::ZERO, |tier| tier.log_start)));
+            starts.push((id, image.saved(id).map_or(Offset::ZERO, |tier| tier.log_start)));
         }
         self.starts.insert(saved.id, starts);
         Ok(())

@@ -79,7 +79,8 @@ pub fn adopt(image: &MetadataImage, adoption: &Adoption, wall_ms: i64) -> Decide
         return refuse(ErrorCode::PolicyViolation, why);
     }
     let is_led = |id| image.partition(id).is_some_and(|partition| partition.registration.leader.is_some());
-    let leaderless = image.tiers.partitions.keys().filter(|id| !is_led(**id)).count();
+    let leaderless =
+        image.all_saved().filter(|(id, _)| !is_led(*id) || image.chain_to_load(*id).is_some()).count();
     let incomplete = leaderless.max(*incomplete_partitions as usize);
     if incomplete > 0 {
         let why = format!(

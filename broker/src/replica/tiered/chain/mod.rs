@@ -9,6 +9,7 @@ use std::sync::Arc;
 use common::ids::{LeaderEpoch, MetadataOffset, Offset};
 use common::metadata::MetadataImage;
 use kagami_mirror::evidence::Observation;
+use protocol::restore::SavedEnd;
 use tokio::sync::Notify;
 use tokio_util::sync::DropGuard;
 
@@ -18,6 +19,7 @@ use super::unsaved::{Commits, of_backlog};
 use crate::log::CleanerBound;
 use crate::replica::manager::ReplicaManager;
 use crate::replica::partition::{Inner, Partition};
+use crate::tier::moment::Wish;
 
 /// The cleaner waits so many upload deadlines for the chain to grow, and at least this time.
 const CLEANER_DEADLINES: u64 = 3;
@@ -26,7 +28,7 @@ const LEAST_CLEANER_PATIENCE_MS: u64 = 5_000;
 /// Empty while the topic is not backed up in a chain.
 #[derive(Default)]
 pub(super) struct Chained {
-    is_wanted: bool,
+    pub is_wanted: bool,
     /// The chain's end in the last applied image.
     known_end: Option<Offset>,
     /// It outlasts a leader epoch, because a mirror may raise that often.
@@ -40,8 +42,8 @@ struct Running {
     _ends: DropGuard,
     /// At the task's last look, the log continued the chain.
     is_chain_current: bool,
-    /// A restore point waits for the offsets below this one.
-    wanted_end: Option<Offset>,
+    wish: Option<Wish>,
+    is_wish_answered: bool,
 }
 
 /// Times are by the steady clock.
@@ -103,7 +105,8 @@ impl ReplicaManager {
             news,
             _ends: end.clone().drop_guard(),
             is_chain_current: false,
-            wanted_end: None,
+            wish: None,
+            is_wish_answered: false,
         });
         self.tasks.spawn("chain-leader", async move {
             end.run_until_cancelled(Box::pin(task.run(is_wanted))).await;
@@ -113,24 +116,33 @@ impl ReplicaManager {
 
 impl Partition {
     /// Whether restore points shall hold this log as a chain.
-    pub fn has_chain(&self) -> bool {
+    pub(super) fn has_chain(&self) -> bool {
         self.lock_for_job().tiered.chain.is_wanted
     }
 
-    /// For a restore point: uploads the offsets below `wanted` without waiting for the deadline. Once they are
-    /// committed, it returns where their batches end.
-    pub fn save_chain(&self, wanted: Offset) -> Option<Offset> {
-        let mut inner = self.lock_for_job();
-        let end = wanted.min(inner.log.read().last_batch_end());
+    /// As `save_end`. A chain ends at a high watermark, so it has each marker that consumers had seen by then.
+    pub(super) fn save_chain(
+        &self,
+        epoch: LeaderEpoch,
+        wanted: Offset,
+        interval_ms: i64,
+        is_last: bool,
+    ) -> Option<SavedEnd> {
+        let (mut inner, now_ms) = (self.lock_for_job(), self.context.steady_ms());
+        Partition::check_leader(&inner, Some(epoch)).ok()?;
+        let (wanted, high_watermark) =
+            (wanted.min(inner.log.read().last_batch_end()), inner.state.high_watermark());
         let Chained { known_end, task, .. } = &mut inner.tiered.chain;
         let running = task.as_mut()?;
-        if running.is_chain_current && *known_end >= Some(end) {
-            return Some(end);
-        }
-        if running.wanted_end.replace(end) != Some(end) {
+        let end = known_end.filter(|_| running.is_chain_current).map(|end| end.min(wanted));
+        let is_reached = end == Some(wanted);
+        let was_answered = std::mem::replace(&mut running.is_wish_answered, is_reached || is_last);
+        running.wish.take_if(|wish| was_answered || wish.end != wanted);
+        let wish = running.wish.get_or_insert(Wish::new(wanted, interval_ms, now_ms));
+        if !is_reached && wish.advance(high_watermark, now_ms) {
             running.news.notify_one();
         }
-        None
+        Some(SavedEnd { end: end?.0, is_reached, ..Default::default() })
     }
 
     /// With the upload deadline. `None`: this replica does not lead a log with a chain.

@@ -9,6 +9,7 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 use tracing::{debug, warn};
 
+use super::Chained;
 use crate::log::{Log, SharedLog, Standing};
 use crate::replica::partition::{Inner, Partition};
 use crate::replica::tiered::facts::Stall;
@@ -20,11 +21,10 @@ use crate::tier::chains::rules::{Cause, LeaderLog, Next};
 use crate::tier::marks::batch_mark;
 use crate::tier::ownership::OwnerProblem;
 
-/// A busy partition is looked at four times in each deadline, within these pauses. A waiting point gets the shorter.
+/// A busy partition is looked at four times in each deadline, within these pauses.
 const LOOKS_MS: (i64, i64) = (20, 1_000);
 /// Nobody reads a chain, so its leader lists it after so many deadlines. By default that is once an hour.
 const LISTING_DEADLINES: i64 = 12;
-const LEAST_IDLE_MS: i64 = 1_000;
 
 pub(super) struct ChainTask {
     pub partition: Arc<Partition>,
@@ -163,54 +163,45 @@ impl ChainTask {
         let shared = inner.log.clone();
         let log = shared.read();
         let (now_ms, deadline_ms) = (self.partition.context.steady_ms(), inner.tiered.settings.deadline_ms);
-        let (decided, high_watermark) = (self.decide(inner, &log), inner.state.high_watermark());
-        let chained = &mut inner.tiered.chain;
-        let next = decided.map(|(next, _)| next);
-        let mut wanted_end = None;
-        if let Some(running) = &mut chained.task {
-            running.is_chain_current =
-                matches!(next, Ok(Next::Rest | Next::Continue { .. } | Next::Begin(Cause::Outgrown)));
-            let reached = chained.known_end.filter(|_| running.is_chain_current);
-            running.wanted_end.take_if(|end| Some(*end) <= reached);
-            wanted_end = running.wanted_end;
+        let next = self.decide(inner, &log).map(|(next, _)| next);
+        let high_watermark = inner.state.high_watermark();
+        let Chained { task, progress, .. } = &mut inner.tiered.chain;
+        if let Some(running) = task {
+            running.is_chain_current = next.as_ref().is_ok_and(|next| next.is_chain_current());
         }
-        let pause_ms =
-            if wanted_end.is_some() { LOOKS_MS.0 } else { (deadline_ms / 4).clamp(LOOKS_MS.0, LOOKS_MS.1) };
-        let idle_ms = deadline_ms.max(LEAST_IDLE_MS);
+        let pause_ms = (deadline_ms / 4).clamp(LOOKS_MS.0, LOOKS_MS.1);
         let is_listing_due =
-            now_ms - self.listed_ms >= deadline_ms.saturating_mul(LISTING_DEADLINES).max(LEAST_IDLE_MS);
-        let progress = &mut chained.progress;
+            now_ms - self.listed_ms >= deadline_ms.saturating_mul(LISTING_DEADLINES).max(LOOKS_MS.1);
         if next == Ok(Next::Rest) && log.last_batch_end() <= high_watermark {
             (progress.waits_since_ms, progress.stall, progress.puts_fail_since_ms) = (None, None, None);
             // Nothing announces that the cleaner has shrunk the log.
-            return if is_listing_due { Due::Listing } else { Due::Sleep { pause_ms, longest_ms: idle_ms } };
+            let longest_ms = deadline_ms.max(LOOKS_MS.1);
+            return if is_listing_due { Due::Listing } else { Due::Sleep { pause_ms, longest_ms } };
         }
-        let left_ms = progress.waits_since_ms.get_or_insert(now_ms).saturating_add(deadline_ms) - now_ms;
-        let is_due = left_ms <= 0 || wanted_end.is_some_and(|end| end <= high_watermark);
-        let fills_object =
-            |from| bytes_between(&log, from, high_watermark) >= Some(self.partition.tiering().object_bytes);
-        progress.stall = match self.partition.own_objects().and(next) {
-            Err(stall) => Some(stall),
-            Ok(Next::AwaitRefill) => Some(Stall::NotWhole),
-            Ok(Next::Rest | Next::AwaitReplicas) => Some(Stall::Unreplicated(high_watermark)),
-            Ok(Next::Begin(cause)) if is_due || cause != Cause::NothingShared => {
-                return Due::Upload { begins: true };
+        let since_ms = *progress.waits_since_ms.get_or_insert(now_ms);
+        let stall = match self.partition.own_objects().and(next) {
+            Err(stall) => stall,
+            Ok(Next::AwaitRefill) => Stall::NotWhole,
+            Ok(Next::Rest | Next::AwaitReplicas) => Stall::Unreplicated(high_watermark),
+            Ok(Next::Begin(_)) => return Due::Upload { begins: true },
+            Ok(Next::Continue { .. }) if is_listing_due => return Due::Listing,
+            Ok(Next::Continue { from, .. }) => {
+                let wish = task.as_ref().and_then(|running| running.wish);
+                let start_ms =
+                    wish.map_or(since_ms, |wish| wish.deadline_start_ms(from, since_ms, deadline_ms));
+                let left_ms = start_ms.saturating_add(deadline_ms).saturating_sub(now_ms);
+                let is_full =
+                    bytes_between(&log, from, high_watermark) >= Some(self.partition.tiering().object_bytes);
+                // A new leader does not know how long the records have waited.
+                if left_ms <= 0 || is_full || from < self.inherited_end {
+                    return Due::Upload { begins: false };
+                }
+                progress.stall = None;
+                return Due::Sleep { pause_ms, longest_ms: left_ms };
             }
-            Ok(_) if is_listing_due => return Due::Listing,
-            // A new leader does not know how long the records have waited.
-            Ok(Next::Continue { from, .. }) if is_due || from < self.inherited_end || fills_object(from) => {
-                return Due::Upload { begins: false };
-            }
-            Ok(_) => None,
         };
-        Due::Sleep {
-            pause_ms,
-            longest_ms: if progress.stall.is_some() {
-                LOOKS_MS.1.min(deadline_ms).max(LOOKS_MS.0)
-            } else {
-                left_ms
-            },
-        }
+        progress.stall = Some(stall);
+        Due::Sleep { pause_ms, longest_ms: pause_ms }
     }
 
     async fn list(&mut self) -> Result<(), Failure> {

@@ -48,13 +48,8 @@ impl ChainTask {
         };
         drop(turns);
         fault::point("tier.chain.commit", partition.id).await;
-        let old_start = partition.context.image.load().chain(partition.id).map(|it| it.tier.log_start);
-        let (has_records, is_first) = (commit.mark.is_some(), old_start.is_none());
-        if !begins && !has_records && old_start == Some(commit.log_start) {
-            // The high watermark lies in a gap of the cleaner.
-            self.run = Some(run);
-            return Err(Failure::Changed);
-        }
+        let has_records = commit.mark.is_some();
+        let is_first = partition.context.image.load().chain(partition.id).is_none();
         self.propose(ChainChange::Commit { commit }).await?;
         (self.run, self.flaw) = (Some(run), None);
         self.has_begun_chain |= begins;
@@ -89,6 +84,11 @@ impl ChainTask {
             }
             _ => return Err(Failure::Changed),
         };
+        let batches = log.pin(from..seen.high_watermark)?;
+        if batches.left_bytes() == 0 && from < seen.high_watermark {
+            // The high watermark lies in a gap of the cleaner, so a commit would change nothing.
+            return Err(Stall::Unreplicated(seen.high_watermark).into());
+        }
         let commit = ChainCommit {
             run: run.number,
             base: begins.then_some(seen.base()),
@@ -99,12 +99,7 @@ impl ChainTask {
             bytes: 0,
             objects: 0,
         };
-        Ok(Pinned {
-            log: inner.log.clone(),
-            batches: log.pin(from..seen.high_watermark)?,
-            may_have_gaps,
-            commit,
-        })
+        Ok(Pinned { log: inner.log.clone(), batches, may_have_gaps, commit })
     }
 
     /// `None`: a cleaner has removed records that the chain needs.
