@@ -2,6 +2,7 @@
 
 mod aws_identity;
 mod buckets;
+mod compacted;
 mod configs;
 mod confirming;
 mod cuts;

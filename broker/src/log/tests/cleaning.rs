@@ -7,7 +7,7 @@ use protocol::record_batch::{BatchHeader, HEADER_BYTES};
 
 use super::cleaning_support::*;
 use super::support::*;
-use crate::log::{AbortedTransaction, LogConfig};
+use crate::log::{AbortedTransaction, CleanerBound, LogConfig, UploadError};
 
 #[test]
 fn the_newest_record_of_each_key_stays_at_its_offset() {
@@ -376,4 +376,32 @@ fn compact_and_delete_together() {
     compacted.put(&[("k", Some("2"))]);
     compacted.roll_and_clean(NOW);
     assert_eq!(compacted.rows(), [row(31, "k", "2")]);
+}
+
+#[test]
+fn the_cleaner_waits_for_a_backup_only_for_a_time_and_changes_no_pinned_batch() {
+    let compacted = Compacted::new(compacting());
+    for value in ["first", "second", "third"] {
+        compacted.put(&[("k", Some(value))]);
+        compacted.put(&[("k", Some(value))]);
+        compacted.roll();
+    }
+    let (log, before) = (&compacted.log, compacted.read_from(0).concat());
+    let pin = || log.read().pin(Offset(0)..Offset(6)).unwrap();
+    let uploads = [1, 250, 1 << 20].map(|max_bytes| (pin(), max_bytes));
+    log.bound_cleaner(Some(CleanerBound::new(Offset(2), 100)));
+    for (now_ms, rows) in [(NOW, 5), (NOW + 99, 5), (NOW + 100, 1)] {
+        compacted.clean(now_ms);
+        assert_eq!(compacted.rows().len(), rows);
+    }
+    for (mut pinned, max_bytes) in uploads {
+        let mut read = Vec::new();
+        while pinned.left_bytes() > 0 {
+            read.extend_from_slice(&pinned.read(log, max_bytes).unwrap());
+        }
+        assert_eq!(read, before, "in parts of {max_bytes} bytes");
+    }
+    let mut pinned = pin();
+    log.cut(|log| log.truncate_to(Offset(3))).unwrap();
+    assert!(matches!(pinned.read(log, 1), Err(UploadError::Changed)));
 }

@@ -688,3 +688,49 @@ fn the_first_upload_waits_until_the_log_start_has_passed_what_was_compacted() {
         assert_eq!(site.commit(300, 400), Ok(()), "{key}");
     }
 }
+
+#[test]
+fn a_chain_needs_the_key_and_its_own_leader_and_only_the_loader_stays_in_sync() {
+    let send = |site: &mut Site, change| site.change(TierChange::Chain { change });
+    let upload = |site: &mut Site, from: i64, end: i64| {
+        let run = site.image.tiers.chains[&id(0)].open_run.as_ref().unwrap().run.number;
+        let base = ChainBase { compacted_end: Offset(50), lowest_end: Offset(50), stale_below: None };
+        let (base, mark, from, end) =
+            ((from == 0).then_some(base), Some(mark(end)), Offset(from), Offset(end));
+        let commit =
+            ChainCommit { run, base, log_start: Offset::ZERO, from, end, mark, bytes: 1, objects: 1 };
+        send(site, ChainChange::Commit { commit })
+    };
+    let mut site = Site::tiered();
+    site.settings.backs_up_compacted = true;
+    for (level, expected) in [(TIER_LEVEL, Err(PolicyViolation)), (CHAIN_LEVEL, Ok(()))] {
+        site.apply(vec![MetadataRecord::FeatureLevel { name: METADATA_FEATURE.to_owned(), level }]);
+        site.apply(chain::publish_key(&site.image, &site.settings));
+        assert_eq!(send(&mut site, ChainChange::OpenRun), expected);
+    }
+    upload(&mut site, 0, 100).unwrap();
+    upload(&mut site, 100, 200).unwrap();
+    for (from, end) in [(0, 100), (100, 200), (210, 300)] {
+        assert_eq!(upload(&mut site, from, end), Err(InvalidUpdateVersion), "{from}..{end}");
+    }
+    let both = Some(vec![LEADER, BrokerId(2)]);
+    let change = PartitionChange {
+        leader: Some(Some(LEADER)),
+        replicas: both.clone(),
+        isr: both,
+        directories: Some(vec![DirectoryId::ZERO; 2]),
+        ..PartitionChange::default()
+    };
+    site.apply(vec![MetadataRecord::PartitionChange { topic_id: topic_id(7), partition: 0, change }]);
+    assert_eq!(upload(&mut site, 200, 300), Err(InvalidUpdateVersion), "the run of an earlier epoch");
+
+    assert_eq!(
+        [49, 201, 50].map(|end| site.image.tiers.end_chain_at(id(0), Offset(end))),
+        [false, false, true]
+    );
+    site.image.tiers.load_chains();
+    assert_eq!(send(&mut site, ChainChange::Drop), Err(InvalidUpdateVersion));
+    send(&mut site, ChainChange::Loaded).unwrap();
+    assert_eq!(site.image.partition(id(0)).unwrap().registration.isr, [LEADER]);
+    assert_eq!(site.image.chain_to_load(id(0)), None);
+}

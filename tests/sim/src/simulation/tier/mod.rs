@@ -3,7 +3,9 @@
 //! A seed runs several small models. `partition` has the replicas of one log, `points` has whole clusters that share a
 //! bucket, and `compaction` has cleaners. `ranges.rs` is the metadata of a log in all of them.
 //! `moment` has the writer of the restore points, and `rebuild` a cluster that comes back from one.
+//! `chains` has the backup of a compacted log.
 
+mod chains;
 mod compaction;
 mod moment;
 mod partition;
@@ -251,6 +253,39 @@ mutations! {
     OnlyCleanedReplicaWaits,
     /// rules.md#tier-compaction: a cleaned log is no donor
     MendTakesCleanedBatches,
+
+    /// rules.md#tier-chains: an upload reads one state of the segments
+    ChainReadsLiveLog,
+    /// rules.md#tier-chains: an upload ends at the high watermark
+    ChainEndsAtStableOffset,
+    /// rules.md#tier-chains: a leader continues a chain only if its log has the last batch
+    ChainIgnoresMark,
+    /// rules.md#tier-chains: each later offset must still have its record
+    ChainPassesGaps,
+    /// rules.md#tier-chains: only the leader that began a chain may rely on its compacted end instead
+    ChainTrustsCompactedEnd,
+    /// rules.md#tier-chains: a truncation below its end closes a chain
+    ChainOutlivesCut,
+    /// rules.md#tier-chains: a log that was copied anew begins a new chain
+    ChainOutlivesRefill,
+    /// rules.md#tier-chains: older records begin a new chain too
+    ChainLacksOlderRecords,
+    /// rules.md#tier-chains: a stale or damaged log uploads nothing
+    ChainOfDamagedLog,
+    /// rules.md#tier-chains: an emptied copy waits until it has the shared offsets again
+    EmptiedCopyReplacesChain,
+    /// rules.md#tier-chains: a chain ends above all that a cleaner has relied on
+    ChainEndsInCleanedPart,
+    /// rules.md#tier-chains: that includes the cleaners of other replicas
+    ChainIgnoresOtherCleaners,
+    /// rules.md#tier-chains: a chain follows the log start
+    ChainKeepsLogStart,
+    /// rules.md#tier-chains: a restore aborts the open transactions
+    LoadKeepsOpenTransactions,
+    /// rules.md#tier-chains: the sweep keeps the chain that is being written
+    SweepTakesUnfinishedChain,
+    /// rules.md#tier-chains: the sweep keeps the chains of all points
+    SweepTakesReplacedChain,
 }
 
 /// `partition` checks it for the steps of replicas, and `points` for sweeps.
@@ -303,7 +338,9 @@ impl Play {
 pub fn run(seed: u64, mutation: Option<Mutation>, trace: bool) -> Outcome {
     let mut play = Play { random: Random::new(seed), mutation, steps: 0, trace: trace.then(Vec::new) };
     let is_from = |first: Mutation| mutation.is_some_and(|mutation| mutation as usize >= first as usize);
-    let checked = if is_from(Mutation::CleansLogWithRanges) {
+    let checked = if is_from(Mutation::ChainReadsLiveLog) {
+        chains::play(&mut play)
+    } else if is_from(Mutation::CleansLogWithRanges) {
         compaction::play(&mut play)
     } else if is_from(Mutation::RebuildTakesLatestOwner) {
         rebuild::play(&mut play)
@@ -314,13 +351,13 @@ pub fn run(seed: u64, mutation: Option<Mutation>, trace: bool) -> Outcome {
     } else if mutation.is_some() {
         partition::play(&mut play)
     } else {
-        [partition::play, points::play, moment::play, rebuild::play, compaction::play].iter().try_for_each(
-            |model| {
+        [partition::play, points::play, moment::play, rebuild::play, compaction::play, chains::play]
+            .iter()
+            .try_for_each(|model| {
                 // As with a mutation. Otherwise a seed could seem to catch one, although it fails anyway.
                 play.random = Random::new(seed);
                 model(&mut play)
-            },
-        )
+            })
     };
     let trace = play.trace.unwrap_or_default();
     Outcome { seed, steps: play.steps, simulated_ms: 0, violation: checked.err(), trace }
