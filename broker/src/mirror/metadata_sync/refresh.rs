@@ -392,19 +392,17 @@ impl Refresh {
                     continue;
                 };
                 created.push(name.clone());
-                // A default of this cluster must not make a copy that shall keep more keep less (ADR 138).
-                let is_excluded = |key: &str| {
-                    settings.excludes(key)
-                        || (settings.excludes_for(name, key) && !new_topic.is_longer_at(configs, key))
-                };
-                let configs = new_topic.plan(configs, is_excluded, MayKeepLess::AnyValue);
+                let mut first = new_topic.plan(configs, |key| settings.excludes(key), MayKeepLess::AnyValue);
+                if settings.has_own_retention(name) {
+                    first.changes.extend(new_topic.first_own_retention(configs));
+                }
                 let replicas = listing.topics.get(name).map_or(0, |there| there.replication_factor());
                 creates.push(wire::Create {
                     mirror: self.mirror.to_string(),
                     topic: name.to_string(),
                     topic_id: bytes::Bytes::copy_from_slice(topic_id.0.as_bytes()),
                     partitions: *partitions,
-                    configs: configs.applied_to(new_topic.own).into_iter().collect(),
+                    configs: first.applied_to(new_topic.own).into_iter().collect(),
                     replication_factor: u32::try_from(replicas).unwrap_or(u32::MAX),
                 });
             }

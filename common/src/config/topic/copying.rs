@@ -258,11 +258,15 @@ impl LocalTopic<'_> {
         limits.max_by(|one, other| one.0.total_cmp(&other.0)).map(|(_, value)| value)
     }
 
-    /// Of a limit of the retention: whether the source's value keeps more than that of each broker here.
-    pub fn is_longer_at(&self, source: &DescribedTopic, key: &str) -> bool {
-        self.highest_limit(key)
-            .zip(source.value(key))
-            .is_some_and(|(here, there)| deleting::is_longer(there, here))
+    /// The limits of a new copy that has its own retention (ADR 138). They keep no less than the source's. They are set
+    /// on the topic, because a cluster that is rebuilt from the bucket can have other defaults.
+    pub fn first_own_retention(&self, source: &DescribedTopic) -> Vec<(String, Option<String>)> {
+        let longer = |key: &str| {
+            let here = self.highest_limit(key)?;
+            let there = source.value(key).filter(|there| deleting::is_longer(there, here));
+            Some((key.to_owned(), Some(normal(key, there.unwrap_or(here)))))
+        };
+        deleting::keys().filter(|key| deleting::is_retention(key)).filter_map(longer).collect()
     }
 
     /// The value in force at each broker.

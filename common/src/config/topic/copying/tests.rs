@@ -123,3 +123,18 @@ fn a_fence_of_the_source_never_arrives_at_the_copy() {
         assert_eq!(outcome(&described(there, broker("")), here, &[broker("")], OwnValues), expected);
     }
 }
+
+#[test]
+fn a_new_copy_with_its_own_retention_stores_the_longer_of_both_limits() {
+    let limits = |ms: &str, bytes: &str| {
+        ConfigMap::from([
+            ("retention.ms".to_owned(), ms.to_owned()),
+            ("retention.bytes".to_owned(), bytes.to_owned()),
+        ])
+    };
+    let source = DescribedTopic { own: limits("7", "-1"), ..Default::default() };
+    let copy = LocalTopic { own: &ConfigMap::new(), defaults: &[limits("365", "100")] };
+    let plan =
+        ConfigPlan { changes: copy.first_own_retention(&source).into_iter().collect(), ..Default::default() };
+    assert_eq!(plan.applied_to(copy.own), limits("365", "-1"));
+}
