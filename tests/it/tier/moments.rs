@@ -14,6 +14,7 @@ use kagami_tests::transactional::{Producer, Version};
 use protocol::record_batch::BatchBuilder;
 use serde_json::{Value, json};
 
+use super::rebuilding::rebuild;
 use super::restoring::{await_point, kagami, start};
 use super::{TOPIC, committed_from, fill, spec};
 use crate::http_api::{self, Api};
@@ -81,7 +82,7 @@ async fn a_point_uploads_up_to_its_moment_ends_there_and_names_a_longer_deadline
 }
 
 #[tokio::test]
-async fn a_restore_commits_the_transaction_whose_marker_lies_behind_an_open_one() -> Result<()> {
+async fn a_restore_and_a_rebuild_commit_the_transaction_whose_marker_lies_behind_an_open_one() -> Result<()> {
     let s3 = S3::start()?;
     let mut side = Side::start(spec(&s3, 1)).await?;
     side.client.create_topic(TOPIC, 1, 1, &[TIERED]).await?;
@@ -119,6 +120,11 @@ async fn a_restore_commits_the_transaction_whose_marker_lies_behind_an_open_one(
             side.end(TOPIC, 0).await?;
         }
     }
+
+    side.kill(1)?;
+    side.kill(101)?;
+    let mut rebuilt = rebuild(spec(&s3, 1), &[]).await?;
+    assert_eq!(committed_from(&mut rebuilt, TOPIC, 0).await?, seen);
     Ok(())
 }
 

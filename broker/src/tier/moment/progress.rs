@@ -120,14 +120,13 @@ impl Progress {
         self.waiting.retain(|note| note.log_end > covered);
         self.waiting.truncate(MOST_WAITING_NOTES);
 
-        let has_results = saved.is_some() && are_results_stable && Some(covered) >= observed.results_end;
         let ending = Ending {
             end,
             mark: saved.as_ref().and_then(|saved| saved.mark),
             committed: saved.map(|it| it.committed).or(previous.map(|it| it.committed)).unwrap_or_default(),
             complete_ms,
             is_late: !is_reached || !is_current(complete_ms, moment_ms),
-            lacks_results: !has_results,
+            lacks_results: !is_reached || !are_results_stable,
         };
         self.previous = Some(ending.clone());
         ending
