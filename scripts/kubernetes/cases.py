@@ -9,9 +9,10 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-from api import CORE
+from api import CORE, NAMESPACE
 from confluent_kafka import KafkaError, Producer
 from release import CONTROLLERS, STRANGER, WAIT, Release, create_secret
+from store import bucket_for
 from traffic import QUIET, TOPIC, Traffic, read_all
 from volumes import claim_folder
 from waiting import Failure, attempt, expect, run, stays, until
@@ -130,11 +131,16 @@ def controller_volume(paris: Release, traffic: Traffic) -> None:
     until("controller 101 votes with its new directory", votes, 30)
 
 
-def documented_restore(release: str) -> str:
-    block = re.search(r"(?ms)^### Restore the controllers$.*?^```sh$(.*?)^```$", MANUAL.read_text())
+def follow_manual(heading: str, release: Release) -> None:
+    """Runs the first commands under the heading. Nobody is there to answer a question."""
+    block = re.search(rf"(?ms)^### {heading}$.*?^```sh$(.*?)^```$", MANUAL.read_text())
     if not block:
-        raise Failure(f"{MANUAL} has no commands under the heading 'Restore the controllers'")
-    return block[1].replace("berlin", release)
+        raise Failure(f"{MANUAL} has no commands under the heading '{heading}'")
+    (release.folder / f"{release.name}.yaml").write_text(json.dumps(release.values))
+    script = block[1].replace("berlin", release.name).replace(".kafka.svc", f".{NAMESPACE}.svc")
+    script = script.replace("deploy/helm/kagami", str(release.chart.resolve()))
+    script = re.sub(r"exec -it (.*storage format)", r"exec \1 --yes", script)
+    run("env", f"--chdir={release.folder}", "bash", "-euxc", script)
 
 
 def lost_quorum(paris: Release, traffic: Traffic) -> None:
@@ -150,8 +156,44 @@ def lost_quorum(paris: Release, traffic: Traffic) -> None:
     traffic.await_progress()
     traffic.expect_each_record_once(paris.client(external=True))
 
-    run("env", f"--chdir={paris.folder}", "bash", "-euxc", documented_restore(paris.name))
+    follow_manual("Restore the controllers", paris)
     expect(sorted(paris.voters()) == CONTROLLERS, "not all controllers vote after the restore")
+
+
+def destroy(release: Release) -> None:
+    run("helm", "uninstall", release.name, *WAIT)
+    run("kubectl", "delete", "pvc", *(f"data-{release.pod_name(node)}" for node in release.nodes))
+
+
+def rebuild(paris: Release, traffic: Traffic) -> None:
+    """Another release loses its one broker and all controllers, and comes back with three brokers."""
+    rome, orders = Release("rome", paris.node, paris.chart), Traffic()
+    often = dict.fromkeys(("log.remote.upload.deadline.ms", "remote.log.restore.interval.ms"), 2000)
+    rome.values["broker"] = {"replicas": 1, "config": {**often, "remote.log.restore.window.ms": 3_600_000}}
+
+    def saved() -> bool:
+        points = json.loads(rome.kagami("remote", "points", "--topic", TOPIC, "--json"))["points"]
+        return any((point.get("topic") or {}).get("offsets") == len(orders.acknowledged) for point in points)
+
+    with bucket_for(rome):
+        rome.install()
+        rome.create_topic()
+        rome.admit_application()
+        orders.write_to(rome.client())
+        orders.stop()
+        until("a restore point has all records", saved)
+        destroy(rome)
+
+        rome.values["broker"]["replicas"] = 3
+        follow_manual("Rebuild from the bucket", rome)
+        rome.await_health()
+        expect(sorted(rome.voters()) == CONTROLLERS, "not all controllers vote after the rebuild")
+        expect(all(len(each["replicas"]) == 3 for each in rome.partitions()), "a partition lacks replicas")
+        orders.write_to(rome.client())
+        orders.stop()
+        orders.expect_no_failure()
+        orders.expect_each_record_once(rome.client())
+        destroy(rome)
 
 
 def changed_cluster_id(paris: Release, traffic: Traffic) -> None:
@@ -272,6 +314,7 @@ CASES: dict[str, Callable[[Release, Traffic], None]] = {
         broker_volume,
         controller_volume,
         lost_quorum,
+        rebuild,
         changed_cluster_id,
         grow_and_shrink,
         two_sites,

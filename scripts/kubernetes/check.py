@@ -72,7 +72,7 @@ class Site:
 
     def clear(self) -> None:
         self.traffic.stop()
-        for release in ("paris", "berlin"):
+        for release in ("paris", "berlin", "rome"):
             run("helm", "uninstall", release, "--ignore-not-found", "--no-hooks")
         kinds = "statefulsets,deployments,replicasets,jobs,pods,pvc,secrets"
         run("kubectl", "delete", kinds, "--all", "--force", "--grace-period=0", "--wait=false")

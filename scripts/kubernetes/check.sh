@@ -4,7 +4,7 @@
 #   --cases   names or numbers of cases (default: all); a wrong name lists them
 #   --chart   another copy of the chart
 #   --logs    keeps the logs of all pods and of the control plane in this folder
-# Needs root, micromamba, iproute2 and openssl. docs/development/testing.md describes the test.
+# Needs root, micromamba, iproute2, curl and openssl. docs/development/testing.md describes the test.
 set -euo pipefail
 here=$(cd -- "$(dirname -- "${BASH_SOURCE[0]}")" && pwd -P)
 programs=$here/../../target/debug
@@ -21,6 +21,7 @@ if [ $$ != 1 ] || [ -z "${KAGAMI_CHECK_DIRECTORY:-}" ]; then
     # The namespaces have no way out, so the downloads come first.
     "${check[@]}" --only-arguments
     tools=$("$here/tools.sh" cluster)
+    tools+=:$("$here/../minio.sh")
     as_root=()
     [ "$(id -u)" = 0 ] || as_root=(sudo)
     work=$(mktemp -d)

@@ -54,6 +54,7 @@ REFUSED = [
     (r"broker.config.ssl\.key\.password=x", "configSecret"),
     (r"broker.config.remote\.log\.store\.secret\.access\.key=x", "configSecret"),
     ("tiering.newTopics=true", "without tiering.url"),
+    ("tiering.rebuild=true", "without tiering.url"),
     ("tiering.url=bucket,tiering.credentialsSecret=store", "url"),
     ("tiering.url=s3://b", "either"),
     ("tiering.url=s3://b,tiering.credentialsSecret=store,tiering.kmsKeyId=history", "Set tiering.encryption"),
@@ -343,6 +344,27 @@ def check_tiering():
         require(spec.get("serviceAccountName") == account, f"the {role}s have a wrong service account")
 
 
+def check_rebuild() -> None:
+    """The manual's command gets as far as the store, which is a closed port of this process."""
+    manual = (TREE / "docs/run/kubernetes.md").read_text().replace("\\\n", "")
+    (command,) = re.findall(r"-- (kagami storage format .*--rebuild-from.*)", manual)
+    with socket.socket() as closed, tempfile.TemporaryDirectory() as folder:
+        closed.bind(("127.0.0.1", 0))
+        address = f"127.0.0.1:{closed.getsockname()[1]}"
+        values = f"url=s3://tier/berlin endpoint=https://{address} credentialsSecret=store caSecret=store-ca"
+        options = [f"--set=tiering.{value}" for value in [*values.split(), "rebuild=true"]]
+        options.append('--set-literal=mirrors.file=dr = {source = "paris"}')
+        objects = parse(render(VALUES / "defaults.yaml", *options))
+        require(objects["StatefulSet", "berlin-broker"]["spec"]["replicas"] == 0, "brokers start before the rebuild")
+        require(("Job", "berlin-mirrors") not in objects, "the mirrors are applied before the rebuild")
+        controller = Pod(Path(folder) / "101", objects, Secrets(Path(folder), ""), "controller", 101)
+        controller.check()
+        errors = attempt(*controller.relocate(command).split(), "--dry-run").stderr
+        require(f"cannot connect to {address}" in errors, f"the rebuild has not tried the store:\n{errors}")
+    upgrade = attempt("helm", "template", "berlin", CHART, "-f", VALUES / "defaults.yaml", *options, "--is-upgrade")
+    require("only an install" in upgrade.stderr, "an upgrade can stop all brokers")
+
+
 def check_released_values() -> None:
     """A release's defaults name each of its values, and the schema refuses a value that it no longer knows."""
     examples = [file for file in sorted(TREE.glob("tests/releases/*/chart/*.yaml")) if file.name != "values.yaml"]
@@ -386,6 +408,7 @@ def main():
     check_growth()
     check_placement()
     check_tiering()
+    check_rebuild()
     check_released_values()
     check_refusals()
     print(f"the chart refuses {len(REFUSED)} wrong settings")

@@ -146,6 +146,9 @@ tiering:
   kmsKeyId: ""
   # Tier each new topic and each new copy, unless it is compacted. Existing topics stay as they are.
   newTopics: false
+  # Only while you rebuild a lost cluster from the bucket (docs/run/kubernetes.md). No broker runs, so the empty
+  # controllers wait. They get the store's keys, and mirrors.file is not applied.
+  rebuild: false
 
 mirrors:
   # The TOML text for `kagami mirror apply`. A Job applies it after each install and upgrade.

@@ -58,10 +58,11 @@
 {{- if $.Values.masterKeys.secret }}
 - {name: master-keys, mountPath: /etc/kagami/master-keys, readOnly: true}
 {{- end }}
-{{- if and (eq (index . 1) "broker") $.Values.tiering.credentialsSecret }}
+{{- $readsStore := or (eq (index . 1) "broker") $.Values.tiering.rebuild }}
+{{- if and $readsStore $.Values.tiering.credentialsSecret }}
 - {name: store, mountPath: /etc/kagami/store, readOnly: true}
 {{- end }}
-{{- if and (eq (index . 1) "broker") $.Values.tiering.caSecret }}
+{{- if and $readsStore $.Values.tiering.caSecret }}
 - {name: store-ca, mountPath: /etc/kagami/store-ca, readOnly: true}
 {{- end }}
 {{- end }}
@@ -95,7 +96,7 @@
 {{- with $.Values.masterKeys.secret }}
 {{ include "kagami.secretVolume" (list "master-keys" .) }}
 {{- end }}
-{{- if eq $role "broker" }}
+{{- if or (eq $role "broker") $.Values.tiering.rebuild }}
 {{- with $.Values.tiering.credentialsSecret }}
 {{ include "kagami.secretVolume" (list "store" .) }}
 {{- end }}

@@ -14,6 +14,11 @@ data:
     {{- include "kagami.controller.properties" . | nindent 4 }}
     node.id=101
     {{- include "kagami.tlsProperties" (list . "controller" 101) | replace "\n" "\n    " }}
+  {{- if .Values.tiering.rebuild }}
+  # For `kagami storage format --rebuild-from`.
+  broker.properties: |
+    {{- include "kagami.broker.properties" . | nindent 4 }}
+  {{- end }}
 ---
 apiVersion: v1
 kind: ConfigMap

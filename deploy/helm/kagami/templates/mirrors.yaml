@@ -1,5 +1,5 @@
 {{- include "kagami.defaults" . -}}
-{{- if .Values.mirrors.file }}
+{{- if and .Values.mirrors.file (not .Values.tiering.rebuild) }}
 {{- $command := list "kagami" "mirror" "apply" "--file" "/etc/kagami/mirrors/mirrors.toml" }}
 {{- if .Values.mirrors.force }}
 {{- $command = append $command "--force" }}
