@@ -3,17 +3,22 @@
 use std::path::{Path, PathBuf};
 
 use broker::server::BrokerServer;
+use broker::tier::store::Store;
 use common::config::broker::BrokerConfig;
 use common::config::controller::ControllerConfig;
 use common::config::properties::Properties;
+use common::config::remote_store::StoreConfig;
+use common::ids::BrokerId;
+use common::process::storage;
 use common::security::sealing::{self, KEYS_FILE, KEYS_VARIABLE};
 use controller::server::ControllerServer;
 
 use crate::failure::Failure;
 use crate::storage::random_uuid;
+use crate::storage::rebuild::{Plan, Wanted};
 
-const CONTROLLER_ID: &str = "100";
-const BROKER_ID: &str = "1";
+const CONTROLLER_ID: i32 = 100;
+const BROKER_ID: i32 = 1;
 const HOST: &str = "127.0.0.1";
 
 /// Ports of an embedded cluster.
@@ -47,19 +52,20 @@ pub struct Embedded {
     broker: BrokerServer,
 }
 
-impl Embedded {
-    /// Formats `directory` where that was not done before, and starts both.
-    pub async fn start(
-        directory: &Path,
-        ports: Ports,
-        settings: &[(String, String)],
-    ) -> Result<Embedded, Failure> {
-        let failed = |what: &str, error: &dyn std::fmt::Display| Failure::refused(format!("{what}: {error}"));
-        let (controller_data, data) = (directory.join("controller"), directory.join("broker"));
-        let cluster_id = format(&controller_data, &data)?;
-        let bootstrap = format!("{HOST}:{}", ports.broker);
-        let bootstrap_controller = format!("{HOST}:{}", ports.controller);
+/// An embedded cluster that does not run yet.
+pub struct Setup {
+    ports: Ports,
+    controller_data: PathBuf,
+    data: PathBuf,
+    controller: Properties,
+    broker: Properties,
+}
 
+impl Setup {
+    /// Makes a master key in `directory`, unless the nodes have one.
+    pub fn new(directory: &Path, ports: Ports, settings: &[(String, String)]) -> Result<Setup, Failure> {
+        std::fs::create_dir_all(directory).map_err(|error| failed("storage", &error))?;
+        let (controller_data, data) = (directory.join("controller"), directory.join("broker"));
         let mut common = Properties::new();
         common.set("controller.quorum.voters", format!("{CONTROLLER_ID}@{HOST}:{}", ports.quorum));
         for key in [
@@ -92,24 +98,82 @@ impl Embedded {
             common.set(KEYS_FILE, file.display().to_string());
         }
 
-        let mut properties = common.clone();
-        properties.set("node.id", CONTROLLER_ID);
-        properties.set("listeners", format!("CONTROLLER://{bootstrap_controller}"));
-        properties.set("quorum.listener", format!("{HOST}:{}", ports.quorum));
-        properties.set("log.dirs", controller_data.display().to_string());
-        let (config, _) =
-            ControllerConfig::from_properties(&properties).map_err(|error| failed("controller", &error))?;
+        let mut controller = common.clone();
+        controller.set("node.id", CONTROLLER_ID.to_string());
+        controller.set("listeners", format!("CONTROLLER://{HOST}:{}", ports.controller));
+        controller.set("quorum.listener", format!("{HOST}:{}", ports.quorum));
+        controller.set("log.dirs", controller_data.display().to_string());
+
+        let mut broker = common;
+        broker.set("node.id", BROKER_ID.to_string());
+        broker.set("listeners", format!("PLAINTEXT://{HOST}:{}", ports.broker));
+        broker.set("log.dirs", data.display().to_string());
+        Ok(Setup { ports, controller_data, data, controller, broker })
+    }
+
+    /// Reads a restore point, and gives all its partitions to the one broker.
+    pub async fn plan_rebuild(
+        &self,
+        store: &StoreConfig,
+        owner: Option<String>,
+        point: Option<i64>,
+    ) -> Result<Plan, Failure> {
+        if let Some(used) = [&self.controller_data, &self.data].into_iter().find(|data| data.exists()) {
+            return Err(Failure::refused(format!(
+                "{} exists already, and a backup needs an empty directory. Choose another --directory",
+                used.display()
+            )));
+        }
+        let store = Store::open(store).map_err(|error| failed("object store", &error))?;
+        let wanted = Wanted {
+            owner,
+            point,
+            brokers: vec![BrokerId(BROKER_ID)],
+            replication_factor: Some(1),
+            may_drop_secrets: true,
+            ..Wanted::default()
+        };
+        Box::pin(Plan::read(&store, &self.controller, &wanted)).await
+    }
+
+    pub async fn rebuild(&self, plan: Plan) -> Result<(), Failure> {
+        format(&self.data, &plan.cluster_id, BROKER_ID)?;
+        Box::pin(plan.write(&self.controller)).await
+    }
+
+    /// Formats the directories where that was not done before, and starts both nodes. `store` wins over the settings.
+    pub async fn start(self, store: Option<StoreConfig>) -> Result<Embedded, Failure> {
+        let cluster_id = match storage::load(&self.controller_data) {
+            Ok(formatted) => formatted.cluster_id,
+            Err(_) => {
+                let cluster_id = random_uuid();
+                format(&self.controller_data, &cluster_id, CONTROLLER_ID)?;
+                format(&self.data, &cluster_id, BROKER_ID)?;
+                cluster_id
+            }
+        };
+        let (config, _) = ControllerConfig::from_properties(&self.controller)
+            .map_err(|error| failed("controller", &error))?;
         let controller =
             ControllerServer::start(config).await.map_err(|error| failed("controller", &error))?;
 
-        let mut properties = common;
-        properties.set("node.id", BROKER_ID);
-        properties.set("listeners", format!("PLAINTEXT://{bootstrap}"));
-        properties.set("log.dirs", data.display().to_string());
-        let (config, _) =
-            BrokerConfig::from_properties(&properties).map_err(|error| failed("broker", &error))?;
+        let (mut config, _) =
+            BrokerConfig::from_properties(&self.broker).map_err(|error| failed("broker", &error))?;
+        config.remote_store = store.or(config.remote_store);
         let broker = BrokerServer::start(config).await.map_err(|error| failed("broker", &error))?;
-        Ok(Embedded { cluster_id, bootstrap, bootstrap_controller, data, controller, broker })
+        let [bootstrap, bootstrap_controller] =
+            [self.ports.broker, self.ports.controller].map(|port| format!("{HOST}:{port}"));
+        Ok(Embedded { cluster_id, bootstrap, bootstrap_controller, data: self.data, controller, broker })
+    }
+}
+
+impl Embedded {
+    pub async fn start(
+        directory: &Path,
+        ports: Ports,
+        settings: &[(String, String)],
+    ) -> Result<Embedded, Failure> {
+        Box::pin(Setup::new(directory, ports, settings)?.start(None)).await
     }
 
     /// Resolves with the reason when one of the two nodes cannot go on.
@@ -126,18 +190,13 @@ impl Embedded {
     }
 }
 
-/// The cluster id of formatted directories; formats new ones.
-fn format(controller: &Path, broker: &Path) -> Result<String, Failure> {
-    let failed = |error: &dyn std::fmt::Display| Failure::refused(format!("storage: {error}"));
-    if let Ok(formatted) = common::process::storage::load(controller) {
-        return Ok(formatted.cluster_id);
-    }
-    let cluster_id = random_uuid();
-    for (directory, node_id) in [(controller, CONTROLLER_ID), (broker, BROKER_ID)] {
-        std::fs::create_dir_all(directory).map_err(|error| failed(&error))?;
-        let node_id = node_id.parse().map_err(|error| failed(&error))?;
-        common::process::storage::format(&[directory.to_path_buf()], &cluster_id, node_id, false)
-            .map_err(|error| failed(&error))?;
-    }
-    Ok(cluster_id)
+fn failed(what: &str, error: &dyn std::fmt::Display) -> Failure {
+    Failure::refused(format!("{what}: {error}"))
+}
+
+fn format(directory: &Path, cluster_id: &str, node_id: i32) -> Result<(), Failure> {
+    std::fs::create_dir_all(directory).map_err(|error| failed("storage", &error))?;
+    storage::format(&[directory.to_path_buf()], cluster_id, node_id, false)
+        .map_err(|error| failed("storage", &error))?;
+    Ok(())
 }

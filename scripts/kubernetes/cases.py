@@ -132,14 +132,13 @@ def controller_volume(paris: Release, traffic: Traffic) -> None:
 
 
 def follow_manual(heading: str, release: Release) -> None:
-    """Runs the first commands under the heading. Nobody is there to answer a question."""
+    """Runs the first commands under the heading."""
     block = re.search(rf"(?ms)^### {heading}$.*?^```sh$(.*?)^```$", MANUAL.read_text())
     if not block:
         raise Failure(f"{MANUAL} has no commands under the heading '{heading}'")
     (release.folder / f"{release.name}.yaml").write_text(json.dumps(release.values))
     script = block[1].replace("berlin", release.name).replace(".kafka.svc", f".{NAMESPACE}.svc")
     script = script.replace("deploy/helm/kagami", str(release.chart.resolve()))
-    script = re.sub(r"exec -it (.*storage format)", r"exec \1 --yes", script)
     run("env", f"--chdir={release.folder}", "bash", "-euxc", script)
 
 

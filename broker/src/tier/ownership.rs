@@ -79,13 +79,28 @@ pub struct Ownership {
     status: watch::Sender<OwnerStatus>,
     is_wanted: watch::Sender<bool>,
     applied: Arc<MetadataCache>,
+    is_read_only: bool,
 }
 
 impl Ownership {
-    pub(super) fn new(applied: Arc<MetadataCache>) -> Ownership {
+    pub(super) fn new(applied: Arc<MetadataCache>, is_read_only: bool) -> Ownership {
         let status =
             OwnerStatus { check: OwnerCheck::Unneeded, since: Instant::now(), last_store_error: None };
-        Ownership { status: watch::Sender::new(status), is_wanted: watch::Sender::new(false), applied }
+        Ownership {
+            status: watch::Sender::new(status),
+            is_wanted: watch::Sender::new(false),
+            applied,
+            is_read_only,
+        }
+    }
+
+    /// The broker looks into a backup. Its owner is never confirmed, so no run opens, and it writes no restore point.
+    pub fn is_read_only(&self) -> bool {
+        self.is_read_only
+    }
+
+    fn is_current(&self, owner: &Owner, image: &MetadataImage) -> bool {
+        self.is_read_only || image.tiers.confirmed_owner() == Some(owner)
     }
 
     pub fn status(&self) -> OwnerStatus {
@@ -99,7 +114,7 @@ impl Ownership {
     /// Whether the bucket has the object of this image's owner, without an adopter.
     pub fn check(&self, image: &MetadataImage) -> Result<(), OwnerProblem> {
         match &self.status.borrow().check {
-            OwnerCheck::Valid(owner) if image.tiers.confirmed_owner() == Some(owner) => Ok(()),
+            OwnerCheck::Valid(owner) if self.is_current(owner, image) => Ok(()),
             OwnerCheck::Invalid(problem) => Err(problem.clone()),
             OwnerCheck::Valid(_) | OwnerCheck::Unneeded => Err(OwnerProblem::Unchecked),
         }
@@ -139,7 +154,7 @@ impl Ownership {
                 continue;
             };
             pauses.reset();
-            let replaced = images.wait_for(|image| image.tiers.confirmed_owner() != Some(&owner));
+            let replaced = images.wait_for(|image| !self.is_current(&owner, image));
             let _ = timeout(interval, replaced).await;
         }
     }
@@ -170,6 +185,10 @@ impl Ownership {
         let owner = image.tiers.owner.clone().ok_or(OwnerProblem::Unchecked)?;
         if let Some(known) = image.tiers.store.as_ref().filter(|known| *known.url != *url) {
             return Err(OwnerProblem::OtherUrl { cluster: known.url.clone(), own: url });
+        }
+        // The metadata has just come out of this bucket, so it is the right one.
+        if self.is_read_only {
+            return Ok(owner);
         }
         let (key, is_confirmed) = (owner_key(&owner), image.tiers.confirmed_owner().is_some());
         drop(image);

@@ -46,7 +46,8 @@ impl Tiering {
     /// `applied` has the images that all parts of the broker have acted on.
     pub fn new(objects: Option<Arc<Objects>>, applied: Arc<MetadataCache>, object_bytes: u64) -> Tiering {
         let memory_bytes = objects.as_ref().map_or(u64::MAX, |it| it.upload_memory().capacity_bytes());
-        let ownership = Ownership::new(applied.clone());
+        let is_read_only = objects.as_ref().is_some_and(|it| it.store().config().is_read_only);
+        let ownership = Ownership::new(applied.clone(), is_read_only);
         let owner = ownership.watch();
         let is_right_bucket = move || matches!(owner.borrow().check, OwnerCheck::Valid(_));
         Tiering {

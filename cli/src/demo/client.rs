@@ -5,11 +5,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use common::client::{Connection, Dialer};
 use common::mirror_state::MirrorState;
-use protocol::messages::create_topics_request::CreatableTopic;
+use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use protocol::messages::{
-    CreateTopicsRequest, ListOffsetsRequest, MetadataRequest, ProduceRequest, TopicName,
+    CreateTopicsRequest, FetchRequest, ListOffsetsRequest, MetadataRequest, ProduceRequest, TopicName,
 };
 use protocol::mirror::add_topics_to_mirror::{AddTopicsToMirrorRequest, TopicState};
 use protocol::mirror::create_mirror::{CreateMirrorRequest, MirrorConfig};
@@ -21,7 +22,8 @@ use uuid::Uuid;
 
 use crate::failure::Failure;
 
-const TIMEOUT_MS: i32 = 30_000;
+pub const TIMEOUT_MS: i32 = 30_000;
+const FETCH_BYTES: i32 = 1 << 20;
 const LATEST: i64 = -1;
 const PAUSE: Duration = Duration::from_millis(1);
 /// Tries for requests that a cluster which has just started refuses for a moment.
@@ -75,10 +77,15 @@ impl DemoClient {
         self.connection.ask(request).await.map_err(|error| Failure::refused(error.to_string()))
     }
 
-    pub async fn create_topic(&mut self, topic: &str, partitions: i32) -> Result<(), Failure> {
+    pub async fn create_topic(&mut self, topic: &str, cleanup_policy: &str) -> Result<(), Failure> {
+        let partitions = super::PARTITIONS as i32;
+        let policy = CreatableTopicConfig::default()
+            .with_name(text("cleanup.policy"))
+            .with_value(Some(text(cleanup_policy)));
         let creatable = CreatableTopic::default()
             .with_name(name(topic))
             .with_num_partitions(partitions)
+            .with_configs(vec![policy])
             .with_replication_factor(1);
         let request = CreateTopicsRequest::default().with_topics(vec![creatable]).with_timeout_ms(TIMEOUT_MS);
         let mut last = 0;
@@ -177,6 +184,34 @@ impl DemoClient {
         let result = response.responses.first().and_then(|topic| topic.partition_responses.first());
         let result = result.ok_or_else(|| Failure::not_told(topic))?;
         Ok((result.error_code, result.error_message.clone(), result.base_offset))
+    }
+
+    /// `None`: the partition ends at this offset. An empty answer below the end means that the bucket is being read.
+    pub async fn fetch(
+        &mut self,
+        topic: &str,
+        partition: usize,
+        offset: i64,
+    ) -> Result<Option<Bytes>, Failure> {
+        let wanted = FetchPartition::default()
+            .with_partition(partition as i32)
+            .with_fetch_offset(offset)
+            .with_partition_max_bytes(FETCH_BYTES);
+        let wanted =
+            FetchTopic::default().with_topic_id(self.topic_id(topic).await?).with_partitions(vec![wanted]);
+        loop {
+            let answer = self.call(FetchRequest::default().with_topics(vec![wanted.clone()])).await?;
+            let told = answer.responses.into_iter().flat_map(|topic| topic.partitions).next();
+            let told = told.ok_or_else(|| Failure::not_told(topic))?;
+            if !ErrorCode::from_peer(told.error_code).retriable() {
+                Failure::check(topic, told.error_code, None)?;
+                let records = told.records.filter(|records| !records.is_empty());
+                if records.is_some() || offset >= told.high_watermark {
+                    return Ok(records);
+                }
+            }
+            sleep(TRY_PAUSE).await;
+        }
     }
 
     pub async fn create_mirror(&mut self, mirror: &str, source: &str) -> Result<(), Failure> {

@@ -2,13 +2,11 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
-use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use protocol::messages::{
-    FetchRequest, FindCoordinatorRequest, GroupId, JoinGroupRequest, OffsetCommitRequest, OffsetFetchRequest,
+    FindCoordinatorRequest, GroupId, JoinGroupRequest, OffsetCommitRequest, OffsetFetchRequest,
     SyncGroupRequest,
 };
 use protocol::record_batch::{BatchHeader, batches};
@@ -22,7 +20,6 @@ use crate::failure::Failure;
 
 /// Longer than the demo runs, so the member needs no heartbeats.
 const SESSION_MS: i32 = 120_000;
-const FETCH_BYTES: i32 = 1 << 20;
 const PAUSE: Duration = Duration::from_millis(10);
 const PROTOCOL: &str = "demo";
 
@@ -79,7 +76,7 @@ impl Consumer {
     pub async fn read_each(&mut self, mut see: impl FnMut(usize, &BatchHeader)) -> Result<i64, Failure> {
         let mut count = 0;
         for partition in 0..PARTITIONS {
-            while let Some(records) = self.fetch(partition).await? {
+            while let Some(records) = self.client.fetch(TOPIC, partition, self.offsets[partition]).await? {
                 for batch in batches(&records).map_while(Result::ok) {
                     see(partition, &batch.header);
                     self.offsets[partition] = batch.header.last_offset() + 1;
@@ -89,19 +86,6 @@ impl Consumer {
         }
         self.commit().await?;
         Ok(count)
-    }
-
-    async fn fetch(&mut self, partition: usize) -> Result<Option<Bytes>, Failure> {
-        let wanted = FetchPartition::default()
-            .with_partition(partition as i32)
-            .with_fetch_offset(self.offsets[partition])
-            .with_partition_max_bytes(FETCH_BYTES);
-        let topic = FetchTopic::default().with_topic_id(self.topic_id).with_partitions(vec![wanted]);
-        let answer = self.client.call(FetchRequest::default().with_topics(vec![topic])).await?;
-        let told = answer.responses.into_iter().flat_map(|topic| topic.partitions).next();
-        let told = told.ok_or_else(|| Failure::not_told(TOPIC))?;
-        Failure::check(TOPIC, told.error_code, None)?;
-        Ok(told.records.filter(|records| !records.is_empty()))
     }
 
     async fn commit(&mut self) -> Result<(), Failure> {

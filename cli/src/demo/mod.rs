@@ -2,6 +2,8 @@
 //! the source is stopped, the mirror fails over, a client writes, a consumer group goes on where it was, and the logs
 //! of both are compared.
 
+mod backup;
+mod bucket;
 mod client;
 mod compare;
 mod consumer;
@@ -32,6 +34,9 @@ const LIMIT: Duration = Duration::from_secs(60);
 const LIVE: Duration = Duration::from_secs(3);
 const LIVE_INTERVAL: Duration = Duration::from_millis(50);
 
+/// Partition, first offset and checksum.
+type BatchAt = (usize, i64, u32);
+
 #[derive(Args)]
 #[command(after_help = examples!("kagami demo", "kagami demo --sync --records 5000"))]
 pub struct DemoCommand {
@@ -41,6 +46,9 @@ pub struct DemoCommand {
     /// Mirror synchronously, lose the source under load within 3 s, and count the acknowledged records at the copy.
     #[arg(long)]
     sync: bool,
+    /// Back the source up to a bucket in memory, lose both clusters, and rebuild a cluster from the bucket.
+    #[arg(long, conflicts_with = "sync")]
+    backup: bool,
 }
 
 pub async fn run(command: DemoCommand) -> Result<(), Failure> {
@@ -56,6 +64,9 @@ async fn demo(command: DemoCommand) -> Result<(), Failure> {
     let settings = [("mirror.metadata.refresh.interval.ms".to_owned(), "500".to_owned())];
     if command.sync {
         return Box::pin(synchronous::demo(directory.path(), &settings, command.records)).await;
+    }
+    if command.backup {
+        return Box::pin(backup::demo(directory.path(), &settings, command.records)).await;
     }
     let mut report = Report::new();
     let started = Instant::now();
@@ -88,8 +99,7 @@ async fn demo(command: DemoCommand) -> Result<(), Failure> {
             format!("different: {}", compared.differences.join(", "))
         },
     );
-    let other_demo = ("kagami demo --sync", "loses the source under load, and no acknowledged record");
-    report.summary(started.elapsed(), other_demo)
+    report.summary(started.elapsed(), "kagami demo")
 }
 
 /// Everything up to the first writes at the destination.
@@ -103,7 +113,7 @@ async fn failover(
     let mut at_destination = DemoClient::connect(&destination.bootstrap).await?;
 
     let started = Instant::now();
-    at_source.create_topic(TOPIC, PARTITIONS as i32).await?;
+    at_source.create_topic(TOPIC, "delete").await?;
     let batches = (records as usize).div_ceil(RECORDS_PER_BATCH);
     let mut produced = 0;
     for number in 0..batches {

@@ -10,6 +10,13 @@ use crate::{output, words};
 
 /// The longest name of a step.
 const NAME_COLUMNS: usize = 30;
+const TO_TRY: [(&str, &str); 5] = [
+    ("kagami demo", "fails over a consumer group, and compares both logs"),
+    ("kagami demo --sync", "loses the source under load, and no acknowledged record"),
+    ("kagami demo --backup", "loses both clusters, and rebuilds one from a bucket"),
+    ("kagami dev", "starts a cluster on port 9092 for your own Kafka clients"),
+    ("kagami runbook source-lost", "shows the steps of a real failover"),
+];
 
 pub struct Report {
     is_terminal: bool,
@@ -52,8 +59,8 @@ impl Report {
         }
     }
 
-    /// `other_demo` is the command of the demo that has not run, and what that demo shows.
-    pub fn summary(self, took: Duration, other_demo: (&str, &str)) -> Result<(), Failure> {
+    /// `own_command` has started this demo.
+    pub fn summary(self, took: Duration, own_command: &str) -> Result<(), Failure> {
         output::fields(json!({ "steps": self.steps, "took_ms": took.as_millis() }));
         if self.failed > 0 {
             return Err(Failure::refused(format!(
@@ -61,15 +68,8 @@ impl Report {
                 words::count(self.failed, "check")
             )));
         }
-        println!(
-            "\nAll checks passed in {}. Both clusters have stopped. To try next:",
-            words::duration(took)
-        );
-        for (command, purpose) in [
-            other_demo,
-            ("kagami dev", "starts a cluster on port 9092 for your own Kafka clients"),
-            ("kagami runbook source-lost", "shows the steps of a real failover"),
-        ] {
+        println!("\nAll checks passed in {}. All clusters have stopped. To try next:", words::duration(took));
+        for (command, purpose) in TO_TRY.into_iter().filter(|(command, _)| *command != own_command) {
             println!("  {command:<NAME_COLUMNS$}  {purpose}");
         }
         println!("In docs/tutorial.md you set up a mirror yourself, fail over, and fail back.");

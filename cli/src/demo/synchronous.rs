@@ -17,7 +17,7 @@ use super::consumer::Consumer;
 use super::data::{self, CODECS, RECORDS_PER_BATCH};
 use super::line::Line;
 use super::report::Report;
-use super::{LIMIT, LIVE, MIRROR, PARTITIONS, TOPIC, now_ms};
+use super::{BatchAt, LIMIT, LIVE, MIRROR, PARTITIONS, TOPIC, now_ms};
 use crate::admin::configs::alter_mirror;
 use crate::admin::gather::describe_sync;
 use crate::admin::history::Command;
@@ -31,9 +31,6 @@ use crate::site::Site;
 
 const PRODUCERS: usize = 2 * PARTITIONS;
 const PAUSE: Duration = Duration::from_millis(5);
-
-/// Partition, first offset and checksum.
-type BatchAt = (usize, i64, u32);
 
 pub async fn demo(directory: &Path, settings: &[(String, String)], records: u64) -> Result<(), Failure> {
     let (mut report, started, line) = (Report::new(), Instant::now(), Line::open().await?);
@@ -49,8 +46,7 @@ pub async fn demo(directory: &Path, settings: &[(String, String)], records: u64)
     let outcome = Box::pin(lose_source(&mut report, records, line, &source, &copy)).await;
     tokio::join!(source.shutdown(), copy.shutdown());
     outcome?;
-    let other_demo = ("kagami demo", "fails over a consumer group, and compares both logs");
-    report.summary(started.elapsed(), other_demo)
+    report.summary(started.elapsed(), "kagami demo --sync")
 }
 
 async fn lose_source(
@@ -111,7 +107,7 @@ async fn turn_on(
     session: &mut Session,
 ) -> Result<(), Failure> {
     let started = Instant::now();
-    DemoClient::connect(source).await?.create_topic(TOPIC, PARTITIONS as i32).await?;
+    DemoClient::connect(source).await?.create_topic(TOPIC, "delete").await?;
     let mut at_copy = DemoClient::connect(&copy.bootstrap).await?;
     at_copy.create_mirror(MIRROR, source).await?;
     at_copy.add_topic(MIRROR, TOPIC).await?;

@@ -125,3 +125,14 @@ fn the_synchronous_demo_finds_each_acknowledged_record_at_the_copy() {
     let told: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
     assert!(told["acknowledged"].as_u64() > Some(0) && told["at_copy"] == told["acknowledged"], "{told}");
 }
+
+#[cfg(feature = "embedded")]
+#[test]
+fn the_backup_demo_finds_both_topics_and_the_group_in_the_rebuilt_cluster() {
+    let output = kagami(&["demo", "--backup", "--records", "5000"]);
+    let out = text(&output.stdout);
+    assert!(output.status.success(), "{out}\n{}", text(&output.stderr));
+    for line in [" 54 of 54 batches", " 4 of 4 batches", "read 800 of 800 unread records"] {
+        assert!(out.contains(line), "{line} in\n{out}");
+    }
+}

@@ -63,7 +63,7 @@ fn restore_point_read(broker: &BrokerContext, image: &MetadataImage) -> Observat
                 .by_id
                 .values()
                 .any(|topic| uploads(broker, image, topic) || has_chains(broker, image, topic)));
-    if !is_used {
+    if !is_used || replicas.tiering().ownership.is_read_only() {
         return Observation::NotUsed;
     }
     let config = broker.config.current();

@@ -61,6 +61,10 @@ pub fn survey(broker: &BrokerContext, image: &MetadataImage) -> Option<(Tiered, 
     if partitions.uploading == 0 && partitions.not_uploading > 0 {
         summary.figures = summary.figures.without_lag();
     }
+    // The other findings advise changes of the bucket.
+    if replicas.tiering().ownership.is_read_only() {
+        return Some((partitions, summary));
+    }
     summary.reasons.append(&mut turned_off);
     if is_used {
         summary.reasons.extend(super::backup_coverage::left_out(broker, image));

@@ -92,7 +92,8 @@ impl Rebuild {
         let Rebuild { rebuild_from, owner, point, brokers, replication_factor } = self;
         let brokers = brokers.into_iter().map(BrokerId).collect();
         let wanted = Wanted { owner, point, brokers, replication_factor, may_drop_secrets: false, users };
-        let plan = Plan::read(&open_store(&rebuild_from)?, config, &wanted).await?;
+        let store = Store::open(&store_in(&rebuild_from, "--rebuild-from")?).map_err(refused)?;
+        let plan = Plan::read(&store, config, &wanted).await?;
         let begun = begin_with(config, &plan.image, quorum.keep, quorum.at_next_start, dry_run).await;
         let directory = begun.map_err(refused)?;
 
@@ -114,14 +115,13 @@ impl Rebuild {
     }
 }
 
-fn open_store(files: &[PathBuf]) -> Result<Store, Failure> {
+/// The store that these files of a broker name, for reading only. `flag` has given the files.
+pub fn store_in(files: &[PathBuf], flag: &str) -> Result<StoreConfig, Failure> {
     let mut properties = Properties::new();
     for path in files {
         properties.overlay(properties_file::load(path).map_err(refused)?);
     }
-    let config =
-        StoreConfig::for_reading(&properties).map_err(|error| refused(format!("--rebuild-from: {error}")))?;
-    Store::open(&config).map_err(refused)
+    StoreConfig::for_reading(&properties).map_err(|error| refused(format!("{flag}: {error}")))
 }
 
 impl Plan {

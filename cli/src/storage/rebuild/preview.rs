@@ -100,13 +100,21 @@ impl Preview {
             );
             rows.push(("Group offsets", text));
         }
-        rows.extend(self.dropped_secrets.iter().map(|secret| ("Lost secrets", secret.clone())));
         rows
     }
 }
 
 impl Plan {
     pub fn preview(&self) -> String {
+        self.text([self.preview.content(), self.new_cluster()].concat())
+    }
+
+    /// Only the records and the groups.
+    pub fn content_preview(&self) -> String {
+        self.text(self.preview.content())
+    }
+
+    fn text(&self, rows: Vec<(&str, String)>) -> String {
         let found = &self.preview.found;
         let mut lines = Vec::from_iter(found.skipped.iter().map(|(id, why)| {
             format!("Warning: restore point {id} cannot be read, so an older one is taken: {why}.")
@@ -118,7 +126,7 @@ impl Plan {
             self.point_id
         ));
         let mut last_label = "";
-        for (label, text) in [self.preview.content(), self.new_cluster()].concat() {
+        for (label, text) in rows {
             lines.push(format!("  {:<15}{text}", if label == last_label { "" } else { label }));
             last_label = label;
         }
@@ -140,6 +148,7 @@ impl Plan {
             ("Brokers", some_of(image.awaited_by_rebuild())),
             ("Replicas", replicas),
         ];
+        rows.extend(self.preview.dropped_secrets.iter().map(|secret| ("Lost secrets", secret.clone())));
         if !image.mirrors.is_empty() {
             rows.push(("Paused mirrors", some_of(image.mirrors.keys())));
         }

@@ -1,17 +1,21 @@
 //! `kagami dev`: a cluster of one controller and one broker in this process, for trying things out.
 
+mod isolation;
+
 use std::path::PathBuf;
 
 use clap::Args;
+use common::config::remote_store::StoreConfig;
 use common::process::daemon::SHUTDOWN_DEADLINE;
 
-use crate::embedded::{Embedded, Ports};
+use crate::embedded::{Ports, Setup};
 use crate::failure::Failure;
+use crate::storage::rebuild::store_in;
 use crate::topic::key_values;
 use crate::{interrupt, output};
 
 #[derive(Args)]
-#[command(after_help = examples!("kagami dev", "kagami dev --port 19092 --directory data"))]
+#[command(after_help = examples!("kagami dev", "kagami dev --from broker.properties --port 19092 --directory data"))]
 pub struct DevCommand {
     /// Where to keep the data; removed afterwards when absent.
     #[arg(long, value_name = "DIRECTORY")]
@@ -22,6 +26,15 @@ pub struct DevCommand {
     /// A config for both the broker and the controller; may be repeated.
     #[arg(long = "override", value_name = "KEY=VALUE")]
     overrides: Vec<String>,
+    /// Serve a restore point from the bucket that this broker's file names, and change nothing there. May be repeated.
+    #[arg(long, value_name = "FILE")]
+    from: Vec<PathBuf>,
+    /// With --from, if several clusters have written to the bucket: the owner whose points count.
+    #[arg(long, value_name = "ID", allow_hyphen_values = true, requires = "from")]
+    owner: Option<String>,
+    /// With --from: this restore point, and not the newest.
+    #[arg(long, value_name = "ID", requires = "from")]
+    point: Option<i64>,
 }
 
 pub async fn run(command: DevCommand) -> Result<(), Failure> {
@@ -35,7 +48,9 @@ pub async fn run(command: DevCommand) -> Result<(), Failure> {
         }
     };
     let ports = Ports::beginning_at(command.port);
-    let cluster = Embedded::start(&directory, ports, &key_values(&command.overrides)?).await?;
+    let setup = Setup::new(&directory, ports, &key_values(&command.overrides)?)?;
+    let (store, point) = Box::pin(open_backup(&command, &setup)).await?.unzip();
+    let cluster = Box::pin(setup.start(store)).await?;
     println!("broker      {}", cluster.bootstrap);
     println!("controller  {}", cluster.bootstrap_controller);
     println!("cluster id  {}", cluster.cluster_id);
@@ -44,7 +59,7 @@ pub async fn run(command: DevCommand) -> Result<(), Failure> {
     if output::is_json() {
         output::print_json(&serde_json::json!({
             "broker": cluster.bootstrap, "controller": cluster.bootstrap_controller,
-            "cluster_id": cluster.cluster_id, "directory": directory.to_string_lossy(),
+            "cluster_id": cluster.cluster_id, "directory": directory.to_string_lossy(), "point": point,
         }))?;
     }
     let ended = tokio::select! {
@@ -56,6 +71,23 @@ pub async fn run(command: DevCommand) -> Result<(), Failure> {
         eprintln!("warning: the shutdown took longer than {SHUTDOWN_DEADLINE:?}, and was cut short");
     }
     ended
+}
+
+/// Fills the directory from a restore point. Gives the store, which refuses all writes, and the point's id.
+async fn open_backup(command: &DevCommand, setup: &Setup) -> Result<Option<(StoreConfig, i64)>, Failure> {
+    if command.from.is_empty() {
+        return Ok(None);
+    }
+    let store = store_in(&command.from, "--from")?;
+    let mut plan = setup.plan_rebuild(&store, command.owner.clone(), command.point).await?;
+    println!("{}\n", plan.content_preview());
+    println!(
+        "All topics are writable. What you write stays on this machine, and the bucket does not change.\n"
+    );
+    let point = plan.point_id;
+    plan.image = isolation::isolated(plan.image);
+    setup.rebuild(plan).await?;
+    Ok(Some((store, point)))
 }
 
 async fn wait_for_signal() -> Result<(), Failure> {
