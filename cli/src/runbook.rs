@@ -18,6 +18,7 @@ const RUNBOOKS: &[(&str, &str)] = runbooks![
     "copy-lost",
     "failback",
     "site-lost",
+    "cluster-lost",
     "partition-failed",
     "not-ready",
     "failover-waits",

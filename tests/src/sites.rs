@@ -206,6 +206,21 @@ impl Sites {
         }
     }
 
+    /// The id of a complete restore point of berlin that was begun after this call.
+    pub async fn await_next_point(&self) -> Result<i64> {
+        let line = "remote points --cluster berlin -o json";
+        let complete = |told: &Outcome| {
+            let told: Value = serde_json::from_str(&told.output).unwrap_or_default();
+            let points = told["points"].as_array().into_iter().flatten();
+            let points = points.filter(|point| point["moment"]["complete"] == true);
+            Vec::from_iter(points.filter_map(|point| point["point"].as_i64()))
+        };
+        let before = complete(&self.run_until(line, |told| told.code == 0).await?).pop();
+        // The first new point may have been under way already.
+        let second = |told: &Outcome| complete(told).into_iter().filter(|id| Some(*id) > before).nth(1);
+        second(&self.run_until(line, |told| second(told).is_some()).await?).context("no point")
+    }
+
     /// Starts `kagami LINE` without a terminal.
     pub fn spawn(&self, line: &str) -> Result<Running> {
         let mut shell = Command::new("sh");

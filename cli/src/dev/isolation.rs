@@ -7,7 +7,6 @@ use common::metadata::MetadataImage;
 use common::metadata::image::ConfigMap;
 use common::metadata::record::{ConfigResource, ConfigResourceType};
 use common::mirror_state::MIRROR_NAME_CONFIG;
-use common::security::acl::Origin;
 
 /// A cluster that knows no other cluster, and whose topics are all its own.
 ///
@@ -23,13 +22,9 @@ pub fn isolated(all: MetadataImage) -> MetadataImage {
         tiers: all.tiers,
         rebuilt: all.rebuilt,
         configs: all.configs.into_iter().filter(|(resource, _)| applies_here(resource)).collect(),
-        quotas: all.quotas,
         next_producer_id: all.next_producer_id,
         ..MetadataImage::default()
     };
-    for (acl, _) in all.acls.iter() {
-        image.acls.set(acl.clone(), Origin::operator());
-    }
     for (_, topic) in image.topics.by_id.iter_mut() {
         let topic = Arc::make_mut(topic);
         topic.mirror = None;

@@ -26,6 +26,18 @@ public class ConnectFiles {
             config.put(store + ".storage.topic", "workers-" + store);
             config.put(store + ".storage.replication.factor", "1");
         }
+        var security = new Properties();
+        var file = new File(args[1], "client.properties");
+        if (file.exists()) {
+            try (var input = new FileReader(file)) {
+                security.load(input);
+            }
+        }
+        for (String key : security.stringPropertyNames()) {
+            for (String client : List.of("", "producer.", "consumer.", "admin.")) {
+                config.put(client + key, security.getProperty(key));
+            }
+        }
         Herder herder = new ConnectDistributed().startConnect(config).herder();
         var commands = new BufferedReader(new InputStreamReader(System.in));
         while (commands.readLine() != null) {

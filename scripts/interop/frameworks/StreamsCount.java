@@ -1,5 +1,6 @@
 import java.io.*;
 import java.util.Map;
+import java.util.Properties;
 import org.apache.kafka.common.serialization.Serdes;
 import org.apache.kafka.streams.*;
 import org.apache.kafka.streams.kstream.Grouped;
@@ -17,14 +18,22 @@ public class StreamsCount {
             .toStream()
             .mapValues(count -> count.toString())
             .to("streams-out");
-        new KafkaStreams(builder.build(), new StreamsConfig(Map.of(
+        var config = new Properties();
+        var file = new File(args[1], "client.properties");
+        if (file.exists()) {
+            try (var input = new FileReader(file)) {
+                config.load(input);
+            }
+        }
+        config.putAll(Map.of(
             "application.id", "count",
             "bootstrap.servers", args[0],
             "processing.guarantee", "exactly_once_v2",
             "state.dir", args[1] + "/state",
             "statestore.cache.max.bytes", "0",
             "default.key.serde", Serdes.StringSerde.class,
-            "default.value.serde", Serdes.StringSerde.class))).start();
+            "default.value.serde", Serdes.StringSerde.class));
+        new KafkaStreams(builder.build(), config).start();
         System.in.transferTo(OutputStream.nullOutputStream());
         System.exit(0);
     }

@@ -1,5 +1,6 @@
 //! Flink, Kafka Streams and distributed Connect die with their Kafka, and go on at the copy from their own state.
 
+pub mod backup;
 pub mod spring;
 
 use std::fs::OpenOptions;
@@ -67,16 +68,16 @@ fn numbers(first_step: i64, last_step: i64) -> Vec<String> {
     ((first_step - 1) * STEP + 1..=last_step * STEP).map(|number| number.to_string()).collect()
 }
 
-async fn feed(bootstrap: &str, topic: &str, step: i64) -> Result<()> {
+async fn feed(cluster: &Client, topic: &str, step: i64) -> Result<()> {
     let batch = batch_of(BatchBuilder::new(), &numbers(step, step));
-    let produced = Client::new(bootstrap).produce(topic, 0, batch).await?;
+    let produced = cluster.another().produce(topic, 0, batch).await?;
     ensure!(produced.error_code == 0, "{topic}: {produced:?}");
     Ok(())
 }
 
-async fn await_output(bootstrap: &str, topic: &str, steps: i64) -> Result<()> {
+async fn await_output(cluster: &Client, topic: &str, steps: i64) -> Result<()> {
     eventually(&format!("each number once in {topic}"), LIMIT, || async {
-        let read = read_to_end(&mut Client::new(bootstrap), topic, 0).await?;
+        let read = read_to_end(&mut cluster.another(), topic, 0).await?;
         let values = Vec::from_iter(read.into_iter().map(|(_, value)| value));
         ensure!(values == numbers(1, steps), "{} records, the last is {:?}", values.len(), values.last());
         Ok(Some(()))
@@ -87,19 +88,19 @@ async fn await_output(bootstrap: &str, topic: &str, steps: i64) -> Result<()> {
 /// The kill finds a committed transaction in the checkpoint, and an open transaction after it.
 async fn flink_before(flink: &Framework, source: &str) -> Result<Conversation> {
     let mut job = flink.start(source)?;
-    feed(source, "flink-in", 1).await?;
+    feed(&Client::new(source), "flink-in", 1).await?;
     job.ask(&format!("read {STEP}"), LIMIT).await?;
     job.ask("checkpoint", LIMIT).await?;
-    await_output(source, "flink-out", 1).await?;
+    await_output(&Client::new(source), "flink-out", 1).await?;
     Ok(job)
 }
 
 async fn flink_after(flink: &Framework, copy: &str, sites: &Sites) -> Result<()> {
     let mut job = flink.start(copy)?;
-    feed(copy, "flink-in", 3).await?;
+    feed(&Client::new(copy), "flink-in", 3).await?;
     job.ask(&format!("read {}", 2 * STEP), LIMIT).await?;
     job.ask("checkpoint", LIMIT).await?;
-    await_output(copy, "flink-out", 3).await?;
+    await_output(&Client::new(copy), "flink-out", 3).await?;
     let is_named = |line: &str| line.contains("flink-sink-0-1 (producer");
     let status =
         sites.run_until("status --cluster berlin", |status| status.output.lines().any(is_named)).await?;
@@ -107,9 +108,9 @@ async fn flink_after(flink: &Framework, copy: &str, sites: &Sites) -> Result<()>
     Ok(())
 }
 
-async fn streams_step(bootstrap: &str, step: i64) -> Result<()> {
-    feed(bootstrap, "streams-in", step).await?;
-    await_output(bootstrap, "streams-out", step).await
+async fn streams_step(cluster: &Client, step: i64) -> Result<()> {
+    feed(cluster, "streams-in", step).await?;
+    await_output(cluster, "streams-out", step).await
 }
 
 async fn connect_step(connect: &Framework, step: i64) -> Result<()> {
@@ -123,22 +124,22 @@ async fn connect_step(connect: &Framework, step: i64) -> Result<()> {
     .await
 }
 
-async fn committed(bootstrap: &str, group: &str, topic: &str) -> Result<i64> {
+async fn committed(cluster: &Client, group: &str, topic: &str) -> Result<i64> {
     let request = OffsetFetchRequest::default().with_group_id(GroupId(text(group))).with_topics(None);
-    let answer = GroupOffset { group, topic }.ask(bootstrap, request).await?;
+    let answer = GroupOffset { group, topic }.ask(cluster.another(), request).await?;
     let of_topic = answer.topics.iter().find(|told| told.name.as_str() == topic);
     Ok(of_topic.and_then(|told| told.partitions.first()).context("no offset")?.committed_offset)
 }
 
 /// Without this wait, Streams may count records twice, and the sink may write them twice.
-async fn await_offsets(source: &str, copy: &str) -> Result<()> {
+async fn await_offsets(source: &Client, copy: &Client) -> Result<()> {
     for (group, topic) in [
         ("count", "streams-in"),
         ("count", "count-all-repartition"),
         ("connect-FileStreamSink", "connect-lines"),
     ] {
         eventually(&format!("the offset of {group} for {topic}"), LIMIT, || async {
-            let end = Client::new(source).end_offset(topic, 0, false).await?;
+            let end = source.another().end_offset(topic, 0, false).await?;
             // A marker may follow the last record.
             Ok((committed(copy, group, topic).await? >= STEP.max(end - 1)).then_some(()))
         })
@@ -163,14 +164,14 @@ pub async fn run() -> Result<()> {
 
     let (counter, mut worker) = (streams.start(&source)?, connect.start(&source)?);
     let mut job = flink.with_log(Box::pin(flink_before(&flink, &source)).await)?;
-    streams.with_log(Box::pin(streams_step(&source, 1)).await)?;
+    streams.with_log(Box::pin(streams_step(&Client::new(&source), 1)).await)?;
     connect.with_log(worker.ask("create", LIMIT).await)?;
     connect.with_log(connect_step(&connect, 1).await)?;
     sites.kagami(&format!("mirror create dr --cluster berlin --source {source} --topic '.*'")).await?;
-    Box::pin(await_offsets(&source, &copy)).await?;
-    feed(&source, "flink-in", 2).await?;
+    Box::pin(await_offsets(&Client::new(&source), &Client::new(&copy))).await?;
+    feed(&Client::new(&source), "flink-in", 2).await?;
     job.ask(&format!("read {}", 2 * STEP), LIMIT).await?;
-    await_output(&copy, "flink-in", 2).await?;
+    await_output(&Client::new(&copy), "flink-in", 2).await?;
 
     kafka.kill()?;
     drop((job, counter, worker));
@@ -179,7 +180,7 @@ pub async fn run() -> Result<()> {
     let _running = (streams.start(&copy)?, connect.start(&copy)?);
     let outcomes = [
         flink.with_log(Box::pin(flink_after(&flink, &copy, &sites)).await),
-        streams.with_log(Box::pin(streams_step(&copy, 2)).await),
+        streams.with_log(Box::pin(streams_step(&Client::new(&copy), 2)).await),
         connect.with_log(connect_step(&connect, 2).await),
     ];
     let failures = Vec::from_iter(

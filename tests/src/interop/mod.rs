@@ -184,6 +184,8 @@ fn release_scenarios() -> Vec<Scenario> {
         "monitoring", 240, Whole, monitoring::case_37_prometheus_takes_alerts_and_dashboard, "Prometheus scrapes two clusters: alerts fire and end, a short stall fires none, and the dashboard has data";
         "console", 420, Shared, console::cases_32_33_35_in_a_browser, "the console in Chromium with axe-core; screenshots in target/console-screenshots";
         "console-kafka", 240, Shared, console::groups_and_commands_fit_a_source_that_runs_kafka, "Kafka 4.4 as the source: its groups, and the commands that the console offers";
+        "backup-rebuild", 1200, Whole, frameworks::backup::run, "a small machine backs up a secured Kafka 4.4 to MinIO, and both are lost: Streams and Connect go on at three rebuilt brokers, and then at a new Kafka; Maven fetches them";
+        "backup-page", 600, Whole, manual::backup::run, "the commands of docs/run/backup-kafka.md: back up Kafka 4.4, look into the backup, rebuild, and move to a new Kafka";
         "minio-standby", 300, Shared, real_stores::minio_standby, "a copy in MinIO: the store is killed, then the secret is wrong, and a failover loses nothing";
         "minio-locked", 180, Shared, real_stores::locked_minio, "a topic goes to a bucket of MinIO with Object Lock, checksums and a KMS key";
         "garage", 180, Shared, real_stores::garage, "a topic goes to Garage, is read, restored and deleted, and leaves the bucket";

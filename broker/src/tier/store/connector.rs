@@ -151,3 +151,24 @@ impl fmt::Debug for Connector {
         write!(formatter, "Connector({})", self.server)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use common::config::Properties;
+    use common::config::remote_store::{ENDPOINT, KEY_ID, SECRET_KEY, StoreConfig, URL};
+
+    use super::*;
+    use crate::tier::store::Store;
+
+    #[tokio::test]
+    async fn a_store_for_reading_refuses_each_change_before_it_connects() {
+        let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        server.set_nonblocking(true).unwrap();
+        let endpoint = format!("http://{}", server.local_addr().unwrap());
+        let keys = [(URL, "s3://tier"), (ENDPOINT, endpoint.as_str()), (KEY_ID, "a"), (SECRET_KEY, "b")];
+        let store = Store::open(&StoreConfig::for_reading(&Properties::from_iter(keys)).unwrap()).unwrap();
+        assert_eq!(store.put("owner", vec![Bytes::from_static(b"x")]).await, Err(StoreError::ReadOnly));
+        assert_eq!(store.delete(&["owner".to_owned()]).await, Err(StoreError::ReadOnly));
+        assert_eq!(server.accept().unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
+    }
+}

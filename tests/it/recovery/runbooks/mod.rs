@@ -195,6 +195,13 @@ async fn the_runbook_brings_back_records_that_the_source_has_deleted() -> Result
 }
 
 #[tokio::test]
+async fn the_runbook_rebuilds_a_cluster_from_its_bucket_with_and_without_the_source() -> Result<()> {
+    let s3 = S3::start()?;
+    let berlin = s3.tiering(ClusterSpec::new(1, 1)).with("log.remote.storage.enable", "true");
+    Operator::with_mirror(berlin).await?.follow("cluster-lost").await
+}
+
+#[tokio::test]
 async fn case_40_runbook_node_down() -> Result<()> {
     let mut operator = Operator::start(ClusterSpec::new(1, 2)).await?;
     operator.stage.berlin.client.create_topic(TOPIC, 1, 2, &[]).await?;

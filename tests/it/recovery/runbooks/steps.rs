@@ -76,6 +76,28 @@ impl Operator {
                 sites.kagami("mirror failover --cluster berlin --all").await?;
                 berlin.write(TOPIC, 0, batch(&values(BERLIN, 3))).await?;
             }
+            ["berlin", "loses", "all", "disks"] => {
+                sites.await_next_point().await?;
+                for node in [1, 101] {
+                    berlin.cluster.kill(node)?;
+                    fs::remove_dir_all(berlin.cluster.data_directory(node))?;
+                }
+            }
+            ["berlin", "is", "rebuilt"] => {
+                let [controller, broker] =
+                    [101, 1].map(|node| berlin.cluster.properties(node).display().to_string());
+                sites
+                    .kagami(&format!("storage format --config {controller} --rebuild-from {broker}"))
+                    .await?;
+                let cluster_id = berlin.cluster.cluster_id();
+                sites.kagami(&format!("storage format --config {broker} --cluster-id {cluster_id}")).await?;
+                berlin.restart(101)?;
+                berlin.restart(1)?;
+                berlin.await_start().await?;
+            }
+            ["berlin", "has", count, "records"] => {
+                assert_eq!(read_to_end(&mut berlin.client, TOPIC, 0).await?.len(), count.parse::<usize>()?);
+            }
             ["paris", "is", "there", "again"] => {
                 paris.restart(1)?;
                 paris.await_start().await?;

@@ -46,10 +46,10 @@ impl Stage {
 
         let both = [&paris, &berlin].map(bootstrap_listeners::addresses).concat().join(",");
         let _listener = spring.start(&both)?;
-        feed(&source, INPUT, 1).await?;
-        spring.with_log(await_output(&copy, OUTPUT, 1).await)?;
+        feed(&Client::new(&source), INPUT, 1).await?;
+        spring.with_log(await_output(&Client::new(&copy), OUTPUT, 1).await)?;
         eventually("the copied offset", LIMIT, || async {
-            Ok((committed(&copy, "spring", INPUT).await? == STEP).then_some(()))
+            Ok((committed(&Client::new(&copy), "spring", INPUT).await? == STEP).then_some(()))
         })
         .await?;
         Ok(Stage { _listener, spring, sites, paris, berlin })
@@ -58,8 +58,8 @@ impl Stage {
     async fn goes_on_after(&self, command: &str) -> Result<()> {
         self.sites.kagami(command).await?;
         let (moved, copy) = (Instant::now(), self.berlin.bootstrap());
-        feed(&copy, INPUT, 2).await?;
-        self.spring.with_log(await_output(&copy, OUTPUT, 2).await)?;
+        feed(&Client::new(&copy), INPUT, 2).await?;
+        self.spring.with_log(await_output(&Client::new(&copy), OUTPUT, 2).await)?;
         let took = moved.elapsed();
         let told = format!("Spring has committed {STEP} transactions at berlin after {took:.1?}");
         ensure!(took < MAX_BLOCK, "{told}");

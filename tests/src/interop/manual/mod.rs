@@ -1,5 +1,6 @@
 //! Pages of the manual whose commands run as they are written.
 
+pub mod backup;
 pub mod mirrormaker;
 mod page;
 pub mod standby;
