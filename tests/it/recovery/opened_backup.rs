@@ -36,6 +36,7 @@ async fn back_up(stage: &mut Stage) -> Result<i64> {
     let point = stage.sites.await_next_point().await?;
     for (topic, _) in TOPICS {
         stage.paris.write(topic, 0, keyed(&[("a", Some("after the point"))])).await?;
+        stage.caught_up(topic, 0).await?;
     }
     stage.sites.await_next_point().await?;
     Ok(point)
