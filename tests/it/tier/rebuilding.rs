@@ -179,9 +179,13 @@ async fn a_rebuild_refuses_before_it_writes_and_names_the_points_objects_and_sec
     cluster.start_node(101)?;
     let (code, output, errors) = command(&cluster, &[administrator[0], administrator[1], "--at-next-start"])?;
     let skipped = format!("restore point {newest} cannot be read");
-    for words in
-        [skipped.as_str(), "orders: the bucket has lost offsets 100 to 109", "user shop", "Share groups"]
-    {
+    for words in [
+        skipped.as_str(),
+        "orders: the bucket has lost offsets 100 to 109",
+        "user shop",
+        "Share groups",
+        "no retention.ms",
+    ] {
         ensure!(code == 0 && output.contains(words), "no {words:?} in: {output}{errors}");
     }
     cluster.kill(101)?;

@@ -6,6 +6,7 @@ use broker::tier::points::rebuild::FoundPoint;
 use broker::tier::points::rebuild::losses::Losses;
 use common::config::tiering::{REMOTE_COPY_DISABLE, REMOTE_STORAGE_ENABLE};
 use common::ids::TopicIdPartition;
+use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::metadata::record::ConfigResourceType;
 use common::words::{count, rfc3339, some_of, total};
@@ -57,6 +58,19 @@ fn shortfalls(found: &FoundPoint, losses: &Losses, topic: &TopicImage) -> Vec<St
         all.insert(0, "its uploads were turned off".to_owned());
     }
     all
+}
+
+/// The point does not have the files of the lost brokers.
+fn with_default_retention(image: &MetadataImage) -> BTreeSet<&str> {
+    let has = |kind, name: &str, key: &str| image.config(kind, name).is_some_and(|own| own.contains_key(key));
+    if has(ConfigResourceType::Broker, "", "log.retention.ms") {
+        return BTreeSet::new();
+    }
+    let tiered = image.tiers.partitions.keys().filter_map(|id| image.topic_by_id(id.topic_id));
+    tiered
+        .map(|topic| &*topic.name)
+        .filter(|name| !has(ConfigResourceType::Topic, name, "retention.ms"))
+        .collect()
 }
 
 impl Preview {
@@ -149,6 +163,12 @@ impl Plan {
             ("Replicas", replicas),
         ];
         rows.extend(self.preview.dropped_secrets.iter().map(|secret| ("Lost secrets", secret.clone())));
+        let by_default = with_default_retention(image);
+        if !by_default.is_empty() {
+            let text =
+                "These topics have no retention.ms, so the new brokers' default deletes their old records:";
+            rows.extend([("Retention", text.to_owned()), ("Retention", some_of(by_default))]);
+        }
         if !image.mirrors.is_empty() {
             rows.push(("Paused mirrors", some_of(image.mirrors.keys())));
         }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use common::ids::*;
 use common::metadata::features::METADATA_FEATURE;
 use common::metadata::rebuilt::{PendingGroups, REBUILT_LEVEL, Rebuilt};
-use common::metadata::record::ConfigResourceType;
+use common::metadata::record::{ConfigResource, ConfigResourceType};
 use common::metadata::scram::ScramUsers;
 use common::metadata::tier::{MOST_POINTS, RemoteStore, RestorePoint, RestoredEnd};
 use common::metadata::{MetadataImage, MetadataRecord};
@@ -89,6 +89,8 @@ pub fn first_image(
     let mut image = Newest { cluster_id, broker: None, image: &snapshot }.restored(random);
     let unplaced = Some(layout.apply(&mut image)?);
     restore_logs(&mut image);
+    forget_later_erasures(&mut image);
+    keep_compaction(&mut image);
     let dropped_secrets = renew_secrets(&mut image, secrets)?;
 
     let pending_groups = image.topic(OFFSETS_TOPIC).filter(|_| has_groups).map(|topic| PendingGroups {
@@ -138,6 +140,29 @@ fn restore_logs(image: &mut MetadataImage) {
         (topic.id, Arc::new(Vec::from_iter(ends)))
     });
     image.tiers.restored = restored.collect();
+}
+
+/// New records take the offsets above the rebuilt end, and a copy must not delete them as erased.
+fn forget_later_erasures(image: &mut MetadataImage) {
+    for (id, topic) in image.topics.by_id.iter_mut() {
+        let Some(ends) = image.tiers.restored.get(id) else { continue };
+        for (partition, end) in Arc::make_mut(topic).partitions.iter_mut().zip(ends.iter()) {
+            Arc::make_mut(partition).mirror.deletions.requested.take_if(|erased| erased.end > end.offset);
+        }
+    }
+}
+
+/// If only the files of the lost brokers made a topic compacted, the new brokers would delete its keys by their age.
+fn keep_compaction(image: &mut MetadataImage) {
+    if image.config(ConfigResourceType::Broker, "").is_some_and(|all| all.contains_key("log.cleanup.policy"))
+    {
+        return;
+    }
+    for topic in image.tiers.chains.keys().filter_map(|id| image.topics.by_id.get(&id.topic_id)) {
+        let resource = ConfigResource { resource_type: ConfigResourceType::Topic, name: topic.name.clone() };
+        let configs = Arc::make_mut(image.configs.entry(resource).or_default());
+        configs.entry("cleanup.policy".to_owned()).or_insert_with(|| "compact".to_owned());
+    }
 }
 
 fn renew_secrets(image: &mut MetadataImage, new: &NewSecrets) -> Result<Vec<String>, RebuildRefusal> {

@@ -1,3 +1,5 @@
+use common::metadata::deletions::Deletions;
+use common::metadata::record::OffsetRange;
 use common::metadata::snapshot;
 use common::metadata::tier::Owner;
 
@@ -16,6 +18,8 @@ fn rebuilt(brokers: &[i32], replication_factor: Option<i16>) -> Result<MetadataI
     add_topic(&mut snapshot, OFFSETS_TOPIC, topic_id(7), vec![partition; 2]);
     set_config(&mut snapshot, ConfigResourceType::Broker, "", "min.insync.replicas", Some("1"));
     set_config(&mut snapshot, ConfigResourceType::Broker, "1", "log.retention.ms", Some("1"));
+    let deletions = Deletions::default().with_request(OffsetRange { from: Offset(0), end: Offset(500) });
+    replay(&mut snapshot, vec![MetadataRecord::Deletions { topic_id: topic_id(1), partition: 0, deletions }]);
     let owner = Owner { cluster_id: "here".into(), id: OwnerId(topic_id(9).0) };
     let point = RestorePoint { owner, offset: snapshot.offset, term: snapshot.term, listed_ms: 5 };
     let saved = SavedCluster {
@@ -74,4 +78,23 @@ fn a_new_replication_factor_brings_the_minimum_of_the_new_file() {
         assert_eq!(settings().min_insync_replicas(&image, "t1"), minimum);
         assert_eq!(image.config(ConfigResourceType::Broker, "1"), None);
     }
+}
+
+#[test]
+fn a_log_that_begins_anew_has_no_erased_offsets() {
+    let image = rebuilt(&[], None).unwrap();
+    assert_eq!(image.topic("t1").unwrap().partitions[0].mirror.deletions.requested, None);
+}
+
+#[test]
+fn a_topic_with_a_chain_stays_compacted_without_the_files_of_the_lost_brokers() {
+    let mut image = rebuilt(&[], None).unwrap();
+    set_config(&mut image, ConfigResourceType::Topic, "t2", "cleanup.policy", Some("compact,delete"));
+    for number in [1, 2] {
+        image.tiers.chains.insert(TopicIdPartition::new(topic_id(number), 0), Arc::default());
+    }
+    keep_compaction(&mut image);
+    let policy =
+        |topic| image.config(ConfigResourceType::Topic, topic).map(|own| own["cleanup.policy"].as_str());
+    assert_eq!(["t1", "t2", "t3"].map(policy), [Some("compact"), Some("compact,delete"), None]);
 }

@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use common::ids::{LeaderEpoch, Offset, TopicIdPartition};
 use common::metadata::MetadataImage;
-use common::metadata::tier::{PartitionTier, RestoredPartition};
+use common::metadata::tier::{Chain, PartitionTier, RestoredPartition};
 use common::process::concurrent::join_all;
 use tokio::time::Instant;
 
+use crate::tier::chains;
 use crate::tier::objects::{ObjectError, Objects, Rates};
 use crate::tier::points::ends::{WantedEnd, survey};
 use crate::tier::store::Store;
@@ -24,7 +25,8 @@ pub type Losses = BTreeMap<TopicIdPartition, Vec<Range<Offset>>>;
 enum Usable {
     /// With the gaps below its end.
     Tier(Option<PartitionTier>, Vec<Range<Offset>>),
-    ChainBelow(Offset),
+    WholeChain,
+    BrokenChain,
 }
 
 /// Ends each log of the snapshot where a replica can begin. `progress` gets the checked partitions, and all.
@@ -37,8 +39,7 @@ pub async fn leave_out_lost(
     let (point, mut losses, mut checked) = (snapshot.clone(), Losses::new(), 0);
     let logs = Vec::from_iter(point.all_saved().filter(|(_, log)| log.has_ranges()));
     for some in logs.chunks(PARTITIONS_AT_ONCE) {
-        let asked =
-            Vec::from_iter(some.iter().map(|(id, log)| usable(&objects, log, point.chain(*id).is_some())));
+        let asked = Vec::from_iter(some.iter().map(|(id, log)| usable(&objects, log, point.chain(*id))));
         for (&(id, log), found) in some.iter().zip(join_all(asked).await) {
             let mut lost = Vec::new();
             match found? {
@@ -46,11 +47,10 @@ pub async fn leave_out_lost(
                     snapshot.tiers.partitions.extend(tier.map(|tier| (id, Arc::new(tier))));
                     lost = gaps;
                 }
-                // Records behind a gap could bring back a key whose tombstone is lost.
-                Usable::ChainBelow(end) => {
-                    if end < log.remote_end && !snapshot.tiers.end_chain_at(id, end) {
-                        snapshot.tiers.chains.remove(&id);
-                    }
+                Usable::WholeChain => {}
+                // A part of a chain could lack a tombstone, or the only value of a key.
+                Usable::BrokenChain => {
+                    snapshot.tiers.chains.remove(&id);
                 }
             }
             let end = snapshot.saved(id).map_or(log.log_start, |kept| kept.remote_end.max(log.log_start));
@@ -64,17 +64,14 @@ pub async fn leave_out_lost(
     Ok(losses)
 }
 
-async fn usable(objects: &Objects, log: &PartitionTier, is_chain: bool) -> Result<Usable, ObjectError> {
-    if !is_chain {
-        return usable_tier(objects, log).await;
-    }
-    for range in &log.ranges {
-        let gaps = objects.gaps(&range.run, range.from..range.end).await.map_err(ObjectError::NotNow)?;
-        if let Some(gap) = gaps.first() {
-            return Ok(Usable::ChainBelow(gap.start));
-        }
-    }
-    Ok(Usable::ChainBelow(log.remote_end))
+async fn usable(
+    objects: &Objects,
+    log: &PartitionTier,
+    chain: Option<&Chain>,
+) -> Result<Usable, ObjectError> {
+    let Some(chain) = chain else { return usable_tier(objects, log).await };
+    let missing = chains::missing(objects, chain).await.map_err(ObjectError::NotNow)?;
+    Ok(if missing.is_empty() { Usable::WholeChain } else { Usable::BrokenChain })
 }
 
 async fn usable_tier(objects: &Objects, log: &PartitionTier) -> Result<Usable, ObjectError> {
