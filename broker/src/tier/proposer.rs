@@ -9,7 +9,7 @@ use common::metadata::tier::{TierChange, TierProposal};
 use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::sync::{Notify, oneshot};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, timeout_at};
 
 use crate::metadata::{ControllerChannel, MetadataCache, TierAnswer, TierRefusal};
 
@@ -68,6 +68,11 @@ impl Proposer {
         }
     }
 
+    /// Ends the present pause between two rounds of commits, because a restore point waits for them.
+    pub fn hurry(&self) {
+        self.commits.hurried.notify_waiters();
+    }
+
     pub(super) async fn run(&self, channel: &ControllerChannel) {
         tokio::join!(self.commits.send(channel, COMMIT_INTERVAL), self.others.send(channel, Duration::ZERO));
     }
@@ -77,6 +82,7 @@ impl Proposer {
 struct Queue {
     waiting: Mutex<VecDeque<Queued>>,
     filled: Notify,
+    hurried: Notify,
 }
 
 impl Queue {
@@ -101,7 +107,7 @@ impl Queue {
                     }
                 }
             }
-            sleep_until(began + interval).await;
+            let _ = timeout_at(began + interval, self.hurried.notified()).await;
         }
     }
 }

@@ -208,7 +208,9 @@ async fn points(side: &Side, topic: &str) -> Result<Vec<Value>> {
 #[tokio::test]
 async fn no_complete_point_has_a_record_without_the_key_that_it_needs() -> Result<()> {
     let s3 = S3::start()?;
-    let mut side = Side::start(spec(&s3, 2).with("remote.log.backup.compacted.enable", "true")).await?;
+    // A point waits for half of this time.
+    let spec = spec(&s3, 2).with("remote.log.restore.interval.ms", "2000");
+    let mut side = Side::start(spec.with("remote.log.backup.compacted.enable", "true")).await?;
     side.client.create_topic(SCHEMAS, 1, 2, &[("cleanup.policy", "compact")]).await?;
     side.client.create_topic(TOPIC, 2, 2, &[TIERED]).await?;
     let mut application = Application::default();

@@ -69,6 +69,7 @@ pub(super) async fn handle(
     }
     if !request.save.is_empty() {
         response.saved = save_ends(broker, request).await?;
+        broker.replicas.tiering().proposer.hurry();
     }
     if request.notes_ends || !request.save.is_empty() {
         response.metadata_offset = broker.replicas.image().offset.0;
