@@ -145,7 +145,8 @@ async fn a_rebuild_refuses_before_it_writes_and_names_the_points_objects_and_sec
     let _room = slots::take(&[&spec(&s3, 1)]).await?;
     let mut cluster = machines(spec(&s3, 1))?;
     refusal(&cluster, &[], "has no restore point")?;
-    let (mut old, written) = original(spec(&s3, 1).with_master_key()).await?;
+    let lost = spec(&s3, 1).with_master_key().with("remote.log.backup.compacted.enable", "true");
+    let (mut old, written) = original(lost).await?;
     fill_and_evict(&mut old, TOPIC, "damaged", 1).await?;
     await_point(&old, TOPIC, |point| point["topic"]["offsets"] == 110).await?;
     await_fresh_point(&s3, "/points/").await?;
@@ -185,6 +186,7 @@ async fn a_rebuild_refuses_before_it_writes_and_names_the_points_objects_and_sec
         "user shop",
         "Share groups",
         "no retention.ms",
+        "will lack the compacted topics",
     ] {
         ensure!(code == 0 && output.contains(words), "no {words:?} in: {output}{errors}");
     }

@@ -70,6 +70,8 @@ pub struct Plan {
     pub image: MetadataImage,
     pub point_id: i64,
     pub time_ms: i64,
+    /// As the new controller's file says.
+    backs_up_compacted: bool,
     preview: Preview,
 }
 
@@ -180,6 +182,7 @@ impl Plan {
             image,
             point_id: found.id,
             time_ms,
+            backs_up_compacted: config.backs_up_compacted,
             preview: Preview::new(found, &losses, dropped_secrets),
         })
     }

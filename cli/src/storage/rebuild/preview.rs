@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use broker::tier::points::rebuild::FoundPoint;
 use broker::tier::points::rebuild::losses::Losses;
-use common::config::tiering::{REMOTE_COPY_DISABLE, REMOTE_STORAGE_ENABLE};
+use common::config::tiering::{BACKUP_COMPACTED, REMOTE_COPY_DISABLE, REMOTE_STORAGE_ENABLE};
 use common::ids::TopicIdPartition;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
@@ -169,6 +169,12 @@ impl Plan {
                 "These topics have no retention.ms, so the new brokers' default deletes their old records:";
             rows.extend([("Retention", text.to_owned()), ("Retention", some_of(by_default))]);
         }
+        if found.snapshot.tiers.backs_up_compacted && !self.backs_up_compacted {
+            rows.push((
+                "Later backups",
+                format!("will lack the compacted topics. Give the controllers {BACKUP_COMPACTED}=true."),
+            ));
+        }
         if !image.mirrors.is_empty() {
             rows.push(("Paused mirrors", some_of(image.mirrors.keys())));
         }
@@ -188,14 +194,16 @@ impl Plan {
 
     pub(super) fn value(&self) -> Value {
         let Preview { found, topics, empty, short, dropped_secrets } = &self.preview;
+        let skipped = found.skipped.iter().map(|(id, why)| json!({ "point": id, "detail": why }));
+        let short = short.iter().map(|(topic, lacks)| json!({ "topic": topic, "detail": lacks }));
         json!({
             "point": self.point_id,
             "owner": found.name.owner.id.to_string(),
             "time": rfc3339(self.time_ms),
-            "skipped_points": Vec::from_iter(found.skipped.iter().map(|(id, why)| json!({ "point": id, "detail": why }))),
+            "skipped_points": Vec::from_iter(skipped),
             "topics": topics,
             "empty_topics": empty,
-            "short_topics": Vec::from_iter(short.iter().map(|(topic, lacks)| json!({ "topic": topic, "detail": lacks }))),
+            "short_topics": Vec::from_iter(short),
             "groups": found.groups,
             "has_all_groups": found.summary.silent.is_empty(),
             "dropped_secrets": dropped_secrets,
