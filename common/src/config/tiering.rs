@@ -57,7 +57,7 @@ pub(super) const BROKER_KEYS: &[ConfigDef] = &[
         "remote.log.restore.interval.ms",
         types::POSITIVE_LONG,
         Some("300000"),
-        "Pause between two restore points.",
+        "Time from the start of one restore point to the start of the next.",
     ),
     ConfigDef::new(
         "remote.log.restore.window.ms",

@@ -58,7 +58,7 @@ impl Log {
         Ok(self.producer_state_at(end.0)?.open_transactions().collect())
     }
 
-    /// `open` are the transactions that are open at `end`. Returns the first offsets of those with a COMMIT below `below`.
+    /// `open` has the open transactions at `end`. Returns the first offsets of those with a COMMIT below `below`.
     pub fn committed_of(
         &self,
         open: &[(Offset, ProducerId)],

@@ -1,4 +1,4 @@
-//! The writer of a restore point fixes its moment, and waits for the uploads up to it (rules.md#tier-moment). No request
+//! The writer of a restore point fixes its moment, and awaits the uploads up to it (rules.md#tier-moment). No request
 //! waits at a leader, so the writer alone decides how long a point takes.
 
 use std::collections::{BTreeMap, HashMap};
