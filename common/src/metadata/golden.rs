@@ -242,7 +242,7 @@ fn samples() -> Vec<MetadataRecord> {
             rebuilt: Arc::new(super::rebuilt::Rebuilt {
                 point_offset: MetadataOffset(1),
                 point_ms: 3,
-                complete_ms: [(topic_id, vec![Some(2), None])].into(),
+                complete_ms: [(topic_id, vec![Some(2), Some(1)])].into(),
                 unplaced: Some(super::rebuilt::Unplaced {
                     brokers: vec![broker_id],
                     replication_factors: [(topic_id, 1)].into(),
