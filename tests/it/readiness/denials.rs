@@ -6,7 +6,7 @@ use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::sites::BERLIN;
 
 use super::{await_failure, await_ready};
-use crate::http_api::Api;
+use crate::http_api::{self, Api};
 use crate::recovery::Stage;
 use crate::recovery::remedies::run_remedies;
 
@@ -23,7 +23,7 @@ async fn await_applications(stage: &Stage, outcome: &str, words: &str) -> Result
 }
 
 fn open_by_default() -> ClusterSpec {
-    ClusterSpec::new(1, 1)
+    http_api::spec(1)
         .with(AUTHORIZER.0, AUTHORIZER.1)
         .with("super.users", "User:ANONYMOUS")
         .with("allow.everyone.if.no.acl.found", "true")
@@ -45,8 +45,7 @@ async fn an_acl_that_closes_a_topic_which_is_open_at_the_source_makes_the_answer
 
 #[tokio::test]
 async fn a_denial_at_the_standby_fails_while_it_would_refuse_a_client_of_the_source() -> Result<()> {
-    let spec =
-        || ClusterSpec::new(1, 1).with(AUTHORIZER.0, AUTHORIZER.1).with("super.users", "User:ANONYMOUS");
+    let spec = || http_api::spec(1).with(AUTHORIZER.0, AUTHORIZER.1).with("super.users", "User:ANONYMOUS");
     let mut stage = Stage::start(spec(), spec()).await?;
     stage.mirror(&[("orders", 1)]).await?;
     let (sites, berlin) = (&stage.sites, &stage.berlin);

@@ -5,14 +5,14 @@ use kagami_mirror::reason::ReasonCode;
 use kagami_tests::sites::BERLIN;
 
 use super::{await_failure, await_ready};
-use crate::http_api::Api;
+use crate::http_api::{Api, spec};
 use crate::recovery::Stage;
 use crate::recovery::remedies::run_remedies;
 use crate::support::batch;
 
 #[tokio::test]
 async fn records_at_an_idle_source_fail_until_their_topic_is_copied_again_or_fenced() -> Result<()> {
-    let mut stage = Stage::small().await?;
+    let mut stage = Stage::start(spec(1), spec(1)).await?;
     stage.mirror(&[("copied", 1), ("migrated", 1), ("mistaken", 1), ("moved", 1)]).await?;
     stage.sites.kagami("mirror failover --cluster berlin --topic 'm.*'").await?;
     await_ready(&stage.berlin).await?;

@@ -112,7 +112,10 @@ async fn one_machine_comes_back_as_three_brokers_that_answer_groups_only_with_th
     ensure!(committed_from(&mut side, TOPIC, 0).await? == written, "other records have come back");
     side.client.await_isr("__consumer_offsets", 3, LIMIT).await?;
     let api = Api::of(&side.cluster, 101);
-    api.get_until("/v1/status", |status| status.to_string().contains("not committed yet")).await?;
+    let status =
+        api.get_until("/v1/status", |status| status.to_string().contains("not committed yet")).await?;
+    let mut findings = status["findings"].as_array().into_iter().flatten();
+    ensure!(findings.any(|finding| finding["code"] == "rebuilding"), "{status}");
     for broker in side.cluster.brokers() {
         let fetch = OffsetFetchRequest::default().with_group_id(GroupId(text("billing"))).with_topics(None);
         let answer = side.client.call_at(&side.cluster.broker_address(broker), fetch.into(), 7).await?;
