@@ -704,7 +704,7 @@ reason_codes! {
             and keeps them for now." fix "restore them as a new topic. Do that before you adopt their owner.",
     Rebuilding "rebuilding" Fails Cluster "the rebuild from a restore point has not finished"
         so "Consumer groups cannot work yet, and the cluster writes no restore point."
-        fix "wait, or remove the cause named above. If you cannot, empty all log directories and rebuild again, with \
+        fix "wait, or remove the cause named above. If you cannot, repeat the rebuild in new directories, with \
             other brokers or from another point.",
     SweepStopped "sweep_stopped" Warns Backup "unused objects are not being deleted from the bucket"
         so "Objects that no log uses stay in the bucket, and cost money." fix "remove the cause named above.",
