@@ -22,6 +22,11 @@ fn a_former_leader_keeps_no_batch_that_a_restored_source_has_replaced() {
 }
 
 #[test]
+fn a_leader_may_copy_its_lost_batches_again_while_a_follower_compares() {
+    assert_eq!(Run::of(193_972_681, 3_000).go().violation, None);
+}
+
+#[test]
 fn the_same_seed_runs_the_same_way() {
     let traced = || Run { trace: true, ..Run::of(7, 1_000) }.go();
     let (first, second) = (traced(), traced());

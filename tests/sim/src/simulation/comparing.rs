@@ -48,6 +48,9 @@ impl World {
         following.number = number;
         let Some(leader) = following.leader else { return };
         let under = following.under;
+        if replica.comparison.is_none() {
+            replica.compared_end = None;
+        }
         let comparison = replica.comparison.get_or_insert_with(|| Comparison::new(range_of(&disk.log)));
         let to = Node { cluster: node.cluster, broker: (leader.0 - 1) as usize };
         let from = comparison.question();
@@ -95,13 +98,15 @@ impl World {
             return self.after(PAUSE_MS, Timer::FetchAgain { node, process, partition, number });
         };
         let own = range_of(&disk.log);
+        let leader_end =
+            batches.range.log_end.min(*replica.compared_end.get_or_insert(batches.range.log_end));
         let Ok::<_, Infallible>(found) =
             comparison.answered(own, &batches, |from| Ok(marks_of(&disk.log, from)));
         let Some(end) = found else { return self.ask_for_batches(node, partition) };
         let end = end.min(at_most);
         let leader = replica.following.and_then(|following| following.leader);
         // Behind the end that the leader has told, it may have copied the same again meanwhile.
-        let told = |batch: &Batch| batch.base < batches.range.log_end.0;
+        let told = |batch: &Batch| batch.base < leader_end.0;
         let removed = disk.log.batches.get(disk.log.index_of(end.0)).copied().filter(told);
         replica.comparison = None;
         replica.compares_for = None;

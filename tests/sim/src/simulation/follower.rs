@@ -301,6 +301,7 @@ impl World {
                 FollowerAction::Compare => {
                     if let Some(replica) = self.replica_mut(node, partition) {
                         replica.comparison = Some(Comparison::of_tail(local.high_watermark));
+                        replica.compared_end = None;
                     }
                     false
                 }

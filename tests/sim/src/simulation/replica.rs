@@ -34,6 +34,8 @@ pub struct Replica {
     /// The id of a LOSS that the replica has missed: it compares before it fetches.
     pub compares_for: Option<CutId>,
     pub comparison: Option<Comparison>,
+    /// The leader's log end in the first answer of the comparison.
+    pub compared_end: Option<Offset>,
 }
 
 /// A produce with acks=all that waits for the high watermark.
@@ -67,6 +69,7 @@ impl Replica {
             following: None,
             compares_for: None,
             comparison: None,
+            compared_end: None,
         }
     }
 }
