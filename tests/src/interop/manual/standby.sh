@@ -9,6 +9,7 @@ cp "$KAFKA_CA" kafka-ca.pem
 
 # An application with its permissions, records and group.
 at_kafka() { kagami "$@" --bootstrap-server "$KAFKA" --command-config kafka-admin.properties; }
+echo shop-secret | at_kafka user create --user shop --password-stdin
 at_kafka acl add --principal User:shop --operation read,write --topic orders
 at_kafka topic create --topic orders --partitions 1
 client() {
