@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use clap::Args;
 use common::client::QUICK;
+use kagami_mirror::evidence::{Observation, Question};
 use kagami_report::json::StatusPage;
 use kagami_report::status::Status;
 use kagami_report::status::mirror::Kind;
@@ -31,8 +32,7 @@ pub use observe::names_of_clusters;
 
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 const WAIT_INTERVAL: Duration = Duration::from_millis(200);
-/// The obstacle of a first round of group offsets may pass or last, and no broker can tell which. So `--wait` gives the
-/// round this time.
+/// What delays the first run of a check may pass or last, and no broker can tell which. So `--wait` gives it this time.
 const FIRST_ROUND_PATIENCE: Duration = Duration::from_secs(10);
 const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
 
@@ -110,9 +110,18 @@ fn show(status: &Status, is_repeated: bool) -> Result<(), Failure> {
 /// What `--wait` waits for. `healthy_for` is `None` while something needs attention.
 fn awaited(status: &Status, healthy_for: Option<Duration>) -> Option<String> {
     let Some(healthy_for) = healthy_for else { return Some(first_trouble(status)) };
-    let mirror = status.mirrors.iter().find(|mirror| mirror.lacks_first_round())?;
-    (healthy_for < FIRST_ROUND_PATIENCE)
-        .then(|| format!("mirror {}: the first offset sync has not finished", mirror.name))
+    if healthy_for >= FIRST_ROUND_PATIENCE || status.mirrors.is_empty() {
+        return None;
+    }
+    if let Some(mirror) = status.mirrors.iter().find(|mirror| mirror.lacks_first_round()) {
+        return Some(format!("mirror {}: the first offset sync has not finished", mirror.name));
+    }
+    // The first restore point takes minutes.
+    let answers = status.answers().into_iter().filter(|answer| answer.question != Question::Backup);
+    let (kind, _) = answers
+        .flat_map(|answer| answer.evidence)
+        .find(|(_, observation)| matches!(observation, Observation::Awaited { .. }))?;
+    Some(format!("no {} yet", kind.text()))
 }
 
 /// Why a healthy cluster does not meet `--copying`.

@@ -637,3 +637,19 @@ fn an_older_broker_leaves_the_answers_unknown_and_the_status_healthy() {
             && page::text(&status).contains("No fault is known. Not checked: coverage, current")
     );
 }
+
+#[test]
+fn wait_gives_the_first_run_of_each_readiness_check_some_time() {
+    for &kind in EvidenceKind::ALL {
+        let awaited = kind.with(Observation::Awaited { age_ms: 5, limit_ms: 60_000 });
+        let mut status = status(vec![copying()], |report| {
+            let mirror = &mut report.mirrors.get_mut("dr").unwrap()[0].mirror;
+            mirror.evidence.as_mut().unwrap().push(awaited.described());
+        });
+        status.mirrors[0].described.group_offsets =
+            Some(GroupOffsets { full_round_ended_ms_ago: 5, ..Default::default() });
+        let waits = kind != EvidenceKind::RestorePointRead;
+        assert_eq!(super::awaited(&status, Some(Duration::ZERO)).is_some(), waits, "{kind:?}");
+        assert_eq!(super::awaited(&status, Some(super::FIRST_ROUND_PATIENCE)), None);
+    }
+}
