@@ -17,6 +17,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 /// Of one call. A larger proposal goes alone.
 const MOST_BYTES: usize = 256 << 10;
+/// The record of a small proposal can repeat all ranges of its partition, and a call's records must fit into one batch.
+const MOST_PROPOSALS: usize = 1_000;
 
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ProposalError {
@@ -114,7 +116,7 @@ impl Queue {
 
 fn next_call(round: &mut VecDeque<Queued>) -> (Vec<TierProposal>, Vec<oneshot::Sender<Answer>>) {
     let mut bytes = 0;
-    let fitting = round.iter().take_while(|queued| {
+    let fitting = round.iter().take(MOST_PROPOSALS).take_while(|queued| {
         bytes += queued.proposal.to_bytes().len();
         bytes <= MOST_BYTES
     });

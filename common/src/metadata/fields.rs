@@ -56,6 +56,10 @@ impl Writer {
         Writer { bytes: Vec::with_capacity(256), level, needed: 0, end: 0 }
     }
 
+    pub fn level(&self) -> i16 {
+        self.level
+    }
+
     /// Everything that was written, whatever level it needs.
     pub fn into_bytes(self) -> Vec<u8> {
         self.bytes

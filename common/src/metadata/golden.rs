@@ -229,6 +229,7 @@ fn samples() -> Vec<MetadataRecord> {
         },
         R::LoweredMinIsr { topic: "t".into(), replicas: Some(1) },
         R::PartitionTier { topic_id, partition, tier: Arc::new(partition_tier()) },
+        R::RunOpened { topic_id, partition, open: partition_tier().open_run.unwrap() },
         R::RemoteEnd { topic_id, partition, end: Offset(500), mark: MARK },
         R::LogStart { topic_id, partition, offset: Offset(100) },
         R::RemoteOwner { owner: owner() },

@@ -40,7 +40,7 @@ use super::settlements::SettledTopic;
 use super::start_points::{FirstListing, StartPoint};
 use super::synchronous::{InSync, SyncHold, SyncRequest};
 use super::tier::{
-    ChainCommit, ChainState, Mark, Owner, PartitionTier, RemoteStore, RestorePoint, RestoredEnd,
+    ChainCommit, ChainState, Mark, OpenRun, Owner, PartitionTier, RemoteStore, RestorePoint, RestoredEnd,
 };
 pub use super::topics::{LeaderRecoveryState, PartitionChange, PartitionRegistration};
 use super::writer_epochs::WriterChain;
@@ -353,7 +353,7 @@ records! {
     /// With an operator's consent, so many in-sync replicas are enough for a topic (ADR 96). `None`: its config holds.
     109 @4 LoweredMinIsr { topic: Arc<str>, replicas: Option<u16> },
 
-    /// All that the bucket holds of a partition, after a rare change such as a new run or a mend (ADR 103).
+    /// All that the bucket holds of a partition, after a rare change such as a first run or a mend (ADR 103).
     120 @4 PartitionTier { topic_id: TopicId, partition: i32, tier: Arc<PartitionTier> },
 
     /// A commit: the open run now serves the offsets from the remote end up to `end`.
@@ -385,6 +385,9 @@ records! {
 
     /// The cluster was rebuilt from a restore point, or that rebuild has taken a step (ADR 133).
     136 @5 Rebuilt { rebuilt: Arc<Rebuilt> },
+
+    /// A new leader uploads into this run. The partition's ranges stay, and are not repeated (ADR 139).
+    137 @5 RunOpened { topic_id: TopicId, partition: i32, open: OpenRun },
 
     /// The topics that matched the mirror's patterns at its last listing of the source, and got no copy.
     145 @5 SkippedTopics { name: Arc<str>, topics: Vec<String> },

@@ -266,6 +266,9 @@ impl MetadataImage {
             R::PartitionTier { topic_id, partition, tier } => {
                 self.set_tier(id(*topic_id, *partition), tier, delta)?
             }
+            R::RunOpened { topic_id, partition, open } => {
+                self.open_run(id(*topic_id, *partition), open, delta)?
+            }
             R::RemoteEnd { topic_id, partition, end, mark } => {
                 self.change_tier(id(*topic_id, *partition), delta, |tier| tier.commit(*end, *mark))?;
             }

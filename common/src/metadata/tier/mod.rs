@@ -2,6 +2,7 @@
 
 mod chain;
 mod owners;
+mod packed;
 mod partition;
 mod proposal;
 mod restore;
@@ -16,6 +17,7 @@ use super::record::{CutKind, MetadataRecord};
 
 pub use chain::{CHAIN_LEVEL, Chain, ChainBase, ChainCommit, ChainState};
 pub use owners::{EarlierOwner, MOST_POINTS, Owner, QUIET_BEFORE_ADOPTION_MS, RemoteStore, RestorePoint};
+pub use packed::PACKED_LEVEL;
 pub use partition::{Mark, OpenRun, PartitionTier, RemoteRange, Run};
 pub use proposal::{Adoption, ChainChange, MendCommit, NewPoint, TierChange, TierProposal};
 pub use restore::{RESTORED_LEVEL, RestoredEnd, RestoredPartition, TopicRestore};
@@ -75,6 +77,19 @@ impl MetadataImage {
         let tier = self.tiers.partitions.get_mut(&id).ok_or_else(|| format!("partition {id} has no tier"))?;
         delta.tiers.insert(id);
         change(Arc::make_mut(tier))
+    }
+
+    pub(super) fn open_run(
+        &mut self,
+        id: TopicIdPartition,
+        open: &OpenRun,
+        delta: &mut MetadataDelta,
+    ) -> Result<(), String> {
+        self.tiers.last_run = self.tiers.last_run.max(Some(open.run.number));
+        self.change_tier(id, delta, |tier| {
+            tier.open_run = Some(open.clone());
+            Ok(())
+        })
     }
 
     pub(super) fn set_cleaned_below(

@@ -2,10 +2,11 @@
 
 use crate::ids::*;
 use crate::metadata::features::METADATA_LEVEL;
-use crate::metadata::fields::{Field, Reader, Writer, fields};
+use crate::metadata::fields::{Field, FieldError, Reader, Writer, fields};
 use crate::metadata::record::CutKind;
 
 use super::Owner;
+use super::packed::{PACKED_LEVEL, Packed};
 
 /// A folder of objects that one leader has written under one leader epoch. A clone can draw the same number, but not
 /// under the same term.
@@ -100,7 +101,44 @@ pub struct PartitionTier {
     pub committed: Vec<Offset>,
 }
 
-fields!(PartitionTier { log_start, remote_end, ranges, mark, open_run, mend_run, older_end, @5 committed });
+/// Where the level allows it, the plain list of ranges is empty, and the packed list follows `committed`.
+impl Field for PartitionTier {
+    fn put(&self, out: &mut Writer) {
+        let PartitionTier { log_start, remote_end, ranges, mark, open_run, mend_run, older_end, committed } =
+            self;
+        let (is_packed, no_ranges) = (out.level() >= PACKED_LEVEL, Vec::new());
+        out.sized(|out| {
+            out.field(log_start);
+            out.field(remote_end);
+            out.field(if is_packed { &no_ranges } else { ranges });
+            out.field(mark);
+            out.field(open_run);
+            out.field(mend_run);
+            out.field(older_end);
+            out.later_field(PACKED_LEVEL, committed);
+            if is_packed {
+                out.field(&Packed(ranges.clone()));
+            }
+        });
+    }
+
+    fn take(input: &mut Reader<'_>) -> Result<PartitionTier, FieldError> {
+        let mut fields = input.sized()?;
+        let mut tier = PartitionTier {
+            log_start: fields.field()?,
+            remote_end: fields.field()?,
+            ranges: fields.field()?,
+            mark: fields.field()?,
+            open_run: fields.field()?,
+            mend_run: fields.field()?,
+            older_end: fields.field()?,
+            committed: fields.later_field()?,
+        };
+        tier.ranges.extend(fields.later_field::<Packed>()?.0);
+        fields.end("PartitionTier")?;
+        Ok(tier)
+    }
+}
 
 impl PartitionTier {
     pub fn empty(log_start: Offset) -> PartitionTier {

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use common::ids::*;
 use common::metadata::image::TopicImage;
 use common::metadata::record::{CutKind, LeaderRecoveryState, PartitionChange};
-use common::metadata::tier::{Mark, MendCommit, OpenRun, PartitionTier, RemoteRange, Run, TierChange};
+use common::metadata::tier::{
+    Mark, MendCommit, OpenRun, PACKED_LEVEL, PartitionTier, RemoteRange, Run, TierChange,
+};
 use common::metadata::{MetadataImage, MetadataRecord};
 use protocol::error_code::ErrorCode;
 
@@ -170,8 +172,14 @@ impl Led<'_> {
         let mut tier = known.map_or_else(|| PartitionTier::empty(log_start), |tier| (**tier).clone());
         tier.move_start(log_start);
         self.check_first_upload(&tier)?;
-        tier.open_run = Some(self.new_run()?);
-        self.set(tier)
+        let open = self.new_run()?;
+        if known.is_none() || self.image.metadata_level() < PACKED_LEVEL {
+            return self.set(PartitionTier { open_run: Some(open), ..tier });
+        }
+        let TopicIdPartition { topic_id, partition } = self.id;
+        let mut records = self.move_log_start(log_start)?;
+        records.push(MetadataRecord::RunOpened { topic_id, partition, open });
+        Ok(records)
     }
 
     fn commit(&self, run: RunId, from: Offset, end: Offset, mark: Mark) -> Decided {

@@ -62,8 +62,8 @@ fn chain_commit(from: i64, end: i64) -> ChainCommit {
 
 /// One of each kind. They give partition 0 of `orders` the offsets 10 to 49.
 pub fn records() -> Vec<MetadataRecord> {
-    let open = |number| Some(OpenRun { run: run(owner(2), number), leader_epoch: LeaderEpoch(2) });
-    let tier = PartitionTier { open_run: open(5), mend_run: open(6), ..PartitionTier::empty(Offset::ZERO) };
+    let open = |number| OpenRun { run: run(owner(2), number), leader_epoch: LeaderEpoch(2) };
+    let tier = PartitionTier { mend_run: Some(open(6)), ..PartitionTier::empty(Offset::ZERO) };
     let point = RestorePoint { owner: owner(2), offset: POINT, term: Term(3), listed_ms: 0 };
     vec![
         MetadataRecord::RemoteOwner { owner: owner(2) },
@@ -73,13 +73,14 @@ pub fn records() -> Vec<MetadataRecord> {
         MetadataRecord::AdoptedOwner { owner: owner(1), adopted_ms: 5 },
         MetadataRecord::RestorePoint { point, dropped: 0 },
         MetadataRecord::PartitionTier { topic_id: ORDERS, partition: 0, tier: Arc::new(tier) },
+        MetadataRecord::RunOpened { topic_id: ORDERS, partition: 0, open: open(5) },
         MetadataRecord::RemoteEnd { topic_id: ORDERS, partition: 0, end: Offset(50), mark: mark(50) },
         MetadataRecord::LogStart { topic_id: ORDERS, partition: 0, offset: Offset(10) },
         MetadataRecord::CompactedBackup { is_enabled: true },
         MetadataRecord::PartitionChain {
             topic_id: ORDERS,
             partition: 0,
-            state: Arc::new(ChainState { open_run: open(4), ..ChainState::default() }),
+            state: Arc::new(ChainState { open_run: Some(open(4)), ..ChainState::default() }),
         },
         MetadataRecord::ChainEnd { topic_id: ORDERS, partition: 0, commit: chain_commit(0, 50) },
         MetadataRecord::LastRun { number: RunId(6) },
