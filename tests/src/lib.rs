@@ -21,6 +21,7 @@ pub mod interop;
 pub mod json_schema;
 pub mod kafka;
 pub mod login;
+pub mod long_history;
 pub mod ports;
 pub mod process;
 pub mod proxy;

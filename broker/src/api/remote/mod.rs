@@ -38,8 +38,8 @@ use crate::tier::store::StoreError;
 const REQUESTS_AT_ONCE: usize = 2;
 const CONTROLLER_PATIENCE: Duration = Duration::from_secs(10);
 const METADATA_PATIENCE: Duration = Duration::from_secs(5);
-/// Of the message that carries a proposal to the controller.
-const MOST_PROPOSAL_BYTES: usize = 4_000_000;
+/// The controller takes a batch of 24 MiB, and the records of a restore are little larger than its proposal.
+const MOST_PROPOSAL_BYTES: usize = 20_000_000;
 
 pub struct Points {
     turns: Semaphore,

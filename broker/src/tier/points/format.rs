@@ -6,9 +6,9 @@ use std::ops::Range;
 
 use bytes::{BufMut, Bytes};
 use common::ids::*;
+use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::metadata::tier::{Owner, RemoteRange, RestorePoint, Run};
-use common::metadata::{MetadataImage, snapshot};
 use crc_fast::{CrcAlgorithm, Digest, crc32_iscsi};
 use thiserror::Error;
 use uuid::Uuid;
@@ -17,9 +17,9 @@ use crate::tier::moment::Moment;
 use crate::tier::paths::point_key;
 
 const MAGIC: [u8; 4] = *b"KGMP";
-const FIRST_VERSION: u16 = 1;
-/// Its summary ends with the moment.
-const MOMENT_VERSION: u16 = 2;
+pub(super) const FIRST_VERSION: u16 = 1;
+/// Its sections are compressed, its needs are packed, and its summary can end with a moment.
+pub(super) const COMPRESSED_VERSION: u16 = 2;
 const SECTIONS: usize = 5;
 /// Each version begins with so many bytes: first the magic and the version, and last the CRC of the others.
 pub const HEADER_BYTES: usize = 4 + 2 + 16 + 8 + 8 + SECTIONS * 8 + 4;
@@ -36,6 +36,8 @@ pub enum PointError {
     Newer(u16),
     #[error("one of its sections would have {0} bytes, and the limit is {MOST_SECTION_BYTES}")]
     TooLarge(usize),
+    #[error("it cannot be compressed: {0}")]
+    NotCompressed(&'static str),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,6 +73,7 @@ impl From<&RestorePoint> for PointName {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Header {
+    pub is_compressed: bool,
     position: (OwnerId, MetadataOffset, Term),
     /// The length and the CRC of each section.
     sections: [(u32, u32); SECTIONS],
@@ -85,7 +88,9 @@ impl Header {
             return Err(PointError::Damaged("its header has a wrong CRC"));
         }
         match u16::from_be_bytes([body[4], body[5]]) {
-            FIRST_VERSION | MOMENT_VERSION => whole(&body[6..], Input::header),
+            version @ (FIRST_VERSION | COMPRESSED_VERSION) => {
+                whole(&body[6..], |input| input.header(version))
+            }
             version => Err(PointError::Newer(version)),
         }
     }
@@ -229,6 +234,35 @@ impl Lists {
     }
 }
 
+/// The needs of a compressed point.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Needs {
+    /// An earlier point of the same owner and term, which has no base itself. Its needs count too.
+    pub base: Option<MetadataOffset>,
+    pub ranges: Vec<RemoteRange>,
+}
+
+impl Needs {
+    /// Leaves the ranges unread.
+    pub fn parse_base(bytes: &[u8]) -> Result<Option<MetadataOffset>, PointError> {
+        let offset = Input(bytes).i64().filter(|offset| *offset >= -1).ok_or(MALFORMED)?;
+        Ok((offset >= 0).then_some(MetadataOffset(offset)))
+    }
+
+    pub fn parse(bytes: &[u8]) -> Result<Needs, PointError> {
+        let ranges = bytes.get(size_of::<i64>()..).and_then(RemoteRange::unpack);
+        let ranges =
+            ranges.filter(|all| all.iter().all(|range| (Offset::ZERO..=range.end).contains(&range.from)));
+        Ok(Needs { base: Needs::parse_base(bytes)?, ranges: ranges.ok_or(MALFORMED)? })
+    }
+
+    pub fn encode(&self) -> Vec<u8> {
+        let base = self.base.map_or(-1, |offset| offset.0).to_be_bytes();
+        [&base[..], &RemoteRange::pack(&self.ranges)].concat()
+    }
+}
+
+/// The needs of a point of the first version.
 pub fn parse_needs(bytes: &[u8]) -> Result<Vec<RemoteRange>, PointError> {
     whole(bytes, |input| input.list(Input::need))
 }
@@ -276,21 +310,6 @@ impl SavedGroup {
         *bytes = input.0;
         Ok(group)
     }
-}
-
-/// The parts of one PUT.
-pub fn encode(
-    name: &PointName,
-    image: &MetadataImage,
-    needs: &[RemoteRange],
-    summary: &Summary,
-    groups: Vec<Bytes>,
-) -> Result<Vec<Bytes>, PointError> {
-    let version = if summary.moment.is_some() { MOMENT_VERSION } else { FIRST_VERSION };
-    let [summary, lists, needs, snapshot] =
-        [summary.encode(), Lists::of(image).encode(), encode_needs(needs), snapshot::write(image)]
-            .map(|section| vec![Bytes::from(section)]);
-    assemble(name, version, [summary, lists, needs, snapshot, groups])
 }
 
 /// Version 0.4.0 reads only the header and the sections, so it overlooks this.
@@ -412,13 +431,13 @@ impl<'a> Input<'a> {
         (0..=end).contains(&start).then_some(Offset(start)..Offset(end))
     }
 
-    fn header(&mut self) -> Option<Header> {
+    fn header(&mut self, version: u16) -> Option<Header> {
         let position = (OwnerId(self.uuid()?), MetadataOffset(self.i64()?), self.term()?);
         let mut sections = [(0, 0); SECTIONS];
         for section in &mut sections {
             *section = (self.u32().filter(|length| *length as usize <= MOST_SECTION_BYTES)?, self.u32()?);
         }
-        Some(Header { position, sections })
+        Some(Header { is_compressed: version == COMPRESSED_VERSION, position, sections })
     }
 
     fn summary(&mut self) -> Option<Summary> {

@@ -1,6 +1,6 @@
 //! Restore points, and the sweep that they guide (ADR 109). Nothing here needs a running cluster.
 //!
-//! - `format` and `reading`: the bytes of a point, and how they come from the bucket.
+//! - `format` and `compression`: the bytes of a point. `writing` makes them, and `reading` gets them from the bucket.
 //! - `history`: what the points have of a topic. `ends` and `offsets`: where a restored topic and its groups stand.
 //! - `sweep` decides what may go, and `sweeping` deletes it. `folders` looks at the owners of a bucket.
 //! - `catalog`: all points of the bucket, listed or not. `anchor`: when an unlisted one is safe from the sweep.
@@ -11,6 +11,7 @@
 pub mod anchor;
 pub mod audit;
 pub mod catalog;
+pub mod compression;
 pub mod ends;
 pub mod folders;
 mod forgotten;
@@ -25,6 +26,7 @@ pub mod release;
 mod sweep;
 pub mod sweeping;
 mod unlisted;
+pub mod writing;
 
 pub use sweep::{Needed, due_for_adoption, needs_of};
 

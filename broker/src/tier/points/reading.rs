@@ -1,6 +1,9 @@
 //! Reads the sections of restore points.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
+use common::ids::MetadataOffset;
 use common::metadata::tier::RemoteRange;
 use common::metadata::{MetadataImage, snapshot};
 use common::process::concurrent::{join_all, spawn_blocking};
@@ -8,11 +11,13 @@ use protocol::restore::DescribedPoint;
 use thiserror::Error;
 
 use super::catalog::{Catalog, is_listed};
+use super::compression::decompress;
 use super::format::{
-    FOOTER_BYTES, HEADER_BYTES, Header, Lists, PointError, PointName, Section, Summary, parse_footer,
-    parse_needs,
+    FOOTER_BYTES, HEADER_BYTES, Header, Lists, MOST_SECTION_BYTES, Needs, PointError, PointName, Section,
+    Summary, parse_footer, parse_needs,
 };
 use super::history::History;
+use super::sweep::Needed;
 use crate::tier::store::{Listing, Page, Store, StoreError};
 
 /// So many points are read at once.
@@ -29,8 +34,16 @@ pub enum ReadError {
 
 pub struct StoredPoint {
     store: Store,
+    name: PointName,
     key: String,
     header: Header,
+}
+
+/// A compressed point that has all its ranges itself, so that later points can refer to them.
+pub(super) struct Base {
+    pub offset: MetadataOffset,
+    /// This section is the dictionary of their snapshots.
+    pub needs: Bytes,
 }
 
 fn unreadable(key: &str, why: impl ToString) -> ReadError {
@@ -67,7 +80,7 @@ impl StoredPoint {
         if !header.is_of(name) {
             return Err(unreadable(&key, "it holds another point"));
         }
-        Ok(StoredPoint { store: store.clone(), key, header })
+        Ok(StoredPoint { store: store.clone(), name: name.clone(), key, header })
     }
 
     pub fn unreadable(&self, error: PointError) -> ReadError {
@@ -75,10 +88,72 @@ impl StoredPoint {
     }
 
     /// Checks the CRC.
-    pub async fn section(&self, section: Section) -> Result<Bytes, ReadError> {
+    async fn stored(&self, section: Section) -> Result<Bytes, ReadError> {
         let bytes = get(&self.store, &self.key, self.header.positions(section)).await?;
         self.header.check(section, &bytes).map_err(|error| self.unreadable(error))?;
         Ok(bytes)
+    }
+
+    async fn decoded<T: Send + 'static>(
+        &self,
+        decode: impl FnOnce() -> Result<T, PointError> + Send + 'static,
+    ) -> Result<T, ReadError> {
+        let decoded = spawn_blocking(decode).await.map_err(|error| unreadable(&self.key, error))?;
+        decoded.map_err(|error| self.unreadable(error))
+    }
+
+    async fn decompressed(&self, section: Section, dictionary: Bytes) -> Result<Bytes, ReadError> {
+        let bytes = self.stored(section).await?;
+        if !self.header.is_compressed {
+            return Ok(bytes);
+        }
+        self.decoded(move || decompress(&bytes, &dictionary, MOST_SECTION_BYTES).map(Bytes::from)).await
+    }
+
+    /// Checked and decompressed.
+    pub async fn section(&self, section: Section) -> Result<Bytes, ReadError> {
+        let base = if section == Section::Snapshot { self.base_or_self().await? } else { None };
+        self.decompressed(section, base.map(|base| base.needs).unwrap_or_default()).await
+    }
+
+    /// The section of the needs, and the base that it names.
+    async fn own_needs(&self) -> Result<(Bytes, Option<PointName>), ReadError> {
+        let bytes = self.decompressed(Section::Needs, Bytes::new()).await?;
+        let base = if self.header.is_compressed { Needs::parse_base(&bytes) } else { Ok(None) };
+        let base = base.map_err(|error| self.unreadable(error))?;
+        Ok((bytes, base.map(|offset| PointName { offset, ..self.name.clone() })))
+    }
+
+    async fn needs_of_base(&self, base: &PointName) -> Result<Bytes, ReadError> {
+        let why = match open_needs(&self.store, base).await {
+            Ok((point, needs, None)) if point.header.is_compressed => return Ok(needs),
+            Ok(_) => "another point has taken its place".to_owned(),
+            Err(ReadError::Unreadable { why, .. }) => why,
+            Err(error) => return Err(error),
+        };
+        Err(unreadable(
+            &self.key,
+            format!("it builds on restore point {}, which cannot be read ({why})", base.offset),
+        ))
+    }
+
+    /// `None`: the point is of the first version.
+    pub(super) async fn base_or_self(&self) -> Result<Option<Base>, ReadError> {
+        if !self.header.is_compressed {
+            return Ok(None);
+        }
+        Ok(Some(match self.own_needs().await? {
+            (_, Some(base)) => Base { offset: base.offset, needs: self.needs_of_base(&base).await? },
+            (needs, None) => Base { offset: self.name.offset, needs },
+        }))
+    }
+
+    async fn ranges(&self, needs: Bytes) -> Result<Vec<RemoteRange>, ReadError> {
+        let is_packed = self.header.is_compressed;
+        self.decoded(
+            move || if is_packed { Needs::parse(&needs).map(|it| it.ranges) } else { parse_needs(&needs) },
+        )
+        .await
     }
 
     pub async fn summary(&self) -> Result<Summary, ReadError> {
@@ -92,14 +167,20 @@ impl StoredPoint {
     }
 }
 
-/// Checks the CRC of each section. Also returns the size of the point.
+/// Checks each section, and the base. Also returns about how many bytes that has read.
 pub async fn read_back(store: &Store, name: &PointName) -> Result<(Summary, u64), ReadError> {
     let point = StoredPoint::open(store, name).await?;
-    for section in [Section::Lists, Section::Needs, Section::Snapshot, Section::Groups] {
+    for section in [Section::Lists, Section::Groups] {
         point.section(section).await?;
     }
-    let summary = point.summary().await?;
-    Ok((summary, point.header.positions(Section::Groups).end))
+    let (mut dictionary, base) = point.own_needs().await?;
+    let mut bytes = point.header.positions(Section::Groups).end;
+    if let Some(base) = base {
+        dictionary = point.needs_of_base(&base).await?;
+        bytes += dictionary.len() as u64;
+    }
+    point.decompressed(Section::Snapshot, dictionary).await?;
+    Ok((point.summary().await?, bytes))
 }
 
 pub async fn lists(store: &Store, name: &PointName) -> Result<Lists, ReadError> {
@@ -115,9 +196,51 @@ pub(super) async fn interval_ms(store: &Store, name: &PointName) -> Result<u64, 
     parse_footer(&footer).ok_or_else(|| unreadable(&point.key, "its footer is damaged"))
 }
 
-pub async fn needs(store: &Store, name: &PointName) -> Result<Vec<RemoteRange>, ReadError> {
+async fn open_needs(
+    store: &Store,
+    name: &PointName,
+) -> Result<(StoredPoint, Bytes, Option<PointName>), ReadError> {
     let point = StoredPoint::open(store, name).await?;
-    parse_needs(&point.section(Section::Needs).await?).map_err(|error| point.unreadable(error))
+    let (needs, base) = point.own_needs().await?;
+    Ok((point, needs, base))
+}
+
+/// The earlier point without which this one cannot be read.
+pub async fn base(store: &Store, name: &PointName) -> Result<Option<PointName>, ReadError> {
+    Ok(open_needs(store, name).await?.2)
+}
+
+/// Including those of the point's base.
+pub async fn needs(store: &Store, name: &PointName) -> Result<Vec<RemoteRange>, ReadError> {
+    let (point, needs, base) = open_needs(store, name).await?;
+    let mut ranges = point.ranges(needs).await?;
+    if let Some(base) = base {
+        ranges.extend(point.ranges(point.needs_of_base(&base).await?).await?);
+    }
+    Ok(ranges)
+}
+
+/// Adds the needs of these points, and returns their bases. Unpacks the ranges of only one point at a time.
+pub async fn all_needs(
+    store: &Store,
+    names: &[PointName],
+    needed: &mut Needed,
+) -> Result<BTreeSet<PointName>, ReadError> {
+    let mut bases = BTreeSet::new();
+    for some in names.chunks(AT_ONCE) {
+        let reads: Vec<_> = some.iter().map(|name| open_needs(store, name)).collect();
+        for read in join_all(reads).await {
+            let (point, needs, base) = read?;
+            needed.add(point.ranges(needs).await?);
+            if let Some(base) = base
+                && bases.insert(base.clone())
+                && !names.contains(&base)
+            {
+                needed.add(point.ranges(point.needs_of_base(&base).await?).await?);
+            }
+        }
+    }
+    Ok(bases)
 }
 
 async fn summary(store: &Store, name: &PointName) -> Result<Summary, ReadError> {

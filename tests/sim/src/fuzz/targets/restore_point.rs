@@ -1,6 +1,7 @@
 //! The parts of a restore point, and the note of an adoption. The target `metadata` has its snapshot.
 
 use broker::tier::moment::Moment;
+use broker::tier::points::compression::{compress, decompress};
 use broker::tier::points::format::*;
 use broker::tier::points::release::Release;
 use bytes::Bytes;
@@ -9,6 +10,8 @@ use common::metadata::tier::{Owner, RemoteRange, Run};
 
 use crate::fuzz::{Target, Trail, bound};
 use crate::simulation::random::Random;
+
+const DICTIONARY: &[u8] = b"the ranges that the base of a point has";
 
 pub struct RestorePoints;
 
@@ -32,7 +35,10 @@ impl Target for RestorePoints {
         let lists =
             Lists { last_run: Some(RunId(71)), adopted: vec![owner.clone()], points: vec![name.clone()] };
         let run = Run { owner, number: RunId(71), term: Term(3) };
-        let needs = encode_needs(&[RemoteRange { run, from: Offset(5), end: Offset(500) }]);
+        let ranges = vec![RemoteRange { run, from: Offset(5), end: Offset(500) }; 2];
+        let needs = encode_needs(&ranges);
+        let packed = Needs { base: Some(MetadataOffset(6)), ranges }.encode();
+        let frame = compress(&[DICTIONARY, &needs].concat(), DICTIONARY).expect("a small section");
         let offsets = vec![SavedOffset { id, offset: Offset(450), metadata: "m".to_owned() }];
         let mut groups = Vec::new();
         SavedGroup { id: "g".to_owned(), offsets }.put(&mut groups);
@@ -41,7 +47,7 @@ impl Target for RestorePoints {
             assemble(&name, 2, sections.map(|section| vec![Bytes::from(section)])).expect("a small point");
         let newest_points = vec![(OwnerId::ZERO, MetadataOffset(9))];
         let release = Release { adopter: OwnerId::ZERO, at: MetadataOffset(12), newest_points };
-        let others = [encode_footer(300_000), Bytes::from(release.encode())];
+        let others = [encode_footer(300_000), Bytes::from(release.encode()), packed.into(), frame.into()];
         parts.iter().chain(&others).map(|part| part.to_vec()).collect()
     }
 
@@ -53,7 +59,8 @@ impl Target for RestorePoints {
     }
 
     fn bound_bytes(&self, input: &[u8]) -> usize {
-        bound(64 << 10, 64, input)
+        // A packed range of 5 bytes has 64 in memory, in two lists that grow by doubling.
+        bound(64 << 10, 96, input)
     }
 
     fn run(&mut self, input: &[u8]) -> Trail {
@@ -61,6 +68,13 @@ impl Target for RestorePoints {
         if let Some(header) = trail.result(Header::parse(input)) {
             trail.accept();
             assert!(header.positions(Section::Groups).end <= (HEADER_BYTES + 5 * MOST_SECTION_BYTES) as u64);
+        }
+        if let Some(needs) = trail.result(Needs::parse(input)) {
+            trail.accept();
+            assert_eq!(Needs::parse(&needs.encode()).as_ref(), Ok(&needs));
+        }
+        if trail.result(decompress(input, DICTIONARY, 16 << 10)).is_some() {
+            trail.accept();
         }
         let encodings = [
             trail.result(Summary::parse(input)).map(|summary| summary.encode()),
