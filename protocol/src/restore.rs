@@ -130,6 +130,8 @@ structure! {
         /// The ACLs that the restore creates. Null: the broker is older.
         11 => acls: Option<Vec<StrBytes>>,
         12 => warnings: Vec<StrBytes>,
+        /// The topic is compacted, so each leader downloads its log before it serves.
+        13 => loads: bool,
     }
 
     /// Records from before `before_ms` that lie behind the restored end of a partition.

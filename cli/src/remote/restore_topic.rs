@@ -91,9 +91,16 @@ pub async fn run(
     } else {
         show(&request, &told, session.site().name());
     }
-    let line = format!("Restored {topic} as {new_name}. Consumers can read it now.");
+    let when = if told.loads { "when its leaders have downloaded it" } else { "now" };
+    let line = format!("Restored {topic} as {new_name}. Consumers can read it {when}.");
     output::done(&line, json!({ "restore": topic_value(&request, &told) }))?;
     let (flags, topic, new_name) = (session.site().flags(), flag("--topic", &topic), flag("--as", &new_name));
+    if told.loads {
+        println!(
+            "To see what is still being downloaded, run: {}",
+            output::next(format!("kagami status {flags}"))
+        );
+    }
     let next =
         output::next(format!("kagami group restore {flags} --point {} {topic} {new_name}", told.point));
     println!("To let groups continue there at their saved offsets, run: {next}");
@@ -124,7 +131,8 @@ fn show(request: &RestoreTopicRequest, told: &RestoreTopicResponse, cluster: &st
         told.point,
         time(told.time_ms)
     );
-    println!("It copies nothing, and the records keep the offsets that they had in {topic}.\n");
+    let work = if told.loads { "The leaders download the compacted logs" } else { "It copies nothing" };
+    println!("{work}, and the records keep the offsets that they had in {topic}.\n");
     let all = total(told.partitions.iter().map(|span| span.end.saturating_sub(span.start)));
     let (in_partitions, size) =
         (count(told.partitions.len(), "partition"), bytes(told.size_bytes.unsigned_abs()));

@@ -29,8 +29,9 @@ pub enum Severity {
 pub const SEPARATOR: &str = "; ";
 
 impl ReasonCode {
-    pub const OF_THE_TIER: [ReasonCode; 10] = [
+    pub const OF_THE_TIER: [ReasonCode; 11] = [
         ReasonCode::Rebuilding,
+        ReasonCode::Loading,
         ReasonCode::RemoteUnreachable,
         ReasonCode::UploadBehind,
         ReasonCode::UploadsOff,

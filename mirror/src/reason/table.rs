@@ -676,6 +676,9 @@ reason_codes! {
         so "Producers and failovers go on while the disks have room. But consumers may not get the records that only \
             the bucket has, and the disks or the bucket can grow."
         fix "remove the cause named above. `kagami-broker --config FILE --check` tries a broker's settings.",
+    Loading "loading" Fails Records "restored compacted topics are still being downloaded"
+        so "Clients of a partition wait until its leader has the whole log."
+        fix "wait. If a download cannot go on, another finding names the cause.",
     UploadBehind "upload_behind" Warns Backup "uploads to the object store are behind"
         so "These records stay on the brokers' disks, and no restore point has them."
         fix "remove the cause named above. If none is named, check the speed of the store and \

@@ -61,6 +61,7 @@ pub fn survey(broker: &BrokerContext, image: &MetadataImage) -> Option<(Tiered, 
     if partitions.uploading == 0 && partitions.not_uploading > 0 {
         summary.figures = summary.figures.without_lag();
     }
+    summary.reasons.extend(replicas.loading_topics());
     // The other findings advise changes of the bucket.
     if replicas.tiering().ownership.is_read_only() {
         return Some((partitions, summary));

@@ -1,12 +1,15 @@
 //! After a restore or a rebuild, the first leader of a compacted log copies its chain to the disk before it takes its
 //! role. So no client sees a part of the keys, and the followers copy an ordinary log (rules.md#tier-chains).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use common::ids::{LeaderEpoch, Offset};
+use common::ids::{LeaderEpoch, Offset, TopicId};
 use common::metadata::tier::{Chain, ChainChange, TierChange};
 use common::process::concurrent::spawn_blocking;
 use common::process::fault;
+use common::words::{bytes, count};
+use kagami_mirror::reason::{Reason, ReasonCode};
 use protocol::record_batch::EndTxnMarker;
 use tracing::info;
 
@@ -26,6 +29,21 @@ struct Load {
 }
 
 impl ReplicaManager {
+    /// Of the whole cluster. The metadata names a leader for these partitions, so nothing else shows that they wait.
+    pub fn loading_topics(&self) -> Vec<Reason> {
+        let (image, mut topics) = (self.image(), BTreeMap::<TopicId, (usize, u64)>::new());
+        for (id, state) in image.tiers.chains.iter().filter(|(_, state)| state.awaits_load) {
+            let (partitions, size_bytes) = topics.entry(id.topic_id).or_default();
+            *partitions += 1;
+            *size_bytes = size_bytes.saturating_add(state.complete.as_ref().map_or(0, Chain::size_bytes));
+        }
+        let reasons = topics.into_iter().filter_map(|(id, (partitions, size_bytes))| {
+            let detail = format!("{} with {}", count(partitions, "partition"), bytes(size_bytes));
+            Some(Reason::new(ReasonCode::Loading, detail).of_topic(image.topic_by_id(id)?.name.clone()))
+        });
+        reasons.collect()
+    }
+
     /// A load that was interrupted goes on at the log end.
     pub(super) async fn load_chain(&self, partition: &Arc<Partition>) -> Result<(), Unread> {
         let epoch = partition.lock().withheld_epoch();

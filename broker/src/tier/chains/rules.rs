@@ -119,7 +119,7 @@ impl LeaderLog {
     }
 
     fn has_outgrown(&self, chain: &Chain) -> bool {
-        chain.first_bytes.saturating_add(chain.later_bytes) / 2 >= self.size_bytes.max(1)
+        chain.size_bytes() / 2 >= self.size_bytes.max(1)
             || (chain.later_objects > MOST_LATER_OBJECTS && chain.later_bytes >= chain.first_bytes / 2)
     }
 }

@@ -75,6 +75,10 @@ impl Chain {
         self.tier.remote_end
     }
 
+    pub fn size_bytes(&self) -> u64 {
+        self.first_bytes.saturating_add(self.later_bytes)
+    }
+
     /// Whether the chain up to this offset is the present log as it once was.
     pub fn can_end_at(&self, end: Offset) -> bool {
         self.cut_to.is_none() && (self.base.lowest_end.min(self.end())..=self.end()).contains(&end)
