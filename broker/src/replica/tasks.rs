@@ -31,6 +31,7 @@ impl ReplicaManager {
         self.repair_replicas();
         self.evict_segments();
         self.attach_replicas();
+        self.test_chains();
         let pause = config.scrub_interval.min(LONGEST_BETWEEN_SAMPLES);
         self.every("tier-samples", pause, true, ReplicaManager::ask_for_samples);
         self.every("log-retention", config.retention_check_interval, true, |manager| {

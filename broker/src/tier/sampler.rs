@@ -37,7 +37,11 @@ pub struct Sampler {
 }
 
 pub fn sample_interval(config: &BrokerConfig) -> Duration {
-    Duration::from_millis(config.log_scrub_interval_ms.unsigned_abs()).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)
+    pause_between_samples(Duration::from_millis(config.log_scrub_interval_ms.unsigned_abs()))
+}
+
+pub fn pause_between_samples(scrub_interval: Duration) -> Duration {
+    scrub_interval.clamp(SHORTEST_PAUSE, LONGEST_PAUSE)
 }
 
 /// The replica with objects that follows `last` at this broker. The first one follows the last one.

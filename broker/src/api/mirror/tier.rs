@@ -67,6 +67,7 @@ pub fn survey(broker: &BrokerContext, image: &MetadataImage) -> Option<(Tiered, 
         return Some((partitions, summary));
     }
     summary.reasons.append(&mut turned_off);
+    summary.reasons.extend(replicas.unreadable_chains(image));
     if is_used {
         summary.reasons.extend(super::backup_coverage::left_out(broker, image));
     }

@@ -26,7 +26,7 @@ pub struct LeaderLog {
     pub has_marked_batch: bool,
     /// This leader has made the chain's first upload, from this very log.
     pub has_begun_chain: bool,
-    /// What this leader has found out while it read the log or listed the chain.
+    /// What this leader has found out while it read the log or the chain.
     pub flaw: Option<Cause>,
 }
 
@@ -43,7 +43,8 @@ pub enum Cause {
     OtherHistory,
     /// A cleaner has removed records that the chain does not have yet.
     Cleaned,
-    LostObject,
+    /// An object is lost, damaged or archived.
+    UnreadableObject,
     Outgrown,
 }
 

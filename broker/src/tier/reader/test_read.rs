@@ -1,11 +1,12 @@
 //! Reads some records of a log with the steps of a consumer's read. No bytes come from a cache, and none enter one.
 
 use common::ids::{Offset, TopicIdPartition};
-use common::metadata::tier::PartitionTier;
+use common::metadata::tier::{PartitionTier, RemoteRange};
 
 use super::batches::Batches;
 use super::history::{History, Served, Unread};
 use super::{FailedRead, Reader};
+use crate::tier::serving::Piece;
 
 const PAGES_OF_LISTING: usize = 2;
 
@@ -16,7 +17,7 @@ impl Reader {
         let (history, mut has_read) = (self.history(tier), false);
         for at in History::sampled_offsets(tier) {
             match history.insisting(|| history.read_block_anew(at)).await {
-                Ok(()) => has_read = true,
+                Ok(_) => has_read = true,
                 Err(unread) => self.report_test(id, at, unread),
             }
         }
@@ -63,11 +64,22 @@ impl History<'_> {
         [oldest, Offset(fastrand::i64(oldest.0..=newest.0)), newest]
     }
 
-    async fn read_block_anew(&self, at: Offset) -> Result<(), Unread> {
+    /// Lists the range anew, and reads the trailer of its oldest object, which a lifecycle rule archives first.
+    pub async fn test_range(&self, range: &RemoteRange) -> Result<(), Unread> {
+        match self.objects.gaps(&range.run, range.from..range.end).await?.pop() {
+            Some(offsets) => Served::of(&range.run, Piece { offsets, object: None }).map(drop),
+            None => self.sample(range.from).await,
+        }
+    }
+
+    /// Returns the offset behind the block.
+    pub async fn read_block_anew(&self, at: Offset) -> Result<Offset, Unread> {
         let served = self.served(at).await?;
         let trailer =
             self.objects.check(&served.run, served.object).await.map_err(|error| served.unread(error))?;
-        let bytes = self.read(&served, trailer.blocks_for(served.offsets.clone(), 0)).await?;
-        Batches::of(&bytes, served.offsets.end).map(drop).map_err(|error| served.damaged(error))
+        let (blocks, end) = (trailer.blocks_for(served.offsets.clone(), 0), served.offsets.end);
+        let bytes = self.read(&served, blocks).await?;
+        Batches::of(&bytes, end).map_err(|error| served.damaged(error))?;
+        Ok(blocks.last().map_or(end, |block| block.offsets.end.min(end)))
     }
 }

@@ -1,7 +1,9 @@
 //! The backup of a compacted log (rules.md#tier-chains). `task` is the leader's loop, and `upload` makes its objects.
+//! `test_reads` finds the chains that a restore could not read.
 //! This file has the partition's side: it starts the task, bounds the cleaner, and answers the status and the points.
 
 mod task;
+mod test_reads;
 mod upload;
 
 use std::sync::Arc;
@@ -19,6 +21,7 @@ use super::unsaved::{Commits, of_backlog};
 use crate::log::CleanerBound;
 use crate::replica::manager::ReplicaManager;
 use crate::replica::partition::{Inner, Partition};
+use crate::tier::chains::verdict::Verdict;
 use crate::tier::moment::Wish;
 
 /// The cleaner waits so many upload deadlines for the chain to grow, and at least this time.
@@ -57,6 +60,8 @@ struct Progress {
     unsaved: Commits,
     /// Older points have none of the log's records.
     first_saved_at: Option<MetadataOffset>,
+    cursor: Option<test_reads::Cursor>,
+    verdict: Verdict,
 }
 
 impl Inner {

@@ -7,7 +7,7 @@ use common::ids::{LeaderEpoch, Offset};
 use common::metadata::tier::{ChainChange, Run, TierChange};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
-use tracing::{debug, warn};
+use tracing::debug;
 
 use super::Chained;
 use crate::log::{Log, SharedLog, Standing};
@@ -16,15 +16,12 @@ use crate::replica::tiered::facts::Stall;
 use crate::replica::tiered::lead::{LOOK_AGAIN, Lead};
 use crate::replica::tiered::object::Failure;
 use crate::replica::tiered::sight::bytes_between;
-use crate::tier::chains::missing;
 use crate::tier::chains::rules::{Cause, LeaderLog, Next};
 use crate::tier::marks::batch_mark;
 use crate::tier::ownership::OwnerProblem;
 
 /// A busy partition is looked at four times in each deadline, within these pauses.
 const LOOKS_MS: (i64, i64) = (20, 1_000);
-/// Nobody reads a chain, so its leader lists it after so many deadlines. By default that is once an hour.
-const LISTING_DEADLINES: i64 = 12;
 
 pub(super) struct ChainTask {
     pub partition: Arc<Partition>,
@@ -37,14 +34,12 @@ pub(super) struct ChainTask {
     pub flaw: Option<Cause>,
     /// Only while all its objects are committed. The cleaner may change the batches between two tries.
     pub run: Option<Run>,
-    listed_ms: i64,
 }
 
 enum Due {
     Upload {
         begins: bool,
     },
-    Listing,
     /// Until a change of the log and the pause have both come, or for the longest time.
     Sleep {
         pause_ms: i64,
@@ -58,7 +53,6 @@ fn duration(ms: i64) -> Duration {
 
 impl ChainTask {
     pub fn new(partition: Arc<Partition>, epoch: LeaderEpoch, news: Arc<Notify>) -> ChainTask {
-        let listed_ms = partition.context.steady_ms();
         ChainTask {
             partition,
             epoch,
@@ -68,7 +62,6 @@ impl ChainTask {
             has_begun_chain: false,
             flaw: None,
             run: None,
-            listed_ms,
         }
     }
 
@@ -84,7 +77,6 @@ impl ChainTask {
             let changed = partition.changed();
             let done = match self.if_serving(ChainTask::look) {
                 Ok(Due::Upload { begins }) => self.upload(begins).await,
-                Ok(Due::Listing) => self.list().await,
                 Ok(Due::Sleep { pause_ms, longest_ms }) => {
                     let has_changed = async { tokio::join!(changed, sleep(duration(pause_ms))) };
                     tokio::select! {
@@ -140,6 +132,8 @@ impl ChainTask {
             chain.and_then(|chain| Some(log.standing(chain.end(), Some(batch_mark(chain.tier.mark?)))));
         let standing = standing.transpose().map_err(|error| Stall::Unreadable(error.to_string()))?;
         let missed = inner.missed_cleaning(log);
+        let is_unreadable =
+            chain.is_some_and(|chain| inner.tiered.chain.progress.verdict.rejects(&chain.tier));
         let seen = LeaderLog {
             log_start: log.log_start_offset(),
             high_watermark: inner.state.high_watermark().clamp(log.log_start_offset(), end),
@@ -154,7 +148,7 @@ impl ChainTask {
             is_copy: inner.mirroring,
             has_marked_batch: matches!(standing, Some(Standing::Holds | Standing::Cleaned)),
             has_begun_chain: self.has_begun_chain,
-            flaw: self.flaw,
+            flaw: self.flaw.or(is_unreadable.then_some(Cause::UnreadableObject)),
         };
         Ok((seen.next(chain, owner), seen))
     }
@@ -170,13 +164,11 @@ impl ChainTask {
             running.is_chain_current = next.as_ref().is_ok_and(|next| next.is_chain_current());
         }
         let pause_ms = (deadline_ms / 4).clamp(LOOKS_MS.0, LOOKS_MS.1);
-        let is_listing_due =
-            now_ms - self.listed_ms >= deadline_ms.saturating_mul(LISTING_DEADLINES).max(LOOKS_MS.1);
         if next == Ok(Next::Rest) && log.last_batch_end() <= high_watermark {
             (progress.waits_since_ms, progress.stall, progress.puts_fail_since_ms) = (None, None, None);
             // Nothing announces that the cleaner has shrunk the log.
             let longest_ms = deadline_ms.max(LOOKS_MS.1);
-            return if is_listing_due { Due::Listing } else { Due::Sleep { pause_ms, longest_ms } };
+            return Due::Sleep { pause_ms, longest_ms };
         }
         let since_ms = *progress.waits_since_ms.get_or_insert(now_ms);
         let stall = match self.partition.own_objects().and(next) {
@@ -184,7 +176,6 @@ impl ChainTask {
             Ok(Next::AwaitRefill) => Stall::NotWhole,
             Ok(Next::Rest | Next::AwaitReplicas) => Stall::Unreplicated(high_watermark),
             Ok(Next::Begin(_)) => return Due::Upload { begins: true },
-            Ok(Next::Continue { .. }) if is_listing_due => return Due::Listing,
             Ok(Next::Continue { from, .. }) => {
                 let wish = task.as_ref().and_then(|running| running.wish);
                 let start_ms =
@@ -202,23 +193,5 @@ impl ChainTask {
         };
         progress.stall = Some(stall);
         Due::Sleep { pause_ms, longest_ms: pause_ms }
-    }
-
-    async fn list(&mut self) -> Result<(), Failure> {
-        let partition = self.partition.clone();
-        self.listed_ms = partition.context.steady_ms();
-        let chain = partition.context.image.load().chain(partition.id).cloned();
-        let Some(chain) = chain else { return Ok(()) };
-        let _turn = partition.tiering().listing_turns.acquire().await;
-        let objects = partition.own_objects()?;
-        let listed = missing(objects, &chain).await;
-        // A store that hangs only in listings must leave time for the uploads.
-        self.listed_ms = partition.context.steady_ms();
-        if let Some(lost) = listed.map_err(Stall::Store)?.first() {
-            warn!(%partition, from = %lost.from, end = %lost.end,
-                "the bucket has lost a part of the compacted log's backup: uploads the log again");
-            self.flaw = Some(Cause::LostObject);
-        }
-        Ok(())
     }
 }
