@@ -7,6 +7,7 @@ use common::config::BrokerConfig;
 use common::process::task::TaskGroup;
 use tokio::sync::Semaphore;
 
+use super::chains::turns::Turns;
 use super::objects::Objects;
 use super::ownership::{OwnerCheck, Ownership};
 use super::proposer::Proposer;
@@ -18,7 +19,6 @@ use crate::metadata::{ControllerChannel, MetadataCache};
 
 const DISK_TURNS: usize = 8;
 const LISTING_TURNS: usize = 16;
-const PINNED_FILES: usize = 256;
 const SHORTEST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 
@@ -38,8 +38,7 @@ pub struct Tiering {
     pub disk_turns: Arc<Semaphore>,
     /// For the leaders' listings, so that the readers' calls do not wait behind thousands of them.
     pub listing_turns: Semaphore,
-    /// For the segments that the uploads of compacted logs keep open.
-    pub pinned_files: Semaphore,
+    pub chain_turns: Turns,
 }
 
 impl Tiering {
@@ -61,7 +60,7 @@ impl Tiering {
             synced: Arc::default(),
             disk_turns: Arc::new(Semaphore::new(DISK_TURNS)),
             listing_turns: Semaphore::new(LISTING_TURNS),
-            pinned_files: Semaphore::new(PINNED_FILES),
+            chain_turns: Turns::default(),
         }
     }
 

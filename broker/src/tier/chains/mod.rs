@@ -1,6 +1,7 @@
 //! The backups of compacted logs (rules.md#tier-chains, ADR 137). They consist of the tier's runs and objects.
 
 pub mod rules;
+pub mod turns;
 pub mod verdict;
 
 use common::ids::LeaderEpoch;

@@ -45,6 +45,8 @@ struct Running {
     _ends: DropGuard,
     /// At the task's last look, the log continued the chain.
     is_chain_current: bool,
+    /// It waits behind the uploads of other whole logs.
+    is_queued: bool,
     wish: Option<Wish>,
     is_wish_answered: bool,
 }
@@ -110,6 +112,7 @@ impl ReplicaManager {
             news,
             _ends: end.clone().drop_guard(),
             is_chain_current: false,
+            is_queued: false,
             wish: None,
             is_wish_answered: false,
         });
@@ -171,13 +174,16 @@ impl Partition {
         point_ms: i64,
     ) -> Option<Observation> {
         let (inner, now_ms) = (self.lock_for_job(), self.context.steady_ms());
-        let Chained { known_end, progress, .. } = &inner.tiered.chain;
+        let Chained { known_end, progress, task, .. } = &inner.tiered.chain;
         let age_ms = now_ms - progress.unsaved.oldest_ms(point).or(progress.waits_since_ms)?;
         let limit_ms = inner.tiered.settings.deadline_ms.saturating_mul(2).saturating_add(point_ms);
         let is_in_point = known_end.is_some() && progress.first_saved_at <= point;
+        let queued = task.as_ref().filter(|running| running.is_queued);
+        let moved_ms =
+            progress.moved_ms.max(queued.and_then(|_| *self.tiering().chain_turns.moved_ms.lock()));
         Some(match is_in_point && age_ms <= limit_ms {
             true => Observation::Seen { age_ms, limit_ms },
-            false => of_backlog(age_ms, limit_ms, progress.moved_ms.map(|at_ms| now_ms - at_ms)),
+            false => of_backlog(age_ms, limit_ms, moved_ms.map(|at_ms| now_ms - at_ms)),
         })
     }
 }

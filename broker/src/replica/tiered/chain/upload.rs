@@ -7,6 +7,7 @@ use common::process::fault;
 use tokio::time::sleep;
 use tracing::info;
 
+use super::Chained;
 use super::task::ChainTask;
 use crate::log::refill::shows_cleaning;
 use crate::log::{PinnedBatches, ProducerState, SharedLog};
@@ -18,8 +19,6 @@ use crate::tier::chains::rules::{Cause, Next};
 use crate::tier::format::{BuiltObject, ObjectBuilder};
 use crate::tier::marks::mark_of;
 
-/// One log with many segments must not take the turns of all others.
-const MOST_TURNS: usize = 64;
 /// Pinned segments take room on the disk after the cleaner has replaced them.
 const PUT_PATIENCE_MS: i64 = 600_000;
 
@@ -38,9 +37,13 @@ impl ChainTask {
             Some(run) => run,
             None => self.open_run().await?,
         };
-        let segments = if begins { partition.shared_log().read().segment_count() } else { 1 };
-        let turns = partition.tiering().pinned_files.acquire_many(segments.min(MOST_TURNS) as u32).await;
+        let (all_turns, segments) =
+            (&partition.tiering().chain_turns, partition.shared_log().read().segment_count());
+        self.note_queued(begins);
+        let turns =
+            if begins { all_turns.for_whole_log(segments).await } else { all_turns.for_continuation().await };
         let pinned_ms = partition.context.steady_ms();
+        self.note_queued(false);
         let pinned = self.if_serving(|task, inner| task.pin(inner, &run, begins))??;
         let Some(commit) = self.send(&run, pinned).await? else {
             self.flaw = Some(Cause::Cleaned);
@@ -62,6 +65,17 @@ impl ChainTask {
                 progress.first_saved_at = progress.first_saved_at.or(is_first.then_some(image.offset));
             }
         })
+    }
+
+    fn note_queued(&mut self, is_queued: bool) {
+        let others_moved_ms = *self.partition.tiering().chain_turns.moved_ms.lock();
+        let _ = self.if_serving(|_, inner| {
+            let Chained { task, progress, .. } = &mut inner.tiered.chain;
+            // The wait that has ended stays excused until the first own PUT.
+            if task.as_mut().is_some_and(|running| std::mem::replace(&mut running.is_queued, is_queued)) {
+                progress.moved_ms = progress.moved_ms.max(others_moved_ms);
+            }
+        });
     }
 
     async fn open_run(&self) -> Result<Run, Failure> {
@@ -117,6 +131,9 @@ impl ChainTask {
             let Some(built) = built? else { return Ok(None) };
             memory.shrink_to(built.object.size_bytes);
             self.put(run, &built).await?;
+            if pinned.commit.base.is_some() {
+                *tiering.chain_turns.moved_ms.lock() = Some(partition.context.steady_ms());
+            }
         }
         Ok(Some(pinned.commit))
     }
