@@ -21,6 +21,7 @@ from typing import Literal
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "kafka"))
+import backup
 import bench
 import copying
 import dr
@@ -78,6 +79,14 @@ GROUPS = {
              "at most 1.2 times as long as without tiering", "one"),
         Part("tier-history", 50, 3, "Cold readers, a new replica and a restore, with ten times the history",
              tiering.history, "memory within 512 MiB, and at most 1.5 times as long as with a tenth", "one"),
+    ],
+    "backup": [
+        Part("backup-rebuild", 150, 1, "A rebuild of 1,000 partitions from a slow store, with ten times the history",
+             backup.rebuild, "the first record in 30 s, and at most 1.5 times as long as with a tenth", "one"),
+        Part("backup-memory", 110, 1, "One machine that backs up 1,000 partitions at 20 MB/s", backup.memory,
+             "1 GiB of memory", "one"),
+        Part("backup-compacted", 65, 1, "The uploads of a compacted topic", backup.compacted,
+             "3 bytes for each byte written", "one"),
     ],
     "operation": [
         Part("first-copy", 190, 3, "The first copy from Kafka, beside MirrorMaker 2",

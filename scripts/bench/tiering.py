@@ -42,7 +42,14 @@ class Minio:
             cwd=folder, env=os.environ | {f"MINIO_{name}": value for name, value in settings.items()},
             stdout=(folder / "server.log").open("w"), stderr=subprocess.STDOUT, start_new_session=True)
         self.url = f"http://127.0.0.1:{self.port}/{BUCKET}"
-        self.curl("--retry", 60, "--retry-delay", 1, "--retry-all-errors", "--request", "PUT", self.url)
+        # A starting MinIO answers with Retry-After, for which curl's own retries would wait a minute.
+        until("MinIO has the bucket", self.has_created_bucket, limit_s=60)
+
+    def has_created_bucket(self) -> bool:
+        with contextlib.suppress(RuntimeError):
+            self.curl("--request", "PUT", self.url)
+            return True
+        return False
 
     def curl(self, *words: object, body_hash: str = "UNSIGNED-PAYLOAD") -> None:
         run("curl", "--silent", "--show-error", "--fail", "--noproxy", "*", "--aws-sigv4", "aws:amz:us-east-1:s3",
