@@ -2,11 +2,16 @@
 # check.sh [PROGRAMS]: makes the package, and tries it in a fresh Debian 12.
 # It also builds the Containerfile on that Debian, and runs a cluster in the image.
 # PROGRAMS is the folder of the built programs (default: target/release).
-# Needs root, debootstrap, buildah, lintian and systemd-analyze. The packages come from the mirror that apt uses.
+# Needs root, debootstrap, buildah, lintian, systemd-analyze and micromamba.
+# The packages come from the mirror that apt uses.
 set -euo pipefail
 here=$(cd -- "$(dirname -- "${BASH_SOURCE[0]}")" && pwd -P)
 programs=$(realpath "${1:-$here/../../target/release}")
-[ "$(id -u)" = 0 ] || exec sudo env PATH="$PATH:/usr/sbin" HOME="$HOME" "$here/check.sh" "$programs"
+# The caller installs MinIO, so that its cache gets no files of root.
+KAGAMI_CHECK_MINIO=${KAGAMI_CHECK_MINIO:-$("$here/../minio.sh")}
+export KAGAMI_CHECK_MINIO
+[ "$(id -u)" = 0 ] ||
+  exec sudo env PATH="$PATH:/usr/sbin" HOME="$HOME" KAGAMI_CHECK_MINIO="$KAGAMI_CHECK_MINIO" "$here/check.sh" "$programs"
 
 # All files, mounts and processes exist only in new namespaces. The kernel removes them when this script ends.
 if [ -z "${KAGAMI_CHECK_DIRECTORY:-}" ]; then
@@ -59,7 +64,7 @@ dpkg-deb --raw-extract out/*.deb older
 sed -i '/^Version:/s/$/~older/' older/DEBIAN/control
 dpkg-deb -Znone --build older root/older.deb >/dev/null
 cp out/*.deb root/new.deb
-cp "$here/inside.sh" root
+cp "$here/inside.sh" "$KAGAMI_CHECK_MINIO/minio" root
 
 step "systemd-analyze"
 # The units name systemd's own targets, and the shell.
@@ -70,7 +75,7 @@ complaints=$(systemd-analyze verify --man=no --root="$PWD/older" "$PWD"/older/li
 # An unknown key is only a warning for systemd-analyze.
 if grep kagami <<<"$complaints"; then exit 1; fi
 
-step "install, run, upgrade, purge"
+step "install, run, upgrade, purge, rebuild"
 mount -t proc proc root/proc
 # In a network of its own, the ports of the shipped files are free.
 timeout 300 unshare --net sh -ec 'ip link set lo up; exec env -i PATH=/usr/sbin:/usr/bin chroot root /inside.sh'

@@ -69,3 +69,58 @@ dpkg --remove kagami >/dev/null
 dpkg --purge kagami
 [ -z "$(find /etc /usr -name '*kagami*')" ]
 [ -s /var/lib/kagami/broker/orders-0/00000000000000000000.log ]
+
+# A new installation, berlin, backs paris up to MinIO.
+install_berlin() {
+  rm -rf /var/lib/kagami
+  dpkg --install /new.deb >/dev/null
+  cp /etc/kagami/clusters/{local,berlin}.properties
+  printf '%s=true\n' remote.log.{storage.system,backup.compacted}.enable log.remote.storage.enable \
+    >>/etc/kagami/controller.properties
+  printf '%s\n' remote.log.storage.system.enable=true {log.remote.upload.deadline,remote.log.restore.interval}.ms=1000 \
+    remote.log.store.{url=s3://backup/berlin,endpoint=http://127.0.0.1:9000} \
+    remote.log.store.{access.key.id=kagami,secret.access.key=kagami-secret} >>/etc/kagami/broker.properties
+}
+complete_points() { kagami remote points --cluster berlin -o json | grep -c '"complete": true' || true; }
+consume() { kcat -b "$1" -G billing -X auto.offset.reset=earliest -q -c "$2" orders; }
+
+install_berlin
+mkdir -p /store/backup
+MINIO_ROOT_USER=kagami MINIO_ROOT_PASSWORD=kagami-secret MINIO_UPDATE=off MINIO_BROWSER=off HOME=/root \
+  /minio server --address 127.0.0.1:9000 /store >/tmp/minio.log 2>&1 &
+kagami dev --port 19092 >/tmp/paris.log 2>&1 &
+paris=127.0.0.1:19092 paris_pid=$!
+kagami status --bootstrap-server $paris --wait
+kagami topic create --bootstrap-server $paris --topic orders --partitions 1
+kagami topic create --bootstrap-server $paris --topic customers --partitions 1 --config cleanup.policy=compact
+seq 1 100 | kcat -P -b $paris -t orders
+echo ada:London | kcat -P -b $paris -t customers -K:
+consume $paris 40 >/dev/null
+for daemon in controller broker; do
+  as_kagami kagami storage format --config /etc/kagami/$daemon.properties --cluster-id "$id"
+  start $daemon
+done
+kagami mirror create --cluster berlin --mirror dr --source $paris --topic '.*'
+kagami status --cluster berlin --wait
+# The first of the new points may have begun too early.
+wanted=$(($(complete_points) + 2))
+until [ "$(complete_points)" -ge $wanted ]; do sleep 0.5; done
+
+# Both are lost. The package's own runbook brings berlin back.
+kill -KILL $paris_pid
+stop broker
+stop controller
+dpkg --purge kagami >/dev/null 2>&1
+install_berlin
+sudo() {
+  case "$1 $2" in
+    "-u kagami") as_kagami "${@:3}" ;;
+    "systemctl start") start "${3#kagami-}" ;;
+    *) false ;;
+  esac
+}
+runbook=$(sed -n '/^```console/,/^```$/{/^```/d; s/^\$ //; p}' /usr/share/doc/kagami/runbooks/cluster-lost.md)
+eval "$(grep -v 'mirror resume' <<<"${runbook//CLUSTER_ID/$id}")" </dev/null
+produce 101 110
+[ "$(consume 127.0.0.1:9092 70)" = "$(seq 41 110)" ]
+[ "$(kcat -C -b 127.0.0.1:9092 -t customers -e -q -K:)" = ada:London ]
