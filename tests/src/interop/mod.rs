@@ -1,6 +1,7 @@
 //! Scenarios against real Apache Kafka and stock clients. Each stands alone, starts what it needs and leaves
 //! nothing behind.
 
+mod backup_points;
 mod bad_input;
 mod broker_defaults;
 mod chain;
@@ -185,6 +186,7 @@ fn release_scenarios() -> Vec<Scenario> {
         "console", 420, Shared, console::cases_32_33_35_in_a_browser, "the console in Chromium with axe-core; screenshots in target/console-screenshots";
         "console-kafka", 240, Shared, console::groups_and_commands_fit_a_source_that_runs_kafka, "Kafka 4.4 as the source: its groups, and the commands that the console offers";
         "backup-rebuild", 1200, Whole, frameworks::backup::run, "a small machine backs up a secured Kafka 4.4 to MinIO, and both are lost: Streams and Connect go on at three rebuilt brokers, and then at a new Kafka; Maven fetches them";
+        "backup-points", 600, Whole, backup_points::run, "each point of a standby of Kafka 4.4 in MinIO is one moment; a rebuild skips a damaged point and resumes; an outdated rebuild and `dev --from` change nothing";
         "backup-page", 600, Whole, manual::backup::run, "the commands of docs/run/backup-kafka.md: back up Kafka 4.4, look into the backup, rebuild, and move to a new Kafka";
         "minio-standby", 300, Shared, real_stores::minio_standby, "a copy in MinIO: the store is killed, then the secret is wrong, and a failover loses nothing";
         "minio-locked", 180, Shared, real_stores::locked_minio, "a topic goes to a bucket of MinIO with Object Lock, checksums and a KMS key";

@@ -107,12 +107,21 @@ impl RealStore {
 
     /// The keys that contain `part`, with the prefix. The bucket must have at most 1,000 objects.
     pub async fn keys(&self, part: &str) -> Result<Vec<String>> {
-        self.listed("", part).await
+        self.listed("", "Key", part).await
     }
 
     /// As `keys`, but once for each version and each delete marker.
     pub async fn versions(&self, part: &str) -> Result<Vec<String>> {
-        self.listed("?versions=", part).await
+        self.listed("?versions=", "Key", part).await
+    }
+
+    /// The listing's entry for each object, with its key, time and ETag.
+    pub async fn entries(&self) -> Result<Vec<String>> {
+        self.listed("", "Contents", "").await
+    }
+
+    pub async fn put(&self, key: &str, text: &str) -> Result<()> {
+        self.ask("PUT", &format!("/{key}"), &["--data", text]).await.map(drop)
     }
 
     /// The head of the answer to a GET of an object that `keys` has named.
@@ -159,11 +168,12 @@ impl RealStore {
         last_lines(&std::fs::read_to_string(self.data.path().join("log")).unwrap_or_default())
     }
 
-    async fn listed(&self, query: &str, part: &str) -> Result<Vec<String>> {
+    async fn listed(&self, query: &str, element: &str, part: &str) -> Result<Vec<String>> {
         let page = self.ask("GET", query, &[]).await?;
         ensure!(page.contains("<IsTruncated>false"), "{:?} has not listed the whole bucket", self.product);
-        let keys = page.split("<Key>").filter_map(|rest| Some(rest.split_once("</Key>")?.0));
-        Ok(keys.filter(|key| key.contains(part)).map(str::to_owned).collect())
+        let (opening, closing) = (format!("<{element}>"), format!("</{element}>"));
+        let texts = page.split(&opening).filter_map(|rest| Some(rest.split_once(&closing)?.0));
+        Ok(texts.filter(|text| text.contains(part)).map(str::to_owned).collect())
     }
 
     async fn await_answer(&self, method: &str, rest: &str, options: &[&str]) -> Result<()> {
