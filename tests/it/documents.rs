@@ -112,3 +112,19 @@ fn lines_of_prose_are_short() {
     }
     assert!(wrong.is_empty(), "lines of more than {WIDTH} characters:\n{}", wrong.join("\n"));
 }
+
+#[test]
+fn the_costs_of_the_backup_example_add_up() {
+    let product = |cell: &str| -> f64 {
+        let digits = cell.replace(['$', ',', '*', ' '], "");
+        digits.split('×').map(|factor| factor.parse::<f64>().expect(cell)).product()
+    };
+    let page = lines(&root().join("docs/run/backup-kafka.md"));
+    let rows = page.iter().filter(|(_, line)| line.starts_with('|') && line.contains('$'));
+    let rows = Vec::from_iter(rows.map(|(_, line)| Vec::from_iter(line.split('|').skip(2))));
+    let (total, items) = rows.split_last().expect("the table of costs");
+    for cells in items {
+        assert_eq!((product(cells[0]) * product(cells[1])).round(), product(cells[2]), "{cells:?}");
+    }
+    assert_eq!(items.iter().map(|cells| product(cells[2])).sum::<f64>(), product(total[2]));
+}
