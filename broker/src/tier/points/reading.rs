@@ -231,13 +231,20 @@ pub async fn all_needs(
         let reads: Vec<_> = some.iter().map(|name| open_needs(store, name)).collect();
         for read in join_all(reads).await {
             let (point, needs, base) = read?;
-            needed.add(point.ranges(needs).await?);
+            let mut ranges = point.ranges(needs).await?;
             if let Some(base) = base
                 && bases.insert(base.clone())
                 && !names.contains(&base)
             {
-                needed.add(point.ranges(point.needs_of_base(&base).await?).await?);
+                ranges.extend(point.ranges(point.needs_of_base(&base).await?).await?);
             }
+            // A million ranges would hold up the other tasks of this thread.
+            let mut known = std::mem::take(needed);
+            let add = move || {
+                known.add(ranges);
+                Ok(known)
+            };
+            *needed = point.decoded(add).await?;
         }
     }
     Ok(bases)
