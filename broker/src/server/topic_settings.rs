@@ -61,7 +61,8 @@ pub fn resolver(config: Arc<BrokerConfig>) -> ResolveTopicSettings {
             tier: TierSettings {
                 uploads: resolved.uploads() && !is_internal(topic),
                 is_enabled: resolved.remote_storage_enable && !is_internal(topic),
-                may_have_chain: resolved.compact && !resolved.remote_copy_disable && !is_internal(topic),
+                is_compacted: resolved.compact,
+                may_have_chain: !resolved.remote_copy_disable && !is_internal(topic),
                 deadline_ms: resolved.remote_upload_deadline_ms,
                 local_retention: Retention::new(
                     true,

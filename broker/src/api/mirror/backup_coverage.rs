@@ -13,7 +13,7 @@ use crate::api::topic_names::is_internal;
 pub(super) fn has_chains(broker: &BrokerContext, image: &MetadataImage, topic: &TopicImage) -> bool {
     image.tiers.backs_up_compacted && !is_internal(&topic.name) && {
         let config = config_of(broker, image, topic);
-        config.compact && !config.remote_copy_disable
+        (config.compact || image.has_chain(topic.id)) && !config.remote_copy_disable
     }
 }
 
@@ -29,7 +29,7 @@ pub(super) fn left_out(broker: &BrokerContext, image: &MetadataImage) -> Vec<Rea
         let config = config_of(broker, image, topic);
         let why = if config.remote_copy_disable {
             is_on.then(|| format!("it has {REMOTE_COPY_DISABLE}=true"))
-        } else if config.compact {
+        } else if config.compact || image.has_chain(topic.id) {
             (!is_on)
                 .then(|| format!("a compacted topic needs {BACKUP_COMPACTED}=true at the controllers{level}"))
         } else {

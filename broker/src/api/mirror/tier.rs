@@ -148,6 +148,7 @@ pub fn not_tiered(call: &Call, broker: &BrokerContext, image: &MetadataImage) ->
             && !is_internal(&topic.name)
             && !sources.resolve(policy).value.is_some_and(|value| value.contains("compact"))
             && with_ranges(image, topic) == 0
+            && !image.has_chain(topic.id)
     };
     let topics = image.topics.by_name.keys().filter_map(|name| image.topic(name));
     let mut topics = topics.filter(|topic| is_candidate(topic) && call.sees(Resource::Topic(&topic.name)));

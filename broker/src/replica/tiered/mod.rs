@@ -52,7 +52,8 @@ pub struct TierSettings {
     pub uploads: bool,
     /// `remote.storage.enable` alone.
     pub is_enabled: bool,
-    /// The topic is compacted, and lacks `remote.log.copy.disable`.
+    pub is_compacted: bool,
+    /// The topic is not internal, and lacks `remote.log.copy.disable`.
     pub may_have_chain: bool,
     pub deadline_ms: i64,
     pub local_retention: Retention,

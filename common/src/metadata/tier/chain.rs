@@ -1,6 +1,7 @@
 //! PURE: the backup of a compacted log (rules.md#tier-chains, ADR 137). A *chain* is one upload of the whole log, and
 //! then the later batches. Only a restore or a rebuild reads it.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use crate::ids::*;
@@ -156,6 +157,10 @@ impl ChainState {
     }
 }
 
+fn partitions_of(topic: TopicId) -> RangeInclusive<TopicIdPartition> {
+    TopicIdPartition::new(topic, 0)..=TopicIdPartition::new(topic, i32::MAX)
+}
+
 impl MetadataImage {
     /// The last complete chain. A log with ranges is never cleaned, so its ranges count instead.
     pub fn chain(&self, id: TopicIdPartition) -> Option<&Chain> {
@@ -179,9 +184,11 @@ impl MetadataImage {
 
     /// Whether any partition of the topic has a tier or a chain.
     pub fn is_saved(&self, topic: TopicId) -> bool {
-        let all = || TopicIdPartition::new(topic, 0)..=TopicIdPartition::new(topic, i32::MAX);
-        self.tiers.partitions.range(all()).next().is_some()
-            || self.tiers.chains.range(all()).any(|(_, state)| state.complete.is_some())
+        self.tiers.partitions.range(partitions_of(topic)).next().is_some() || self.has_chain(topic)
+    }
+
+    pub fn has_chain(&self, topic: TopicId) -> bool {
+        self.tiers.chains.range(partitions_of(topic)).any(|(_, state)| state.complete.is_some())
     }
 
     pub(in crate::metadata) fn set_compacted_backup(&mut self, is_enabled: bool, delta: &mut MetadataDelta) {

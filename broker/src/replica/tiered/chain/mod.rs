@@ -78,8 +78,15 @@ impl ReplicaManager {
     /// After a change of the partition, of its chain or of its configs.
     pub(super) fn tend_chain(&self, partition: &Arc<Partition>, image: &MetadataImage) {
         let mut inner = partition.lock();
+        let settings = inner.tiered.settings;
+        // A topic that is no longer compacted stays in the backup until its tier takes over.
+        let keeps_chain = || match settings.uploads {
+            true => image.chain(partition.id).is_some(),
+            false => image.has_chain(partition.id.topic_id),
+        };
         let is_wanted = image.tiers.backs_up_compacted
-            && inner.tiered.settings.may_have_chain
+            && settings.may_have_chain
+            && (settings.is_compacted || keeps_chain())
             && !inner.log.read().has_ranges();
         // Each replica may become the leader, so each bounds its cleaner.
         let end = image.chain(partition.id).filter(|_| is_wanted).map(|chain| chain.end());
