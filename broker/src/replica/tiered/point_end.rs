@@ -2,6 +2,7 @@
 
 use common::ids::{LeaderEpoch, Offset, ProducerId};
 use common::metadata::tier::Mark;
+use common::mirror_state::SourceGone;
 use protocol::restore::{NotedEnd, SavedEnd};
 
 use crate::log::SharedLog;
@@ -24,6 +25,11 @@ impl Partition {
     /// `None`: the replica does not serve as the leader. `copied` is an end that a copy has reached before this call,
     /// and how long ago its source had no more.
     pub fn note_end(&self, interval_ms: i64, copied: Option<(Offset, i64)>) -> Option<NotedEnd> {
+        // No further record can arrive, so such a copy must not make all later points incomplete.
+        let is_source_deleted =
+            self.context.image.load().topic_by_id(self.id.topic_id).is_some_and(|topic| {
+                topic.mirror.as_ref().is_some_and(|copy| copy.source_gone == Some(SourceGone::Deleted))
+            });
         let inner = self.lock_for_job();
         Partition::check_leader(&inner, None).ok()?;
         let (log, settings) = (inner.log.read(), inner.tiered.settings);
@@ -34,7 +40,11 @@ impl Partition {
             leader_epoch: inner.state.leader_epoch().0,
             log_end: log.log_end_offset().0,
             last_stable_offset: log.last_stable_offset(inner.state.high_watermark()).0,
-            complete_ms_ago: if inner.writable { 0 } else { copied.map_or(-1, |(_, ago_ms)| ago_ms) },
+            complete_ms_ago: if inner.writable || is_source_deleted {
+                0
+            } else {
+                copied.map_or(-1, |(_, ago_ms)| ago_ms)
+            },
             uploads: (settings.uploads || inner.tiered.chain.is_wanted)
                 && Wish::is_granted(settings.deadline_ms, interval_ms),
         })
