@@ -22,19 +22,22 @@ pub struct Findings {
     pub refused: Vec<Range<Offset>>,
 }
 
-/// Reads the blocks of `suspects`, and lists their ranges anew. With `lists_all`, it lists the other ranges too.
+/// A new leader examines so many of its newest ranges. Its inventory finds the gaps of the older ones.
+pub const RANGES_AT_ELECTION: usize = 2;
+
+/// Reads the blocks of `suspects`, and lists their ranges anew. It also lists so many of the newest ranges.
 pub async fn examine(
     objects: &Objects,
     owner: &Owner,
     tier: &PartitionTier,
     suspects: &[Range<Offset>],
-    lists_all: bool,
+    newest_ranges: usize,
 ) -> Result<Findings, ObjectError> {
     let (mut losses, mut refused) = (Vec::new(), Vec::new());
-    for range in &tier.ranges {
+    for (place, range) in tier.ranges.iter().enumerate() {
         let within = |offsets: &Range<Offset>| offsets.start.max(range.from)..offsets.end.min(range.end);
         let suspects = Vec::from_iter(suspects.iter().map(within).filter(|offsets| !offsets.is_empty()));
-        if suspects.is_empty() && !lists_all {
+        if suspects.is_empty() && tier.ranges.len() - place > newest_ranges {
             continue;
         }
         let mut note = |offsets: Range<Offset>, why: String| {

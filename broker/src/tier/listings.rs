@@ -5,6 +5,8 @@
 //!
 //! For each run there is an index, with one small entry for each *stretch* of up to 256 pieces. The pieces of a stretch
 //! stay only while they are in use. One request brings them back.
+//!
+//! A reader far beyond the index *leaps*: it lists from shortly before its offset, and the index notes that stretch apart.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -17,6 +19,11 @@ use super::lru::Lru;
 use super::serving::{self, Piece, RemoteObject};
 
 const STRETCH_PIECES: usize = 256;
+/// A leap begins about so many objects before its offset.
+const LEAP_MARGIN_PIECES: i64 = 16;
+/// For fewer objects, the listing goes on in order.
+const SHORTEST_LEAP_PIECES: i64 = 1_000;
+const MOST_LEAPS: usize = 16;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Stretch {
@@ -59,6 +66,8 @@ impl Stretch {
 #[derive(Clone, Debug)]
 pub(super) struct RunIndex {
     stretches: Vec<Stretch>,
+    /// What the last leaps have found, the oldest first.
+    leaps: Vec<Stretch>,
     /// Where the listing goes on. It lies below the end if an object reaches beyond the end.
     pub resume_from: Offset,
     /// On the monotonic clock.
@@ -67,7 +76,12 @@ pub(super) struct RunIndex {
 
 impl RunIndex {
     pub fn empty(now_ms: u64) -> Arc<RunIndex> {
-        Arc::new(RunIndex { stretches: Vec::new(), resume_from: Offset::ZERO, begun_ms: now_ms })
+        Arc::new(RunIndex {
+            stretches: Vec::new(),
+            leaps: Vec::new(),
+            resume_from: Offset::ZERO,
+            begun_ms: now_ms,
+        })
     }
 
     pub fn end(&self) -> Offset {
@@ -76,6 +90,22 @@ impl RunIndex {
 
     pub fn stretch_at(&self, offset: Offset) -> Option<&Stretch> {
         self.stretches.get(self.stretches.partition_point(|stretch| stretch.offsets.end <= offset))
+    }
+
+    pub fn leap_at(&self, offset: Offset) -> Option<&Stretch> {
+        self.leaps.iter().rfind(|stretch| stretch.offsets.contains(&offset))
+    }
+
+    /// How many offsets before this one a leap begins, judged by the last objects. `None`: the offset is near.
+    pub fn leap_margin(&self, offset: Offset) -> Option<i64> {
+        let last = self.stretches.last()?;
+        let per_piece = (last.offsets.end.0 - last.offsets.start.0) / last.pieces as i64;
+        let is_far = (offset.0 - last.offsets.end.0) / per_piece.max(1) > SHORTEST_LEAP_PIECES;
+        is_far.then(|| per_piece.max(1) * LEAP_MARGIN_PIECES)
+    }
+
+    fn bytes(&self) -> usize {
+        (self.stretches.len() + self.leaps.len()) * size_of::<Stretch>()
     }
 }
 
@@ -144,9 +174,22 @@ impl Listings {
         index.stretches.shrink_to_fit();
         let index = Arc::new(index);
         if self.index(run).is_none_or(|known| known.end() < index.end()) {
-            self.indexes.insert(run.clone(), index.clone(), size_of_val(index.stretches.as_slice()));
+            self.indexes.insert(run.clone(), index.clone(), index.bytes());
         }
         index
+    }
+
+    pub fn keep_leap(&mut self, run: &Run, listed: &Listed) {
+        let pieces = &listed.pieces[..listed.pieces.len().min(STRETCH_PIECES)];
+        let Some((index, stretch)) = self.index(run).zip(Stretch::of(pieces)) else { return };
+        let mut index = RunIndex::clone(&index);
+        if index.leaps.len() == MOST_LEAPS {
+            self.pieces.remove(&(run.clone(), index.leaps.remove(0).offsets));
+        }
+        self.keep_pieces(run, &stretch, pieces);
+        index.leaps.push(stretch);
+        let bytes = index.bytes();
+        self.indexes.insert(run.clone(), Arc::new(index), bytes);
     }
 
     /// The controller has moved the remote end over this object. It saves a listing if it continues the index.
@@ -158,7 +201,7 @@ impl Listings {
 
     pub fn forget(&mut self, run: &Run) {
         let Some(index) = self.indexes.remove(run) else { return };
-        for stretch in &index.stretches {
+        for stretch in index.stretches.iter().chain(&index.leaps) {
             self.pieces.remove(&(run.clone(), stretch.offsets.clone()));
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! - `store`: the calls of an S3 server, on the tier's own runtime.
 //! - `paths`, `format` and `owner_object`: the names and the bytes in the bucket.
-//! - `serving` and `listings`: which object of a run serves which offsets.
+//! - `serving` and `listings`: which object of a run serves which offsets. `inventory`: what a leader has listed.
 //! - `objects`: uploads and reads of a log's objects, within the broker's memory and rates.
 //! - `reader`: reads of evicted offsets, for all readers of a log. `sampler`: the test reads.
 //! - `proposer` and `ownership`: what a broker asks the controller, and whether the bucket is this cluster's.
@@ -15,6 +15,7 @@ pub mod chains;
 pub mod examination;
 mod flights;
 pub mod format;
+pub mod inventory;
 mod listings;
 mod lru;
 pub mod marks;

@@ -18,6 +18,7 @@ use tokio::sync::Semaphore;
 
 use super::flights::Flights;
 use super::format::{Block, BuiltObject, Trailer, TrailerError};
+use super::inventory::Pace;
 use super::listings::{Listed, Listings, RunIndex, Stretch};
 use super::lru::Lru;
 use super::memory::{Budget, Reservation, Shares};
@@ -32,6 +33,8 @@ const TAIL_BYTES: u64 = 128 << 10;
 const GAP_BELIEVED_MS: u64 = 30_000;
 /// Of one listing. Only objects that overlap make it longer than a page or two.
 const MOST_LISTED: usize = 20_000;
+/// A leap that finds no object tries again from so many times farther back.
+const LEAP_GROWTH: i64 = 64;
 /// As many as the store reads at once.
 const MOST_SCANNED_TRAILERS: usize = 96;
 
@@ -109,6 +112,7 @@ pub struct Objects {
     long_trailer: Arc<tokio::sync::Mutex<()>>,
     /// A turn for each trailer that a scan holds while it waits for others, since the cache may have dropped it.
     pub(super) scan_turns: Semaphore,
+    pub(super) older_runs: Pace,
     clock: SystemClock,
 }
 
@@ -129,6 +133,7 @@ impl Objects {
             trailer_flights: Flights::new(),
             long_trailer: Arc::default(),
             scan_turns: Semaphore::new(MOST_SCANNED_TRAILERS),
+            older_runs: Pace::default(),
             clock: SystemClock::new(),
         }
     }
@@ -223,6 +228,9 @@ impl Objects {
         let mut may_doubt = true;
         loop {
             let mut index = self.index(run);
+            if let Some(piece) = self.leap(run, &mut index, &offsets).await? {
+                return Ok(Some(piece));
+            }
             let Some(stretch) = self.stretch_at(run, &mut index, &offsets).await? else { return Ok(None) };
             let pieces = self.pieces(run, &stretch).await?;
             let found = pieces.get(pieces.partition_point(|piece| piece.offsets.end <= offsets.start));
@@ -232,6 +240,40 @@ impl Objects {
                 return Ok(found);
             }
         }
+    }
+
+    /// Finds an object far beyond the index without listing those between. It never tells of a gap, because an object
+    /// that begins before the leap could fill it.
+    async fn leap(
+        &self,
+        run: &Run,
+        index: &mut Arc<RunIndex>,
+        offsets: &Range<Offset>,
+    ) -> Result<Option<Piece>, StoreError> {
+        if offsets.is_empty() || offsets.start < index.end() {
+            return Ok(None);
+        }
+        let served = |pieces: &[Piece]| {
+            pieces.iter().find_map(|piece| piece.within(offsets)).filter(|piece| piece.object.is_some())
+        };
+        if let Some(stretch) = index.leap_at(offsets.start) {
+            return Ok(served(&self.pieces(run, stretch).await?));
+        }
+        // The first page tells how many offsets an object has.
+        self.stretch_at(run, index, &(Offset::ZERO..offsets.end)).await?;
+        let Some(mut margin) = index.leap_margin(offsets.start) else { return Ok(None) };
+        while offsets.start.plus(-margin) > index.end() {
+            let list_from = offsets.start.plus(-margin);
+            let question =
+                Question { run: run.clone(), list_from, offsets: offsets.clone(), needs_all: false };
+            let listed = self.list(question).await?;
+            if let Some(piece) = served(&listed.pieces) {
+                self.listings.lock().keep_leap(run, &listed);
+                return Ok(Some(piece));
+            }
+            margin = margin.saturating_mul(LEAP_GROWTH);
+        }
+        Ok(None)
     }
 
     /// The first piece whose object has a timestamp of at least `timestamp_ms`, or a gap before that piece. The
@@ -302,8 +344,20 @@ impl Objects {
 
     /// The offsets that no object has. Lists the run anew, and replaces what was cached.
     pub async fn gaps(&self, run: &Run, offsets: Range<Offset>) -> Result<Vec<Range<Offset>>, StoreError> {
+        let mut pages = usize::MAX;
+        Ok(self.first_gaps(run, offsets, &mut pages).await?.0)
+    }
+
+    /// As `gaps`, as far as `pages` last. Also returns the end of the offsets that it has checked.
+    pub async fn first_gaps(
+        &self,
+        run: &Run,
+        offsets: Range<Offset>,
+        pages: &mut usize,
+    ) -> Result<(Vec<Range<Offset>>, Offset), StoreError> {
         let (mut gaps, mut index) = (Vec::<Range<Offset>>::new(), RunIndex::empty(self.clock.monotonic_ms()));
-        while index.end() < offsets.end {
+        while index.end() < offsets.end && *pages > 0 {
+            *pages -= 1;
             let listed = self.list_behind(run, &index, offsets.end).await?;
             let unserved = listed.pieces.iter().filter(|piece| piece.object.is_none());
             for gap in unserved.filter_map(|gap| gap.within(&offsets)) {
@@ -317,7 +371,7 @@ impl Objects {
             }
             index = listings.extend(run, &index, &listed);
         }
-        Ok(gaps)
+        Ok((gaps, index.end().max(offsets.start)))
     }
 
     /// The first pieces of the offsets, from a new listing. The cache only tells where that listing can begin.

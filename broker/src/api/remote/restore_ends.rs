@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::Refusal;
 use crate::tier::objects::Objects;
-use crate::tier::points::ends::{Survey, WantedEnd, split_batch, survey};
+use crate::tier::points::ends::{Survey, WantedEnd, pages_each, split_batch, survey};
 use crate::tier::points::older::{Older, Search};
 
 const PARTITIONS_AT_ONCE: usize = 32;
@@ -69,9 +69,10 @@ pub(super) async fn survey_all(
     ends: &[WantedEnd],
     count_until: Instant,
 ) -> Result<Vec<Survey>, Refusal> {
-    let mut surveys = Vec::new();
+    let (mut surveys, pages) = (Vec::new(), pages_each(partitions.len()));
     for (partitions, ends) in partitions.chunks_mut(PARTITIONS_AT_ONCE).zip(ends.chunks(PARTITIONS_AT_ONCE)) {
-        let asked = partitions.iter_mut().zip(ends).map(|(it, end)| survey(objects, it, *end, count_until));
+        let asked =
+            partitions.iter_mut().zip(ends).map(|(it, end)| survey(objects, it, *end, count_until, pages));
         let asked = Vec::from_iter(asked);
         for found in join_all(asked).await {
             surveys.push(found?);

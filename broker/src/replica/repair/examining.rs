@@ -16,7 +16,7 @@ use tracing::{debug, error, info, warn};
 use super::unreadable::Unreadable;
 use crate::replica::partition::Inner;
 use crate::replica::{Partition, ReplicaManager};
-use crate::tier::examination::{Findings, Loss, examine};
+use crate::tier::examination::{Findings, Loss, RANGES_AT_ELECTION, examine};
 use crate::tier::objects::ObjectError;
 use crate::tier::reader::history::{History, Unread};
 
@@ -32,7 +32,8 @@ const TELLING: Duration = Duration::from_secs(5);
 #[derive(Default)]
 pub(super) struct Examiner {
     suspects: Vec<Range<Offset>>,
-    pub(super) lists_all: bool,
+    lists_all: bool,
+    pub(super) lists_newest: bool,
     takes_samples: bool,
     /// A reassignment waits for the next listing of all ranges.
     move_waits: bool,
@@ -55,6 +56,7 @@ pub(super) struct Examination {
     suspects: Vec<Range<Offset>>,
     known: Vec<Range<Offset>>,
     lists_all: bool,
+    lists_newest: bool,
     is_for_move: bool,
     /// The objects with these offsets must be readable.
     samples: Vec<Offset>,
@@ -71,7 +73,7 @@ fn runs_of(tier: &PartitionTier) -> impl Iterator<Item = RunId> {
 
 impl Examiner {
     fn has_work(&self) -> bool {
-        self.lists_all || self.takes_samples || !self.suspects.is_empty()
+        self.lists_all || self.lists_newest || self.takes_samples || !self.suspects.is_empty()
     }
 }
 
@@ -94,6 +96,7 @@ impl Inner {
         let examiner = &mut self.repair.examiner;
         let is_scrubbed = log.take_due_listing() && self.state.is_leader();
         examiner.lists_all = (is_scrubbed || examiner.lists_all) && self.state.is_leader();
+        examiner.lists_newest &= self.state.is_leader();
         if is_scrubbed && examiner.suspects.len() < MOST_SUSPECTS {
             let [_, drawn, _] = History::sampled_offsets(&tier);
             examiner.suspects.push(drawn..drawn.plus(1));
@@ -109,13 +112,14 @@ impl Inner {
         (examiner.is_running, examiner.took_suspects) = (true, !examiner.suspects.is_empty());
         let (suspects, lists_all) =
             (std::mem::take(&mut examiner.suspects), std::mem::take(&mut examiner.lists_all));
+        let lists_newest = std::mem::take(&mut examiner.lists_newest);
         // A lifecycle rule takes the oldest object first.
         let samples = match std::mem::take(&mut examiner.takes_samples) {
             true => History::sampled_offsets(&tier).to_vec(),
-            false => Vec::from_iter(lists_all.then_some(tier.log_start)),
+            false => Vec::from_iter((lists_all || lists_newest).then_some(tier.log_start)),
         };
         let is_for_move = std::mem::take(&mut examiner.move_waits) && lists_all;
-        Some(Examination { tier, suspects, known, lists_all, is_for_move, samples, unreadable })
+        Some(Examination { tier, suspects, known, lists_all, lists_newest, is_for_move, samples, unreadable })
     }
 
     pub(in crate::replica) fn has_uploaded_records(&self) -> bool {
@@ -332,6 +336,7 @@ impl ReplicaManager {
                     unread.iter().for_each(|unread| inner.note_unread(due.tier.log_start, unread, now_ms));
                     due.suspects.into_iter().for_each(|offsets| inner.suspect(offsets));
                     inner.repair.examiner.lists_all |= due.lists_all;
+                    inner.repair.examiner.lists_newest |= due.lists_newest;
                     inner.repair.examiner.retry_at_ms = now_ms + RETRY_AFTER_MS;
                 }
             }
@@ -359,7 +364,12 @@ impl ReplicaManager {
         drop(image);
         let (objects, owner) = tiering.objects.as_deref().zip(owner).ok_or(None)?;
         let suspects = [&due.suspects[..], &due.known[..]].concat();
-        let found = examine(objects, &owner, &due.tier, &suspects, due.lists_all).await;
+        let newest_ranges = match (due.lists_all, due.lists_newest) {
+            (true, _) => usize::MAX,
+            (false, true) => RANGES_AT_ELECTION,
+            (false, false) => 0,
+        };
+        let found = examine(objects, &owner, &due.tier, &suspects, newest_ranges).await;
         let found = found.map_err(|error| match error {
             ObjectError::NotNow(error) => Some(Unread::from(error)),
             other => Some(Unread::NotNow(other.to_string())),

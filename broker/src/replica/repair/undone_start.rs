@@ -55,7 +55,7 @@ impl Inner {
     pub(in crate::replica) fn note_election(&mut self) {
         self.repair.elected_at = Some(self.log.read().log_start_offset());
         (self.repair.upstream, self.repair.older) = (None, Older::Unseen);
-        self.repair.examiner.lists_all = true;
+        self.repair.examiner.lists_newest = true;
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use common::ids::Offset;
 use common::metadata::tier::PartitionTier;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{debug, error};
 
 use super::facts::Stall;
@@ -15,6 +15,7 @@ use super::lead::Lead;
 use super::object::on_disk;
 use super::plan::date_lost_records;
 use crate::log::{Retention, SharedLog, Stretch};
+use crate::tier::inventory::Inventory;
 use crate::tier::objects::{ObjectError, Objects};
 use crate::tier::store::StoreError;
 
@@ -25,8 +26,9 @@ const LEAST_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 struct Surveyed {
-    /// With the size of its ranges.
-    tier: Option<(Arc<PartitionTier>, u64)>,
+    inventory: Inventory,
+    /// At the last update of the inventory.
+    tier: Option<Arc<PartitionTier>>,
     /// The remote end at which a gap cannot be closed.
     open_gap: Option<Offset>,
     /// The log start from which the log has got the epochs.
@@ -40,8 +42,12 @@ impl Lead {
         loop {
             news.mark_unchanged();
             owner.mark_unchanged();
+            let mut next_turn = None;
             match Box::pin(self.survey_once(&mut surveyed)).await {
-                Ok(()) => pauses.reset(),
+                Ok(turn) => {
+                    next_turn = turn;
+                    pauses.reset();
+                }
                 Err(why) => {
                     debug!(partition = %self.partition, %why, "cannot survey the ranges now");
                     self.update(|leading| leading.remote_bytes = None);
@@ -54,11 +60,13 @@ impl Lead {
             tokio::select! {
                 _ = news.changed() => {}
                 _ = owner.changed() => {}
+                () = sleep_until(next_turn.unwrap_or_else(Instant::now)), if next_turn.is_some() => {}
             }
         }
     }
 
-    async fn survey_once(&self, surveyed: &mut Surveyed) -> Result<(), Stall> {
+    /// Returns when to go on without any news.
+    async fn survey_once(&self, surveyed: &mut Surveyed) -> Result<Option<Instant>, Stall> {
         let (tier, log, is_retention_due) = self
             .when_serving(|inner| {
                 let empty = || Arc::new(PartitionTier::empty(inner.log.read().log_start_offset()));
@@ -69,7 +77,7 @@ impl Lead {
         let has_gap = log.read().local_start_offset() > tier.remote_end;
         if has_gap && surveyed.open_gap != Some(tier.remote_end) {
             if self.partition.close_gap(self.epoch).await? == Gap::Closed {
-                return Ok(());
+                return Ok(None);
             }
             error!(partition = %self.partition, remote_end = %tier.remote_end,
                 "the metadata has forgotten uploads, and this replica cannot tell where their objects are");
@@ -80,22 +88,30 @@ impl Lead {
             Some(_) => Some(self.tiering().listing_turns.acquire().await),
             None => None,
         };
-        let remote_bytes = match (&surveyed.tier, objects) {
-            (Some((known, bytes)), _) if *known == tier => *bytes,
-            (_, Some(objects)) => size_of_ranges(objects, &tier).await.map_err(Stall::Store)?,
-            (_, None) => 0,
-        };
-        surveyed.tier = Some((tier.clone(), remote_bytes));
-        self.update(|leading| leading.remote_bytes = Some(remote_bytes));
+        let (inventory, now) = (&mut surveyed.inventory, Instant::now());
+        let is_due =
+            surveyed.tier.as_ref() != Some(&tier) || inventory.next_turn().is_some_and(|turn| turn <= now);
+        match objects {
+            Some(objects) if is_due => {
+                for gap in inventory.update(objects, &tier, now).await.map_err(Stall::Store)? {
+                    self.partition.suspect_remote(gap);
+                }
+            }
+            Some(_) => {}
+            None => *inventory = Inventory::default(),
+        }
+        surveyed.tier = Some(tier.clone());
+        self.update(|leading| leading.remote_bytes = inventory.size_bytes());
         if let Some(objects) = objects.filter(|_| surveyed.epochs_from != Some(tier.log_start)) {
             self.take_older_epochs(objects, &tier, &log).await?;
             surveyed.epochs_from = Some(tier.log_start);
         }
         if is_retention_due {
             self.update(|leading| leading.is_retention_due = false);
-            self.apply_retention(objects, &tier, log, remote_bytes).await?;
+            // A size that is too low only makes the retention keep more.
+            self.apply_retention(objects, &tier, log, inventory.listed_bytes()).await?;
         }
-        Ok(())
+        Ok(inventory.next_turn())
     }
 
     async fn apply_retention(
@@ -168,14 +184,6 @@ impl Lead {
         }
         Ok(())
     }
-}
-
-async fn size_of_ranges(objects: &Objects, tier: &PartitionTier) -> Result<u64, StoreError> {
-    let mut bytes = 0_u64;
-    for range in &tier.ranges {
-        bytes = bytes.saturating_add(objects.size_bytes(&range.run, range.from..range.end).await?);
-    }
-    Ok(bytes)
 }
 
 /// From the log start to the first object that may not go. One further stretch stands for all newer objects.

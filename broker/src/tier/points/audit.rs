@@ -17,7 +17,7 @@ use super::reading::{self, AT_ONCE, ReadError, StoredPoint, next_page};
 use crate::tier::chains::CHAIN_EPOCH;
 use crate::tier::objects::{ObjectError, Objects};
 use crate::tier::paths::{Place, key_before, place_of, run_folder};
-use crate::tier::store::{Store, StoreError};
+use crate::tier::store::{Call, Store, StoreError};
 
 /// So many partitions are compared with a run whose partition is not known.
 const MOST_GUESSES: usize = 64;
@@ -122,6 +122,44 @@ pub async fn of_term_changes(
     let mut claims = Claims::new(now, owner, &runs);
     add_term_changes(objects.store(), &mut claims, changes).await?;
     Ok(Audit { forgotten: confirmed(objects, now, claims.finish()).await?, unreadable: Vec::new() })
+}
+
+/// The claims of one change of the term that have proved to hold no forgotten record.
+pub(super) type Cleared = BTreeSet<(Run, Offset, Offset)>;
+
+/// As `of_term_changes`, for a sweep. What it cannot check within `requests` counts as forgotten for now. `runs` are
+/// those of the owner's folder.
+pub(super) async fn to_spare(
+    objects: &Objects,
+    now: &MetadataImage,
+    runs: &[Run],
+    change: &TermChange,
+    cleared: &mut Cleared,
+    requests: &mut u64,
+) -> Result<Vec<RemoteRange>, StoreError> {
+    let mut claims = Claims::new(now, &change.before.owner, runs);
+    add_term_changes(objects.store(), &mut claims, std::slice::from_ref(change)).await?;
+    let key = |claim: &Claim| (claim.range.run.clone(), claim.range.from, claim.range.end);
+    let (mut claims, mut spared) = (claims.finish(), Vec::new());
+    claims.retain(|claim| !cleared.contains(&key(claim)));
+    // The broker's other reads count too, which only postpones some checks.
+    let counters = objects.store().counters();
+    let made = || counters.requests(Call::List) + counters.requests(Call::Get);
+    for claims in claims.chunks(AT_ONCE) {
+        if *requests == 0 {
+            spared.extend(claims.iter().map(|claim| claim.range.clone()));
+            continue;
+        }
+        let before = made();
+        let asked: Vec<_> = claims.iter().map(|claim| confirm(objects, now, claim)).collect();
+        for (claim, parts) in claims.iter().zip(join_all(asked).await) {
+            let parts = parts?;
+            cleared.extend(parts.is_empty().then(|| key(claim)));
+            spared.extend(parts.into_iter().map(|part| part.range));
+        }
+        *requests = requests.saturating_sub(made() - before);
+    }
+    Ok(spared)
 }
 
 /// What a sweep of this folder would delete, although a history that the cluster has forgotten still had it.

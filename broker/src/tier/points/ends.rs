@@ -15,9 +15,14 @@ use crate::tier::marks::mark_of;
 use crate::tier::objects::{ObjectError, Objects};
 use crate::tier::paths::run_folder;
 use crate::tier::serving::RemoteObject;
+use crate::tier::store::StoreError;
 
 /// Of one read while transactions or records are counted.
 pub(super) const PIECE_BYTES: u64 = 4 << 20;
+/// A restore or a rebuild lists about so many pages, because an operator waits for it (ADR 140).
+const MOST_PAGES: usize = 2_000;
+/// The pages of one partition are listed one after the other.
+const MOST_PAGES_EACH: usize = 100;
 
 /// Where the operator wants a partition to end.
 #[derive(Clone, Copy, Debug)]
@@ -31,7 +36,10 @@ pub enum WantedEnd {
 
 #[derive(Debug)]
 pub struct Survey {
+    /// Of the offsets that were checked.
     pub size_bytes: u64,
+    /// So many of the restored offsets were not compared with a listing.
+    pub unchecked_offsets: i64,
     /// No object has these offsets.
     pub missing: Vec<RemoteRange>,
     /// The producers whose transactions are open at the end, and get an ABORT. `None`: not counted.
@@ -78,6 +86,67 @@ pub async fn split_batch(
     Ok(first.map(|batch| Offset(batch.base_offset).max(tier.log_start)..Offset(batch.next_offset())))
 }
 
+/// The pages that `survey` may list for each of so many partitions.
+pub fn pages_each(partitions: usize) -> usize {
+    (MOST_PAGES / partitions.max(1)).min(MOST_PAGES_EACH)
+}
+
+/// Compares ranges with new listings while its pages last.
+struct Check<'a> {
+    objects: &'a Objects,
+    pages: usize,
+    checked: Vec<RemoteRange>,
+    missing: Vec<RemoteRange>,
+}
+
+impl Check<'_> {
+    /// The range with the last object comes first, whatever that costs. The oldest follow, because a lifecycle rule
+    /// deletes them first.
+    async fn below(&mut self, tier: &PartitionTier, end: Offset) -> Result<(), StoreError> {
+        let mut rest = &tier.ranges[..tier.ranges.partition_point(|range| range.from < end)];
+        while let Some((range, older)) = rest.split_last() {
+            (rest, self.pages) = (older, self.pages.max(1));
+            let (run, offsets, last) = (&range.run, range.from..range.end, range.end.min(end).plus(-1));
+            let (mut gaps, mut checked_end) =
+                self.objects.first_gaps(run, offsets.clone(), &mut self.pages).await?;
+            if checked_end <= last
+                && self.objects.piece_at(run, last..range.end).await?.is_none_or(|it| it.object.is_none())
+            {
+                (gaps, checked_end) = (self.objects.gaps(run, offsets).await?, range.end);
+            }
+            self.note(range, &gaps, checked_end);
+            if !gaps.iter().any(|gap| gap.start == range.from && last < gap.end) {
+                break;
+            }
+        }
+        for range in rest {
+            let (gaps, checked_end) =
+                self.objects.first_gaps(&range.run, range.from..range.end, &mut self.pages).await?;
+            self.note(range, &gaps, checked_end);
+        }
+        self.missing.sort_by_key(|gap| gap.from);
+        Ok(())
+    }
+
+    /// Returns the end. Any object can have a late timestamp, so this lists all earlier ones.
+    async fn before(&mut self, tier: &PartitionTier, time_ms: i64) -> Result<Offset, ObjectError> {
+        for range in &tier.ranges {
+            let gaps = self.objects.gaps(&range.run, range.from..range.end).await;
+            self.note(range, &gaps.map_err(ObjectError::NotNow)?, range.end);
+            if let Some(end) = first_reaching(self.objects, range, time_ms).await? {
+                return Ok(end);
+            }
+        }
+        Ok(tier.remote_end)
+    }
+
+    fn note(&mut self, range: &RemoteRange, gaps: &[Range<Offset>], checked_end: Offset) {
+        let part = |from, end| RemoteRange { run: range.run.clone(), from, end };
+        self.missing.extend(gaps.iter().map(|gap| part(gap.start, gap.end)));
+        self.checked.push(part(range.from, checked_end));
+    }
+}
+
 /// Ends the partition as wanted. It also ends before missing last objects, because a replica needs the last object to
 /// begin its log. Reads no batch for the count after `count_until`.
 pub async fn survey(
@@ -85,25 +154,18 @@ pub async fn survey(
     partition: &mut RestoredPartition,
     wanted: WantedEnd,
     count_until: Instant,
+    pages: usize,
 ) -> Result<Survey, ObjectError> {
-    let mut survey = Survey { size_bytes: 0, missing: Vec::new(), open: Some(Vec::new()) };
+    let mut survey =
+        Survey { size_bytes: 0, unchecked_offsets: 0, missing: Vec::new(), open: Some(Vec::new()) };
     let Some(tier) = partition.tier.clone() else { return Ok(survey) };
+    let mut check = Check { objects, pages, checked: Vec::new(), missing: Vec::new() };
     let mut wanted_end = if let WantedEnd::At(end) = wanted { end } else { tier.remote_end };
-    for range in &tier.ranges {
-        if range.from >= wanted_end {
-            break;
-        }
-        let gaps = objects.gaps(&range.run, range.from..range.end).await.map_err(ObjectError::NotNow)?;
-        for gap in gaps {
-            survey.missing.push(RemoteRange { run: range.run.clone(), from: gap.start, end: gap.end });
-        }
-        if let WantedEnd::BeforeMs(before_ms) = wanted
-            && let Some(offset) = first_reaching(objects, range, before_ms).await?
-        {
-            wanted_end = offset;
-            break;
-        }
+    match wanted {
+        WantedEnd::BeforeMs(time_ms) => wanted_end = check.before(&tier, time_ms).await?,
+        _ => check.below(&tier, wanted_end).await.map_err(ObjectError::NotNow)?,
     }
+    survey.missing = check.missing;
     survey.missing.retain(|gap| gap.from < wanted_end);
     let Some((end, mark, last)) = last_batch(objects, &tier, &survey.missing, wanted_end).await? else {
         partition.end_after(None);
@@ -112,8 +174,11 @@ pub async fn survey(
     if end < tier.remote_end {
         partition.end_after(Some(mark));
     }
-    for range in tier.ranges_within(tier.log_start, end) {
-        let bytes = objects.size_bytes(&range.run, range.from..range.end).await;
+    survey.unchecked_offsets = end.0 - tier.log_start.0;
+    for range in check.checked {
+        let offsets = range.from.min(end)..range.end.min(end);
+        survey.unchecked_offsets -= offsets.end.0 - offsets.start.0;
+        let bytes = objects.size_bytes(&range.run, offsets).await;
         survey.size_bytes = survey.size_bytes.saturating_add(bytes.map_err(ObjectError::NotNow)?);
     }
     let is_aborted = |first: &Offset| end < tier.remote_end || !tier.committed.contains(first);

@@ -7,6 +7,8 @@ use common::ids::{Offset, TopicIdPartition};
 use common::metadata::MetadataImage;
 use common::metadata::tier::{Owner, Run};
 
+use crate::tier::paths::key_before;
+
 /// What is left of each range. Restored topics share runs with their originals.
 pub(super) struct Unlisted(BTreeMap<Run, Vec<(TopicIdPartition, Range<Offset>)>>);
 
@@ -31,8 +33,17 @@ impl Unlisted {
         }
     }
 
-    /// Where the first gap of each range begins.
-    pub fn gaps(self) -> impl Iterator<Item = (TopicIdPartition, Offset)> {
-        self.0.into_values().flatten().filter(|(_, left)| !left.is_empty()).map(|(id, left)| (id, left.start))
+    /// Where the first gap of each range begins, if that lies between the keys at which the listing began and stopped.
+    pub fn gaps(self, began: Option<&str>, stopped: Option<&str>) -> Vec<(TopicIdPartition, Offset)> {
+        let mut gaps = Vec::new();
+        for (run, ranges) in self.0 {
+            for (id, left) in ranges.into_iter().filter(|(_, left)| !left.is_empty()) {
+                let key = key_before(&run, left.start);
+                if began < Some(key.as_str()) && stopped.is_none_or(|stopped| key.as_str() < stopped) {
+                    gaps.push((id, left.start));
+                }
+            }
+        }
+        gaps
     }
 }
