@@ -1,7 +1,6 @@
 //! What the store does with a request. No key here needs an escape in XML.
 
 use std::fmt::Write as _;
-use std::ops::Bound;
 
 use anyhow::Result;
 use bytes::Bytes;
@@ -125,7 +124,7 @@ fn perform(state: &mut State, call: Call, key: &str, request: &Request) -> Answe
         },
         Call::List => listing(state, request),
         Call::Delete if key.is_empty() => deletions(request, |key| {
-            if state.objects.remove(key).is_none() && state.habits.reports_missing_keys {
+            if state.remove(key).is_none() && state.habits.reports_missing_keys {
                 return format!(
                     "<Error><Code>NoSuchKey</Code><Key>{key}</Key><Message>Key not found</Message></Error>"
                 );
@@ -133,7 +132,7 @@ fn perform(state: &mut State, call: Call, key: &str, request: &Request) -> Answe
             format!("<Deleted><Key>{key}</Key></Deleted>")
         }),
         // Some stores answer so, where Amazon reports success.
-        Call::Delete => match state.objects.remove(key) {
+        Call::Delete => match state.remove(key) {
             Some(_) => Answer { status: 204, headers: String::new(), body: Bytes::new() },
             None => error(404, "NoSuchKey"),
         },
@@ -174,31 +173,31 @@ fn listing(state: &State, request: &Request) -> Answer {
         |name: &str| if state.habits.ignores_parameter == Some(name) { "" } else { request.parameter(name) };
     let (prefix, delimiter) = (parameter("prefix"), parameter("delimiter"));
     let after = parameter("continuation-token").max(parameter("start-after"));
-    let from = if after < prefix { Bound::Included(prefix) } else { Bound::Excluded(after) };
     let mut room =
         request.parameter("max-keys").parse().unwrap_or(usize::MAX).min(state.page_keys.unwrap_or(1_000));
     let (mut objects, mut folders, mut token) = (String::new(), String::new(), String::new());
-    let (mut last_key, mut last_folder) = (after, None);
-    let candidates = state.objects.range::<str, _>((from, Bound::Unbounded));
-    for (key, object) in candidates.take_while(|(key, _)| key.starts_with(prefix)) {
-        let inside = key[prefix.len()..].find(delimiter).filter(|_| !delimiter.is_empty());
-        let folder = inside.map(|at| &key[..prefix.len() + at + delimiter.len()]);
-        if folder.is_none() || folder != last_folder {
-            if room == 0 {
-                token = format!("<NextContinuationToken>{last_key}</NextContinuationToken>");
-                break;
-            }
-            room -= 1;
-            let (size, modified) = (object.bytes.len(), humantime::format_rfc3339_millis(object.modified));
-            _ = match folder {
-                Some(folder) => write!(folders, "<CommonPrefixes><Prefix>{folder}</Prefix></CommonPrefixes>"),
-                None => write!(
-                    objects,
-                    "<Contents><Key>{key}</Key><LastModified>{modified}</LastModified><Size>{size}</Size></Contents>"
-                ),
-            };
+    let mut last_key = after.max(prefix).to_owned();
+    while let Some((key, size, modified)) =
+        state.entry_after(&last_key).filter(|(key, ..)| key.starts_with(prefix))
+    {
+        if room == 0 {
+            token = format!("<NextContinuationToken>{last_key}</NextContinuationToken>");
+            break;
         }
-        (last_key, last_folder) = (key.as_str(), folder);
+        room -= 1;
+        if let Some(at) = key[prefix.len()..].find(delimiter).filter(|_| !delimiter.is_empty()) {
+            let folder = &key[..prefix.len() + at + delimiter.len()];
+            _ = write!(folders, "<CommonPrefixes><Prefix>{folder}</Prefix></CommonPrefixes>");
+            // This sorts behind all keys of the folder.
+            last_key = format!("{folder}~");
+        } else {
+            let modified = humantime::format_rfc3339_millis(modified);
+            _ = write!(
+                objects,
+                "<Contents><Key>{key}</Key><LastModified>{modified}</LastModified><Size>{size}</Size></Contents>"
+            );
+            last_key = key;
+        }
     }
     let truncated = format!("<IsTruncated>{}</IsTruncated>", !token.is_empty());
     xml(200, format!("<ListBucketResult>{truncated}{token}{objects}{folders}</ListBucketResult>"))

@@ -6,7 +6,8 @@ mod habits;
 mod http;
 mod signature;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
@@ -31,6 +32,9 @@ pub const PREFIX: &str = "kagami/";
 pub const REGION: &str = "us-east-1";
 pub const KEY_ID: &str = "kagami";
 pub const SECRET: &str = "canary-of-the-store";
+
+/// The size of each object of `S3::imagine`.
+pub const IMAGINED_BYTES: usize = 1_000;
 
 /// Objects of 64 KiB, and intervals of at most a second.
 const TIERING: &[(&str, &str)] = &[
@@ -113,10 +117,28 @@ struct HeldPut {
     released: CancellationToken,
 }
 
+type NextKey = Box<dyn Fn(&str) -> Option<String> + Send>;
+
+struct Imagined {
+    next_key: NextKey,
+    deleted: BTreeSet<String>,
+}
+
+impl Imagined {
+    fn after(&self, full_key: &str) -> Option<String> {
+        let mut key = (self.next_key)(&relative(full_key))?;
+        while self.deleted.contains(&key) {
+            key = (self.next_key)(&key)?;
+        }
+        Some(full(&key))
+    }
+}
+
 #[derive(Default)]
 struct State {
     /// By their full keys.
     objects: BTreeMap<String, Object>,
+    imagined: Option<Imagined>,
     habits: Habits,
     rules: Vec<Rule>,
     healed: CancellationToken,
@@ -130,6 +152,21 @@ struct State {
 }
 
 impl State {
+    /// The next full key, with the size and the time of its object.
+    fn entry_after(&self, full_key: &str) -> Option<(String, usize, SystemTime)> {
+        let stored = self.objects.range::<str, _>((Bound::Excluded(full_key), Bound::Unbounded)).next();
+        let stored = stored.map(|(key, object)| (key.clone(), object.bytes.len(), object.modified));
+        let imagined = self.imagined.as_ref().and_then(|imagined| imagined.after(full_key));
+        stored.into_iter().chain(imagined.map(|key| (key, IMAGINED_BYTES, SystemTime::UNIX_EPOCH))).min()
+    }
+
+    fn remove(&mut self, full_key: &str) -> Option<Object> {
+        if let Some(imagined) = &mut self.imagined {
+            imagined.deleted.insert(relative(full_key));
+        }
+        self.objects.remove(full_key)
+    }
+
     fn store(&mut self, full_key: String, bytes: Bytes) {
         self.objects.insert(full_key, Object { bytes, modified: SystemTime::now() });
     }
@@ -203,6 +240,18 @@ impl S3 {
     /// A cluster that can tier to this server, with small objects and short intervals. A later `with` wins.
     pub fn tiering(&self, spec: ClusterSpec) -> ClusterSpec {
         with_tiering(spec, self.properties())
+    }
+
+    /// Adds objects that take no memory. They can be listed and deleted, but not read. `next_key` gives the first one
+    /// behind any key.
+    pub fn imagine(&self, next_key: impl Fn(&str) -> Option<String> + Send + 'static) {
+        self.state.lock().imagined =
+            Some(Imagined { next_key: Box::new(next_key), deleted: BTreeSet::new() });
+    }
+
+    /// The keys whose deletion was requested since `imagine`.
+    pub fn deleted(&self) -> BTreeSet<String> {
+        self.state.lock().imagined.as_ref().map(|imagined| imagined.deleted.clone()).unwrap_or_default()
     }
 
     pub fn set_habits(&self, habits: Habits) {
