@@ -13,6 +13,7 @@ mod restore_chains;
 mod restore_ends;
 mod restore_groups;
 mod restore_topic;
+mod restore_warnings;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -17,10 +17,12 @@ use tokio::time::Instant;
 use tracing::info;
 
 use super::restore_ends::{older_behind, survey_all, wanted_ends};
+use super::restore_warnings::of_late_partitions;
 use super::{Refusal, find_point, objects, propose, restore_chains, time_limit};
 use crate::api::BrokerContext;
 use crate::tier::paths::run_folder;
 use crate::tier::points::ends::Survey;
+use crate::tier::points::format::Summary;
 use crate::tier::points::older::Search;
 use crate::tier::points::reading::StoredPoint;
 
@@ -59,12 +61,13 @@ pub(super) async fn handle(
     };
     let objects = objects(broker)?;
     let point = StoredPoint::open(objects.store(), &name).await?;
-    let time_ms = point.summary().await?.written_ms;
+    let Summary { written_ms: time_ms, moment, .. } = point.summary().await?;
     let snapshot = point.snapshot().await?;
     let saved = snapshot.topic(topic).filter(|saved| snapshot.is_saved(saved.id));
     let saved = saved.ok_or_else(|| no_records(topic, name.offset, ""))?;
     let mut restore = TopicRestore::of(&snapshot, saved, new_name, new_id);
     restore.acls = acls(broker, &snapshot, saved, new_name)?;
+    let late = moment.and_then(|moment| of_late_partitions(&moment, saved.id, &restore.partitions));
     drop(snapshot);
     restore.replication_factor = restore
         .replication_factor
@@ -89,7 +92,12 @@ pub(super) async fn handle(
         time_ms,
         older: Some(older),
         acls: Some(restore.acls.iter().map(|acl| acl.to_string().into()).collect()),
-        warnings: Vec::from_iter(needs_level.then(|| NEEDS_LEVEL.into())),
+        warnings: needs_level
+            .then(|| NEEDS_LEVEL.to_owned())
+            .into_iter()
+            .chain(late)
+            .map(Into::into)
+            .collect(),
         ..report(&restore, surveys)
     };
     if !restore.partitions.iter().any(|it| it.saved().is_some_and(PartitionTier::has_ranges)) {
@@ -172,8 +180,8 @@ fn report(restore: &TopicRestore, surveys: Vec<Survey>) -> RestoreTopicResponse 
     let mut response = RestoreTopicResponse { partitions: partitions.collect(), ..Default::default() };
     let (mut producers, mut is_counted) = (BTreeSet::new(), true);
     for chain in restore.partitions.iter().filter_map(|it| it.chain.as_ref()) {
-        let size_bytes = chain.first_bytes.saturating_add(chain.later_bytes);
-        response.size_bytes = response.size_bytes.saturating_add_unsigned(size_bytes);
+        response.size_bytes = response.size_bytes.saturating_add_unsigned(chain.size_bytes());
+        response.loads = true;
         // Only the leader that loads all batches finds the open transactions.
         is_counted = false;
     }
