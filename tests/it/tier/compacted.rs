@@ -1,5 +1,7 @@
 //! Compacted topics are in the restore points, and come back with each key's last committed value.
 
+mod losses;
+
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -16,10 +18,12 @@ use super::rebuilding::rebuild;
 use super::restoring::{await_fresh_point, await_gone, await_point, await_window, kagami, start};
 use super::{EVICTING, configure, spec};
 use crate::http_api::{self, Api};
+use crate::mirror::await_config;
 use crate::recovery::{DR, Stage};
-use crate::support::{LIMIT, Side, Wanted, keyed, records_of, values};
+use crate::support::{LIMIT, Side, TOPIC_RESOURCE, Wanted, keyed, records_of, values};
 
 const KEY: &str = "remote.log.backup.compacted.enable";
+const SCRUB_INTERVAL: &str = "log.scrub.interval.ms";
 const TABLE: &str = "table";
 const COMPACT: (&str, &str) = ("cleanup.policy", "compact");
 const EAGERLY_CLEANED: &[(&str, &str)] =
@@ -235,10 +239,39 @@ async fn the_points_after_a_truncation_have_the_values_of_the_source() -> Result
 }
 
 #[tokio::test]
+async fn a_copy_stays_in_complete_points_after_its_source_has_stopped_compacting_it_or_has_deleted_it()
+-> Result<()> {
+    let s3 = S3::start()?;
+    let mut stage = Stage::start(ClusterSpec::new(1, 1), backing_up(spec(&s3, 1))).await?;
+    let (Stage { sites, paris, berlin }, mut journal) = (&mut stage, Journal::default());
+    paris.client.create_topic(TABLE, 1, 1, &[COMPACT]).await?;
+    journal.fill(paris, 10).await?;
+    berlin.create_mirror(DR, &sites.far_address(PARIS)).await?;
+    berlin.add(DR, TABLE).await?;
+    berlin.await_end(TABLE, 0, 10).await?;
+    await_saved(berlin).await?;
+
+    configure(paris, TABLE, COMPACT.0, "delete").await?;
+    await_config(berlin, TOPIC_RESOURCE, TABLE, COMPACT.0, "delete").await?;
+    journal.fill(paris, 3).await?;
+    berlin.await_end(TABLE, 0, 13).await?;
+    paris.delete_topic(TABLE).await?;
+    let status = super::forgotten::await_status(berlin, "source_deleted").await?.to_string();
+    ensure!(!status.contains("not_in_backup") && !status.contains("not_tiered"), "{status}");
+    await_fresh_point(&s3, "/points/").await?;
+    let earlier = await_saved(berlin).await?;
+    let is_wanted =
+        |point: &Value| point["point"].as_i64() > Some(earlier) && point["moment"]["complete"] == true;
+    let point = await_point(berlin, TABLE, is_wanted).await?["point"].as_i64().context("no id")?;
+    assert_eq!(table_of(berlin, &restore(berlin, point).await?).await?, journal.below(i64::MAX));
+    Ok(())
+}
+
+#[tokio::test]
 async fn the_status_names_what_a_rebuild_would_lack_and_the_sweep_keeps_only_the_present_chain() -> Result<()>
 {
     let s3 = S3::start()?;
-    let off = backing_up(s3.tiering(http_api::spec(1))).with(KEY, "false");
+    let off = backing_up(s3.tiering(http_api::spec(1))).with(KEY, "false").with(SCRUB_INTERVAL, "500");
     let off = off.with("remote.log.restore.window.ms", "3000").with("log.remote.upload.deadline.ms", "200");
     let (mut side, mut journal) = (Side::start(off).await?, Journal::default());
     side.client.create_topic(TABLE, 1, 1, &[COMPACT]).await?;
@@ -304,7 +337,16 @@ async fn a_new_leader_continues_the_chain_and_no_replica_serves_a_part_of_it() -
         .await?;
     ensure!(refused.to_string().contains("is compacted"), "{refused}");
     [1, 2].into_iter().try_for_each(|broker| side.faults(broker).hold("tier.chain.load"))?;
-    api.expect(200, route, json!({"as": "old", "point": point})).await?;
+    assert_eq!(api.expect(200, route, json!({"as": "old", "point": point})).await?["loads"], true);
+    let line = format!(
+        "topic restore --bootstrap-server {} --topic table --as other --point {point}",
+        side.bootstrap()
+    );
+    let told = side.kagami(&Vec::from_iter(line.split(' '))).await?;
+    ensure!(told.contains("Consumers can read it when its leaders have downloaded it"), "{told}");
+    let status = super::forgotten::await_status(&side, "still being downloaded").await?;
+    ensure!(status["healthy"] == false, "{status}");
+    api.get_until("/v1/status", |status| status.to_string().contains("still being downloaded")).await?;
     let loader = side.leader("old", 0).await?;
     side.faults(loader).reached("tier.chain.load").await?;
     let early = side.client.another().fetch("old", 0, 0, true).await;

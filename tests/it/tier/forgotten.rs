@@ -139,7 +139,7 @@ fn remove_footer(s3: &S3, point: &str) -> Result<()> {
     Ok(())
 }
 
-async fn restore(side: &Side, backup: &str, brokers: &str) -> Result<()> {
+pub(super) async fn restore(side: &Side, backup: &str, brokers: &str) -> Result<()> {
     fs::remove_dir_all(side.cluster.data_directory(101))?;
     let config = side.cluster.properties(101).display();
     let line = format!("storage format --config {config} --keep 101 --restore {backup} {brokers}");
@@ -152,7 +152,7 @@ async fn status(side: &Side) -> Result<Value> {
     serde_json::from_str(&output).with_context(|| format!("{output}{errors}"))
 }
 
-async fn await_status(side: &Side, words: &str) -> Result<Value> {
+pub(super) async fn await_status(side: &Side, words: &str) -> Result<Value> {
     eventually(words, LIMIT, || async {
         let status = status(side).await?;
         ensure!(status["findings"].to_string().contains(words), "{}", status["findings"]);
@@ -161,7 +161,7 @@ async fn await_status(side: &Side, words: &str) -> Result<Value> {
     .await
 }
 
-async fn await_no_finding(side: &Side) -> Result<()> {
+pub(super) async fn await_no_finding(side: &Side) -> Result<()> {
     eventually("a status without findings", LIMIT, || async {
         let status = status(side).await?;
         // The disk of the machine that runs the test may be nearly full.
@@ -173,7 +173,7 @@ async fn await_no_finding(side: &Side) -> Result<()> {
 }
 
 /// Runs the advised command that has this word. After a dry run, it repeats the command with `--yes`.
-async fn follow_advice(side: &Side, status: &Value, word: &str) -> Result<()> {
+pub(super) async fn follow_advice(side: &Side, status: &Value, word: &str) -> Result<()> {
     let findings = status["findings"].as_array().into_iter().flatten();
     let mut commands = findings.flat_map(|found| found["remedy"].as_array().into_iter().flatten());
     let advised = commands.find_map(|it| it["arguments"].as_array().filter(|all| all.contains(&json!(word))));

@@ -223,6 +223,9 @@ async fn no_complete_point_has_a_record_without_the_key_that_it_needs() -> Resul
     let torn = application.write_until(&mut side, |point, keys| end_of(point) > keys).await?;
     let mut named = torn["moment"]["partitions"].as_array().into_iter().flatten();
     ensure!(named.any(|it| it["topic"] == SCHEMAS && it["late"] == true), "{torn}");
+    let line = format!("topic restore --topic {SCHEMAS} --as torn --dry-run --point {}", torn["point"]);
+    let (_, told) = kagami(&side, &line).await?;
+    ensure!(told["restore"]["warnings"].to_string().contains("were late for the point"), "{told}");
 
     s3.heal();
     let whole =

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use common::process::clock::{Clock, SystemClock};
 use futures::future::join_all;
 use protocol::record_batch::BatchBuilder;
 use tokio::time::{Instant, timeout};
@@ -12,10 +13,11 @@ use tokio::time::{Instant, timeout};
 use crate::client::{Client, error_name};
 use crate::eventually::eventually;
 use crate::group_offset::GroupOffset;
-use crate::transactional::batch_of;
 
 pub const ORDERS: &str = "shop-orders";
 pub const MAILS: &str = "shop-mails";
+/// Compacted. Only the mishaps that need it create it.
+pub const PRICES: &str = "shop-prices";
 pub const BILLING: GroupOffset<'static> = GroupOffset { group: "shop-billing", topic: ORDERS };
 const BATCH_RECORDS: i64 = 5;
 /// A mishap may block the writes, for example those at a strict source.
@@ -79,7 +81,11 @@ impl Load {
     async fn write(&self, (topic, index): Partition) -> Result<Vec<(i64, String)>> {
         let values =
             Vec::from_iter((0..BATCH_RECORDS).map(|n| format!("{topic}/{index}/{}/{n}", self.rounds)));
-        let batch = batch_of(BatchBuilder::new(), &values);
+        let (mut batch, now_ms) = (BatchBuilder::new(), SystemClock::new().now_ms());
+        for value in values.iter().map(String::as_bytes) {
+            batch.push(now_ms, (topic == PRICES).then_some(value), Some(value), &[]);
+        }
+        let batch = batch.build();
         let base_offset = eventually(&format!("a write to {topic}-{index}"), PATIENCE, || async {
             let (mut client, timeout_ms) = (self.client.another(), PATIENCE.as_millis().try_into()?);
             let produced = client.produce_with(topic, index, batch.clone(), -1, timeout_ms).await?;

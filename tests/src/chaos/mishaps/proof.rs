@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde_json::json;
 use tokio::process::Command;
 
-use super::load::{BILLING, ORDERS};
+use super::load::{BILLING, ORDERS, PRICES};
 use super::scene::{LIMIT, Scene, kill_all};
 use crate::acls::SASL;
 use crate::eventually::eventually;
@@ -33,7 +33,11 @@ struct Seen {
 pub async fn fail_over(scene: &mut Scene) -> Result<()> {
     scene.sites.set_link(Link::Refused);
     if scene.setup.tiered {
-        restore_newest_point(scene).await.context("the backup")?;
+        for topic in
+            [ORDERS, PRICES].into_iter().filter(|topic| scene.load.records.contains_key(&(*topic, 0)))
+        {
+            restore_newest_point(scene, topic).await.with_context(|| format!("the backup of {topic}"))?;
+        }
     }
     if scene.setup.strict {
         // A strict source should acknowledge none of these writes. The standby must have each one that it does.
@@ -74,12 +78,12 @@ fn ensure_complete(
 }
 
 /// The newest records may still wait for their upload, and then for the next point. Returns the id of that point.
-pub async fn await_complete_point(scene: &Scene) -> Result<i64> {
-    let last = scene.load.records[&(ORDERS, 0)].keys().next_back().copied();
+pub async fn await_complete_point(scene: &Scene, topic: &'static str) -> Result<i64> {
+    let last = scene.load.records[&(topic, 0)].keys().next_back().copied();
     eventually("a restore point with all records", LIMIT / 3, || async {
         tokio::time::sleep(Duration::from_millis(200)).await;
         let (_, listed) =
-            scene.sites.json(&format!("remote points --cluster berlin --topic {ORDERS}")).await?;
+            scene.sites.json(&format!("remote points --cluster berlin --topic {topic}")).await?;
         let newest = listed["points"].as_array().and_then(|all| all.last()).context(listed.to_string())?;
         ensure!(
             newest["topic"]["partitions"][0]["end"].as_i64() > last,
@@ -90,12 +94,11 @@ pub async fn await_complete_point(scene: &Scene) -> Result<i64> {
     .await
 }
 
-async fn restore_newest_point(scene: &Scene) -> Result<()> {
-    let (point, acknowledged) = (await_complete_point(scene).await?, &scene.load.records[&(ORDERS, 0)]);
-    scene
-        .kagami(BERLIN, &format!("topic restore --topic {ORDERS} --as {RESTORED} --point {point} --yes"))
-        .await?;
-    let restored = read_to_end(&mut scene.client(BERLIN)?, RESTORED, 0).await?;
+async fn restore_newest_point(scene: &Scene, topic: &'static str) -> Result<()> {
+    let (point, acknowledged) = (await_complete_point(scene, topic).await?, &scene.load.records[&(topic, 0)]);
+    let name = format!("{RESTORED}-{topic}");
+    scene.kagami(BERLIN, &format!("topic restore --topic {topic} --as {name} --point {point} --yes")).await?;
+    let restored = read_to_end(&mut scene.client(BERLIN)?, &name, 0).await?;
     ensure_complete("the restored topic", acknowledged, &restored.into_iter().collect())
 }
 

@@ -228,7 +228,10 @@ fn standby_spec(setup: Setup, store: &S3) -> SecuredSpec {
         .with("mirror.bootstrap.wait.ms", "1000")
         .with("mirror.failed.retry.max.backoff.ms", "2000");
     if setup.tiered {
-        spec.cluster = store.tiering(spec.cluster).with("log.remote.storage.enable", "true");
+        spec.cluster = store
+            .tiering(spec.cluster)
+            .with("log.remote.storage.enable", "true")
+            .with("remote.log.backup.compacted.enable", "true");
     }
     spec
 }

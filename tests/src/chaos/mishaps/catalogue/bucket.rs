@@ -6,12 +6,12 @@ use anyhow::{Context, Result};
 
 use super::Need::{IdleSource, Tiered};
 use super::{Mishap, Step, harmful, harmless};
-use crate::chaos::mishaps::load::ORDERS;
+use crate::chaos::mishaps::load::{ORDERS, PRICES};
 use crate::chaos::mishaps::proof::await_complete_point;
 use crate::chaos::mishaps::scene::{LIMIT, Scene};
 use crate::client::{EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD};
 use crate::s3::{Call, Fault, Rule};
-use crate::sites::BERLIN;
+use crate::sites::{BERLIN, PARIS};
 
 const LOGS: &str = "/logs/";
 const POINTS: &str = "/points/";
@@ -42,6 +42,14 @@ pub const MISHAPS: &[Mishap] = &[
         step!(|scene| evict(scene).await.and_then(|[oldest, _]| damage(scene, oldest, 100))),
     ),
     of_idle_bucket(
+        "compacted-object-damaged",
+        step!(|scene| compacted_object(scene).await.and_then(|key| damage(scene, key, 100))),
+    ),
+    of_idle_bucket(
+        "compacted-object-archived",
+        step!(|scene| compacted_object(scene).await.and_then(|key| refuse(scene, ARCHIVED, Call::Get, &key))),
+    ),
+    of_idle_bucket(
         "restore-point-deleted",
         step!(|scene| newest_point(scene).await.and_then(|key| lose(scene, key))),
     ),
@@ -66,7 +74,7 @@ pub const MISHAPS: &[Mishap] = &[
     of_bucket(
         "owner-object-lost",
         step!(|scene| {
-            await_complete_point(scene).await?;
+            await_complete_point(scene, ORDERS).await?;
             let key = scene.store.keys("/owner").pop().context("the bucket has no owner")?;
             lose(scene, key)
         }),
@@ -74,7 +82,7 @@ pub const MISHAPS: &[Mishap] = &[
     harmful(
         "tiering-turned-off",
         step!(|scene| {
-            await_complete_point(scene).await?;
+            await_complete_point(scene, ORDERS).await?;
             set_tiering(scene, false).await
         }),
         step!(|scene| set_tiering(scene, true).await),
@@ -128,7 +136,7 @@ async fn set_tiering(scene: &Scene, is_on: bool) -> Result<()> {
 }
 
 async fn newest_point(scene: &Scene) -> Result<String> {
-    await_complete_point(scene).await?;
+    await_complete_point(scene, ORDERS).await?;
     scene.store.keys(POINTS).pop().context("the bucket has no restore point")
 }
 
@@ -144,8 +152,22 @@ async fn evict(scene: &mut Scene) -> Result<[String; 2]> {
         standby.await_offset(ORDERS, 1, EARLIEST_PENDING_UPLOAD, end, LIMIT).await?;
     }
     standby.await_offset(ORDERS, 1, EARLIEST_LOCAL, end, LIMIT).await?;
+    oldest_and_newest(scene, ORDERS, 1)
+}
+
+async fn compacted_object(scene: &mut Scene) -> Result<String> {
+    if !scene.load.partitions.contains(&(PRICES, 0)) {
+        scene.client(PARIS)?.create_topic(PRICES, 1, 1, &[("cleanup.policy", "compact")]).await?;
+        scene.load.partitions.push((PRICES, 0));
+    }
+    scene.load.work().await?;
+    await_complete_point(scene, PRICES).await?;
+    oldest_and_newest(scene, PRICES, 0).map(|[_, newest]| newest)
+}
+
+fn oldest_and_newest(scene: &Scene, topic: &str, partition: i32) -> Result<[String; 2]> {
     // A key does not name its partition, but each value does.
-    let mark = format!("{ORDERS}/1/");
+    let mark = format!("{topic}/{partition}/");
     let mut keys = scene.store.keys(LOGS);
     keys.retain(|key| {
         scene.store.object(key).is_some_and(|bytes| String::from_utf8_lossy(&bytes).contains(&mark))
