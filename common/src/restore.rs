@@ -124,7 +124,7 @@ pub fn topic_value(asked: &RestoreTopicRequest, told: &RestoreTopicResponse) -> 
         "open_transactions": known(i64::from(told.open_transactions)),
         "older": told.older.as_ref().map(|older| Value::from_iter(older.iter().map(older_value))),
         "acls": told.acls.as_deref().map(texts_value), "warnings": texts_value(&told.warnings),
-        "loads": told.loads,
+        "loads": told.loads, "unchecked_offsets": told.unchecked_offsets,
     })
 }
 

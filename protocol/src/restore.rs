@@ -132,6 +132,8 @@ structure! {
         12 => warnings: Vec<StrBytes>,
         /// The topic is compacted, so each leader downloads its log before it serves.
         13 => loads: bool,
+        /// So many offsets were not compared with the bucket. Neither `missing` nor `size_bytes` covers them.
+        14 => unchecked_offsets: i64,
     }
 
     /// Records from before `before_ms` that lie behind the restored end of a partition.

@@ -136,7 +136,9 @@ fn show(request: &RestoreTopicRequest, told: &RestoreTopicResponse, cluster: &st
     let all = total(told.partitions.iter().map(|span| span.end.saturating_sub(span.start)));
     let (in_partitions, size) =
         (count(told.partitions.len(), "partition"), bytes(told.size_bytes.unsigned_abs()));
-    println!("  Records        {} in {in_partitions}, about {size}", count(all, "offset"));
+    let is_checked = told.unchecked_offsets <= 0;
+    let about = if is_checked { "about" } else { "at least" };
+    println!("  Records        {} in {in_partitions}, {about} {size}", count(all, "offset"));
     println!("  By partition   {}", partitions(&told.partitions));
     let transactions = match told.open_transactions {
         ..0 => "not counted. Those that are open at the end of a partition will be aborted there".to_owned(),
@@ -149,7 +151,12 @@ fn show(request: &RestoreTopicRequest, told: &RestoreTopicResponse, cluster: &st
     println!("  Retention      unlimited, until you set retention.ms or delete the topic");
     show_acls(told);
     let lacks_no_older = request.before_ms < 0 || told.older.as_ref().is_some_and(Vec::is_empty);
-    if told.missing.is_empty() && lacks_no_older {
+    if !is_checked {
+        println!("  Not checked    {}", count(told.unchecked_offsets, "offset"));
+        println!(
+            "                 The new leaders look for their objects, and `kagami status` reports lost ones."
+        );
+    } else if told.missing.is_empty() && lacks_no_older {
         println!("  Missing        nothing");
     }
     for missing in &told.missing {
