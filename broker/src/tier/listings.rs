@@ -68,6 +68,8 @@ pub(super) struct RunIndex {
     stretches: Vec<Stretch>,
     /// What the last leaps have found, the oldest first.
     leaps: Vec<Stretch>,
+    /// The average of the objects that were listed last. 0: there were none.
+    offsets_per_object: i64,
     /// Where the listing goes on. It lies below the end if an object reaches beyond the end.
     pub resume_from: Offset,
     /// On the monotonic clock.
@@ -79,6 +81,7 @@ impl RunIndex {
         Arc::new(RunIndex {
             stretches: Vec::new(),
             leaps: Vec::new(),
+            offsets_per_object: 0,
             resume_from: Offset::ZERO,
             begun_ms: now_ms,
         })
@@ -98,10 +101,8 @@ impl RunIndex {
 
     /// How many offsets before this one a leap begins, judged by the last objects. `None`: the offset is near.
     pub fn leap_margin(&self, offset: Offset) -> Option<i64> {
-        let last = self.stretches.last()?;
-        let per_piece = (last.offsets.end.0 - last.offsets.start.0) / last.pieces as i64;
-        let is_far = (offset.0 - last.offsets.end.0) / per_piece.max(1) > SHORTEST_LEAP_PIECES;
-        is_far.then(|| per_piece.max(1) * LEAP_MARGIN_PIECES)
+        let objects_between = (offset.0 - self.end().0).checked_div(self.offsets_per_object)?;
+        (objects_between > SHORTEST_LEAP_PIECES).then(|| self.offsets_per_object * LEAP_MARGIN_PIECES)
     }
 
     fn bytes(&self) -> usize {
@@ -156,6 +157,9 @@ impl Listings {
     /// `listed` begins at the end of `index`. The caller goes on with the result, whatever the cache keeps.
     pub fn extend(&mut self, run: &Run, index: &RunIndex, listed: &Listed) -> Arc<RunIndex> {
         let mut index = RunIndex { resume_from: listed.resume_from, ..index.clone() };
+        let names = || listed.pieces.iter().filter_map(|piece| Some(piece.object?.name));
+        let offsets = names().map(|name| name.end.0 - name.first.0).fold(0, i64::saturating_add);
+        index.offsets_per_object = offsets / names().count().max(1) as i64;
         for pieces in listed.pieces.chunks(STRETCH_PIECES) {
             let Some(mut stretch) = Stretch::of(pieces) else { continue };
             match index.stretches.pop_if(|last| last.pieces + pieces.len() <= STRETCH_PIECES) {

@@ -173,8 +173,8 @@ fn listing(state: &State, request: &Request) -> Answer {
         |name: &str| if state.habits.ignores_parameter == Some(name) { "" } else { request.parameter(name) };
     let (prefix, delimiter) = (parameter("prefix"), parameter("delimiter"));
     let after = parameter("continuation-token").max(parameter("start-after"));
-    let mut room =
-        request.parameter("max-keys").parse().unwrap_or(usize::MAX).min(state.page_keys.unwrap_or(1_000));
+    let page_keys = state.page_objects.filter(|_| delimiter.is_empty()).or(state.page_keys).unwrap_or(1_000);
+    let mut room = request.parameter("max-keys").parse().unwrap_or(usize::MAX).min(page_keys);
     let (mut objects, mut folders, mut token) = (String::new(), String::new(), String::new());
     let mut last_key = after.max(prefix).to_owned();
     while let Some((key, size, modified)) =

@@ -146,6 +146,7 @@ struct State {
     delay: Duration,
     bytes_per_second: Option<u64>,
     page_keys: Option<usize>,
+    page_objects: Option<usize>,
     /// Each call with a valid signature, and what the rules look at.
     requests: Vec<(Call, String)>,
     connections: usize,
@@ -297,6 +298,11 @@ impl S3 {
     /// In place of 1,000.
     pub fn set_page_keys(&self, keys: usize) {
         self.state.lock().page_keys = Some(keys);
+    }
+
+    /// As `set_page_keys`, but a listing of folders keeps its long pages.
+    pub fn set_page_objects(&self, objects: usize) {
+        self.state.lock().page_objects = Some(objects);
     }
 
     /// Since the start, with those that met a fault. `key_part` is as in `Rule::keys_with`.
