@@ -32,7 +32,7 @@ use crate::tier::ownership::{OwnerCheck, OwnerProblem};
 use crate::tier::points::format::{self, MOST_SECTION_BYTES, PointName, Summary, TieredTopic};
 use crate::tier::points::needs_of;
 use crate::tier::points::release::MISSED_POINTS;
-use crate::tier::points::sweeping::{self, Deleted, SweepError};
+use crate::tier::points::sweeping::{Deleted, MOST_REQUESTS, SweepError, Sweeper};
 use crate::tier::store::StoreError;
 
 const PARTITIONS_AT_ONCE: usize = 16;
@@ -216,11 +216,12 @@ async fn keep_sweeping(broker: &BrokerContext) -> Rest {
     let tiering = broker.config.current().tiering.clone();
     let interval = Duration::from_millis(tiering.sweep_interval_ms);
     let mut pause = FIRST_SWEEP_PAUSE.min(interval);
+    let mut sweeper = Sweeper::new(MOST_REQUESTS);
     // Brokers that restart often must still sweep.
     sleep(interval.min(Duration::from_millis(tiering.restore_interval_ms))).await;
     loop {
         let (before, mut deleted) = (broker.metadata.image(), Deleted::default());
-        let swept = sweep(broker, &before, &mut deleted).await;
+        let swept = sweep(broker, &mut sweeper, &before, &mut deleted).await;
         if deleted.objects > 0 {
             info!(objects = deleted.objects, bytes = deleted.bytes, "the sweep has deleted objects");
         }
@@ -240,12 +241,17 @@ async fn keep_sweeping(broker: &BrokerContext) -> Rest {
     }
 }
 
-async fn sweep(broker: &BrokerContext, image: &MetadataImage, deleted: &mut Deleted) -> Result<bool, String> {
+async fn sweep(
+    broker: &BrokerContext,
+    sweeper: &mut Sweeper,
+    image: &MetadataImage,
+    deleted: &mut Deleted,
+) -> Result<bool, String> {
     broker.replicas.tiering().ownership.check(image).map_err(|problem| problem.to_string())?;
     let objects = objects(broker).map_err(|refusal| refusal.why)?;
     let Some(owner) = image.tiers.confirmed_owner() else { return Ok(false) };
     let mut gaps = Vec::new();
-    let swept = sweeping::sweep(&objects, &broker.metadata, owner, deleted, &mut gaps).await;
+    let swept = sweeper.sweep(&objects, &broker.metadata, owner, deleted, &mut gaps).await;
     for gaps in gaps.chunks(PARTITIONS_AT_ONCE) {
         let asked: Vec<_> =
             gaps.iter().map(|(id, offset)| broker.replicas.suspect_at_leader(*id, *offset)).collect();
