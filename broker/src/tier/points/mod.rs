@@ -24,6 +24,7 @@ pub mod rebuild;
 pub mod rehearsals;
 pub mod release;
 mod sweep;
+mod sweep_position;
 pub mod sweeping;
 mod unlisted;
 pub mod writing;
