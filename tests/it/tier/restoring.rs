@@ -467,3 +467,47 @@ async fn a_sweep_that_has_met_another_history_goes_on_after_a_restore_and_an_ado
     assert_eq!(committed_from(&mut side, TOPIC, 80).await?, kept);
     Ok(())
 }
+
+#[tokio::test]
+async fn a_restore_counts_what_it_has_not_checked_and_the_new_leader_finds_the_loss_there() -> Result<()> {
+    let s3 = S3::start()?;
+    let spec = s3.tiering(http_api::spec(1)).with("log.retention.check.interval.ms", "200");
+    let mut side = Side::start(spec).await?;
+    side.client.create_topic(TOPIC, 1, 1, EVICTING).await?;
+    for _ in 0..120 {
+        side.write(TOPIC, 0, batch(&["x".repeat(65_536)])).await?;
+    }
+    fill_and_evict(&mut side, TOPIC, "first run", 1).await?;
+    for run in ["second run", "third run"] {
+        side.stop(1)?;
+        start(&mut side, &[1]).await?;
+        fill_and_evict(&mut side, TOPIC, run, 1).await?;
+    }
+    let point = await_point(&side, TOPIC, |point| point["topic"]["offsets"] == 150).await?["point"].take();
+    s3.delete(s3.keys("/logs/").get(115).context("too few objects")?)?;
+    s3.set_page_objects(2);
+
+    let line = format!(
+        "topic restore --topic orders --as again --point {point} --dry-run --bootstrap-server {}",
+        side.bootstrap()
+    );
+    let preview = side.kagami(&Vec::from_iter(line.split(' '))).await?;
+    ensure!(preview.contains("Not checked") && !preview.contains("Missing"), "{preview}");
+    let machines = kagami_tests::rebuild::machines(s3.tiering(ClusterSpec::new(1, 1)))?;
+    let rebuilt = kagami_tests::rebuild::report(&machines, &["--dry-run"])?;
+    let (api, asked) = (Api::of(&side.cluster, 101), json!({"as": "again", "point": point}));
+    let restored = api.expect(200, "POST /v1/topics/orders/restore", asked).await?;
+    for told in [&restored, &rebuilt["rebuilt"]] {
+        ensure!(
+            told["unchecked_offsets"].as_i64().is_some_and(|offsets| (35..150).contains(&offsets)),
+            "{told}"
+        );
+    }
+    let is_loss =
+        |finding: &Value| finding["code"] == "log_damaged" && finding.to_string().contains("again-0");
+    api.get_until("/v1/status", |status| {
+        status["findings"].as_array().is_some_and(|all| all.iter().any(is_loss))
+    })
+    .await?;
+    Ok(())
+}

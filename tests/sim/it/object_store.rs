@@ -199,6 +199,7 @@ async fn a_long_run_is_listed_once_and_then_only_where_it_is_read() -> Result<()
         let piece = objects.piece_at(&run, Offset(offset)..Offset(end)).await?;
         anyhow::Ok(piece.context("a piece")?.object)
     };
+    assert_eq!(objects.size_bytes(&run, Offset(0)..Offset(25_000)).await?, 25_000);
     assert_eq!(serving(24_999, 25_000).await?, Some(all[2_499]));
     assert_eq!(s3.requests(Call::List, ""), 3);
     assert_eq!(serving(10_400, 25_000).await?, Some(long));
