@@ -352,17 +352,19 @@ def check_rebuild() -> None:
         closed.bind(("127.0.0.1", 0))
         address = f"127.0.0.1:{closed.getsockname()[1]}"
         values = f"url=s3://tier/berlin endpoint=https://{address} credentialsSecret=store caSecret=store-ca"
-        options = [f"--set=tiering.{value}" for value in [*values.split(), "rebuild=true"]]
+        options = [f"--set=tiering.{value}" for value in values.split()]
         options.append('--set-literal=mirrors.file=dr = {source = "paris"}')
-        objects = parse(render(VALUES / "defaults.yaml", *options))
-        require(objects["StatefulSet", "berlin-broker"]["spec"]["replicas"] == 0, "brokers start before the rebuild")
+        usual = parse(render(VALUES / "defaults.yaml", *options))
+        objects = parse(render(VALUES / "defaults.yaml", *options, "--set=tiering.rebuild=true"))
+        for kind in ("StatefulSet", "ConfigMap"):
+            require(objects[kind, "berlin-broker"] == usual[kind, "berlin-broker"], "the value disturbs living brokers")
+        founding = objects["ConfigMap", "berlin-controller"]["data"]["founding.properties"]
+        require(founding.endswith("brokers=0\n"), "the controllers found an empty cluster before the rebuild")
         require(("Job", "berlin-mirrors") not in objects, "the mirrors are applied before the rebuild")
         controller = Pod(Path(folder) / "101", objects, Secrets(Path(folder), ""), "controller", 101)
         controller.check()
         errors = attempt(*controller.relocate(command).split(), "--dry-run").stderr
         require(f"cannot connect to {address}" in errors, f"the rebuild has not tried the store:\n{errors}")
-    upgrade = attempt("helm", "template", "berlin", CHART, "-f", VALUES / "defaults.yaml", *options, "--is-upgrade")
-    require("only an install" in upgrade.stderr, "an upgrade can stop all brokers")
 
 
 def check_released_values() -> None:

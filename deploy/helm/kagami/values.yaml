@@ -146,8 +146,8 @@ tiering:
   kmsKeyId: ""
   # Tier each new topic and each new copy, unless it is compacted. Existing topics stay as they are.
   newTopics: false
-  # Only while you rebuild a lost cluster from the bucket (docs/run/kubernetes.md). No broker runs, so the empty
-  # controllers wait. They get the store's keys, and mirrors.file is not applied.
+  # Only while you rebuild a lost cluster from the bucket (docs/run/kubernetes.md). Empty controllers do not start a
+  # new cluster. The controllers get the store's keys, and mirrors.file is not applied.
   rebuild: false
 
 mirrors:

@@ -64,9 +64,6 @@
 {{- if and .url (eq (empty .credentialsSecret) (not .machineIdentity)) }}
 {{- fail "The brokers need one way to authenticate at the object store. Set either tiering.credentialsSecret or tiering.machineIdentity." }}
 {{- end }}
-{{- if and .rebuild $.Release.IsUpgrade }}
-{{- fail "tiering.rebuild stops all brokers, so only an install may set it. To finish a rebuild, upgrade with tiering.rebuild=false." }}
-{{- end }}
 {{- if and .kmsKeyId (not (hasPrefix "aws:kms" (.encryption | default ""))) }}
 {{- fail "tiering.kmsKeyId has no effect without KMS encryption. Set tiering.encryption to aws:kms." }}
 {{- end }}

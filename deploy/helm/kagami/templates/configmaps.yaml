@@ -8,7 +8,12 @@ data:
     {{- include "kagami.controller.properties" . | nindent 4 }}
   # Only empty controllers use this key. It is outside the pods' checksum, so that a new broker restarts no controller.
   founding.properties: |
+    {{- if .Values.tiering.rebuild }}
+    # The chart has no broker 0, so empty controllers wait for the rebuild.
+    controller.quorum.founding.brokers=0
+    {{- else }}
     controller.quorum.founding.brokers={{ include "kagami.ids" (list . "broker") }}
+    {{- end }}
   # The whole configuration of controller 101, for `kagami storage format --restore`.
   restore.properties: |
     {{- include "kagami.controller.properties" . | nindent 4 }}

@@ -9,7 +9,7 @@ kind: StatefulSet
 metadata:
   {{- include "kagami.metadata" (list $ $role $role) | nindent 2 }}
 spec:
-  replicas: {{ and (eq $role "broker") $.Values.tiering.rebuild | ternary 0 $values.replicas }}
+  replicas: {{ $values.replicas }}
   ordinals: {start: {{ include "kagami.firstId" $node }}}
   serviceName: {{ $.Release.Name }}-{{ $role }}
   # No node becomes ready alone, so all must start together.
