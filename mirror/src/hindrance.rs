@@ -42,6 +42,9 @@ fn of_partition(
     registration: &PartitionRegistration,
     min_isr: usize,
 ) -> Option<Reason> {
+    if registration.replicas.is_empty() {
+        return Some(Reason::new(ReasonCode::Rebuilding, "no partition has replicas yet"));
+    }
     let Some(leader) = registration.leader else {
         return Some(Reason::new(ReasonCode::NoLeader, absences(image, registration)));
     };
@@ -140,6 +143,10 @@ fn in_production(reason: Reason) -> Option<Reason> {
 
 /// For the readiness check.
 pub fn of_mirror(image: &MetadataImage, mirror: &str) -> Vec<Reason> {
+    // The reasons of the tier name the brokers for which a rebuild waits.
+    if image.unplaced().is_some() {
+        return Vec::new();
+    }
     let is_own = |topic: &&TopicImage| topic.mirror.as_ref().is_some_and(|of| *of.mirror == *mirror);
     let own = || image.topics.by_id.values().map(Arc::as_ref).filter(is_own);
     let is_read_only =

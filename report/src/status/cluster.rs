@@ -53,7 +53,8 @@ impl ClusterReport {
 
     fn without_leader(&self) -> Option<Reason> {
         let names = &self.partitions.as_ref()?.without_leader;
-        (!names.is_empty()).then(|| Reason::new(ReasonCode::NoLeader, some_of(names)))
+        (!names.is_empty() && !self.awaits_placement())
+            .then(|| Reason::new(ReasonCode::NoLeader, some_of(names)))
     }
 }
 

@@ -91,6 +91,9 @@ impl Status {
             !(found.is(ReasonCode::NotKnown)
                 && self.of_cluster.iter().any(|shared| shared.problem == found.problem))
         });
+        if self.report.as_ref().is_some_and(ClusterReport::awaits_placement) {
+            all.retain(|found| !found.is(ReasonCode::NotKnown) && !found.is(ReasonCode::Coordinator));
+        }
         for code in ReasonCode::OF_THE_TIER {
             if self.of_cluster.iter().any(|found| found.is(code)) {
                 all.retain(|found| !found.is(code));

@@ -8,6 +8,7 @@ use super::command::Command;
 use super::finding::{Finding, Severity};
 use super::mirror::MirrorStatus;
 use super::report::ClusterReport;
+use super::verdict::code;
 
 fn reason(role: &DescribedRole) -> Reason {
     let detail = format!("in the restore point, it was production for mirror {}", role.mirror_name.as_str());
@@ -17,6 +18,13 @@ fn reason(role: &DescribedRole) -> Reason {
 impl ClusterReport {
     pub(super) fn is_rebuilt(&self) -> bool {
         self.sites().any(|(_, site)| site.is_rebuilt)
+    }
+
+    /// The finding of the rebuild tells why nothing has a leader.
+    pub(super) fn awaits_placement(&self) -> bool {
+        let mut told = self.nodes.iter().flat_map(|node| &node.tier).flat_map(|tier| &tier.reasons);
+        told.any(|reason| code(reason) == Some(ReasonCode::Rebuilding))
+            && self.partitions.as_ref().is_some_and(|it| it.without_leader.len() == it.all)
     }
 
     fn has_listener(&self, role: &DescribedRole) -> bool {
@@ -75,7 +83,9 @@ impl MirrorStatus {
             self.command("failover").with("--all --dry-run").to(format!("only if {source} is lost too")),
         ];
         let restore = rebuilt.tiered_topic.as_deref().and_then(|topic| self.restore_history(topic));
-        remedy.extend(restore.map(|command| command.to("if the resume would delete records of this topic")));
+        remedy.extend(
+            restore.map(|command| command.to("an example: the dry run of the resume names the topics")),
+        );
         Finding { remedy, ..paused }
             .so(format!("This cluster does not contact {source}, and its copies stay read-only."))
             .fix(
