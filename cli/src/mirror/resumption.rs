@@ -3,13 +3,16 @@
 
 use std::time::Duration;
 
+use common::words::flag;
 use kagami_mirror::preview::Preview;
+use protocol::mirror::cut_detail::NO_CUTS;
 use protocol::mirror::operations::Kind;
 use protocol::mirror::plan_mirror::PlannedTopic;
 use serde_json::Value;
 
 use super::older::{Older, OlderConsent};
 use super::preview::{self, Request};
+use crate::admin::gather::look_at_visible;
 use crate::admin::settling::Settling;
 use crate::admin::text;
 use crate::failure::Failure;
@@ -28,13 +31,23 @@ pub struct Resumption {
     pub(super) unknown: Option<String>,
     /// The JSON field. Null: no broker has answered.
     pub(super) plan: Value,
+    /// The restore point from which the copies were rebuilt, if they have copied nothing since.
+    pub(super) point: Option<i64>,
 }
 
 impl Resumption {
     pub async fn count(session: &mut Session, mirror: &str, delete_older_records: bool) -> Resumption {
         let mut request = Request { mirror_name: text(mirror), kind: Kind::Resume, ..Default::default() };
         request.consent.delete_older_records = delete_older_records;
-        Box::pin(Resumption::ask(session, &request)).await
+        let mut counted = Box::pin(Resumption::ask(session, &request)).await;
+        if !delete_older_records
+            && counted.older.exceeds(OlderConsent::default())
+            && let Ok((look, _)) = Box::pin(look_at_visible(session, mirror, NO_CUTS)).await
+        {
+            let rebuilt = look.head.rebuilt.as_ref().filter(|it| it.is_waiting && it.point_id >= 0);
+            counted.point = rebuilt.map(|it| it.point_id);
+        }
+        counted
     }
 
     /// For a resume or an alter.
@@ -77,18 +90,21 @@ impl Resumption {
             let why = one.error_message.as_deref().unwrap_or_default();
             Some(format!("{}-{}: {why}", topic.name.as_str(), one.partition_index))
         });
-        Resumption { older: Older::of(topics), unknown, plan: Value::Null }
+        Resumption { older: Older::of(topics), unknown, ..Resumption::default() }
     }
 
     fn unknown(why: String) -> Resumption {
-        Resumption { older: Older::unknown(), unknown: Some(why), plan: Value::Null }
+        Resumption { older: Older::unknown(), unknown: Some(why), ..Resumption::default() }
     }
 
     fn sentences(&self) -> Vec<String> {
         let fate = match self.older.retained {
             0 => "Retention would delete them anyway".to_owned(),
             records => {
-                format!("Retention would keep {} of them, and no broker saves them", words::number(records))
+                format!(
+                    "This cluster's own retention would keep {} of them. They go into no salvage file",
+                    words::number(records)
+                )
             }
         };
         let older = (self.older.records() > 0).then(|| {
@@ -121,7 +137,13 @@ impl Resumption {
             return Ok(());
         }
         let of_mirror = format!("{flags} --mirror {}", words::quoted(mirror));
-        let other_way = if self.older.exceeds(OlderConsent::default()) {
+        let other_way = if let Some(point) = self.point {
+            let restores = String::from_iter(self.older.topics().into_iter().map(|topic| {
+                let (old, new) = (flag("--topic", topic), flag("--as", &format!("{topic}-history")));
+                format!("\n    kagami topic restore {flags} {old} {new} --point {point} --dry-run")
+            }));
+            format!("  To keep the records, first restore them under another name:{restores}")
+        } else if self.older.exceeds(OlderConsent::default()) {
             let topics = words::topic_flag(self.older.topics());
             format!(
                 "  To keep the records, first fail their topics over. Both clusters then accept writes to these topics. \
@@ -170,7 +192,7 @@ mod tests {
         for (partition, words, passes) in [
             (older(0, 0), "", true),
             (older(9, 0), "up to 9 older records (t 9)", true),
-            (older(9, 1), "Retention would keep 1", false),
+            (older(9, 1), "retention would keep 1", false),
             (older(-1, 0), "is not known: t-0", false),
             (PlannedPartition { stricter_configs: vec![config], ..older(0, 0) }, "of t from 9 to 1", false),
         ] {

@@ -167,6 +167,10 @@ async fn a_resume_deletes_the_history_below_its_source_only_with_consent_and_a_r
     let resume = step(&stage.sites, BERLIN, "paused", "mirror resume").await?;
     let refused = stage.sites.run(&resume).await?;
     ensure!(refused.code == 1 && refused.errors.contains("--delete-older-records"), "{refused:?}");
+    let advised = refused.errors.lines().find_map(|line| line.trim().strip_prefix("kagami "));
+    let advised =
+        advised.filter(|line| line.starts_with("topic restore")).with_context(|| refused.errors.clone())?;
+    stage.sites.run_until(advised, |told| told.code == 0).await?;
     let api = Api::of(&stage.berlin.cluster, 101);
     let refused = api.operate(OPERATIONS, json!({"kind": "resume"}), "failed").await?;
     ensure!(refused["loss"][0]["older_records"] == values.len(), "{refused}");
