@@ -3,21 +3,26 @@
 use std::sync::Arc;
 
 use common::config::tiering::{REMOTE_COPY_DISABLE, REMOTE_STORAGE_ENABLE};
-use common::ids::{TopicId, TopicIdPartition};
+use common::ids::{Offset, TopicId, TopicIdPartition};
 use common::metadata::MetadataImage;
 use common::metadata::record::ConfigResourceType;
+use common::metadata::tier::PartitionTier;
 use common::mirror_state::MIRROR_STATE_TOPIC;
 use common::names::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_TOPIC};
 
 use super::{Ending, History, InSnapshot};
 
+fn is_on(image: &MetadataImage, id: TopicId, key: &str) -> bool {
+    let configs =
+        image.topic_by_id(id).and_then(|topic| image.config(ConfigResourceType::Topic, &topic.name));
+    configs.and_then(|it| it.get(key)).is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
+}
+
 /// Also before the first upload, which the point itself may cause.
 pub fn is_saved(image: &MetadataImage, id: TopicId) -> bool {
     let Some(topic) = image.topic_by_id(id) else { return false };
     let configs = image.config(ConfigResourceType::Topic, &topic.name);
-    let is_true = |key: &str| {
-        configs.and_then(|it| it.get(key)).is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
-    };
+    let is_true = |key: &str| is_on(image, id, key);
     // If only the brokers' files make a topic compacted, it counts from its first chain on.
     let default_policy = || image.config(ConfigResourceType::Broker, "")?.get("log.cleanup.policy");
     let policy = || configs.and_then(|it| it.get("cleanup.policy")).or_else(default_policy);
@@ -55,7 +60,13 @@ pub fn end_at(snapshot: &mut MetadataImage, id: TopicIdPartition, ending: &Endin
     if snapshot.chain(id).is_some() {
         return snapshot.tiers.end_chain_at(id, ending.end);
     }
-    let Some(whole) = snapshot.tier(id) else { return true };
+    let Some(whole) = snapshot.tier(id) else {
+        // Without an upload the end is the log start, and a restore must not use the offsets below it again.
+        if ending.end > Offset::ZERO && is_on(snapshot, id.topic_id, REMOTE_STORAGE_ENABLE) {
+            snapshot.tiers.partitions.insert(id, Arc::new(PartitionTier::empty(ending.end)));
+        }
+        return true;
+    };
     if ending.end >= whole.remote_end && ending.committed.is_empty() {
         return true;
     }
