@@ -43,6 +43,19 @@ pub enum RestoreError {
     AnotherChosen { own: i32, keep: i32 },
 }
 
+impl RestoreError {
+    /// Without advice that names `--restore`.
+    pub fn in_rebuild(&self) -> String {
+        match self {
+            RestoreError::Quorum(RecoveryError::HasLog { voter, address }) => format!(
+                "controller {voter} answers at {address} and has a metadata log, so that cluster is not lost. For a \
+                 rehearsal, give controller.quorum.voters other addresses. To repeat a rebuild, first stop all nodes"
+            ),
+            other => other.to_string(),
+        }
+    }
+}
+
 /// Gives the controller's directory. A dry run makes the same checks and writes nothing. `keep` is the node id of
 /// the controller that the operator wants to restore. With `at_next_start`, its directory may be formatted and in use.
 pub async fn begin_with(

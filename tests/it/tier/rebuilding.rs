@@ -3,6 +3,7 @@
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
+use common::metadata::features::METADATA_FEATURE;
 use kagami_tests::client::text;
 use kagami_tests::cluster::{Cluster, ClusterSpec};
 use kagami_tests::eventually::eventually;
@@ -10,15 +11,17 @@ use kagami_tests::group_offset::GroupOffset;
 use kagami_tests::rebuild::{self as rebuilt, command, machines, report};
 use kagami_tests::s3::{Call, Fault, Rule, S3};
 use protocol::ErrorCode;
-use protocol::messages::{GroupId, OffsetFetchRequest};
+use protocol::messages::update_features_request::FeatureUpdateKey;
+use protocol::messages::{GroupId, OffsetFetchRequest, UpdateFeaturesRequest};
 use protocol::outcome::first_error;
 use serde_json::{Value, json};
 
 use super::restoring::{are_there, await_fresh_point, await_point, start};
-use super::{EVICTING, TOPIC, committed_from, configure, fill_and_evict, spec};
+use super::{EVICTING, TOPIC, committed_from, configure, fill, fill_and_evict, spec};
 use crate::http_api::{self, Api};
-use crate::support::{LIMIT, Pair, Side, batch, slots};
+use crate::support::{LIMIT, Pair, Side, TOPIC_RESOURCE, batch, keyed, slots};
 
+const EARLIEST: i64 = -2;
 const BILLING: GroupOffset<'_> = GroupOffset { group: "billing", topic: TOPIC };
 const AHEAD: GroupOffset<'_> = GroupOffset { group: "ahead", topic: TOPIC };
 
@@ -188,7 +191,6 @@ async fn a_rebuild_refuses_before_it_writes_and_names_the_points_objects_and_sec
         "orders: the bucket has lost offsets 100 to 109",
         "user shop",
         "Share groups",
-        "no retention.ms",
         "will lack the compacted topics",
     ] {
         ensure!(code == 0 && output.contains(words), "no {words:?} in: {output}{errors}");
@@ -202,6 +204,31 @@ async fn a_rebuild_refuses_before_it_writes_and_names_the_points_objects_and_sec
     Ok(())
 }
 
+/// A broker of the first rebuild never comes, so the operator follows the advice of the status.
+async fn rebuild_twice(s3: &S3) -> Result<Side> {
+    let (cluster, told) = rebuilt::format(ClusterSpec { brokers: 2, ..s3.tiering(http_api::spec(1)) }, &[])?;
+    assert_eq!(told["rebuilt"]["empty_topics"], json!([]), "a topic that was empty has lost nothing");
+    let mut first = Side::of(cluster);
+    [101, 1].into_iter().try_for_each(|node| first.restart(node))?;
+    await_status(&first, 1, "until these brokers run: 2").await?;
+    await_status(&first, 1, "repeat the rebuild in new directories").await?;
+    let api = Api::of(&first.cluster, 101);
+    let served = api.get_until("/v1/status", |status| status.to_string().contains("brokers run: 2")).await?;
+    let (_, printed, _) =
+        first.run_kagami(&["status", "--bootstrap-server", &first.bootstrap(), "--json"]).await?;
+    for status in [served, serde_json::from_str(&printed)?] {
+        let findings = status["findings"].as_array().into_iter().flatten();
+        let codes = Vec::from_iter(findings.filter_map(|finding| finding["code"].as_str()));
+        let is_effect = |code: &&str| ["no_leader", "coordinator", "not_known"].contains(code);
+        ensure!(codes.contains(&"rebuilding") && !codes.iter().any(is_effect), "{:#}", status["findings"]);
+    }
+    // It leaves an owner without points behind.
+    eventually("the second owner", LIMIT, || async { Ok((s3.keys("/owner").len() > 1).then_some(())) })
+        .await?;
+    drop(first);
+    rebuild(spec(s3, 1), &[]).await
+}
+
 #[tokio::test]
 async fn a_rehearsal_gets_the_offsets_of_copies_as_the_mirrors_and_is_not_taken_for_production() -> Result<()>
 {
@@ -211,6 +238,11 @@ async fn a_rehearsal_gets_the_offsets_of_copies_as_the_mirrors_and_is_not_taken_
     pair.source.write(TOPIC, 0, batch(&["a", "b", "c"])).await?;
     BILLING.commit(pair.source.client.another(), 2, -1).await?;
     pair.mirror(TOPIC, 1).await?;
+    // This log never uploads an object.
+    pair.here.client.create_topic("drained", 1, 1, &[]).await?;
+    pair.here.write("drained", 0, batch(&["a", "b"])).await?;
+    pair.here.delete_records("drained", 0, 2).await?;
+    configure(&mut pair.here, "drained", "remote.storage.enable", "true").await?;
     configure(&mut pair.here, TOPIC, "remote.storage.enable", "true").await?;
     BILLING.becomes(pair.here.client.another(), 2).await?;
     let point = await_point(&pair.here, TOPIC, |point| point["topic"]["offsets"] == 3).await?;
@@ -218,19 +250,112 @@ async fn a_rehearsal_gets_the_offsets_of_copies_as_the_mirrors_and_is_not_taken_
     let of_owner = format!("/{owner}/points/");
     await_fresh_point(&s3, &of_owner).await?;
 
-    let rehearsal = rebuild(spec(&s3, 1), &[]).await?;
+    let mut rehearsal = Box::pin(rebuild_twice(&s3)).await?;
+    assert_eq!(rehearsal.write("drained", 0, batch(&["c"])).await?, 2);
     assert_eq!(BILLING.read(rehearsal.client.another()).await?.0, 2);
     // An offset of a client would keep the mirror out for `mirror.groups.idle.ms`.
     BILLING.commit(pair.source.client.another(), 3, -1).await?;
     kagami(&rehearsal, "mirror resume --mirror m1").await?;
     BILLING.becomes(rehearsal.client.another(), 3).await?;
 
-    await_point(&rehearsal, TOPIC, |point| point["owner"] != owner).await?;
+    let own = await_point(&rehearsal, TOPIC, |point| point["owner"] != owner).await?;
+    let of_rehearsal = format!("/{}/points/", own["owner"].as_str().context("no owner")?);
     await_fresh_point(&s3, &of_owner).await?;
+    pair.here.kill(1)?;
+    // As the sweep does, when the rehearsal has outlived production by a window.
+    let kept = await_fresh_point(&s3, &of_rehearsal).await?;
+    s3.keys(&of_rehearsal).iter().filter(|key| **key < kept).try_for_each(|key| s3.delete(key).map(drop))?;
     let cluster = machines(spec(&s3, 1))?;
     let errors = refusal(&cluster, &[], "may be a rehearsal")?;
     let first = errors.lines().find(|line| line.contains("--owner")).context("no list of owners")?;
     let flags = Vec::from_iter(first.split_whitespace().take_while(|word| *word != "cluster"));
     assert_eq!(preview(&cluster, &flags)?["owner"], owner);
+    Ok(())
+}
+
+async fn config(side: &mut Side, topic: &str, key: &str) -> Result<String> {
+    side.configs(TOPIC_RESOURCE, topic, None).await?.remove(key).flatten().context("no such config")
+}
+
+/// The brokers' own default must have deleted a new topic's record, and none of `TOPIC`.
+async fn ensure_retention_spares(side: &mut Side, written: &[String]) -> Result<()> {
+    side.client.create_topic("new", 1, 1, &[]).await?;
+    side.write("new", 0, batch(&["expires"])).await?;
+    side.client.await_offset("new", 0, EARLIEST, 1, LIMIT).await?;
+    ensure!(committed_from(side, TOPIC, 0).await? == written, "other records have come back");
+    Ok(())
+}
+
+#[tokio::test]
+async fn rebuilt_and_restored_topics_keep_the_defaults_of_the_lost_brokers() -> Result<()> {
+    let s3 = S3::start()?;
+    let usual = || spec(&s3, 1).with("remote.log.backup.compacted.enable", "true");
+    let _room = slots::take(&[&usual()]).await?;
+    let mut old = Side::launch(
+        usual().with("log.retention.hours", "1000").with("log.cleanup.policy", "compact,delete"),
+    )?;
+    old.await_start().await?;
+    old.client.create_topic(TOPIC, 1, 1, &[EVICTING, &[("cleanup.policy", "delete")]].concat()).await?;
+    old.client.create_topic("table", 1, 1, &[]).await?;
+    old.write("table", 0, keyed(&[("key", Some("value"))])).await?;
+    let written = fill_and_evict(&mut old, TOPIC, "old", 1).await?;
+    await_point(&old, "table", |point| point["topic"]["offsets"] == 1).await?;
+    await_fresh_point(&s3, "/points/").await?;
+    drop(old);
+
+    let point = preview(&machines(usual())?, &[])?["point"].to_string();
+    let mut side = rebuild(usual().with("log.retention.ms", "1"), &[]).await?;
+    ensure_retention_spares(&mut side, &written).await?;
+    kagami(&side, &format!("topic restore --topic table --as again --point {point} --yes")).await?;
+    for (topic, retention_ms) in [("table", "3600000000"), ("again", "-1")] {
+        assert_eq!(committed_from(&mut side, topic, 0).await?, ["value"]);
+        assert_eq!(config(&mut side, topic, "cleanup.policy").await?, "compact,delete");
+        assert_eq!(config(&mut side, topic, "retention.ms").await?, retention_ms);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_point_of_level_4_loses_nothing_by_a_guess_and_expired_records_can_be_kept() -> Result<()> {
+    const UNSAFE_DOWNGRADE: i8 = 3;
+    let s3 = S3::start()?;
+    let _room = slots::take(&[&spec(&s3, 1)]).await?;
+    let mut old = Side::launch(spec(&s3, 1).with("log.retention.check.interval.ms", "3600000"))?;
+    old.await_start().await?;
+    let update = FeatureUpdateKey::default().with_feature(text(METADATA_FEATURE));
+    let update = update.with_max_version_level(4).with_upgrade_type(UNSAFE_DOWNGRADE);
+    let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
+    old.call(request.into(), |answer| first_error(answer).map_or(0, |error| error.0)).await?;
+    old.client.create_topic(TOPIC, 1, 1, EVICTING).await?;
+    let written = fill(&mut old, TOPIC, "old", 1).await?;
+    old.client.create_topic("brief", 1, 1, &[EVICTING[0], ("retention.ms", "1")]).await?;
+    let brief = fill(&mut old, "brief", "old", 1).await?;
+    for topic in [TOPIC, "brief"] {
+        await_point(&old, topic, |point| point["topic"]["offsets"] == 10).await?;
+    }
+    drop(old);
+
+    let new = || spec(&s3, 1).with("log.retention.ms", "1");
+    // Only a check that takes longer than a second shows its progress.
+    s3.inject(Rule::of(Fault::Hang).call(Call::List).keys_with("/logs/").times(1));
+    let slow = machines(new().with("remote.log.store.timeout.ms", "1100"))?;
+    let (_, output, errors) = command(&slow, &["--dry-run"])?;
+    ensure!(errors.contains("Checked the objects of 2 of 2 partitions."), "{output}{errors}");
+    ensure!(output.contains("retention.ms=-1") && output.contains("kagami topic alter"), "{output}");
+
+    let (cluster, told) = rebuilt::format(new(), &[])?;
+    let (mut side, told) = (Side::of(cluster), &told["rebuilt"]);
+    assert_eq!(json!([told["unlimited_topics"], told["expired_topics"]]), json!([[TOPIC], ["brief"]]));
+    side.restart(101)?;
+    let alter = format!(
+        "topic alter --topic brief --config retention.ms=-1 --bootstrap-controller {}",
+        side.cluster.bootstrap_controller()
+    );
+    let alter = Vec::from_iter(alter.split(' '));
+    eventually("the longer retention", LIMIT, || async { side.kagami(&alter).await.map(Some) }).await?;
+    start(&mut side, &[1]).await?;
+    await_rebuilt(&side).await?;
+    ensure_retention_spares(&mut side, &written).await?;
+    ensure!(committed_from(&mut side, "brief", 0).await? == brief, "the records have expired");
     Ok(())
 }

@@ -27,12 +27,14 @@ use super::read_back::keep_reading_back;
 use super::{METADATA_PATIENCE, Points, Refusal, objects, propose};
 use crate::api::BrokerContext;
 use crate::metadata::lifecycle::is_unfenced;
+use crate::mirror::metadata_sync::defaults::KnownFiles;
 use crate::tier::moment::MOMENT_LEVEL;
 use crate::tier::ownership::{OwnerCheck, OwnerProblem};
 use crate::tier::points::format::{self, MOST_SECTION_BYTES, PointName, Summary, TieredTopic};
-use crate::tier::points::needs_of;
+use crate::tier::points::rebuild::defaults;
 use crate::tier::points::release::MISSED_POINTS;
 use crate::tier::points::sweeping::{Deleted, MOST_REQUESTS, SweepError, Sweeper};
+use crate::tier::points::{needs_of, writing};
 use crate::tier::store::StoreError;
 
 const PARTITIONS_AT_ONCE: usize = 16;
@@ -165,10 +167,10 @@ pub(super) fn tell(known: &mut Option<String>, trouble: Option<String>, what: &s
 async fn keep_writing(broker: &BrokerContext) {
     let interval = Duration::from_millis(broker.config.current().tiering.restore_interval_ms);
     let mut pause = FIRST_POINT_PAUSE.min(interval);
-    let mut moments = Moments::new(broker);
+    let (mut moments, mut files) = (Moments::new(broker), KnownFiles::new());
     loop {
         let began = Instant::now();
-        let trouble = match timeout(POINT_PATIENCE, write_point(broker, &mut moments)).await {
+        let trouble = match timeout(POINT_PATIENCE, write_point(broker, &mut moments, &mut files)).await {
             Ok(written) => written.err().map(|refusal| refusal.why),
             Err(_) => Some("the object store is too slow".to_owned()),
         };
@@ -266,7 +268,11 @@ async fn sweep(
 }
 
 /// The groups come first. So no offset lies in records that a later cut has put in the place of the snapshot's.
-async fn write_point(broker: &BrokerContext, moments: &mut Moments<'_>) -> Result<(), Refusal> {
+async fn write_point(
+    broker: &BrokerContext,
+    moments: &mut Moments<'_>,
+    files: &mut KnownFiles,
+) -> Result<(), Refusal> {
     let before = broker.metadata.image();
     let ownership = broker.replicas.tiering().ownership.check(&before);
     // An adopted cluster still writes points, without listing them. They stop the adopter's sweep.
@@ -274,6 +280,7 @@ async fn write_point(broker: &BrokerContext, moments: &mut Moments<'_>) -> Resul
         ownership.clone()?;
     }
     let objects = objects(broker)?;
+    let topic_defaults = broker.mirroring.manager.mirrors().broker_defaults().distinct(&before, files).await;
     let Gathered { pages, silent, metadata_offset } = gather(broker, &before).await;
     let has_moment = ownership.is_ok() && before.metadata_level() >= MOMENT_LEVEL;
     let seen = if has_moment { Some(moments.observe(size_bytes(&pages) > 0).await) } else { None };
@@ -288,16 +295,18 @@ async fn write_point(broker: &BrokerContext, moments: &mut Moments<'_>) -> Resul
     let (point, owner) = point.zip(owner).ok_or_else(|| outdated("the cluster has a new owner"))?;
     let name = PointName { owner, offset: image.offset, term: image.term };
     let (key, groups_read_at, mut snapshot) = (name.key(), before.offset, MetadataImage::clone(&image));
+    if image.metadata_level() >= MOMENT_LEVEL {
+        defaults::save(&mut snapshot, &topic_defaults);
+    }
     let seen = seen.filter(|_| image.metadata_level() >= MOMENT_LEVEL);
     let (moment_ms, moment) = seen.map(|seen| moments.conclude(seen, &before, &mut snapshot)).unzip();
     let written_ms = moment_ms.unwrap_or_else(|| SystemClock::new().now_ms());
-    let encoding = spawn_blocking(move || {
-        let topics = TieredTopic::all(&snapshot, moment.as_ref());
-        let summary = Summary { written_ms, groups_read_at, silent, topics, moment };
-        // The logs also need the objects beyond the moment.
-        format::encode(&name, &snapshot, &needs_of(&image), &summary, pages)
-    });
-    let parts = encoding.await.map_err(|error| Refusal::new(ErrorCode::UnknownServerError, error))?;
+    let topics = TieredTopic::all(&snapshot, moment.as_ref());
+    let summary = Summary { written_ms, groups_read_at, silent, topics, moment };
+    // The logs also need the objects beyond the moment.
+    let needs = spawn_blocking(move || needs_of(&image)).await;
+    let needs = needs.map_err(|error| Refusal::new(ErrorCode::UnknownServerError, error))?;
+    let parts = writing::encode(objects.store(), name, snapshot, needs, summary, pages).await;
     let mut parts = parts.map_err(|error| Refusal::new(ErrorCode::PolicyViolation, error))?;
     parts.push(format::encode_footer(broker.config.current().tiering.restore_interval_ms));
     let stored = objects.store().put(&key, parts).await;

@@ -25,6 +25,7 @@ use crate::tier::points::ends::Survey;
 use crate::tier::points::format::Summary;
 use crate::tier::points::older::Search;
 use crate::tier::points::reading::StoredPoint;
+use crate::tier::points::rebuild::defaults::SavedDefaults;
 
 const MOST_NAMED: usize = 1_000;
 /// A preview may read batches for so long, to count the open transactions inside objects. The restore itself may do
@@ -66,6 +67,7 @@ pub(super) async fn handle(
     let saved = snapshot.topic(topic).filter(|saved| snapshot.is_saved(saved.id));
     let saved = saved.ok_or_else(|| no_records(topic, name.offset, ""))?;
     let mut restore = TopicRestore::of(&snapshot, saved, new_name, new_id);
+    restore.configs.extend(SavedDefaults::of(&snapshot).inherited(&restore.configs));
     restore.acls = acls(broker, &snapshot, saved, new_name)?;
     let late = moment.and_then(|moment| of_late_partitions(&moment, saved.id, &restore.partitions));
     drop(snapshot);
@@ -185,8 +187,9 @@ fn report(restore: &TopicRestore, surveys: Vec<Survey>) -> RestoreTopicResponse 
         // Only the leader that loads all batches finds the open transactions.
         is_counted = false;
     }
-    for (partition_index, Survey { size_bytes, missing, open }) in (0_i32..).zip(surveys) {
+    for (partition_index, Survey { size_bytes, missing, open, unchecked_offsets }) in (0_i32..).zip(surveys) {
         response.size_bytes = response.size_bytes.saturating_add_unsigned(size_bytes);
+        response.unchecked_offsets = response.unchecked_offsets.saturating_add(unchecked_offsets);
         is_counted &= open.is_some();
         producers.extend(open.unwrap_or_default());
         let end = response.partitions[partition_index as usize].end;

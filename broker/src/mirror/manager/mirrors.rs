@@ -408,20 +408,21 @@ impl Mirrors {
         Some(awaited.flatten().collect())
     }
 
+    pub fn broker_defaults(&self) -> BrokerDefaults {
+        let may_ask_peers = self.config.own_rights.as_ref().is_none_or(|own| own.is_super_user());
+        let peers = may_ask_peers.then(|| self.deps.peers.clone());
+        BrokerDefaults { broker: self.config.broker, file: self.config.file.clone(), peers }
+    }
+
     fn start_sync(&self, name: &Arc<str>, mirror: &RunningMirror) -> SyncHandle {
         let stop = mirror.stop.child_token();
         let wake = Arc::new(tokio::sync::Notify::new());
         let waiting = Arc::new(WaitingTopics::new(mirror.outgrown.clone()));
         let differences = Arc::<Mutex<Differences>>::default();
-        let may_ask_peers = self.config.own_rights.as_ref().is_none_or(|own| own.is_super_user());
         let refresh = Refresh {
             mirror: name.clone(),
             interval: self.config.refresh_interval,
-            defaults: BrokerDefaults {
-                broker: self.config.broker,
-                file: self.config.file.clone(),
-                peers: may_ask_peers.then(|| self.deps.peers.clone()),
-            },
+            defaults: self.broker_defaults(),
             client: mirror.client.clone(),
             metadata: self.deps.metadata.clone(),
             controller: self.deps.controller.clone(),

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use broker::tier::points::rebuild::losses::{Losses, leave_out_lost};
-use broker::tier::points::rebuild::{FoundPoint, find};
+use broker::tier::points::rebuild::{FoundPoint, defaults, find};
 use broker::tier::store::Store;
 use clap::Args;
 use common::config::remote_store::StoreConfig;
@@ -97,9 +97,11 @@ impl Rebuild {
         let store = Store::open(&store_in(&rebuild_from, "--rebuild-from")?).map_err(refused)?;
         let plan = Plan::read(&store, config, &wanted).await?;
         let begun = begin_with(config, &plan.image, quorum.keep, quorum.at_next_start, dry_run).await;
-        let directory = begun.map_err(refused)?;
-
-        println!("{}\n", plan.preview());
+        // A dry run on a machine of the living cluster still shows what the backup has.
+        if dry_run || begun.is_ok() {
+            println!("{}\n", plan.preview());
+        }
+        let directory = begun.map_err(|error| refused(error.in_rebuild()))?;
         let (directory, cluster_id) = (directory.display(), &plan.cluster_id);
         let line = if dry_run {
             format!("Nothing was written. {directory} would be the only voter of cluster {cluster_id}.")
@@ -147,8 +149,9 @@ impl Plan {
                 count(all, "partition")
             ));
         });
-        let losses = Box::pin(checking).await.map_err(|error| refused(format!("{url}: {error}")))?;
+        let checked = Box::pin(checking).await.map_err(|error| refused(format!("{url}: {error}")))?;
 
+        let unlimited = defaults::set_on_topics(&mut found.snapshot);
         let (name, time_ms) = (found.name.clone(), found.summary.written_ms);
         let saved = SavedCluster {
             point: RestorePoint {
@@ -159,7 +162,7 @@ impl Plan {
             },
             snapshot: found.snapshot.clone(),
             has_groups: found.groups > 0,
-            complete_ms: complete_ms(&found, &losses),
+            complete_ms: complete_ms(&found, &checked.losses),
             url: url.into(),
         };
         let layout = Layout {
@@ -183,7 +186,7 @@ impl Plan {
             point_id: found.id,
             time_ms,
             backs_up_compacted: config.backs_up_compacted,
-            preview: Preview::new(found, &losses, dropped_secrets),
+            preview: Preview::new(found, &checked, dropped_secrets, unlimited, wall_ms),
         })
     }
 

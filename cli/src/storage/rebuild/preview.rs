@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use broker::tier::points::rebuild::FoundPoint;
-use broker::tier::points::rebuild::losses::Losses;
+use broker::tier::points::rebuild::defaults::has_expired;
+use broker::tier::points::rebuild::losses::{Checked, Losses};
 use common::config::tiering::{BACKUP_COMPACTED, REMOTE_COPY_DISABLE, REMOTE_STORAGE_ENABLE};
 use common::ids::TopicIdPartition;
-use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::metadata::record::ConfigResourceType;
 use common::words::{count, rfc3339, some_of, total};
@@ -19,10 +19,15 @@ use super::Plan;
 pub(super) struct Preview {
     found: FoundPoint,
     topics: usize,
-    /// The point has none of their records.
+    /// They may have had records, and the point has none.
     empty: Vec<String>,
     /// Each topic with what it lacks.
     short: Vec<(String, String)>,
+    unchecked_offsets: i64,
+    /// The point does not tell their retention.
+    unlimited: BTreeSet<String>,
+    /// The point is older than their retention.
+    expired: Vec<String>,
     dropped_secrets: Vec<String>,
 }
 
@@ -60,32 +65,62 @@ fn shortfalls(found: &FoundPoint, losses: &Losses, topic: &TopicImage) -> Vec<St
     all
 }
 
-/// The point does not have the files of the lost brokers.
-fn with_default_retention(image: &MetadataImage) -> BTreeSet<&str> {
-    let has = |kind, name: &str, key: &str| image.config(kind, name).is_some_and(|own| own.contains_key(key));
-    if has(ConfigResourceType::Broker, "", "log.retention.ms") {
-        return BTreeSet::new();
-    }
-    let tiered = image.tiers.partitions.keys().filter_map(|id| image.topic_by_id(id.topic_id));
-    tiered
-        .map(|topic| &*topic.name)
-        .filter(|name| !has(ConfigResourceType::Topic, name, "retention.ms"))
-        .collect()
-}
-
 impl Preview {
-    pub(super) fn new(found: FoundPoint, losses: &Losses, dropped_secrets: Vec<String>) -> Preview {
+    pub(super) fn new(
+        found: FoundPoint,
+        checked: &Checked,
+        dropped_secrets: Vec<String>,
+        unlimited: BTreeSet<String>,
+        wall_ms: i64,
+    ) -> Preview {
+        let (age_ms, mut expired) = (wall_ms.saturating_sub(found.summary.written_ms), Vec::new());
         let (snapshot, mut topics, mut empty, mut short) = (&found.snapshot, 0, Vec::new(), Vec::new());
         let all = snapshot.topics.by_name.values().filter_map(|id| snapshot.topic_by_id(*id));
         for topic in all.filter(|topic| !INTERNAL_TOPICS.contains(&&*topic.name)) {
             topics += 1;
+            let lacks = shortfalls(&found, &checked.losses, topic);
             if !ids(topic).any(|id| snapshot.saved(id).is_some_and(|log| log.has_ranges())) {
-                empty.push(topic.name.to_string());
+                let was_empty = lacks.is_empty() && found.moment_of(topic.id).is_some();
+                empty.extend((!was_empty).then(|| topic.name.to_string()));
+            } else if has_expired(snapshot, topic, age_ms) {
+                expired.push(topic.name.to_string());
             }
-            let lacks = shortfalls(&found, losses, topic);
             short.extend((!lacks.is_empty()).then(|| (topic.name.to_string(), some_of(lacks))));
         }
-        Preview { found, topics, empty, short, dropped_secrets }
+        Preview {
+            found,
+            topics,
+            empty,
+            short,
+            unchecked_offsets: checked.unchecked_offsets,
+            unlimited,
+            expired,
+            dropped_secrets,
+        }
+    }
+
+    fn retention(&self) -> Vec<String> {
+        let mut lines =
+            vec!["goes on as in the lost cluster, whatever the new brokers' defaults are.".to_owned()];
+        if !self.unlimited.is_empty() {
+            lines.push(
+                "This point lacks the lost brokers' defaults, so these topics get retention.ms=-1:"
+                    .to_owned(),
+            );
+            lines.extend(self.unlimited.iter().map(|topic| format!("  {topic}")));
+        }
+        if !self.expired.is_empty() {
+            lines.push(
+                "The point is older than the retention of these topics, so all their records will expire:"
+                    .to_owned(),
+            );
+            lines.extend(self.expired.iter().map(|topic| format!("  {topic}")));
+            lines.push(
+                "To keep them, raise retention.ms with `kagami topic alter` before the last broker starts."
+                    .to_owned(),
+            );
+        }
+        lines
     }
 
     /// What the point has of the records and of the groups.
@@ -104,8 +139,19 @@ impl Preview {
                 "Each partition ends at its last upload, which can be minutes earlier.".to_owned(),
             ));
         }
-        rows.extend(self.empty.iter().map(|topic| ("Empty topics", topic.clone())));
+        rows.extend(
+            self.empty
+                .iter()
+                .map(|topic| ("Empty topics", format!("{topic}: the point has none of its records"))),
+        );
         rows.extend(self.short.iter().map(|(topic, lacks)| ("Short topics", format!("{topic}: {lacks}"))));
+        if self.unchecked_offsets > 0 {
+            let offsets = count(self.unchecked_offsets, "offset");
+            rows.push((
+                "Not checked",
+                format!("the objects of {offsets}. The new leaders look for them, and report any loss."),
+            ));
+        }
         rows.push(("Group offsets", format!("{}. Share groups are not restored.", count(groups, "group"))));
         if !summary.silent.is_empty() {
             let partitions = count(summary.silent.len(), "partition");
@@ -163,12 +209,7 @@ impl Plan {
             ("Replicas", replicas),
         ];
         rows.extend(self.preview.dropped_secrets.iter().map(|secret| ("Lost secrets", secret.clone())));
-        let by_default = with_default_retention(image);
-        if !by_default.is_empty() {
-            let text =
-                "These topics have no retention.ms, so the new brokers' default deletes their old records:";
-            rows.extend([("Retention", text.to_owned()), ("Retention", some_of(by_default))]);
-        }
+        rows.extend(self.preview.retention().into_iter().map(|line| ("Retention", line)));
         if found.snapshot.tiers.backs_up_compacted && !self.backs_up_compacted {
             rows.push((
                 "Later backups",
@@ -193,7 +234,8 @@ impl Plan {
     }
 
     pub(super) fn value(&self) -> Value {
-        let Preview { found, topics, empty, short, dropped_secrets } = &self.preview;
+        let Preview { found, topics, empty, short, unchecked_offsets, unlimited, expired, dropped_secrets } =
+            &self.preview;
         let skipped = found.skipped.iter().map(|(id, why)| json!({ "point": id, "detail": why }));
         let short = short.iter().map(|(topic, lacks)| json!({ "topic": topic, "detail": lacks }));
         json!({
@@ -204,6 +246,9 @@ impl Plan {
             "topics": topics,
             "empty_topics": empty,
             "short_topics": Vec::from_iter(short),
+            "unchecked_offsets": unchecked_offsets,
+            "unlimited_topics": unlimited,
+            "expired_topics": expired,
             "groups": found.groups,
             "has_all_groups": found.summary.silent.is_empty(),
             "dropped_secrets": dropped_secrets,

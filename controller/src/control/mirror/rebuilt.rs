@@ -12,15 +12,17 @@ use kagami_mirror::rebuilt::awaits_sync_mode;
 use super::history::{self, Asker};
 use super::lookup::replayed;
 use super::operation::store::store;
-use super::separation::forget_requests;
+use super::separation::{forget_requests, mark_after_upgrade};
 
 /// These records belong in the first image of the new quorum, so no broker acts without them. `image` is the point's,
 /// with the record `Rebuilt`.
 pub fn quiet(image: &MetadataImage, wall_ms: i64) -> Vec<MetadataRecord> {
+    // Each of the first three steps can change the mode of a mirror.
+    let after = |records: &[MetadataRecord]| replayed(image, records).unwrap_or_else(|| image.clone());
     let mut records = fail_operations(image, wall_ms);
-    // The end of an operation can change the mode of its mirror.
-    let ended = replayed(image, &records);
-    records.extend(pause_mirrors(ended.as_ref().unwrap_or(image), wall_ms));
+    // The pauses can push the entry out of the history that marks a clone below level 5.
+    records.extend(mark_after_upgrade(&after(&records)));
+    records.extend(pause_mirrors(&after(&records), wall_ms));
     records.extend(forget_requests(image));
     // The point may be of a cluster that was itself rebuilt.
     let affirmed = image.roles.own.values().filter(|role| role.is_affirmed);

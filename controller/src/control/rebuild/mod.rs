@@ -9,7 +9,7 @@ use std::sync::Arc;
 use common::ids::*;
 use common::metadata::features::METADATA_FEATURE;
 use common::metadata::rebuilt::{PendingGroups, REBUILT_LEVEL, Rebuilt};
-use common::metadata::record::{ConfigResource, ConfigResourceType};
+use common::metadata::record::ConfigResourceType;
 use common::metadata::scram::ScramUsers;
 use common::metadata::tier::{MOST_POINTS, RemoteStore, RestorePoint, RestoredEnd};
 use common::metadata::{MetadataImage, MetadataRecord};
@@ -90,7 +90,6 @@ pub fn first_image(
     let unplaced = Some(layout.apply(&mut image)?);
     restore_logs(&mut image);
     forget_later_erasures(&mut image);
-    keep_compaction(&mut image);
     let dropped_secrets = renew_secrets(&mut image, secrets)?;
 
     let pending_groups = image.topic(OFFSETS_TOPIC).filter(|_| has_groups).map(|topic| PendingGroups {
@@ -105,6 +104,7 @@ pub fn first_image(
         complete_ms,
     };
     let records = [
+        // Its replay migrates the metadata, as in an upgrade.
         MetadataRecord::FeatureLevel {
             name: METADATA_FEATURE.to_owned(),
             level: image.metadata_level().max(REBUILT_LEVEL),
@@ -149,19 +149,6 @@ fn forget_later_erasures(image: &mut MetadataImage) {
         for (partition, end) in Arc::make_mut(topic).partitions.iter_mut().zip(ends.iter()) {
             Arc::make_mut(partition).mirror.deletions.requested.take_if(|erased| erased.end > end.offset);
         }
-    }
-}
-
-/// If only the files of the lost brokers made a topic compacted, the new brokers would delete its keys by their age.
-fn keep_compaction(image: &mut MetadataImage) {
-    if image.config(ConfigResourceType::Broker, "").is_some_and(|all| all.contains_key("log.cleanup.policy"))
-    {
-        return;
-    }
-    for topic in image.tiers.chains.keys().filter_map(|id| image.topics.by_id.get(&id.topic_id)) {
-        let resource = ConfigResource { resource_type: ConfigResourceType::Topic, name: topic.name.clone() };
-        let configs = Arc::make_mut(image.configs.entry(resource).or_default());
-        configs.entry("cleanup.policy".to_owned()).or_insert_with(|| "compact".to_owned());
     }
 }
 

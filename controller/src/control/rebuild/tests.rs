@@ -1,10 +1,14 @@
+use common::metadata::commands::KEPT_COMMANDS;
 use common::metadata::deletions::Deletions;
+use common::metadata::detachment::{Detachment, SEPARATE};
 use common::metadata::record::OffsetRange;
+use common::metadata::roles::{FirstSource, Role, SiteRole};
 use common::metadata::snapshot;
 use common::metadata::tier::Owner;
 
 use super::progress::{groups_committed, place_all};
 use super::*;
+use crate::control::mirror::history::{self, Asker};
 use crate::control::testing::*;
 
 /// From two brokers, with six topics of one partition and `__consumer_offsets` with two.
@@ -20,6 +24,14 @@ fn rebuilt(brokers: &[i32], replication_factor: Option<i16>) -> Result<MetadataI
     set_config(&mut snapshot, ConfigResourceType::Broker, "1", "log.retention.ms", Some("1"));
     let deletions = Deletions::default().with_request(OffsetRange { from: Offset(0), end: Offset(500) });
     replay(&mut snapshot, vec![MetadataRecord::Deletions { topic_id: topic_id(1), partition: 0, deletions }]);
+    rebuilt_from(snapshot, brokers, replication_factor)
+}
+
+fn rebuilt_from(
+    snapshot: MetadataImage,
+    brokers: &[i32],
+    replication_factor: Option<i16>,
+) -> Result<MetadataImage, RebuildRefusal> {
     let owner = Owner { cluster_id: "here".into(), id: OwnerId(topic_id(9).0) };
     let point = RestorePoint { owner, offset: snapshot.offset, term: snapshot.term, listed_ms: 5 };
     let saved = SavedCluster {
@@ -87,14 +99,23 @@ fn a_log_that_begins_anew_has_no_erased_offsets() {
 }
 
 #[test]
-fn a_topic_with_a_chain_stays_compacted_without_the_files_of_the_lost_brokers() {
-    let mut image = rebuilt(&[], None).unwrap();
-    set_config(&mut image, ConfigResourceType::Topic, "t2", "cleanup.policy", Some("compact,delete"));
-    for number in [1, 2] {
-        image.tiers.chains.insert(TopicIdPartition::new(topic_id(number), 0), Arc::default());
+fn a_point_of_level_4_is_migrated_as_by_an_upgrade() {
+    let mut snapshot = with_brokers(&[1]);
+    snapshot.cluster_id = Some("here".into());
+    replay(&mut snapshot, vec![MetadataRecord::FeatureLevel { name: METADATA_FEATURE.into(), level: 4 }]);
+    add_mirror(&mut snapshot, "m", Some("source"));
+    replay(
+        &mut snapshot,
+        vec![SiteRole { name: "m".into(), role: Role::Standby, ..SiteRole::default() }.record()],
+    );
+    // Only the oldest entry of the history tells that this is a clone, and the rebuild's pause pushes it out.
+    for verb in [SEPARATE].into_iter().chain(std::iter::repeat_n("alter", KEPT_COMMANDS - 1)) {
+        let entry = history::done(&snapshot, &Asker::default(), 5, "m", verb, "");
+        replay(&mut snapshot, Vec::from_iter(entry));
     }
-    keep_compaction(&mut image);
-    let policy =
-        |topic| image.config(ConfigResourceType::Topic, topic).map(|own| own["cleanup.policy"].as_str());
-    assert_eq!(["t1", "t2", "t3"].map(policy), [Some("compact"), Some("compact,delete"), None]);
+    assert!(snapshot.is_detached("m"));
+
+    let image = rebuilt_from(snapshot, &[], None).unwrap();
+    assert_eq!(image.mirrors["m"].mode.detachment, Some(Detachment::Clone));
+    assert_eq!(image.roles.of_local("m").unwrap().first_source(), FirstSource::Peer);
 }

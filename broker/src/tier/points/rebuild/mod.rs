@@ -1,6 +1,7 @@
 //! Reads the restore point from which a cluster is rebuilt (ADR 133). It only lists and gets objects.
 
 pub mod choice;
+pub mod defaults;
 pub mod groups;
 pub mod losses;
 
@@ -9,11 +10,12 @@ use common::metadata::MetadataImage;
 use common::metadata::tier::Owner;
 use thiserror::Error;
 
-use self::choice::{NoChoice, candidates};
-use super::folders::whole_catalog;
+use self::choice::{Beginnings, NoChoice, candidates};
+use super::folders::{whole_catalog, written_ms};
 use super::format::{PointName, SavedGroup, Section, Summary};
 use super::reading::{ReadError, StoredPoint};
 use crate::tier::moment::{Moment, is_saved};
+use crate::tier::paths::owner_key;
 use crate::tier::store::{Store, StoreError};
 
 #[derive(Debug, Error)]
@@ -52,7 +54,12 @@ impl FoundPoint {
 pub async fn find(store: &Store, owner: Option<&str>, point: Option<i64>) -> Result<FoundPoint, FindError> {
     let catalog = whole_catalog(store).await?;
     let (ids, mut skipped) = (catalog.derived_ids(None), Vec::new());
-    for name in candidates(&catalog, owner, point)? {
+    let mut beginnings = Beginnings::new();
+    for known in catalog.0.keys() {
+        let began_ms = written_ms(store, &owner_key(known)).await?;
+        beginnings.extend(began_ms.map(|ms| (known.clone(), ms)));
+    }
+    for name in candidates(&catalog, &beginnings, owner, point)? {
         let id = ids.get(&name).copied().unwrap_or(name.offset.0);
         match read_whole(store, &name).await {
             Ok((summary, snapshot, groups)) => {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use broker::tier::points::catalog::Catalog;
 use broker::tier::points::format::{PointName, SavedOffset};
-use broker::tier::points::rebuild::choice::candidates;
+use broker::tier::points::rebuild::choice::{Beginnings, candidates};
 use broker::tier::points::rebuild::groups::SavedAt;
 use common::ids::*;
 use common::metadata::rebuilt::{PendingGroups, Rebuilt};
@@ -44,20 +44,19 @@ fn choose_owner(play: &mut Play) -> Checked {
         }
     }
     play.note(|| format!("the owners {writers:?} write points, and {production} is production"));
-    let mut catalog = Catalog::default();
+    let (mut catalog, mut beginnings) = (Catalog::default(), Beginnings::new());
     for (turn, writer) in (1..).zip(&writers) {
         let modified_ms = if is_copy { play.random.below(1_000) as i64 } else { turn };
         let offset = if play.has(RebuildTrustsStoreTimes) { modified_ms } else { turn };
-        let points = catalog.0.entry(owner(*writer)).or_default();
+        let began_ms = beginnings.entry(owner(*writer)).or_insert(modified_ms);
         if play.has(RebuildTakesLatestOwner) {
-            points.clear();
+            *began_ms = modified_ms;
         }
-        points.push((
-            PointName { owner: owner(*writer), offset: MetadataOffset(offset), term: Term(1) },
-            modified_ms,
-        ));
+        // The sweep has deleted the earlier points.
+        let name = PointName { owner: owner(*writer), offset: MetadataOffset(offset), term: Term(1) };
+        catalog.0.insert(owner(*writer), vec![(name, modified_ms)]);
     }
-    match candidates(&catalog, None, None) {
+    match candidates(&catalog, &beginnings, None, None) {
         Ok(points) => require(
             points[0].owner == owner(production),
             "a rebuild takes only production by default",
