@@ -197,9 +197,13 @@ impl Plan {
         let (image, found) = (&self.image, &self.preview.found);
         let factors =
             BTreeSet::from_iter(image.unplaced().into_iter().flat_map(|it| it.replication_factors.values()));
-        let mut replicas = format!("replication factor {}", some_of(factors));
+        let mut replicas = format!("replication factor {}", some_of(&factors));
         let minimum =
             image.config(ConfigResourceType::Broker, "").and_then(|all| all.get(MIN_INSYNC_REPLICAS_CONFIG));
+        // No partition needs more in-sync replicas than it has.
+        let minimum = minimum.filter(|it| {
+            it.trim().parse::<i16>().is_ok_and(|it| factors.iter().any(|factor| it <= **factor))
+        });
         replicas.extend(
             minimum.map(|minimum| format!(", and by default {MIN_INSYNC_REPLICAS_CONFIG}={minimum}")),
         );

@@ -22,6 +22,8 @@ use crate::tier::store::{Store, StoreError};
 pub enum FindError {
     #[error(transparent)]
     Store(#[from] StoreError),
+    #[error("the object store has no bucket {0}. Check remote.log.store.url and remote.log.store.endpoint")]
+    NoBucket(String),
     #[error(transparent)]
     Choice(#[from] NoChoice),
     #[error("restore point {0} cannot be read: {1}. Leave out --point to take the newest readable point")]
@@ -52,7 +54,11 @@ impl FoundPoint {
 
 /// A store that does not answer says nothing about a point, so that ends the search.
 pub async fn find(store: &Store, owner: Option<&str>, point: Option<i64>) -> Result<FoundPoint, FindError> {
-    let catalog = whole_catalog(store).await?;
+    let catalog = match whole_catalog(store).await {
+        // The usual advice is to create it.
+        Err(StoreError::NoSuchBucket(name)) => return Err(FindError::NoBucket(name)),
+        other => other?,
+    };
     let (ids, mut skipped) = (catalog.derived_ids(None), Vec::new());
     let mut beginnings = Beginnings::new();
     for known in catalog.0.keys() {
