@@ -255,9 +255,13 @@ async fn a_copy_stays_in_complete_points_after_its_source_has_stopped_compacting
     await_config(berlin, TOPIC_RESOURCE, TABLE, COMPACT.0, "delete").await?;
     journal.fill(paris, 3).await?;
     berlin.await_end(TABLE, 0, 13).await?;
+    await_saved(berlin).await?;
     paris.delete_topic(TABLE).await?;
     let status = super::forgotten::await_status(berlin, "source_deleted").await?.to_string();
     ensure!(!status.contains("not_in_backup") && !status.contains("not_tiered"), "{status}");
+    // The tier cannot take a formerly compacted log, so the chain stays.
+    configure(berlin, TABLE, "remote.storage.enable", "true").await?;
+    sites.run_until("status --cluster berlin", |told| told.output.contains("upload lag none")).await?;
     await_fresh_point(&s3, "/points/").await?;
     let earlier = await_saved(berlin).await?;
     let is_wanted =

@@ -84,7 +84,14 @@ impl Partition {
         let since_ms = inner.tiered.arrivals.since_ms(tier.map_or(Offset::ZERO, |tier| tier.remote_end));
         let lag_ms = since_ms.map_or(0, |since_ms| self.context.steady_ms() - since_ms);
         let leader = inner.tiered.leading.as_ref().and_then(|leading| {
-            Some(UploadFacts { remote_bytes: leading.remote_bytes, lag_ms, ..leading.facts.clone()? })
+            let mut facts =
+                UploadFacts { remote_bytes: leading.remote_bytes, lag_ms, ..leading.facts.clone()? };
+            // The tier of such a log may never begin, but its records do not wait for that.
+            if inner.tiered.chain.is_wanted {
+                let waited_ms = inner.tiered.chain.lag_ms(self.context.steady_ms());
+                (facts.lag_ms, facts.lag_bytes) = (waited_ms.unwrap_or(0), waited_ms.is_none().then_some(0));
+            }
+            Some(facts)
         });
         let log = inner.log.read();
         Some(TierFacts {

@@ -66,6 +66,13 @@ struct Progress {
     verdict: Verdict,
 }
 
+impl Chained {
+    /// `None`: no record waits for its upload.
+    pub fn lag_ms(&self, now_ms: i64) -> Option<i64> {
+        self.progress.waits_since_ms.map(|since_ms| now_ms - since_ms)
+    }
+}
+
 impl Inner {
     fn bound_cleaner(&self, end: Option<Offset>) {
         let patience_ms = self.tiered.settings.deadline_ms.unsigned_abs().saturating_mul(CLEANER_DEADLINES);
@@ -166,7 +173,7 @@ impl Partition {
         let Chained { is_wanted, task, progress, .. } = &inner.tiered.chain;
         task.as_ref().filter(|_| *is_wanted)?;
         let facts = UploadFacts {
-            lag_ms: progress.waits_since_ms.map_or(0, |since_ms| self.context.steady_ms() - since_ms),
+            lag_ms: inner.tiered.chain.lag_ms(self.context.steady_ms()).unwrap_or(0),
             stall: progress.stall.clone(),
             puts_fail_since_ms: progress.puts_fail_since_ms,
             ..UploadFacts::default()
