@@ -192,6 +192,7 @@ async fn a_rebuild_refuses_before_it_writes_and_names_the_points_objects_and_sec
         "user shop",
         "Share groups",
         "will lack the compacted topics",
+        "will lack new topics",
     ] {
         ensure!(code == 0 && output.contains(words), "no {words:?} in: {output}{errors}");
     }

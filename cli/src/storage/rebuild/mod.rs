@@ -70,8 +70,9 @@ pub struct Plan {
     pub image: MetadataImage,
     pub point_id: i64,
     pub time_ms: i64,
-    /// As the new controller's file says.
+    /// These two are from the new controller's file.
     backs_up_compacted: bool,
+    tiers_new_topics: bool,
     preview: Preview,
 }
 
@@ -186,6 +187,7 @@ impl Plan {
             point_id: found.id,
             time_ms,
             backs_up_compacted: config.backs_up_compacted,
+            tiers_new_topics: config.tier_new_topics,
             preview: Preview::new(found, &checked, dropped_secrets, unlimited, wall_ms),
         })
     }

@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use broker::tier::points::rebuild::FoundPoint;
 use broker::tier::points::rebuild::defaults::has_expired;
 use broker::tier::points::rebuild::losses::{Checked, Losses};
-use common::config::tiering::{BACKUP_COMPACTED, REMOTE_COPY_DISABLE, REMOTE_STORAGE_ENABLE};
+use common::config::tiering::{
+    BACKUP_COMPACTED, REMOTE_COPY_DISABLE, REMOTE_STORAGE_ENABLE, SYSTEM_ENABLE, TIER_NEW_TOPICS,
+};
 use common::ids::TopicIdPartition;
 use common::metadata::image::TopicImage;
 use common::metadata::record::ConfigResourceType;
@@ -35,6 +37,10 @@ fn ids(topic: &TopicImage) -> impl Iterator<Item = TopicIdPartition> {
     (0..).take(topic.partitions.len()).map(move |index| TopicIdPartition::new(topic.id, index))
 }
 
+fn has_records(found: &FoundPoint, id: TopicIdPartition) -> bool {
+    found.snapshot.saved(id).is_some_and(|log| log.has_ranges())
+}
+
 fn shortfalls(found: &FoundPoint, losses: &Losses, topic: &TopicImage) -> Vec<String> {
     let (mut all, moment) = (Vec::new(), found.moment_of(topic.id));
     for id in ids(topic) {
@@ -47,6 +53,7 @@ fn shortfalls(found: &FoundPoint, losses: &Losses, topic: &TopicImage) -> Vec<St
             )
         }));
         all.extend(moment.and_then(|moment| moment.late.get(&id)).map(|complete_ms| match complete_ms {
+            None if !has_records(found, id) => format!("the point has no record of partition {partition}"),
             Some(ms) => format!("partition {partition} is complete only up to {}", rfc3339(*ms)),
             None => format!("partition {partition} may lack its newest records"),
         }));
@@ -79,9 +86,13 @@ impl Preview {
         for topic in all.filter(|topic| !INTERNAL_TOPICS.contains(&&*topic.name)) {
             topics += 1;
             let lacks = shortfalls(&found, &checked.losses, topic);
-            if !ids(topic).any(|id| snapshot.saved(id).is_some_and(|log| log.has_ranges())) {
+            if !ids(topic).any(|id| has_records(&found, id)) {
                 let was_empty = lacks.is_empty() && found.moment_of(topic.id).is_some();
                 empty.extend((!was_empty).then(|| topic.name.to_string()));
+                // Only lost objects tell more than that the topic is empty.
+                if !ids(topic).any(|id| checked.losses.contains_key(&id)) {
+                    continue;
+                }
             } else if has_expired(snapshot, topic, age_ms) {
                 expired.push(topic.name.to_string());
             }
@@ -97,6 +108,12 @@ impl Preview {
             expired,
             dropped_secrets,
         }
+    }
+
+    /// The topics of a source that matched a mirror's patterns, and had no copy.
+    fn missing(&self) -> Vec<String> {
+        let snapshot = &self.found.snapshot;
+        snapshot.mirrors.keys().flat_map(|mirror| kagami_mirror::skipped::stored(snapshot, mirror)).collect()
     }
 
     fn retention(&self) -> Vec<String> {
@@ -139,12 +156,15 @@ impl Preview {
                 "Each partition ends at its last upload, which can be minutes earlier.".to_owned(),
             ));
         }
-        rows.extend(
-            self.empty
-                .iter()
-                .map(|topic| ("Empty topics", format!("{topic}: the point has none of its records"))),
-        );
+        rows.extend(self.empty.iter().map(|topic| {
+            ("Empty topics", format!("{topic}: none of its records come back from this point"))
+        }));
         rows.extend(self.short.iter().map(|(topic, lacks)| ("Short topics", format!("{topic}: {lacks}"))));
+        rows.extend(
+            self.missing()
+                .iter()
+                .map(|topic| ("Missing topics", format!("{topic}: its mirror had not copied it"))),
+        );
         if self.unchecked_offsets > 0 {
             let offsets = count(self.unchecked_offsets, "offset");
             rows.push((
@@ -220,6 +240,20 @@ impl Plan {
                 format!("will lack the compacted topics. Give the controllers {BACKUP_COMPACTED}=true."),
             ));
         }
+        if !self.tiers_new_topics {
+            rows.push((
+                "Later backups",
+                format!(
+                    "will lack new topics and copies, unless the controllers have {TIER_NEW_TOPICS}=true."
+                ),
+            ));
+        }
+        if !self.tiers_new_topics && !self.backs_up_compacted {
+            rows.push((
+                "Later backups",
+                format!("For that, the controllers also need {SYSTEM_ENABLE}=true."),
+            ));
+        }
         if !image.mirrors.is_empty() {
             rows.push(("Paused mirrors", some_of(image.mirrors.keys())));
         }
@@ -250,6 +284,7 @@ impl Plan {
             "topics": topics,
             "empty_topics": empty,
             "short_topics": Vec::from_iter(short),
+            "missing_topics": self.preview.missing(),
             "unchecked_offsets": unchecked_offsets,
             "unlimited_topics": unlimited,
             "expired_topics": expired,
