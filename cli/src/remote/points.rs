@@ -73,7 +73,7 @@ fn show(
     headings.extend(session.is_none().then_some("owner"));
     match topic {
         Some(_) => headings.extend(["offsets", "deleted afterwards", "partitions", "note"]),
-        None => headings.extend(["tiered topics", "note"]),
+        None => headings.extend(["saved topics", "note"]),
     }
     let rows = told.points.iter().map(|point| row(point, topic.is_some(), session.is_none()));
     let rows = folded(&Vec::from_iter(rows));
