@@ -52,6 +52,8 @@ async fn dev_serves_a_point_without_the_master_key_and_touches_neither_bucket_no
     let point = back_up(&mut stage).await?;
     let Stage { sites, paris, berlin } = &mut stage;
     berlin.kill(1)?;
+    // Its controller would dial the address of the dead broker.
+    paris.kill(101)?;
     paris.kill(1)?;
     let source = TcpListener::bind(paris.cluster.broker_address(1))?;
     source.set_nonblocking(true)?;
