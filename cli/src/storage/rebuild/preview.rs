@@ -233,6 +233,10 @@ impl Plan {
             ("Replicas", replicas),
         ];
         rows.extend(self.preview.dropped_secrets.iter().map(|secret| ("Lost secrets", secret.clone())));
+        if !self.preview.dropped_secrets.is_empty() {
+            let text = "Keep this list, because the cluster does not. Set each again before you resume or fail over.";
+            rows.push(("Lost secrets", text.to_owned()));
+        }
         rows.extend(self.preview.retention().into_iter().map(|line| ("Retention", line)));
         if found.snapshot.tiers.backs_up_compacted && !self.backs_up_compacted {
             rows.push((
