@@ -6,8 +6,8 @@ use common::process::concurrent::join_all;
 use protocol::ErrorCode;
 use protocol::restore::RestoreTopicRequest;
 
-use super::Refusal;
-use crate::tier::chains::missing;
+use super::{Refusal, time_limit};
+use crate::tier::chains::{READING_TIME, find_damage, missing};
 use crate::tier::objects::Objects;
 use crate::tier::paths::run_folder;
 
@@ -39,6 +39,14 @@ pub(super) async fn check(
                 return Err(Refusal::new(ErrorCode::ResourceNotFound, why));
             }
         }
+    }
+    let time = READING_TIME.min(time_limit(request.timeout_ms) / 4);
+    if let Some((_, damage)) = find_damage(objects, &chains, time).await.pop() {
+        let why = format!(
+            "{damage}. {topic} is compacted, so it comes back only as a whole. Put the object back, or restore a point \
+             from before its upload, or from after the leader has uploaded the log again"
+        );
+        return Err(Refusal::new(ErrorCode::InvalidRecord, why));
     }
     Ok(())
 }

@@ -228,7 +228,8 @@ impl ReplicaManager {
             }
             Trouble::LostChain => {
                 let fix = "Put the object back, or delete the topic and restore it from another point";
-                Reason::new(ReasonCode::LogDamaged, format!("{text}. {fix}{others}"))
+                // The advice for `log_damaged` promises a repair, which a partition without a role cannot make.
+                Reason::new(ReasonCode::LeaderImpaired, format!("{text}. {fix}{others}"))
             }
             Trouble::FollowerLacksObject => Reason::new(ReasonCode::LogDamaged, format!("{text}{others}")),
             Trouble::Salvage => Reason::new(

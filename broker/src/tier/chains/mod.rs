@@ -4,11 +4,20 @@ pub mod rules;
 pub mod turns;
 pub mod verdict;
 
+use std::time::Duration;
+
 use common::ids::LeaderEpoch;
 use common::metadata::tier::{Chain, RemoteRange};
+use common::process::concurrent::join_all;
+use tokio::time::{Instant, timeout_at};
 
 use super::objects::Objects;
+use super::reader::history::{History, Unread};
 use super::store::StoreError;
+
+/// A preview must not download large chains, which the leaders then download again.
+pub const READING_TIME: Duration = Duration::from_secs(3);
+const READ_AT_ONCE: usize = 16;
 
 /// Stands for the uploader's epoch in the objects of a chain. New chains replace old ones, so a listing must be able to
 /// tell their unused objects from records that the cluster has forgotten.
@@ -26,4 +35,29 @@ pub async fn missing(objects: &Objects, chain: &Chain) -> Result<Vec<RemoteRange
         }));
     }
     Ok(missing)
+}
+
+/// Reads the smallest chains first, for so long. Returns the index of each one that it has found damaged, and why.
+pub async fn find_damage(objects: &Objects, chains: &[&Chain], time: Duration) -> Vec<(usize, String)> {
+    let (until, mut order, mut found) = (Instant::now() + time, Vec::from_iter(0..chains.len()), Vec::new());
+    order.sort_by_key(|index| chains[*index].size_bytes());
+    for indexes in order.chunks(READ_AT_ONCE) {
+        let reads = Vec::from_iter(indexes.iter().map(|index| damage_of(objects, chains[*index], until)));
+        let results = join_all(reads).await;
+        found.extend(indexes.iter().zip(results).filter_map(|(index, why)| Some((*index, why?))));
+    }
+    found
+}
+
+async fn damage_of(objects: &Objects, chain: &Chain, until: Instant) -> Option<String> {
+    let (history, mut next) = (History { objects, tier: &chain.tier }, chain.tier.log_start);
+    while next < chain.end() && Instant::now() < until {
+        match timeout_at(until, history.batches_from(next)).await.ok()? {
+            Ok((_, end)) => next = end,
+            Err(Unread::Damaged { reason, .. }) => return Some(reason),
+            // The leader waits for the store, and the status says why.
+            Err(Unread::NotNow(_) | Unread::Refused { .. }) => return None,
+        }
+    }
+    None
 }

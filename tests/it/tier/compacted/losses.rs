@@ -1,5 +1,6 @@
 //! A chain loses objects, the metadata forgets it, or its standby is lost.
 
+use kagami_tests::rebuild::{machines, report};
 use kagami_tests::site_loss::{self, next_point};
 use kagami_tests::sites::BERLIN;
 
@@ -7,6 +8,7 @@ use super::*;
 use crate::tier::forgotten::{self, await_no_finding, await_status, follow_advice};
 use crate::tier::{TOPIC, committed_from, fill};
 
+const LOAD: &str = "tier.chain.load";
 const PUT: &str = "tier.chain.put";
 
 /// Neither the first nor the last object of the newest chain.
@@ -16,6 +18,16 @@ fn inner_object(s3: &S3) -> Result<String> {
     let keys = s3.keys(&format!("{folder}/"));
     ensure!(keys.len() > 2, "{keys:?}");
     Ok(keys[1].clone())
+}
+
+/// The flipped bit is right while the restore checks it, so only the leader finds it, as in a large chain.
+async fn restore_and_damage(side: &Side, s3: &S3, point: i64, damaged: &str) -> Result<String> {
+    side.faults(1).hold(LOAD)?;
+    s3.flip_bit(damaged, 100)?;
+    let restored = restore(side, point).await?;
+    s3.flip_bit(damaged, 100)?;
+    side.faults(1).release(LOAD)?;
+    Ok(restored)
 }
 
 #[tokio::test]
@@ -47,16 +59,25 @@ async fn an_unreadable_chain_is_no_backup_until_its_leader_has_replaced_it_and_t
     }
     let sound_point = await_saved(&mut side).await?;
 
-    let restored = restore(&side, damaged_point).await?;
+    let line = format!("topic restore --topic table --as refused --point {damaged_point}");
+    let (code, told) = kagami(&side, &line).await?;
+    ensure!(code == 1 && told.to_string().contains(&damaged), "{told}");
+    let flags = ["--point", &damaged_point.to_string(), "--dry-run"];
+    let preview = report(&machines(backing_up(super::spec(&s3, 1)))?, &flags)?["rebuilt"].take();
+    ensure!(
+        json!([preview["short_topics"], preview["empty_topics"]]).to_string().contains(TABLE),
+        "{preview}"
+    );
+
+    let restored = restore_and_damage(&side, &s3, damaged_point, &damaged).await?;
     await_status(&side, "Put the object back, or delete the topic and restore it from another point").await?;
     side.delete_topic(&restored).await?;
     assert_eq!(table_of(&side, &restore(&side, sound_point).await?).await?, table);
     await_no_finding(&side).await?;
 
-    let restored = restore(&side, damaged_point).await?;
+    let restored = restore_and_damage(&side, &s3, damaged_point, &damaged).await?;
     await_status(&side, "Put the object back").await?;
     s3.delete(&damaged)?;
-    let line = format!("topic restore --topic table --as refused --point {damaged_point}");
     let (code, told) = kagami(&side, &line).await?;
     ensure!(code == 1 && told.to_string().contains("Put the objects back"), "{told}");
     s3.put(&damaged, sound);
