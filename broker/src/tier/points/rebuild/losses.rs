@@ -46,6 +46,11 @@ pub async fn leave_out_lost(
     let (point, mut losses, mut checked) = (snapshot.clone(), Losses::new(), 0);
     let logs = Vec::from_iter(point.all_saved().filter(|(_, log)| log.has_ranges()));
     let (pages, mut unchecked_offsets) = (pages_each(logs.len()), 0_i64);
+    let (chained, all_chains): (Vec<_>, Vec<_>) =
+        logs.iter().filter_map(|(id, _)| Some((*id, point.chain(*id)?))).unzip();
+    for (index, _) in chains::find_damage(&objects, &all_chains, chains::READING_TIME).await {
+        snapshot.tiers.chains.remove(&chained[index]);
+    }
     for some in logs.chunks(PARTITIONS_AT_ONCE) {
         let asked =
             Vec::from_iter(some.iter().map(|(id, log)| usable(&objects, log, point.chain(*id), pages)));
