@@ -373,7 +373,8 @@ reason_codes! {
         fix "wait while this cluster copies the log again, or remove the obstacle named above.",
     NotCompacted "not_compacted" Warns Records "a tiered topic keeps all records, although its policy is compact"
         so "Consumers get each key's latest value, but the log grows, and deleted values stay in the bucket."
-        fix "to compact the copy, delete it in this cluster, and add the topic to the mirror again.",
+        fix "only while the mirror copies this topic: delete the copy, and add the topic to the mirror again. After a \
+            failover or a rebuild, keep the topic, because no other cluster may have its records.",
     NeedsConsent "needs_consent" Fails Current "the next step would delete records, and waits for your consent"
         so "Nothing is deleted, and the step does not run, until you consent."
         fix "look at the loss in a dry run, and consent only if nobody needs these records.",
