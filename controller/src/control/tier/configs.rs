@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use common::config::tiering::{REMOTE_COPY_DISABLE, REMOTE_STORAGE_ENABLE, SYSTEM_ENABLE, UPLOAD_DEADLINE};
+use common::config::tiering::{
+    REMOTE_COPY_DISABLE, REMOTE_STORAGE_ENABLE, SYSTEM_ENABLE, UPLOAD_DEADLINE, belongs_to_site,
+};
 use common::config::{TopicConfig, TopicConfigSources};
 use common::ids::TopicIdPartition;
 use common::metadata::image::{ConfigMap, TopicImage};
@@ -17,6 +19,7 @@ use protocol::error_code::ErrorCode;
 use super::needs_level;
 use crate::control::result::{ControlError, refuse};
 use crate::control::settings::ControlSettings;
+use crate::control::topic::topic_config;
 
 pub(super) fn is_internal(topic: &str) -> bool {
     [OFFSETS_TOPIC, TRANSACTION_TOPIC, SHARE_STATE_TOPIC, MIRROR_STATE_TOPIC].contains(&topic)
@@ -99,11 +102,36 @@ pub fn check_change(
     Ok(())
 }
 
-/// Applies `log.remote.storage.enable` to a new topic or copy. A value of the client stays.
+fn of_site<'a>(image: &'a MetadataImage, topic: &str) -> Vec<(&'a String, &'a String)> {
+    let own = image.config(ConfigResourceType::Topic, topic).into_iter().flat_map(|own| own.iter());
+    own.filter(|(key, _)| belongs_to_site(key)).collect()
+}
+
+/// These records follow the removal of a topic that is copied anew. No mirror brings the keys of the site back, so they
+/// wait under the pending name (rules.md#pending-topic).
+pub fn keep_for_new_copy(image: &MetadataImage, topic: &Arc<str>) -> Vec<MetadataRecord> {
+    of_site(image, topic).into_iter().map(|(key, value)| topic_config(topic, key, Some(value))).collect()
+}
+
+/// Gives up a pending topic. A later topic of this name must not inherit the keys that were kept for the copy.
+pub fn forget_pending(image: &MetadataImage, topic: &str) -> Vec<MetadataRecord> {
+    let topic: Arc<str> = topic.into();
+    let mut records =
+        Vec::from_iter(of_site(image, &topic).into_iter().map(|(key, _)| topic_config(&topic, key, None)));
+    records.push(MetadataRecord::PendingMirrorTopic { topic, mirror: None });
+    records
+}
+
+/// Applies `log.remote.storage.enable` to a new topic or copy. A value of the client or of the replaced topic stays.
 pub fn complete(image: &MetadataImage, settings: &ControlSettings, name: &str, configs: &mut ConfigMap) {
+    let is_kept = image.pending_mirror_topics.contains_key(name)
+        && image
+            .config(ConfigResourceType::Topic, name)
+            .is_some_and(|own| own.contains_key(REMOTE_STORAGE_ENABLE));
     let may_be_tiered = settings.tier_new_topics
         && image.metadata_level() >= TIER_LEVEL
         && !is_internal(name)
+        && !is_kept
         && !resolve(image, settings, Some(configs)).compact;
     if may_be_tiered {
         configs.entry(REMOTE_STORAGE_ENABLE.to_owned()).or_insert_with(|| "true".to_owned());

@@ -28,6 +28,7 @@ use crate::control::mirror::permissions::{May, rights_of};
 use crate::control::mirror::sides::coverage::{lifted, patterns_of, waiting};
 use crate::control::mirror::synchronous::refusals::require_held_only_for_source;
 use crate::control::settings::ControlSettings;
+use crate::control::tier::configs::forget_pending;
 
 /// Each new topic makes the copy compare the logs again. So only those join that are created in this first part of the
 /// longest pause, and a client that keeps creating topics cannot make the switchover fail.
@@ -177,7 +178,7 @@ pub(super) fn forget_vanished(
     vanished
         .map(|topic| topic.name.as_str())
         .filter(|name| image.pending_mirror_topics.get(*name) == Some(&before.mirror))
-        .map(|name| MetadataRecord::PendingMirrorTopic { topic: name.into(), mirror: None })
+        .flat_map(|name| forget_pending(image, name))
         .collect()
 }
 

@@ -32,7 +32,8 @@ use super::*;
 use crate::control::mirror::access::acls::{self, AclChanges};
 use crate::control::mirror::history::Asker;
 use crate::control::mirror::sides::fence::lift_expired;
-use crate::control::mirror::topics::membership::{TopicState, add_topics};
+use crate::control::mirror::topics::from_source;
+use crate::control::mirror::topics::membership::{TopicState, add_topics, remove_topics};
 use crate::control::testing::*;
 
 const END: i64 = 10;
@@ -440,6 +441,42 @@ fn a_topic_with_another_id_at_kafka_is_deleted_and_waits_for_its_copy() {
     let progress = world.run(Kind::SwitchoverToKafka);
     assert!(progress.preview.unwrap().topics[0].is_copied_whole);
     assert!(world.image.topic("t").is_none() && world.image.pending_mirror_topics.contains_key("t"));
+}
+
+#[test]
+fn a_topic_that_is_copied_anew_keeps_the_configs_of_its_site() {
+    const ENABLE: &str = "remote.storage.enable";
+    for (enable, tier_new_topics) in [("true", false), ("false", true)] {
+        let mut world = World { kafka_id: topic_id(9).0, ..World::new() };
+        world.run(Kind::FailbackToKafka);
+        for (key, value) in [(ENABLE, enable), ("local.retention.ms", "5")] {
+            set_config(&mut world.image, ConfigResourceType::Topic, "t", key, Some(value));
+        }
+        world.run(Kind::SwitchoverToKafka);
+        let mut image = world.image.clone();
+        replay(&mut image, vec![MetadataRecord::FeatureLevel { name: METADATA_FEATURE.into(), level: 5 }]);
+        let copy = from_source::SourceTopic {
+            mirror: "m".into(),
+            name: "t".into(),
+            topic_id: topic_id(9),
+            partitions: 2,
+            replication_factor: 1,
+            configs: ConfigMap::new(),
+        };
+        let mut settings = settings();
+        (settings.tier_new_topics, settings.default_replication_factor) = (tier_new_topics, 1);
+        let (records, _) =
+            from_source::create(&image, &settings, &copy, &mut Default::default(), &mut Numbers::default())
+                .unwrap();
+        replay(&mut image, records);
+        let own = image.config(ConfigResourceType::Topic, "t").unwrap();
+        assert_eq!((own[ENABLE].as_str(), own["local.retention.ms"].as_str()), (enable, "5"));
+
+        let pending = TopicState { topic_id: topic_id(9), name: "t".into(), mirror: None };
+        let records = remove_topics(&world.image, "m", &[pending]).unwrap().records;
+        replay(&mut world.image, records);
+        assert_eq!(world.image.config(ConfigResourceType::Topic, "t"), None, "the copy was given up");
+    }
 }
 
 /// This cluster has deleted 3 records of each partition, and the caller allows that at Kafka too.

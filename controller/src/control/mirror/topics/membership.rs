@@ -15,6 +15,7 @@ use protocol::error_code::ErrorCode;
 use crate::control::mirror::lookup::{INTERNAL_TOPICS, every_partition_writable, validate_mirror_name};
 use crate::control::mirror::synchronous::refusals::{require_held_only_for_source, require_together};
 use crate::control::result::{ControlError, ControllerResult, refuse};
+use crate::control::tier::configs::forget_pending;
 use crate::control::topic::{topic_config, validate_topic_name};
 
 /// A topic of an Add or Remove; a zero id is not known.
@@ -253,10 +254,7 @@ fn remove_topic(image: &MetadataImage, mirror: &Arc<str>, asked: &TopicState) ->
     };
     let Some(topic) = image.topic(&asked.name) else {
         return match image.pending_mirror_topics.get(asked.name.as_str()) {
-            Some(waiting) if waiting == mirror => {
-                let topic = asked.name.as_str().into();
-                Ok((asked.topic_id, vec![MetadataRecord::PendingMirrorTopic { topic, mirror: None }]))
-            }
+            Some(waiting) if waiting == mirror => Ok((asked.topic_id, forget_pending(image, &asked.name))),
             Some(waiting) => other(waiting),
             None => refuse(ErrorCode::UnknownTopicOrPartition, format!("no topic is named '{}'", asked.name)),
         };

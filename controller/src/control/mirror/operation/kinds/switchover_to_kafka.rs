@@ -23,6 +23,7 @@ use crate::control::mirror::topics::membership::{AddPermissions, TopicState, add
 use crate::control::mirror::topics::pause_and_drill::after_addition;
 use crate::control::mirror::topics::start_points;
 use crate::control::result::{ControlError, refuse};
+use crate::control::tier::configs::keep_for_new_copy;
 use crate::control::topic_epochs::removal;
 
 pub struct SwitchoverToKafka;
@@ -113,6 +114,7 @@ fn copy_again(
         let state = TopicState { topic_id, name: topic.name.to_string(), mirror: Some(mirror.to_string()) };
         if replaced.contains(&asked.topic_id) {
             deletions.extend(removal(image, topic));
+            deletions.extend(keep_for_new_copy(image, &topic.name));
             let (topic, mirror) = (topic.name.clone(), Some(mirror.clone()));
             deletions.push(MetadataRecord::PendingMirrorTopic { topic, mirror });
         } else {
