@@ -284,6 +284,12 @@ async fn the_status_names_what_a_rebuild_would_lack_and_the_sweep_keeps_only_the
     journal.fill(&mut side, 30).await?;
     await_backup(&side, "yes", &[TABLE]).await?;
     assert_eq!(s3.keys("/logs/"), [""; 0]);
+    // The warning outlasts the last tiered topic, and names both keys that a controller needs.
+    configure(&mut side, "tiered", "remote.storage.enable", "false").await?;
+    await_config(&mut side, TOPIC_RESOURCE, "tiered", "remote.storage.enable", "false").await?;
+    super::forgotten::await_status(&side, &format!("{KEY}=true and remote.log.storage.system.enable=true"))
+        .await?;
+    configure(&mut side, "tiered", "remote.storage.enable", "true").await?;
 
     side.faults(1).hold("tier.chain.commit")?;
     side.stop(101)?;

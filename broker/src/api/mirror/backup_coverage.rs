@@ -1,6 +1,6 @@
 //! The topics that a rebuild would return empty, because a setting keeps them out of the restore points.
 
-use common::config::tiering::{BACKUP_COMPACTED, REMOTE_COPY_DISABLE, REMOTE_STORAGE_ENABLE};
+use common::config::tiering::{BACKUP_COMPACTED, REMOTE_COPY_DISABLE, REMOTE_STORAGE_ENABLE, SYSTEM_ENABLE};
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::metadata::tier::CHAIN_LEVEL;
@@ -30,8 +30,10 @@ pub(super) fn left_out(broker: &BrokerContext, image: &MetadataImage) -> Vec<Rea
         let why = if config.remote_copy_disable {
             is_on.then(|| format!("it has {REMOTE_COPY_DISABLE}=true"))
         } else if config.compact || image.has_chain(topic.id) {
-            (!is_on)
-                .then(|| format!("a compacted topic needs {BACKUP_COMPACTED}=true at the controllers{level}"))
+            (!is_on).then(|| {
+                let keys = format!("{BACKUP_COMPACTED}=true and {SYSTEM_ENABLE}=true");
+                format!("a compacted topic needs {keys} at the controllers{level}")
+            })
         } else {
             (is_on && !config.remote_storage_enable).then(|| format!("it lacks {REMOTE_STORAGE_ENABLE}=true"))
         };

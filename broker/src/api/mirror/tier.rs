@@ -68,7 +68,8 @@ pub fn survey(broker: &BrokerContext, image: &MetadataImage) -> Option<(Tiered, 
     }
     summary.reasons.append(&mut turned_off);
     summary.reasons.extend(replicas.unreadable_chains(image));
-    if is_used {
+    // The points go on without a tiered topic, and a rebuild would take the newest.
+    if is_used || !image.tiers.points.is_empty() {
         summary.reasons.extend(super::backup_coverage::left_out(broker, image));
     }
     if let Some(facts) = broker.points.facts() {
