@@ -1,12 +1,13 @@
 //! PURE: the SCRAM users of the source that cannot authenticate to this cluster, and whether that matters.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
 use common::config::mirror::users::{INCLUDE, copies_any, is_copied, is_excluded};
+use common::metadata::MetadataImage;
 use common::metadata::access::{MissingUser, SourceCredential, UserGaps};
-use common::security::acl::{Acl, Operation, Permission, ResourceType, WILDCARD, wire};
+use common::security::acl::{Acl, Filter, Operation, Permission, ResourceType, WILDCARD, wire};
 use common::security::sasl::ScramHash;
 use common::words::flag;
 use protocol::messages::{DescribeAclsResponse, DescribeUserScramCredentialsResponse};
@@ -115,6 +116,33 @@ pub fn judge(mut gaps: UserGaps, permissions: Option<Permissions<'_>>) -> UserGa
     UserGaps { more: counted(left_out.iter().filter(|user| user.is_needed).count()), ..gaps }
 }
 
+/// The mirror's gaps, with the users whose credentials a rebuild has dropped. No survey has missed these users, and the
+/// source may never answer again. So the ACLs of this cluster decide who is needed.
+pub fn with_dropped(
+    image: &MetadataImage,
+    mirror: &str,
+    dropped: &BTreeMap<Arc<str>, Vec<ScramHash>>,
+) -> UserGaps {
+    let mut gaps = image.access.gaps(mirror).users.clone();
+    let topics = image.topics.by_id.values();
+    let topics = topics.filter(|topic| topic.mirror.as_ref().is_some_and(|of| *of.mirror == *mirror));
+    let topics = Topics::from_iter(topics.map(|topic| topic.name.clone()));
+    if topics.is_empty() || dropped.is_empty() {
+        return gaps;
+    }
+    let listing = wire::describe(Some(&image.acls), |_| None, &Filter::default().listing());
+    let permissions = (!listing.resources.is_empty()).then(|| Permissions::of(&listing, &topics, false));
+    let missing = dropped
+        .iter()
+        .filter(|(name, _)| gaps.missing.iter().all(|known| known.name != **name))
+        .map(|(name, hashes)| MissingUser { name: name.clone(), hashes: hashes.clone(), is_needed: true })
+        .collect();
+    let added = judge(UserGaps { missing, ..UserGaps::default() }, permissions);
+    gaps.missing.extend(added.missing);
+    gaps.more = gaps.more.saturating_add(added.more);
+    gaps
+}
+
 /// What the source's ACLs say about the mirrored topics.
 pub struct Permissions<'a> {
     topics: &'a Topics,
@@ -219,13 +247,16 @@ pub fn reasons(gaps: &UserGaps, here: Here<'_>) -> Vec<Reason> {
 }
 
 fn remedy(gaps: &UserGaps, here: Here<'_>) -> String {
-    if !gaps.source_is_kagami {
+    // After a rebuild the source may be lost, with its files.
+    let pause = here.image.mirrors.get(here.mirror).and_then(|mirror| mirror.mode.pause);
+    let is_rebuilt = pause.is_some_and(|pause| pause.is_of_rebuild);
+    if !gaps.source_is_kagami && !is_rebuilt {
         return format!("kagami user import {CLUSTER_FLAGS} --kafka-metadata DIR");
     }
     // A mirror that copies users already has left these out, and one without TLS can copy none.
     let has_tls =
         here.configs.get("security.protocol").is_some_and(|protocol| protocol.trim().ends_with("SSL"));
-    if copies_any(here.configs) || !has_tls {
+    if is_rebuilt || copies_any(here.configs) || !has_tls {
         return format!("kagami user create {CLUSTER_FLAGS} --user NAME");
     }
     let (mirror, config) = (flag("--mirror", here.mirror), flag("--config", &format!("{INCLUDE}=.*")));

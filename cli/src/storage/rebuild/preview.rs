@@ -234,7 +234,7 @@ impl Plan {
         ];
         rows.extend(self.preview.dropped_secrets.iter().map(|secret| ("Lost secrets", secret.clone())));
         if !self.preview.dropped_secrets.is_empty() {
-            let text = "Keep this list, because the cluster does not. Set each again before you resume or fail over.";
+            let text = "Keep this list, and set each again before you resume or fail over.";
             rows.push(("Lost secrets", text.to_owned()));
         }
         rows.extend(self.preview.retention().into_iter().map(|line| ("Retention", line)));

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use common::ids::*;
+use common::metadata::access::AccessGaps;
 use common::metadata::features::METADATA_FEATURE;
 use common::metadata::rebuilt::{PendingGroups, REBUILT_LEVEL, Rebuilt};
 use common::metadata::record::ConfigResourceType;
@@ -16,6 +17,7 @@ use common::metadata::{MetadataImage, MetadataRecord};
 use common::names::OFFSETS_TOPIC;
 use common::security::MasterKeys;
 use common::words::{count, some_of};
+use kagami_mirror::access::users::with_dropped;
 use thiserror::Error;
 
 pub use self::layout::Layout;
@@ -154,6 +156,7 @@ fn forget_later_erasures(image: &mut MetadataImage) {
 
 fn renew_secrets(image: &mut MetadataImage, new: &NewSecrets) -> Result<Vec<String>, RebuildRefusal> {
     let (mut records, mut names) = (secrets::unreadable(image, &new.keys), Vec::new());
+    let mut users = BTreeMap::<_, Vec<_>>::new();
     for record in &mut records {
         match record {
             MetadataRecord::Config { resource, key, value } => {
@@ -167,6 +170,7 @@ fn renew_secrets(image: &mut MetadataImage, new: &NewSecrets) -> Result<Vec<Stri
             }
             MetadataRecord::ScramUser { user, hash, credential } => {
                 names.push(format!("user {user} ({})", hash.mechanism().name()));
+                users.entry(user.clone()).or_default().push(*hash);
                 *credential = None;
             }
             _ => {}
@@ -174,6 +178,11 @@ fn renew_secrets(image: &mut MetadataImage, new: &NewSecrets) -> Result<Vec<Stri
     }
     if !names.is_empty() && !new.may_drop {
         return Err(RebuildRefusal::NoMasterKey(names));
+    }
+    for mirror in image.mirrors.keys().filter(|_| !users.is_empty()) {
+        let mut gaps = AccessGaps::clone(&image.access.gaps(mirror));
+        gaps.users = with_dropped(image, mirror, &users);
+        records.push(MetadataRecord::AccessGaps { mirror: mirror.clone(), gaps: Arc::new(gaps) });
     }
     *image = replayed(image, &records).ok_or(RebuildRefusal::Contradiction)?;
     image.scram.decoy_key = image.scram.decoy_key.or(new.users.decoy_key);

@@ -3,8 +3,13 @@ use common::metadata::deletions::Deletions;
 use common::metadata::detachment::{Detachment, SEPARATE};
 use common::metadata::record::OffsetRange;
 use common::metadata::roles::{FirstSource, Role, SiteRole};
+use common::metadata::scram::ScramCredential;
 use common::metadata::snapshot;
 use common::metadata::tier::Owner;
+use common::security::acl::{Acl, Operation, Origin, Resource};
+use common::security::sasl::{Mechanism, ScramHash};
+use kagami_mirror::access::{Here, reasons};
+use kagami_mirror::kafka_tools::KafkaTools;
 
 use super::progress::{groups_committed, place_all};
 use super::*;
@@ -118,4 +123,33 @@ fn a_point_of_level_4_is_migrated_as_by_an_upgrade() {
     let image = rebuilt_from(snapshot, &[], None).unwrap();
     assert_eq!(image.mirrors["m"].mode.detachment, Some(Detachment::Clone));
     assert_eq!(image.roles.of_local("m").unwrap().first_source(), FirstSource::Peer);
+}
+
+#[test]
+fn a_dropped_user_of_a_mirrored_topic_is_missing_until_it_is_created_again() {
+    // No secret opens in this image, because it has no cluster id.
+    let mut image = with_brokers(&[1]);
+    image.cluster_id = None;
+    add_mirror(&mut image, "m", Some("source"));
+    add_topic(&mut image, "t", topic_id(1), vec![registration(&[1], &[1], Some(1))]);
+    set_mirror_name(&mut image, "t", "m");
+    let credential = ScramCredential { salt: Vec::new(), iterations: 4096, keys: String::new() };
+    for (user, principal, topic) in [("shop", "User:shop", "t"), ("local", "User:local", "other")] {
+        image.scram.set(ScramHash::Sha256, &user.into(), Some(credential.clone()));
+        image.acls.set(Acl::allow(principal, Operation::Read, Resource::Topic(topic)), Origin::operator());
+    }
+    renew_secrets(&mut image, &NewSecrets { may_drop: true, ..NewSecrets::default() }).unwrap();
+    let mut image = replayed(&image, &quiet(&image, 0)).unwrap();
+
+    let tools = KafkaTools { bootstrap: "paris:9092".into(), principal: "User:m".into(), is_secured: false };
+    let (configs, offered) = (BTreeMap::new(), [Mechanism::ScramSha256]);
+    let found = |image: &MetadataImage| {
+        let here = Here { image, mirror: "m", configs: &configs, offered: &offered, tools: &tools };
+        reasons(&image.access.gaps("m"), here)
+    };
+    let missing = found(&image).remove(0);
+    assert_eq!((missing.code.name(), missing.detail.as_str()), ("users_missing", "shop"));
+    assert!(missing.command.unwrap().starts_with("kagami user create"));
+    image.scram.set(ScramHash::Sha256, &"shop".into(), Some(credential));
+    assert!(found(&image).is_empty());
 }
