@@ -497,7 +497,8 @@ reason_codes! {
         so "New topics and partitions are not copied, so a failover would lack them."
         fix "check the network link, and the DESCRIBE permission of the mirror's user at the source.",
     PatternsStopped "patterns_stopped" Fails Coverage "a failover has stopped the patterns of mirror.topics.include"
-        so "New topics of the source are not copied." fix "remove the patterns, and then set them again.",
+        so "New topics of the source are not copied."
+        fix "remove the patterns, and then set them again. If the source is gone for good, delete the mirror instead.",
     TopicSkipped "topic_skipped" Fails Coverage "a topic matches a pattern of the mirror, but is not copied"
         so "A failover would lack this topic."
         fix "remove the cause named above, and the mirror copies the topic. If this cluster has too few brokers, start \
@@ -705,7 +706,9 @@ reason_codes! {
             it.",
     RecordsForgotten "records_forgotten" Warns Backup "the bucket has records that are missing in their topics"
         so "The metadata or the disks went back to an older state. The bucket may have the only copy of these records, \
-            and keeps them for now." fix "restore them as a new topic. Do that before you adopt their owner.",
+            and keeps them for now."
+        fix "if a readable point has them, restore them as a new topic before you adopt their owner. To give up the \
+            others, adopt the owner with --accept-loss.",
     Rebuilding "rebuilding" Fails Cluster "the rebuild from a restore point has not finished"
         so "Consumer groups cannot work yet, and the cluster writes no restore point."
         fix "wait, or remove the cause named above. If you cannot, repeat the rebuild in new directories, with \

@@ -152,6 +152,7 @@ async fn status_tells_of_stopped_patterns_and_of_a_failover_that_is_stuck() -> R
     let stopped =
         stage.sites.run_until(status, |told| told.code == 1 && told.output.contains("NEW TOPICS")).await?;
     ensure!(stopped.output.contains(ReasonCode::PatternsStopped.row().problem), "{stopped:?}");
+    ensure!(stopped.output.contains("If the source is gone"), "{stopped:?}");
     let page = stage.sites.kagami(create).await?;
     ensure!(page.contains("stopped the patterns") && !page.contains("add each new topic"), "{page}");
     // Case 6. The lines change the mirror, and `create` advises the same lines. So they run only once.

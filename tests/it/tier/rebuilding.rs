@@ -202,6 +202,8 @@ async fn a_rebuild_refuses_before_it_writes_and_names_the_points_objects_and_sec
     ensure!(committed_from(&mut side, TOPIC, 0).await? == written, "other records have come back");
     let users = kagami(&side, "user list").await?;
     ensure!(users.contains("rescuer") && !users.contains("shop"), "{users}");
+    let status = super::forgotten::await_status(&side, "No command restores from it").await?;
+    ensure!(status["findings"].to_string().contains("--accept-loss --dry-run"), "{status}");
     Ok(())
 }
 

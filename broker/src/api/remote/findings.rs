@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use common::adoption::{forgotten_words, unreadable_words};
+use common::adoption::forgotten_words;
 use common::ids::OwnerId;
 use common::metadata::MetadataImage;
 use common::metadata::tier::MOST_POINTS;
@@ -103,6 +103,13 @@ fn of_records(found: &Audit, catalog: &Catalog, image: &MetadataImage, folder: O
         let detail = format!("the cluster has forgotten {records}. None of its logs has them in the bucket");
         Reason::new(ReasonCode::RecordsForgotten, detail)
     };
+    // The present owner's sweep stays stopped while the bucket has a point of another history.
+    let is_stopped = image.tiers.owner.as_ref().is_some_and(|it| it.id == folder)
+        && catalog.foreign(image).next().is_some();
+    let giving_up = |reason: Reason| match is_stopped {
+        true => reason,
+        false => reason.mended_by(adopt_command(folder, "--accept-loss --dry-run")),
+    };
     let (described, mut topics) =
         (found.described(catalog, image), BTreeMap::<_, Vec<&ForgottenOffsets>>::new());
     for forgotten in &described {
@@ -116,19 +123,20 @@ fn of_records(found: &Audit, catalog: &Catalog, image: &MetadataImage, folder: O
         }
         reasons.push(match topic.filter(|_| *point >= 0) {
             Some(topic) => reason.mended_by(restore_command(image, topic, *point)),
-            // The present owner's sweep stays stopped while the bucket has a point of another history.
-            None if image.tiers.owner.as_ref().is_some_and(|it| it.id == folder)
-                && catalog.foreign(image).next().is_some() =>
-            {
-                reason
-            }
-            None => reason.mended_by(adopt_command(folder, "--accept-loss --dry-run")),
+            None => giving_up(reason),
         });
     }
     if topics.len() > MOST_TOPICS {
         reasons.push(reason(format!("records of {}", count(topics.len() - MOST_TOPICS, "further topic"))));
     }
-    reasons.extend(found.unreadable.first().map(|name| reason(unreadable_words(&name.key()))));
+    if let Some(name) = found.unreadable.first() {
+        let detail = format!(
+            "the restore point {} cannot be read, so it is not known whether it had newer records. No command restores \
+             from it",
+            name.key()
+        );
+        reasons.push(giving_up(Reason::new(ReasonCode::RecordsForgotten, detail)));
+    }
     reasons
 }
 
