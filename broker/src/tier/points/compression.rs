@@ -46,7 +46,9 @@ mod tests {
     fn a_frame_opens_only_with_its_dictionary_and_within_the_limit() {
         let numbers = (0..1_000_u32).map(|number| crc_fast::crc32_iscsi(&number.to_be_bytes()));
         let section = Vec::from_iter(numbers.flat_map(u32::to_be_bytes));
-        let (frame, mut other) = (compress(&section, &section).unwrap(), section.clone());
+        // zstd ignores a dictionary that shares its memory with the input.
+        let mut other = section.clone();
+        let frame = compress(&section, &other).unwrap();
         assert!(frame.len() < 100, "{} bytes", frame.len());
         other[2_000] ^= 1;
         assert!(decompress(&frame, &other, 4_000).is_err());
