@@ -2,7 +2,9 @@
 # The part of check.sh that runs in the chroot. No systemd runs there. So this script takes the commands from the
 # units, and start-stop-daemon waits for the daemon's READY=1 as systemd does.
 set -Eeuo pipefail
-trap 'echo "failed in line $LINENO: $BASH_COMMAND" >&2; tail -n 15 /tmp/*.log >&2' ERR
+# A failure must also show while a function's output goes to a log.
+exec 9>&2
+trap 'echo "failed in line $LINENO: $BASH_COMMAND" >&9; tail -n 15 /tmp/*.log >&9' ERR
 [ -f /older.deb ] || { echo "inside.sh: run check.sh instead" >&2; exit 1; }
 
 as_kagami() { setpriv --reuid kagami --regid kagami --clear-groups "$@"; }
@@ -96,6 +98,8 @@ kagami topic create --bootstrap-server $paris --topic customers --partitions 1 -
 seq 1 100 | kcat -P -b $paris -t orders
 echo ada:London | kcat -P -b $paris -t customers -K:
 consume $paris 40 >/dev/null
+# The broker's check before its start needs the store.
+until grep -q 'API: http' /tmp/minio.log; do sleep 0.5; done
 for daemon in controller broker; do
   as_kagami kagami storage format --config /etc/kagami/$daemon.properties --cluster-id "$id"
   start $daemon
