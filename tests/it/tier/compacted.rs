@@ -356,6 +356,8 @@ async fn a_new_leader_continues_the_chain_and_no_replica_serves_a_part_of_it() -
     ensure!(told.contains("Consumers can read it when its leaders have downloaded it"), "{told}");
     let status = super::forgotten::await_status(&side, "still being downloaded").await?;
     ensure!(status["healthy"] == false, "{status}");
+    let mut findings = status["findings"].as_array().into_iter().flatten();
+    ensure!(findings.any(|finding| finding["code"] == "loading"), "{status}");
     api.get_until("/v1/status", |status| status.to_string().contains("still being downloaded")).await?;
     let loader = side.leader("old", 0).await?;
     side.faults(loader).reached("tier.chain.load").await?;
