@@ -8,6 +8,24 @@ use regex::Regex;
 const WIDTH: usize = 120;
 /// A page with this mark may have longer lines.
 const GENERATED: &str = "<!-- The rest is made from the code";
+/// A page that begins like this only points to its successor.
+const MOVED: &str = "This page is now ";
+/// The pages and sections that released programs, alerts, units, sample files and the chart name. None may go.
+const PRINTED_BY_RELEASES: &[&str] = &[
+    "run/brokers.md",
+    "run/disks.md#when-bytes-are-damaged",
+    "run/install.md",
+    "run/kubernetes.md",
+    "run/monitor.md",
+    "run/moving-clients.md",
+    "run/quorum-tls.md",
+    "run/restore.md#give-the-cluster-a-new-owner",
+    "run/secure.md",
+    "run/tiering.md",
+    "run/tls.md",
+    "run/users.md",
+    "tutorial.md",
+];
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace")
@@ -65,6 +83,22 @@ fn has_anchor(page: &Path, anchor: &str) -> bool {
     page.is_file() && lines(page).iter().any(|(_, line)| line.starts_with('#') && anchor_of(line) == anchor)
 }
 
+fn successor(page: &Path) -> Option<PathBuf> {
+    let has_moved = lines(page).first()?.1.starts_with(MOVED);
+    has_moved.then(|| page.with_file_name(&relative_links(page)[0]))
+}
+
+#[test]
+fn each_path_that_a_release_prints_leads_to_its_page() {
+    for printed in PRINTED_BY_RELEASES {
+        let (file, anchor) = printed.split_once('#').unwrap_or((printed, ""));
+        let page = root().join("docs").join(file);
+        let page = successor(&page).unwrap_or(page);
+        assert_eq!(successor(&page), None, "{printed} should point straight to its page");
+        assert!(anchor.is_empty() || has_anchor(&page, anchor), "{printed} has lost its section");
+    }
+}
+
 #[test]
 fn each_relative_link_has_a_target() {
     let mut seen = 0;
@@ -92,7 +126,7 @@ fn an_index_lists_each_page() {
         listed.extend(relative_links(&folder.join("README.md")).iter().map(|link| folder.join(link)));
     }
     let mut missing = pages_in(&docs);
-    missing.retain(|page| !listed.contains(page));
+    missing.retain(|page| !listed.contains(page) && successor(page).is_none());
     assert!(missing.is_empty(), "neither docs/README.md nor docs/adr/README.md lists {missing:#?}");
 }
 
@@ -119,7 +153,7 @@ fn the_costs_of_the_backup_example_add_up() {
         let digits = cell.replace(['$', ',', '*', ' '], "");
         digits.split('×').map(|factor| factor.parse::<f64>().expect(cell)).product()
     };
-    let page = lines(&root().join("docs/run/backup-kafka.md"));
+    let page = lines(&root().join("docs/run/backup/backup-kafka.md"));
     let rows = page.iter().filter(|(_, line)| line.starts_with('|') && line.contains('$'));
     let rows = Vec::from_iter(rows.map(|(_, line)| Vec::from_iter(line.split('|').skip(2))));
     let (total, items) = rows.split_last().expect("the table of costs");

@@ -65,7 +65,7 @@ broker:
   rackLabel: ""
   # An existing ServiceAccount, for example one that has an AWS role. Empty means the namespace's default.
   serviceAccountName: ""
-  # Ports that are open only while this cluster is production (docs/run/moving-clients.md).
+  # Ports that are open only while this cluster is production (docs/run/failover/moving-clients.md).
   bootstrapListener:
     # The mirror that decides. Empty means no such ports.
     mirror: ""
@@ -124,7 +124,7 @@ masterKeys:
   # A Secret whose key master.keys is the file of `kagami master-key new`.
   secret: ""
 
-# Object storage for the history of topics (docs/run/tiering.md).
+# Object storage for the history of topics (docs/run/backup/tiering.md).
 tiering:
   # s3://BUCKET/PREFIX. Empty means no tiering. It cannot change after the first topic is tiered.
   url: ""
@@ -138,7 +138,7 @@ tiering:
   machineIdentity: false
   # A Secret whose key ca.pem has the private CA of the endpoint.
   caSecret: ""
-  # Send a checksum with each upload. A bucket with Object Lock needs that (docs/run/bucket.md).
+  # Send a checksum with each upload. A bucket with Object Lock needs that (docs/run/backup/bucket.md).
   checksum: false
   # AES256, aws:kms or aws:kms:dsse, if the bucket's policy demands that header. Empty means the bucket's default.
   encryption: ""

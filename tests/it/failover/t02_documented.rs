@@ -1,5 +1,5 @@
-//! docs/run/failover.md, as it is written: its commands in order, against two real clusters. Each must print what the
-//! page says that it prints. What happens between the commands stands in the page too, as comments
+//! docs/run/failover/failover.md, as it is written: its commands in order, against two real clusters. Each must
+//! print what the page says that it prints. What happens between the commands stands in the page too, as comments
 //! `<!-- step: ... -->` that readers do not see.
 
 use anyhow::{Context, Result, bail, ensure};
@@ -11,7 +11,7 @@ use regex::Regex;
 use crate::recovery::Stage;
 use crate::support::{Side, batch, values};
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/run/failover.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/run/failover/failover.md");
 const TOPIC: &str = "orders";
 /// Times, durations and sizes.
 const VARIES: &str = r"([\d-]{10} )?[\d:]{8} UTC|after .* m?s\.$|\d+ bytes";

@@ -133,9 +133,15 @@ fn case_37_the_reference_has_the_events_of_the_code() {
 #[test]
 fn case_37_alerts_dashboard_and_documents_name_only_metrics_that_exist() -> Result<()> {
     let reference = rows("metrics");
-    for folder in ["scripts/monitoring", "docs/run", "docs/use", "docs/runbooks"] {
-        for entry in fs::read_dir(root().join(folder))? {
+    let folders = ["scripts/monitoring", "docs/run", "docs/use", "docs/runbooks"];
+    let mut folders = Vec::from(folders.map(|folder| root().join(folder)));
+    while let Some(folder) = folders.pop() {
+        for entry in fs::read_dir(folder)? {
             let path = entry?.path();
+            if path.is_dir() {
+                folders.push(path);
+                continue;
+            }
             let text = fs::read_to_string(&path).unwrap_or_default();
             // After `^` stands a pattern for grep.
             for name in found(r"[^\w^]((?:kagami|process)_[a-z][a-z_]+)", &text) {

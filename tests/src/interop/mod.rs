@@ -170,9 +170,9 @@ fn release_scenarios() -> Vec<Scenario> {
         "security-acls", 300, Shared, security::acls::run, "ACLs with Kafka's tools, as on Kafka 4.4; a mirror copies Kafka's ACLs";
         "security-users", 480, Shared, security::users::applications_keep_their_passwords_and_quotas, "SCRAM users and quotas of Kafka 4.4 and 3.9: the check fails until the import; after a failover Java clients have their passwords and quotas";
         "security-warnings", 300, Shared, security::early_warnings::status_drill_and_preview_warn_and_the_advice_works, "warnings while Kafka 4.4 still runs: no permission for a fence, a pattern that is too wide, other SCRAM iterations";
-        "security-page", 300, Shared, security::page::run, "the commands of docs/run/secure.md: an open cluster is secured, and stolen keys are replaced";
+        "security-page", 300, Shared, security::page::run, "the commands of docs/run/security/secure.md: an open cluster is secured, and stolen keys are replaced";
         "standby-page", 600, Shared, manual::standby::run, "the commands of docs/run/standby.md: six nodes copy a secured Kafka 4.4, take over, and hand back";
-        "mirrormaker-page", 600, Shared, manual::mirrormaker::run, "the commands of docs/run/from-mirrormaker.md: MirrorMaker 2 copies no fence, and outlasts a switchover and a failback";
+        "mirrormaker-page", 600, Shared, manual::mirrormaker::run, "the commands of docs/run/mirror/from-mirrormaker.md: MirrorMaker 2 copies no fence, and outlasts a switchover and a failback";
         "security-sasl", 480, Shared, security::sasl::run, "five stock clients and Kafka's tools log in with each mechanism";
         "security-sasl-kafka", 300, Shared, security::sasl::beside_kafka, "Kafka 4.4 and Kagami answer the same scripted logins";
         "security-strict", 500, Shared, security::beside_kafka::strict, "Java and openssl at Kafka 4.4 and at Kagami, with an authorizer and no ACL";
@@ -187,7 +187,7 @@ fn release_scenarios() -> Vec<Scenario> {
         "console-kafka", 240, Shared, console::groups_and_commands_fit_a_source_that_runs_kafka, "Kafka 4.4 as the source: its groups, and the commands that the console offers";
         "backup-rebuild", 1200, Whole, frameworks::backup::run, "a small machine backs up a secured Kafka 4.4 to MinIO, and both are lost: Streams and Connect go on at three rebuilt brokers, and then at a new Kafka; Maven fetches them";
         "backup-points", 600, Whole, backup_points::run, "each point of a standby of Kafka 4.4 in MinIO is one moment; a rebuild skips a damaged point and resumes; an outdated rebuild and `dev --from` change nothing";
-        "backup-page", 600, Whole, manual::backup::run, "the commands of docs/run/backup-kafka.md: back up Kafka 4.4, look into the backup, rebuild, and move to a new Kafka";
+        "backup-page", 600, Whole, manual::backup::run, "the commands of docs/run/backup/backup-kafka.md: back up Kafka 4.4, look into the backup, rebuild, and move to a new Kafka";
         "minio-standby", 300, Shared, real_stores::minio_standby, "a copy in MinIO: the store is killed, then the secret is wrong, and a failover loses nothing";
         "minio-locked", 180, Shared, real_stores::locked_minio, "a topic goes to a bucket of MinIO with Object Lock, checksums and a KMS key";
         "garage", 180, Shared, real_stores::garage, "a topic goes to Garage, is read, restored and deleted, and leaves the bucket";

@@ -1,4 +1,4 @@
-//! PURE: what mirrors mean for groups (docs/run/group-offsets.md).
+//! PURE: what mirrors mean for groups (docs/run/mirror/group-offsets.md).
 //!
 //! - `admission.rs`: whether a mirror may write the offsets of a group.
 //! - `cuts.rs`: offsets follow the cuts of their partitions.

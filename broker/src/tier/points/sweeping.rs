@@ -42,8 +42,8 @@ pub enum SweepError {
     #[error(
         "the restore point {0} has another metadata history. Either a clone of this cluster uses the bucket, or this \
          cluster's disks were put back to an older state. Stop the clone. Then restore this cluster's controllers from \
-         a fresh backup, and adopt the earlier owner. \"Give the cluster a new owner\" in docs/run/restore.md has the \
-         steps"
+         a fresh backup, and adopt the earlier owner. \"Give the cluster a new owner\" in docs/run/backup/restore.md \
+         has the steps"
     )]
     OtherHistory(String),
     #[error(

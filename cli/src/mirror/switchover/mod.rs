@@ -1,4 +1,4 @@
-//! switchover: source and copy change roles, and no acknowledged record is lost (docs/run/switchover.md).
+//! switchover: source and copy change roles, and no acknowledged record is lost (docs/run/failover/switchover.md).
 
 mod by_command;
 mod cancel;

@@ -1,4 +1,4 @@
-//! The keys of a mirror that steer the copying of ACLs (run/acl-sync.md).
+//! The keys of a mirror that steer the copying of ACLs (run/mirror/acl-sync.md).
 
 use std::collections::BTreeMap;
 

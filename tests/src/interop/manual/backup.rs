@@ -1,4 +1,4 @@
-//! docs/run/backup-kafka.md, with the package's configuration files, MinIO, and two clusters of Kafka.
+//! docs/run/backup/backup-kafka.md, with the package's configuration files, MinIO, and two clusters of Kafka.
 
 use anyhow::{Context, Result};
 use common::config::remote_store::{ENDPOINT, KEY_ID, SECRET_KEY, URL};
@@ -44,5 +44,5 @@ pub async fn run() -> Result<()> {
         script("").display(),
         ports::cluster_host(),
     );
-    Page { path: "run/backup-kafka.md", setup, addresses }.run().await
+    Page { path: "run/backup/backup-kafka.md", setup, addresses }.run().await
 }

@@ -1,5 +1,6 @@
 # shellcheck shell=bash
-# What docs/run/backup-kafka.md expects its reader to have. backup.rs sets KAFKA, KAFKA_DIRECTORY, SCRIPTS and HOST.
+# What docs/run/backup/backup-kafka.md expects its reader to have.
+# backup.rs sets KAFKA, KAFKA_DIRECTORY, SCRIPTS and HOST.
 
 kagami topic create --bootstrap-server "$KAFKA" --topic orders --partitions 1
 kagami topic create --bootstrap-server "$KAFKA" --topic customers --partitions 1 --config cleanup.policy=compact

@@ -1,5 +1,6 @@
 # shellcheck shell=bash
-# What docs/run/from-mirrormaker.md expects its reader to have. mirrormaker.rs sets PARIS, MADRID, BERLIN and KAFKA_TOOL.
+# What docs/run/mirror/from-mirrormaker.md expects its reader to have.
+# mirrormaker.rs sets PARIS, MADRID, BERLIN and KAFKA_TOOL.
 
 export KAGAMI_CLUSTERS=$PWD
 echo "bootstrap.servers=$PARIS" >paris.properties

@@ -1,4 +1,4 @@
-//! Copies the ACLs of the source, in rounds (docs/run/acl-sync.md).
+//! Copies the ACLs of the source, in rounds (docs/run/mirror/acl-sync.md).
 
 mod denials;
 mod differences;

@@ -1,4 +1,4 @@
-//! Copies the SCRAM credentials of a Kagami source, in rounds (docs/run/users.md).
+//! Copies the SCRAM credentials of a Kagami source, in rounds (docs/run/mirror/users.md).
 
 mod plan;
 

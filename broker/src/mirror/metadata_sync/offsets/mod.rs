@@ -1,5 +1,6 @@
-//! Copies the offsets of the source's groups, in rounds (docs/run/group-offsets.md). A round reads the groups that are
-//! due in both clusters, waits until the records before the source's offsets are here, and writes what differs.
+//! Copies the offsets of the source's groups, in rounds (docs/run/mirror/group-offsets.md). A round reads the
+//! groups that are due in both clusters, waits until the records before the source's offsets are here, and writes
+//! what differs.
 
 mod barrier;
 mod coordinators;
