@@ -111,6 +111,13 @@ impl Setup {
         Ok(Setup { ports, controller_data, data, controller, broker })
     }
 
+    /// A container's published port does not arrive at its loopback address. The controller stays there.
+    pub fn listen_on_all_interfaces(&mut self) {
+        let port = self.ports.broker;
+        self.broker.set("listeners", format!("PLAINTEXT://0.0.0.0:{port}"));
+        self.broker.set("advertised.listeners", format!("PLAINTEXT://{HOST}:{port}"));
+    }
+
     /// Reads a restore point, and gives all its partitions to the one broker.
     pub async fn plan_rebuild(
         &self,

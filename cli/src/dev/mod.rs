@@ -23,6 +23,9 @@ pub struct DevCommand {
     /// The broker's port; the controller's are the two above it.
     #[arg(long, default_value_t = 9092, value_parser = clap::value_parser!(u16).range(1..=65_533))]
     port: u16,
+    /// For a container: the broker listens on 0.0.0.0, without authentication. It still advertises 127.0.0.1.
+    #[arg(long)]
+    all_interfaces: bool,
     /// A config for both the broker and the controller; may be repeated.
     #[arg(long = "override", value_name = "KEY=VALUE")]
     overrides: Vec<String>,
@@ -48,7 +51,15 @@ pub async fn run(command: DevCommand) -> Result<(), Failure> {
         }
     };
     let ports = Ports::beginning_at(command.port);
-    let setup = Setup::new(&directory, ports, &key_values(&command.overrides)?)?;
+    let mut setup = Setup::new(&directory, ports, &key_values(&command.overrides)?)?;
+    if command.all_interfaces {
+        setup.listen_on_all_interfaces();
+        eprintln!(
+            "warning: whoever reaches port {0} can read and change everything. \
+             Publish it only on loopback: -p 127.0.0.1:{0}:{0}",
+            ports.broker
+        );
+    }
     let (store, point) = Box::pin(open_backup(&command, &setup)).await?.unzip();
     let cluster = Box::pin(setup.start(store)).await?;
     println!("broker      {}", cluster.bootstrap);

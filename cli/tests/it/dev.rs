@@ -1,11 +1,31 @@
-//! `kagami dev` ends as the daemons do.
+//! `kagami dev` listens where it is told to, and ends as the daemons do.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
+use std::net::TcpStream;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use super::kagami;
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs the address 127.0.0.2")]
+fn dev_opens_only_its_broker_to_other_addresses_and_only_on_request() {
+    for (flag, is_open) in [(None, false), (Some("--all-interfaces"), true)] {
+        let port = common::network::ports::unused_ports(3).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let mut command = Command::new(env!("CARGO_BIN_EXE_kagami"));
+        command.args(["dev", "--port", &port.to_string(), "--directory"]).arg(directory.path()).args(flag);
+        let mut process = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+        let (mut output, mut first_line) = (BufReader::new(process.stdout.take().unwrap()), String::new());
+        output.read_line(&mut first_line).unwrap();
+        let reached = [port, port + 1, port + 2].map(|port| TcpStream::connect(("127.0.0.2", port)).is_ok());
+        process.kill().unwrap();
+        process.wait().unwrap();
+        assert!(first_line.contains(&format!("127.0.0.1:{port}")), "{first_line}");
+        assert_eq!(reached, [is_open, false, false], "{flag:?}");
+    }
+}
 
 #[test]
 fn dev_ends_with_the_reason_if_its_broker_cannot_go_on() {
