@@ -13,7 +13,7 @@ use crate::config::security::issued::{AWS_MSK_IAM, GSSAPI, OAUTHBEARER};
 use crate::config::security::outgoing::{ClientConfig, LoginConfig, LoginMethod};
 use crate::config::{ConfigError, Properties};
 use crate::security::reach::{Forbidden, SourceAccess};
-use crate::security::sasl::{SaltedPassword, Stretch};
+use crate::security::sasl::{Credentials, Mechanism, SaltedPassword, Stretch};
 use crate::security::tls::TlsContext;
 
 /// The default is PLAINTEXT. Clones share the certificates, the salted password, and what an issuer has given.
@@ -33,6 +33,14 @@ impl Security {
         let ClientConfig { tls, login } = ClientConfig::read(properties)?;
         let tls = tls.map(TlsContext::client).transpose()?;
         Ok(Security { tls, account: login.map(Account::new).transpose()?.map(Arc::new) })
+    }
+
+    /// The same TLS and mechanism for another user. `None` unless that mechanism is SCRAM, which sends no password.
+    pub fn for_scram_user(&self, credentials: Credentials) -> Option<Security> {
+        let Account::Password(account) = self.account.as_deref()? else { return None };
+        let mechanism = account.config.mechanism;
+        matches!(mechanism, Mechanism::ScramSha256 | Mechanism::ScramSha512)
+            .then(|| Security::new(self.tls.clone(), Some(LoginConfig { mechanism, credentials })))
     }
 
     pub fn has_password(&self) -> bool {
