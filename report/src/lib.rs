@@ -5,3 +5,4 @@ pub mod drill;
 pub mod json;
 pub mod preview;
 pub mod status;
+pub mod vocabulary;

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use common::metadata::commands::{self, CommandResult};
-use kagami_mirror::reason::sentences::in_present_words;
+use kagami_mirror::reason::sentences::{in_present_words, loss_in_present_words};
+use kagami_report::vocabulary;
 use protocol::mirror::mirror_commands::{HistoryEntry, action};
 use protocol::mirror::operations::Kind;
 use protocol::mirror::{
@@ -214,10 +215,10 @@ impl Entry {
             told.principal.to_string(),
             given(&told.address).unwrap_or("-").to_owned()
                 + if told.from_console { " (console)" } else { "" },
-            format!("{} {}{detail}", &*told.verb, &*told.mirror_name),
+            format!("{} {}{detail}", vocabulary::history_verb(&told.verb), &*told.mirror_name),
             told.result.to_string(),
             if told.took_ms < 0 { "-".to_owned() } else { words::duration_ms(told.took_ms) },
-            given(&told.missing).unwrap_or("-").to_owned(),
+            loss_in_present_words(given(&told.missing).unwrap_or("-")),
         ]
     }
 }

@@ -128,7 +128,12 @@ pub fn with_first_remark(detail: &str, remark: &str) -> String {
 
 /// For a history's detail, which stays stored as the releases wrote it.
 pub fn in_present_words(detail: &str) -> String {
-    detail.replace("may cut records", "may truncate records")
+    detail.replace("may cut records", "may truncate records").replace(WAY_BACK, "as the reverse mirror")
+}
+
+/// The same for what an entry says was lost.
+pub fn loss_in_present_words(missing: &str) -> String {
+    missing.strip_prefix("cut: ").map_or_else(|| missing.to_owned(), |amount| format!("truncated: {amount}"))
 }
 
 // The following refusals have only Kafka's error code and a message. Nothing is decided by them.

@@ -58,19 +58,20 @@ impl Kind {
 
     /// For programs, and for people.
     pub fn words(self) -> (&'static str, &'static str) {
-        match self {
-            Kind::Failed => ("failed", "FAILED"),
-            Kind::PushFailed => ("push_failed", "push FAILED"),
-            Kind::Unknown => ("unknown", "not known"),
-            Kind::Silent => ("source_silent", "waiting for the source"),
-            Kind::Stopping => ("stopping", "STOPPING"),
-            Kind::Preparing => ("preparing", "PREPARING"),
-            Kind::Paused => ("paused", "paused"),
-            Kind::FirstCopy => ("first_copy", "catching up, age not known"),
-            Kind::Copying => ("copying", "copying"),
-            Kind::Pushing => ("pushing", "writable and pushed to Kafka"),
-            Kind::Writable => ("writable", "writable"),
-        }
+        let name = match self {
+            Kind::Failed => "failed",
+            Kind::PushFailed => "push_failed",
+            Kind::Unknown => "unknown",
+            Kind::Silent => "source_silent",
+            Kind::Stopping => "stopping",
+            Kind::Preparing => "preparing",
+            Kind::Paused => "paused",
+            Kind::FirstCopy => "first_copy",
+            Kind::Copying => "copying",
+            Kind::Pushing => "pushing",
+            Kind::Writable => "writable",
+        };
+        (name, crate::vocabulary::state(self))
     }
 
     fn of(group: &PartitionGroup, mirror: &DescribedMirror) -> Kind {

@@ -280,7 +280,7 @@ async fn case_08_the_partitions_of_a_broker_that_hangs_are_shown_with_that_reaso
     let (status, preview) = tokio::try_join!(
         stage
             .sites
-            .run_until(STATUS, |outcome| outcome.output.contains("Partitions: 2 not known · 2 copying")),
+            .run_until(STATUS, |outcome| outcome.output.contains("Partitions: 2 UNKNOWN · 2 MIRRORING")),
         stage.sites.kagami("mirror failover --cluster berlin --all --dry-run"),
     )?;
     assert!(

@@ -1,6 +1,7 @@
 //! The five numbered lines that a switchover prints.
 
 use common::process::fault;
+use kagami_report::vocabulary::SWITCHOVER_STEPS;
 use protocol::mirror::alter_fence::TopicStanding;
 
 use super::partition_count;
@@ -11,7 +12,7 @@ use crate::words;
 pub const DONE_BEFORE: &str = "an earlier command has done this";
 
 pub fn show_step(number: usize, result: &str, detail: &str) {
-    let name = ["check", "fence", "drain", "hand over", "reverse"][number - 1];
+    let name = SWITCHOVER_STEPS[number - 1].word;
     println!("{number} {name:<10} {result:<3} {detail}");
 }
 
