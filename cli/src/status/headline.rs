@@ -2,8 +2,8 @@
 
 use kagami_mirror::answers::Outcome;
 use kagami_mirror::reason::ReasonCode;
-use kagami_report::status::Status;
 use kagami_report::status::mirror::{Condition, Group, Kind, MirrorStatus};
+use kagami_report::status::{Handshake, Status};
 use protocol::mirror::borrowed::{BorrowStage, Purpose};
 
 use super::synchronous;
@@ -14,7 +14,12 @@ use crate::words::{clock, count, duration_ms, number, some_of};
 const SHOWN_GROUPS: usize = 5;
 
 pub fn summary(status: &Status) -> Vec<String> {
-    status.report.as_ref().map_or_else(|| vec!["NO NODE ANSWERS".to_owned()], |report| report.summary())
+    let trouble = match status.failed_handshake {
+        Some(Handshake::Authentication) => "AUTHENTICATION FAILED",
+        Some(Handshake::Tls) => "TLS HANDSHAKE FAILED",
+        None => "NO NODE ANSWERS",
+    };
+    status.report.as_ref().map_or_else(|| vec![trouble.to_owned()], |report| report.summary())
 }
 
 /// The roles, and the tier.
@@ -130,7 +135,7 @@ fn completeness(mirror: &MirrorStatus) -> Option<String> {
     })
 }
 
-/// `2 FAILED · 118 copying`.
+/// `2 FAILED · 118 MIRRORING`.
 pub fn counts(mirror: &MirrorStatus) -> String {
     let present = Kind::ALL.into_iter().filter(|kind| mirror.count(*kind) > 0);
     present

@@ -26,12 +26,21 @@ use self::finding::{Finding, Severity};
 use self::mirror::MirrorStatus;
 use self::report::ClusterReport;
 
+/// What has failed at a node that does answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Handshake {
+    Tls,
+    Authentication,
+}
+
 #[derive(Clone, Debug)]
 pub struct Status {
     pub access: Access,
     pub at_ms: i64,
     /// Without its mirrors. `None`: no node has answered.
     pub report: Option<ClusterReport>,
+    /// Why there is no report although a node runs.
+    pub failed_handshake: Option<Handshake>,
     /// What belongs to no mirror.
     pub of_cluster: Vec<Finding>,
     pub mirrors: Vec<MirrorStatus>,
@@ -64,7 +73,7 @@ impl Status {
             mirror
         });
         let mirrors = mirrors.collect();
-        Status { access, at_ms, report: Some(report), of_cluster, mirrors }
+        Status { access, at_ms, report: Some(report), failed_handshake: None, of_cluster, mirrors }
     }
 
     pub fn unreachable(access: Access, at_ms: i64, why: &str) -> Status {
@@ -73,7 +82,37 @@ impl Status {
                 .detail(why)
                 .so("Nothing is known of its nodes, partitions and mirrors.")
                 .fix("check the address, your credentials and the network link, and whether the nodes run.");
-        Status { access, at_ms, report: None, of_cluster: vec![finding], mirrors: Vec::new() }
+        Status {
+            access,
+            at_ms,
+            report: None,
+            failed_handshake: None,
+            of_cluster: vec![finding],
+            mirrors: Vec::new(),
+        }
+    }
+
+    /// Nobody should fail over because of a wrong password. The finding keeps the code that releases gave it.
+    pub fn refused(access: Access, at_ms: i64, failed: Handshake, why: &str) -> Status {
+        let (what, settings) = match failed {
+            Handshake::Tls => ("the TLS handshake", "security.protocol, the truststore and the certificates"),
+            Handshake::Authentication => ("authentication", "the user name, the password and sasl.mechanism"),
+        };
+        let file = access.client_file.as_ref().map(|path| format!(" in {path}")).unwrap_or_default();
+        let finding =
+            Finding::new("unreachable", Severity::NotReady, format!("{what} with {} failed", access.name))
+                .detail(why)
+                .so("The cluster may be healthy, but nothing is known of its nodes, partitions and mirrors.")
+                .fix(format!("check {settings}{file}."));
+        let failed_handshake = Some(failed);
+        Status {
+            access,
+            at_ms,
+            report: None,
+            failed_handshake,
+            of_cluster: vec![finding],
+            mirrors: Vec::new(),
+        }
     }
 
     /// Of the cluster and of all its mirrors, the gravest first.
