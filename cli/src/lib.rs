@@ -61,6 +61,7 @@ mod status;
 mod storage;
 mod target;
 mod terminal;
+mod toml_file;
 mod topic;
 mod user;
 mod verify;

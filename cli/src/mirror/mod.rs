@@ -2,7 +2,7 @@
 
 mod acls;
 mod add;
-mod apply;
+pub mod apply;
 mod change;
 mod check;
 pub mod choice;

@@ -1,71 +1,73 @@
-//! The file of `mirror apply`: one TOML table for each mirror.
+//! The file of `mirror apply`: one TOML table for each mirror. A standby's file has the same tables.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use common::config::mirror::{ROUTE, validate_mirror_configs};
-use common::process::properties_file;
+use common::config::mirror::{ROUTE, validate_mirror_config, validate_mirror_configs};
 use serde::Deserialize;
 use toml::Value;
 
 use crate::failure::Failure;
 use crate::mirror::wish::{Wish, is_secret};
 use crate::site::Site;
+use crate::toml_file::{self, Mistake};
 
-const MAX_BYTES: usize = 1 << 20;
-
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a table with the name of a mirror, such as [dr]")]
-struct Entry {
-    source: String,
-    topics: Option<Vec<String>>,
+pub struct Entry {
+    pub source: String,
+    pub topics: Option<Vec<String>>,
     #[serde(default)]
-    config: BTreeMap<String, Value>,
+    pub config: BTreeMap<String, Value>,
 }
 
 pub fn read(path: &Path) -> Result<Vec<Wish>, Failure> {
-    let wrong = |why: String| Failure::usage(format!("{}: {why}", path.display()));
-    let text = properties_file::read_text(path).map_err(|error| wrong(error.to_string()))?;
-    if text.len() > MAX_BYTES {
-        return Err(wrong("the file is larger than 1 MiB".to_owned()));
-    }
-    // The parser's own text quotes the line. If the operator has given a client's file, that line may hold a password.
-    let entries: BTreeMap<String, Entry> = toml::from_str(&text).map_err(|error| {
-        let before = text.bytes().take(error.span().map_or(0, |span| span.start));
-        wrong(format!("line {}: {}", 1 + before.filter(|byte| *byte == b'\n').count(), error.message()))
-    })?;
-    if entries.is_empty() {
-        return Err(wrong("the file names no mirror".to_owned()));
-    }
-    let wish =
-        |(name, entry): (String, Entry)| entry.wish(&name).map_err(|why| wrong(format!("[{name}]: {why}")));
-    entries.into_iter().map(wish).collect()
+    toml_file::read(path, |text| {
+        let entries: BTreeMap<String, Entry> = toml_file::parse(text)?;
+        if entries.is_empty() {
+            return Err("the file names no mirror".to_owned());
+        }
+        entries
+            .iter()
+            .map(|(name, entry)| entry.wish(name).map_err(|why| format!("[{name}]: {why}")))
+            .collect()
+    })
 }
 
 impl Entry {
-    fn wish(self, mirror: &str) -> Result<Wish, Failure> {
-        let mut configs = Site::parse(&self.source, "source")?.mirror_configs()?;
-        for (key, value) in self.config {
-            // The author of this file may not know the password, and must not decide how the password travels.
-            if is_secret(&key) || ROUTE.contains(&key.as_str()) {
-                return Err(Failure::usage(format!(
-                    "{key} belongs in the properties file that `source` names"
-                )));
-            }
-            let value = match value {
-                Value::String(text) => text,
-                Value::Integer(number) => number.to_string(),
-                Value::Boolean(flag) => flag.to_string(),
-                _ => {
-                    return Err(Failure::usage(format!(
-                        "config {key}: give a text, an integer or a boolean, and put a key with dots in quotes"
-                    )));
-                }
-            };
-            configs.insert(key, value);
-        }
-        let wish = Wish::new(mirror.to_owned(), configs, self.topics)?;
+    pub fn wish(&self, mirror: &str) -> Result<Wish, Failure> {
+        self.wish_with(mirror, Site::parse(&self.source, "source")?.mirror_configs()?)
+    }
+
+    /// `configs` tell how the mirror reaches its source.
+    pub fn wish_with(&self, mirror: &str, mut configs: BTreeMap<String, String>) -> Result<Wish, Failure> {
+        configs.extend(self.own_configs()?);
+        let wish = Wish::new(mirror.to_owned(), configs, self.topics.clone())?;
         validate_mirror_configs(&wish.configs).map_err(|error| Failure::usage(error.to_string()))?;
         Ok(wish)
+    }
+
+    /// The checks that need no file of the source.
+    pub fn check(&self) -> Result<(), Mistake> {
+        let configs = self.own_configs().map_err(|mistake| mistake.within("config"))?;
+        let wish = Wish::new(String::new(), configs, self.topics.clone());
+        wish.map(drop).map_err(|why| Mistake::at(&["topics"], why))
+    }
+
+    fn own_configs(&self) -> Result<BTreeMap<String, String>, Mistake> {
+        let mut configs = BTreeMap::new();
+        for (key, value) in &self.config {
+            // The author of this file may not know the password, and must not decide how the password travels.
+            if is_secret(key) || ROUTE.contains(&key.as_str()) {
+                return Err(Mistake::at(
+                    &[key],
+                    format!("{key} belongs in the properties file that `source` names"),
+                ));
+            }
+            let text = toml_file::config_text(key, value)?;
+            validate_mirror_config(key, &text).map_err(|error| Mistake::at(&[key], error))?;
+            configs.insert(key.clone(), text);
+        }
+        Ok(configs)
     }
 }

@@ -1,0 +1,119 @@
+//! The file that describes a standby. It holds no secret, so it can live in version control.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use serde::Deserialize;
+use toml::Value;
+
+use crate::failure::Failure;
+use crate::mirror::apply::file::Entry;
+use crate::toml_file;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Standby {
+    pub name: String,
+    pub nodes: Option<Machines>,
+    pub kubernetes: Option<Kubernetes>,
+    pub source: Source,
+    pub bucket: Option<Bucket>,
+    /// Further keys for the properties file of each broker.
+    #[serde(default)]
+    pub broker: BTreeMap<String, Value>,
+    #[serde(default)]
+    pub controller: BTreeMap<String, Value>,
+    #[serde(default)]
+    pub mirrors: BTreeMap<String, Entry>,
+}
+
+/// The place of a host in its list gives the node's id.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "the table [nodes]")]
+pub struct Machines {
+    pub controllers: Vec<String>,
+    pub brokers: Vec<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "the table [kubernetes]")]
+pub struct Kubernetes {
+    pub namespace: String,
+    pub image: String,
+    /// Where clients outside Kubernetes reach a broker. `{id}` stands for its node id.
+    pub address: String,
+    #[serde(default = "three")]
+    pub controllers: usize,
+    #[serde(default = "three")]
+    pub brokers: usize,
+    pub storage: Option<String>,
+}
+
+fn three() -> usize {
+    3
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "the table [source]")]
+pub struct Source {
+    pub name: String,
+    /// The client file of Kafka's administrator.
+    pub admin: PathBuf,
+    /// Kafka's brokers, if the client file does not name them.
+    pub bootstrap: Option<String>,
+    /// A copy of Kafka's metadata directory, from which `connect` imports the SCRAM users.
+    pub kafka_metadata: Option<PathBuf>,
+    pub user: Option<String>,
+    pub allow: Vec<Grant>,
+}
+
+/// What `connect` may permit the mirror's user at Kafka.
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, PartialOrd, Ord)]
+#[serde(rename_all = "lowercase")]
+pub enum Grant {
+    Copy,
+    Fence,
+    Failback,
+    /// This stands apart from the failback, because its permission also lets a user change Kafka's ACLs.
+    Padding,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "the table [bucket]")]
+pub struct Bucket {
+    pub url: String,
+    pub endpoint: Option<String>,
+    pub region: Option<String>,
+    /// The private CA of the endpoint.
+    pub ca: Option<PathBuf>,
+    /// A properties file with the access key and its secret.
+    pub credentials: Option<PathBuf>,
+    #[serde(default)]
+    pub machine_identity: bool,
+}
+
+impl Standby {
+    /// The paths of the result work from the current directory.
+    pub fn read(path: &Path) -> Result<Standby, Failure> {
+        let mut standby = toml_file::read(path, Standby::parse)?;
+        let of_bucket =
+            standby.bucket.iter_mut().flat_map(|bucket| [&mut bucket.ca, &mut bucket.credentials]);
+        for named in
+            of_bucket.chain([&mut standby.source.kafka_metadata]).flatten().chain([&mut standby.source.admin])
+        {
+            *named = path.with_file_name(&*named);
+        }
+        Ok(standby)
+    }
+
+    /// Reads no other file. An error begins with its line.
+    pub fn parse(text: &str) -> Result<Standby, String> {
+        let standby: Standby = toml_file::parse(text)?;
+        Ok(standby)
+    }
+
+    /// The name of the mirrors' user at Kafka.
+    pub fn mirror_user(&self) -> String {
+        self.source.user.clone().unwrap_or_else(|| format!("kagami-{}", self.name))
+    }
+}

@@ -1,0 +1,81 @@
+//! What the TOML files of the command share: their limit, and errors that name a line without quoting it.
+
+use std::fmt::Display;
+use std::path::Path;
+
+use common::process::properties_file;
+use serde::de::DeserializeOwned;
+use toml::Value;
+use toml::de::DeTable;
+
+use crate::failure::Failure;
+
+const MAX_BYTES: usize = 1 << 20;
+
+/// A value that the parser accepts, but that cannot work.
+pub struct Mistake {
+    /// The tables and the key, from the top of the file.
+    place: Vec<String>,
+    why: String,
+}
+
+impl Mistake {
+    pub fn at(place: &[&str], why: impl Display) -> Mistake {
+        Mistake { place: place.iter().map(|key| (*key).to_owned()).collect(), why: why.to_string() }
+    }
+
+    pub fn within(mut self, table: &str) -> Mistake {
+        self.place.insert(0, table.to_owned());
+        self
+    }
+
+    /// A key that the text lacks has the line of its table.
+    pub fn with_line(&self, text: &str) -> String {
+        let document = DeTable::parse(text).ok();
+        let (mut table, mut offset) = (document.as_ref().map(|table| table.get_ref()), 0);
+        for wanted in &self.place {
+            let found = table.and_then(|table| table.iter().find(|(key, _)| key.get_ref() == wanted));
+            let Some((key, value)) = found else { break };
+            (table, offset) = (value.get_ref().as_table(), key.span().start);
+        }
+        at_line(text, offset, &self.why)
+    }
+}
+
+impl From<Mistake> for Failure {
+    fn from(mistake: Mistake) -> Failure {
+        Failure::usage(mistake.why)
+    }
+}
+
+pub fn read<T>(path: &Path, parse: impl FnOnce(&str) -> Result<T, String>) -> Result<T, Failure> {
+    let parsed = match properties_file::read_text(path) {
+        Err(error) => Err(error.to_string()),
+        Ok(text) if text.len() > MAX_BYTES => Err("the file is larger than 1 MiB".to_owned()),
+        Ok(text) => parse(&text),
+    };
+    parsed.map_err(|why| Failure::usage(format!("{}: {why}", path.display())))
+}
+
+/// The parser's own text quotes the line. If the operator has given a client's file, that line may hold a password.
+pub fn parse<T: DeserializeOwned>(text: &str) -> Result<T, String> {
+    toml::from_str(text)
+        .map_err(|error| at_line(text, error.span().map_or(0, |span| span.start), error.message()))
+}
+
+fn at_line(text: &str, offset: usize, why: &str) -> String {
+    format!("line {}: {why}", 1 + text.bytes().take(offset).filter(|byte| *byte == b'\n').count())
+}
+
+/// The value of a config, as a properties file would have it.
+pub fn config_text(key: &str, value: &Value) -> Result<String, Mistake> {
+    match value {
+        Value::String(text) => Ok(text.clone()),
+        Value::Integer(number) => Ok(number.to_string()),
+        Value::Boolean(flag) => Ok(flag.to_string()),
+        _ => Err(Mistake::at(
+            &[key],
+            format!("config {key}: give a text, an integer or a boolean, and put a key with dots in quotes"),
+        )),
+    }
+}
