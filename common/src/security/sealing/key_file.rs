@@ -112,10 +112,15 @@ pub(super) fn is_private(mode: u32, owner: u32, is_own_group: bool) -> bool {
     mode & forbidden == 0
 }
 
+/// A line for a key file, without its end.
+pub fn new_key() -> Result<Zeroizing<String>, SealError> {
+    let bytes = Zeroizing::new(new_salt()?);
+    Ok(Zeroizing::new(BASE64.encode(bytes.as_slice())))
+}
+
 /// Makes a key and writes it as the last line of the file. Creates a missing file. Gives all keys of the file.
 pub fn add_key(path: &Path) -> Result<MasterKeys, KeyFileError> {
-    let bytes = Zeroizing::new(new_salt()?);
-    let key = Zeroizing::new(BASE64.encode(bytes.as_slice()));
+    let key = new_key()?;
     let exists = path.try_exists()?;
     if exists {
         read_file(path)?;
