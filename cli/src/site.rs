@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use common::client::Security;
 use common::config::mirror::has_login_secret;
+use common::security::sasl::Credentials;
 use kagami_report::status::command::Access;
 
 use crate::command_config::{self, BOOTSTRAP_SERVERS};
@@ -25,6 +26,8 @@ pub struct Site {
     are_given: bool,
     /// A file of the command line. It takes the place of the cluster's file.
     client_file: Option<PathBuf>,
+    /// Takes the place of the file's SCRAM user in each connection.
+    user: Option<Credentials>,
 }
 
 impl Site {
@@ -41,11 +44,17 @@ impl Site {
         let addresses = command_config::addresses(&path, &format!("cluster {name}"))?.ok_or_else(|| {
             Failure::usage(format!("{BOOTSTRAP_SERVERS} of {} names no address", path.display()))
         })?;
-        Ok(Site { named: Some((name.to_owned(), path)), addresses, are_given: false, client_file: None })
+        Ok(Site {
+            named: Some((name.to_owned(), path)),
+            addresses,
+            are_given: false,
+            client_file: None,
+            user: None,
+        })
     }
 
     pub fn at(addresses: Addresses) -> Site {
-        Site { named: None, addresses, are_given: true, client_file: None }
+        Site { named: None, addresses, are_given: true, client_file: None, user: None }
     }
 
     /// A cluster's name, or its brokers. `flag` is where the text comes from.
@@ -85,6 +94,10 @@ impl Site {
 
     pub fn with_client_file(self, path: Option<&Path>) -> Site {
         Site { client_file: path.map(Path::to_owned), ..self }
+    }
+
+    pub fn with_user(self, credentials: Credentials) -> Site {
+        Site { user: Some(credentials), ..self }
     }
 
     /// For texts. A cluster without a file is called by its first address.
@@ -162,8 +175,13 @@ impl Site {
 
     /// Without a file the command speaks PLAINTEXT.
     pub fn security(&self) -> Result<Security, Failure> {
-        self.file()
-            .map_or_else(|| Ok(Security::default()), |(path, what)| command_config::security(path, &what))
+        let of_file = self
+            .file()
+            .map_or_else(|| Ok(Security::default()), |(path, what)| command_config::security(path, &what))?;
+        let Some(user) = &self.user else { return Ok(of_file) };
+        of_file.for_scram_user(user.clone()).ok_or_else(|| {
+            Failure::usage(format!("{} needs a cluster file with SCRAM as its sasl.mechanism", self.name()))
+        })
     }
 
     /// The configs of a mirror that has this cluster as its source.

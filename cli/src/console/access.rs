@@ -12,13 +12,14 @@ pub enum Key {
     /// Stands in the address that the start prints.
     Token(Secret),
     Password(Secret),
+    /// A SCRAM user of the clusters.
+    OwnUser,
 }
 
 pub struct Access {
     pub key: Key,
-    /// The value of the cookie.
+    /// The value of the cookie that the token or the shared password gives.
     pub session: Secret,
-    pub form_token: Secret,
     /// Names of this console besides those of loopback.
     pub hosts: Vec<String>,
     pub port: u16,
@@ -47,14 +48,15 @@ impl Access {
         format!("kagami-{}", self.port)
     }
 
-    pub fn cookie(&self) -> String {
+    pub fn cookie(&self, session: &Secret) -> String {
         let secure = if self.has_tls { "; Secure" } else { "" };
-        format!("{}={}; Path=/; HttpOnly; SameSite=Strict{secure}", self.cookie_name(), self.session.expose())
+        format!("{}={}; Path=/; HttpOnly; SameSite=Strict{secure}", self.cookie_name(), session.expose())
     }
 
-    pub fn has_session(&self, cookies: Option<&str>) -> bool {
-        let mut pairs = cookies.unwrap_or_default().split(';').filter_map(|pair| pair.trim().split_once('='));
-        pairs.any(|(name, value)| name == self.cookie_name() && Secret::new(value) == self.session)
+    /// The values of this console's cookie in a header.
+    pub fn cookies(&self, header: Option<&str>) -> Vec<Secret> {
+        let pairs = header.unwrap_or_default().split(';').filter_map(|pair| pair.trim().split_once('='));
+        pairs.filter(|(name, _)| *name == self.cookie_name()).map(|(_, value)| Secret::new(value)).collect()
     }
 
     pub fn is_token(&self, given: &str) -> bool {
@@ -71,8 +73,13 @@ mod tests {
     use super::*;
 
     fn access(key: Key) -> Access {
-        let (session, form_token) = (Secret::new("s"), Secret::new("f"));
-        Access { key, session, form_token, hosts: vec!["ops.example".into()], port: 9480, has_tls: false }
+        Access {
+            key,
+            session: Secret::new("s"),
+            hosts: vec!["ops.example".into()],
+            port: 9480,
+            has_tls: false,
+        }
     }
 
     #[test]
@@ -95,9 +102,9 @@ mod tests {
     fn each_secret_opens_only_its_own_door() {
         let access = access(Key::Password(Secret::new("p")));
         assert!(access.is_password("p") && !access.is_password("") && !access.is_token("p"));
-        assert!(access.has_session(Some("other=1; kagami-9480=s")));
+        assert_eq!(access.cookies(Some("other=1; kagami-9480=s")), [Secret::new("s")]);
         for cookies in ["", "kagami-9480=", "kagami-9480=f", "kagami-9481=s"] {
-            assert!(!access.has_session(Some(cookies)), "{cookies}");
+            assert!(!access.cookies(Some(cookies)).contains(&access.session), "{cookies}");
         }
     }
 }

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Form;
 use axum::extract::State;
 use axum::extract::rejection::FormRejection;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
+use axum::{Extension, Form};
 use common::process::task::spawn_on;
 use common::security::Secret;
 use kagami_mirror::report::shown::sentence;
@@ -15,18 +15,19 @@ use serde::Deserialize;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
-use super::Console;
 use super::pages::address;
 use super::pages::failover::{Done, Run};
 use super::reading::source_name;
 use super::server::refusal;
+use super::view::View;
 use super::watching::Watched;
+use super::{Console, Visitor};
 use crate::admin::history::{Command, Ended};
 use crate::admin::wait::Standing;
 use crate::failure::Failure;
 use crate::mirror::failover::account::{self, Account};
-use crate::mirror::{Selection, clients, failover, pause};
-use crate::session::Session;
+use crate::mirror::failover::choices::Choices;
+use crate::mirror::{clients, pause};
 
 const FAILOVER_LIMIT: Duration = Duration::from_secs(60);
 const PAUSE_LIMIT: Duration = Duration::from_secs(15);
@@ -42,21 +43,27 @@ pub struct Action {
     typed: String,
     /// The length of a pause. 0: the pause has no end.
     minutes: u16,
+    fence_source: bool,
+    accept_fewer_replicas: bool,
 }
 
-pub async fn act(State(console): State<Arc<Console>>, form: Result<Form<Action>, FormRejection>) -> Response {
+pub async fn act(
+    State(console): State<Arc<Console>>,
+    Extension(visitor): Extension<Visitor>,
+    form: Result<Form<Action>, FormRejection>,
+) -> Response {
     let action = form.map(|form| form.0).unwrap_or_default();
-    if Secret::new(&action.token) != console.access.form_token {
+    if Secret::new(&action.token) != visitor.form_token {
         return refusal(StatusCode::FORBIDDEN, "The form is not from this console. Load its page again.");
     }
     if console.is_read_only {
         return refusal(StatusCode::FORBIDDEN, "This console was started with --read-only.");
     }
-    let Some(watched) = console.cluster(&action.cluster) else {
+    let Some(watched) = visitor.view.cluster(&action.cluster) else {
         return refusal(StatusCode::NOT_FOUND, "This console has no such cluster.");
     };
     let next_page = match &*action.verb {
-        "failover" if action.typed == action.mirror => begin_failover(&console, watched, &action).await,
+        "failover" if action.typed == action.mirror => begin_failover(&visitor.view, watched, &action).await,
         "failover" => Err(Failure::refused("The typed name is not the mirror's name. Nothing was changed.")),
         "pause" | "resume" => Box::pin(pause_or_resume(watched, &action)).await,
         _ => return refusal(StatusCode::NOT_FOUND, "This console has no such action."),
@@ -68,7 +75,7 @@ pub async fn act(State(console): State<Arc<Console>>, form: Result<Form<Action>,
 }
 
 async fn pause_or_resume(watched: &Watched, action: &Action) -> Result<String, Failure> {
-    let mut session = watched.session(PAUSE_LIMIT)?;
+    let mut session = watched.answering_session(PAUSE_LIMIT).await?;
     if action.verb == "pause" {
         let length = (action.minutes > 0).then(|| Duration::from_secs(u64::from(action.minutes) * 60));
         pause::pause(&mut session, &action.mirror, length, &Command::new("pause").in_console()).await?;
@@ -79,34 +86,49 @@ async fn pause_or_resume(watched: &Watched, action: &Action) -> Result<String, F
     Ok("/".to_owned())
 }
 
-/// The failover has a task of its own, so that it goes on when the browser goes away. A second click joins it.
-async fn begin_failover(console: &Console, watched: &Watched, action: &Action) -> Result<String, Failure> {
-    if !watched.seen().series.contains_key(&action.mirror) {
+/// The failover has a task of its own, so that it goes on when the browser goes away. A second click joins it,
+/// unless it chooses differently: that is how an operator frees a failover that waits for replicas.
+async fn begin_failover(view: &Arc<View>, watched: &Watched, action: &Action) -> Result<String, Failure> {
+    if !watched.seen().last_known.contains_key(&action.mirror) {
         return Err(Failure::refused(format!(
-            "{} has not told of a mirror {}.",
+            "{} has not reported a mirror {}.",
             action.cluster, action.mirror
         )));
     }
     let key = (action.cluster.clone(), action.mirror.clone());
-    let mut failovers = console.failovers.lock().await;
-    if failovers.get(&key).is_none_or(|run| run.borrow().end.is_some()) {
-        let (session, source) = (watched.session(FAILOVER_LIMIT)?, source_name(watched, &action.mirror));
-        let (run, shown) = watch::channel(Run::default());
-        failovers.insert(key, shown);
-        let work = Box::pin(fail_over(session, action.mirror.clone(), source, run));
+    let choices = Choices { fence_source: action.fence_source, fewer_replicas: action.accept_fewer_replicas };
+    let joins = |run: &Run| run.end.is_none() && run.choices == choices;
+    let mut failovers = view.failovers.lock().await;
+    if !failovers.get(&key).is_some_and(|run| joins(&run.borrow())) {
+        let (run, shown) = watch::channel(Run { choices, ..Run::default() });
+        failovers.insert(key.clone(), shown);
+        let work = Box::pin(fail_over(view.clone(), key, choices, run));
         spawn_on(&Handle::current(), "console-failover", work);
     }
     Ok(address("/progress", &[("cluster", &action.cluster), ("mirror", &action.mirror)]))
 }
 
-async fn fail_over(mut session: Session, mirror: String, source: String, run: watch::Sender<Run>) {
-    let command = Command::new("failover").in_console();
+async fn fail_over(
+    view: Arc<View>,
+    (cluster, mirror): (String, String),
+    choices: Choices,
+    run: watch::Sender<Run>,
+) {
+    let Some(watched) = view.cluster(&cluster) else { return };
+    let (command, source) = (Command::new("failover").in_console(), source_name(watched, &mirror));
     let mut show = |standing: &Standing| {
-        run.send_modify(|run| run.writable = Some((standing.done, standing.partitions)))
+        run.send_modify(|run| {
+            run.writable = Some((standing.done, standing.partitions));
+            run.awaited = standing.left.first().cloned();
+        })
     };
-    let done = match failover::fail_over(&mut session, &mirror, &Selection::all(), &command, &mut show).await
-    {
-        Ok(done) => done,
+    let work = async {
+        let mut session = watched.answering_session(FAILOVER_LIMIT).await?;
+        let done = choices.fail_over(&mut session, &mirror, &command, &mut show).await;
+        done.map(|done| (session, done))
+    };
+    let (mut session, done) = match Box::pin(work).await {
+        Ok(ended) => ended,
         Err(why) => return run.send_modify(|run| run.end = Some(Err(why.to_string()))),
     };
     show(&done.standing);
@@ -118,7 +140,7 @@ async fn fail_over(mut session: Session, mirror: String, source: String, run: wa
                 Box::pin(account::of(&mut session, &mirror, &done, &command)).await;
             let bootstrap = Box::pin(clients::bootstrap_servers(&mut session)).await;
             run.send_modify(|run| run.bootstrap = bootstrap);
-            Ok(Done { took: done.took, report, keeping, source })
+            Ok(Done { took: done.took, report, keeping, source, fences_source: done.fences_source() })
         }
         Err(why) => Err(why.to_string()),
     };

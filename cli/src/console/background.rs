@@ -9,8 +9,9 @@ use protocol::mirror::DescribeMirrorOperationsRequest;
 use protocol::mirror::operations::{DescribedOperation, State};
 use tokio::time::sleep;
 
-use super::Console;
-use super::watching::{INTERVAL, LIMIT, Product, Watched};
+use super::seen::Product;
+use super::view::View;
+use super::watching::{CLIENT_ID, INTERVAL, LIMIT, Watched};
 use crate::admin::metadata::cluster_id;
 use crate::failure::Failure;
 use crate::session::Session;
@@ -49,14 +50,14 @@ async fn running(watched: &Watched, kept: &mut Option<Session>) -> Result<Vec<De
 }
 
 /// Each source is asked until it has answered once. So the console still knows the product when the source is dead.
-pub async fn identify_sources(console: &Console, watched: &Watched) {
+pub async fn identify_sources(view: &View, watched: &Watched) {
     loop {
         let (seen, mut pause) = (watched.seen(), INTERVAL);
         for mirror in &seen.status.mirrors {
             let (None, Some(id)) = (seen.product_of(mirror), &mirror.described.source_cluster_id) else {
                 continue;
             };
-            let Some(site) = console.source_of(&mirror.described) else { continue };
+            let Some(site) = view.source_of(&mirror.described) else { continue };
             match Box::pin(product_at(&site, id)).await {
                 Some(product) => watched.note(|seen| {
                     seen.products.insert(id.to_string(), product);
@@ -70,7 +71,7 @@ pub async fn identify_sources(console: &Console, watched: &Watched) {
 }
 
 async fn product_at(site: &Site, id: &str) -> Option<Product> {
-    let mut session = Session::new(site, LIMIT, "kagami-console").ok()?;
+    let mut session = Session::new(site, LIMIT, CLIENT_ID).ok()?;
     let told = cluster_id(&mut session).await.ok()?;
     let product = if session.lacks(ApiKey::ListMirrors) { Product::Kafka } else { Product::Kagami };
     (told.as_str() == id).then_some(product)

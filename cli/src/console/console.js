@@ -67,6 +67,7 @@ function follow() {
   if (document.hidden || !document.getElementById("updated")) return;
   events = new EventSource(location.href);
   events.onmessage = take;
+  events.addEventListener("signed-out", () => location.reload());
   events.onerror = () => showStale(true);
   expectEvent();
 }

@@ -2,7 +2,7 @@
 //! in the daemons.
 //!
 //! `server` checks each request with `access`. `reading` gathers what a page needs, `pages` makes the HTML, and
-//! `actions` carries out the forms.
+//! `actions` carries out the forms. All of them work on the visitor's `view` of the clusters.
 
 mod access;
 mod actions;
@@ -11,14 +11,17 @@ mod certificate;
 mod chart;
 mod pages;
 mod reading;
+mod seen;
 mod server;
+mod sessions;
+mod sign_in;
 mod surveys;
+mod view;
 mod watching;
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use clap::Args;
@@ -26,21 +29,21 @@ use common::network::Entrance;
 use common::network::http::{self, HttpLimits};
 use common::process::concurrent::join_all;
 use common::security::Secret;
+use common::security::sasl::Credentials;
 use common::security::tls::TlsContext;
-use futures::future::try_join_all;
-use protocol::mirror::describe_mirrors::DescribedMirror;
 use serde_json::json;
 use tokio::net::TcpListener;
-use tokio::sync::{Mutex, watch};
+use tokio::sync::Mutex;
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::failure::Failure;
 use crate::site::Site;
-use crate::status::known_source;
 use crate::{interrupt, output};
 use access::{Access, Key};
-use pages::failover::Run;
-use watching::{Watched, keep_looking};
+use sessions::Sessions;
+use sign_in::SignedIn;
+use view::View;
 
 const SHORTEST_PASSWORD: usize = 12;
 /// The events of a page last long, and the browser opens them again. It also sends the cookies of all other ports.
@@ -60,7 +63,8 @@ pub struct ConsoleCommand {
     /// A cluster to show: the name of its file, or its brokers. May be repeated [default: $KAGAMI_CLUSTER].
     #[arg(long, value_name = "NAME|HOST:PORT")]
     cluster: Vec<String>,
-    /// The address to listen on. Any address but loopback needs --certificate, --key and --password-file.
+    /// The address to listen on. Any address but loopback needs --certificate and --key, with --password-file or
+    /// --sign-in.
     #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:9480")]
     listen: SocketAddr,
     /// Show no button, and refuse each change.
@@ -75,41 +79,56 @@ pub struct ConsoleCommand {
     /// Ask visitors for the password in the first line of this file.
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
+    /// Ask each visitor for their own SCRAM user. Its permissions apply, and the history names it.
+    #[arg(long, conflicts_with = "password_file")]
+    sign_in: bool,
     /// A host name under which browsers reach the console. May be repeated.
     #[arg(long, value_name = "NAME")]
     host: Vec<String>,
 }
 
+/// Whom a request acts as.
+#[derive(Clone)]
+struct Visitor {
+    view: Arc<View>,
+    form_token: Secret,
+}
+
 struct Console {
     access: Access,
     is_read_only: bool,
-    clusters: Vec<Watched>,
-    /// The newest failover of each cluster and mirror.
-    failovers: Mutex<BTreeMap<(String, String), watch::Receiver<Run>>>,
-    /// Passwords are checked one at a time.
+    /// With the users of the cluster files. Without `--sign-in`, all visitors share it.
+    own: Visitor,
+    sessions: std::sync::Mutex<Sessions<SignedIn>>,
+    started: Instant,
+    /// Passwords wait for their check one at a time.
     login_turn: Mutex<()>,
 }
 
 impl Console {
-    fn cluster(&self, name: &str) -> Option<&Watched> {
-        self.clusters.iter().find(|watched| watched.site.name() == name)
+    fn sessions(&self) -> MutexGuard<'_, Sessions<SignedIn>> {
+        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A watched cluster, or else the cluster whose file names the source.
-    fn source_of(&self, mirror: &DescribedMirror) -> Option<Site> {
-        let id = mirror.source_cluster_id.as_deref();
-        let is_source = |other: &&Watched| id.is_some() && other.seen().cluster_id.as_deref() == id;
-        self.clusters.iter().find(is_source).map(|other| other.site.clone()).or_else(|| known_source(mirror))
+    fn visitor(&self, cookies: &[Secret]) -> Option<Visitor> {
+        match self.access.key {
+            Key::OwnUser => {
+                self.sessions().find(cookies, self.started.elapsed()).map(|it| it.visitor.clone())
+            }
+            Key::Token(_) | Key::Password(_) => {
+                cookies.contains(&self.access.session).then(|| self.own.clone())
+            }
+        }
     }
 }
 
 impl ConsoleCommand {
     fn check_address(&self) -> Result<(), Failure> {
-        let listen = self.listen;
-        if !listen.ip().is_loopback() && (self.certificate.is_none() || self.password_file.is_none()) {
+        let (listen, asks_password) = (self.listen, self.password_file.is_some() || self.sign_in);
+        if !listen.ip().is_loopback() && (self.certificate.is_none() || !asks_password) {
             return Err(Failure::usage(format!(
-                "other machines can reach {listen}, so the console needs --certificate, --key and --password-file. \
-                 Or leave --listen out, and use a tunnel: ssh -L 9480:127.0.0.1:9480 HOST"
+                "other machines can reach {listen}, so the console needs --certificate and --key, with --password-file \
+                 or --sign-in. Or leave --listen out, and use a tunnel: ssh -L 9480:127.0.0.1:9480 HOST"
             )));
         }
         if listen.ip().is_unspecified() && self.host.is_empty() {
@@ -134,7 +153,14 @@ impl ConsoleCommand {
         certificate::load(certificate, key).map(Some)
     }
 
-    fn entry_key(&self) -> Result<Key, Failure> {
+    fn entry_key(&self, sites: &[Site]) -> Result<Key, Failure> {
+        if self.sign_in {
+            for site in sites {
+                let security = site.clone().with_user(Credentials::new("", "")).security();
+                security.map_err(|why| Failure::usage(format!("--sign-in: {why}")))?;
+            }
+            return Ok(Key::OwnUser);
+        }
         let Some(path) = &self.password_file else { return Ok(Key::Token(random())) };
         match read(path)?.lines().next() {
             Some(password) if password.len() >= SHORTEST_PASSWORD => {
@@ -163,40 +189,37 @@ fn random() -> Secret {
 
 pub async fn run(command: ConsoleCommand) -> Result<(), Failure> {
     command.check_address()?;
-    let (sites, tls, key) = (command.sites()?, command.tls()?, command.entry_key()?);
+    let (sites, tls) = (command.sites()?, command.tls()?);
+    let key = command.entry_key(&sites)?;
     let cannot_serve =
         |error| Failure::refused(format!("cannot serve at {} (see --listen): {error}", command.listen));
     let socket = TcpListener::bind(command.listen).await.map_err(cannot_serve)?;
     let bound = socket.local_addr().map_err(cannot_serve)?;
     let place = command.host.first().map_or(bound.to_string(), |host| format!("{host}:{}", bound.port()));
     let hosts = command.host.iter().cloned().chain([bound.ip().to_string()]).collect();
-    let access = Access {
-        key,
-        session: random(),
-        form_token: random(),
-        hosts,
-        port: bound.port(),
-        has_tls: tls.is_some(),
-    };
-    let begun = try_join_all(sites.into_iter().map(Watched::begin)).await?;
-    let (clusters, observers): (Vec<_>, Vec<_>) = begun.into_iter().unzip();
+    let access = Access { key, session: random(), hosts, port: bound.port(), has_tls: tls.is_some() };
+    let (view, observers) = View::open(sites, None).await?;
+    let view = Arc::new(view);
     announce(&access, &place)?;
-    let (failovers, login_turn) = Default::default();
-    let console =
-        Arc::new(Console { access, is_read_only: command.read_only, clusters, failovers, login_turn });
+    let console = Arc::new(Console {
+        access,
+        is_read_only: command.read_only,
+        own: Visitor { view: view.clone(), form_token: random() },
+        sessions: Default::default(),
+        started: Instant::now(),
+        login_turn: Mutex::default(),
+    });
     let renewals = certificate::follow_files(tls.clone());
-    let looking = console.clusters.iter().zip(observers);
-    let looking = join_all(looking.map(|(watched, observer)| keep_looking(&console, watched, observer)));
-    let operations = join_all(console.clusters.iter().map(background::follow_operations));
-    let sources =
-        join_all(console.clusters.iter().map(|watched| background::identify_sources(&console, watched)));
+    let looking = view.clusters.iter().zip(observers);
+    let looking = join_all(looking.map(|(watched, observer)| view.follow(watched, observer)));
+    let sources = join_all(view.clusters.iter().map(|watched| background::identify_sources(&view, watched)));
     let entrance =
         tls.map_or_else(|| Entrance::plaintext("console"), |tls| Entrance::with_tls("console", tls));
     tokio::select! {
         () = http::serve(socket, entrance, server::router(console.clone()), LIMITS) => Ok(()),
         () = renewals => Ok(()),
         _ = looking => Ok(()),
-        _ = operations => Ok(()),
+        () = sign_in::expire_sessions(&console) => Ok(()),
         _ = sources => Ok(()),
     }
 }
@@ -204,7 +227,7 @@ pub async fn run(command: ConsoleCommand) -> Result<(), Failure> {
 fn announce(access: &Access, place: &str) -> Result<(), Failure> {
     let address = match &access.key {
         Key::Token(token) => format!("{}://{place}/?token={}", access.scheme(), token.expose()),
-        Key::Password(_) => format!("{}://{place}/", access.scheme()),
+        Key::Password(_) | Key::OwnUser => format!("{}://{place}/", access.scheme()),
     };
     interrupt::last_line("the console has ended. A failover that has begun goes on".to_owned());
     println!("Open {address}\nCtrl-C ends the console.");

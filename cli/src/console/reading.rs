@@ -11,8 +11,10 @@ use kagami_report::status::report::Role;
 use super::pages::failover::Outlook;
 use super::pages::groups::Place;
 use super::pages::{self, Page, Wish};
-use super::watching::{LIMIT, Seen, Watched, failed_over};
-use super::{Console, surveys};
+use super::seen::{Contact, Seen, failed_over};
+use super::view::View;
+use super::watching::{LIMIT, Watched};
+use super::{Console, Visitor, surveys};
 use crate::admin::gather::DescribedPartition;
 use crate::admin::gather::describe_all;
 use crate::admin::history;
@@ -25,31 +27,37 @@ use crate::status::observe::now_ms;
 const PREVIEW_LIMIT: Duration = Duration::from_secs(20);
 
 /// `None`: no such page exists.
-pub fn page<'a>(console: &'a Console, path: &'a str, wish: &'a Wish) -> BoxFuture<'a, Option<Page>> {
+pub fn page<'a>(
+    console: &'a Console,
+    visitor: &'a Visitor,
+    path: &'a str,
+    wish: &'a Wish,
+) -> BoxFuture<'a, Option<Page>> {
+    let view = &*visitor.view;
     let made = async move {
-        let seen: Vec<_> = console.clusters.iter().map(Watched::seen).collect();
-        let token = (!console.is_read_only).then(|| console.access.form_token.expose());
+        let seen: Vec<_> = view.clusters.iter().map(Watched::seen).collect();
+        let token = (!console.is_read_only).then(|| visitor.form_token.expose());
         Some(match path {
             "/" => pages::now::page(&seen, wish, token),
             "/clusters" => pages::clusters::page(&seen),
             "/partitions" => {
-                let asked: Vec<_> = console.clusters.iter().map(partitions).collect();
+                let asked: Vec<_> = view.clusters.iter().map(partitions).collect();
                 pages::partitions::page(&join_all(asked).await, wish, now_ms())
             }
-            "/groups" | "/group" => groups(console, &seen, path, wish).await?,
+            "/groups" | "/group" => groups(view, &seen, path, wish).await?,
             "/history" => {
-                let asked: Vec<_> = console.clusters.iter().map(commands).collect();
+                let asked: Vec<_> = view.clusters.iter().map(commands).collect();
                 pages::history::page(&join_all(asked).await, now_ms())
             }
             "/report" => {
-                let answer = commands(console.cluster(&wish.cluster)?).await;
+                let answer = commands(view.cluster(&wish.cluster)?).await;
                 pages::history::report(&answer, wish.number, failover::source_at)?
             }
             "/runbook" => pages::runbook::page(&runbook::text(&wish.name)?),
-            "/failover" => preview(console.cluster(&wish.cluster)?, wish, token).await,
+            "/failover" => preview(view.cluster(&wish.cluster)?, wish, token).await,
             "/progress" => {
                 let key = (wish.cluster.clone(), wish.mirror.clone());
-                let run = console.failovers.lock().await.get(&key)?.borrow().clone();
+                let run = view.failovers.lock().await.get(&key)?.borrow().clone();
                 pages::failover::progress(wish, &run, now_ms())
             }
             _ => return None,
@@ -58,11 +66,10 @@ pub fn page<'a>(console: &'a Console, path: &'a str, wish: &'a Wish) -> BoxFutur
     made.boxed()
 }
 
-async fn groups(console: &Console, seen: &[Arc<Seen>], path: &str, wish: &Wish) -> Option<Page> {
+async fn groups(view: &View, seen: &[Arc<Seen>], path: &str, wish: &Wish) -> Option<Page> {
     let places = places(seen);
     let place = chosen_place(&places, wish)?;
-    let surveyed =
-        surveys::recent(console, console.cluster(&place.cluster.name)?, place.mirror.as_deref()).await;
+    let surveyed = surveys::recent(view, view.cluster(&place.cluster.name)?, place.mirror.as_deref()).await;
     Some(match path {
         "/group" => pages::groups::one(place, &surveyed, &wish.name),
         _ => pages::groups::page(&places, place, &surveyed, wish),
@@ -108,7 +115,11 @@ async fn partitions(watched: &Watched) -> pages::Answer<DescribedPartition> {
 }
 
 async fn commands(watched: &Watched) -> pages::Answer<history::Entry> {
-    let asked = async { history::read_with_reports(&mut watched.reader(LIMIT)?, None).await };
+    let session = match watched.seen().contact {
+        Contact::Controllers => watched.session(LIMIT),
+        _ => watched.reader(LIMIT),
+    };
+    let asked = async { history::read_with_reports(&mut session?, None).await };
     answer(watched, asked.boxed()).await
 }
 
@@ -119,19 +130,21 @@ async fn answer<T>(watched: &Watched, asked: BoxFuture<'_, Result<Vec<T>, Failur
 
 pub fn source_name(watched: &Watched, mirror: &str) -> String {
     let seen = watched.seen();
-    let found = seen.status.mirrors.iter().find(|found| found.name == mirror);
-    found.map_or("the source", |found| found.source_name()).to_owned()
+    seen.last_known.get(mirror).map_or("the source", |found| found.source_name()).to_owned()
 }
 
 async fn preview(watched: &Watched, wish: &Wish, token: Option<&str>) -> Page {
     let source = source_name(watched, &wish.mirror);
     let asked = async {
-        failover::preview(&mut watched.session(PREVIEW_LIMIT)?, &wish.mirror, &Selection::all()).await
+        let mut session = watched.answering_session(PREVIEW_LIMIT).await?;
+        let preview = failover::preview(&mut session, &wish.mirror, &Selection::all()).await;
+        preview.map(|preview| (preview, session.are_controllers()))
     };
-    let outlook = asked.await.map_err(|why| why.to_string()).map(|preview| Outlook {
+    let outlook = asked.await.map_err(|why| why.to_string()).map(|(preview, is_from_controllers)| Outlook {
+        is_from_controllers,
         source: preview.source_lines(&source),
         headline: preview.headline(&source, &wish.cluster),
         rows: [preview.rows(&source), preview.client_rows(&source)].concat(),
     });
-    pages::failover::question(wish, &outlook, token, now_ms())
+    pages::failover::question(wish, &source, &outlook, token, now_ms())
 }

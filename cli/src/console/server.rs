@@ -10,8 +10,9 @@ use axum::middleware::{self, Next};
 use axum::response::sse::{Event, Sse};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
-use axum::{Form, Router};
+use axum::{Extension, Form, Router};
 use common::network::http::text_of;
+use common::security::Secret;
 use common::words::visible;
 use serde::Deserialize;
 use tokio::time::sleep;
@@ -19,7 +20,7 @@ use tokio::time::sleep;
 use super::access::Key;
 use super::pages::{self, Page, Wish};
 use super::watching::INTERVAL;
-use super::{Console, actions, reading};
+use super::{Console, Visitor, actions, reading, sign_in};
 
 const LARGEST_FORM_BYTES: usize = 4_096;
 const LOGIN_PAUSE: Duration = Duration::from_millis(300);
@@ -35,6 +36,7 @@ pub fn router(console: Arc<Console>) -> Router {
         .route("/console.js", file("text/javascript; charset=utf-8", include_str!("console.js")))
         .route("/icon.svg", file("image/svg+xml", include_str!("icon.svg")))
         .route("/login", post(log_in))
+        .route("/sign-out", post(sign_out))
         .route("/act", post(actions::act))
         .fallback(get(show))
         .layer(DefaultBodyLimit::max(LARGEST_FORM_BYTES))
@@ -50,8 +52,8 @@ pub fn refusal(status: StatusCode, why: &str) -> Response {
     answer(status, &pages::message(status.canonical_reason().unwrap_or_default(), why))
 }
 
-async fn guard(State(console): State<Arc<Console>>, request: Request, next: Next) -> Response {
-    let mut response = match intercept(&console, &request) {
+async fn guard(State(console): State<Arc<Console>>, mut request: Request, next: Next) -> Response {
+    let mut response = match intercept(&console, &mut request) {
         Some(response) => response,
         None => next.run(request).await,
     };
@@ -65,64 +67,108 @@ async fn guard(State(console): State<Arc<Console>>, request: Request, next: Next
     response
 }
 
-/// `None`: the request may go on to its route.
-fn intercept(console: &Console, request: &Request) -> Option<Response> {
+/// `None`: the request may go on to its route. Unless the path is public, it then carries its `Visitor`.
+fn intercept(console: &Console, request: &mut Request) -> Option<Response> {
     let (access, headers, uri) = (&console.access, request.headers(), request.uri());
     if let Err(why) = access.check_place(text_of(headers, header::HOST), text_of(headers, header::ORIGIN)) {
         return Some(refusal(StatusCode::FORBIDDEN, why));
     }
     let token = uri.query().and_then(|query| query.strip_prefix("token="));
     if request.method() == Method::GET && token.is_some_and(|token| access.is_token(token)) {
-        return Some(welcome(console));
+        return Some(welcome(console, &access.session));
     }
-    if PUBLIC.contains(&uri.path()) || access.has_session(text_of(headers, header::COOKIE)) {
+    if PUBLIC.contains(&uri.path()) {
+        return None;
+    }
+    if let Some(visitor) = console.visitor(&cookies(console, headers)) {
+        request.extensions_mut().insert(visitor);
         return None;
     }
     Some(match access.key {
-        Key::Password(_) => answer(StatusCode::FORBIDDEN, &pages::login(false)),
+        Key::OwnUser if wants_events(headers) => {
+            Sse::new(futures::stream::iter([Ok::<_, Infallible>(signed_out())])).into_response()
+        }
+        Key::OwnUser => {
+            let was_form = request.method() == Method::POST;
+            let trouble = was_form.then_some("Your session has ended. Nothing was changed.");
+            answer(StatusCode::FORBIDDEN, &pages::sign_in(Some(""), trouble))
+        }
+        Key::Password(_) => answer(StatusCode::FORBIDDEN, &pages::sign_in(None, None)),
         Key::Token(_) => {
             refusal(StatusCode::FORBIDDEN, "Open the address that `kagami console` printed at its start.")
         }
     })
 }
 
-fn welcome(console: &Console) -> Response {
-    ([(header::SET_COOKIE, console.access.cookie())], Redirect::to("/")).into_response()
+fn cookies(console: &Console, headers: &HeaderMap) -> Vec<Secret> {
+    console.access.cookies(text_of(headers, header::COOKIE))
+}
+
+fn wants_events(headers: &HeaderMap) -> bool {
+    text_of(headers, header::ACCEPT) == Some("text/event-stream")
+}
+
+/// The script then loads the page again, so that an ended session leaves nothing on the screen.
+fn signed_out() -> Event {
+    Event::default().event("signed-out").data("The session has ended.")
+}
+
+fn welcome(console: &Console, session: &Secret) -> Response {
+    ([(header::SET_COOKIE, console.access.cookie(session))], Redirect::to("/")).into_response()
 }
 
 #[derive(Deserialize)]
 struct Login {
+    #[serde(default)]
+    user: String,
     password: String,
 }
 
 async fn log_in(State(console): State<Arc<Console>>, Form(login): Form<Login>) -> Response {
+    let password = Secret::new(login.password);
     // The pause comes before the check. Else a guesser could hang up, and would not have to wait.
-    let _turn = console.login_turn.lock().await;
+    let turn = console.login_turn.lock().await;
     sleep(LOGIN_PAUSE).await;
-    match console.access.is_password(&login.password) {
-        true => welcome(&console),
-        false => answer(StatusCode::FORBIDDEN, &pages::login(true)),
+    drop(turn);
+    let user = matches!(console.access.key, Key::OwnUser).then_some(login.user.as_str());
+    let session = match user {
+        Some(user) => Box::pin(sign_in::begin(&console, user, password.expose())).await,
+        None if console.access.is_password(password.expose()) => Ok(console.access.session.clone()),
+        None => Err("The password is wrong.".to_owned()),
+    };
+    match session {
+        Ok(session) => welcome(&console, &session),
+        Err(why) => answer(StatusCode::FORBIDDEN, &pages::sign_in(user, Some(&why))),
     }
+}
+
+async fn sign_out(State(console): State<Arc<Console>>, headers: HeaderMap) -> Redirect {
+    console.sessions().end(&cookies(&console, &headers));
+    Redirect::to("/")
 }
 
 /// Each address gives its page. Asked for events, the same address gives the parts of the page that change.
 async fn show(
     State(console): State<Arc<Console>>,
+    Extension(visitor): Extension<Visitor>,
     uri: Uri,
     headers: HeaderMap,
     Query(wish): Query<Wish>,
 ) -> Response {
-    if text_of(&headers, header::ACCEPT) == Some("text/event-stream") {
-        let follower = Follower { console, uri, wish, sent: String::new() };
+    if wants_events(&headers) {
+        let follower =
+            Follower { cookies: cookies(&console, &headers), console, uri, wish, sent: String::new() };
         return Sse::new(futures::stream::unfold(follower, Follower::next)).into_response();
     }
-    match reading::page(&console, uri.path(), &wish).await {
-        Some(page) => answer(StatusCode::OK, &page),
+    match reading::page(&console, &visitor, uri.path(), &wish).await {
+        Some(page) => answer(StatusCode::OK, &page.for_user(visitor.view.user.clone())),
         None => refusal(StatusCode::NOT_FOUND, "This console has no such page, cluster or mirror."),
     }
 }
 
 struct Follower {
+    /// Each event checks the session again. Empty after its end.
+    cookies: Vec<Secret>,
     console: Arc<Console>,
     uri: Uri,
     wish: Wish,
@@ -132,7 +178,11 @@ struct Follower {
 impl Follower {
     async fn next(mut self) -> Option<(Result<Event, Infallible>, Follower)> {
         sleep(INTERVAL).await;
-        let page = reading::page(&self.console, self.uri.path(), &self.wish).await?;
+        let Some(visitor) = self.console.visitor(&self.cookies) else {
+            let has_told = std::mem::take(&mut self.cookies).is_empty();
+            return (!has_told).then(|| (Ok(signed_out()), self));
+        };
+        let page = reading::page(&self.console, &visitor, self.uri.path(), &self.wish).await?;
         let (mut parts, main) = (page.freshness().into_string(), page.main().into_string());
         if main != self.sent {
             parts.push_str(&main);

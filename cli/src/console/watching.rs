@@ -1,22 +1,21 @@
 //! One task for each cluster looks once a second. Pages read the newest look, so a dead cluster delays no page.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::client::QUICK;
 use kagami_report::status::Status;
-use kagami_report::status::finding::are_calm;
-use kagami_report::status::mirror::{Condition, MirrorStatus};
-use kagami_report::status::report::Role;
+use kagami_report::status::finding::{Finding, Severity};
+use kagami_report::status::mirror::MirrorStatus;
 use protocol::mirror::describe_mirrors::DescribedMirror;
-use protocol::mirror::operations::DescribedOperation;
 use tokio::sync::watch;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
-use super::Console;
-use super::chart::Series;
+use super::seen::{Contact, Seen, answering_brokers, failed_over};
 use super::surveys::Surveys;
+use super::view::View;
 use crate::admin::history::read_if_kept;
+use crate::admin::metadata::cluster_id;
 use crate::failure::Failure;
 use crate::mirror::history_order::history;
 use crate::session::Session;
@@ -25,76 +24,13 @@ use crate::status::known_source;
 use crate::status::observe::Observer;
 use crate::target::Addresses;
 
+pub const CLIENT_ID: &str = "kagami-console";
 pub const INTERVAL: Duration = Duration::from_secs(1);
 pub const LIMIT: Duration = Duration::from_secs(2);
 /// No status shows a forced `unfence`, so the console reads the history of an old source again after this time.
 const HISTORY_INTERVAL: Duration = Duration::from_secs(10);
-
-/// What a source runs. Apache Kafka cannot become a copy, so a failback pushes to it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Product {
-    Kafka,
-    Kagami,
-}
-
-#[derive(Clone)]
-pub struct Seen {
-    pub status: Status,
-    /// Stays when the cluster falls silent.
-    pub cluster_id: Option<String>,
-    pub series: BTreeMap<String, Series>,
-    /// When each failed-over mirror made its topics writable. `None`: the history does not tell.
-    pub released_ms: BTreeMap<String, Option<i64>>,
-    /// When `unfence` last opened this cluster by force, for each name of a mirror at another cluster.
-    pub reopened_ms: BTreeMap<String, i64>,
-    /// By the cluster id of each source that has answered the console.
-    pub products: BTreeMap<String, Product>,
-    /// The operations that run, or why they are not known.
-    pub operations: Result<Vec<DescribedOperation>, String>,
-}
-
-impl Seen {
-    pub fn new(status: Status) -> Seen {
-        let mut seen = Seen {
-            status: status.clone(),
-            cluster_id: None,
-            series: BTreeMap::new(),
-            released_ms: BTreeMap::new(),
-            reopened_ms: BTreeMap::new(),
-            products: BTreeMap::new(),
-            operations: Ok(Vec::new()),
-        };
-        seen.take(status);
-        seen
-    }
-
-    pub fn product_of(&self, mirror: &MirrorStatus) -> Option<Product> {
-        self.products.get(mirror.described.source_cluster_id.as_deref()?).copied()
-    }
-
-    fn has_quorum(&self) -> bool {
-        self.status.report.as_ref().is_some_and(|facts| facts.quorum_error.is_none())
-    }
-
-    fn take(&mut self, status: Status) {
-        if let Some(facts) = &status.report {
-            self.cluster_id = Some(facts.id.clone());
-        }
-        // A cluster in trouble may not have told of all its mirrors.
-        if are_calm(&status.of_cluster) {
-            self.series.retain(|name, _| status.mirrors.iter().any(|mirror| mirror.name == *name));
-        }
-        for mirror in &status.mirrors {
-            self.series.entry(mirror.name.clone()).or_default().push(status.at_ms, mirror.behind_ms());
-        }
-        self.released_ms.retain(|name, _| failed_over(&status).any(|mirror| mirror.name == *name));
-        self.status = status;
-    }
-}
-
-pub fn failed_over(status: &Status) -> impl Iterator<Item = &MirrorStatus> {
-    status.mirrors.iter().filter(|mirror| mirror.condition() == Condition::FailedOver)
-}
+/// Controllers that are away, or that refuse the credentials, are asked again after this time.
+const CONTROLLER_PAUSE: Duration = Duration::from_secs(5);
 
 pub struct Watched {
     pub site: Site,
@@ -131,15 +67,59 @@ impl Watched {
         }
     }
 
-    /// The session begins with the brokers that answered a moment ago.
-    pub fn session(&self, timeout: Duration) -> Result<Session, Failure> {
+    /// Forgets all that the cluster has reported, because it refuses the visitor.
+    pub fn shut_out(&self) {
+        let problem = format!("{} refuses your user or password", self.site.name());
+        let finding = Finding::new("unreachable", Severity::Attention, problem)
+            .so("Nothing is known of its nodes, partitions and mirrors.")
+            .fix("sign in again, with credentials that this cluster accepts.");
+        let unknown = Status::unreachable(self.site.access(), self.seen().status.at_ms, "");
+        let seen = Seen::new(Status { of_cluster: vec![finding], ..unknown });
+        self.seen.send_replace(Arc::new(Seen { contact: Contact::Refused, ..seen }));
+    }
+
+    /// Those that answered a moment ago come first.
+    pub fn brokers(&self) -> Vec<String> {
         let seen = self.seen();
-        let nodes = seen.status.report.iter().flat_map(|facts| &facts.nodes);
-        let alive = nodes.filter(|node| node.role == Role::Broker && node.trouble.is_none());
-        let addresses =
-            alive.map(|node| &node.address).chain(&self.site.addresses().addresses).cloned().collect();
-        let site = self.site.clone().through(Addresses { addresses, are_controllers: false });
-        Session::new(&site, timeout, "kagami-console")
+        // A controller names the first listener of each broker, which may not be ours.
+        let alive = answering_brokers(&seen.status).filter(|_| seen.contact == Contact::Brokers);
+        let alive = Vec::from_iter(alive.map(|node| node.address.clone()));
+        let others = self.site.addresses().addresses.iter().filter(|address| !alive.contains(address));
+        alive.iter().chain(others).cloned().collect()
+    }
+
+    fn through_controllers(&self) -> Site {
+        self.site
+            .clone()
+            .through(Addresses { addresses: self.seen().controllers.clone(), are_controllers: true })
+    }
+
+    /// With the brokers, unless only the controllers answer.
+    pub fn session(&self, timeout: Duration) -> Result<Session, Failure> {
+        let site = match self.seen().contact {
+            Contact::Refused => return Err(Failure::refused("the cluster refuses your user or password")),
+            Contact::Controllers => self.through_controllers(),
+            Contact::Brokers | Contact::Nobody => {
+                self.site.clone().through(Addresses { addresses: self.brokers(), are_controllers: false })
+            }
+        };
+        Session::new(&site, timeout, CLIENT_ID)
+    }
+
+    /// As `session`, but also turns to the controllers if the brokers have stopped only a moment ago.
+    pub async fn answering_session(&self, timeout: Duration) -> Result<Session, Failure> {
+        let (mut session, mut looks) = (self.session(timeout)?, self.seen.subscribe());
+        if session.are_controllers() {
+            return Ok(session);
+        }
+        let only_controllers =
+            async { looks.wait_for(|seen| seen.contact == Contact::Controllers).await.is_ok() };
+        tokio::select! {
+            answer = Box::pin(cluster_id(&mut session)) => answer?,
+            true = only_controllers => return self.session(timeout),
+        };
+        session.renew();
+        Ok(session)
     }
 
     /// Reads the history once for each failover. Without a quorum the question would only delay the next look.
@@ -180,9 +160,9 @@ impl Watched {
     }
 
     /// Whether another cluster has a failed-over mirror of this cluster.
-    fn is_old_source(&self, console: &Console) -> bool {
+    fn is_old_source(&self, view: &View) -> bool {
         let seen = self.seen();
-        console.clusters.iter().map(Watched::seen).any(|other| {
+        view.clusters.iter().map(Watched::seen).any(|other| {
             failed_over(&other.status).any(|mirror| mirror.source_name() == seen.status.access.name)
         })
     }
@@ -194,27 +174,50 @@ impl Watched {
         self.seen.send_modify(|seen| Arc::make_mut(seen).reopened_ms = reopened_ms);
     }
 
-    /// For a page, which must not wait for a cluster that is known to be silent.
+    /// For a page that needs brokers, which must not wait for those that are known to be silent.
     pub fn reader(&self, timeout: Duration) -> Result<Session, Failure> {
-        match self.seen().status.report {
-            Some(_) => self.session(timeout),
-            None => Err(Failure::refused("no broker answers")),
+        let seen = self.seen();
+        match (seen.contact, &seen.status.report) {
+            (Contact::Controllers, _) | (Contact::Nobody, None) => Err(Failure::refused("no broker answers")),
+            _ => self.session(timeout),
         }
     }
 }
 
-pub async fn keep_looking(console: &Console, watched: &Watched, mut observer: Observer) {
-    let source_of = |mirror: &DescribedMirror| console.source_of(mirror);
+/// Looks through the controllers while no broker answers. It has its own turns, because the active controller waits for
+/// brokers that hang, and that must not delay the news of their return.
+pub async fn ask_controllers(view: &View, watched: &Watched) {
+    let source_of = |mirror: &DescribedMirror| view.source_of(mirror);
+    let is_needed = |seen: &Seen| seen.contact != Contact::Brokers && !seen.controllers.is_empty();
+    let mut looks = watched.seen.subscribe();
+    while looks.wait_for(|seen| is_needed(seen)).await.is_ok() {
+        let Ok(mut observer) = Observer::new(&watched.through_controllers(), QUICK) else {
+            sleep(CONTROLLER_PAUSE).await;
+            continue;
+        };
+        while is_needed(&watched.seen()) {
+            let mut status = observer.look(&source_of).await;
+            // A cluster without a file is called by its first address, which links and forms rely on.
+            watched.site.name().clone_into(&mut status.access.name);
+            let pause = if status.report.is_some() { INTERVAL } else { CONTROLLER_PAUSE };
+            watched.seen.send_modify(|seen| Arc::make_mut(seen).take_from_controllers(status));
+            sleep(pause).await;
+        }
+    }
+}
+
+pub async fn keep_looking(view: &View, watched: &Watched, mut observer: Observer) {
+    let source_of = |mirror: &DescribedMirror| view.source_of(mirror);
     let mut turns = interval(INTERVAL);
     turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut history_due, mut labelled) = (Instant::now(), -1);
     loop {
         turns.tick().await;
         let status = observer.look(&source_of).await;
-        watched.seen.send_modify(|seen| Arc::make_mut(seen).take(status));
+        watched.seen.send_modify(|seen| Arc::make_mut(seen).take_from_brokers(status));
         watched.date_failovers().await;
         labelled = watched.label_charts(labelled).await;
-        if history_due <= Instant::now() && watched.seen().has_quorum() && watched.is_old_source(console) {
+        if history_due <= Instant::now() && watched.seen().has_quorum() && watched.is_old_source(view) {
             watched.date_reopenings().await;
             history_due = Instant::now() + HISTORY_INTERVAL;
         }

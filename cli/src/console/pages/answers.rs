@@ -5,8 +5,8 @@ use maud::{Markup, html};
 
 use super::{Tone, marked, table};
 
-/// `subject` is a mirror or a cluster.
-pub fn shown(subject: &str, answers: &[Answer]) -> Markup {
+/// `subject` is a mirror or a cluster. `no` is the tone of that answer.
+pub fn shown(subject: &str, answers: &[Answer], no: Tone) -> Markup {
     let rows = html! {
         @for answer in answers {
             tr {
@@ -14,7 +14,7 @@ pub fn shown(subject: &str, answers: &[Answer]) -> Markup {
                 td {
                     @match answer.outcome {
                         Outcome::Yes => (marked(Tone::Good, "yes")),
-                        Outcome::No => (marked(Tone::Bad, "no")),
+                        Outcome::No => (marked(no, "no")),
                         Outcome::Unknown => (marked(Tone::Warning, "unknown")),
                         Outcome::NotUsed => { span.quiet { "not used" } }
                     }

@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
-use kagami_report::status::Status;
 use kagami_report::status::report::Node;
 use maud::{Markup, html};
 
 use super::{Next, Page, Tone, answers, commands, list_of_findings, marked, or_not_known, table};
-use crate::console::watching::Seen;
+use crate::console::seen::{Contact, Seen};
 use crate::status::headline;
 use crate::words::{bytes, clock};
 
@@ -15,23 +14,26 @@ const HEADINGS: [&str; 7] = ["Node", "Role", "State", "Address", "Version", "Dis
 
 pub fn page(all: &[Arc<Seen>]) -> Page {
     let content = html! {
-        @for status in all.iter().map(|seen| &seen.status) {
+        @for seen in all {
+            @let status = &seen.status;
             section.card {
-                (overview(status))
+                (overview(seen))
                 @if let Some(facts) = &status.report {
                     @let rows = html! { @for node in &facts.nodes { (row(node, status.at_ms)) } };
                     (table(&format!("Nodes of {}", status.access.name), &HEADINGS, rows))
-                    (answers::shown(&status.access.name, &status.answers()))
+                    (answers::shown(&status.access.name, &status.answers(), Tone::Bad))
                 }
             }
         }
     };
-    Page::new("Clusters", all.iter().map(|seen| seen.status.at_ms).min(), content)
+    Page::new("Clusters", all.iter().filter_map(|seen| seen.updated_ms()).min(), content)
 }
 
-pub fn overview(status: &Status) -> Markup {
+pub fn overview(seen: &Seen) -> Markup {
+    let status = &seen.status;
     let (tone, word) = match status.of_cluster.iter().map(|found| found.severity).max() {
         Some(severity) if severity.needs_attention() => (severity.into(), "needs attention"),
+        _ if seen.contact != Contact::Brokers => (Tone::Warning, "needs attention"),
         _ if !status.is_healthy() => (Tone::Warning, "a mirror needs attention"),
         _ => (Tone::Good, "healthy"),
     };
@@ -39,9 +41,14 @@ pub fn overview(status: &Status) -> Markup {
     html! {
         div.padded {
             div.row.apart { h2 { (status.access.name) } (marked(tone, word)) }
-            ul.summary { @for part in headline::summary(status) { li { (part) } } }
+            @if seen.contact == Contact::Controllers {
+                p.notice { "No broker answers the console, so it asks the controllers." }
+            }
+            @if seen.contact != Contact::Refused {
+                ul.summary { @for part in headline::summary(status) { li { (part) } } }
+            }
             @for line in headline::below_summary(status) { p { (line) } }
-            (list_of_findings(&status.of_cluster))
+            (list_of_findings(&status.of_cluster, false))
             @if !next.is_empty() { h3 { "Commands" } (commands(&next)) }
         }
     }

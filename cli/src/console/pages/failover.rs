@@ -3,15 +3,20 @@
 use std::time::Duration;
 
 use kagami_mirror::report::shown::Keeping;
-use maud::html;
+use maud::{Markup, html};
 use protocol::mirror::failover_report::FailoverReport;
 
 use super::history::failover_report;
 use super::{Page, Tone, Wish, address, facts, form, marked, runbook};
+use crate::mirror::failover::choices::Choices;
 use crate::words::{count, duration, number};
+
+const FROM_CONTROLLERS: &str = "No broker answers the console, so this preview comes from the controllers. They can \
+    accept the failover. It finishes when each partition has a leader that reaches them.";
 
 /// The preview, in the words of the command.
 pub struct Outlook {
+    pub is_from_controllers: bool,
     /// How the source stands.
     pub source: Vec<String>,
     pub headline: String,
@@ -20,6 +25,9 @@ pub struct Outlook {
 
 #[derive(Clone, Default)]
 pub struct Run {
+    pub choices: Choices,
+    /// The first partition that is not writable yet, with its reason.
+    pub awaited: Option<String>,
     /// For the applications. `None`: the cluster has not reported it.
     pub bootstrap: Option<String>,
     /// So many partitions are writable, of so many.
@@ -33,14 +41,40 @@ pub struct Done {
     pub report: FailoverReport,
     pub keeping: Keeping,
     pub source: String,
+    pub fences_source: bool,
 }
 
 fn title(wish: &Wish) -> String {
     format!("Fail over mirror {} at {}", wish.mirror, wish.cluster)
 }
 
-pub fn question(wish: &Wish, outlook: &Result<Outlook, String>, token: Option<&str>, now_ms: i64) -> Page {
+/// The field has the name of the command's flag, which the findings recommend.
+fn choice(field: &str, title: &str, effect: &str) -> Markup {
+    html! {
+        label.choice {
+            input type="checkbox" name=(field) value="true";
+            span { strong { (title) } " " code { "--" (field.replace('_', "-")) } span.quiet { (effect) } }
+        }
+    }
+}
+
+pub fn question(
+    wish: &Wish,
+    source: &str,
+    outlook: &Result<Outlook, String>,
+    token: Option<&str>,
+    now_ms: i64,
+) -> Page {
+    let fence = format!(
+        "As soon as {source} answers, it refuses writes to these topics, until a failback or an undo. The failover \
+         does not wait for that. The mirror's user needs ALTER_CONFIGS on the topics at {source}, and at Kagami also \
+         ALTER on the mirror."
+    );
+    let fewer = "Only if brokers of this cluster are down: finish the failover, and accept writes, with the replicas \
+                 that are left. One more failure can then lose acknowledged records.";
     let controls = html! {
+        (choice("fence_source", &format!("Fence {source}"), &fence))
+        (choice("accept_fewer_replicas", "Accept fewer replicas", fewer))
         label {
             span { "Type " strong { (wish.mirror) } " to go on" }
             input name="typed" data-expect=(wish.mirror) autocomplete="off" autocapitalize="off" required;
@@ -53,6 +87,9 @@ pub fn question(wish: &Wish, outlook: &Result<Outlook, String>, token: Option<&s
             div.padded {
                 @match outlook {
                     Ok(outlook) => {
+                        @if outlook.is_from_controllers {
+                            p.notice { (marked(Tone::Warning, FROM_CONTROLLERS)) }
+                        }
                         @if !outlook.source.is_empty() {
                             div.notice { @for line in &outlook.source { p { (runbook::inline(line)) } } }
                         }
@@ -75,6 +112,25 @@ fn kept(keeping: Keeping) -> &'static str {
         Keeping::Stored => "The cluster keeps this report in its history.",
         Keeping::Pending => "The cluster has not stored its own report yet. Look for it in the history.",
         Keeping::NotKept => "The cluster keeps no report of this failover, so save this page.",
+    }
+}
+
+/// `again` is the address of the preview.
+fn fence(done: &Done, was_chosen: bool, again: &str) -> Markup {
+    let source = &done.source;
+    html! {
+        p {
+            @if done.fences_source {
+                "The cluster fences " (source) " as soon as it answers. " a href="/" { "Check the fence" }
+            } @else if was_chosen {
+                (marked(Tone::Warning, &format!(
+                    "NOT FENCED: this cluster can fence {source} only after its upgrade is finished. Keep the clients away from {source}."
+                )))
+            } @else {
+                "Unless it is fenced, " (source) " still accepts writes from clients that reach it. "
+                a href=(again) { "Fence " (source) " …" }
+            }
+        }
     }
 }
 
@@ -103,6 +159,7 @@ pub fn progress(wish: &Wish, run: &Run, now_ms: i64) -> Page {
                 div.padded {
                     h2 { "Next: the clients" }
                     @if let Some(servers) = &run.bootstrap { pre { "bootstrap.servers=" (servers) } }
+                    (fence(done, run.choices.fence_source, &again))
                     p { a href=(groups) { "Which groups have arrived?" } }
                     p { a href="/runbook?name=source-lost" { "Runbook: source lost" } }
                 }
@@ -110,6 +167,14 @@ pub fn progress(wish: &Wish, run: &Run, now_ms: i64) -> Page {
                 div.padded {
                     pre { (why) }
                     p { "What the cluster has accepted goes on. " a href=(again) { "Fail over what is left" } }
+                }
+            } @else if let Some(awaited) = &run.awaited {
+                div.padded {
+                    p { "Waiting for " (awaited) }
+                    @if !run.choices.fewer_replicas {
+                        p { "If too few replicas are in sync, and their brokers stay down: " a href=(again) { "Accept fewer replicas …" } }
+                    }
+                    p { a href="/runbook?name=failover-waits" { "Runbook: failover waits" } }
                 }
             }
         }

@@ -6,6 +6,7 @@ pub mod clusters;
 pub mod failover;
 pub mod groups;
 pub mod history;
+mod last_known;
 pub mod now;
 pub mod partitions;
 pub mod runbook;
@@ -142,12 +143,18 @@ pub struct Page {
     updated_ms: Option<i64>,
     /// A reload would take away what the reader types.
     has_input: bool,
+    /// Who has signed in.
+    user: Option<String>,
     content: Markup,
 }
 
 impl Page {
     fn new(title: &str, updated_ms: Option<i64>, content: Markup) -> Page {
-        Page { title: title.to_owned(), updated_ms, has_input: false, content }
+        Page { title: title.to_owned(), updated_ms, has_input: false, user: None, content }
+    }
+
+    pub fn for_user(self, user: Option<String>) -> Page {
+        Page { user, ..self }
     }
 
     pub fn freshness(&self) -> Markup {
@@ -183,6 +190,9 @@ impl Page {
                                 }
                             }
                             (self.freshness())
+                            @if let Some(user) = &self.user {
+                                form.row.user method="post" action="/sign-out" { strong { (user) } button { "Sign out" } }
+                            }
                         }
                         p id="stale" role="alert" hidden { "The console does not answer. This page is out of date." }
                     }
@@ -197,17 +207,23 @@ pub fn message(title: &str, text: &str) -> Page {
     Page::new(title, None, html! { div.card.padded.narrow { p { (runbook::inline(text)) } } })
 }
 
-pub fn login(was_wrong: bool) -> Page {
+/// `user` is what the visitor has typed. `None`: all visitors share one password.
+pub fn sign_in(user: Option<&str>, trouble: Option<&str>) -> Page {
+    let lacks_user = user == Some("");
     let content = html! {
         form.card.padded.narrow method="post" action="/login" {
-            @if was_wrong { p role="alert" { (marked(Tone::Bad, "The password is wrong.")) } }
+            @if user.is_some() { p { "Use your own SCRAM user of the cluster. Its permissions apply here too." } }
+            @if let Some(why) = trouble { p role="alert" { (marked(Tone::Bad, why)) } }
             div.row {
-                label { "Password" input type="password" name="password" autocomplete="current-password" autofocus; }
-                button { "Log in" }
+                @if let Some(user) = user {
+                    label { "User" input name="user" value=(user) autocomplete="username" autocapitalize="off" autofocus[lacks_user]; }
+                }
+                label { "Password" input type="password" name="password" autocomplete="current-password" autofocus[!lacks_user]; }
+                button { "Sign in" }
             }
         }
     };
-    Page::new("Log in", None, content)
+    Page::new("Sign in", None, content)
 }
 
 /// A path with a query. Empty values are left out.
@@ -258,14 +274,18 @@ fn table(label: &str, headings: &[&str], rows: Markup) -> Markup {
     }
 }
 
-/// Without their commands.
-fn list_of_findings(all: &[Finding]) -> Markup {
+/// Without their commands. Under the button of a failover, a red "Not ready" would read as "do not press".
+fn list_of_findings(all: &[Finding], is_under_button: bool) -> Markup {
+    let title = |found: &Finding| match found.severity {
+        Severity::NotReady if is_under_button => marked(Tone::Warning, &format!("{}.", found.problem)),
+        severity => marked(severity.into(), &format!("{}: {}.", severity.label(), found.problem)),
+    };
     html! {
         @if !all.is_empty() {
             ul.findings {
                 @for found in all {
                     li {
-                        strong { (marked(found.severity.into(), &format!("{}: {}.", found.severity.label(), found.problem))) }
+                        strong { (title(found)) }
                         @for detail in found.detail_lines() { p.quiet { (detail) } }
                         @if !found.consequence.is_empty() { p { (found.consequence) } }
                         @if !found.advice.is_empty() { p { "Fix: " (runbook::inline(&found.advice)) } }

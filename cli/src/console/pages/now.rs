@@ -10,11 +10,11 @@ use protocol::mirror::operations::{DescribedOperation, Kind as OperationKind, St
 use protocol::mirror::synchronous::SyncState;
 
 use super::{
-    NOT_KNOWN, Next, Page, Tone, Wish, address, answers, clusters, commands, facts, form, list_of_findings,
-    look, marked,
+    NOT_KNOWN, Next, Page, Tone, Wish, address, answers, clusters, commands, facts, form, last_known,
+    list_of_findings, look, marked,
 };
 use crate::console::chart::{self, LONG, SHORT, Span};
-use crate::console::watching::{Product, Seen, failed_over};
+use crate::console::seen::{Contact, Product, Seen, failed_over};
 use crate::mirror::failover::claim::Claim;
 use crate::status::headline;
 use crate::words::{clock, count, quoted};
@@ -26,27 +26,42 @@ const PAUSES: [(u16, &str); 3] = [(15, "for 15 minutes"), (120, "for 2 hours"), 
 pub fn page(all: &[Arc<Seen>], wish: &Wish, token: Option<&str>) -> Page {
     let span = if wish.span == "day" { LONG } else { SHORT };
     let mut mirrors: Vec<_> =
-        all.iter().flat_map(|seen| seen.status.mirrors.iter().map(move |mirror| (seen, mirror))).collect();
+        all.iter().flat_map(|seen| seen.last_known.values().map(move |mirror| (seen, mirror))).collect();
     // Not by tone: a block must not move away under the reader's hand.
     mirrors.sort_by_key(|(_, mirror)| Reverse(mirror.read_only().next().is_some()));
     let content = html! {
         div.stack {
-            @for (seen, mirror) in &mirrors { (block(all, seen, mirror, span, token)) }
+            @for (seen, mirror) in &mirrors {
+                @if seen.is_current(&mirror.name) { (block(all, seen, mirror, span, token)) } @else {
+                    section.card.mirror.warning {
+                        div.lead { (last_known::lead(seen, mirror, token.is_some())) }
+                        (operations(seen, mirror))
+                        (lag(seen, mirror, span))
+                    }
+                }
+            }
             @if mirrors.is_empty() {
-                p.card.padded { "No cluster has reported a mirror. " code { "kagami mirror create" } " creates one." }
+                p.card.padded {
+                    "No cluster has reported a mirror that you may see. "
+                    @if all.iter().all(|seen| seen.contact == Contact::Brokers) {
+                        "That needs the permission DESCRIBE on the mirror. " code { "kagami mirror create" } " creates one."
+                    } @else { "A cluster that does not answer may have one." }
+                }
             }
         }
-        div.columns { @for seen in all { section.card { (clusters::overview(&seen.status)) } } }
+        div.columns { @for seen in all { section.card { (clusters::overview(seen)) } } }
     };
-    Page::new("Now", all.iter().map(|seen| seen.status.at_ms).min(), content)
+    Page::new("Now", all.iter().filter_map(|seen| seen.updated_ms()).min(), content)
 }
 
 fn block(all: &[Arc<Seen>], seen: &Seen, mirror: &MirrorStatus, span: Span, token: Option<&str>) -> Markup {
     let (here, tone) = (&seen.status.access, tone(mirror));
     let findings = mirror.findings(here);
-    let copies = mirror.read_only().next().is_some();
+    let has_outlook = mirror.read_only().next().is_some() || mirror.described.drill.is_some();
     let mut next = Next::of_findings(&findings, here);
-    let (product, is_newest) = (seen.product_of(mirror), is_newest_release(all, seen, mirror));
+    // A change of sides needs the brokers.
+    let product = seen.product_of(mirror).filter(|_| seen.contact == Contact::Brokers);
+    let is_newest = is_newest_release(all, seen, mirror);
     let changes = changes_of_sides(mirror, here, product, is_newest, &reverse_mirrors(all, here, mirror));
     // A finding may suggest the same failback, but cannot name the reverse mirror.
     next.retain(|step| {
@@ -54,6 +69,7 @@ fn block(all: &[Arc<Seen>], seen: &Seen, mirror: &MirrorStatus, span: Span, toke
         !changes.iter().any(|change| change.command.starts_with(beginning))
     });
     next.extend(changes);
+    let no = if has_outlook { Tone::Warning } else { Tone::Bad };
     html! {
         section class={ "card mirror " (look(tone).0) } {
             div.lead {
@@ -63,24 +79,20 @@ fn block(all: &[Arc<Seen>], seen: &Seen, mirror: &MirrorStatus, span: Span, toke
                     p.figure { (headline::figure(mirror).unwrap_or_default()) }
                     div { @for sentence in headline::sentences(mirror) { p { (sentence) } } }
                 }
-                @if copies || mirror.described.drill.is_some() { (outlook(mirror, here, token)) }
+                @if has_outlook { (outlook(mirror, here, token)) }
             }
-            @if !findings.is_empty() { div.padded { h3 { "Findings" } (list_of_findings(&findings)) } }
-            (operations(seen, mirror))
-            (answers::shown(&format!("{} at {}", mirror.name, here.name), &mirror.verdict.answers()))
-            @if let Some(series) = seen.series.get(&mirror.name).filter(|_| copies) {
+            @if !findings.is_empty() {
                 div.padded {
-                    div.row.apart {
-                        h3 { "Time behind the source" }
-                        span.row {
-                            @for (choice, name, path) in SPANS {
-                                a href=(path) aria-current=[(choice == span).then_some("true")] { (name) }
-                            }
-                        }
+                    div.row {
+                        h3 { "Findings" }
+                        @if has_outlook { span.quiet { "None of them forbids a failover. Its preview shows what it would miss or wait for." } }
                     }
-                    (chart::draw(series, span, mirror.at_ms))
+                    (list_of_findings(&findings, has_outlook))
                 }
             }
+            (operations(seen, mirror))
+            (answers::shown(&format!("{} at {}", mirror.name, here.name), &mirror.verdict.answers(), no))
+            (lag(seen, mirror, span))
             (partitions(mirror, here))
             @if mirror.count(Kind::Writable) > 0 {
                 div.padded.row.apart {
@@ -91,6 +103,24 @@ fn block(all: &[Arc<Seen>], seen: &Seen, mirror: &MirrorStatus, span: Span, toke
                 }
             }
             @if !next.is_empty() { div.padded { h3 { "Commands" } (commands(&next)) } }
+        }
+    }
+}
+
+fn lag(seen: &Seen, mirror: &MirrorStatus, span: Span) -> Markup {
+    html! {
+        @if let Some(series) = seen.series.get(&mirror.name).filter(|_| mirror.read_only().next().is_some()) {
+            div.padded {
+                div.row.apart {
+                    h3 { "Time behind the source" }
+                    span.row {
+                        @for (choice, name, path) in SPANS {
+                            a href=(path) aria-current=[(choice == span).then_some("true")] { (name) }
+                        }
+                    }
+                }
+                (chart::draw(series, span, seen.status.at_ms))
+            }
         }
     }
 }
@@ -167,6 +197,7 @@ fn outlook(mirror: &MirrorStatus, here: &Access, token: Option<&str>) -> Markup 
         div.padded.outlook {
             h3 { "If you fail over now" }
             (facts(&rows))
+            @if is_urgent { p { strong { "You can fail over without " (source) "." } } }
             div.row.apart {
                 @if let Some(token) = token {
                     a.button.danger[is_urgent] href=(preview) { "Fail over …" }

@@ -4,7 +4,7 @@ use kagami_report::status::Status;
 
 use super::*;
 use crate::admin::gather::DescribedPartition;
-use crate::console::watching::{Product, Seen};
+use crate::console::seen::{Contact, Product, Seen};
 use crate::status::tests::{disaster, failed_over, names};
 
 /// What a reader sees.
@@ -26,7 +26,9 @@ fn the_first_page_in_a_disaster() {
                     The records are complete up to 08:35:54 UTC. If you fail over now";
     let (findings, commands) = page.split_once(" Commands ").unwrap();
     assert!(
-        findings.contains("Findings Not ready: paris has been unreachable since 08:35:55 UTC."),
+        findings.contains("paris has been unreachable since 08:35:55 UTC.")
+            && findings.contains("You can fail over without paris. Fail over …")
+            && !findings.contains("Not ready"),
         "{page}"
     );
     let preview = "kagami mirror failover --cluster berlin --mirror dr --all --dry-run";
@@ -42,8 +44,9 @@ fn the_first_page_in_a_disaster() {
 #[test]
 fn only_the_newest_change_of_sides_gets_a_failback() {
     let side = |here, source, released_ms| {
-        let mut seen = Seen::new(failed_over(here, source));
-        seen.status.mirrors[0].described.source_cluster_id = Some("id".into());
+        let mut status = failed_over(here, source);
+        status.mirrors[0].described.source_cluster_id = Some("id".into());
+        let mut seen = Seen::new(status);
         seen.products.insert("id".to_owned(), Product::Kagami);
         seen.released_ms.insert("dr".to_owned(), released_ms);
         Arc::new(seen)
@@ -70,6 +73,34 @@ fn only_the_newest_change_of_sides_gets_a_failback() {
         let page = words(&now::page(&all, &Wish::default(), None));
         let is_offered = |at| page.contains(&format!("failback --cluster {at}"));
         assert_eq!(["paris", "berlin"].map(is_offered), offered, "{page}");
+    }
+}
+
+#[test]
+fn a_mirror_stays_with_its_age_until_a_node_reports_that_it_is_gone() {
+    let mut seen = Seen::new(disaster(""));
+    seen.take_from_brokers(Status::unreachable(names("berlin"), seen.status.at_ms + 90_000, "timed out"));
+    let page = words(&now::page(&[Arc::new(seen.clone())], &Wish::default(), Some("token")));
+    assert!(page.contains("NOT KNOWN: no broker of berlin reports Last known 1 min 30 s ago"), "{page}");
+    assert!(page.contains("Fail over …") && !page.contains("Readiness"), "{page}");
+    seen.take_from_brokers(Status { mirrors: Vec::new(), ..disaster("") });
+    assert!(seen.last_known.is_empty());
+}
+
+#[test]
+fn only_the_own_controllers_count_and_only_while_no_broker_answers() {
+    let silence = || Status::unreachable(names("berlin"), 0, "timed out");
+    let (mut seen, mut foreign) = (Seen::new(disaster("")), disaster(""));
+    foreign.report.as_mut().unwrap().id = "another".to_owned();
+    seen.take_from_controllers(disaster(""));
+    assert_eq!(seen.contact, Contact::Brokers);
+    seen.take_from_brokers(silence());
+    for loss in [foreign, silence()] {
+        seen.take_from_controllers(disaster(""));
+        seen.take_from_brokers(silence());
+        assert_eq!((seen.contact, seen.is_current("dr")), (Contact::Controllers, true));
+        seen.take_from_controllers(loss);
+        assert_eq!((seen.contact, seen.is_current("dr")), (Contact::Nobody, false));
     }
 }
 
@@ -114,6 +145,6 @@ fn partitions_are_filtered_and_come_a_hundred_a_page() {
 
 #[test]
 fn nobody_fails_over_without_a_preview() {
-    let page = failover::question(&Wish::default(), &Err("timed out".into()), Some("token"), 0);
+    let page = failover::question(&Wish::default(), "paris", &Err("timed out".into()), Some("token"), 0);
     assert!(!page.main().into_string().contains("<form"));
 }

@@ -2,6 +2,7 @@
 //! and several may run at the same time.
 
 pub mod account;
+pub mod choices;
 pub mod claim;
 mod fence;
 mod pages;

@@ -1,0 +1,48 @@
+//! PURE: a mirror that no broker reports now. Nothing here may pass for the present, so the readiness check, the lag
+//! and the claims of a synchronous mirror are left out.
+
+use kagami_report::status::mirror::MirrorStatus;
+use maud::{Markup, html};
+
+use super::{Tone, address, facts, marked};
+use crate::console::seen::{Contact, Seen};
+use crate::status::headline;
+use crate::words::{clock, duration_ms};
+
+pub fn lead(seen: &Seen, mirror: &MirrorStatus, may_act: bool) -> Markup {
+    let (here, now_ms) = (&seen.status.access.name, seen.status.at_ms);
+    let mut rows =
+        vec![("state then", headline::headline(mirror)), ("partitions then", headline::counts(mirror))];
+    rows.retain(|(_, text)| !text.is_empty());
+    let may_copy =
+        !mirror.is_known || mirror.read_only().next().is_some() || mirror.described.drill.is_some();
+    let preview = address("/failover", &[("cluster", here), ("mirror", &mirror.name)]);
+    html! {
+        div.padded {
+            h2.label { "Mirror " strong { (mirror.name) } " · " (mirror.source_name()) " → " (here) }
+            p.headline aria-live="polite" aria-atomic="true" {
+                (marked(Tone::Warning, &format!("NOT KNOWN: no broker of {here} reports")))
+            }
+            @if mirror.is_known {
+                p.figure { "Last known " (duration_ms((now_ms - mirror.at_ms).max(0))) " ago, at " (clock(mirror.at_ms, now_ms)) }
+                div.quiet { (facts(&rows)) }
+            } @else {
+                p { "The controllers list this mirror. No earlier state is known." }
+            }
+        }
+        @if may_copy {
+            div.padded.outlook {
+                h3 { "If you fail over now" }
+                @if seen.contact == Contact::Controllers {
+                    p { "The controllers answer, and can accept the failover. It finishes when the brokers are back." }
+                } @else {
+                    p { "A broker or the controllers must answer first. The preview keeps trying." }
+                }
+                p { "It is not known which records are missing." }
+                div.row {
+                    @if may_act { a.button href=(preview) { "Fail over …" } } @else { a href=(preview) { "The whole preview" } }
+                }
+            }
+        }
+    }
+}

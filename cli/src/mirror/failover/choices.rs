@@ -1,0 +1,45 @@
+//! A failover of a whole mirror with the two flags that the console offers.
+
+use common::metadata::fence_orders::FENCE_ORDERS_LEVEL;
+use tokio::time::Instant;
+
+use super::{FailedOver, Preview, finish, request, submit};
+use crate::admin::history::Command;
+use crate::admin::operation::has_level;
+use crate::admin::wait::OnProgress;
+use crate::failure::Failure;
+use crate::mirror::selection::Selection;
+use crate::session::Session;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Choices {
+    pub fence_source: bool,
+    pub fewer_replicas: bool,
+}
+
+impl Choices {
+    /// As for the verb, a cluster that cannot fence yet still fails over. `FailedOver::fences_source` tells that.
+    pub async fn fail_over(
+        self,
+        session: &mut Session,
+        mirror: &str,
+        command: &Command,
+        progress: OnProgress<'_>,
+    ) -> Result<FailedOver, Failure> {
+        let began = Instant::now();
+        if self.fewer_replicas {
+            request::require_fewer_replicas_level(session).await?;
+        }
+        let fence_source = self.fence_source && has_level(session, FENCE_ORDERS_LEVEL).await?;
+        let before = Preview::last(session, mirror, &Selection::all(), command).await?;
+        let before = before.with_fewer_replicas(self.fewer_replicas).with_fence_source(fence_source);
+        submit(session, mirror, &before, command).await?;
+        finish(session, mirror, before, command, began, progress).await
+    }
+}
+
+impl FailedOver {
+    pub fn fences_source(&self) -> bool {
+        self.before.fence_source
+    }
+}
