@@ -74,6 +74,7 @@ pub fn complete_ms(
     };
     let is_as_in_point = of.association.0 <= rebuilt.point_offset.0
         && (of.removed || image.is_paused(&of.mirror))
+        && image.lost_chain(id).is_none()
         && copied_end <= image.restored_end(id)?.offset;
     rebuilt.complete_ms.get(&topic.id)?.get(usize::try_from(partition).ok()?)?.filter(|_| is_as_in_point)
 }

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use common::ids::*;
-use common::metadata::tier::TierChange;
+use common::metadata::tier::{ChainChange, TierChange};
 use protocol::ErrorCode;
 
 use super::error::PartitionError;
@@ -55,6 +55,13 @@ impl Partition {
             let is_uploaded = (Offset::ZERO..=tier.remote_end).contains(&target);
             return is_uploaded.then_some(tier.log_start..target).ok_or(DeleteRecordsFailure::OutOfRange);
         }
+        if let Some(chain) = self.unloadable_chain(inner) {
+            // A part of a compacted log can lack a key's only value, so it is given up only as a whole.
+            let is_whole = before == HIGH_WATERMARK || before == chain.end;
+            return is_whole
+                .then_some(Offset::ZERO..chain.next_start)
+                .ok_or(DeleteRecordsFailure::OutOfRange);
+        }
         Partition::check_leader(inner, None)?;
         let log_start = inner.log.read().log_start_offset();
         let is_only_here = |end: Offset| (Offset::ZERO..=end).contains(&before);
@@ -78,10 +85,18 @@ impl Partition {
     /// Raises the log start; returns the offset that the low watermark has to reach.
     pub fn delete_records(&self, before: Offset) -> Result<Offset, DeleteRecordsFailure> {
         let mut inner = self.lock();
-        let target = self.deletable(&inner, before)?.end;
+        // This comes first, because the image may lose the chain at any time.
+        let unloadable = self.unloadable_chain(&inner);
+        let target = match &unloadable {
+            // `offsets_to_delete` has checked the client's offset, and has put this one in its place.
+            Some(chain) if before == chain.next_start => before,
+            _ => self.deletable(&inner, before)?.end,
+        };
         let target = if decides_wrongly("wrong.deletion", self.id) { target.plus(1) } else { target };
         if let Some((leader_epoch, _)) = inner.blocked_by_lost_object() {
             drop(self.propose_tier(leader_epoch, TierChange::MoveLogStart { log_start: target }));
+        } else if let Some(chain) = unloadable {
+            drop(self.propose_tier(chain.leader_epoch, TierChange::Chain { change: ChainChange::GiveUp }));
         } else if !self.may_move_log_start(&inner, target, (before != HIGH_WATERMARK).then_some(before)) {
             return Err(DeleteRecordsFailure::Violation);
         } else if inner.log.read().is_tiered() {
@@ -111,6 +126,14 @@ impl Partition {
         let inner = self.lock();
         if let Some(tier) = inner.tier.as_ref().filter(|_| inner.withheld_epoch().is_some()) {
             return Ok(Some(tier.log_start));
+        }
+        let image = self.context.image.load();
+        let is_elected =
+            image.partition(self.id).is_some_and(|it| it.registration.leader == Some(self.context.local));
+        let gives_up_chain = image.chain_to_load(self.id).is_some() || image.lost_chain(self.id).is_some();
+        // Such a leader is about to serve, and would refuse a repeated request.
+        if gives_up_chain && is_elected && !inner.state.is_serving() {
+            return Ok(None);
         }
         Partition::check_leader(&inner, None)?;
         let own = inner.log.read().log_start_offset();

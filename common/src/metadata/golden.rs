@@ -882,7 +882,8 @@ fn chain_state() -> ChainState {
         later_objects: 3,
         cut_to: Some(Offset(400)),
     };
-    ChainState { open_run: partition_tier().open_run, ..ChainState::restored(chain) }
+    let lost = chain.tier.ranges.last().cloned();
+    ChainState { open_run: partition_tier().open_run, lost, ..ChainState::restored(chain) }
 }
 
 fn partition_tier() -> PartitionTier {

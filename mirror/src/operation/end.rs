@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use common::ids::TopicId;
+use common::ids::{TopicId, TopicIdPartition};
 use common::metadata::MetadataImage;
 use common::metadata::fences::FenceStage;
 use common::metadata::image::TopicImage;
@@ -27,7 +27,12 @@ pub fn unreleased(operation: &MirrorOperation, image: &MetadataImage) -> Option<
     operation.topics.iter().find_map(|asked| {
         let topic = image.topic(asked.name.as_str()).filter(|topic| topic.is_failover_accepted())?;
         let index = (0..).take(topic.partitions.len()).position(|index| !topic.is_writable(index))?;
-        obstacle(image, topic).or_else(|| Some(waits_for_leader(ReasonCode::FailingOver, topic, index)))
+        let mut waits = waits_for_leader(ReasonCode::FailingOver, topic, index);
+        if image.chain_to_load(TopicIdPartition::new(topic.id, index as i32)).is_some() {
+            waits.detail +=
+                ", and its backup is not loaded yet. `kagami status` shows whether the download can go on";
+        }
+        obstacle(image, topic).or(Some(waits))
     })
 }
 

@@ -32,6 +32,7 @@ fn adopt_command(owner: OwnerId, flags: &str) -> String {
 pub fn add(broker: &BrokerContext, image: &MetadataImage, reasons: &mut Vec<Reason>) {
     let Some(owner) = &image.tiers.owner else { return };
     reasons.extend(super::rebuilding::finding(broker, image));
+    reasons.extend(lost_chains(image));
     let checked = broker.replicas.tiering().ownership.check(image);
     if matches!(checked, Err(OwnerProblem::Missing(_) | OwnerProblem::Unreadable(_))) {
         for reason in reasons.iter_mut().filter(|reason| reason.code == ReasonCode::RemoteUnreachable) {
@@ -53,6 +54,32 @@ pub fn add(broker: &BrokerContext, image: &MetadataImage, reasons: &mut Vec<Reas
         reasons.push(Reason::new(ReasonCode::RestoreWindowTooLong, detail));
     }
     reasons.extend(broker.points.facts().into_iter().flat_map(|facts| facts.audited));
+}
+
+/// An older point may have a readable chain, until the adoption of its owner lets the sweep delete that point.
+fn lost_chains(image: &MetadataImage) -> Vec<Reason> {
+    let mut topics = BTreeMap::<_, Vec<String>>::new();
+    for (id, state) in &image.tiers.chains {
+        let (Some(lost), Some(topic)) = (&state.lost, image.topic_by_id(id.topic_id)) else { continue };
+        let owner = &lost.run.owner;
+        if image.tiers.owner.as_ref() != Some(owner) && image.tiers.adopted_ms(owner).is_none() {
+            topics
+                .entry((topic.name.clone(), owner.id))
+                .or_default()
+                .push(format!("{}-{}", topic.name, id.partition));
+        }
+    }
+    let reasons = topics.into_iter().map(|((topic, owner), partitions)| {
+        let detail = format!(
+            "{} came back empty, because the backup has a lost or damaged object. An older restore point may have a \
+             readable backup",
+            some_of(partitions)
+        );
+        Reason::new(ReasonCode::RecordsForgotten, detail)
+            .of_topic(topic)
+            .mended_by(adopt_command(owner, "--accept-loss --dry-run"))
+    });
+    reasons.collect()
 }
 
 /// Reads the bucket, so only the broker with the job does it, and not for each status.

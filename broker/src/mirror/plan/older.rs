@@ -29,7 +29,7 @@ impl Plan {
     ) -> PlannedPartition {
         let older = planned.older_records;
         let mut retained = None;
-        if older > 0 {
+        if older > 0 && self.image.chain_to_load(id).is_none() {
             let Some(partition) = self.mirroring.replicas.partition(id) else { return gone(id) };
             let below = local_start.plus(older);
             // The copy will hold as many offsets from there on as the source holds now.
@@ -57,13 +57,22 @@ impl Plan {
                     continue;
                 }
                 let id = TopicIdPartition::new(topic.id, index);
+                // The metadata knows the offsets of a chain, so one that does not load holds up no other partition.
+                let unloaded = self.image.chain_to_load(id).map(|chain| LogRange {
+                    log_start: chain.tier.log_start,
+                    log_end: chain.end(),
+                    compacted_end: chain.base.compacted_end,
+                });
                 // Such a log looks empty, although the bucket has its records.
-                if let Some(why) = self.mirroring.replicas.partition(id).and_then(|local| local.withheld()) {
+                if unloaded.is_none()
+                    && let Some(why) =
+                        self.mirroring.replicas.partition(id).and_then(|local| local.withheld())
+                {
                     let planned = unknown(index, ErrorCode::LeaderNotAvailable, why);
                     found.entry(topic.id).or_default().insert(index, planned);
                     continue;
                 }
-                let planned = match self.log_range(id) {
+                let planned = match unloaded.or_else(|| self.log_range(id)) {
                     Some(log) if counts && self.will_follow(topic) && log.log_end > log.log_start => {
                         copies.push((topic.name.clone(), id, log));
                         continue;

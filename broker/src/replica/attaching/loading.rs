@@ -45,16 +45,18 @@ impl ReplicaManager {
     }
 
     /// A load that was interrupted goes on at the log end.
-    pub(super) async fn load_chain(&self, partition: &Arc<Partition>) -> Result<(), Unread> {
+    pub(super) async fn load_chain(self: &Arc<Self>, partition: &Arc<Partition>) -> Result<(), Unread> {
         let epoch = partition.lock().withheld_epoch();
         let chain = self.image().chain_to_load(partition.id).cloned().map(Arc::new);
         let Some((epoch, chain)) = epoch.zip(chain) else { return Ok(()) };
         let load = Load { partition: partition.clone(), epoch, chain };
         let mut next = self.load_on_disk(&load, Load::begin).await?;
+        self.on_disk(|manager| manager.log_manager.checkpoint_lowered_recovery_points()).await?;
         while next < load.chain.end() {
             let history = self.history_of(&load.chain.tier)?;
             let (batches, end) = history.batches_from(next).await?;
             self.load_on_disk(&load, move |load| load.change(|inner| load.append(inner, &batches))).await?;
+            partition.lock().takeover.obstacle = None;
             self.context.attaches.note_progress(partition.id);
             next = end;
             fault::point("tier.chain.load", partition.id).await;
@@ -101,10 +103,12 @@ impl Load {
     fn begin(&self) -> Result<Offset, Unread> {
         let start = self.chain.tier.log_start;
         self.change(|inner| {
-            // A power cut can tear what an earlier try had not flushed.
+            // A power cut can tear what an earlier try had not flushed. A chain without ranges may have taken the
+            // place of one that was given up.
             let begins_anew = {
                 let log = inner.log.read();
-                log.log_end_offset() < start
+                !self.chain.tier.has_ranges()
+                    || log.log_end_offset() < start
                     || (log.hole().is_some() && log.log_end_offset() <= self.chain.end())
             };
             if begins_anew {

@@ -164,7 +164,7 @@ impl ReplicaManager {
         Ok(())
     }
 
-    async fn on_disk(
+    pub(super) async fn on_disk(
         self: &Arc<Self>,
         work: impl FnOnce(&ReplicaManager) -> Result<(), LogError> + Send + 'static,
     ) -> Result<(), Unread> {

@@ -17,6 +17,8 @@ use crate::replica::state::{Assignment, ReplicaEvent, Role};
 use crate::replica::tiered::own_start;
 use crate::tier::marks::batch_mark;
 
+const MOST_NAMED_CHAINS: usize = 20;
+
 #[derive(Default)]
 pub(in crate::replica) struct Takeover {
     /// The epoch under which the image makes this replica the leader.
@@ -38,6 +40,13 @@ pub(super) enum Obstacle {
     LostChain,
     /// The leader cannot save the records that differ from the bucket's.
     Salvage,
+}
+
+pub(in crate::replica) struct UnloadableChain {
+    pub leader_epoch: LeaderEpoch,
+    pub end: Offset,
+    /// Where the log begins if the chain is given up.
+    pub next_start: Offset,
 }
 
 impl Takeover {
@@ -147,6 +156,19 @@ impl Partition {
         Ok(doubts.then_some(Need::ReadOpenTransactions))
     }
 
+    /// `None`: no lost or damaged object of a chain keeps this replica from leading.
+    pub(in crate::replica) fn unloadable_chain(&self, inner: &Inner) -> Option<UnloadableChain> {
+        let leader_epoch =
+            inner.withheld_epoch().filter(|_| inner.takeover.obstacle == Some(Obstacle::LostChain))?;
+        let image = self.context.image.load();
+        let chain = image.chain_to_load(self.id).filter(|chain| chain.tier.has_ranges())?;
+        Some(UnloadableChain {
+            leader_epoch,
+            end: chain.end(),
+            next_start: image.start_without(self.id, chain),
+        })
+    }
+
     /// Why this broker does not lead yet, although the image says so.
     pub fn withheld(&self) -> Option<String> {
         self.lock_for_job().withheld_epoch()?;
@@ -156,7 +178,7 @@ impl Partition {
 
     pub(in crate::replica) fn attach_obstacle(&self) -> Option<MoveObstacle> {
         self.attach_trouble().map(|(trouble, _)| match trouble {
-            Trouble::LostObject(_) | Trouble::LostChain | Trouble::FollowerLacksObject => {
+            Trouble::LostObject(_) | Trouble::LostChain(_) | Trouble::FollowerLacksObject => {
                 MoveObstacle::LostObject
             }
             Trouble::Salvage => MoveObstacle::NoRoom,
@@ -174,11 +196,11 @@ impl Partition {
                 return Some((Trouble::Salvage, format!("{self} cannot lead: {why}")));
             }
             (None, Some(_)) if self.context.image.load().chain_to_load(self.id).is_some() => {
-                let is_lost = inner.takeover.obstacle == Some(Obstacle::LostChain);
+                let lost = self.unloadable_chain(&inner).map(|chain| Trouble::LostChain(chain.end));
                 let text = format!(
                     "{self} cannot lead until it has loaded its records from the object store: {why}"
                 );
-                return Some((if is_lost { Trouble::LostChain } else { Trouble::Leader }, text));
+                return Some((lost.unwrap_or(Trouble::Leader), text));
             }
             (None, Some(_)) => (Trouble::Leader, "lead"),
             (None, None) if inner.takeover.obstacle == Some(Obstacle::LostObject) => {
@@ -198,7 +220,8 @@ impl Partition {
 enum Trouble {
     /// With the remote end.
     LostObject(Offset),
-    LostChain,
+    /// With the chain's end.
+    LostChain(Offset),
     Salvage,
     Leader,
     Follower,
@@ -207,12 +230,18 @@ enum Trouble {
 }
 
 impl ReplicaManager {
-    /// Of the replicas that wait in vain: one finding for all that wait for the store, and one for the others.
+    /// Of the replicas that wait in vain: one finding for all that wait for the store, and one for those that cannot
+    /// save their records. Each unreadable chain needs its own decision, so it gets its own finding.
     pub(in crate::replica) fn attach_findings(&self, replicas: &[Arc<Partition>]) -> Vec<Reason> {
         let troubles = replicas.iter().filter_map(|replica| replica.attach_trouble());
         let (of_salvage, of_store): (Vec<_>, Vec<_>) =
             troubles.partition(|(trouble, _)| *trouble == Trouble::Salvage);
-        self.worst_of(&of_store).into_iter().chain(self.worst_of(&of_salvage)).collect()
+        let (mut of_chains, of_store): (Vec<_>, Vec<_>) =
+            of_store.into_iter().partition(|(trouble, _)| matches!(trouble, Trouble::LostChain(_)));
+        of_chains.sort();
+        let (named, counted) = of_chains.split_at(of_chains.len().min(MOST_NAMED_CHAINS));
+        let groups = named.chunks(1).chain([counted, of_store.as_slice(), of_salvage.as_slice()]);
+        groups.filter_map(|troubles| self.worst_of(troubles)).collect()
     }
 
     fn worst_of(&self, troubles: &[(Trouble, String)]) -> Option<Reason> {
@@ -226,8 +255,12 @@ impl ReplicaManager {
                 let fix = format!("delete the records below offset {end} with kafka-delete-records.sh");
                 Reason::new(ReasonCode::LogDamaged, format!("{text}. Put the object back, or {fix}{others}"))
             }
-            Trouble::LostChain => {
-                let fix = "Put the object back, or delete the topic and restore it from another point";
+            Trouble::LostChain(end) => {
+                let fix = format!(
+                    "Put the object back, or restore the topic from another point under a new name. To let this \
+                     partition start empty, delete its records below offset {end} with kafka-delete-records.sh. A \
+                     running mirror then copies it again"
+                );
                 // The advice for `log_damaged` promises a repair, which a partition without a role cannot make.
                 Reason::new(ReasonCode::LeaderImpaired, format!("{text}. {fix}{others}"))
             }

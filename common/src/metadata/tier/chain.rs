@@ -67,9 +67,11 @@ pub struct ChainState {
     pub awaits_load: bool,
     /// The last range from which a restore has created the partition. It keeps no object alive.
     pub restored_from: Option<RemoteRange>,
+    /// The last range of an unreadable chain, without which the partition has come back. It keeps no object alive.
+    pub lost: Option<RemoteRange>,
 }
 
-fields!(ChainState { complete, open_run, awaits_load, restored_from });
+fields!(ChainState { complete, open_run, awaits_load, restored_from, @5 lost });
 
 impl Chain {
     pub fn end(&self) -> Offset {
@@ -98,7 +100,25 @@ impl ChainState {
     pub fn restored(chain: Chain) -> ChainState {
         let restored_from = chain.tier.ranges.last().cloned();
         let awaits_load = chain.end() > Offset::ZERO;
-        ChainState { complete: Some(chain), open_run: None, awaits_load, restored_from }
+        ChainState { complete: Some(chain), open_run: None, awaits_load, restored_from, lost: None }
+    }
+
+    /// For a partition that a rebuild returns empty, because this chain is unreadable.
+    pub fn without(chain: &Chain) -> ChainState {
+        ChainState { lost: chain.tier.ranges.last().cloned(), ..ChainState::default() }
+    }
+
+    /// A leader may have loaded a part of the chain. So it still has to load an empty one, which removes that part.
+    pub fn given_up(chain: &Chain, log_start: Offset) -> ChainState {
+        let empty = Chain {
+            tier: PartitionTier::empty(log_start),
+            base: ChainBase { compacted_end: Offset::ZERO, lowest_end: Offset::ZERO, stale_below: None },
+            first_bytes: 0,
+            later_bytes: 0,
+            later_objects: 0,
+            cut_to: None,
+        };
+        ChainState { complete: Some(empty), awaits_load: true, ..ChainState::without(chain) }
     }
 
     pub fn run_of(&self, leader_epoch: LeaderEpoch) -> Option<&Run> {
@@ -170,6 +190,17 @@ impl MetadataImage {
 
     pub fn chain_to_load(&self, id: TopicIdPartition) -> Option<&Chain> {
         self.tiers.chains.get(&id).filter(|state| state.awaits_load)?.complete.as_ref()
+    }
+
+    pub fn lost_chain(&self, id: TopicIdPartition) -> Option<&RemoteRange> {
+        self.tiers.chains.get(&id)?.lost.as_ref()
+    }
+
+    /// Where a partition begins that gives up this chain. A copy must fetch all of its source again, and any other log
+    /// must not use an offset twice.
+    pub fn start_without(&self, id: TopicIdPartition, chain: &Chain) -> Offset {
+        let is_writable = self.topic_by_id(id.topic_id).is_some_and(|topic| topic.is_writable(id.partition));
+        if is_writable { chain.end() } else { Offset::ZERO }
     }
 
     /// What a restore brings back of a partition: its chain, or else its tier.
@@ -244,7 +275,13 @@ impl Tiers {
             let has_ranges = self.partitions.get(&id).is_some_and(|tier| tier.has_ranges());
             if let Some(chain) = state.complete.clone().filter(|_| !has_ranges) {
                 self.partitions.remove(&id);
-                self.chains.insert(id, Arc::new(ChainState::restored(chain)));
+                self.chains.insert(
+                    id,
+                    Arc::new(ChainState { lost: state.lost.clone(), ..ChainState::restored(chain) }),
+                );
+            } else if state.lost.is_some() {
+                self.chains
+                    .insert(id, Arc::new(ChainState { lost: state.lost.clone(), ..ChainState::default() }));
             }
         }
     }

@@ -95,6 +95,8 @@ pub enum ChainChange {
     Drop,
     /// After a restore or a rebuild: the leader's disk has the whole chain.
     Loaded,
+    /// The chain to load is unreadable, and a client has deleted its records.
+    GiveUp,
 }
 
 /// Puts the second open run in the place of the offsets `from..end`. A `from` below the log start lowers that start.
@@ -208,6 +210,7 @@ variants!(ChainChange {
     1 Commit { commit },
     2 Drop {},
     3 Loaded {},
+    4 GiveUp {},
 });
 
 impl TierProposal {

@@ -47,6 +47,10 @@ pub(super) fn change(
             let loaded = record(id, ChainState { awaits_load: false, ..state });
             Ok(vec![loaded, MetadataRecord::PartitionChange { topic_id, partition, change }])
         }
+        ChainChange::GiveUp => match image.chain_to_load(id).filter(|chain| chain.tier.has_ranges()) {
+            Some(chain) => Ok(vec![record(id, ChainState::given_up(chain, image.start_without(id, chain)))]),
+            None => outdated("the partition has no records left to load"),
+        },
         _ if state.awaits_load => outdated("no leader has loaded the restored records yet"),
         ChainChange::Drop => {
             let left = ChainState { complete: None, open_run: None, ..state.clone() };
@@ -62,6 +66,11 @@ pub(super) fn change(
                 return outdated("the chain has no open run of this leader epoch and owner");
             }
             state.commit(commit).or_else(outdated)?;
+            // A copy gets the lost records from its source again.
+            let is_copy = image.topic_by_id(topic_id).is_some_and(|topic| !topic.is_writable(partition));
+            if state.lost.take_if(|lost| is_copy && lost.end <= commit.end).is_some() {
+                return Ok(vec![record(id, state)]);
+            }
             Ok(vec![MetadataRecord::ChainEnd { topic_id, partition, commit: commit.clone() }])
         }
     }

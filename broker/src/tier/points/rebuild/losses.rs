@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use common::ids::{LeaderEpoch, Offset, TopicIdPartition};
 use common::metadata::MetadataImage;
-use common::metadata::tier::{Chain, PartitionTier, RestoredPartition};
+use common::metadata::tier::{Chain, ChainState, PartitionTier, RestoredPartition};
 use common::process::concurrent::join_all;
 use tokio::time::{Instant, sleep};
 
@@ -49,7 +49,7 @@ pub async fn leave_out_lost(
     let (chained, all_chains): (Vec<_>, Vec<_>) =
         logs.iter().filter_map(|(id, _)| Some((*id, point.chain(*id)?))).unzip();
     for (index, _) in chains::find_damage(&objects, &all_chains, chains::READING_TIME).await {
-        snapshot.tiers.chains.remove(&chained[index]);
+        leave_out_chain(snapshot, chained[index]);
     }
     for some in logs.chunks(PARTITIONS_AT_ONCE) {
         let asked =
@@ -64,9 +64,7 @@ pub async fn leave_out_lost(
                 }
                 Usable::WholeChain => {}
                 // A part of a chain could lack a tombstone, or the only value of a key.
-                Usable::BrokenChain => {
-                    snapshot.tiers.chains.remove(&id);
-                }
+                Usable::BrokenChain => leave_out_chain(snapshot, id),
             }
             let end = snapshot.saved(id).map_or(log.log_start, |kept| kept.remote_end.max(log.log_start));
             lost.retain(|gap| gap.start < end);
@@ -77,6 +75,12 @@ pub async fn leave_out_lost(
         progress(checked, logs.len());
     }
     Ok(Checked { losses, unchecked_offsets })
+}
+
+fn leave_out_chain(snapshot: &mut MetadataImage, id: TopicIdPartition) {
+    if let Some(state) = snapshot.chain(id).map(ChainState::without) {
+        snapshot.tiers.chains.insert(id, Arc::new(state));
+    }
 }
 
 async fn usable(

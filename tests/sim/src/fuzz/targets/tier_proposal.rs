@@ -137,6 +137,7 @@ impl Target for TierProposals {
             TierChange::Chain { change: ChainChange::Commit { commit: chain_commit(50, 60) } },
             TierChange::Chain { change: ChainChange::Drop },
             TierChange::Chain { change: ChainChange::Loaded },
+            TierChange::Chain { change: ChainChange::GiveUp },
             TierChange::OpenMend,
             TierChange::Mend { mend },
             TierChange::Extend { ranges, mark: mark(60) },
