@@ -14,7 +14,7 @@ use crate::log::{AbortedTransaction, BatchMark, ProducerBatch, ProducerState, co
 use crate::tier::serving::RemoteObject;
 
 /// A block is larger only if it is one batch.
-const BLOCK_BYTES: u64 = 1 << 20;
+pub const BLOCK_BYTES: u64 = 1 << 20;
 
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum BuildError {

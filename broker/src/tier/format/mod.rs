@@ -3,7 +3,7 @@
 mod builder;
 mod trailer;
 
-pub use builder::{BuildError, BuiltObject, ObjectBuilder};
+pub use builder::{BLOCK_BYTES, BuildError, BuiltObject, ObjectBuilder};
 pub use trailer::{Block, FOOTER_BYTES, Producers, Trailer, TrailerError};
 
 #[cfg(test)]

@@ -1,12 +1,12 @@
 //! No consumer reads a chain, so its leader does. The chains of a broker take turns, and each goes on where it has
-//! stopped. So the cost does not depend on their number, and in time each block is read.
+//! stopped. A turn reads in proportion to the size of the chain, so a large one takes no longer than a small one.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use common::ids::{Offset, TopicIdPartition};
 use common::metadata::MetadataImage;
-use common::metadata::tier::RemoteRange;
+use common::metadata::tier::{Chain, RemoteRange};
 use kagami_mirror::evidence::ms;
 use kagami_mirror::reason::{Reason, ReasonCode};
 use tokio::time::{sleep, timeout};
@@ -15,17 +15,22 @@ use tracing::warn;
 use crate::replica::manager::ReplicaManager;
 use crate::replica::partition::Partition;
 use crate::tier::chains::verdict::Spot;
+use crate::tier::format::BLOCK_BYTES;
 use crate::tier::reader::history::{History, Unread};
 use crate::tier::sampler::pause_between_samples;
 
 /// Each chain of a turn gets at least one.
 const BLOCKS_IN_TURN: usize = 8;
+/// Each chain is read once in so many times `log.scrub.interval.ms`.
+const INTERVALS_IN_PASS: u32 = 2;
 
 /// Where the next test of a chain begins. It stays at a failure, so that no later success can hide that.
 #[derive(Clone, Copy)]
 pub(super) struct Cursor {
     listed_below: Offset,
     read_below: Offset,
+    /// The start of the last turn without a failure, by the steady clock.
+    turn_ms: i64,
 }
 
 type Tested<T> = Result<T, (Spot, Unread)>;
@@ -93,16 +98,23 @@ impl ReplicaManager {
 }
 
 impl Partition {
-    async fn test_chain(&self, blocks: usize, patience: Duration) {
+    async fn test_chain(&self, least_blocks: usize, patience: Duration) {
         let image = self.context.image.load_full();
         // A wrong bucket lacks all objects, and is a finding of its own.
         let (Ok(objects), Some(chain)) = (self.own_objects(), image.chain(self.id)) else { return };
         let [_, random, _] = History::sampled_offsets(&chain.tier);
         let known = self.lock_for_job().tiered.chain.progress.cursor;
-        let mut cursor = known.unwrap_or(Cursor { listed_below: Offset::ZERO, read_below: random });
+        let turn_ms = self.context.steady_ms();
+        let mut cursor = known.unwrap_or(Cursor { listed_below: Offset::ZERO, read_below: random, turn_ms });
+        let pass_ms = ms(self.context.config.scrub_interval.saturating_mul(INTERVALS_IN_PASS));
+        let all_blocks = blocks_of(chain, self.tiering().object_bytes);
+        let blocks = due_blocks(all_blocks, turn_ms - cursor.turn_ms, pass_ms).max(least_blocks);
         let history = History { objects, tier: &chain.tier };
         let limit = patience + Duration::from_millis(objects.throttled_read_ms());
         let mut tested = cursor.advance(history, blocks, limit).await;
+        if tested.is_ok() {
+            cursor.turn_ms = turn_ms;
+        }
         // Credentials may have just expired, and the next try has new ones.
         if matches!(tested, Err((_, Unread::Refused { .. }))) {
             tested = cursor.advance(history, 1, limit).await;
@@ -151,6 +163,19 @@ impl Cursor {
     }
 }
 
+/// An estimate, which takes each block for full unless it is the last of its object.
+fn blocks_of(chain: &Chain, object_bytes: u64) -> u64 {
+    let objects =
+        chain.first_bytes.div_ceil(object_bytes.max(1)).saturating_add(u64::from(chain.later_objects));
+    objects.saturating_add(chain.size_bytes() / BLOCK_BYTES)
+}
+
+/// The time since the last turn counts, so neither many chains nor slow turns make a pass longer.
+fn due_blocks(all_blocks: u64, waited_ms: i64, pass_ms: i64) -> usize {
+    let share = (waited_ms as f64 / pass_ms.max(1) as f64).min(1.0);
+    (all_blocks as f64 * share).ceil() as usize
+}
+
 /// A read that hangs must count as a failure.
 async fn within<T>(
     limit: Duration,
@@ -162,4 +187,19 @@ async fn within<T>(
         .await
         .unwrap_or_else(|_| Err(Unread::NotNow("the read has timed out".to_owned())));
     read.map_err(|unread| (Spot { run: range.run.clone(), at }, unread))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_turns_of_one_pass_read_a_whole_chain_however_rare_they_are() {
+        const PASS_MS: i64 = 172_800_000;
+        for turns in [1, 48, 2_880] {
+            let read = turns * due_blocks(100_000, PASS_MS / turns as i64, PASS_MS);
+            assert!((100_000..=100_000 + turns).contains(&read), "{read} blocks in {turns} turns");
+        }
+        assert_eq!(due_blocks(100_000, 10 * PASS_MS, PASS_MS), 100_000);
+    }
 }
