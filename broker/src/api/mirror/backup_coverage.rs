@@ -6,9 +6,10 @@ use common::metadata::image::TopicImage;
 use common::metadata::tier::CHAIN_LEVEL;
 use kagami_mirror::reason::{Reason, ReasonCode};
 
-use super::tier::{config_of, with_ranges};
+use super::tier::{config_of, ids, with_ranges};
 use crate::api::BrokerContext;
 use crate::api::topic_names::is_internal;
+use crate::replica::tiered::Stall;
 
 pub(super) fn has_chains(broker: &BrokerContext, image: &MetadataImage, topic: &TopicImage) -> bool {
     image.tiers.backs_up_compacted && !is_internal(&topic.name) && {
@@ -17,8 +18,16 @@ pub(super) fn has_chains(broker: &BrokerContext, image: &MetadataImage, topic: &
     }
 }
 
-/// Without the controller's key, the cluster may tier only to save disks. Then this names only the compacted topics,
-/// which the note `not_tiered` leaves out.
+/// Only a leader knows whether its log still has records from the time when it was compacted.
+fn waits_behind_compacted_records(broker: &BrokerContext, image: &MetadataImage, topic: &TopicImage) -> bool {
+    let mut stalls = ids(topic)
+        .filter(|id| image.chain(*id).is_none() && image.tier(*id).is_none_or(|tier| !tier.has_ranges()))
+        .filter_map(|id| broker.replicas.partition(id)?.tier_facts()?.leader?.stall);
+    stalls.any(|stall| matches!(stall, Stall::WasCompacted(_)))
+}
+
+/// Without the controller's key, the cluster may tier only to save disks. Then this names only the topics that are or
+/// were compacted, and the note `not_tiered` names the others.
 pub(super) fn left_out(broker: &BrokerContext, image: &MetadataImage) -> Vec<Reason> {
     let is_on = image.tiers.backs_up_compacted;
     let level = match image.metadata_level() < CHAIN_LEVEL {
@@ -26,6 +35,17 @@ pub(super) fn left_out(broker: &BrokerContext, image: &MetadataImage) -> Vec<Rea
         false => String::new(),
     };
     let reason = |topic: &TopicImage| {
+        if waits_behind_compacted_records(broker, image, topic) {
+            let why = format!(
+                "it was compacted, so it uploads nothing until its retention has deleted the records of that time. If it \
+                 may lose the older values of its keys, give it {REMOTE_STORAGE_ENABLE}=false and \
+                 cleanup.policy=compact. The backup then needs {BACKUP_COMPACTED}=true at the controllers{level}"
+            );
+            return Some(Reason::new(ReasonCode::NotInBackup, why).of_topic(topic.name.clone()));
+        }
+        if with_ranges(image, topic) > 0 {
+            return None;
+        }
         let config = config_of(broker, image, topic);
         let why = if config.remote_copy_disable {
             is_on.then(|| format!("it has {REMOTE_COPY_DISABLE}=true"))
@@ -35,13 +55,12 @@ pub(super) fn left_out(broker: &BrokerContext, image: &MetadataImage) -> Vec<Rea
                 format!("a compacted topic needs {keys} at the controllers{level}")
             })
         } else {
-            (is_on && !config.remote_storage_enable).then(|| format!("it lacks {REMOTE_STORAGE_ENABLE}=true"))
+            let was_compacted = ids(topic).any(|id| image.tiers.cleaned_below.contains_key(&id));
+            ((is_on || was_compacted) && !config.remote_storage_enable)
+                .then(|| format!("it lacks {REMOTE_STORAGE_ENABLE}=true"))
         };
         Some(Reason::new(ReasonCode::NotInBackup, why?).of_topic(topic.name.clone()))
     };
     let topics = image.topics.by_id.values().map(|topic| &**topic);
-    topics
-        .filter(|topic| !is_internal(&topic.name) && with_ranges(image, topic) == 0)
-        .filter_map(reason)
-        .collect()
+    topics.filter(|topic| !is_internal(&topic.name)).filter_map(reason).collect()
 }

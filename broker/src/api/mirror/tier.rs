@@ -185,7 +185,7 @@ pub fn of_topics(call: &Call, broker: &BrokerContext, names: &[StrBytes]) -> Opt
     (!topics.is_empty()).then(|| Box::new(DescribedTier { topics, ..Default::default() }))
 }
 
-fn ids(topic: &TopicImage) -> impl Iterator<Item = TopicIdPartition> {
+pub(super) fn ids(topic: &TopicImage) -> impl Iterator<Item = TopicIdPartition> {
     (0..).take(topic.partitions.len()).map(move |index| TopicIdPartition::new(topic.id, index))
 }
 

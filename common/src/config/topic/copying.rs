@@ -259,7 +259,7 @@ impl LocalTopic<'_> {
     }
 
     /// The limits of a new copy that has its own retention (ADR 138). They keep no less than the source's. They are set
-    /// on the topic, because a cluster that is rebuilt from the bucket can have other defaults.
+    /// on the topic, so that a lower default of the brokers cannot shorten the history later.
     pub fn first_own_retention(&self, source: &DescribedTopic) -> Vec<(String, Option<String>)> {
         let longer = |key: &str| {
             let here = self.highest_limit(key)?;
