@@ -22,6 +22,7 @@ mod pushing;
 pub mod readme;
 mod relay;
 mod resting;
+mod runbook;
 pub mod salvaging;
 mod side;
 mod start_points;
@@ -101,6 +102,7 @@ pub async fn guards() -> Result<()> {
         "a_lack_of_room_is_refused_before_the_writes_move_and_the_advice_works",
         "a_copy_that_waits_for_room_goes_on_by_the_advice",
         "records_that_kafka_has_compacted_or_deleted_are_saved",
+        "the_runbook_brings_production_home_and_prints_the_tail",
     ];
     let known: Vec<&str> = all_cases().map(|case| case.name).collect();
     ensure!(GUARDS.iter().all(|name| known.contains(name)), "a guard names no case");
@@ -120,6 +122,7 @@ fn all_cases() -> impl Iterator<Item = Case> {
         other_copies::cases(),
         carrying::cases(),
         resting::cases(),
+        runbook::cases(),
         salvaging::cases(),
         start_points::cases(),
     ]
