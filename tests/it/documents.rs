@@ -65,8 +65,12 @@ fn lines(page: &Path) -> Vec<(usize, String)> {
     found
 }
 
+fn prose(page: &Path) -> String {
+    lines(page).into_iter().map(|(_, line)| line + "\n").collect()
+}
+
 fn relative_links(page: &Path) -> Vec<String> {
-    let text: String = lines(page).into_iter().map(|(_, line)| line + "\n").collect();
+    let text = prose(page);
     // The first alternative skips inline code.
     let pattern = Regex::new(r"`[^`]*`|\]\(([^)\s]+)\)").expect("a valid expression");
     let targets = pattern.captures_iter(&text).filter_map(|found| found.get(1));
@@ -161,4 +165,15 @@ fn the_costs_of_the_backup_example_add_up() {
         assert_eq!((product(cells[0]) * product(cells[1])).round(), product(cells[2]), "{cells:?}");
     }
     assert_eq!(items.iter().map(|cells| product(cells[2])).sum::<f64>(), product(total[2]));
+}
+
+/// A new cluster has the highest level. The output of a command may still show it.
+#[test]
+fn only_the_pages_on_upgrades_speak_of_metadata_levels() {
+    let level = Regex::new(r"(?i)metadata\s+level|\blevel\s+\d").expect("a valid expression");
+    let docs = root().join("docs");
+    let mut pages = vec![docs.join("concepts.md"), docs.join("tutorial.md")];
+    pages.extend(["run", "use", "runbooks"].iter().flat_map(|folder| pages_in(&docs.join(folder))));
+    pages.retain(|page| level.is_match(&prose(page)) && !page.ends_with("upgrade.md"));
+    assert!(pages.is_empty(), "describe lower levels in docs/run/upgrade.md, and not in {pages:#?}");
 }

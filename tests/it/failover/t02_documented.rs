@@ -1,4 +1,4 @@
-//! docs/run/failover/failover.md, as it is written: its commands in order, against two real clusters. Each must
+//! The pages on a failover, the failback to Kagami and the undo: their commands, against two real clusters. Each must
 //! print what the page says that it prints. What happens between the commands stands in the page too, as comments
 //! `<!-- step: ... -->` that readers do not see.
 
@@ -11,7 +11,9 @@ use regex::Regex;
 use crate::recovery::Stage;
 use crate::support::{Side, batch, values};
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/run/failover/failover.md");
+const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/run/failover");
+/// Each page continues the example of the page before it.
+const PAGES: [&str; 3] = ["failover.md", "failback-kagami.md", "undo.md"];
 const TOPIC: &str = "orders";
 /// Times, durations and sizes.
 const VARIES: &str = r"([\d-]{10} )?[\d:]{8} UTC|after .* m?s\.$|\d+ bytes";
@@ -78,6 +80,12 @@ impl Sides {
                 GroupOffset { group, topic: TOPIC }.becomes(&server, offset.parse()?).await?;
             }
             [side, "ends", "at", offset] => self.called(side)?.await_end(TOPIC, 0, offset.parse()?).await?,
+            ["berlin", "copies", "the", "topic"] => {
+                self.run("kagami mirror create --cluster berlin --mirror dr --source paris:9092", &[])
+                    .await?;
+                self.run("kagami mirror add --cluster berlin --topic 'orders.*' --wait", &[]).await?;
+                self.run("kagami mirror verify --cluster berlin --mirror dr", &[]).await?;
+            }
             // It still takes two records, which nobody copies.
             ["paris", "is", "lost"] => {
                 self.sites.set_link(Link::Refused);
@@ -114,7 +122,10 @@ impl Sides {
 
 #[tokio::test]
 async fn the_page_on_failover_is_what_the_commands_do() -> Result<()> {
-    let page = std::fs::read_to_string(PAGE).context(PAGE)?;
+    let mut page = String::new();
+    for name in PAGES {
+        page += &std::fs::read_to_string(format!("{FOLDER}/{name}")).context(name)?;
+    }
     let entries = entries(&page);
     ensure!(entries.len() > 15, "the page has lost its commands: {entries:?}");
     let Stage { sites, paris, berlin } = Stage::small().await?;

@@ -46,8 +46,18 @@ fn no_text_advises_what_deletes_the_only_copy() -> Result<()> {
             texts.push((printed(&fs::read_to_string(&path)?), path));
         }
     }
-    let pages = ["cluster", "brokers", "controllers", "disks", "mirror/mirroring", "failover/failover"];
-    for page in pages.iter().map(|name| format!("docs/run/{name}.md")).chain(["README.md".to_owned()]) {
+    let pages = [
+        "run/cluster",
+        "run/brokers",
+        "run/controllers",
+        "run/disks",
+        "run/mirror/mirroring",
+        "run/failover/failover",
+        "run/failover/failback-kagami",
+        "run/failover/undo",
+        "reference/failover",
+    ];
+    for page in pages.iter().map(|name| format!("docs/{name}.md")).chain(["README.md".to_owned()]) {
         let path = root.join(page);
         texts.push((fs::read_to_string(&path)?, path));
     }
