@@ -1,6 +1,7 @@
 //! Compacted topics are in the restore points, and come back with each key's last committed value.
 
 mod losses;
+mod unloadable;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -290,6 +291,16 @@ async fn the_status_names_what_a_rebuild_would_lack_and_the_sweep_keeps_only_the
     super::forgotten::await_status(&side, &format!("{KEY}=true and remote.log.storage.system.enable=true"))
         .await?;
     configure(&mut side, "tiered", "remote.storage.enable", "true").await?;
+
+    // A topic that has lost `compact` stays named, with tiering or without it.
+    configure(&mut side, TABLE, COMPACT.0, "delete").await?;
+    super::forgotten::await_status(&side, "it lacks remote.storage.enable=true").await?;
+    configure(&mut side, TABLE, "remote.storage.enable", "true").await?;
+    super::forgotten::await_status(&side, "give it remote.storage.enable=false and cleanup.policy=compact")
+        .await?;
+    for (key, value) in [("remote.storage.enable", "false"), COMPACT] {
+        configure(&mut side, TABLE, key, value).await?;
+    }
 
     side.faults(1).hold("tier.chain.commit")?;
     side.stop(101)?;

@@ -1,6 +1,7 @@
 //! A whole cluster comes back from its bucket.
 
 use std::fs;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use common::metadata::features::METADATA_FEATURE;
@@ -197,13 +198,19 @@ async fn a_rebuild_refuses_before_it_writes_and_names_the_points_objects_and_sec
         ensure!(code == 0 && output.contains(words), "no {words:?} in: {output}{errors}");
     }
     cluster.kill(101)?;
+    // An adoption waits for an hour after the owner's last point.
+    s3.age("/", Duration::from_secs(3_700));
     let mut side = Side::of(cluster);
     start(&mut side, &[101, 1]).await?;
     ensure!(committed_from(&mut side, TOPIC, 0).await? == written, "other records have come back");
     let users = kagami(&side, "user list").await?;
     ensure!(users.contains("rescuer") && !users.contains("shop"), "{users}");
     let status = super::forgotten::await_status(&side, "No command restores from it").await?;
-    ensure!(status["findings"].to_string().contains("--accept-loss --dry-run"), "{status}");
+    let adoption =
+        || async { super::forgotten::follow_advice(&side, &status, "--accept-loss").await.map(Some) };
+    eventually("the adoption", LIMIT, adoption).await?;
+    super::forgotten::await_no_finding(&side).await?;
+    ensure!(committed_from(&mut side, TOPIC, 0).await? == written, "the adoption has taken records");
     Ok(())
 }
 

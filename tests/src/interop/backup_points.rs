@@ -1,5 +1,7 @@
 //! The restore points of a standby of Kafka 4.4 in MinIO: what they hold, and rebuilds from them while Kafka runs.
 
+mod last_values;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -54,7 +56,9 @@ pub async fn run() -> Result<()> {
     let (kafka, copy) = (Side::new(&paris.bootstrap()), Side::new(&berlin.bootstrap()));
     let mut scene = Scene { sites, kafka, copy, berlin, store };
     let outcome = Box::pin(scene.play(spare)).await;
-    outcome.with_context(|| last_lines(&scene.berlin.log(1)))
+    outcome.with_context(|| last_lines(&scene.berlin.log(1)))?;
+    drop(scene);
+    Box::pin(last_values::run(Side::new(&paris.bootstrap()))).await.context("the last values")
 }
 
 /// Each order fills an object, so it is uploaded long before the table's deadline. The sweep deletes nothing.

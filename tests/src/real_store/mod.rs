@@ -14,7 +14,7 @@ use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
-use crate::cluster::ClusterSpec;
+use crate::cluster::{ClusterSpec, signal};
 use crate::eventually::eventually;
 use crate::ports;
 use crate::process::{Group, last_lines, run};
@@ -74,6 +74,12 @@ impl RealStore {
         drop(group);
         child.wait().await?;
         Ok(())
+    }
+
+    /// A store that hangs accepts connections, and answers nothing.
+    pub fn set_hanging(&self, hangs: bool) -> Result<()> {
+        let pid = self.server.as_ref().and_then(|(_, child)| child.id()).context("the store does not run")?;
+        signal(pid, if hangs { "STOP" } else { "CONT" })
     }
 
     pub async fn start_again(&mut self) -> Result<()> {

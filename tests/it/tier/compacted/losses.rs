@@ -8,16 +8,28 @@ use super::*;
 use crate::tier::forgotten::{self, await_no_finding, await_status, follow_advice};
 use crate::tier::{TOPIC, committed_from, fill};
 
-const LOAD: &str = "tier.chain.load";
+pub(super) const LOAD: &str = "tier.chain.load";
 const PUT: &str = "tier.chain.put";
 
 /// Neither the first nor the last object of the newest chain.
-fn inner_object(s3: &S3) -> Result<String> {
+pub(super) fn inner_object(s3: &S3) -> Result<String> {
     let newest = s3.keys("/logs/").pop().context("no object")?;
     let (folder, _) = newest.rsplit_once('/').context("no folder")?;
     let keys = s3.keys(&format!("{folder}/"));
     ensure!(keys.len() > 2, "{keys:?}");
     Ok(keys[1].clone())
+}
+
+/// Waits until the status names partition 0 as unreadable, and returns the offset of its advice.
+pub(super) async fn advised_offset(side: &Side, topic: &str) -> Result<i64> {
+    const ADVICE: &str = "delete its records below offset ";
+    let status = await_status(side, ADVICE).await?;
+    let findings = status["findings"].to_string();
+    ensure!(status["healthy"] == false && findings.contains(&format!("{topic}-0 cannot lead")), "{status}");
+    let early = side.client.another().fetch(topic, 0, 0, true).await;
+    ensure!(!early.is_ok_and(|fetched| fetched.error_code == 0), "a consumer has got a part of the keys");
+    let offset = findings.split_once(ADVICE).and_then(|(_, rest)| rest.split(' ').next());
+    Ok(offset.context("no offset")?.parse()?)
 }
 
 /// The flipped bit is right while the restore checks it, so only the leader finds it, as in a large chain.
@@ -70,7 +82,9 @@ async fn an_unreadable_chain_is_no_backup_until_its_leader_has_replaced_it_and_t
     );
 
     let restored = restore_and_damage(&side, &s3, damaged_point, &damaged).await?;
-    await_status(&side, "Put the object back, or delete the topic and restore it from another point").await?;
+    let end = advised_offset(&side, &restored).await?;
+    side.delete_records(&restored, 0, end).await?;
+    assert_eq!(side.write(&restored, 0, keyed(&[("first", Some("new"))])).await?, 30);
     side.delete_topic(&restored).await?;
     assert_eq!(table_of(&side, &restore(&side, sound_point).await?).await?, table);
     await_no_finding(&side).await?;
@@ -87,6 +101,27 @@ async fn an_unreadable_chain_is_no_backup_until_its_leader_has_replaced_it_and_t
         assert_eq!(table_of(&side, topic).await?, table);
     }
     await_no_finding(&side).await
+}
+
+#[tokio::test]
+async fn a_turn_of_the_test_reads_grows_with_the_chain() -> Result<()> {
+    const OBJECTS: usize = 100;
+    let s3 = S3::start()?;
+    let unswept = backing_up(spec(&s3, 1)).with("remote.log.sweep.interval.ms", "3600000");
+    let mut side = Side::start(unswept.with(SCRUB_INTERVAL, "500")).await?;
+    side.client.create_topic(TABLE, 1, 1, &[COMPACT]).await?;
+    for key in values("key", OBJECTS) {
+        side.write(TABLE, 0, keyed(&[(&key, Some(&"v".repeat(1_024)))])).await?;
+    }
+    await_saved(&mut side).await?;
+    let (watched, listings) = (inner_object(&s3)?, s3.requests(Call::List, "/logs/"));
+    // Each pass gets the object's trailer and its block, and each turn lists the chain.
+    let wanted = s3.requests(Call::Get, &watched) + 6;
+    let has_passed = || async { Ok((s3.requests(Call::Get, &watched) >= wanted).then_some(())) };
+    eventually("three passes", LIMIT, has_passed).await?;
+    let turns = s3.requests(Call::List, "/logs/") - listings;
+    ensure!(turns < 24, "three passes have taken {turns} turns, as with 8 blocks in each");
+    Ok(())
 }
 
 #[tokio::test]
