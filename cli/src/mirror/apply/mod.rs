@@ -1,7 +1,7 @@
 //! apply: creates and alters the mirrors that a file names. It never fails over, pauses or deletes, and it never makes
 //! a topic read-only that exists here. It checks all mirrors before it changes the first mirror.
 
-mod file;
+pub mod file;
 mod retired;
 
 use std::collections::{BTreeMap, BTreeSet};
