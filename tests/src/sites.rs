@@ -193,6 +193,16 @@ impl Sites {
         Ok((outcome.code, value))
     }
 
+    /// Runs a command that must end with this exit code, and then the last command that it prints, until that succeeds.
+    /// Returns the arguments of the printed command.
+    pub async fn follow_advice(&self, line: &str, code: i32) -> Result<String> {
+        let advises = |told: &Outcome| told.code == code && told.errors.contains(" kagami ");
+        let errors = self.run_until(line, advises).await?.errors;
+        let advice = errors.rsplit(" kagami ").next().unwrap_or_default().trim_end();
+        self.run_until(advice, |told| told.code == 0).await?;
+        Ok(advice.to_owned())
+    }
+
     /// Repeats a command until its outcome is as wanted.
     pub async fn run_until(&self, line: &str, is_wanted: impl Fn(&Outcome) -> bool) -> Result<Outcome> {
         let deadline = Instant::now() + LIMIT / 2;

@@ -1,5 +1,6 @@
 //! `kagami group`: the groups of a cluster beside those of its mirror's source.
 
+mod delete;
 pub mod show;
 
 use std::collections::BTreeMap;
@@ -56,6 +57,9 @@ pub enum GroupCommand {
         #[command(flatten)]
         sides: Sides,
     },
+    /// Delete groups that have no members, with their offsets. On a terminal the command shows the offsets, and asks
+    /// first. A mirror copies a group again as long as its source has that group.
+    Delete(delete::Arguments),
     /// Commit the group offsets that a restore point has saved. Groups that have members are skipped.
     Restore(restore_groups::Arguments),
 }
@@ -201,6 +205,7 @@ impl Sides {
 pub async fn run(command: GroupCommand) -> Result<(), Failure> {
     match command {
         GroupCommand::List { sides, not_arrived } => list(&sides.survey(None).await?, not_arrived),
+        GroupCommand::Delete(arguments) => delete::run(arguments).await,
         GroupCommand::Restore(arguments) => restore_groups::run(arguments).await,
         GroupCommand::Describe { group, group_flag, sides } => {
             let group = group.or(group_flag).ok_or_else(|| Failure::usage("give the id of a group"))?;
@@ -231,12 +236,19 @@ fn list(survey: &Survey, not_arrived: bool) -> Result<(), Failure> {
     if survey.here.is_whole { Ok(()) } else { Err(Failure::refused(format!("{here} may have more groups"))) }
 }
 
+fn require_group(Survey { here, .. }: &Survey, id: &str) -> Result<(), Failure> {
+    let (cluster, name) = (&here.name, show::name(id));
+    match here.has(id) {
+        Some(true) => Ok(()),
+        Some(false) => Err(Failure::refused(format!("{cluster} has no group {name} that this user may see"))),
+        None => Err(Failure::refused(format!("it is not known whether {cluster} has a group {name}"))),
+    }
+}
+
 fn describe(survey: &Survey, id: &str) -> Result<(), Failure> {
-    let (here, name) = (&survey.here, show::name(id));
-    let not_known = || Failure::refused(format!("it is not known whether {} has a group {name}", here.name));
+    let name = show::name(id);
     if survey.rows.is_empty() {
-        let absent = Failure::refused(format!("{} has no group {name} that this user may see", here.name));
-        return Err(if here.is_whole { absent } else { not_known() });
+        return require_group(survey, id);
     }
     if output::is_json() {
         output::print_json(&json::OneGroup::of(survey, id).into())?;
@@ -250,5 +262,6 @@ fn describe(survey: &Survey, id: &str) -> Result<(), Failure> {
             println!("\n{}", output::table(headings, rows));
         }
     }
-    here.has(id).map(drop).ok_or_else(not_known)
+    // A group that only the source has is no failure.
+    if survey.here.is_whole { Ok(()) } else { require_group(survey, id) }
 }

@@ -235,3 +235,34 @@ async fn topic_describe_shows_configs_and_mirror_describe_takes_the_name() -> Re
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn a_group_is_deleted_only_without_members_and_with_the_offsets_that_were_shown() -> Result<()> {
+    const DELETE: &str = "group delete --cluster paris billing";
+    let stage = with_groups(&["billing", "search", "test"]).await?;
+    let (sites, paris) = (&stage.sites, stage.paris.bootstrap());
+    sites.kagami("group delete --cluster berlin billing").await?;
+    of("billing").becomes(&stage.berlin.bootstrap(), 4).await?;
+
+    join_classic(&paris, "search").await?;
+    let advice = sites.follow_advice(&format!("{DELETE} search"), 1).await?;
+    assert_eq!(advice, "group describe --cluster paris --group search");
+    assert_eq!(sites.run(&format!("{DELETE} mistyped")).await?.code, 1);
+    let shown = lines(&sites.kagami(&format!("{DELETE} --dry-run")).await?);
+    assert!(shown.contains(&"orders 0 4 6".to_owned()), "{shown:#?}");
+
+    let mut asking = sites.spawn_on_terminal(DELETE)?;
+    asking.await_text("name to go on").await?;
+    of("billing").commit(&paris, 5, -1).await?;
+    asking.type_keys("paris\n").await?;
+    let stale = asking.finish().await?;
+    ensure!(stale.code == 1 && stale.output.contains("billing now has the offset 5"), "{stale:?}");
+
+    let (code, told) = sites.json(&format!("{DELETE} --group test")).await?;
+    json_schema::check("group delete", &told);
+    ensure!(code == 0 && told["deleted"] == json!(["billing", "test"]), "{told}");
+    for (group, offset) in [("billing", -1), ("test", -1), ("search", 4)] {
+        assert_eq!(of(group).read(&paris).await?.0, offset, "{group}");
+    }
+    Ok(())
+}
