@@ -330,3 +330,24 @@ pub fn last_release<'a>(entries: &'a [Entry], topic: &str) -> Option<&'a History
         entries.iter().rfind(|entry| is_release(entry) && has_released(&entry.told, topic) != Some(false));
     last.map(|entry| &entry.told).filter(|told| has_released(told, topic).is_some())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_entries_are_shown_in_the_words_of_the_glossary() {
+        for (verb, detail, missing, expected) in [
+            ("push", "1 topic, to Apache Kafka", "", "failback dr, 1 topic, to Apache Kafka; -"),
+            ("remove", "1 topic", "", "failover dr, 1 topic; -"),
+            ("create", "for the way back", "", "create dr, as the reverse mirror; -"),
+            ("undo", "", "cut: 3 records", "undo dr; truncated: 3 records"),
+        ] {
+            let [verb, detail, missing, mirror_name] = [verb, detail, missing, "dr"].map(text);
+            let cells =
+                Entry::from(HistoryEntry { verb, detail, missing, mirror_name, ..Default::default() })
+                    .cells();
+            assert_eq!(format!("{}; {}", cells[3], cells[6]), expected);
+        }
+    }
+}

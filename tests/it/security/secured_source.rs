@@ -84,6 +84,11 @@ async fn case_52_a_mirror_fails_with_the_old_password_and_goes_on_with_the_new_p
     let list = ["mirror", "list", "--bootstrap-server", &address, "--command-config", &mirror.file(&bob)?];
     let (code, _, errors) = source.cluster.kagami(&list)?;
     ensure!(code == 1 && errors.contains("refused the user name or the password"), "{code}: {errors}");
+    let (code, page, _) = source.cluster.kagami(&[&["status"], &list[2..]].concat())?;
+    ensure!(
+        code == 1 && page.contains("AUTHENTICATION FAILED") && !page.contains("does not answer"),
+        "{page}"
+    );
     Ok(())
 }
 
