@@ -377,7 +377,8 @@ def flags(programs: Path, words: list[str]) -> Iterator[tuple[str, str]]:
     text = run(programs / words[0], *words[1:], "--help")
     found = re.findall(r"^ {2,6}(?:(-\w), )?(--[\w-]+)", text, re.MULTILINE)
     yield " ".join(words), " ".join(sorted({flag for pair in found for flag in pair if flag}))
-    verbs = text.partition("Commands:\n")[2].partition("\n\n")[0]
+    # The verbs of `mirror` stand below several headings.
+    verbs = text.partition("Usage:")[2].partition("Options:\n")[0] if "<COMMAND>" in text else ""
     for verb in re.findall(r"^  ([a-z][\w-]*)", verbs, re.MULTILINE):
         if verb != "help":
             yield from flags(programs, [*words, verb])

@@ -45,6 +45,7 @@ mod embedded;
 mod failure;
 mod findings;
 mod group;
+mod hints;
 mod interrupt;
 mod manual;
 mod master_key;
@@ -102,7 +103,7 @@ enum Command {
     #[command(after_help = examples!("kagami storage random-uuid", "kagami storage format --help"))]
     Storage(storage::StorageCommand),
     /// Create mirrors, add topics to them, fail over.
-    #[command(subcommand)]
+    #[command(subcommand, help_template = mirror::purposes::help_template())]
     #[command(after_help = examples!(
         "kagami mirror describe --cluster berlin",
         "kagami mirror failover --cluster berlin --all --dry-run",
@@ -157,7 +158,7 @@ enum Command {
         "kagami topic describe --cluster berlin",
     ))]
     Topic(topic::TopicCommand),
-    /// Show the groups of this cluster beside those of a mirror's source, and restore their offsets.
+    /// Show the groups of this cluster beside those of a mirror's source, delete them, and restore their offsets.
     #[command(subcommand)]
     #[command(after_help = examples!(
         "kagami group list --cluster berlin",
@@ -218,11 +219,16 @@ fn wrong_usage(error: clap::Error) -> Failure {
     });
     // The parser prints by itself, and repeats the word that it does not know.
     let is_plain = !words.iter().any(|word| word.contains(common::words::is_invisible));
-    if (!is_json && is_plain) || !error.use_stderr() {
+    let hint = hints::of(&error, words.get(1..).unwrap_or_default());
+    if (!is_json && is_plain && hint.is_none()) || !error.use_stderr() {
         error.exit();
     }
     let matches = Cli::command().ignore_errors(true).try_get_matches().unwrap_or_default();
     output::begin(mode(&matches, is_json));
+    if let Some(hints::Hint { problem, commands }) = hint {
+        let commands = Vec::from_iter(commands.into_iter().map(output::next)).join("\n  ");
+        return Failure::usage(format!("{problem}. Try:\n  {commands}"));
+    }
     Failure::usage(error.to_string().trim_start_matches("error: ").trim_end())
 }
 

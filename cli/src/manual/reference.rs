@@ -1,13 +1,18 @@
 //! The pages of docs/reference that are made from the code, and the tests that compare them.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::{Arg, Command, CommandFactory};
 use common::config::{ConfigDef, Dynamic, broker, controller, groups, mirror, topic};
+use kagami_report::status::mirror::Kind as Partitions;
+use kagami_report::vocabulary;
 use protocol::ErrorCode;
+use protocol::mirror::operations::{Kind, Step};
 
 use super::tests::{examples, verbs};
 use crate::Cli;
+use crate::mirror::purposes::PURPOSES;
 
 const REWRITE: &str = "KAGAMI_REWRITE_DOCS";
 /// People write the text above this line.
@@ -82,8 +87,43 @@ fn the_page_of_commands_is_current() {
     let (_, plain) = verbs.iter().find(|(name, _)| name == "mirror list").unwrap();
     let mut made =
         format!("\n## Shared arguments\n{}", flags(plain.get_arguments().chain(root.get_arguments())));
-    made.extend(verbs.iter().filter(|(_, verb)| !verb.is_hide_set()).map(|(name, verb)| section(name, verb)));
+    let mut has_mirror = false;
+    for (name, verb) in verbs.iter().filter(|(_, verb)| !verb.is_hide_set()) {
+        if !name.starts_with("mirror ") {
+            made += &section(name, verb);
+        } else if !std::mem::replace(&mut has_mirror, true) {
+            made += &by_purpose(root.find_subcommand("mirror").unwrap());
+        }
+    }
     compare("commands.md", &made);
+}
+
+fn by_purpose(mirror: &Command) -> String {
+    let rows = PURPOSES.iter().map(|(purpose, names)| {
+        let links = Vec::from_iter(names.iter().map(|name| format!("[{name}](#kagami-mirror-{name})")));
+        vec![purpose.to_string(), links.join(", ")]
+    });
+    let mut made = format!("\n## kagami mirror\n{}", table(&["purpose", "verbs"], rows));
+    let names = PURPOSES.iter().flat_map(|(_, names)| *names);
+    made.extend(names.map(|name| section(&format!("mirror {name}"), mirror.find_subcommand(name).unwrap())));
+    made
+}
+
+#[test]
+fn the_glossary_has_the_words_for_states_operations_and_steps() {
+    let text = std::fs::read_to_string(page("glossary.md")).unwrap();
+    let words_below = |heading: &str| {
+        let table = text.split_once(&format!("\n| {heading} |")).unwrap().1.split("\n\n").next().unwrap();
+        BTreeSet::from_iter(table.split("**").skip(1).step_by(2))
+    };
+    let kinds = || Kind::ALL.iter().copied();
+    let steps = kinds().flat_map(|kind| Step::ALL.iter().map(move |step| vocabulary::step(kind, *step).word));
+    assert_eq!(words_below("state"), BTreeSet::from(Partitions::ALL.map(vocabulary::state)));
+    assert_eq!(words_below("operation"), BTreeSet::from_iter(kinds().map(vocabulary::operation)));
+    assert_eq!(words_below("step"), BTreeSet::from_iter(steps));
+    for (json, word) in Partitions::ALL.map(Partitions::words) {
+        assert!(text.contains(&format!("| **{word}** | `{json}` |")), "{word}");
+    }
 }
 
 fn key_row(def: &ConfigDef, tells_change: bool) -> Vec<String> {

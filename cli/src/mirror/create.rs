@@ -16,6 +16,7 @@ use serde_json::json;
 
 use super::add::add_new_topics;
 use super::check::{Checks, check_source, require_kagami};
+use super::swapped::advice_to_create;
 use super::synchronous::tell_of_mode;
 use super::wish::Wish;
 use crate::admin::configs::{Stored, visible_configs, wire_configs};
@@ -97,7 +98,13 @@ pub async fn run(arguments: CreateArguments) -> Result<(), Failure> {
     output::fields(json!({ "mirror": mirror, "created": false }));
     let mut session = arguments.target.session()?;
     let stored = visible_configs(&mut session, mirror).await?;
-    require_kagami(&session)?;
+    if let Err(refusal) = require_kagami(&session) {
+        let Ok(source) = Site::parse(&arguments.source, "--source") else { return Err(refusal) };
+        let source = source.with_client_file(arguments.mirror_config.as_deref());
+        let topics = arguments.topic.as_deref().unwrap_or_default();
+        let advice = Box::pin(advice_to_create(session.site(), &source, mirror, topics)).await;
+        return Err(Failure::refused(format!("{refusal}{advice}")));
+    }
     // A repeated call needs the source only for topics and secrets.
     let is_decided = stored.as_ref().is_some_and(|stored| {
         !wish.differences(stored, true).is_empty() || (wish.patterns.is_empty() && !wish.has_secrets())

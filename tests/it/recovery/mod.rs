@@ -5,6 +5,7 @@ pub mod console;
 mod cuts;
 mod detached;
 pub mod groups;
+mod hints;
 mod invisible;
 mod lagging_controller;
 mod mistakes;

@@ -5,7 +5,7 @@ use kagami_mirror::reason::ReasonCode;
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::group_offset::GroupOffset;
 use kagami_tests::json_schema;
-use kagami_tests::remedy::{command_below, paste_and_confirm};
+use kagami_tests::remedy::{command_below, paste, paste_and_confirm};
 use protocol::ErrorCode;
 use serde_json::{Value, json};
 use tokio::time::{Duration, Instant, sleep};
@@ -82,6 +82,10 @@ async fn a_third_site_follows_the_site_that_took_over_and_saves_what_only_it_has
     for obstacle in ["with the same name", "has no copy of these topics"] {
         paste_and_confirm(command_below(text, obstacle)?).await?;
     }
+
+    let (code, swapped) = change_source(&berlin, &rome, "--dry-run").await?;
+    ensure!(code == 1 && swapped.to_string().contains("swapped the clusters"), "{swapped}");
+    paste(swapped["next"].as_array().and_then(|all| all.last()?.as_str()).context("no advice")?).await?;
 
     let (code, told) = change_source(&rome, &berlin, "--dry-run").await?;
     ensure!(code == 0 && told["plan"]["topics"][0]["cut_records"] == 2, "{told}");

@@ -16,6 +16,7 @@ use crate::admin::operation::has_level;
 use crate::failure::Failure;
 use crate::mirror::choice::{MirrorChoice, list_mirrors};
 use crate::mirror::older::OlderConsent;
+use crate::mirror::swapped::{Given, Verb};
 use crate::site::Site;
 use crate::target::{FromTarget, ServerTarget};
 use crate::terminal::Consent;
@@ -53,6 +54,12 @@ pub struct ChangeSourceArguments {
 }
 
 pub async fn run(arguments: ChangeSourceArguments) -> Result<(), Failure> {
+    let (target, from) = (arguments.target.site()?, arguments.from.site()?);
+    let given = Given::new(Verb::ChangeSource, &target, &from, arguments.mirror.given());
+    given.explain(Box::pin(change(arguments)).await).await
+}
+
+async fn change(arguments: ChangeSourceArguments) -> Result<(), Failure> {
     let ChangeSourceArguments { target, from, mirror, configs, no_salvage, older, force, consent } =
         arguments;
     let (site, from, given) = (target.site()?, from.site()?, key_values(&configs)?);

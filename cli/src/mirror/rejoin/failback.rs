@@ -24,6 +24,7 @@ use crate::mirror::older::OlderConsent;
 use crate::mirror::reverse::Filters;
 use crate::mirror::round_trip::{self, Failback};
 use crate::mirror::selection::Selection;
+use crate::mirror::swapped::{Given, Verb};
 use crate::session::Session;
 use crate::site::Site;
 use crate::target::{FromTarget, ServerTarget};
@@ -108,8 +109,10 @@ pub async fn run(arguments: FailbackArguments) -> Result<(), Failure> {
     let (site, from, configs) = (target.site()?, from.site()?, key_values(&configs)?);
     let selection = (!topic.is_empty()).then(|| Selection::new(&topic)).transpose()?;
     let (mut here, mut there) = (target.session()?, from.session(target.common.timeout())?);
+    let given = Given::new(Verb::FailbackToKafka, &site, &from, mirror.clone()).with("--cancel", cancel);
     if cancel {
-        return Box::pin(round_trip::cancel_push(&mut here, &mut there, mirror, consent.dry_run)).await;
+        let result = Box::pin(round_trip::cancel_push(&mut here, &mut there, mirror, consent.dry_run)).await;
+        return given.explain(result).await;
     }
     consent.require()?;
     interrupt::last_line("interrupted. Nothing was changed".to_owned());
@@ -132,7 +135,7 @@ pub async fn run(arguments: FailbackArguments) -> Result<(), Failure> {
             eprintln!("warning: the mirrors of {} are not known: {why}", from.name());
             Past::default()
         }
-        past => past?,
+        past => given.explain(past).await?,
     };
     let names = || theirs.topics.keys().map(String::as_str);
     if let Some(selection) = &selection {

@@ -24,6 +24,7 @@ use crate::mirror::clients;
 use crate::mirror::cuts::Cuts;
 use crate::mirror::pair::steps::{show_step, step_done};
 use crate::mirror::pair::{Pair, SwitchoverArguments, and};
+use crate::mirror::swapped::Given;
 use crate::session::Session;
 use crate::site::Site;
 use crate::terminal::Consent;
@@ -96,6 +97,13 @@ impl Switchover {
     }
 
     async fn run(mut self) -> Result<(), Failure> {
+        let (from, target) = self.sides();
+        let given = Given::switchover(&self.arguments, target, from);
+        let result = Box::pin(self.carry_out()).await;
+        if self.steps_done == 0 { given.explain(result).await } else { result }
+    }
+
+    async fn carry_out(&mut self) -> Result<(), Failure> {
         if self.arguments.move_clients {
             return Err(Failure::usage("--move-clients needs Kagami at both sites"));
         }

@@ -15,6 +15,7 @@ pub use self::unfence::{UnfenceArguments, unfence};
 use super::pair::{Pair, SwitchoverArguments, require_normal_mode, stranded};
 use super::preflight::survey::{self, Progress};
 use super::round_trip;
+use super::swapped::Given;
 use crate::admin::history::newest_number;
 use crate::admin::operation::stores_operations;
 use crate::failure::Failure;
@@ -31,7 +32,8 @@ pub async fn switchover(arguments: SwitchoverArguments) -> Result<(), Failure> {
     if arguments.carry_deletions_and_acls {
         return Err(Failure::usage("--carry-deletions-and-acls is only for a switchover to Apache Kafka"));
     }
-    let mut pair = Box::pin(Pair::open(arguments, copy, source)).await?;
+    let given = Given::switchover(&arguments, copy.site(), source.site());
+    let mut pair = given.explain(Box::pin(Pair::open(arguments, copy, source)).await).await?;
     let needs_kafkas_fence = pair.source.lacks(ApiKey::ListMirrors) && !pair.arguments.writers_stopped;
     if needs_kafkas_fence && stores_operations(&mut pair.copy).await? {
         return Box::pin(round_trip::leave(pair)).await;

@@ -35,9 +35,12 @@ pub async fn run() -> Result<()> {
     let mut dev = sites.spawn(&format!("{dev} --directory {} --port {port}", data.display()))?;
     dev.await_text("Ctrl-C ends it").await?;
     berlin.client().await_brokers(1, LIMIT).await?;
+    let addresses = (paris.bootstrap.as_str(), berlin.bootstrap.as_str());
+    try_swapped(&sites, &create, addresses).await?;
     sites.kagami(&create).await?;
     sites.kagami(&status).await?;
 
+    try_swapped(&sites, &leave, addresses).await?;
     let shown = answer(&sites, &leave).await?;
     ensure!(shown.contains("kafka-configs.sh"), "the lines that lift the fence are missing: {shown}");
     ensure!(refusal(&paris, topic).await? == ErrorCode::MessageTooLarge.code(), "Kafka is not fenced");
@@ -50,6 +53,7 @@ pub async fn run() -> Result<()> {
     let written = read_to_end(&mut berlin.client(), topic, 0).await?;
     group.commit(&berlin, 14, -1).await?;
 
+    try_swapped(&sites, &fail_back, addresses).await?;
     let (code, previewed) = sites.json(&format!("{fail_back} --dry-run")).await?;
     json_schema::check("mirror failback", &previewed);
     ensure!(code == 0 && paris.end(topic, 0).await? == 10, "{previewed:#}");
@@ -63,6 +67,7 @@ pub async fn run() -> Result<()> {
         ensure!(code == 0 && told.to_string().to_lowercase().contains(r#":"pushing""#), "{told:#}");
     }
 
+    try_swapped(&sites, &go_home, addresses).await?;
     answer(&sites, &go_home).await?;
     let at_kafka = paris.records(topic, 0, 0).await?.into_iter();
     let at_kafka: Vec<_> = at_kafka.map(|record| (record.offset, record.value.unwrap_or_default())).collect();
@@ -85,6 +90,14 @@ fn example() -> Result<Vec<String>> {
     let block = lines.skip_while(|line| !is_code(line)).take_while(|line| is_code(line) || line.is_empty());
     let commands = block.filter_map(|line| line.split(['#', '&']).next()?.split_once("kagami "));
     Ok(commands.map(|(_, arguments)| arguments.trim().to_owned()).collect())
+}
+
+/// With swapped clusters, the command must print this line.
+async fn try_swapped(sites: &Sites, line: &str, (one, other): (&str, &str)) -> Result<()> {
+    let swapped = Vec::from_iter(line.split(one).map(|part| part.replace(other, one))).join(other);
+    let advice = sites.follow_advice(&format!("{swapped} --dry-run"), 1).await?;
+    ensure!(advice.starts_with(line), "{swapped}: {advice}");
+    Ok(())
 }
 
 /// Runs a command that asks for a name, and types that name. Returns all that the terminal has shown.
