@@ -10,10 +10,10 @@ use common::metadata::features::METADATA_FEATURE;
 use common::process::clock::{Clock, SystemClock};
 use common::process::concurrent::join_all;
 use common::service::api_versions::{PROGRAM_VERSION_TAG, STATUS_SOFTWARE};
-use kagami_report::status::Status;
 use kagami_report::status::report::{
     self, ClusterReport, Disk, Node, Partitions, Program, QuorumError, Role,
 };
+use kagami_report::status::{Handshake, Status};
 use protocol::messages::{
     ApiVersionsRequest, DescribeClusterRequest, DescribeClusterResponse, DescribeLogDirsRequest,
     DescribeLogDirsResponse, ListPartitionReassignmentsRequest, MetadataRequest, MetadataResponse,
@@ -59,6 +59,8 @@ pub struct Observer {
     idle: Mutex<BTreeMap<String, Vec<Connection>>>,
     /// These addresses have refused TLS or the login.
     distrusting: Mutex<BTreeSet<String>>,
+    /// The first refusal of this look. It explains more than the silence of another address.
+    failed_handshake: Mutex<Option<(Handshake, String)>>,
     /// Since the credentials were read.
     was_refused: AtomicBool,
     /// The names of the cluster files that have answered, by cluster id.
@@ -75,6 +77,7 @@ impl Observer {
             addresses: site.addresses().addresses.clone(),
             idle: Mutex::default(),
             distrusting: Mutex::default(),
+            failed_handshake: Mutex::default(),
             was_refused: AtomicBool::new(false),
             known_clusters: BTreeMap::new(),
         })
@@ -95,9 +98,10 @@ impl Observer {
             false => Box::pin(self.see_brokers()).await,
         };
         let mut access = self.site.access();
-        let (entry, mut report) = match seen {
-            Ok(seen) => seen,
-            Err(why) => return Status::unreachable(access, now_ms(), &why),
+        let (entry, mut report) = match (seen, self.failed_handshake.get_mut().take()) {
+            (Ok(seen), _) => seen,
+            (Err(_), Some((failed, why))) => return Status::refused(access, now_ms(), failed, &why),
+            (Err(why), None) => return Status::unreachable(access, now_ms(), &why),
         };
         #[cfg(debug_assertions)]
         super::ignored_reasons::drop_from(&mut report);
@@ -227,7 +231,13 @@ impl Observer {
         work: impl Future<Output = Result<T, ClientError>>,
     ) -> Asked<T> {
         let ended = timeout_at(self.deadline, work).await.map_err(|_| format!("{address}: timed out"))?;
-        if ended.as_ref().is_err_and(ClientError::is_distrust) {
+        let refusal = match &ended {
+            Err(error @ ClientError::Tls { .. }) => Some((Handshake::Tls, error.to_string())),
+            Err(error @ ClientError::Login { .. }) => Some((Handshake::Authentication, error.to_string())),
+            _ => None,
+        };
+        if let Some(refusal) = refusal {
+            self.failed_handshake.lock().await.get_or_insert(refusal);
             self.was_refused.store(true, Ordering::Relaxed);
             self.distrusting.lock().await.insert(address.to_owned());
         }
