@@ -31,6 +31,8 @@ pub struct Seen {
     /// Only of the newest look.
     pub status: Status,
     pub contact: Contact,
+    /// Why the console reaches no broker, which the controllers' status cannot tell.
+    pub broker_errors: Vec<String>,
     /// Each mirror as a broker last reported it, or else as the controllers have listed it.
     pub last_known: BTreeMap<String, MirrorStatus>,
     /// Stays when the cluster falls silent.
@@ -53,6 +55,7 @@ impl Seen {
         let mut seen = Seen {
             status: status.clone(),
             contact: Contact::Nobody,
+            broker_errors: Vec::new(),
             last_known: BTreeMap::new(),
             cluster_id: None,
             controllers: Vec::new(),
@@ -85,6 +88,8 @@ impl Seen {
     }
 
     pub fn take_from_brokers(&mut self, status: Status) {
+        let unreachable = status.of_cluster.iter().filter(|_| status.report.is_none());
+        self.broker_errors = unreachable.flat_map(|found| found.detail_lines()).collect();
         if answering_brokers(&status).next().is_some() {
             self.take(status, Contact::Brokers);
         } else if self.contact != Contact::Controllers {

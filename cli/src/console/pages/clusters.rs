@@ -42,7 +42,10 @@ pub fn overview(seen: &Seen) -> Markup {
         div.padded {
             div.row.apart { h2 { (status.access.name) } (marked(tone, word)) }
             @if seen.contact == Contact::Controllers {
-                p.notice { "No broker answers the console, so it asks the controllers." }
+                div.notice {
+                    p { "The console reaches no broker, so it asks the controllers." }
+                    @for error in &seen.broker_errors { p.quiet { (error) } }
+                }
             }
             @if seen.contact != Contact::Refused {
                 ul.summary { @for part in headline::summary(status) { li { (part) } } }

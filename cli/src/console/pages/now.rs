@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use kagami_report::status::command::{Access, Command};
 use kagami_report::status::mirror::{Condition, Kind, MirrorStatus};
+use kagami_report::vocabulary::{self, NamedStep};
 use maud::{Markup, html};
-use protocol::mirror::operations::{DescribedOperation, Kind as OperationKind, Step};
+use protocol::mirror::operations::DescribedOperation;
 use protocol::mirror::synchronous::SyncState;
 
 use super::{
@@ -150,29 +151,15 @@ fn operations(seen: &Seen, mirror: &MirrorStatus) -> Markup {
 }
 
 fn operation_sentence(operation: &DescribedOperation, now_ms: i64) -> String {
-    let kind = match operation.kind {
-        OperationKind::SwitchoverSource => "switchover away from this cluster",
-        OperationKind::SwitchoverCopy => "switchover to this cluster",
-        OperationKind::SwitchoverFromKafka => "switchover from Kafka",
-        OperationKind::FailbackToKafka => "failback to Kafka",
-        OperationKind::SwitchoverToKafka => "switchover to Kafka",
-        OperationKind::CancelPush => "stop of the push",
-        kind => kind.noun(),
-    };
-    let step = match operation.progress.step {
-        Step::Checking => "checks, and has changed nothing yet",
-        Step::Releasing => "makes the topics writable",
-        Step::Preparing => "prepares the topics for copying",
-        Step::Ready => "has passed its checks",
-        Step::Fenced | Step::Confirmed | Step::Sealed => "holds the writes back",
-        Step::Opening => "makes Kafka fit for the push",
-        Step::Starting => "waits until each partition pushes",
-        Step::Cancelling => "is being cancelled",
-    };
+    let kind = [vocabulary::operation(operation.kind), vocabulary::direction(operation.kind)].concat();
+    let NamedStep { word, meaning } = vocabulary::step(operation.kind, operation.progress.step);
     let (who, since) = (operation.principal.as_str(), clock(operation.started_ms, now_ms));
     let reason =
         operation.progress.reason.as_ref().map(|reason| format!(" It waits: {}.", reason.text.as_str()));
-    format!("The {kind} that {who} began at {since} {step}.{}", reason.unwrap_or_default())
+    format!(
+        "The {kind} that {who} began at {since} is at the step “{word}”: {meaning}.{}",
+        reason.unwrap_or_default()
+    )
 }
 
 fn outlook(mirror: &MirrorStatus, here: &Access, token: Option<&str>) -> Markup {
@@ -284,6 +271,7 @@ fn changes_of_sides(
         }
         (Condition::FailedOver, Product::Kafka) => {
             next.push(verb("failback", source, here, "checks what a push would write to Kafka"));
+            next.push(Next::of(&Command::runbook("failback-kafka"), here));
         }
         (Condition::Pushing, _) => {
             next.push(verb("switchover", source, here, "checks the move back to Kafka"))

@@ -1,6 +1,7 @@
 //! PURE: each mirrored partition. The filter stands in the address, so a view can be passed on.
 
 use kagami_report::status::mirror::Kind;
+use kagami_report::vocabulary;
 use maud::{Markup, html};
 
 use super::causes::Causes;
@@ -70,8 +71,10 @@ fn row(cluster: &str, row: &DescribedPartition, reason: &str, now_ms: i64) -> Ma
     };
     // The state alone would say that records flow.
     let state = match &*row.state {
-        "MIRRORING" if row.shows_pause() => Kind::Paused.words().1,
-        "MIRRORING" if row.source_silent => Kind::Silent.words().1,
+        "MIRRORING" if row.shows_pause() => vocabulary::state(Kind::Paused),
+        "MIRRORING" if row.source_silent => vocabulary::state(Kind::Silent),
+        "FAILED" if row.push.is_some() => vocabulary::state(Kind::PushFailed),
+        "STOPPED" if row.writable => vocabulary::state(Kind::Writable),
         state => state,
     };
     html! {
