@@ -49,6 +49,7 @@ REFUSED = [
     ("tls.enabled=true,external.enabled=true,external.address=berlin:9094{id}", "does not exist"),
     ("tls.enabled=true,external.enabled=true,external.type=NodePort,external.address=b-{id}:31000", "its own port"),
     ("console.tlsSecret=console", "together"),
+    ("console.signIn=true", "console.clusters"),
     ("backup.enabled=true", "backup.claim"),
     (r"broker.config.node\.id=7", "Remove the key"),
     (r"broker.config.ssl\.key\.password=x", "configSecret"),
@@ -255,6 +256,15 @@ def check_empty_values() -> None:
     require("2Gi" not in render(VALUES / "defaults.yaml", "--set=broker.resources=null"), "requests cannot be removed")
 
 
+def check_console_sign_in() -> None:
+    settings = ("enabled=true", "signIn=true", "clusters={standby}", "tlsSecret=tls", "hosts={ops}")
+    text = render(VALUES / "defaults.yaml", *(f"--set=console.{setting}" for setting in settings))
+    (pod,) = (pod for name, pod in pod_templates(parse(text)) if name.endswith("-console"))
+    arguments = pod["spec"]["containers"][0]["args"]
+    require(arguments[:3] == ["--sign-in", "--cluster=standby", "--read-only"], f"the console gets {arguments}")
+    require("console-password" not in text, "a console with sign-in has a shared password")
+
+
 def pod_templates(objects: dict[tuple[str, str], Any]) -> Iterator[tuple[str, Any]]:
     for (kind, name), found in objects.items():
         if kind in ("StatefulSet", "Job", "CronJob", "Deployment"):
@@ -405,6 +415,7 @@ def main():
         print(f"{values.name}: {len(objects)} objects, and the programs accept their configs", flush=True)
     check_monitoring()
     check_empty_values()
+    check_console_sign_in()
     check_own_pod_fields()
     check_as_subchart()
     check_growth()

@@ -177,6 +177,8 @@ console:
   readOnly: true
   # Further clusters to show, from mirrors.sourcesSecret.
   clusters: []
+  # Visitors use their own SCRAM users, in place of passwordSecret. The console then shows only `clusters`.
+  signIn: false
   # Without these three, only `kubectl port-forward` reaches the console. With them, it gets a Service.
   # The first Secret has tls.crt and tls.key, and the second has the key `password`.
   tlsSecret: ""

@@ -52,8 +52,11 @@
 {{- end }}
 
 {{- with .Values.console }}
-{{- if and (or .tlsSecret .passwordSecret .hosts) (not (and .tlsSecret .passwordSecret .hosts)) }}
-{{- fail "To reach the console through a Service, set console.tlsSecret, console.passwordSecret and console.hosts together." }}
+{{- if and (or .tlsSecret .passwordSecret .hosts) (not (and .tlsSecret (or .passwordSecret .signIn) .hosts)) }}
+{{- fail "To reach the console through a Service, set console.tlsSecret, console.hosts, and console.passwordSecret or console.signIn together." }}
+{{- end }}
+{{- if and .signIn (or .passwordSecret (not .clusters)) }}
+{{- fail "console.signIn needs console.clusters, whose files use SCRAM, and no console.passwordSecret." }}
 {{- end }}
 {{- end }}
 

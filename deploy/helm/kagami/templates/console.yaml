@@ -27,7 +27,13 @@ spec:
           {{- include "kagami.container" (list . $console) | nindent 10 }}
           command: [kagami, console]
           args:
-            {{- range prepend $console.clusters .Release.Name }}
+            {{- $clusters := prepend $console.clusters .Release.Name }}
+            {{- if $console.signIn }}
+            {{- /* The release's own cluster file has a certificate, and no SCRAM. */}}
+            {{- $clusters = $console.clusters }}
+            - --sign-in
+            {{- end }}
+            {{- range $clusters }}
             - {{ printf "--cluster=%s" . | quote }}
             {{- end }}
             {{- if $console.readOnly }}
@@ -37,7 +43,9 @@ spec:
             - --listen=0.0.0.0:9480
             - --certificate=/etc/kagami/console-tls/tls.crt
             - --key=/etc/kagami/console-tls/tls.key
+            {{- if $console.passwordSecret }}
             - --password-file=/etc/kagami/console-password/password
+            {{- end }}
             {{- range $console.hosts }}
             - {{ printf "--host=%s" . | quote }}
             {{- end }}
@@ -54,6 +62,8 @@ spec:
             {{- include "kagami.commandMounts" . | nindent 12 }}
             {{- if $console.tlsSecret }}
             - {name: console-tls, mountPath: /etc/kagami/console-tls, readOnly: true}
+            {{- end }}
+            {{- if $console.passwordSecret }}
             - {name: console-password, mountPath: /etc/kagami/console-password, readOnly: true}
             {{- end }}
       volumes:
@@ -61,6 +71,8 @@ spec:
         {{- include "kagami.commandVolumes" (list . .Values.mirrors.sourcesSecret) | nindent 8 }}
         {{- if $console.tlsSecret }}
         {{- include "kagami.secretVolume" (list "console-tls" $console.tlsSecret) | nindent 8 }}
+        {{- end }}
+        {{- if $console.passwordSecret }}
         {{- include "kagami.secretVolume" (list "console-password" $console.passwordSecret) | nindent 8 }}
         {{- end }}
 {{- if $console.tlsSecret }}
