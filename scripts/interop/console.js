@@ -2,27 +2,11 @@
 // Visits each page of `kagami console`, kills the source, and fails over with the keyboard alone.
 "use strict";
 const assert = require("node:assert/strict");
-const fs = require("node:fs");
-const axe = require("axe-core");
 const { By, Key } = require("selenium-webdriver");
-const chrome = require("selenium-webdriver/chrome");
+const { browser, click, count, holds, inspect, run, shows, tabTo, textOf, type } = require("./chromium.js");
 
-const [address, securedAddress, password, sourcePid, folder] = process.argv.slice(2);
+const [address, securedAddress, password, sourcePid] = process.argv.slice(2);
 const { origin } = new URL(address);
-const LIMIT_MS = 60000;
-
-const options = new chrome.Options().setChromeBinaryPath(process.env.CHROMIUM);
-options.addArguments("--headless=new", "--no-sandbox", "--disable-dev-shm-usage", "--disable-gpu", "--no-proxy-server");
-options.addArguments("--window-size=1280,1200");
-options.setAcceptInsecureCerts(true);
-const browser = chrome.Driver.createSession(options, new chrome.ServiceBuilder(process.env.CHROMEDRIVER).build());
-
-// While the browser changes pages, a script can fail.
-const holds = (condition, what) => browser.wait(() => condition().catch(() => false), LIMIT_MS, what, 100);
-const textOf = (selector) => browser.executeScript("return document.querySelector(arguments[0]).innerText", selector);
-const type = (...keys) => browser.actions().sendKeys(...keys).perform();
-const isLoaded = () => browser.executeScript("return document.readyState === 'complete'");
-const shows = (text) => holds(async () => (await textOf("main")).includes(text) && isLoaded(), `the text "${text}"`);
 
 // scripts/bench/scripted.py reads these lines.
 function tellTime(what, since, goalMs) {
@@ -32,30 +16,6 @@ function tellTime(what, since, goalMs) {
 async function open(path, text) {
   await browser.get(origin + path);
   await shows(text);
-}
-
-// In light and in dark: keeps a screenshot, and lets axe-core look for faults.
-async function inspect(name) {
-  // An update in the middle of a check could show axe-core half of one page and half of the next.
-  await browser.executeScript("events?.close(); clearTimeout(watchdog)");
-  await browser.executeScript(axe.source);
-  for (const value of ["light", "dark"]) {
-    const features = [{ name: "prefers-color-scheme", value }];
-    await browser.sendDevToolsCommand("Emulation.setEmulatedMedia", { features });
-    fs.writeFileSync(`${folder}/${name}-${value}.png`, await browser.takeScreenshot(), "base64");
-    const faults = await browser.executeScript(`return axe.run({ preload: false }).then(({ violations }) =>
-      violations.map((fault) => fault.id + " at " + fault.nodes[0].html))`);
-    assert.deepEqual(faults, [], `${name}, ${value}: ${faults}`);
-  }
-  await browser.executeScript("follow()");
-}
-
-async function tabTo(selector) {
-  for (let presses = 0; presses < 30; presses++) {
-    await type(Key.TAB);
-    if (await browser.executeScript("return document.activeElement.matches(arguments[0])", selector)) return;
-  }
-  assert.fail(`the keyboard does not reach ${selector}`);
 }
 
 async function logsInOverTls() {
@@ -96,6 +56,8 @@ async function case32SeesTheSourceDie() {
   tellTime("the headline changed", killed, 10000);
   assert.ok(await browser.executeScript("return window.isSamePage"), "the page was loaded again");
   await shows("6 waiting for the source");
+  await shows("You can fail over without paris");
+  assert.equal(await count(".mirror > :not(.lead) .bad"), 0, "something red stands under the button");
   await inspect("now-silent");
   await open("/partitions", "Cause 1 · 6 partitions");
   assert.equal((await textOf("main")).split("has not answered").length, 2, "the cause stands once");
@@ -134,7 +96,6 @@ async function case33FailsOverByKeyboard() {
 
 async function seesWhoHasNotArrived() {
   const hostile = "<img src=x> 'a' `b`";
-  const click = (text) => holds(() => browser.findElement(By.linkText(text)).click().then(() => true), text);
   await click("Which groups have arrived?");
   await shows("0 of 3 groups. Not arrived: 3.");
   await shows("The groups of paris are not known");
@@ -148,21 +109,11 @@ async function seesWhoHasNotArrived() {
   await inspect("now-failed-over");
 }
 
-async function main() {
-  fs.mkdirSync(folder, { recursive: true });
-  try {
-    await logsInOverTls();
-    await visitsCalmPages();
-    await case32SeesTheSourceDie();
-    await case35ReadsWithoutJavaScript();
-    await case33FailsOverByKeyboard();
-    await seesWhoHasNotArrived();
-  } catch (error) {
-    process.exitCode = 1;
-    console.error(await textOf("main").catch(String), "\n", error.message);
-  } finally {
-    await browser.quit();
-  }
-}
-
-main();
+run([
+  logsInOverTls,
+  visitsCalmPages,
+  case32SeesTheSourceDie,
+  case35ReadsWithoutJavaScript,
+  case33FailsOverByKeyboard,
+  seesWhoHasNotArrived,
+]);

@@ -5,6 +5,7 @@
 
 mod access;
 pub mod mirror;
+pub mod on_call;
 pub mod storm;
 pub mod tls;
 

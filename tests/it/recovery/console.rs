@@ -1,8 +1,12 @@
 //! `kagami console` as a client without JavaScript sees it. The scenario `console` uses a browser.
 
-use std::fs;
+mod outage;
+mod sign_in;
 
-use anyhow::{Context, Result};
+use std::fs;
+use std::sync::Arc;
+
+use anyhow::{Context, Result, ensure};
 use kagami_tests::eventually::eventually;
 use kagami_tests::http::{self, Answer};
 use kagami_tests::proxy::Link;
@@ -18,13 +22,18 @@ use super::groups::with_groups;
 use super::status::steady_stage;
 use crate::support::{LIMIT, slots};
 
+const FORM: &str = "Content-Type: application/x-www-form-urlencoded";
+const PREVIEW: &str = "/failover?cluster=berlin&mirror=dr";
+const PROGRESS: &str = "/progress?cluster=berlin&mirror=dr";
+
 pub(super) fn between<'a>(text: &'a str, before: &str, after: &str) -> Result<&'a str> {
     let found = text.split_once(before).and_then(|(_, rest)| rest.split_once(after));
     Ok(found.with_context(|| format!("no {before:?} in {text}"))?.0)
 }
 
+#[derive(Clone)]
 pub struct Visitor {
-    _console: Running,
+    _console: Arc<Running>,
     address: String,
     host: String,
     cookie: String,
@@ -43,7 +52,7 @@ impl Visitor {
         assert!(head.contains("HttpOnly; SameSite=Strict") && head.contains("location: /\r\n"), "{head}");
         assert!(head.contains("content-security-policy: default-src 'none'"), "{head}");
         let cookie = format!("Cookie: {}", between(&head, "set-cookie: ", ";")?);
-        Ok(Visitor { _console: console, host: format!("Host: {address}"), address, cookie })
+        Ok(Visitor { _console: Arc::new(console), host: format!("Host: {address}"), address, cookie })
     }
 
     async fn get(&self, path: &str) -> Result<Answer> {
@@ -51,14 +60,29 @@ impl Visitor {
     }
 
     pub async fn await_page(&self, path: &str, text: &str) -> Result<String> {
-        let probe = || async { Ok(Some(self.get(path).await?.body).filter(|body| body.contains(text))) };
+        let probe = || async {
+            let page = self.get(path).await?.body;
+            ensure!(page.contains(text), "{page}");
+            Ok(Some(page))
+        };
         eventually(text, LIMIT, probe).await
     }
 
     async fn post_with(&self, headers: &[&str], form: &str) -> Result<u16> {
-        let headers = [headers, &["Content-Type: application/x-www-form-urlencoded"]].concat();
+        let headers = [headers, &[FORM]].concat();
         let form = format!("cluster=berlin&mirror=dr&{form}");
         Ok(http::send(&self.address, "POST /act", &headers, &form, LIMIT).await?.status)
+    }
+
+    async fn token(&self) -> Result<String> {
+        let field = r#"name="token" value=""#;
+        Ok(between(&self.await_page(PREVIEW, field).await?, field, "\"")?.to_owned())
+    }
+
+    async fn fail_over(&self, choices: &str) -> Result<()> {
+        let form = format!("verb=failover&typed=dr&token={}&{choices}", self.token().await?);
+        assert_eq!(self.post(&form).await?, 303);
+        Ok(())
     }
 
     async fn post(&self, form: &str) -> Result<u16> {
@@ -100,7 +124,7 @@ async fn strangers_change_nothing(stage: &Stage, visitor: &Visitor, token: &str)
         assert_eq!(stage.sites.run(&format!("console --cluster berlin {flags}")).await?.code, 2, "{flags}");
     }
     let reader = Visitor::of(stage, "--read-only").await?;
-    assert!(!reader.await_page("/", "2 copying").await?.contains("<form"));
+    assert!(!reader.await_page("/", "2 MIRRORING").await?.contains("<form"));
     assert_eq!(reader.post(&right).await?, 403);
     Ok(())
 }
@@ -110,7 +134,7 @@ async fn cases_34_35_the_console_refuses_strangers_and_works_without_javascript(
     let mut stage = steady_stage().await?;
     stage.mirror(&[("orders", 2)]).await?;
     let visitor = Visitor::of(&stage, "--cluster paris").await?;
-    let page = visitor.await_page("/", "2 copying").await?;
+    let page = visitor.await_page("/", "2 MIRRORING").await?;
     assert!(page.contains(r#"<noscript><meta http-equiv="refresh" content="5">"#), "{page}");
     let token = between(&page, r#"name="token" value=""#, "\"")?;
     strangers_change_nothing(&stage, &visitor, token).await?;
@@ -119,16 +143,16 @@ async fn cases_34_35_the_console_refuses_strangers_and_works_without_javascript(
     assert_eq!(visitor.post(&format!("verb=pause&minutes=15&token={token}")).await?, 303);
     visitor.await_page("/", "PAUSED").await?;
     assert_eq!(visitor.post(&format!("verb=resume&token={token}")).await?, 303);
-    visitor.await_page("/", "2 copying").await?;
+    visitor.await_page("/", "2 MIRRORING").await?;
     visitor.await_page("/", ">resume</text>").await?;
 
     stage.sites.set_link(Link::Silent);
     visitor.await_page("/clusters", "NO NODE ANSWERS").await?;
     assert!(visitor.await_page("/partitions", "orders-1").await?.contains("Nothing is known of paris"));
-    visitor.await_page("/failover?cluster=berlin&mirror=dr", "2 partitions").await?;
+    visitor.await_page(PREVIEW, "2 partitions").await?;
     assert_eq!(visitor.post(&format!("verb=failover&typed=dr&token={token}")).await?, 303);
-    visitor.await_page("/progress?cluster=berlin&mirror=dr", "2 of 2 partitions writable").await?;
-    visitor.await_page("/progress?cluster=berlin&mirror=dr", "The cluster keeps this report").await?;
+    visitor.await_page(PROGRESS, "2 of 2 partitions writable").await?;
+    visitor.await_page(PROGRESS, "The cluster keeps this report").await?;
     visitor.await_page("/history", "failover dr").await?;
     assert!(stage.sites.kagami("mirror history --cluster berlin").await?.contains("console"));
     Ok(())
@@ -140,7 +164,7 @@ async fn the_console_shows_why_the_copy_is_not_ready() -> Result<()> {
     stage.mirror(&[("orders", 1)]).await?;
     stage.sites.kagami("mirror alter --cluster berlin --config mirror.topics.include=oders").await?;
     let visitor = Visitor::of(&stage, "").await?;
-    visitor.await_page("/", "Not ready: the source has no topic of this name.").await.map(drop)
+    visitor.await_page("/", "the source has no topic of this name.").await.map(drop)
 }
 
 #[tokio::test]
@@ -242,7 +266,7 @@ async fn the_console_presents_a_renewed_certificate_to_its_cluster() -> Result<(
     );
     sites.write_cluster_file(BERLIN, BERLIN, &lines)?;
     let visitor = Visitor::at(&sites, "").await?;
-    visitor.await_page("/clusters", "NO NODE ANSWERS").await?;
+    visitor.await_page("/clusters", "needs attention").await?;
     fs::copy(secured.path("admin.pem"), sites.directory().join("retired/admin.pem"))?;
     visitor.await_page("/clusters", "Nodes of berlin").await.map(drop)
 }

@@ -17,6 +17,8 @@ use crate::foreign::script;
 use crate::group_offset::GroupOffset;
 use crate::kafka::RealKafka;
 use crate::proxy::Link;
+use crate::secured::on_call::OnCall;
+use crate::secured::password;
 use crate::sites::{BERLIN, PARIS, Running, Sites, salvage_directory};
 use crate::status::{STATUS, await_condition, time_ms};
 use crate::transactional::{Producer, Version, batch_of, commit_behind_an_open_transaction};
@@ -137,6 +139,16 @@ pub async fn cases_32_33_35_in_a_browser() -> Result<()> {
     await_condition(&sites, "failed_over").await.map(drop)
 }
 
+pub async fn a_visitor_fails_over_while_the_brokers_hang() -> Result<()> {
+    let OnCall { sites, paris: _paris, berlin } = Box::pin(OnCall::start()).await?;
+    let (_console, address) = console(&sites, "--sign-in").await?;
+    let mut browser = Command::new(script("interop/browser.sh"));
+    browser.args(["console-outage.js", &address, &password("alice"), &berlin.cluster.pid(1)?.to_string()]);
+    browser.arg(script("../target/console-screenshots"));
+    process::run("the browser", browser, Duration::from_secs(300)).await?.success("the browser")?;
+    sites.run_until("mirror history --cluster paris", |told| told.output.contains("fence")).await.map(drop)
+}
+
 fn note_ms(what: &str, measured_ms: u128, goal_ms: u64) {
     note_time(what, Duration::from_millis(measured_ms as u64), Duration::from_millis(goal_ms));
 }
@@ -192,7 +204,7 @@ async fn error_of_the_age(when: &str, sites: &Sites, killed: Instant) -> Result<
 async fn time_of_a_pattern(sites: &Sites, paris: &Cluster) -> Result<()> {
     sites.kagami("mirror alter --cluster berlin --config 'mirror.topics.include=new-.*'").await?;
     // The second topic comes just after a listing of the source, so that topic waits longest.
-    for (topic, copying) in [("new-1", "2 copying"), ("new-2", "3 copying")] {
+    for (topic, copying) in [("new-1", "2 MIRRORING"), ("new-2", "3 MIRRORING")] {
         let created = Instant::now();
         Client::new(&paris.bootstrap()).create_topic(topic, 1, 1, &[]).await?;
         sites.run_until(STATUS, |told| told.output.contains(copying)).await?;
@@ -298,7 +310,7 @@ pub async fn times_of_commands() -> Result<()> {
     }
     let asked = Instant::now();
     let page = sites.kagami(STATUS).await?;
-    ensure!(page.contains("10,000 copying") && page.lines().count() <= 10, "{page}");
+    ensure!(page.contains("10,000 MIRRORING") && page.lines().count() <= 10, "{page}");
     note_ms("status of 10,000 partitions", asked.elapsed().as_millis(), 1_000);
     Ok(())
 }
