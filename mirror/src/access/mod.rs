@@ -3,6 +3,7 @@
 //! A survey of the source finds the gaps. The readiness check compares these gaps with the present metadata, so a gap
 //! closes at once, and without the source.
 
+pub mod mechanisms;
 pub mod own;
 pub mod quotas;
 pub mod siblings;

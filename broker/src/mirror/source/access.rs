@@ -14,6 +14,7 @@ use common::process::concurrent::spawn_blocking;
 use common::security::acl::{Filter, Operation, wire};
 use common::security::sasl::Mechanism;
 use futures::{StreamExt, stream};
+use kagami_mirror::access::mechanisms::mechanisms_for_clients;
 use kagami_mirror::access::quotas::{self, SourceQuotas};
 use kagami_mirror::access::users::{self, Permissions, Topics};
 use kagami_mirror::access::{Here, NAMED, counted, own, shown};
@@ -36,7 +37,6 @@ use crate::mirror::state::SourceFailure;
 const PATIENCE: Duration = Duration::from_secs(5);
 const AT_ONCE: usize = 16;
 const FIRST_WITH_GROUP_TYPES: i16 = 5;
-const MECHANISMS: &str = "sasl.enabled.mechanisms";
 const MOST_MECHANISMS: usize = 16;
 
 /// The outer error: the source has not answered.
@@ -233,23 +233,6 @@ async fn broker_configs(
     Some(configs)
 }
 
-/// Leaves out the listeners between the source's own nodes. If the mirror uses one of them, its handshake tells.
-fn mechanisms_for_clients(configs: &[DescribeConfigsResourceResult]) -> Vec<String> {
-    fn items(entry: &DescribeConfigsResourceResult) -> impl Iterator<Item = &str> {
-        entry.value.as_deref().unwrap_or_default().split(',').map(str::trim)
-    }
-    let names_inner = |entry: &&DescribeConfigsResourceResult| {
-        matches!(entry.name.as_str(), "controller.listener.names" | "inter.broker.listener.name")
-    };
-    let inner = configs.iter().filter(names_inner).flat_map(items);
-    let inner =
-        BTreeSet::from_iter(inner.map(|name| format!("listener.name.{}.{MECHANISMS}", name.to_lowercase())));
-    let is_for_clients = |entry: &&DescribeConfigsResourceResult| {
-        entry.name.ends_with(MECHANISMS) && !inner.contains(&entry.name.to_lowercase())
-    };
-    configs.iter().filter(is_for_clients).flat_map(items).map(str::to_owned).collect()
-}
-
 /// Asks for the tokens of nobody. A list of tokens would carry their secrets.
 async fn issues_tokens(client: &SourceClient) -> Option<bool> {
     if !client.serves(ApiKey::DescribeDelegationToken).await.ok()? {
@@ -297,23 +280,4 @@ async fn streams_groups_at(client: &SourceClient, address: String) -> Option<Vec
     let answer = survey::ask(client, &address, request).await.filter(|answer| answer.error_code == 0)?;
     let streams = answer.groups.iter().filter(|group| group.group_type.eq_ignore_ascii_case("streams"));
     Some(streams.map(|group| group.group_id.as_str().to_owned()).collect())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_listeners_between_nodes_offer_nothing_to_clients() {
-        let configs = [
-            ("controller.listener.names", "CONTROLLER"),
-            ("listener.name.controller.sasl.enabled.mechanisms", "PLAIN"),
-            ("listener.name.apps.sasl.enabled.mechanisms", "OAUTHBEARER, GSSAPI"),
-            ("sasl.enabled.mechanisms", "SCRAM-SHA-512"),
-        ];
-        let configs = configs.map(|(name, value)| {
-            DescribeConfigsResourceResult::default().with_name(name.into()).with_value(Some(value.into()))
-        });
-        assert_eq!(mechanisms_for_clients(&configs), ["OAUTHBEARER", "GSSAPI", "SCRAM-SHA-512"]);
-    }
 }
