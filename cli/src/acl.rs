@@ -16,7 +16,7 @@ use crate::session::Session;
 use crate::target::{AnyTarget, also_as_resource};
 
 /// So many ACLs of the greatest length fit into one request.
-const DELETIONS_AT_ONCE: usize = 1_000;
+const ACLS_AT_ONCE: usize = 1_000;
 
 #[derive(Subcommand)]
 pub enum AclCommand {
@@ -285,14 +285,35 @@ async fn add(target: &AnyTarget, choice: &Choice, dry_run: bool) -> Result<(), F
         print_rows(&rows);
         return crate::dry_run::done("These ACLs would be added.", json!({ "would_add": as_value(&rows) }));
     }
-    let request = CreateAclsRequest::default().with_creations(acls.iter().map(Acl::creation).collect());
-    let response = target.session()?.change("ACLs", request).await?.response;
-    for (index, acl) in acls.iter().enumerate() {
-        let result = response.results.get(index).ok_or_else(|| Failure::not_told(&acl.to_string()))?;
-        Failure::check(&acl.to_string(), result.error_code, result.error_message.as_deref())?;
-        println!("Added: {acl}");
-    }
+    create(&mut target.session()?, &acls, |acl| println!("Added: {acl}")).await?;
     output::fields(json!({ "added": as_value(&rows) }));
+    Ok(())
+}
+
+pub async fn create(session: &mut Session, acls: &[Acl], on_added: impl Fn(&Acl)) -> Result<(), Failure> {
+    for some in acls.chunks(ACLS_AT_ONCE) {
+        let request = CreateAclsRequest::default().with_creations(some.iter().map(Acl::creation).collect());
+        let response = session.change("ACLs", request).await?.response;
+        for (index, acl) in some.iter().enumerate() {
+            let result = response.results.get(index).ok_or_else(|| Failure::not_told(&acl.to_string()))?;
+            Failure::check(&acl.to_string(), result.error_code, result.error_message.as_deref())?;
+            on_added(acl);
+        }
+    }
+    Ok(())
+}
+
+pub async fn delete(session: &mut Session, acls: &[&Acl]) -> Result<(), Failure> {
+    for some in acls.chunks(ACLS_AT_ONCE) {
+        let filters = some.iter().map(|acl| Filter::exactly(acl).deletion()).collect();
+        let response =
+            session.change("ACLs", DeleteAclsRequest::default().with_filters(filters)).await?.response;
+        for (index, acl) in some.iter().enumerate() {
+            let result =
+                response.filter_results.get(index).ok_or_else(|| Failure::not_told(&acl.to_string()))?;
+            Failure::check(&acl.to_string(), result.error_code, result.error_message.as_deref())?;
+        }
+    }
     Ok(())
 }
 
@@ -317,15 +338,6 @@ async fn remove(target: &AnyTarget, choice: &Choice, all: bool, dry_run: bool) -
     // If the command fails half way, no client has gained a right.
     let mut acls: Vec<&Acl> = rows.iter().map(|(acl, _)| acl).collect();
     acls.sort_by_key(|acl| acl.permission == Permission::Deny);
-    for some in acls.chunks(DELETIONS_AT_ONCE) {
-        let filters = some.iter().map(|acl| Filter::exactly(acl).deletion()).collect();
-        let response =
-            session.change("ACLs", DeleteAclsRequest::default().with_filters(filters)).await?.response;
-        for (index, acl) in some.iter().enumerate() {
-            let result =
-                response.filter_results.get(index).ok_or_else(|| Failure::not_told(&acl.to_string()))?;
-            Failure::check(&acl.to_string(), result.error_code, result.error_message.as_deref())?;
-        }
-    }
+    delete(&mut session, &acls).await?;
     output::done(&format!("Deleted: {}.", rows.len()), json!({ "deleted": as_value(&rows) }))
 }

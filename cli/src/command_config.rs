@@ -60,6 +60,14 @@ pub fn security(path: &Path, what: &str) -> Result<Security, Failure> {
     security.map_err(|problems| Failure::usage(listed(what, problems)))
 }
 
+/// The keys with which the command connects, with the content of the stores.
+pub fn settings(path: &Path, what: &str) -> Result<Configs, Failure> {
+    let (file, security) = connect(load(path, what)?);
+    name_skipped(path, what, &file);
+    security.map_err(|problems| Failure::usage(listed(what, problems)))?;
+    Ok(file.values().iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect())
+}
+
 /// The configs of a new mirror. `given` takes the place of the file's values.
 pub fn of_new_mirror(path: &Path, what: &str, given: Configs) -> Result<Configs, Failure> {
     of_mirror(path, what, given, true)

@@ -1,8 +1,9 @@
 //! `kagami storage format --add-scram`: the users who can log in before any request has added a user.
 
 use std::fmt::Display;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use clap::Args;
 use common::config::Properties;
 use common::config::broker::node_id_and_log_dirs;
@@ -10,6 +11,7 @@ use common::metadata::scram::ScramUsers;
 use common::process::properties_file;
 use common::process::storage::{self, StorageError, first_users};
 use common::security::{MasterKeys, sealing};
+use protocol::mirror::credentials::{Hidden, StoredCredential};
 
 use crate::failure::Failure;
 
@@ -77,6 +79,23 @@ impl FirstUsers {
         }
         Ok(entries)
     }
+}
+
+/// The users of a file for `--add-scram-file`, as a running cluster imports them.
+pub fn for_import(file: &Path) -> Result<Vec<StoredCredential>, Failure> {
+    let entries = FirstUsers { add_scram: Vec::new(), add_scram_file: Some(file.to_owned()) }.entries()?;
+    // Without a master key, the credentials stay open.
+    let users = sealed(&entries, "", &MasterKeys::default())?;
+    let credentials = users.iter().map(|(hash, user, credential)| {
+        Ok(StoredCredential {
+            user: user.to_string().into(),
+            mechanism: hash.wire_code(),
+            iterations: i32::try_from(credential.iterations).map_err(refused)?,
+            salt: Hidden(credential.salt.clone().into()),
+            keys: Hidden(BASE64_STANDARD.decode(&credential.keys).map_err(refused)?.into()),
+        })
+    });
+    credentials.collect()
 }
 
 fn sealed(entries: &[(String, String)], cluster_id: &str, keys: &MasterKeys) -> Result<ScramUsers, Failure> {

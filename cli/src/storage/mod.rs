@@ -1,7 +1,7 @@
 //! `kagami storage`: ids, formatting of log directories before the first start, and copies that become clusters of
 //! their own.
 
-mod first_users;
+pub mod first_users;
 #[cfg(feature = "embedded")]
 pub mod rebuild;
 #[cfg(feature = "embedded")]

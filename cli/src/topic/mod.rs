@@ -1,7 +1,7 @@
 //! `kagami topic`: create, list, describe, alter, delete, restore.
 
 mod alter;
-mod configs;
+pub mod configs;
 mod contents;
 #[cfg(feature = "embedded")]
 mod dump;

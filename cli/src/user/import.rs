@@ -44,10 +44,10 @@ pub struct Import {
 }
 
 /// What the cluster has answered for each credential.
-struct Outcomes<'a>(Vec<(&'a StoredCredential, ImportResult)>);
+pub struct Outcomes<'a>(Vec<(&'a StoredCredential, ImportResult)>);
 
 impl Outcomes<'_> {
-    fn with(&self, wanted: &[ImportOutcome]) -> Vec<&str> {
+    pub fn with(&self, wanted: &[ImportOutcome]) -> Vec<&str> {
         let chosen = self.0.iter().filter(|(_, result)| wanted.contains(&result.outcome));
         chosen.map(|(credential, _)| credential.user.as_str()).collect()
     }
@@ -135,7 +135,7 @@ pub async fn run(import: &Import) -> Result<(), Failure> {
     credentials.retain(|it| !import.exclude_user.iter().any(|user| user == it.user.as_str()));
 
     let mut session = import.target.session()?;
-    let preview = send(&mut session, import, &credentials, true).await?;
+    let preview = send(&mut session, &import.allow_user, &credentials, true).await?;
     preview.print();
     output::fields(json!({ "written": written_ms.map(words::rfc3339), "credentials": preview.as_value() }));
     tell_of_others(&mut session, &at_kafka).await;
@@ -144,10 +144,10 @@ pub async fn run(import: &Import) -> Result<(), Failure> {
     if !import.consent.dry_run && !outcomes.with(&changes).is_empty() {
         let question = ("the cluster's name", site.name());
         let asked = import.consent.ask(&mut session, question, outcomes, async |session, _| {
-            send(session, import, &credentials, true).await
+            send(session, &import.allow_user, &credentials, true).await
         });
         asked.await?;
-        outcomes = send(&mut session, import, &credentials, false).await?;
+        outcomes = send(&mut session, &import.allow_user, &credentials, false).await?;
         output::fields(json!({ "credentials": outcomes.as_value() }));
     }
 
@@ -199,7 +199,7 @@ async fn tell_of_others(session: &mut Session, at_kafka: &BTreeSet<(String, Scra
     session.renew();
 }
 
-async fn read(directory: &Path) -> Result<KafkaUsers, Failure> {
+pub async fn read(directory: &Path) -> Result<KafkaUsers, Failure> {
     let mut attempts = 1;
     loop {
         let directory = directory.to_owned();
@@ -212,9 +212,9 @@ async fn read(directory: &Path) -> Result<KafkaUsers, Failure> {
     }
 }
 
-async fn send<'a>(
+pub async fn send<'a>(
     session: &mut Session,
-    import: &Import,
+    allowed_users: &[String],
     credentials: &'a [StoredCredential],
     validate_only: bool,
 ) -> Result<Outcomes<'a>, Failure> {
@@ -222,7 +222,7 @@ async fn send<'a>(
     for some in credentials.chunks(CREDENTIALS_IN_A_REQUEST) {
         let request = ImportScramCredentialsRequest {
             credentials: some.to_vec(),
-            allowed_users: import.allow_user.iter().map(|user| user.clone().into()).collect(),
+            allowed_users: allowed_users.iter().map(|user| user.clone().into()).collect(),
             validate_only,
             ..Default::default()
         };

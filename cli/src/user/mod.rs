@@ -1,6 +1,6 @@
 //! `kagami user`: the SCRAM users of a cluster. All verbs but `import` also work at Apache Kafka.
 
-mod import;
+pub mod import;
 mod password;
 
 use std::collections::BTreeSet;
@@ -164,6 +164,10 @@ async fn credentials_of(session: &mut Session, user: Option<&str>) -> Result<Vec
     Ok(found)
 }
 
+pub async fn names(session: &mut Session) -> Result<BTreeSet<String>, Failure> {
+    Ok(credentials_of(session, None).await?.into_iter().map(|it| it.user).collect())
+}
+
 async fn of_existing(session: &mut Session, user: &str) -> Result<Vec<Credential>, Failure> {
     let found = credentials_of(session, Some(user)).await?;
     if found.is_empty() {
@@ -257,17 +261,7 @@ async fn set_password(new: &NewPassword, is_creation: bool) -> Result<(), Failur
     session.renew();
     let credentials = Credentials::new(user, password.expose());
     for it in &wanted {
-        let salt =
-            fresh_nonce().ok_or_else(|| Failure::refused("the operating system gives no random numbers"))?;
-        let stretch = Stretch { hash: it.hash, salt: salt.into_bytes(), iterations: it.iterations };
-        let upsertion = ScramCredentialUpsertion::default()
-            .with_name(user.to_owned().into())
-            .with_mechanism(it.hash.wire_code())
-            .with_iterations(i32::try_from(it.iterations).unwrap_or(i32::MAX))
-            .with_salted_password(stretch.run(&credentials).expose().to_vec().into())
-            .with_salt(stretch.salt.into());
-        let request = AlterUserScramCredentialsRequest::default().with_upsertions(vec![upsertion]);
-        change(&mut session, it, request).await?;
+        store(&mut session, it, &credentials).await?;
     }
     if only_adds {
         let kept = mechanisms(&old);
@@ -278,6 +272,31 @@ async fn set_password(new: &NewPassword, is_creation: bool) -> Result<(), Failur
     }
     let done = if is_creation { "Created user" } else { "Changed the password of user" };
     output::done(&format!("{done} {user} ({named})."), fields)
+}
+
+/// Replaces a credential that exists, so the caller looks first.
+pub async fn create(
+    session: &mut Session,
+    hash: ScramHash,
+    credentials: &Credentials,
+) -> Result<(), Failure> {
+    let user = credentials.user().to_owned();
+    store(session, &Credential { user, hash, iterations: DEFAULT_ITERATIONS, mirror: None }, credentials)
+        .await
+}
+
+async fn store(session: &mut Session, wanted: &Credential, credentials: &Credentials) -> Result<(), Failure> {
+    let salt =
+        fresh_nonce().ok_or_else(|| Failure::refused("the operating system gives no random numbers"))?;
+    let stretch = Stretch { hash: wanted.hash, salt: salt.into_bytes(), iterations: wanted.iterations };
+    let upsertion = ScramCredentialUpsertion::default()
+        .with_name(wanted.user.clone().into())
+        .with_mechanism(wanted.hash.wire_code())
+        .with_iterations(i32::try_from(wanted.iterations).unwrap_or(i32::MAX))
+        .with_salted_password(stretch.run(credentials).expose().to_vec().into())
+        .with_salt(stretch.salt.into());
+    let request = AlterUserScramCredentialsRequest::default().with_upsertions(vec![upsertion]);
+    change(session, wanted, request).await
 }
 
 async fn delete(

@@ -11,7 +11,7 @@ use clap::Args;
 use common::config::mirror::synchronous::MODE;
 use serde_json::{Value, json};
 
-use self::retired::is_retired;
+pub use self::retired::is_retired;
 use super::add::add_new_topics;
 use super::check::{Checks, check_source, reaches_source};
 use super::choice::list_mirrors;
@@ -45,17 +45,23 @@ pub struct ApplyArguments {
     /// A TOML file with a table for each mirror. A table has the keys source, topics and config.
     #[arg(short, long, value_name = "FILE")]
     file: PathBuf,
-    /// Go on even if a check of a source fails.
-    #[arg(long)]
-    force: bool,
     #[command(flatten)]
-    consent: ConfigConsent,
+    overrides: Overrides,
     /// Change nothing. The exit code is 4 if the command would change something.
     #[arg(long)]
     dry_run: bool,
     /// Do not ask for confirmation.
     #[arg(long)]
     yes: bool,
+}
+
+#[derive(Args, Clone, Copy)]
+pub struct Overrides {
+    /// Go on even if a check of a source fails.
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    consent: ConfigConsent,
 }
 
 /// One thing in which the cluster and the file differ.
@@ -247,10 +253,55 @@ fn topic_rows(
 pub async fn run(arguments: ApplyArguments) -> Result<(), Failure> {
     let wishes = file::read(&arguments.file)?;
     let mut session = arguments.target.session()?;
+    let plans = Box::pin(review(&mut session, wishes, arguments.overrides)).await?;
+    let changes = plans.iter().flat_map(Plan::actions).count();
+    if changes == 0 {
+        return output::done("Nothing to change.", json!({ "changed": 0 }));
+    }
+    if arguments.dry_run {
+        let (flags, file) = (session.site().flags(), words::quoted(&arguments.file.to_string_lossy()));
+        let consent =
+            if arguments.overrides.consent.delete_older_records { " --delete-older-records" } else { "" };
+        let next = output::next(format!("kagami mirror apply {flags} -f {file}{consent}"));
+        let found = words::count(changes, "difference");
+        return Err(Failure::Differs(format!("{found}, nothing was changed. To follow the file: {next}")));
+    }
+    let changes = Box::pin(carry_out(&mut session, plans, arguments.overrides, arguments.yes)).await?;
+    output::done(&format!("Made {}.", words::count(changes, "change")), json!({ "changed": changes }))
+}
+
+/// What `follow` would do now, as an action and its object. Prints nothing.
+pub async fn preview(session: &mut Session, wish: Wish) -> Result<Vec<(&'static str, String)>, Failure> {
+    let plan = Box::pin(Plan::make(session, wish)).await?;
+    let step = |row: &Row| {
+        let value = row.in_file.as_ref().filter(|value| !value.contains('\n'));
+        let value = value.map(|value| format!("={value}")).unwrap_or_default();
+        (row.action, format!("{} {}{value} of mirror {}", row.kind, row.name, row.mirror))
+    };
+    Ok(plan.actions().map(step).collect())
+}
+
+/// The work of the verb, for a command that has its own file.
+pub async fn follow(
+    session: &mut Session,
+    wishes: Vec<Wish>,
+    overrides: Overrides,
+    yes: bool,
+) -> Result<(), Failure> {
+    let plans = Box::pin(review(session, wishes, overrides)).await?;
+    Box::pin(carry_out(session, plans, overrides, yes)).await.map(drop)
+}
+
+/// Shows the differences, and refuses if a check fails.
+async fn review(
+    session: &mut Session,
+    wishes: Vec<Wish>,
+    overrides: Overrides,
+) -> Result<Vec<Plan>, Failure> {
     let (mut plans, mut rows) = (Vec::new(), Vec::new());
     for wish in wishes {
         let mirror = &wish.mirror;
-        if Box::pin(is_retired(&mut session, mirror)).await? {
+        if Box::pin(is_retired(session, mirror)).await? {
             println!(
                 "Mirror {mirror} is not created again, because this cluster has taken over and is production for it. \
                  Remove the mirror from the file. If you do need it, use `kagami mirror create`."
@@ -260,16 +311,16 @@ pub async fn run(arguments: ApplyArguments) -> Result<(), Failure> {
                 ..Row::new(mirror, "mirror", mirror, LEFT_ALONE)
             });
         } else {
-            let plan = Plan::make(&mut session, wish).await?;
+            let plan = Plan::make(session, wish).await?;
             rows.extend(plan.rows.clone());
             plans.push(plan);
         }
     }
-    let names = list_mirrors(&mut session).await?.into_iter().map(|listed| listed.mirror_name.to_string());
+    let names = list_mirrors(session).await?.into_iter().map(|listed| listed.mirror_name.to_string());
     let unnamed = names.filter(|name| plans.iter().all(|plan| plan.wish.mirror != *name));
     rows.extend(unnamed.map(|name| Row::new(&name, "mirror", &name, LEFT_ALONE)));
     show(&plans, &rows);
-    require_sources(&plans, arguments.force)?;
+    require_sources(&plans, overrides.force)?;
     for plan in &plans {
         if plan.changes.is_some() && plan.checks.topics.is_none() {
             eprintln!(
@@ -284,27 +335,25 @@ pub async fn run(arguments: ApplyArguments) -> Result<(), Failure> {
             tell_of_mode(&session, Some(mode));
         }
         if let Some(copied) = &plan.newly_copied {
-            copied.check(&plan.wish.mirror, arguments.consent)?;
+            copied.check(&plan.wish.mirror, overrides.consent)?;
         }
     }
-    let changes = rows.iter().filter(|row| row.action != LEFT_ALONE).count();
-    if changes == 0 {
-        return output::done("Nothing to change.", json!({ "changed": 0 }));
-    }
-    if arguments.dry_run {
-        let (flags, file) = (session.site().flags(), words::quoted(&arguments.file.to_string_lossy()));
-        let consent = if arguments.consent.delete_older_records { " --delete-older-records" } else { "" };
-        let next = output::next(format!("kagami mirror apply {flags} -f {file}{consent}"));
-        let found = words::count(changes, "difference");
-        return Err(Failure::Differs(format!("{found}, nothing was changed. To follow the file: {next}")));
-    }
-    let consent = Consent { dry_run: false, yes: arguments.yes };
-    let plans = Box::pin(agree(&mut session, plans, consent, arguments.force)).await?;
-    let changes = plans.iter().flat_map(Plan::actions).count();
+    Ok(plans)
+}
+
+/// Gives the number of changes.
+async fn carry_out(
+    session: &mut Session,
+    plans: Vec<Plan>,
+    overrides: Overrides,
+    yes: bool,
+) -> Result<usize, Failure> {
+    let consent = Consent { dry_run: false, yes };
+    let plans = Box::pin(agree(session, plans, consent, overrides.force)).await?;
     for plan in &plans {
-        plan.carry_out(&mut session, arguments.consent, consent.will_ask()).await?;
+        plan.carry_out(session, overrides.consent, consent.will_ask()).await?;
     }
-    output::done(&format!("Made {}.", words::count(changes, "change")), json!({ "changed": changes }))
+    Ok(plans.iter().flat_map(Plan::actions).count())
 }
 
 fn require_sources(plans: &[Plan], force: bool) -> Result<(), Failure> {
