@@ -1,0 +1,271 @@
+//! `kagami standby connect`: gives a running standby its user at Kafka, the applications' users and its mirrors.
+//! Each step looks before it acts, so a repeated command does only what is missing.
+
+mod account;
+mod acls;
+mod grants;
+mod plan;
+mod scope;
+mod standing;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use protocol::mirror::credentials::{ImportOutcome, StoredCredential};
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use self::acls::SPREADS_WITHIN;
+use self::plan::{OPEN_KAFKA, Plan};
+use self::standing::Standing;
+use super::file::Standby;
+use super::folder::Folder;
+use super::kafka::Kafka;
+use crate::admin::metadata::brokers;
+use crate::failure::{Failure, and};
+use crate::mirror::apply::{self, Overrides};
+use crate::session::Session;
+use crate::site::Site;
+use crate::storage::first_users;
+use crate::terminal::Consent;
+use crate::user::import;
+use crate::{dry_run, output, words};
+
+const PAUSE: Duration = Duration::from_millis(250);
+/// After a failover, Kafka is probably down.
+const PATIENCE_AFTER_FAILOVER: Duration = Duration::from_secs(10);
+
+#[derive(Args)]
+#[command(after_help = examples!(
+    "kagami standby connect berlin.toml --dry-run",
+    "kagami standby connect berlin.toml --trial --kafka-metadata __cluster_metadata-0",
+))]
+pub struct ConnectArguments {
+    /// The file that describes the standby.
+    file: PathBuf,
+    /// Connect the trial that `kagami standby up` runs.
+    #[arg(long)]
+    trial: bool,
+    /// Import Kafka's SCRAM users from the __cluster_metadata-0 of a Kafka node, or from a copy of it.
+    #[arg(long, value_name = "DIRECTORY")]
+    kafka_metadata: Option<PathBuf>,
+    /// Create the users of this file at the standby. Each line is SCRAM-SHA-512=[name=NAME,password=PASSWORD].
+    #[arg(long, value_name = "FILE", conflicts_with = "kafka_metadata")]
+    add_scram_file: Option<PathBuf>,
+    /// Seconds that the command waits for each cluster.
+    #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    timeout: u64,
+    #[command(flatten)]
+    overrides: Overrides,
+    #[command(flatten)]
+    consent: Consent,
+}
+
+/// What the operator has asked for.
+struct Task {
+    standby: Standby,
+    cluster: String,
+    timeout: Duration,
+    /// Of the applications' users.
+    credentials: Vec<StoredCredential>,
+    has_metadata_copy: bool,
+    is_beside_real_standby: bool,
+}
+
+impl Task {
+    async fn kafka(&self, timeout: Duration) -> Result<Kafka, Failure> {
+        let source = &self.standby.source;
+        Box::pin(Kafka::open(&source.admin, source.bootstrap.as_deref(), "`bootstrap` in [source]", timeout))
+            .await
+    }
+
+    fn as_mirror(&self) -> Result<Session, Failure> {
+        Site::named(&self.standby.source.name)?.session(self.timeout)
+    }
+}
+
+pub async fn run(arguments: ConnectArguments) -> Result<(), Failure> {
+    let standby = Standby::read(&arguments.file)?;
+    if standby.mirrors.is_empty() {
+        return Err(Failure::usage(format!(
+            "{} names no mirror. Add a table such as [mirrors.dr]",
+            arguments.file.display()
+        )));
+    }
+    arguments.consent.require()?;
+    let folder = Folder::new(&arguments.file, &standby, arguments.trial);
+    let task = Task {
+        cluster: folder.cluster.clone(),
+        timeout: Duration::from_secs(arguments.timeout),
+        credentials: match (&arguments.kafka_metadata, &arguments.add_scram_file) {
+            (Some(directory), _) => import::read(directory).await?.credentials,
+            (None, Some(file)) => first_users::for_import(file)?,
+            (None, None) => Vec::new(),
+        },
+        has_metadata_copy: arguments.kafka_metadata.is_some(),
+        is_beside_real_standby: arguments.trial
+            && Folder::new(&arguments.file, &standby, false).path.exists(),
+        standby,
+    };
+    let mut here = Box::pin(reach_standby(&task, &folder, &arguments)).await?;
+    let standing = Box::pin(Standing::ask(&mut here, &task.standby)).await?;
+    output::fields(json!({ "cluster": task.cluster, "left_alone": standing.moved }));
+    if standing.mirrors.is_empty() && standing.moved.is_empty() {
+        await_brokers(&task, &mut here).await?;
+    }
+    let Some(mut kafka) = reach_kafka(&task, &standing).await? else {
+        return output::done("Nothing was changed.", json!({ "changed": 0 }));
+    };
+    here.renew();
+    let plan = Box::pin(Plan::make(&task, standing, &mut here, &mut kafka)).await?;
+    plan.print();
+    output::fields(plan.as_value());
+    if plan.steps().is_empty() {
+        return output::done("Nothing to change.", json!({ "changed": 0 }));
+    }
+    if arguments.consent.dry_run {
+        return dry_run::done(
+            &format!("The plan has {}.", words::count(plan.steps().len(), "change")),
+            json!({}),
+        );
+    }
+    let look_again = async |here: &mut Session, _| {
+        kafka = task.kafka(task.timeout).await?;
+        let standing = Box::pin(Standing::ask(here, &task.standby)).await?;
+        Box::pin(Plan::make(&task, standing, here, &mut kafka)).await
+    };
+    let mut plan =
+        arguments.consent.ask(&mut here, ("the standby's name", &task.cluster), plan, look_again).await?;
+    let advice = "The earlier steps of the plan are done. When the cause is gone, repeat the command";
+    Box::pin(carry_out(&task, &mut plan, &mut here, &mut kafka, &arguments))
+        .await
+        .map_err(|why| and(why, advice))?;
+    output::fields(plan.as_value());
+    let changes = plan.steps().len();
+    let mut line = format!("Made {}.", words::count(changes, "change"));
+    if plan.standing.moved.is_empty() {
+        let next = output::next(format!("{} --wait", here.site().status_command()));
+        line += &format!(" To wait until the standby is ready, run: {next}");
+    }
+    output::done(&line, json!({ "changed": changes }))
+}
+
+/// Gives the first success, or the last failure.
+async fn retry<T>(
+    patience: Duration,
+    mut attempt: impl AsyncFnMut() -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    let deadline = Instant::now() + patience;
+    loop {
+        match attempt().await {
+            Err(_) if Instant::now() < deadline => sleep(PAUSE).await,
+            result => return result,
+        }
+    }
+}
+
+/// `up` may have started a moment ago. It then has no cluster file yet, or its brokers know no user.
+async fn reach_standby(
+    task: &Task,
+    folder: &Folder,
+    arguments: &ConnectArguments,
+) -> Result<Session, Failure> {
+    let patience = task.timeout.min(SPREADS_WITHIN);
+    if !arguments.trial && Folder::new(&arguments.file, &task.standby, true).path.exists() {
+        eprintln!("note: this connects {}. For the trial, add --trial", task.cluster);
+    }
+    let site =
+        if arguments.trial { retry(patience, async || folder.site()).await? } else { folder.site()? };
+    let mut session = site.session(task.timeout)?;
+    let reached = match brokers(&mut session).await {
+        Err(Failure::Refused(_)) => retry(patience, async || brokers(&mut session).await).await,
+        first => first,
+    };
+    reached.map_err(|why| {
+        and(why, &format!("Nothing was changed. Check that the nodes of {} run", task.cluster))
+    })?;
+    session.renew();
+    Ok(session)
+}
+
+/// The first mirror creates topics, and these need brokers for their replicas.
+async fn await_brokers(task: &Task, here: &mut Session) -> Result<(), Failure> {
+    let Standby { nodes, kubernetes, .. } = &task.standby;
+    let wanted = nodes
+        .as_ref()
+        .map(|nodes| nodes.brokers.len())
+        .or(kubernetes.as_ref().map(|it| it.brokers))
+        .unwrap_or(1);
+    retry(task.timeout, async || {
+        here.renew();
+        let running = brokers(here).await?.len();
+        if running >= wanted {
+            return Ok(());
+        }
+        let why = format!("only {running} of the {wanted} brokers of {} run", task.cluster);
+        here.tell(&why);
+        Err(Failure::timed_out(format!("{why}. Nothing was changed")))
+    })
+    .await
+}
+
+/// `None`: production has moved to the standby, and Kafka is down or retired.
+async fn reach_kafka(task: &Task, standing: &Standing) -> Result<Option<Kafka>, Failure> {
+    if standing.moved.is_empty() {
+        return task.kafka(task.timeout).await.map(Some);
+    }
+    println!(
+        "Mirror {} has failed over, or is in a drill or a switchover. The command leaves it and the users alone.",
+        words::some_of(&standing.moved)
+    );
+    if task.standby.mirrors.keys().all(|name| standing.is_retired(name)) {
+        return Ok(None);
+    }
+    match task.kafka(task.timeout.min(PATIENCE_AFTER_FAILOVER)).await {
+        Err(Failure::TimedOut(why)) if standing.moved.len() == task.standby.mirrors.len() => {
+            eprintln!(
+                "warning: {} is unreachable, so its ACLs were not checked: {why}",
+                task.standby.source.name
+            );
+            Ok(None)
+        }
+        reached => reached.map(Some),
+    }
+}
+
+async fn carry_out(
+    task: &Task,
+    plan: &mut Plan<'_>,
+    here: &mut Session,
+    kafka: &mut Kafka,
+    arguments: &ConnectArguments,
+) -> Result<(), Failure> {
+    if !plan.account.works() {
+        kafka.session.renew();
+        plan.account.create(kafka).await?;
+        let mut as_mirror = task.as_mirror()?;
+        retry(SPREADS_WITHIN, async || brokers(&mut as_mirror).await).await?;
+        plan.acls.protect_other_clients(&mut as_mirror).await?;
+        if plan.acls.is_open {
+            plan.notes = vec![OPEN_KAFKA.to_owned()];
+            println!("\nThe new user needs fewer permissions, so this is the plan now:");
+            plan.print();
+        }
+    }
+    kafka.session.renew();
+    plan.acls.carry_out(kafka).await?;
+    here.renew();
+    let refused =
+        words::some_of(import::send(here, &[], &plan.imports, false).await?.with(&[ImportOutcome::Refused]));
+    if !refused.is_empty() {
+        return Err(Failure::refused(format!("{} refuses the credentials of {refused}", task.cluster)));
+    }
+    if plan.changes_mirrors() {
+        println!();
+        let mirrors = task.standby.mirrors.iter().filter(|(name, _)| !plan.standing.moved.contains(*name));
+        let wishes = mirrors.map(|(name, entry)| entry.wish(name)).collect::<Result<_, _>>()?;
+        apply::follow(here, wishes, arguments.overrides, arguments.consent.yes).await?;
+    }
+    Ok(())
+}

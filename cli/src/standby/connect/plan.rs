@@ -1,0 +1,288 @@
+//! All that `connect` would change in both clusters, and how it shows that.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use common::config::mirror::users::{is_copied, is_excluded};
+use protocol::mirror::credentials::{ImportOutcome, StoredCredential};
+use serde_json::{Value, json};
+
+use super::Task;
+use super::account::{Account, require_administrator};
+use super::acls::AclPlan;
+use super::grants::{self, Coverage};
+use super::standing::Standing;
+use crate::admin::metadata::topic_names_at;
+use crate::failure::{Failure, and};
+use crate::mirror::apply;
+use crate::session::Session;
+use crate::stakes::{AtStake, Stakes};
+use crate::standby::file::Grant;
+use crate::standby::kafka::{Kafka, Settings, user_of};
+use crate::user::{self, import};
+use crate::words::some_of;
+use crate::{output, words};
+
+const COLUMNS: [&str; 3] = ["where", "action", "what"];
+pub const OPEN_KAFKA: &str = "Kafka has allow.everyone.if.no.acl.found=true, so a first ACL on a resource would lock other \
+    clients out. The mirror's user gets ACLs only on resources that have some. If your applications rely on that \
+    setting, add it to [broker] in the file.";
+
+pub struct Plan<'a> {
+    task: &'a Task,
+    pub standing: Standing,
+    pub account: Account,
+    pub acls: AclPlan,
+    pub imports: Vec<StoredCredential>,
+    /// By mirror, without the retired ones.
+    configs: BTreeMap<String, Settings>,
+    of_mirrors: Vec<(&'static str, String)>,
+    pub notes: Vec<String>,
+}
+
+impl<'a> Plan<'a> {
+    pub async fn make(
+        task: &'a Task,
+        standing: Standing,
+        here: &mut Session,
+        kafka: &mut Kafka,
+    ) -> Result<Plan<'a>, Failure> {
+        let account = Box::pin(Account::plan(&task.standby, kafka, task.timeout)).await?;
+        let mut configs = BTreeMap::new();
+        for (name, entry) in task.standby.mirrors.iter().filter(|(name, _)| !standing.is_retired(name)) {
+            let known = standing.mirrors.get(name).and_then(|mirror| mirror.source_id.as_deref());
+            if known.is_some() && known != kafka.metadata.cluster_id.as_deref() {
+                return Err(Failure::refused(format!(
+                    "mirror {name} copies from another cluster than the one that the administrator's file leads to. \
+                     Nothing was changed. Correct `admin` in [source]"
+                )));
+            }
+            configs.insert(name.clone(), entry.wish_with(name, account.settings.clone())?.configs);
+        }
+        let (acls, imports, of_mirrors, notes) = Default::default();
+        let mut plan = Plan { task, standing, account, acls, imports, configs, of_mirrors, notes };
+        if !plan.standing.moved.is_empty() && !plan.account.works() {
+            // Somebody may have locked the mirror out on purpose.
+            (plan.account.lacks_file, plan.account.to_create) = (false, None);
+            plan.notes
+                .push("The mirror's user or its cluster file is missing, and is not created now.".to_owned());
+            return Ok(plan);
+        }
+        Box::pin(plan.add_acls(here, kafka)).await?;
+        if plan.standing.moved.is_empty() {
+            Box::pin(plan.add_users(here, kafka)).await?;
+        }
+        Box::pin(plan.add_mirrors(here)).await?;
+        Ok(plan)
+    }
+
+    async fn add_acls(&mut self, here: &mut Session, kafka: &mut Kafka) -> Result<(), Failure> {
+        let source = &self.task.standby.source;
+        if source.allow.is_empty() {
+            return Ok(());
+        }
+        let advice = "Nothing was changed. Use the administrator's client file, or set allow = [] and grant the permissions yourself";
+        let Some(existing) = kafka.acls().await.map_err(|why| and(why, advice))? else {
+            self.notes
+                .push(format!("{} has no authorizer, so `allow` does not limit the mirror.", source.name));
+            return Ok(());
+        };
+        let Some(user) = &self.account.user else {
+            self.notes.push("The mirror connects without credentials. It gets no ACL, because every such client would get it too.".to_owned());
+            return Ok(());
+        };
+        let (principal, coverage) = (format!("User:{user}"), self.coverage(here, kafka).await?);
+        if !coverage.inexact.is_empty() {
+            self.notes.push(format!(
+                "An ACL cannot express {}, so only the topics that match now get permissions. Repeat this command \
+                 when Kafka has a new one.",
+                some_of(&coverage.inexact)
+            ));
+        }
+        let mut grant = coverage.wanted(&principal, &source.allow, kafka.is_kagami());
+        let denials = some_of(grants::denials(&grant, &existing));
+        if !denials.is_empty() {
+            self.notes
+                .push(format!("These ACLs of {} override a part of the grants: {denials}.", source.name));
+        }
+        let revoke = grants::surplus(&principal, &grant, &existing, kafka.is_kagami());
+        grant.retain(|acl, _| !existing.contains(acl));
+        self.acls = AclPlan { existing, grant, revoke, is_open: false };
+        if self.account.works() {
+            self.acls.protect_other_clients(&mut self.task.as_mirror()?).await?;
+            self.notes.extend(self.acls.is_open.then(|| OPEN_KAFKA.to_owned()));
+        }
+        if let Some(why) = self.why_acls_stay().filter(|_| !self.acls.revoke.is_empty()) {
+            let kept = some_of(grants::describe(&std::mem::take(&mut self.acls.revoke)));
+            self.notes.push(format!(
+                "{principal} keeps permissions that the file does not allow, because {why}: {kept}."
+            ));
+        }
+        if self.acls.grant.values().any(|grant| *grant == Grant::Padding) {
+            self.notes.push(
+                "ALTER on the cluster also lets the mirror's user change Kafka's ACLs and users.".to_owned(),
+            );
+        }
+        if !self.acls.grant.is_empty() || !self.acls.revoke.is_empty() {
+            require_administrator(kafka).await?;
+        }
+        Ok(())
+    }
+
+    async fn coverage(&self, here: &mut Session, kafka: &Kafka) -> Result<Coverage, Failure> {
+        // A failback creates the topics that production has made here.
+        let made_here =
+            if self.standing.moved.is_empty() { Vec::new() } else { topic_names_at(here).await? };
+        let topics = kafka.topic_names().chain(made_here.iter().map(String::as_str)).collect();
+        let mut coverage = Coverage::default();
+        for (mirror, configs) in &self.configs {
+            coverage.add_mirror(mirror, configs, &topics);
+        }
+        // A mirror goes on copying a topic that the file no longer names.
+        for mirror in self.configs.keys().filter_map(|name| self.standing.mirrors.get(name)) {
+            mirror.topics.iter().for_each(|topic| coverage.add_topic(topic));
+        }
+        Ok(coverage)
+    }
+
+    fn why_acls_stay(&self) -> Option<&'static str> {
+        let standby = &self.task.standby;
+        let reasons = [
+            (!self.standing.moved.is_empty(), "the way back may need them"),
+            (standby.source.user.is_some(), "a user that you have named may have other uses"),
+            (self.task.is_beside_real_standby, "the trial shares this user with the real standby"),
+            (
+                self.standing.mirrors.keys().any(|name| !standby.mirrors.contains_key(name)),
+                "a mirror that the file does not name may need them",
+            ),
+        ];
+        reasons.into_iter().find_map(|(holds, why)| holds.then_some(why))
+    }
+
+    async fn add_users(&mut self, here: &mut Session, kafka: &mut Kafka) -> Result<(), Failure> {
+        let (cluster, source) = (&self.task.cluster, &self.task.standby.source.name);
+        let own = [user_of(&kafka.settings), self.account.user.clone()];
+        let is_wanted = |user: &str| {
+            !own.iter().flatten().any(|name| name == user)
+                && !self
+                    .configs
+                    .values()
+                    .all(|configs| is_excluded(configs, user) || is_copied(configs, user))
+        };
+        let mut offered =
+            Vec::from_iter(self.task.credentials.iter().filter(|it| is_wanted(&it.user)).cloned());
+        let at_kafka = kafka.users().await;
+        if let Some(at_kafka) = at_kafka.as_ref().ok().filter(|_| self.task.has_metadata_copy) {
+            // An old copy of the files must not bring back a user that Kafka has deleted.
+            offered.retain(|it| at_kafka.contains(it.user.as_str()));
+        }
+        let outcomes = import::send(here, &[], &offered, true).await?;
+        let added = BTreeSet::from_iter(outcomes.with(&[ImportOutcome::Added]));
+        self.imports = offered.iter().filter(|it| added.contains(it.user.as_str())).cloned().collect();
+        let mut skipped = outcomes.with(&[ImportOutcome::Privileged, ImportOutcome::Refused]);
+        // A password gets a new salt in each run, so it never equals the stored credential.
+        if self.task.has_metadata_copy {
+            skipped.extend(outcomes.with(&[ImportOutcome::Exists]));
+        }
+        if !skipped.is_empty() {
+            self.notes.push(format!(
+                "{cluster} has other credentials for these users, or refuses them, so they are skipped: {}. To replace \
+                 one, use `kagami user import --allow-user` or `kagami user alter`.",
+                some_of(BTreeSet::from_iter(skipped))
+            ));
+        }
+        let present = user::names(here).await?;
+        let is_missing =
+            |user: &&String| is_wanted(user) && !present.contains(*user) && !added.contains(user.as_str());
+        match at_kafka.map(|users| some_of(users.iter().filter(is_missing))) {
+            Ok(missing) if missing.is_empty() => {}
+            Ok(missing) => self.notes.push(format!(
+                "{cluster} lacks these users of {source}: {missing}. It is not ready while it lacks one who may use a \
+                 copied topic. Kafka does not reveal passwords, so add --kafka-metadata DIRECTORY or --add-scram-file \
+                 FILE. List the users that no application needs in mirror.users.exclude."
+            )),
+            Err(why) => self.notes.push(format!("The users of {source} are not known: {why}.")),
+        }
+        Ok(())
+    }
+
+    async fn add_mirrors(&mut self, here: &mut Session) -> Result<(), Failure> {
+        for (name, entry) in
+            self.task.standby.mirrors.iter().filter(|(name, _)| !self.standing.moved.contains(*name))
+        {
+            let wish = entry.wish_with(name, self.account.settings.clone())?;
+            if self.standing.mirrors.contains_key(name) {
+                self.of_mirrors.extend(apply::preview(here, wish).await?);
+                continue;
+            }
+            let topics = if wish.patterns.is_empty() {
+                String::new()
+            } else {
+                format!(" for the topics {}", some_of(&wish.patterns))
+            };
+            self.of_mirrors.push(("create", format!("mirror {name}{topics}")));
+            let own = wish.configs.iter().filter(|(key, _)| entry.config.contains_key(*key));
+            self.of_mirrors
+                .extend(own.map(|(key, value)| ("set", format!("config {key}={value} of mirror {name}"))));
+        }
+        Ok(())
+    }
+
+    pub fn changes_mirrors(&self) -> bool {
+        !self.of_mirrors.is_empty()
+    }
+
+    /// In the order of `COLUMNS`, and in the order in which they happen.
+    pub fn steps(&self) -> Vec<[String; 3]> {
+        let (cluster, source) = (&self.task.cluster, &self.task.standby.source.name);
+        let user = self.account.user.as_deref().unwrap_or_default();
+        let mut steps = Vec::new();
+        let mut step =
+            |place: &str, action: &str, what: String| steps.push([place.to_owned(), action.to_owned(), what]);
+        if self.account.lacks_file {
+            step("this machine", "write", self.account.path.display().to_string());
+        }
+        if let Some((hash, _)) = &self.account.to_create {
+            step(source, "create", format!("user {user} ({})", hash.mechanism()));
+        }
+        for purpose in BTreeSet::from_iter(self.acls.grant.values()) {
+            let acls =
+                self.acls.grant.iter().filter(|(_, grant)| *grant == purpose).map(|(acl, _)| acl.clone());
+            for text in grants::describe(&Vec::from_iter(acls)) {
+                step(source, "grant", format!("{user}: {text} ({})", purpose.word()));
+            }
+        }
+        for text in grants::describe(&self.acls.revoke) {
+            step(source, "revoke", format!("{user}: {text}"));
+        }
+        for name in BTreeSet::from_iter(self.imports.iter().map(|it| it.user.as_str())) {
+            step(cluster, "import", format!("user {}", words::quoted(name)));
+        }
+        for (action, what) in &self.of_mirrors {
+            step(cluster, action, what.clone());
+        }
+        steps
+    }
+
+    pub fn print(&self) {
+        let steps = self.steps();
+        if !steps.is_empty() {
+            output::print_table(&COLUMNS, steps.into_iter().map(Vec::from).collect());
+        }
+        self.notes.iter().for_each(|note| println!("Note: {note}"));
+    }
+
+    pub fn as_value(&self) -> Value {
+        let steps = self.steps().into_iter().map(|step| COLUMNS.into_iter().zip(step).collect::<Value>());
+        json!({ "steps": steps.collect::<Value>(), "notes": self.notes })
+    }
+}
+
+impl AtStake for Plan<'_> {
+    fn stakes(&self) -> Stakes {
+        let mut stakes = Stakes::default();
+        for [place, action, what] in self.steps() {
+            stakes.fact(format!("the command would now {action} {what} at {place}"));
+        }
+        stakes
+    }
+}

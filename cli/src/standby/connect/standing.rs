@@ -1,0 +1,65 @@
+//! Whether the standby is still a standby. A deployment repeats `connect`, also in the middle of an outage.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use protocol::mirror::DescribeMirrorsRequest;
+use protocol::mirror::operations::{Kind, State};
+
+use crate::admin::gather::describe_all;
+use crate::admin::operation;
+use crate::failure::Failure;
+use crate::mirror::apply::is_retired;
+use crate::session::Session;
+use crate::standby::file::Standby;
+
+pub struct ExistingMirror {
+    /// `None` before the first contact.
+    pub source_id: Option<String>,
+    pub topics: BTreeSet<String>,
+}
+
+#[derive(Default)]
+pub struct Standing {
+    /// Also those that the file does not name.
+    pub mirrors: BTreeMap<String, ExistingMirror>,
+    /// The mirrors of the file that have failed over, are in a drill, or are changing sides.
+    pub moved: BTreeSet<String>,
+}
+
+impl Standing {
+    pub async fn ask(session: &mut Session, standby: &Standby) -> Result<Standing, Failure> {
+        let mut standing = Standing::default();
+        let request = DescribeMirrorsRequest { summary_only: true, ..Default::default() };
+        for mirror in session.call(request).await?.mirrors {
+            let name = mirror.mirror_name.to_string();
+            Failure::check(&format!("mirror {name}"), mirror.error_code, mirror.error_message.as_deref())?;
+            let partitions = describe_all(session, Some(&name)).await?;
+            let is_changing_sides = operation::list(session, Some(&name)).await?.iter().any(|operation| {
+                operation.progress.state == State::Running
+                    && !matches!(operation.kind, Kind::Add | Kind::Alter | Kind::Resume)
+            });
+            let has_moved = is_changing_sides
+                || mirror.stopped_patterns.is_some()
+                || mirror.drill.is_some()
+                || !mirror.borrowed.is_empty()
+                || (!partitions.is_empty() && partitions.iter().all(|partition| partition.writable));
+            if has_moved && standby.mirrors.contains_key(&name) {
+                standing.moved.insert(name.clone());
+            }
+            let topics = partitions.into_iter().map(|partition| partition.topic).collect();
+            let source_id = mirror.source_cluster_id.map(|id| id.to_string());
+            standing.mirrors.insert(name, ExistingMirror { source_id, topics });
+        }
+        for name in standby.mirrors.keys() {
+            if !standing.mirrors.contains_key(name) && is_retired(session, name).await? {
+                standing.moved.insert(name.clone());
+            }
+        }
+        Ok(standing)
+    }
+
+    /// The operator has deleted the mirror after this cluster took over.
+    pub fn is_retired(&self, mirror: &str) -> bool {
+        self.moved.contains(mirror) && !self.mirrors.contains_key(mirror)
+    }
+}

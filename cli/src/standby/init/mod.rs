@@ -1,0 +1,113 @@
+//! `kagami standby init`: looks at Kafka, and writes the file of a standby.
+
+mod screen;
+mod sizing;
+mod survey;
+mod text;
+
+use std::fs::File;
+use std::io::Write as _;
+use std::path::{Path, PathBuf, absolute};
+use std::time::Duration;
+
+use clap::Args;
+use serde_json::json;
+
+use self::survey::Survey;
+use self::text::Choices;
+use super::file::Standby;
+use super::kafka::{Kafka, user_of};
+use crate::failure::Failure;
+use crate::mirror::Selection;
+use crate::{dry_run, output, words};
+
+#[derive(Args)]
+#[command(after_help = examples!(
+    "kagami standby init berlin.toml --source kafka-admin.properties",
+    "kagami standby init backup.toml --source kafka-admin.properties --one-machine backup-1 --topic 'orders.*'",
+))]
+pub struct InitArguments {
+    /// The file to write. Its name, without .toml, becomes the name of the standby.
+    file: PathBuf,
+    #[command(flatten)]
+    choices: Choices,
+    /// Seconds that the command waits for Kafka.
+    #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    timeout: u64,
+    /// Look at Kafka, and show the file instead of writing it.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+pub async fn run(arguments: InitArguments) -> Result<(), Failure> {
+    let InitArguments { file, choices, timeout, dry_run } = arguments;
+    let (name, shown) = (file.file_stem().unwrap_or_default().to_string_lossy(), file.display());
+    // The folder of the nodes gets the standby's name, so the file needs another one.
+    if file.extension().is_none_or(|extension| extension != "toml") {
+        return Err(Failure::usage(format!(
+            "{shown}: give a name that ends with .toml, such as berlin.toml"
+        )));
+    }
+    if file.exists() && !dry_run {
+        return Err(Failure::refused(format!(
+            "{shown} exists, and is not replaced. To look at Kafka again, add --dry-run"
+        )));
+    }
+    let text_with = |unneeded: &[String]| choices.text(&name, unneeded, &|path| seen_from(&file, path));
+    let selection = Selection::lenient(&choices.topic)?;
+    let standby = Standby::parse(&text_with(&[])).map_err(|why| {
+        Failure::usage(format!("{shown} was not written, because it would be wrong in {why}"))
+    })?;
+
+    let (bootstrap, timeout) = (choices.bootstrap_server.as_deref(), Duration::from_secs(timeout));
+    let mut kafka = Box::pin(Kafka::open(&choices.source, bootstrap, "--bootstrap-server", timeout)).await?;
+    selection.require_matches(kafka.topic_names(), &format!("of {}", choices.source_name))?;
+    let chosen = selection.choose(kafka.topic_names());
+    let others =
+        Vec::from_iter(kafka.topic_names().filter(|name| !name.starts_with("__") && !chosen.contains(*name)));
+    println!(
+        "{} has {} and {}. The mirror will copy {}.",
+        choices.source_name,
+        words::count(kafka.metadata.brokers.len(), "broker"),
+        words::count(chosen.len() + others.len(), "topic"),
+        if others.is_empty() {
+            "all".to_owned()
+        } else {
+            format!("{}, and not {}", words::number(chosen.len()), words::some_of(&others))
+        },
+    );
+    let survey = Box::pin(Survey::make(&mut kafka, &chosen)).await;
+    screen::show(&survey, if choices.brokers.is_empty() { 3 } else { choices.brokers.len() });
+
+    let administrator =
+        user_of(&kafka.settings).filter(|user| survey.users.iter().any(|users| users.contains(user)));
+    let text = text_with(&Vec::from_iter(administrator.into_iter().chain([standby.mirror_user()])));
+    output::fields(json!({ "file": shown.to_string(), "content": text }));
+    if dry_run {
+        println!("\n{text}");
+        return dry_run::done(&format!("This would be {shown}."), json!({}));
+    }
+    File::create_new(&file)
+        .and_then(|mut new| new.write_all(text.as_bytes()))
+        .map_err(|error| Failure::refused(format!("cannot write {shown}: {error}")))?;
+    let [up, render] = ["up", "render"]
+        .map(|verb| output::next(format!("kagami standby {verb} {}", words::quoted(&shown.to_string()))));
+    let has_examples = choices.brokers.is_empty() && choices.one_machine.is_none();
+    println!("\nWrote {shown}. Nothing was changed at {}.", choices.source_name);
+    println!("  To try the standby on this machine, run: {up}");
+    println!(
+        "  For the real machines, {}run: {render}",
+        if has_examples { "enter them in [nodes], and " } else { "" }
+    );
+    Ok(())
+}
+
+/// The paths in a standby's file start from that file's directory.
+fn seen_from(file: &Path, path: &Path) -> String {
+    let [file, path] = [file, path].map(|path| absolute(path).unwrap_or_else(|_| path.to_owned()));
+    file.parent()
+        .and_then(|directory| path.strip_prefix(directory).ok())
+        .unwrap_or(&path)
+        .display()
+        .to_string()
+}
