@@ -17,6 +17,7 @@ mod secret_files;
 mod secured_source;
 mod slips;
 mod source_checks;
+mod standby_connect;
 mod strangers;
 mod tls;
 mod token_server;

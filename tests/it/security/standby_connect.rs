@@ -1,0 +1,258 @@
+//! `kagami standby init` and `connect`. A Kagami cluster stands for Kafka, and the scenario `standby-page` has a real one.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+
+use anyhow::{Result, ensure};
+use common::security::acl::{Acl, Operation, Resource};
+use kagami_tests::acls::{self, small_cluster};
+use kagami_tests::eventually::eventually;
+use kagami_tests::secured::{Access, Protocol, Secured, SecuredSpec, dialer_of, password};
+use kagami_tests::{json_schema, process, remedy};
+use protocol::record_batch::BatchBuilder;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use tokio::sync::OwnedSemaphorePermit;
+
+use crate::support::records::{batch, now_ms};
+use crate::support::{LIMIT, slots};
+
+const INIT: &str = "standby init berlin.toml --source admin.properties --source-name paris --one-machine b1";
+const CONNECT: &str = "standby connect berlin.toml --yes";
+const MIRROR_FILE: &str = "clusters/paris.properties";
+const SHA_512: &str = "SCRAM-SHA-512";
+
+struct Workstation(TempDir);
+
+impl Workstation {
+    fn for_source(paris: &Access) -> Result<Workstation> {
+        let desk = Workstation(tempfile::tempdir()?);
+        fs::create_dir(desk.0.path().join("clusters"))?;
+        desk.client_file("admin.properties", paris, Protocol::SaslSsl, "admin")?;
+        Ok(desk)
+    }
+
+    fn read(&self, name: &str) -> Result<String> {
+        Ok(fs::read_to_string(self.0.path().join(name))?)
+    }
+
+    fn write(&self, name: &str, text: &str) -> Result<()> {
+        Ok(fs::write(self.0.path().join(name), text)?)
+    }
+
+    fn edit(&self, old: &str, new: &str) -> Result<()> {
+        let text = self.read("berlin.toml")?;
+        ensure!(text.contains(old), "no {old} in {text}");
+        self.write("berlin.toml", &text.replace(old, new))
+    }
+
+    fn client_file(&self, name: &str, cluster: &Access, protocol: Protocol, user: &str) -> Result<()> {
+        let settings = fs::read_to_string(cluster.command_config(protocol, user)?)?;
+        self.write(name, &format!("{settings}bootstrap.servers={}\n", cluster.bootstrap(protocol)))
+    }
+
+    async fn run(&self, line: &str, code: i32) -> Result<Value> {
+        let mut shell = remedy::shell(&format!("kagami {line} --json"))?;
+        shell.current_dir(&self.0).env("KAGAMI_CLUSTERS", "clusters");
+        let told = process::run(line, shell, 3 * LIMIT).await?;
+        ensure!(told.code == code, "{line}: {told:?}");
+        let value: Value = serde_json::from_str(&told.output)?;
+        if let Some(verb) = value["command"].as_str() {
+            json_schema::check(verb, &value);
+        }
+        Ok(value)
+    }
+
+    /// Gives the action of each step.
+    async fn connect(&self) -> Result<Vec<Value>> {
+        let told = self.run(CONNECT, 0).await?;
+        Ok(told["steps"].as_array().into_iter().flatten().map(|step| step["action"].clone()).collect())
+    }
+
+    async fn refuses(&self, words: &str) -> Result<()> {
+        let told = self.run(CONNECT, 1).await?;
+        ensure!(told["error"].to_string().contains(words), "{told}");
+        Ok(())
+    }
+
+    async fn await_ready(&self) -> Result<()> {
+        self.run("status --cluster berlin --wait", 0).await.map(drop)
+    }
+}
+
+/// The source has the topics `orders-1` and `secret`.
+async fn start(source: SecuredSpec) -> Result<(OwnedSemaphorePermit, Secured, Secured, Workstation)> {
+    let standby = small_cluster();
+    let slots = slots::take(&[&source.cluster, &standby.cluster]).await?;
+    let (paris, berlin) = tokio::try_join!(Secured::start(source), Secured::start(standby))?;
+    for topic in ["orders-1", "secret"] {
+        paris.client(acls::SASL, "admin")?.create_topic(topic, 1, 1, &[]).await?;
+    }
+    let desk = Workstation::for_source(&paris)?;
+    desk.client_file("clusters/berlin.properties", &berlin, Protocol::SaslSsl, "admin")?;
+    Ok((slots, paris, berlin, desk))
+}
+
+async fn may(paris: &Access, operation: Operation, topic: &str) -> Result<bool> {
+    let all = acls::list(paris).await?;
+    Ok(all.iter().any(|acl| {
+        &*acl.principal == "User:kagami-berlin" && acl.operation == operation && acl.fits_name(topic)
+    }))
+}
+
+#[tokio::test]
+async fn init_measures_the_topics_and_never_shows_an_unknown_size_as_zero() -> Result<()> {
+    let (_slots, paris) = super::start(small_cluster().with_scram_user(SHA_512, "shop")).await?;
+    let mut client = paris.client(acls::SASL, "admin")?;
+    client.create_topic("orders", 2, 1, &[]).await?;
+    let batches = [BatchBuilder::new().record(now_ms() - 7_200_000, None, None).build(), batch(&["a", "b"])];
+    for batch in &batches {
+        assert_eq!(client.produce("orders", 0, batch.clone()).await?.error_code, 0);
+    }
+    let desk = Workstation::for_source(&paris)?;
+    let told = desk.run(INIT, 0).await?;
+    assert_eq!(told["topics"][0]["size_bytes"], batches.concat().len());
+    assert_eq!(told["topics"][0]["last_hour_records"], 2);
+    assert_eq!((&told["users"], &told["limits"][0]["code"]), (&json!(["shop"]), &json!("mechanism_missing")));
+    desk.run(&format!("{INIT} --topic other"), 1).await?;
+    assert_eq!(told["content"], desk.read("berlin.toml")?);
+
+    acls::set(&paris, &[Acl::allow("User:alice", Operation::Read, Resource::Topic("orders"))]).await?;
+    desk.client_file("admin.properties", &paris, Protocol::SaslSsl, "alice")?;
+    let told = desk.run(&format!("{INIT} --dry-run"), 0).await?;
+    assert_eq!(
+        (&told["topics"][0]["name"], &told["limits"][0]["code"]),
+        (&json!("orders"), &json!("not_checked"))
+    );
+    assert_eq!(
+        [&told["topics"][0]["size_bytes"], &told["shapes"][0]["disk_bytes"], &told["users"]],
+        [&Value::Null; 3]
+    );
+    Ok(())
+}
+
+#[tokio::test]
+async fn connect_follows_the_file_and_takes_nothing_back_after_a_failover() -> Result<()> {
+    let (_slots, mut paris, berlin, desk) = start(small_cluster().with_scram_user(SHA_512, "shop")).await?;
+    let of_shop = [Acl::allow("User:shop", Operation::Read, Resource::Topic("orders-1"))];
+    acls::set(&paris, &of_shop).await?;
+    acls::kagami(&paris, "quota set --user shop --config producer_byte_rate=123456").await?;
+    desk.run(&format!("{INIT} --topic 'orders-[0-9]+' --allow copy,fence"), 0).await?;
+    desk.run("standby connect berlin.toml", 2).await?;
+    let plan = desk.run(&format!("{CONNECT} --dry-run"), 0).await?;
+    ensure!(plan["notes"].to_string().contains("lacks these users of paris: shop"), "{plan}");
+    ensure!(desk.read(MIRROR_FILE).is_err() && acls::list(&paris).await? == of_shop);
+
+    desk.write("users", &format!("{SHA_512}=[name=shop,password={}]\n", password("shop")))?;
+    let with_users = format!("{CONNECT} --add-scram-file users");
+    desk.run(&with_users, 0).await?;
+    desk.await_ready().await?;
+    let shop = dialer_of(&berlin.scram_settings(Protocol::SaslSsl, SHA_512, "shop")?)?;
+    shop.connect(&berlin.address(Protocol::SaslSsl, 1)).await?;
+    eventually("the quota", LIMIT, || async {
+        Ok(acls::kagami(&berlin, "quota list").await?.find("123456"))
+    })
+    .await?;
+    ensure!(
+        !desk.read(MIRROR_FILE)?.contains(&password("admin"))
+            && !may(&paris, Operation::Read, "secret").await?
+    );
+    assert_eq!(fs::metadata(desk.0.path().join(MIRROR_FILE))?.permissions().mode() & 0o077, 0);
+    assert_eq!(desk.run(&with_users, 0).await?["changed"], 0);
+
+    // No ACL can say "digits", so the standby must ask for attention.
+    paris.client(acls::SASL, "admin")?.create_topic("orders-2", 1, 1, &[]).await?;
+    eventually("the finding", LIMIT, || async {
+        Ok(desk.run("status --cluster berlin", 1).await?.to_string().find("orders-2"))
+    })
+    .await?;
+    assert_eq!(desk.connect().await?, ["grant", "grant"]);
+    desk.await_ready().await?;
+
+    let (with_fence, without_fence) = (r#"["copy", "fence"]"#, r#"["copy"]"#);
+    desk.edit(with_fence, without_fence)?;
+    desk.edit("orders-[0-9]+", "orders-1")?;
+    desk.connect().await?;
+    ensure!(!may(&paris, Operation::AlterConfigs, "orders-1").await?);
+    ensure!(may(&paris, Operation::Read, "orders-2").await?, "the mirror still copies this topic");
+
+    desk.run("mirror failover --cluster berlin --all --yes", 0).await?;
+    acls::kagami(&berlin, "user delete --user shop").await?;
+    desk.edit(r#"include" = "*""#, r#"include" = "NONE""#)?;
+    let told = desk.run(&with_users, 0).await?;
+    assert_eq!((&told["changed"], &told["left_alone"]), (&json!(0), &json!(["dr"])));
+    desk.edit(without_fence, with_fence)?;
+    assert_eq!(desk.connect().await?, ["grant"; 3]);
+    desk.edit(with_fence, without_fence)?;
+    ensure!(desk.connect().await?.is_empty() && may(&paris, Operation::AlterConfigs, "orders-1").await?);
+    paris.cluster.kill(1)?;
+    assert_eq!(desk.run(&format!("{CONNECT} --timeout 4"), 0).await?["changed"], 0);
+    Ok(())
+}
+
+#[tokio::test]
+async fn connect_resets_no_password_and_uses_nobody_elses_credentials() -> Result<()> {
+    let (_slots, paris, _berlin, desk) =
+        start(small_cluster().with_scram_user(SHA_512, "kagami-berlin")).await?;
+    desk.run(INIT, 0).await?;
+    desk.refuses("has a user kagami-berlin already").await?;
+    desk.client_file(MIRROR_FILE, &paris, Protocol::SaslSsl, "admin")?;
+    desk.refuses("credentials of Kafka's administrator").await?;
+    desk.client_file(MIRROR_FILE, &paris, Protocol::SaslSsl, "alice")?;
+    desk.refuses("credentials of alice").await?;
+    let mut settings = paris.scram_settings(Protocol::SaslSsl, SHA_512, "kagami-berlin")?;
+    settings.insert("bootstrap.servers".to_owned(), paris.bootstrap(Protocol::SaslSsl));
+    let text = fs::read_to_string(paris.write_settings("mirror.properties", &settings)?)?;
+    desk.write(MIRROR_FILE, &text.replace(&password("kagami-berlin"), "another"))?;
+    desk.refuses("does not work").await?;
+    dialer_of(&settings)?.connect(&paris.address(Protocol::SaslSsl, 1)).await?;
+    ensure!(acls::list(&paris).await?.is_empty());
+
+    // This is also the state after a run that was killed between the file and the user.
+    acls::kagami(&paris, "user delete --user kagami-berlin").await?;
+    eventually("the user's creation", LIMIT, || async { desk.connect().await.map(Some) }).await?;
+    desk.await_ready().await?;
+    ensure!(desk.connect().await?.is_empty());
+    Ok(())
+}
+
+#[tokio::test]
+async fn without_scram_the_operator_brings_the_mirrors_certificate() -> Result<()> {
+    let (_slots, paris, _berlin, desk) = start(small_cluster()).await?;
+    desk.client_file("admin.properties", &paris, Protocol::Ssl, "admin")?;
+    desk.run(INIT, 0).await?;
+    desk.refuses(&format!("write its client file to {MIRROR_FILE}, and set `user`")).await?;
+    desk.client_file(MIRROR_FILE, &paris, Protocol::Ssl, "alice")?;
+    desk.edit("[source]", "[source]\nuser = 'alice'")?;
+    let other_use = [Acl::allow("User:alice", Operation::AlterConfigs, Resource::Topic("secret"))];
+    acls::set(&paris, &other_use).await?;
+    desk.connect().await?;
+    ensure!(acls::list(&paris).await?.contains(&other_use[0]));
+    desk.await_ready().await
+}
+
+#[tokio::test]
+async fn connect_locks_nobody_out_of_a_source_that_allows_everyone() -> Result<()> {
+    let (_slots, paris, _berlin, desk) =
+        start(small_cluster().with("allow.everyone.if.no.acl.found", "true")).await?;
+    acls::set(&paris, &[Acl::allow("User:bob", Operation::Read, Resource::Topic("secret"))]).await?;
+    desk.run(INIT, 0).await?;
+    desk.connect().await?;
+    ensure!(acls::list(&paris).await?.iter().all(|acl| &*acl.name == "secret"));
+    assert_eq!(paris.client(acls::SASL, "alice")?.produce("orders-1", 0, batch(&["a"])).await?.error_code, 0);
+    desk.await_ready().await?;
+    ensure!(desk.connect().await?.is_empty());
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_source_without_security_gets_no_user_and_no_acl() -> Result<()> {
+    let (_slots, paris, _berlin, desk) = start(SecuredSpec::new(1, 1)).await?;
+    desk.write("admin.properties", "")?;
+    desk.run(INIT, 2).await?;
+    desk.run(&format!("{INIT} --bootstrap-server {}", paris.bootstrap(Protocol::Plaintext)), 0).await?;
+    assert_eq!(desk.connect().await?, ["write", "create", "set", "set"]);
+    desk.await_ready().await?;
+    ensure!(desk.connect().await?.is_empty());
+    Ok(())
+}
