@@ -17,6 +17,7 @@ use crate::{output, words};
 
 const CA_CERTIFICATE: &str = "ca.pem";
 const CA_KEY: &str = "ca.key";
+pub const CA_DAYS: u16 = 3650;
 const OWNER_ONLY: u32 = 0o600;
 const READABLE: u32 = 0o644;
 /// X.509 allows no longer common name.
@@ -34,7 +35,7 @@ pub enum CertificateCommand {
         #[arg(long, value_name = "DIRECTORY")]
         dir: PathBuf,
         /// How long the CA is valid.
-        #[arg(long, default_value_t = 3650, value_parser = value_parser!(u16).range(1..))]
+        #[arg(long, default_value_t = CA_DAYS, value_parser = value_parser!(u16).range(1..))]
         days: u16,
         #[arg(long, help = crate::dry_run::HELP)]
         dry_run: bool,
@@ -124,6 +125,11 @@ pub fn run(command: CertificateCommand) -> Result<(), Failure> {
     }
 }
 
+/// During a change of the CA, a truststore holds the old CA and the new CA. So each CA gets a name of its own.
+pub fn new_authority(days: u16) -> Result<Authority, AuthorityError> {
+    Authority::create(&format!("Kagami CA {}", crate::storage::random_uuid()), days)
+}
+
 fn create(directory: &Path, days: u16) -> Result<(), Failure> {
     let made = DirBuilder::new().recursive(true).mode(0o700).create(directory);
     made.map_err(|error| Failure::refused(format!("cannot make {}: {error}", directory.display())))?;
@@ -131,8 +137,7 @@ fn create(directory: &Path, days: u16) -> Result<(), Failure> {
     if certificate.exists() {
         return Err(exists(&certificate));
     }
-    // During a change of the CA, a truststore holds the old CA and the new CA. So each CA gets a name of its own.
-    let authority = Authority::create(&format!("Kagami CA {}", crate::storage::random_uuid()), days)?;
+    let authority = new_authority(days)?;
     write(&key, &authority.key(), OWNER_ONLY)?;
     write(&certificate, authority.certificate(), READABLE)?;
     output::fields(as_fields(&[&certificate, &key]));

@@ -229,7 +229,7 @@ impl Site {
 }
 
 /// `KAGAMI_CLUSTERS` hides the other directories: a rehearsal must not find the file of a cluster in production.
-fn directories() -> Vec<PathBuf> {
+pub fn directories() -> Vec<PathBuf> {
     let variable = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty());
     if let Some(list) = variable("KAGAMI_CLUSTERS") {
         return std::env::split_paths(&list).collect();

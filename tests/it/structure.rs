@@ -58,7 +58,7 @@ const INNER_LAYERS: &[(&str, &[&str], Layers)] = &[
         "cli",
         &[],
         &[
-            &["main", "manual", "console", "dev", "demo"],
+            &["main", "manual", "console", "dev", "demo", "standby"],
             &["mirror", "verify", "group"],
             &["status", "topic"],
             &["admin"],

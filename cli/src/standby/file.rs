@@ -3,9 +3,12 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use common::config::HostPort;
 use serde::Deserialize;
 use toml::Value;
 
+use super::mistakes;
+use super::nodes::Role;
 use crate::failure::Failure;
 use crate::mirror::apply::file::Entry;
 use crate::toml_file;
@@ -61,20 +64,18 @@ pub struct Source {
     pub admin: PathBuf,
     /// Kafka's brokers, if the client file does not name them.
     pub bootstrap: Option<String>,
-    /// A copy of Kafka's metadata directory, from which `connect` imports the SCRAM users.
-    pub kafka_metadata: Option<PathBuf>,
     pub user: Option<String>,
     pub allow: Vec<Grant>,
 }
 
 /// What `connect` may permit the mirror's user at Kafka.
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Grant {
     Copy,
     Fence,
     Failback,
-    /// This stands apart from the failback, because its permission also lets a user change Kafka's ACLs.
+    // This stands apart from the failback, because its permission also lets a user change Kafka's ACLs.
     Padding,
 }
 
@@ -98,9 +99,7 @@ impl Standby {
         let mut standby = toml_file::read(path, Standby::parse)?;
         let of_bucket =
             standby.bucket.iter_mut().flat_map(|bucket| [&mut bucket.ca, &mut bucket.credentials]);
-        for named in
-            of_bucket.chain([&mut standby.source.kafka_metadata]).flatten().chain([&mut standby.source.admin])
-        {
+        for named in of_bucket.flatten().chain([&mut standby.source.admin]) {
             *named = path.with_file_name(&*named);
         }
         Ok(standby)
@@ -109,11 +108,32 @@ impl Standby {
     /// Reads no other file. An error begins with its line.
     pub fn parse(text: &str) -> Result<Standby, String> {
         let standby: Standby = toml_file::parse(text)?;
+        mistakes::check(&standby).map_err(|mistake| mistake.with_line(text))?;
         Ok(standby)
+    }
+
+    pub fn own_keys(&self, role: Role) -> &BTreeMap<String, Value> {
+        if role == Role::Broker { &self.broker } else { &self.controller }
     }
 
     /// The name of the mirrors' user at Kafka.
     pub fn mirror_user(&self) -> String {
         self.source.user.clone().unwrap_or_else(|| format!("kagami-{}", self.name))
+    }
+}
+
+impl Machines {
+    pub fn hosts(&self, role: Role) -> &[String] {
+        if role == Role::Broker { &self.brokers } else { &self.controllers }
+    }
+}
+
+impl Kubernetes {
+    pub fn count(&self, role: Role) -> usize {
+        if role == Role::Broker { self.brokers } else { self.controllers }
+    }
+
+    pub fn address_of(&self, broker: usize) -> Option<HostPort> {
+        self.address.replace("{id}", &broker.to_string()).parse().ok()
     }
 }

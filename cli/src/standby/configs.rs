@@ -1,0 +1,200 @@
+//! PURE: the keys of each node's properties file, and of the administrator's client file.
+
+use common::config::{Properties, remote_store};
+
+use super::file::{Bucket, Standby};
+use super::folder::ADMIN;
+use super::nodes::{self, Node, Role};
+use crate::toml_file::config_text;
+
+pub const SUPER_USERS: &str = "super.users";
+pub const VOTERS: &str = "controller.quorum.voters";
+pub const REPLICAS: &str = "default.replication.factor";
+pub const MIN_IN_SYNC: &str = "min.insync.replicas";
+pub const STOP_WAIT: &str = "controlled.shutdown.wait.ms";
+/// All nodes must agree on these keys, so the controllers take them from `[broker]`.
+pub const SHARED: [&str; 4] = [SUPER_USERS, "allow.everyone.if.no.acl.found", REPLICAS, MIN_IN_SYNC];
+/// These keys fit only the real machines. A trial ignores them, and the chart has values of its own.
+pub const OF_MACHINE: [&str; 7] = [
+    "log.dirs",
+    "log.dir",
+    "metadata.log.dir",
+    "mirror.salvage.dir",
+    "metrics.listener",
+    "admin.listener",
+    STOP_WAIT,
+];
+
+/// The directories of a node, on the machine that runs it.
+pub struct Places<'a> {
+    pub config: &'a str,
+    pub data: &'a str,
+}
+
+pub const PACKAGE: Places<'static> = Places { config: "/etc/kagami", data: "/var/lib/kagami" };
+
+/// All keys but the bucket's credentials and CA.
+pub fn of_node(standby: &Standby, nodes: &[Node], node: &Node, places: &Places<'_>) -> Properties {
+    let mut keys = Properties::from_iter([
+        ("node.id", node.id.to_string()),
+        ("log.dirs", format!("{}/{}", places.data, node.role.name())),
+        ("secret.keys.file", format!("{}/master.keys", places.config)),
+        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer".to_owned()),
+        ("sasl.enabled.mechanisms", MECHANISMS.to_owned()),
+    ]);
+    for prefix in ["ssl", "quorum.ssl"] {
+        keys.set(
+            format!("{prefix}.keystore.location"),
+            format!("{}/{}.pem", places.config, node.role.name()),
+        );
+        keys.set(format!("{prefix}.truststore.location"), format!("{}/ca.pem", places.config));
+    }
+    if node.role == Role::Broker {
+        keys.set("mirror.salvage.dir", format!("{}/salvage", places.data));
+    }
+    keys.overlay(listeners(node));
+    keys.overlay(membership(nodes, node.role));
+    keys.overlay(replication(nodes, node.role));
+    if let Some(bucket) = &standby.bucket {
+        keys.overlay(tiering(bucket, node.role));
+    }
+    keys.overlay(chosen(standby, node.role));
+    // Unless the brokers are super users, the mirror copies no ACLs: a copied DENY could lock them out.
+    let brokers = nodes::each(nodes, Role::Broker, |broker| format!("User:CN={}", broker.name()));
+    keys.set(SUPER_USERS, [super_users(standby), brokers].concat().join(";"));
+    keys
+}
+
+/// Imported users keep the mechanism that they have at Kafka.
+const MECHANISMS: &str = "SCRAM-SHA-256,SCRAM-SHA-512";
+
+/// The keys that the chart does not derive from its other values. The file's own keys win.
+pub fn chosen(standby: &Standby, role: Role) -> Properties {
+    let mut keys = Properties::new();
+    if role == Role::Broker {
+        keys.set("sasl.enabled.mechanisms", MECHANISMS);
+    }
+    match role {
+        _ if standby.bucket.is_none() => {}
+        Role::Broker => keys.set("log.local.retention.ms", "3600000"),
+        Role::Controller => keys.set("remote.log.backup.compacted.enable", "true"),
+    }
+    let shared = standby.broker.iter().filter(|(key, _)| SHARED.contains(&key.as_str()));
+    let own = shared.chain(standby.own_keys(role)).filter(|(key, _)| *key != SUPER_USERS);
+    keys.overlay(own.filter_map(|(key, value)| Some((key, config_text(key, value).ok()?))).collect());
+    keys
+}
+
+/// Beside the brokers.
+pub fn super_users(standby: &Standby) -> Vec<String> {
+    let own = standby.broker.get(SUPER_USERS).and_then(|users| users.as_str()).unwrap_or_default();
+    let own = own.split(';').map(str::trim).filter(|user| !user.is_empty()).map(str::to_owned);
+    std::iter::once(format!("User:{ADMIN}")).chain(own).collect()
+}
+
+fn listeners(node: &Node) -> Properties {
+    let (clients, peers) = (node.ports.clients, node.ports.nodes);
+    let mut keys = match node.role {
+        Role::Controller => Properties::from_iter([
+            ("listeners", format!("CONTROLLER://{}", node.socket(clients))),
+            ("listener.security.protocol.map", "CONTROLLER:SASL_SSL".to_owned()),
+            ("quorum.listener", node.socket(peers).to_string()),
+        ]),
+        Role::Broker => Properties::from_iter([
+            ("listeners", format!("INTERNAL://{},CLIENTS://{}", node.socket(peers), node.socket(clients))),
+            (
+                "advertised.listeners",
+                format!("INTERNAL://{},CLIENTS://{}", node.address(peers), node.address(clients)),
+            ),
+            ("listener.security.protocol.map", "INTERNAL:SSL,CLIENTS:SASL_SSL".to_owned()),
+            ("inter.broker.listener.name", "INTERNAL".to_owned()),
+            ("listener.name.internal.ssl.client.auth", "required".to_owned()),
+        ]),
+    };
+    keys.set("metrics.listener", node.socket(node.ports.metrics).to_string());
+    if let Some(port) = node.ports.http {
+        keys.set("admin.listener", node.socket(port).to_string());
+    }
+    keys
+}
+
+pub fn voters(nodes: &[Node]) -> String {
+    nodes::each(nodes, Role::Controller, |node| format!("{}@{}", node.id, node.address(node.ports.nodes)))
+        .join(",")
+}
+
+/// With these keys, the nodes can be installed in any order, and a machine can be replaced.
+fn membership(nodes: &[Node], role: Role) -> Properties {
+    let mut keys = Properties::from_iter([(VOTERS, voters(nodes))]);
+    let [controllers, brokers] =
+        Role::BOTH.map(|role| nodes::each(nodes, role, |node| node.host.to_lowercase()));
+    if controllers.len() >= 3 && brokers.len() >= 3 {
+        keys.set(STOP_WAIT, "600000");
+    }
+    if role == Role::Broker {
+        keys.set("initial.broker.registration.timeout.ms", "-1");
+        return keys;
+    }
+    keys.set("controller.quorum.auto.join.enable", "true");
+    // On a shared machine, systemd starts the broker only once the controller is ready. Each would wait for the other.
+    if !brokers.iter().any(|host| controllers.contains(host)) {
+        let ids = nodes::each(nodes, Role::Broker, |node| node.id.to_string());
+        keys.set("controller.quorum.founding.brokers", ids.join(","));
+    }
+    keys
+}
+
+fn replication(nodes: &[Node], role: Role) -> Properties {
+    let replicas = nodes.iter().filter(|node| node.role == Role::Broker).count().min(3);
+    let mut keys = vec![(REPLICAS, replicas), (MIN_IN_SYNC, if replicas == 3 { 2 } else { 1 })];
+    match role {
+        _ if replicas == 3 => {}
+        Role::Controller => keys
+            .extend([("mirror.state.topic.replication.factor", replicas), ("mirror.state.topic.min.isr", 1)]),
+        Role::Broker => keys.extend([
+            ("offsets.topic.replication.factor", replicas),
+            ("transaction.state.log.replication.factor", replicas),
+            ("transaction.state.log.min.isr", 1),
+            ("share.coordinator.state.topic.replication.factor", replicas),
+            ("share.coordinator.state.topic.min.isr", 1),
+        ]),
+    }
+    keys.into_iter().map(|(key, count)| (key, count.to_string())).collect()
+}
+
+fn tiering(bucket: &Bucket, role: Role) -> Properties {
+    let mut keys = vec![("remote.log.storage.system.enable", Some("true"))];
+    match role {
+        Role::Controller => keys.push(("log.remote.storage.enable", Some("true"))),
+        Role::Broker => keys.extend([
+            (remote_store::URL, Some(bucket.url.as_str())),
+            (remote_store::ENDPOINT, bucket.endpoint.as_deref()),
+            (remote_store::REGION, bucket.region.as_deref()),
+            (remote_store::MACHINE_IDENTITY, bucket.machine_identity.then_some("true")),
+        ]),
+    }
+    keys.into_iter().filter_map(|(key, value)| Some((key, value?))).collect()
+}
+
+/// The file names no other file, so it works on any machine.
+pub fn of_administrator(nodes: &[Node], ca: &str, password: &str) -> Properties {
+    let module = "org.apache.kafka.common.security.scram.ScramLoginModule";
+    Properties::from_iter([
+        ("bootstrap.servers", nodes::bootstrap(nodes, Role::Broker).as_str()),
+        ("security.protocol", "SASL_SSL"),
+        ("ssl.truststore.type", "PEM"),
+        ("ssl.truststore.certificates", ca),
+        ("sasl.mechanism", "SCRAM-SHA-512"),
+        (
+            "sasl.jaas.config",
+            format!("{module} required username=\"{ADMIN}\" password=\"{password}\";").as_str(),
+        ),
+    ])
+}
+
+/// The text of a properties file. No value can add a line.
+pub fn text(heading: &str, keys: &Properties) -> String {
+    let escaped = |value: &str| value.replace('\\', r"\\").replace('\n', r"\n").replace('\r', r"\r");
+    let lines = keys.iter().map(|(key, value)| format!("{key}={}\n", escaped(value)));
+    format!("# {heading}\n{}", String::from_iter(lines))
+}

@@ -1,0 +1,94 @@
+//! The values and the Secrets for the Helm chart. Both files are JSON, which is also YAML.
+
+use common::security::authority::Holder;
+use serde_json::{Value, json};
+
+use super::changes::Files;
+use super::configs;
+use super::file::{Kubernetes, Standby};
+use super::keys::{Keys, StoreAccess};
+use super::nodes::{HTTP_PORT, Node, Role};
+use crate::failure::Failure;
+
+pub const VALUES: &str = "helm/values.yaml";
+pub const SECRETS: &str = "helm/secrets.yaml";
+
+pub fn files(
+    standby: &Standby,
+    kubernetes: &Kubernetes,
+    nodes: &[Node],
+    keys: &mut Keys<'_>,
+    store: &StoreAccess,
+) -> Result<Files, Failure> {
+    let secret = |(name, files): (String, Value)| {
+        let metadata =
+            json!({ "name": format!("{}-{name}", standby.name), "namespace": kubernetes.namespace });
+        json!({ "apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": files })
+    };
+    let items = Value::from_iter(secrets(nodes, keys, store)?.into_iter().map(secret));
+    let list = json!({ "apiVersion": "v1", "kind": "List", "items": items });
+    let files = [(VALUES, values(standby, kubernetes, &keys.cluster_id)), (SECRETS, list)];
+    Ok(files.map(|(name, content)| (name.to_owned(), format!("{content:#}\n"))).into())
+}
+
+/// The files of each Secret, by the end of its name.
+fn secrets(
+    nodes: &[Node],
+    keys: &mut Keys<'_>,
+    store: &StoreAccess,
+) -> Result<Vec<(String, Value)>, Failure> {
+    let admin = keys.keystore(&Holder::client("admin"))?;
+    let mut secrets = vec![
+        ("admin-tls".to_owned(), json!({ "ca.pem": keys.ca, "admin.pem": admin })),
+        ("master-keys".to_owned(), json!({ "master.keys": keys.master_keys })),
+        ("users".to_owned(), json!({ "users": keys.first_users() })),
+    ];
+    for role in Role::BOTH {
+        let mut files = json!({ "ca.pem": keys.ca });
+        for node in nodes.iter().filter(|node| node.role == role) {
+            files[format!("{}.pem", node.name())] = keys.node_keystore(node)?.into();
+        }
+        secrets.push((format!("{}-tls", role.name()), files));
+    }
+    if let Some(credentials) = &store.credentials {
+        let text = configs::text("The credentials for the bucket.", credentials);
+        secrets.push(("store".to_owned(), json!({ "store.properties": text })));
+    }
+    secrets.extend(store.ca.as_ref().map(|ca| ("store-ca".to_owned(), json!({ "ca.pem": ca }))));
+    Ok(secrets)
+}
+
+fn values(standby: &Standby, kubernetes: &Kubernetes, cluster_id: &str) -> Value {
+    let secret = |name: &str| format!("{}-{name}", standby.name);
+    // A colon before a slash belongs to the port of a registry.
+    let tagged = kubernetes.image.rsplit_once(':').filter(|(_, tag)| !tag.contains('/'));
+    let (repository, tag) = tagged.unwrap_or((&kubernetes.image, ""));
+    let mut values = json!({
+        "clusterId": cluster_id,
+        "image": { "repository": repository, "tag": tag },
+        "tls": { "enabled": true },
+        "auth": { "usersSecret": secret("users"), "acls": true, "superUsers": configs::super_users(standby) },
+        "masterKeys": { "secret": secret("master-keys") },
+        "external": { "enabled": true, "address": kubernetes.address },
+    });
+    for role in Role::BOTH {
+        let config = Value::from_iter(configs::chosen(standby, role).iter());
+        values[role.name()] = json!({ "replicas": kubernetes.count(role), "config": config });
+    }
+    values["controller"]["config"]["admin.listener"] = format!("0.0.0.0:{HTTP_PORT}").into();
+    if let Some(size) = &kubernetes.storage {
+        values["broker"]["storage"] = json!({ "size": size });
+    }
+    if let Some(bucket) = &standby.bucket {
+        values["tiering"] = json!({
+            "url": bucket.url,
+            "endpoint": bucket.endpoint.as_deref().unwrap_or_default(),
+            "region": bucket.region.as_deref().unwrap_or_default(),
+            "credentialsSecret": bucket.credentials.as_ref().map(|_| secret("store")).unwrap_or_default(),
+            "caSecret": bucket.ca.as_ref().map(|_| secret("store-ca")).unwrap_or_default(),
+            "machineIdentity": bucket.machine_identity,
+            "newTopics": true,
+        });
+    }
+    values
+}

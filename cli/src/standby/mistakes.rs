@@ -1,0 +1,341 @@
+//! PURE: what can be wrong in a standby's file that is valid TOML. The daemons' own code judges the nodes' keys.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use common::config::properties::split_argument;
+use common::config::{
+    BrokerConfig, ConfigError, ControllerConfig, Properties, Review, Warning, remote_store,
+};
+use common::names::is_valid_topic_name;
+
+use super::configs::{self, MIN_IN_SYNC, OF_MACHINE, PACKAGE, REPLICAS, SHARED, SUPER_USERS, VOTERS};
+use super::file::{Bucket, Grant, Kubernetes, Machines, Standby};
+use super::folder::TRIAL_SUFFIX;
+use super::nodes::{self, Node, Role};
+use crate::toml_file::{Mistake, config_text};
+
+/// The chart allows no longer name for a release.
+const LONGEST_NAME: usize = 40;
+const MOST_CONTROLLERS: usize = 9;
+/// The next broker would have the id of the first controller.
+const MOST_BROKERS: usize = 100;
+/// The certificates, the client file and the other nodes rely on these keys.
+const DERIVED: [&str; 14] = [
+    "node.id",
+    "broker.id",
+    VOTERS,
+    "listeners",
+    "advertised.listeners",
+    "quorum.listener",
+    "listener.security.protocol.map",
+    "inter.broker.listener.name",
+    "authorizer.class.name",
+    "secret.keys.file",
+    "ssl.keystore.location",
+    "ssl.truststore.location",
+    "quorum.ssl.keystore.location",
+    "quorum.ssl.truststore.location",
+];
+/// A broker's key, and the key of `[bucket]` that gives it.
+const OF_BUCKET: [(&str, &str); 7] = [
+    (remote_store::URL, "url"),
+    (remote_store::ENDPOINT, "endpoint"),
+    (remote_store::REGION, "region"),
+    (remote_store::TRUSTSTORE, "ca"),
+    (remote_store::KEY_ID, "credentials"),
+    (remote_store::SECRET_KEY, "credentials"),
+    (remote_store::MACHINE_IDENTITY, "machine_identity"),
+];
+
+pub fn check(standby: &Standby) -> Result<(), Mistake> {
+    let name = &standby.name;
+    let is_name = is_label(name) && name.len() <= LONGEST_NAME && name.starts_with(char::is_alphabetic);
+    require(
+        is_name,
+        &["name"],
+        "the name must begin with a letter, and have at most 40 small letters, digits and hyphens",
+    )?;
+    require(
+        !name.ends_with(TRIAL_SUFFIX),
+        &["name"],
+        "only the trial of `kagami standby up` has a name that ends in -trial",
+    )?;
+    match (&standby.nodes, &standby.kubernetes) {
+        (Some(machines), None) => check_machines(machines).map_err(|mistake| mistake.within("nodes"))?,
+        (None, Some(pods)) => check_kubernetes(pods).map_err(|mistake| mistake.within("kubernetes"))?,
+        _ => {
+            return Err(Mistake::at(
+                &["kubernetes"],
+                "the file needs either [nodes] or [kubernetes], but not both",
+            ));
+        }
+    }
+    check_source(standby).map_err(|mistake| mistake.within("source"))?;
+    standby.bucket.iter().try_for_each(check_bucket).map_err(|mistake| mistake.within("bucket"))?;
+    check_mirrors(standby).map_err(|mistake| mistake.within("mirrors"))?;
+    let nodes = nodes::of(standby);
+    // The brokers come first, because the keys that all nodes share stand in their table.
+    for role in [Role::Broker, Role::Controller] {
+        check_own_keys(standby, role).map_err(|mistake| mistake.within(role.name()))?;
+        nodes
+            .iter()
+            .find(|node| node.role == role)
+            .map_or(Ok(()), |node| check_node(standby, &nodes, node))?;
+    }
+    Ok(())
+}
+
+fn require(holds: bool, place: &[&str], why: &str) -> Result<(), Mistake> {
+    if holds { Ok(()) } else { Err(Mistake::at(place, why)) }
+}
+
+fn is_label(text: &str) -> bool {
+    let is_plain = text.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
+    is_plain && (1..=63).contains(&text.len()) && text.trim_matches('-') == text
+}
+
+fn is_host(host: &str) -> bool {
+    if let Ok(address) = host.parse::<IpAddr>() {
+        return !address.is_unspecified();
+    }
+    let ends_in_word = host.rsplit('.').next().is_some_and(|last| last.contains(char::is_alphabetic));
+    ends_in_word && host.len() <= 253 && host.to_ascii_lowercase().split('.').all(is_label)
+}
+
+fn check_counts(controllers: usize, brokers: usize) -> Result<(), Mistake> {
+    let is_quorum = controllers % 2 == 1 && controllers <= MOST_CONTROLLERS;
+    require(is_quorum, &["controllers"], "a standby has 1, 3, 5, 7 or 9 controllers")?;
+    require((1..=MOST_BROKERS).contains(&brokers), &["brokers"], "a standby has 1 to 100 brokers")
+}
+
+fn check_machines(machines: &Machines) -> Result<(), Mistake> {
+    check_counts(machines.controllers.len(), machines.brokers.len())?;
+    for role in Role::BOTH {
+        let (key, mut seen) = (format!("{}s", role.name()), BTreeSet::new());
+        for host in machines.hosts(role) {
+            let why = format!(
+                "{host:?} is not the host name or the IP address of a machine. Give it without a port"
+            );
+            require(is_host(host), &[&key], &why)?;
+            let why = format!("two {key} would need the same ports of {host}. Give each its own machine");
+            require(seen.insert(host.to_ascii_lowercase()), &[&key], &why)?;
+        }
+    }
+    Ok(())
+}
+
+fn check_kubernetes(kubernetes: &Kubernetes) -> Result<(), Mistake> {
+    let Kubernetes { namespace, image, address, controllers, brokers, storage } = kubernetes;
+    check_counts(*controllers, *brokers)?;
+    require(is_label(namespace), &["namespace"], "a namespace has small letters, digits and hyphens")?;
+    let is_image = !image.is_empty()
+        && image.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-/:".contains(&byte));
+    require(is_image, &["image"], "give the image as REPOSITORY or REPOSITORY:TAG")?;
+    let has_address = |id| kubernetes.address_of(id).is_some_and(|at| is_host(&at.host) && at.port != 0);
+    require(
+        address.contains("{id}") && (1..=*brokers).all(has_address),
+        &["address"],
+        "each broker needs its own address. Give HOST:PORT with {id} in it, as in berlin-{id}.example.com:9094",
+    )?;
+    let is_size = |size: &str| {
+        let number = size.strip_suffix('i').unwrap_or(size).strip_suffix(['M', 'G', 'T', 'P']);
+        number.is_some_and(|number| number.parse::<f64>().is_ok())
+    };
+    require(
+        storage.as_deref().is_none_or(is_size),
+        &["storage"],
+        "give a size with a unit of Kubernetes, such as 500Gi",
+    )
+}
+
+fn check_source(standby: &Standby) -> Result<(), Mistake> {
+    let source = &standby.source;
+    let is_name = is_valid_topic_name(&source.name) && source.name.starts_with(char::is_alphanumeric);
+    require(is_name, &["name"], "the source's name is for --cluster. Use letters, digits and . _ -")?;
+    let is_other = source.name != standby.name && !source.name.ends_with(TRIAL_SUFFIX);
+    require(
+        is_other,
+        &["name"],
+        "the source needs another name than the standby, and one that does not end in -trial",
+    )?;
+    require(
+        source.admin.file_name().is_some(),
+        &["admin"],
+        "give the path of the client file of Kafka's administrator",
+    )?;
+    if let Some(list) = &source.bootstrap {
+        crate::target::parse(list, "bootstrap", false).map_err(|why| Mistake::at(&["bootstrap"], why))?;
+    }
+    // An ACL for User:* would give the mirror's permissions to everybody.
+    let is_user = |user: &str| !["", "*"].contains(&user.trim()) && !user.contains(char::is_control);
+    require(source.user.as_deref().is_none_or(is_user), &["user"], "give the name of one user")?;
+    let has_failback = source.allow.contains(&Grant::Failback) || !source.allow.contains(&Grant::Padding);
+    require(has_failback, &["allow"], "only a failback uses \"padding\". Allow \"failback\" too, or neither")
+}
+
+fn check_bucket(bucket: &Bucket) -> Result<(), Mistake> {
+    require(!bucket.url.trim().is_empty(), &["url"], "give the bucket as s3://BUCKET/PREFIX")?;
+    require(
+        bucket.credentials.is_some() != bucket.machine_identity,
+        &["machine_identity"],
+        "the brokers need one way to authenticate at the bucket. Give either credentials = \"FILE\" or \
+         machine_identity = true",
+    )?;
+    let is_plain = bucket.endpoint.as_ref().is_some_and(|endpoint| endpoint.starts_with("http://"));
+    require(
+        !is_plain || bucket.ca.is_none(),
+        &["ca"],
+        "http:// uses no TLS, and so no CA. Write https:// in the endpoint",
+    )
+}
+
+fn check_mirrors(standby: &Standby) -> Result<(), Mistake> {
+    require(!standby.mirrors.is_empty(), &[], "the file names no mirror. Add a table such as [mirrors.dr]")?;
+    let source = &standby.source.name;
+    for (name, entry) in &standby.mirrors {
+        require(is_valid_topic_name(name), &[name], "a mirror's name has letters, digits and . _ -")?;
+        let why = format!(
+            "the source of this standby is called {source}. For other sources, use `kagami mirror apply`"
+        );
+        require(entry.source == *source, &[name, "source"], &why)?;
+        entry.check().map_err(|mistake| mistake.within(name))?;
+    }
+    Ok(())
+}
+
+fn check_own_keys(standby: &Standby, role: Role) -> Result<(), Mistake> {
+    for (key, value) in standby.own_keys(role) {
+        let key = key.as_str();
+        require(is_valid_topic_name(key), &[key], "a key has only letters, digits and . _ -")?;
+        let line = format!("{key}={}", config_text(key, value)?);
+        let why = if let Some((_, other)) = OF_BUCKET.iter().find(|(own, _)| *own == key) {
+            format!("{key} comes from `{other}` in [bucket]")
+        } else if split_argument(&line).is_err() {
+            "this file must hold no secret. Add the key to the rendered files instead".to_owned()
+        } else if DERIVED.contains(&key) {
+            format!("`kagami standby render` sets {key} itself. For another value, edit the rendered files")
+        } else if role == Role::Controller && SHARED.contains(&key) {
+            format!(
+                "all nodes need the same {key}. Put it into [broker], from where the controllers get it too"
+            )
+        } else if standby.kubernetes.is_some() && (OF_MACHINE.contains(&key) || key == "broker.rack") {
+            format!("on Kubernetes, {key} comes from the chart's values")
+        } else if key == SUPER_USERS && !value.is_str() {
+            "give the further super users as a text, such as \"User:anna;User:ben\"".to_owned()
+        } else {
+            continue;
+        };
+        return Err(Mistake::at(&[key], why));
+    }
+    Ok(())
+}
+
+fn check_node(standby: &Standby, nodes: &[Node], node: &Node) -> Result<(), Mistake> {
+    let (mut keys, table) = (configs::of_node(standby, nodes, node, &PACKAGE), node.role.name());
+    if node.role == Role::Broker && standby.bucket.is_some() {
+        // The credentials stand in another file, which only `render` and `up` read.
+        keys.set(remote_store::MACHINE_IDENTITY, "true");
+    }
+    let warnings = as_daemon(&keys, node.role).map_err(|error| {
+        match OF_BUCKET.iter().find(|(key, _)| *key == error.key()) {
+            Some((_, key)) => Mistake::at(&["bucket", key], &error),
+            None => Mistake::at(&[table, error.key()], &error),
+        }
+    })?;
+    for warning in warnings {
+        if let Warning::UnknownKey { key, nearest, .. } = warning {
+            return Err(Mistake::at(&[table, &key], ConfigError::Unknown { key: key.clone(), nearest }));
+        }
+    }
+    let number = |key| keys.get(key).and_then(|text| text.trim().parse::<usize>().ok());
+    let brokers = nodes.iter().filter(|node| node.role == Role::Broker).count();
+    require(
+        number(REPLICAS) <= Some(brokers),
+        &[table, REPLICAS],
+        "a topic cannot have more replicas than there are brokers",
+    )?;
+    let why = format!("{MIN_IN_SYNC} would be above {REPLICAS}, so no write with acks=all could succeed");
+    require(number(MIN_IN_SYNC) <= number(REPLICAS), &[table, MIN_IN_SYNC], &why)?;
+    let has_scram = keys.get("sasl.enabled.mechanisms").is_some_and(|list| list.contains("SCRAM-SHA-512"));
+    require(
+        has_scram,
+        &[table, "sasl.enabled.mechanisms"],
+        "keep SCRAM-SHA-512, which the standby's administrator uses",
+    )
+}
+
+fn as_daemon(keys: &Properties, role: Role) -> Result<Vec<Warning>, ConfigError> {
+    let (warnings, review) = match role {
+        Role::Controller => (ControllerConfig::from_properties(keys)?.1, Review::of_controller(keys)),
+        Role::Broker => (BrokerConfig::from_properties(keys)?.1, Review::of_broker(keys)),
+    };
+    review.problems.into_iter().next().map_or(Ok(warnings), Err)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NODES: &str =
+        "[nodes]\ncontrollers = ['c1', 'c2', 'c3']\nbrokers = ['b1', '192.0.2.2', '2001:db8::3']";
+    const REST: &str = "[source]\nname = 'paris'\nadmin = 'a.properties'\nallow = ['copy']\n\
+        [bucket]\nurl = 's3://backup/berlin'\ncredentials = 'store.properties'\n\
+        [mirrors.dr]\nsource = 'paris'\ntopics = ['orders.*']\n[broker]\n#";
+
+    #[test]
+    fn a_mistake_is_told_with_its_line_and_without_a_secret() {
+        let good = format!("name = 'berlin'\n{NODES}\n{REST}");
+        assert_eq!(Standby::parse(&good).err(), None);
+        let pods = "[kubernetes]\nnamespace = 'kafka'\nimage = 'kagami'\naddress = 'berlin:9094'";
+        for (old, new, line, says) in [
+            ("'berlin'", "'../berlin'", 1, "small letters"),
+            ("'berlin'", "'berlin-trial'", 1, "only the trial"),
+            (NODES, "", 1, "either [nodes] or [kubernetes]"),
+            (NODES, pods, 5, "with {id} in it"),
+            (", 'c3'", "", 3, "1, 3, 5"),
+            ("'c3'", "'C1'", 3, "its own machine"),
+            ("'b1'", "'b1:9092'", 4, "without a port"),
+            ("'b1'", "'-b1'", 4, "not the host name"),
+            ("'b1'", "'0.0.0.0'", 4, "not the host name"),
+            ("'paris'", "'berlin'", 6, "another name"),
+            ("allow =", "password = 'hunter2'\nallow =", 8, "unknown field `password`"),
+            ("allow =", "user = '*'\nallow =", 8, "one user"),
+            ("'copy'", "'all'", 8, "`fence`"),
+            ("'copy'", "'padding'", 8, "only a failback"),
+            ("credentials = 'store.properties'", "", 9, "one way to authenticate"),
+            ("s3://", "", 10, "s3://BUCKET/PREFIX"),
+            ("url =", "endpoint = 'https://me:hunter2@store'\nurl =", 10, "no user name"),
+            ("source = 'paris'", "source = 'rome'", 13, "is called paris"),
+            ("orders.*", "(", 14, "regular expression"),
+            ("[broker]", "[mirrors.dr.config]\n'request.timeout' = 1", 16, "request.timeout.ms"),
+            ("#", "'num.partitons' = 3", 16, "did you mean num.partitions"),
+            ("#", "'num.partitions' = 0", 16, "Invalid value 0"),
+            ("#", "num.partitions = 3", 16, "in quotes"),
+            ("#", "'ssl.key.password' = 'hunter2'", 16, "no secret"),
+            ("#", "'remote.log.store.url' = 's3://other'", 16, "[bucket]"),
+            ("#", "'node.id' = 7", 16, "itself"),
+            ("#", "'min.insync.replicas' = 4", 16, "acks=all"),
+            ("#", "'sasl.enabled.mechanisms' = 'SCRAM-SHA-256'", 16, "keep SCRAM-SHA-512"),
+            ("#", "[controller]\n'super.users' = 'User:anna'", 17, "into [broker]"),
+        ] {
+            let said = Standby::parse(&good.replacen(old, new, 1)).err().unwrap_or_default();
+            assert!(said.starts_with(&format!("line {line}: ")) && said.contains(says), "{new}: {said}");
+            assert!(!said.contains("hunter2"), "{said}");
+        }
+    }
+
+    #[test]
+    fn all_nodes_get_the_shared_keys_and_keep_their_own_super_users() {
+        let own = "'super.users' = 'User:anna'\n'allow.everyone.if.no.acl.found' = true";
+        let standby = Standby::parse(&format!("name = 'berlin'\n{NODES}\n{REST}\n{own}")).unwrap();
+        let nodes = nodes::of(&standby);
+        assert_eq!(nodes.len(), 6);
+        for node in &nodes {
+            let keys = configs::of_node(&standby, &nodes, node, &PACKAGE);
+            let users = "User:kagami-admin;User:anna;User:CN=broker-1;User:CN=broker-2;User:CN=broker-3";
+            assert_eq!(keys.get(SUPER_USERS), Some(users));
+            assert_eq!(keys.get("allow.everyone.if.no.acl.found"), Some("true"));
+        }
+    }
+}
