@@ -31,6 +31,7 @@ mod replication;
 mod security;
 mod settings;
 mod share_delivery;
+mod standby_file;
 mod start_point;
 mod storage;
 mod structure;
