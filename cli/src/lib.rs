@@ -58,6 +58,7 @@ mod runbook;
 mod session;
 mod site;
 mod stakes;
+mod standby;
 mod status;
 mod storage;
 mod target;
@@ -72,6 +73,7 @@ use common::words;
 use kagami_report::status::verdict;
 
 use crate::failure::Failure;
+pub use crate::standby::check_standby_file;
 
 #[derive(Parser)]
 #[command(
@@ -98,6 +100,13 @@ enum Command {
     Status(status::StatusCommand),
     /// Serve the status as a web page, with a button for the failover.
     Console(console::ConsoleCommand),
+    /// Set up a secured standby for Apache Kafka from one file.
+    #[command(subcommand)]
+    #[command(after_help = examples!(
+        "kagami standby init berlin.toml --source kafka-admin.properties",
+        "kagami standby up berlin.toml",
+    ))]
+    Standby(standby::StandbyCommand),
     /// Format log directories, and make cluster ids.
     #[command(subcommand)]
     #[command(after_help = examples!("kagami storage random-uuid", "kagami storage format --help"))]
@@ -255,6 +264,7 @@ fn run(command: Command) -> Result<(), Failure> {
         match command {
             Command::Status(command) => status::run(command).await,
             Command::Console(command) => Box::pin(console::run(command)).await,
+            Command::Standby(command) => standby::run(command).await,
             Command::Storage(command) => storage::run(command).await,
             Command::Mirror(command) => mirror::run(command).await,
             Command::Verify(command) => verify::run(command).await,

@@ -69,7 +69,7 @@ pub struct Source {
 }
 
 /// What `connect` may permit the mirror's user at Kafka.
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, PartialOrd, Ord)]
 #[serde(rename_all = "lowercase")]
 pub enum Grant {
     Copy,

@@ -1,10 +1,20 @@
 //! `kagami standby`: from one file to a secured standby for Apache Kafka.
 
+mod changes;
+mod configs;
 mod connect;
 mod file;
 mod folder;
+mod helm;
 mod init;
 mod kafka;
+mod keys;
+mod machines;
+mod mistakes;
+mod nodes;
+mod processes;
+mod render;
+mod up;
 
 use clap::Subcommand;
 
@@ -14,6 +24,10 @@ use crate::failure::Failure;
 pub enum StandbyCommand {
     /// Look at Kafka, and write the file that describes a standby for it. Kafka is only read.
     Init(init::InitArguments),
+    /// Write the keys and a folder for each node, or the values and Secrets for Helm. A second run keeps the keys.
+    Render(render::RenderArguments),
+    /// Run the standby's nodes on this machine, as the separate cluster NAME-trial.
+    Up(up::UpArguments),
     /// Create the mirror's user and ACLs at Kafka, and the users and mirrors at the standby. Safe to repeat.
     Connect(connect::ConnectArguments),
 }
@@ -21,6 +35,13 @@ pub enum StandbyCommand {
 pub async fn run(command: StandbyCommand) -> Result<(), Failure> {
     match command {
         StandbyCommand::Init(arguments) => Box::pin(init::run(arguments)).await,
+        StandbyCommand::Render(arguments) => render::run(&arguments),
+        StandbyCommand::Up(arguments) => Box::pin(up::run(arguments)).await,
         StandbyCommand::Connect(arguments) => Box::pin(connect::run(arguments)).await,
     }
+}
+
+/// For the fuzzer. An error begins with its line.
+pub fn check_standby_file(text: &str) -> Result<(), String> {
+    file::Standby::parse(text).map(drop)
 }

@@ -27,6 +27,10 @@ pub struct FirstUsers {
 }
 
 impl FirstUsers {
+    pub fn in_file(path: PathBuf) -> FirstUsers {
+        FirstUsers { add_scram: Vec::new(), add_scram_file: Some(path) }
+    }
+
     /// Returns a line for the operator, if there are any users.
     pub fn store(
         &self,

@@ -29,6 +29,7 @@ mod request;
 mod response;
 mod restore_point;
 mod share_records;
+mod standby_file;
 mod tier_proposal;
 mod tls_store;
 mod transaction_state;
@@ -46,6 +47,7 @@ pub struct TargetEntry {
 pub const TARGETS: &[TargetEntry] = &[
     TargetEntry { name: "log", make: || Box::new(log::Logs::new()) },
     TargetEntry { name: "properties", make: || Box::new(properties::PropertyFiles) },
+    TargetEntry { name: "standby-file", make: || Box::new(standby_file::StandbyFiles) },
     TargetEntry { name: "record-batch", make: || Box::new(record_batch::RecordBatches::new()) },
     TargetEntry { name: "index", make: || Box::new(index::Indexes::new()) },
     TargetEntry { name: "checkpoint", make: || Box::new(checkpoint::Checkpoints::new()) },
