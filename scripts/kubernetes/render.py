@@ -137,6 +137,17 @@ class Secrets:
         }[name]
 
 
+class RenderedSecrets:
+    """The Secrets that `kagami standby render` has written."""
+
+    def __init__(self, file: Path) -> None:
+        items = json.loads(file.read_text())["items"]
+        self.by_name: dict[str, dict[str, str]] = {item["metadata"]["name"]: item["stringData"] for item in items}
+
+    def files(self, name: str, _node: str) -> dict[str, str]:
+        return self.by_name[name]
+
+
 class Pod:
     """A pod of a StatefulSet, with its mounts below the folder `root`."""
 
@@ -377,6 +388,32 @@ def check_rebuild() -> None:
         require(f"cannot connect to {address}" in errors, f"the rebuild has not tried the store:\n{errors}")
 
 
+def check_standby() -> None:
+    """The manual's standby gets as far as its store, which is a closed port of this process."""
+    manual = (TREE / "docs/reference/standby-file.md").read_text()
+    whole, kubernetes = re.findall(r"```toml\n(.*?)```", manual, re.DOTALL)
+    with socket.socket() as closed, tempfile.TemporaryDirectory() as name:
+        closed.bind(("127.0.0.1", 0))
+        folder, endpoint = Path(name), f"https://127.0.0.1:{closed.getsockname()[1]}"
+        text = re.sub(r"\[nodes\]\n(.+\n)+", kubernetes, whole)
+        (folder / "berlin.toml").write_text(text.replace("[bucket]", f"[bucket]\nendpoint='{endpoint}'\nca='ca.pem'"))
+        (folder / "store.properties").write_text(Secrets(folder, "").files("store", "")["store.properties"])
+        run("env", f"KAGAMI_CLUSTERS={folder}", "kagami", "standby", "render", folder / "berlin.toml")
+        objects = parse(render(folder / "berlin/helm/values.yaml", "--namespace=kafka"))
+        secrets = RenderedSecrets(folder / "berlin/helm/secrets.yaml")
+        manifests = json.dumps(list(objects.values()))
+        unused = [secret for secret in secrets.by_name if f'"{secret}"' not in manifests]
+        require(not unused, f"the chart does not use the standby's Secrets {unused}")
+        Pod(folder / "101", objects, secrets, "controller", 101).check()
+        broker = Pod(folder / "3", objects, secrets, "broker", 3)
+        broker.run(broker.spec["initContainers"][0])
+        result = attempt(*broker.command(broker.spec["containers"][0]), "--check")
+        output = result.stdout + result.stderr
+        has_tried = f"berlin at {endpoint}" in output and "store is unavailable" in output
+        require(has_tried and "WARN" not in output, f"the standby's broker has a problem beside its store:\n{output}")
+    print("the chart and the programs accept a rendered standby")
+
+
 def check_released_values() -> None:
     """A release's defaults name each of its values, and the schema refuses a value that it no longer knows."""
     examples = [file for file in sorted(TREE.glob("tests/releases/*/chart/*.yaml")) if file.name != "values.yaml"]
@@ -422,6 +459,7 @@ def main():
     check_placement()
     check_tiering()
     check_rebuild()
+    check_standby()
     check_released_values()
     check_refusals()
     print(f"the chart refuses {len(REFUSED)} wrong settings")
