@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# image.sh REPOSITORY [PROGRAMS]: builds the programs, the package, and the container image REPOSITORY:VERSION.
+# image.sh REPOSITORY [PROGRAMS]: builds the container image REPOSITORY:VERSION from source.
 #   REPOSITORY   where you will push the image, such as registry.example.org/kagami
-#   PROGRAMS     a folder with the four programs, if they are built already
-# Needs all that package.sh and kerberos.sh need, and podman, docker or buildah. KAGAMI_BUILDER chooses among these.
+#   PROGRAMS     a folder with the four programs, if they are built already. This needs all that package.sh needs.
+# Needs podman, docker or buildah. KAGAMI_BUILDER chooses among these.
 set -euo pipefail
 tree=$(cd -- "$(dirname -- "${BASH_SOURCE[0]}")/.." && pwd -P)
 if [ $# -lt 1 ] || [ $# -gt 2 ] || [[ $1 == -* || ${1##*/} == *:* ]]; then
@@ -12,17 +12,16 @@ fi
 builder=${KAGAMI_BUILDER:-$(command -v podman || command -v docker || command -v buildah || true)}
 [ -n "$builder" ] || { echo "image.sh: install podman, docker or buildah" >&2; exit 1; }
 
-programs=${2:-${CARGO_TARGET_DIR:-$tree/target}/dist}
+arguments=(--file "$tree/Containerfile")
 if [ $# = 1 ]; then
-    cargo build --profile dist --locked --manifest-path "$tree/Cargo.toml"
-    "$tree/scripts/kerberos.sh" "$programs"
+    image=$1:$(sed -n 's/^version = "\(.*\)"$/\1/p' "$tree/Cargo.toml")
+else
+    # A new folder, because the Containerfile installs every package that it finds.
+    package=$(mktemp -d)
+    trap 'rm -rf "$package"' EXIT
+    "$tree/scripts/package.sh" --fast "$2" "$package" >/dev/null
+    arguments+=(--build-context "package=$package")
+    image=$1:$("$2/kagami" --version | cut -d ' ' -f 2)
 fi
-
-# A new folder, because the Containerfile installs every package that it finds.
-context=$(mktemp -d)
-trap 'rm -rf "$context"' EXIT
-"$tree/scripts/package.sh" --fast "$programs" "$context" >/dev/null
-rm "$context"/*.tar.gz
-image=$1:$("$programs/kagami" --version | cut -d ' ' -f 2)
-"$builder" build --file "$tree/scripts/package/Containerfile" --tag "$image" "$context"
+"$builder" build "${arguments[@]}" --tag "$image" "$tree"
 echo "Built $image. To push it, run: ${builder##*/} push $image"

@@ -14,7 +14,7 @@ from network import PodNetwork, port_number
 from volumes import secret_values
 from waiting import expect
 
-# As in scripts/package/Containerfile.
+# As in the Containerfile.
 IMAGE_USER = 9092
 IMAGE_ENVIRONMENT = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/var/lib/kagami"}
 

@@ -1,0 +1,30 @@
+# Builds Kagami from source: docker build --file Containerfile --tag kagami .
+FROM docker.io/library/rust:1.95-slim-bookworm AS build
+RUN apt-get update \
+    && apt-get install -y --no-install-recommends dpkg-dev libclang-dev libkrb5-dev python3
+WORKDIR /source
+COPY . .
+RUN cargo build --profile dist --locked \
+    && scripts/kerberos.sh target/dist \
+    && scripts/package.sh --fast target/dist /package \
+    && rm -rf target
+
+# `--build-context package=FOLDER` replaces this stage by a folder with one finished package.
+FROM scratch AS package
+COPY --from=build /package/kagami_*.deb /
+
+FROM docker.io/library/debian:12-slim
+COPY --from=package /kagami_*.deb /tmp/
+# A fixed user id keeps the volumes readable for the next image. The platform may choose any other id, so everybody can
+# read the shipped configs, which hold no secret, and create data directories.
+RUN groupadd --gid 9092 kagami \
+    && useradd --uid 9092 --gid 9092 --home-dir /var/lib/kagami --shell /usr/sbin/nologin kagami \
+    && apt-get update \
+    && apt-get install -y --no-install-recommends ca-certificates /tmp/kagami_*.deb \
+    && chmod 644 /etc/kagami/*.properties \
+    && chmod 1777 /var/lib/kagami /var/lib/kagami/salvage /var/backups/kagami \
+    && rm -rf /tmp/kagami_*.deb /var/lib/apt/lists/*
+USER 9092:9092
+VOLUME /var/lib/kagami
+EXPOSE 9092 9093 9094 9492 9493
+CMD ["kagami-broker", "--config", "/etc/kagami/broker.properties"]
