@@ -1,17 +1,21 @@
 #!/usr/bin/env bash
-# check.sh [PROGRAMS]: makes the package, and tries it in a fresh Debian 12.
-# It also builds the Containerfile on that Debian, and runs a cluster in the image.
+# check.sh [PROGRAMS]: makes a release, and tries its package in a fresh Debian 12.
+# It also builds the Containerfile on that Debian, and tries the image and the compose file.
 # PROGRAMS is the folder of the built programs (default: target/release).
-# Needs root, debootstrap, buildah, lintian, systemd-analyze and micromamba.
+# Needs root, micromamba, and what scripts/setup.sh installs.
 # The packages come from the mirror that apt uses.
 set -euo pipefail
 here=$(cd -- "$(dirname -- "${BASH_SOURCE[0]}")" && pwd -P)
 programs=$(realpath "${1:-$here/../../target/release}")
-# The caller installs MinIO, so that its cache gets no files of root.
+# The caller installs the tools, so that its cache gets no files of root.
 KAGAMI_CHECK_MINIO=${KAGAMI_CHECK_MINIO:-$("$here/../minio.sh")}
-export KAGAMI_CHECK_MINIO
+ENGINE_COMPOSE=${ENGINE_COMPOSE:-$("$here/../conda-tools.sh" compose docker-compose=5.5.1)/docker-compose}
+ENGINE_KAFKA=${ENGINE_KAFKA:-$("$here/../kafka/fetch.sh" kafka)}
+command -v helm >/dev/null || PATH=$PATH:$("$here/../kubernetes/tools.sh")
+export KAGAMI_CHECK_MINIO ENGINE_COMPOSE ENGINE_KAFKA
 [ "$(id -u)" = 0 ] ||
-  exec sudo env PATH="$PATH:/usr/sbin" HOME="$HOME" KAGAMI_CHECK_MINIO="$KAGAMI_CHECK_MINIO" "$here/check.sh" "$programs"
+  exec sudo env PATH="$PATH:/usr/sbin" HOME="$HOME" KAGAMI_CHECK_MINIO="$KAGAMI_CHECK_MINIO" \
+    ENGINE_COMPOSE="$ENGINE_COMPOSE" ENGINE_KAFKA="$ENGINE_KAFKA" "$here/check.sh" "$programs"
 
 # All files, mounts and processes exist only in new namespaces. The kernel removes them when this script ends.
 if [ -z "${KAGAMI_CHECK_DIRECTORY:-}" ]; then
@@ -32,8 +36,16 @@ eval "$(apt-config shell http_proxy Acquire::http::Proxy)"
 http_proxy=${http_proxy:-} debootstrap --variant=minbase --include=kcat,libgssapi-krb5-2 bookworm root "$mirror" >debootstrap.log 2>&1 &
 bootstrapping=$!
 
-step "package and archives"
-TMPDIR=$PWD/tmp "$here/../package.sh" --fast "$programs" out
+step "the files of a release"
+[[ $(KAGAMI_TAG=v0.0.0 "$here/../release.sh" --fast "$programs" out 2>&1) == *"the tag is v0.0.0"* && ! -e out ]]
+TMPDIR=$PWD/tmp "$here/../release.sh" --fast "$programs" out
+(cd out && sha256sum --check --quiet SHA256SUMS && [ "$(wc -l <SHA256SUMS)" = 5 ])
+# In the tree, the alerts are a link that leads out of the chart.
+helm template out/*.tgz --set clusterId=q1Sh-9_ISia_zwGINzRvyQ,image.repository=kagami,monitoring.alerts.enabled=true |
+  grep -c 'alert: '
+[ -n "$(helm show readme out/*.tgz)" ]
+# The SBOM has the crates of the daemons and of kagami-kerberos, and not those of the tests.
+jq -e '[.components[].name] | index("openraft") and index("libgssapi") and (index("proptest") | not)' out/*.cdx.json
 for archive in out/*.tar.gz; do tar -xf "$archive" -C tmp; done
 tmp/kagami-*/bin/kagami --version
 nm tmp/kagami-*-symbols/kagami-broker.debug | grep ' main$'
@@ -49,14 +61,29 @@ step "the container file"
 builder() { TMPDIR=$PWD/tmp BUILDAH_ISOLATION=chroot buildah --root "$PWD/images" --runroot "$PWD/run" --storage-driver vfs "$@"; }
 base=$(builder from scratch)
 builder copy --quiet "$base" root /
-builder commit --quiet --rm "$base" fresh-debian >/dev/null
-http_proxy=${http_proxy:-} builder build --pull-never --from fresh-debian --file "$here/Containerfile" --tag kagami out \
+builder commit --quiet --rm "$base" docker.io/library/debian:12-slim >/dev/null
+http_proxy=${http_proxy:-} builder build --pull-never --build-context "package=$PWD/out" \
+  --file "$here/../../Containerfile" --tag kagami out \
   >image.log 2>&1 || { tail -n 20 image.log >&2; exit 1; }
 command=$(builder inspect --type image --format '{{range .OCIv1.Config.Cmd}}{{.}} {{end}}' kagami)
-container=$(builder from --pull-never kagami)
-builder copy --quiet "$container" "$here/in-image.sh" /
 export -f builder
-timeout 120 unshare --net bash -ec 'ip link set lo up; builder run "$@"' - "$container" /in-image.sh "$command"
+# The image's own user, a user as OpenShift assigns it, and a user of the host.
+for user in "" 1000680000:0 1000:1000; do
+  container=$(builder from --pull-never kagami)
+  builder copy --quiet "$container" "$here/in-image.sh" /
+  timeout 120 unshare --net bash -ec 'ip link set lo up; builder run "$@"' - ${user:+--user "$user"} \
+    "$container" /in-image.sh "$command" "${user:-9092:9092}"
+  builder rm "$container" >/dev/null
+done
+
+step "docker run, and the compose file"
+mkdir engine
+ln -s "$(builder mount "$(builder from --pull-never kagami)")" engine/root
+ln -s "$here/engine.sh" engine/docker
+cp "$KAGAMI_CHECK_MINIO/minio" engine/root/usr/bin
+ENGINE_STATE=$PWD/engine PATH=$PWD/engine:$PATH timeout --signal KILL 600 \
+  unshare --net --pid --kill-child --mount-proc bash -ec 'docker network; "$0"; exit' "$here/trial.sh" ||
+  { tail -n 15 engine/*.log >&2; exit 1; }
 rm -rf images
 
 # The package before the upgrade has the same programs and a lower version.

@@ -1,9 +1,10 @@
 #!/bin/bash
-# in-image.sh COMMAND: the part of check.sh that runs in the container image, as the image's user.
+# in-image.sh COMMAND USER:GROUP: the part of check.sh that runs in the container image, as that user.
 # COMMAND is the image's default command, which must start a broker.
 set -Eeuo pipefail
 trap 'echo "failed in line $LINENO: $BASH_COMMAND" >&2; tail -n 15 /tmp/*.log >&2' ERR
-[ "$(id -u):$(id -g)" = 9092:9092 ]
+[ "$(id -u):$(id -g)" = "$2" ]
+touch /var/lib/kagami/salvage/writable /var/backups/kagami/writable
 
 id=$(kagami storage random-uuid)
 for daemon in controller broker; do
