@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # run.sh: shellcheck, ruff and mypy for each script of the tree that exempt.txt does not list. That list never grows.
-# scripts/setup.sh installs shellcheck. This script installs ruff and mypy into the user's cache folder.
+# It also runs actionlint on the workflows.
+# scripts/setup.sh installs shellcheck. This script installs the other tools into the user's cache folder.
 set -euo pipefail
 cd "$(dirname -- "${BASH_SOURCE[0]}")/../.."
 
@@ -31,5 +32,7 @@ for file in "${python[@]}"; do
     "$tools/bin/mypy" --cache-dir "$tools/cache" --check-untyped-defs --ignore-missing-imports \
         --follow-imports silent --no-error-summary "$file" || status=1
 done
-echo "checked ${#shell[@]} shell scripts and ${#python[@]} Python scripts"
+workflows=(.github/workflows/*.yml)
+"$(scripts/conda-tools.sh actionlint actionlint=1.7.12)/actionlint" "${workflows[@]}" || status=1
+echo "checked ${#shell[@]} shell scripts, ${#python[@]} Python scripts and ${#workflows[@]} workflows"
 exit $status

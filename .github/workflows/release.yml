@@ -1,0 +1,56 @@
+# docs/development/releasing.md says which parts have never run.
+name: Release
+on:
+  push:
+    tags: ["v*"]
+permissions:
+  contents: read
+
+jobs:
+  check:
+    uses: ./.github/workflows/ci.yml
+    with:
+      scripts: '["run", "release", "slow"]'
+
+  build:
+    strategy:
+      matrix:
+        include:
+          - {architecture: amd64, runner: ubuntu-24.04}
+          - {architecture: arm64, runner: ubuntu-24.04-arm}
+    runs-on: ${{ matrix.runner }}
+    # With the runner's own glibc, the programs would not start on Debian 12 or RHEL 9.
+    container: rust:1.95-bookworm
+    steps:
+      - uses: actions/checkout@v5
+        with: {persist-credentials: false}
+      - uses: mamba-org/setup-micromamba@v2
+      - run: apt-get update && apt-get install -y --no-install-recommends dpkg-dev libclang-dev libkrb5-dev python3
+      - run: scripts/release.sh
+        env:
+          KAGAMI_TAG: ${{ github.ref_name }}
+          KAGAMI_MAINTAINER: ${{ vars.KAGAMI_MAINTAINER }}
+      - uses: actions/upload-artifact@v5
+        with:
+          name: ${{ matrix.architecture }}
+          path: target/package
+          if-no-files-found: error
+
+  draft:
+    needs: [check, build]
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v6
+      - name: Join the files of both architectures
+        run: |
+          for architecture in amd64 arm64; do
+            (cd "$architecture" && sha256sum --check SHA256SUMS)
+            cp "$architecture"/kagami* .
+          done
+          sha256sum kagami* >SHA256SUMS
+      - run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes "See CHANGELOG.md." kagami* SHA256SUMS
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
