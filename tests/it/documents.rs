@@ -46,7 +46,9 @@ fn pages_in(folder: &Path) -> Vec<PathBuf> {
 
 fn all_pages() -> Vec<PathBuf> {
     let mut pages = pages_in(&root().join("docs"));
-    pages.extend(["README.md", "CONTRIBUTING.md", "CHANGELOG.md"].map(|name| root().join(name)));
+    let others =
+        ["README.md", "CONTRIBUTING.md", "CHANGELOG.md", "SECURITY.md", "deploy/helm/kagami/README.md"];
+    pages.extend(others.map(|name| root().join(name)));
     pages
 }
 
