@@ -62,7 +62,6 @@ pub async fn run(kafka: Side) -> Result<()> {
     let (store, mut sites) = (RealStore::start(Product::Minio).await?, Sites::without_clusters()?);
     sites.write_cluster_file(BERLIN, PARIS, &kafka.bootstrap)?;
     let spec = ClusterSpec { brokers: 2, ..standby_spec(&store) }
-        .with("default.replication.factor", "2")
         .with("log.remote.upload.deadline.ms", "1000")
         .with("remote.log.restore.interval.ms", "1000");
     let mut berlin = sites.format(BERLIN, PARIS, spec).await?;
