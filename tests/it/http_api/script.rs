@@ -79,6 +79,6 @@ async fn curl_fails_over_back_and_home_while_the_active_controller_dies_in_each_
 #[test]
 fn the_manual_shows_the_script() -> Result<()> {
     let read = |path| std::fs::read_to_string(root().join(path));
-    ensure!(read("docs/run/failover/automation.md")?.contains(&read(SCRIPT)?), "copy {SCRIPT} into the page");
+    ensure!(read("docs/reference/http-api.md")?.contains(&read(SCRIPT)?), "copy {SCRIPT} into the page");
     Ok(())
 }

@@ -171,7 +171,9 @@ fn release_scenarios() -> Vec<Scenario> {
         "security-users", 480, Shared, security::users::applications_keep_their_passwords_and_quotas, "SCRAM users and quotas of Kafka 4.4 and 3.9: the check fails until the import; after a failover Java clients have their passwords and quotas";
         "security-warnings", 300, Shared, security::early_warnings::status_drill_and_preview_warn_and_the_advice_works, "warnings while Kafka 4.4 still runs: no permission for a fence, a pattern that is too wide, other SCRAM iterations";
         "security-page", 300, Shared, security::page::run, "the commands of docs/run/security/secure.md: an open cluster is secured, and stolen keys are replaced";
-        "standby-page", 600, Shared, manual::standby::run, "the commands of docs/run/standby.md: six nodes copy a secured Kafka 4.4, take over, and hand back";
+        "standby-page", 600, Whole, manual::standby::from_one_file, "the commands of docs/run/standby.md: from one file, six nodes copy a secured Kafka 4.4 to MinIO, take over, and hand back";
+        "standby-by-hand", 600, Shared, manual::standby::by_hand, "the commands of docs/reference/standby-by-hand.md: the same standby without `kagami standby`";
+        "automation-page", 600, Shared, manual::standby::over_http, "the commands of docs/run/failover/automation.md: curl copies a secured Kafka 4.4, fails over, and goes home";
         "mirrormaker-page", 600, Shared, manual::mirrormaker::run, "the commands of docs/run/mirror/from-mirrormaker.md: MirrorMaker 2 copies no fence, and outlasts a switchover and a failback";
         "security-sasl", 480, Shared, security::sasl::run, "five stock clients and Kafka's tools log in with each mechanism";
         "security-sasl-kafka", 300, Shared, security::sasl::beside_kafka, "Kafka 4.4 and Kagami answer the same scripted logins";

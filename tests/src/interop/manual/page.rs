@@ -3,8 +3,10 @@
 //! | block | what the test does |
 //! | --- | --- |
 //! | `sh` | runs it |
-//! | `text` | expects its lines, in their order, in the output of the `sh` block before it |
+//! | `text`, `toml` | expects its lines, in their order, in the output of the commands before it |
 //! | `console` | runs the line `<!-- instead: COMMAND -->` above it, because the block is for another machine |
+//!
+//! A line `<!-- test: COMMAND -->` in the prose runs too. It causes an event of the story, or checks a claim.
 //!
 //! With `KAGAMI_REWRITE_DOCS=1`, a `text` block that no longer fits gets the whole output. Then delete the lines that
 //! not every run prints.
@@ -61,16 +63,23 @@ impl Page {
         let mut script = String::new();
         // For each piece of the script, the part that shows its output.
         let mut shown: Vec<Option<usize>> = Vec::new();
-        for index in (1..parts.len()).step_by(2) {
-            let commands = match parts[index].split_once('\n') {
+        for (index, part) in parts.iter().enumerate() {
+            if index % 2 == 0 {
+                for command in part.lines().filter_map(|line| comment(line, "test")) {
+                    script += &format!("{command}\necho {END_OF_BLOCK}");
+                    shown.push(None);
+                }
+                continue;
+            }
+            let commands = match part.split_once('\n') {
                 Some(("sh", commands)) => commands,
                 Some(("console", _)) => stand_in(&parts[index - 1])?,
-                Some(("text", _)) => {
+                Some(("text" | "toml", _)) => {
                     let earlier = shown.last_mut().context("output without a command")?.replace(index);
-                    ensure!(earlier.is_none(), "two outputs of one block: {}", parts[index]);
+                    ensure!(earlier.is_none(), "two outputs of one block: {part}");
                     continue;
                 }
-                _ => bail!("a block that is not sh, text or console: {}", parts[index]),
+                _ => bail!("a block that is not sh, text, toml or console: {part}"),
             };
             script += &format!("{commands}\necho {END_OF_BLOCK}");
             shown.push(None);
@@ -86,7 +95,7 @@ impl Page {
             if let Some(line) = first_missing(&parts[index], output, &varies) {
                 let may_rewrite = std::env::var_os(REWRITE).is_some();
                 ensure!(may_rewrite, "the page shows {line:?}, but the output is (see {REWRITE}):\n{output}");
-                parts[index] = format!("text\n{output}");
+                parts[index] = format!("{}\n{output}", parts[index].lines().next().unwrap_or_default());
                 is_rewritten = true;
             }
         }
@@ -115,8 +124,12 @@ impl Page {
 }
 
 fn stand_in(prose: &str) -> Result<&str> {
-    let comment = prose.trim_end().lines().last().and_then(|line| line.strip_prefix("<!-- instead: "));
-    comment.and_then(|rest| rest.strip_suffix(" -->")).context("nothing runs instead of a console block")
+    let command = prose.trim_end().lines().last().and_then(|line| comment(line, "instead"));
+    command.context("nothing runs instead of a console block")
+}
+
+fn comment<'a>(line: &'a str, kind: &str) -> Option<&'a str> {
+    line.strip_prefix(&format!("<!-- {kind}: "))?.strip_suffix(" -->")
 }
 
 fn first_missing<'a>(block: &'a str, output: &str, varies: &Regex) -> Option<&'a str> {

@@ -1,0 +1,52 @@
+# shellcheck shell=bash
+# The standby's machines and its bucket.
+
+export KAGAMI_CLUSTERS=$PWD/.config/kagami MACHINES=$PWD
+printf 'remote.log.store.%s\n' "access.key.id=$STORE_KEY_ID" "secret.access.key=$STORE_SECRET" >store.properties
+
+# By default, a restore point takes five minutes.
+hasten_backup() {
+    [ ! -f "$1/broker.properties" ] ||
+        printf '%s\n' log.remote.upload.deadline.ms=5000 remote.log.restore.{interval.ms=5000,window.ms=3600000} \
+            >>"$1/broker.properties"
+}
+
+# check_backup CONFIG RECORD: the bucket alone must serve this record.
+check_backup() { eventually is_in_backup "$@"; }
+is_in_backup() {
+    local viewer port records
+    port=$((20000 + RANDOM % 10000))
+    kagami dev --from "$1" --port $port >viewer.log 2>&1 &
+    viewer=$!
+    # If the port is taken or no point exists yet, the viewer ends.
+    until grep -qs "^broker .*:$port" viewer.log; do
+        kill -0 $viewer || return
+        sleep 0.2
+    done
+    kagami status --bootstrap-server 127.0.0.1:$port --wait
+    records=$(timeout 30 kcat -b 127.0.0.1:$port -C -t orders -e -q)
+    kill $viewer
+    wait $viewer
+    rm viewer.log
+    [[ $records == *"$2"* ]]
+}
+
+# The rendered install.sh runs with these in place of root and systemd. Each node gets its own /etc and /var/lib.
+sh() { bash "$@"; }
+sudo() {
+    local -x NODE=$MACHINES/${2%/install.sh}
+    mkdir -p "$NODE"/{etc,data/salvage}
+    cp -r "${2%/install.sh}" "$NODE/copy"
+    sed -i "s|/etc/kagami|$NODE/etc|; s|/var/lib/kagami|$NODE/data|; s|^user=kagami|user=$UID|" \
+        "$NODE"/copy/{install.sh,*.properties}
+    hasten_backup "$NODE/copy"
+    bash "$NODE/copy/install.sh"
+}
+runuser() { "${@:4}"; }
+systemctl() {
+    local unit=${*: -1}
+    [ "$1 $2" = "enable --now" ]
+    "$unit" --config "$NODE/etc/${unit#kagami-}.properties" >"$NODE.log" 2>&1 &
+    echo $! >>"$MACHINES/pids"
+}
+export -f hasten_backup sudo runuser systemctl
