@@ -14,8 +14,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::support::records::{batch, now_ms};
-use crate::support::{LIMIT, slots};
+use crate::support::{LIMIT, batch, now_ms, slots};
 
 const INIT: &str = "standby init berlin.toml --source admin.properties --source-name paris --one-machine b1";
 const CONNECT: &str = "standby connect berlin.toml --yes";
@@ -103,6 +102,7 @@ async fn may(paris: &Access, operation: Operation, topic: &str) -> Result<bool> 
 #[tokio::test]
 async fn init_measures_the_topics_and_never_shows_an_unknown_size_as_zero() -> Result<()> {
     let (_slots, paris) = super::start(small_cluster().with_scram_user(SHA_512, "shop")).await?;
+    acls::kagami(&paris, "quota set --default-user --config consumer_byte_rate=1000000").await?;
     let mut client = paris.client(acls::SASL, "admin")?;
     client.create_topic("orders", 2, 1, &[]).await?;
     let batches = [BatchBuilder::new().record(now_ms() - 7_200_000, None, None).build(), batch(&["a", "b"])];
@@ -114,6 +114,7 @@ async fn init_measures_the_topics_and_never_shows_an_unknown_size_as_zero() -> R
     assert_eq!(told["topics"][0]["size_bytes"], batches.concat().len());
     assert_eq!(told["topics"][0]["last_hour_records"], 2);
     assert_eq!((&told["users"], &told["limits"][0]["code"]), (&json!(["shop"]), &json!("mechanism_missing")));
+    assert_eq!(told["limits"][1]["code"], "default_quota");
     desk.run(&format!("{INIT} --topic other"), 1).await?;
     assert_eq!(told["content"], desk.read("berlin.toml")?);
 
@@ -209,7 +210,7 @@ async fn connect_resets_no_password_and_uses_nobody_elses_credentials() -> Resul
     ensure!(acls::list(&paris).await?.is_empty());
 
     // This is also the state after a run that was killed between the file and the user.
-    acls::kagami(&paris, "user delete --user kagami-berlin").await?;
+    desk.run("user delete --command-config admin.properties --user kagami-berlin", 0).await?;
     eventually("the user's creation", LIMIT, || async { desk.connect().await.map(Some) }).await?;
     desk.await_ready().await?;
     ensure!(desk.connect().await?.is_empty());

@@ -332,7 +332,7 @@ async fn review(
         }
         let is_set = plan.changes.as_ref().is_none_or(|changes| changes.contains_key(MODE));
         if let Some(mode) = plan.wish.configs.get(MODE).filter(|_| is_set) {
-            tell_of_mode(&session, Some(mode));
+            tell_of_mode(session, Some(mode));
         }
         if let Some(copied) = &plan.newly_copied {
             copied.check(&plan.wish.mirror, overrides.consent)?;

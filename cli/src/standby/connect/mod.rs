@@ -70,6 +70,7 @@ struct Task {
     /// Of the applications' users.
     credentials: Vec<StoredCredential>,
     has_metadata_copy: bool,
+    is_trial: bool,
     is_beside_real_standby: bool,
 }
 
@@ -104,6 +105,7 @@ pub async fn run(arguments: ConnectArguments) -> Result<(), Failure> {
             (None, None) => Vec::new(),
         },
         has_metadata_copy: arguments.kafka_metadata.is_some(),
+        is_trial: arguments.trial,
         is_beside_real_standby: arguments.trial
             && Folder::new(&arguments.file, &standby, false).path.exists(),
         standby,

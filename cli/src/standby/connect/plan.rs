@@ -72,6 +72,12 @@ impl<'a> Plan<'a> {
             Box::pin(plan.add_users(here, kafka)).await?;
         }
         Box::pin(plan.add_mirrors(here)).await?;
+        if task.is_trial && plan.standing.mirrors.is_empty() {
+            plan.notes.push(
+                "The trial copies all records of these topics to this machine, without a throttle."
+                    .to_owned(),
+            );
+        }
         Ok(plan)
     }
 

@@ -53,9 +53,11 @@ pub async fn run(arguments: InitArguments) -> Result<(), Failure> {
             "{shown} exists, and is not replaced. To look at Kafka again, add --dry-run"
         )));
     }
-    let text_with = |unneeded: &[String]| choices.text(&name, unneeded, &|path| seen_from(&file, path));
+    let text_with = |unneeded: &[String], with_quotas| {
+        choices.text(&name, unneeded, with_quotas, &|path| seen_from(&file, path))
+    };
     let selection = Selection::lenient(&choices.topic)?;
-    let standby = Standby::parse(&text_with(&[])).map_err(|why| {
+    let standby = Standby::parse(&text_with(&[], false)).map_err(|why| {
         Failure::usage(format!("{shown} was not written, because it would be wrong in {why}"))
     })?;
 
@@ -79,9 +81,18 @@ pub async fn run(arguments: InitArguments) -> Result<(), Failure> {
     let survey = Box::pin(Survey::make(&mut kafka, &chosen)).await;
     screen::show(&survey, if choices.brokers.is_empty() { 3 } else { choices.brokers.len() });
 
+    if choices.one_machine.is_some() && choices.bucket.is_none() {
+        eprintln!(
+            "warning: without --bucket, the machine has the only copy, and no restore points are written"
+        );
+    }
+
     let administrator =
         user_of(&kafka.settings).filter(|user| survey.users.iter().any(|users| users.contains(user)));
-    let text = text_with(&Vec::from_iter(administrator.into_iter().chain([standby.mirror_user()])));
+    let text = text_with(
+        &Vec::from_iter(administrator.into_iter().chain([standby.mirror_user()])),
+        survey.lists_quotas,
+    );
     output::fields(json!({ "file": shown.to_string(), "content": text }));
     if dry_run {
         println!("\n{text}");

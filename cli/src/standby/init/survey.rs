@@ -15,7 +15,8 @@ use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_configs_response::DescribeConfigsResult;
 use protocol::messages::metadata_response::MetadataResponsePartition;
 use protocol::messages::{
-    BrokerId, DescribeConfigsRequest, DescribeLogDirsRequest, ListGroupsRequest, TopicName,
+    BrokerId, DescribeClientQuotasRequest, DescribeConfigsRequest, DescribeLogDirsRequest, ListGroupsRequest,
+    TopicName,
 };
 
 use super::sizing::{HOUR_SECONDS, Log, Topic};
@@ -35,6 +36,7 @@ pub struct Survey {
     pub topics: Vec<Topic>,
     /// `None`: not known.
     pub users: Option<BTreeSet<String>>,
+    pub lists_quotas: bool,
     /// What Kafka has and the standby will lack, and what could not be checked. Each has a code for programs.
     pub limits: Vec<(&'static str, String)>,
 }
@@ -44,6 +46,7 @@ impl Survey {
         let mut survey = Survey { users: kafka.users().await.ok(), ..Survey::default() };
         Box::pin(survey.add_access(kafka)).await;
         Box::pin(survey.add_broker_features(kafka)).await;
+        Box::pin(survey.add_quotas(kafka)).await;
         Box::pin(survey.add_streams_groups(kafka)).await;
         let storage = Box::pin(survey.add_topic_configs(kafka, chosen)).await;
         survey.topics = Box::pin(measure(kafka, chosen, &storage)).await;
@@ -112,6 +115,26 @@ impl Survey {
             self.limit(
                 "delegation_tokens",
                 "Kagami has no delegation tokens. Give the clients that use one their own credentials.",
+            );
+        }
+    }
+
+    async fn add_quotas(&mut self, kafka: &mut Kafka) {
+        let answer = kafka.session.call(DescribeClientQuotasRequest::default()).await;
+        let entries = match answer
+            .and_then(|told| Failure::check("quotas", told.error_code, None).map(|()| told.entries))
+        {
+            Ok(entries) => entries.unwrap_or_default(),
+            Err(why) => return self.not_checked("the quotas, so the mirror will not copy them", why),
+        };
+        self.lists_quotas = true;
+        let defaults =
+            entries.iter().filter(|entry| entry.entity.iter().all(|part| part.entity_name.is_none()));
+        if defaults.flat_map(|entry| &entry.values).any(|quota| quota.key.as_str() == "consumer_byte_rate") {
+            self.limit(
+                "default_quota",
+                "Kafka's default consumer_byte_rate also limits the mirror. If the copy falls behind, give the mirror's \
+                 user its own quota at Kafka with `kagami quota set`.",
             );
         }
     }

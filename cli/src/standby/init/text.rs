@@ -31,12 +31,12 @@ pub struct Choices {
     /// The machines of the brokers, separated by commas [default: three examples to replace].
     #[arg(long, value_name = "HOSTS", value_delimiter = ',', requires = "controllers")]
     pub brokers: Vec<String>,
-    /// Run one controller and one broker on this machine. That is enough for a backup.
+    /// Run one controller and one broker on this machine. With --bucket, that is enough for a backup.
     #[arg(long, value_name = "HOST", conflicts_with_all = ["controllers", "brokers"])]
     pub one_machine: Option<String>,
     /// Turn on tiered storage and the backup, in s3://BUCKET/PREFIX.
     #[arg(long, value_name = "URL", help_heading = "Bucket")]
-    bucket: Option<String>,
+    pub bucket: Option<String>,
     /// The address of the store, unless it is Amazon S3.
     #[arg(long, value_name = "URL", requires = "bucket", help_heading = "Bucket")]
     bucket_endpoint: Option<String>,
@@ -74,7 +74,13 @@ fn exactly(name: &str) -> String {
 
 impl Choices {
     /// `unneeded` are users of Kafka that no application uses. `locate` gives a path as the new file must name it.
-    pub fn text(&self, name: &str, unneeded: &[String], locate: &dyn Fn(&Path) -> String) -> String {
+    pub fn text(
+        &self,
+        name: &str,
+        unneeded: &[String],
+        with_quotas: bool,
+        locate: &dyn Fn(&Path) -> String,
+    ) -> String {
         let hosts = |given: &[String], letter: char| match (&self.one_machine, given) {
             (Some(host), _) => list([host]),
             (None, []) => list((1..=3).map(|number| format!("{name}-{letter}{number}.example.com"))),
@@ -116,7 +122,7 @@ allow = {allow}
 {bucket}[mirrors.dr]
 source = {source}
 topics = {topics}
-config = {{ "mirror.quotas.include" = "*", "mirror.users.exclude" = {unneeded} }}
+config = {{ {quotas}"mirror.users.exclude" = {unneeded} }}
 "#,
             name = string(name),
             controllers = hosts(&self.controllers, 'c'),
@@ -126,6 +132,7 @@ config = {{ "mirror.quotas.include" = "*", "mirror.users.exclude" = {unneeded} }
             bootstrap = line("bootstrap", self.bootstrap_server.as_deref()),
             allow = list(allow.iter().map(|grant| grant.word())),
             bucket = bucket.unwrap_or_default(),
+            quotas = if with_quotas { r#""mirror.quotas.include" = "*", "# } else { "" },
             topics = list(&self.topic),
             unneeded = string(&Vec::from_iter(unneeded.iter().map(|user| exactly(user))).join(",")),
         )
@@ -152,7 +159,7 @@ mod tests {
             bucket_ca: Some("ca.pem".into()),
             ..Choices::default()
         };
-        let text = choices.text("berlin", &["a.b,c(".into()], &|path| path.display().to_string());
+        let text = choices.text("berlin", &["a.b,c(".into()], true, &|path| path.display().to_string());
         assert!(text.lines().count() <= 25, "{text}");
         let standby = Standby::parse(&text).unwrap();
         assert_eq!(standby.source.admin, choices.source);
