@@ -51,6 +51,9 @@ pub fn of_node(standby: &Standby, nodes: &[Node], node: &Node, places: &Places<'
     }
     if node.role == Role::Broker {
         keys.set("mirror.salvage.dir", format!("{}/salvage", places.data));
+        if let Some(rack) = standby.nodes.as_ref().and_then(|machines| machines.racks.get(node.index())) {
+            keys.set("broker.rack", rack);
+        }
     }
     keys.overlay(listeners(node));
     keys.overlay(membership(nodes, node.role));

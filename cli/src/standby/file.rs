@@ -36,6 +36,9 @@ pub struct Standby {
 pub struct Machines {
     pub controllers: Vec<String>,
     pub brokers: Vec<String>,
+    /// One for each broker, or none.
+    #[serde(default)]
+    pub racks: Vec<String>,
 }
 
 #[derive(Deserialize)]

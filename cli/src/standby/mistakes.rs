@@ -111,6 +111,10 @@ fn check_counts(controllers: usize, brokers: usize) -> Result<(), Mistake> {
 
 fn check_machines(machines: &Machines) -> Result<(), Mistake> {
     check_counts(machines.controllers.len(), machines.brokers.len())?;
+    let racks = &machines.racks;
+    let are_racks = [0, machines.brokers.len()].contains(&racks.len())
+        && racks.iter().all(|rack| !rack.trim().is_empty());
+    require(are_racks, &["racks"], "give one rack for each broker, in the same order")?;
     for role in Role::BOTH {
         let (key, mut seen) = (format!("{}s", role.name()), BTreeSet::new());
         for host in machines.hosts(role) {
@@ -221,6 +225,8 @@ fn check_own_keys(standby: &Standby, role: Role) -> Result<(), Mistake> {
             )
         } else if standby.kubernetes.is_some() && (OF_MACHINE.contains(&key) || key == "broker.rack") {
             format!("on Kubernetes, {key} comes from the chart's values")
+        } else if key == "broker.rack" {
+            "give each broker its rack with `racks` in [nodes]".to_owned()
         } else if key == SUPER_USERS && !value.is_str() {
             "give the further super users as a text, such as \"User:anna;User:ben\"".to_owned()
         } else {
@@ -298,6 +304,7 @@ mod tests {
             ("'b1'", "'b1:9092'", 4, "without a port"),
             ("'b1'", "'-b1'", 4, "not the host name"),
             ("'b1'", "'0.0.0.0'", 4, "not the host name"),
+            ("[source]", "racks = ['a']\n[source]", 5, "one rack for each"),
             ("'paris'", "'berlin'", 6, "another name"),
             ("allow =", "password = 'hunter2'\nallow =", 8, "unknown field `password`"),
             ("allow =", "user = '*'\nallow =", 8, "one user"),
@@ -323,6 +330,16 @@ mod tests {
             assert!(said.starts_with(&format!("line {line}: ")) && said.contains(says), "{new}: {said}");
             assert!(!said.contains("hunter2"), "{said}");
         }
+    }
+
+    #[test]
+    fn each_broker_gets_the_rack_at_its_place() {
+        let standby =
+            Standby::parse(&format!("name = 'berlin'\n{NODES}\nracks = ['a', 'b', 'c']\n{REST}")).unwrap();
+        let nodes = nodes::of(&standby);
+        let rack =
+            |node| Some(configs::of_node(&standby, &nodes, node, &PACKAGE).get("broker.rack")?.to_owned());
+        assert_eq!(Vec::from_iter(nodes.iter().filter_map(rack)), ["a", "b", "c"]);
     }
 
     #[test]

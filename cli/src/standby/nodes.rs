@@ -93,6 +93,11 @@ impl Node {
         }
     }
 
+    /// The node's place in the list of its role.
+    pub fn index(&self) -> usize {
+        (self.id - self.role.first_id()).into()
+    }
+
     pub fn name(&self) -> NodeName {
         match self.role {
             Role::Controller => NodeName::Controller(self.id.into()),
