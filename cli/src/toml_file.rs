@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::path::Path;
 
 use common::process::properties_file;
+use common::words::is_invisible;
 use serde::de::DeserializeOwned;
 use toml::Value;
 use toml::de::DeTable;
@@ -64,7 +65,12 @@ pub fn parse<T: DeserializeOwned>(text: &str) -> Result<T, String> {
 }
 
 fn at_line(text: &str, offset: usize, why: &str) -> String {
-    format!("line {}: {why}", 1 + text.bytes().take(offset).filter(|byte| *byte == b'\n').count())
+    let index = text.bytes().take(offset).filter(|byte| *byte == b'\n').count();
+    // Such characters come with a text that was copied from a web page.
+    let is_odd = |letter: char| !letter.is_ascii() && (letter.is_whitespace() || is_invisible(letter));
+    let has_odd = text.lines().nth(index).is_some_and(|line| line.contains(is_odd));
+    let hint = if has_odd { ". The line has an invisible character, such as a no-break space" } else { "" };
+    format!("line {}: {why}{hint}", index + 1)
 }
 
 /// The value of a config, as a properties file would have it.

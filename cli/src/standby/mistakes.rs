@@ -54,7 +54,7 @@ pub fn check(standby: &Standby) -> Result<(), Mistake> {
     require(
         is_name,
         &["name"],
-        "the name must begin with a letter, and have at most 40 small letters, digits and hyphens",
+        "the name must begin with a letter, and have at most 40 of the characters a-z, 0-9 and -",
     )?;
     require(
         !name.ends_with(TRIAL_SUFFIX),
@@ -295,7 +295,8 @@ mod tests {
         assert_eq!(Standby::parse(&good).err(), None);
         let pods = "[kubernetes]\nnamespace = 'kafka'\nimage = 'kagami'\naddress = 'berlin:9094'";
         for (old, new, line, says) in [
-            ("'berlin'", "'../berlin'", 1, "small letters"),
+            ("'berlin'", "'../berlin'", 1, "a-z"),
+            ("brokers =", "brokers\u{a0}=", 4, "invisible character"),
             ("'berlin'", "'berlin-trial'", 1, "only the trial"),
             (NODES, "", 1, "either [nodes] or [kubernetes]"),
             (NODES, pods, 5, "with {id} in it"),
