@@ -1,5 +1,5 @@
-//! After a refusal of a verb with two clusters: finds out whether the operator has swapped them, and adds the right
-//! command. This is only advice. The checks that refuse a wrong direction are in the cluster.
+//! Finds out whether the operator has swapped the two clusters of a verb, and prints the right command. This is only
+//! advice. The checks that refuse a wrong direction are in the cluster.
 
 use std::time::Duration;
 
@@ -64,8 +64,19 @@ impl Given {
         }
     }
 
+    /// A swapped switchover can look like the repetition of one that has ended, and a repetition must succeed.
+    pub async fn warn(&self) {
+        let advice = Box::pin(self.advice()).await;
+        if !advice.is_empty() {
+            let (copy, production) = (self.from.name(), self.target.name());
+            eprintln!(
+                "warning: {copy} is a copy of {production} already, so production does not move.{advice}"
+            );
+        }
+    }
+
     /// Empty unless both clusters answer, and only the other direction fits them.
-    pub async fn advice(&self) -> String {
+    async fn advice(&self) -> String {
         let (Some(target), Some(from)) = tokio::join!(look(&self.target), look(&self.from)) else {
             return String::new();
         };
@@ -88,7 +99,7 @@ impl Given {
 /// `arguments` follow `kagami mirror`.
 fn advice(arguments: &str) -> String {
     let command = output::next(format!("kagami mirror {arguments} --dry-run"));
-    format!("\n  You have probably swapped the clusters. To check the other direction, run: {command}")
+    format!("\n  If you have swapped the clusters, check the other direction: {command}")
 }
 
 /// For a `create` at Apache Kafka. Between two Kagami clusters, both directions are valid.

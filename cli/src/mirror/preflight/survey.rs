@@ -14,7 +14,6 @@ use crate::admin::gather::describe_all;
 use crate::admin::text;
 use crate::failure::Failure;
 use crate::mirror::pair::{Pair, and, stranded, topic_names};
-use crate::mirror::swapped::Given;
 use crate::{output, words};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -101,9 +100,7 @@ impl Obstacle {
         Failure::refused(match self {
             Obstacle::NothingIsCopied => {
                 let advice = earlier::advice(pair, &BTreeSet::from_iter(topic_names(here))).await;
-                let given = Given::switchover(&pair.arguments, pair.copy.site(), pair.source.site());
-                let swapped = Box::pin(given.advice()).await;
-                format!("mirror {} copies no topic. {advice}{swapped}", pair.mirror)
+                format!("mirror {} copies no topic. {advice}", pair.mirror)
             }
             Obstacle::FenceAtCopy { mirror, peer_id } if peer_id == pair.source_id => {
                 let (flags, from) = (pair.source.site().flags(), pair.copy.site().as_from());

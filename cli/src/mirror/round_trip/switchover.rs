@@ -97,13 +97,6 @@ impl Switchover {
     }
 
     async fn run(mut self) -> Result<(), Failure> {
-        let (from, target) = self.sides();
-        let given = Given::switchover(&self.arguments, target, from);
-        let result = Box::pin(self.carry_out()).await;
-        if self.steps_done == 0 { given.explain(result).await } else { result }
-    }
-
-    async fn carry_out(&mut self) -> Result<(), Failure> {
         if self.arguments.move_clients {
             return Err(Failure::usage("--move-clients needs Kagami at both sites"));
         }
@@ -112,6 +105,11 @@ impl Switchover {
         let mut request = self.request().await;
         if self.arguments.cancel {
             return Box::pin(self.cancel(running)).await;
+        }
+        if running.is_none() {
+            let (from, target) = self.sides();
+            Given::switchover(&self.arguments, target, from).warn().await;
+            self.kagami.renew();
         }
         // The running switchover may wait for room, and only a new request can give it the consent.
         let gives_up_salvage = self.arguments.no_salvage && self.kind == Kind::SwitchoverToKafka;

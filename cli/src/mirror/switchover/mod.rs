@@ -51,6 +51,9 @@ pub async fn switchover(arguments: SwitchoverArguments) -> Result<(), Failure> {
     // The survey takes a drill for a failover, and would advise a failback.
     require_normal_mode(&mut pair.copy, &pair.mirror).await?;
     let (progress, topics) = Box::pin(survey::survey(&mut pair)).await?;
+    if progress == Progress::Reversed {
+        given.warn().await;
+    }
     let found = Box::pin(halves::find(&mut pair)).await?;
     // The command itself ends a switchover that has begun without operations, or whose last step has failed.
     let (is_stored, mut progress) = match found {

@@ -10,6 +10,7 @@ use protocol::record_batch::BatchBuilder;
 use super::{LIMIT, NEWEST, Side, shared_kafka};
 use crate::group_offset::GroupOffset;
 use crate::json_schema;
+use crate::process::Outcome;
 use crate::sites::Sites;
 use crate::transactional::{Producer, Version, batch_of, read_to_end};
 
@@ -95,9 +96,10 @@ fn example() -> Result<Vec<String>> {
 /// With swapped clusters, the command must print this line.
 async fn try_swapped(sites: &Sites, line: &str, (one, other): (&str, &str)) -> Result<()> {
     let swapped = Vec::from_iter(line.split(one).map(|part| part.replace(other, one))).join(other);
-    let advice = sites.follow_advice(&format!("{swapped} --dry-run"), 1).await?;
-    ensure!(advice.starts_with(line), "{swapped}: {advice}");
-    Ok(())
+    let advises = |told: &Outcome| told.errors.contains(&format!("kagami {line}"));
+    let errors = sites.run_until(&format!("{swapped} --dry-run"), advises).await?.errors;
+    let advice = errors.lines().find_map(|text| text.split_once("other direction: kagami "));
+    sites.run_until(advice.context("no advice")?.1, |told| told.code == 0).await.map(drop)
 }
 
 /// Runs a command that asks for a name, and types that name. Returns all that the terminal has shown.
