@@ -33,6 +33,7 @@ async function keepsTheLastKnownState() {
   await changes(".figure");
   assert.ok(await browser.executeScript("return window.keptButton"), "the button was gone for a while");
   assert.equal(await count("main .good"), 0, "something is still green");
+  assert.doesNotMatch(await textOf("main"), /Not ready/);
   await inspect("now-last-known");
 }
 
@@ -46,12 +47,12 @@ async function failsOverWithAFence() {
   await changes("#updated");
   await inspect("failover-through-controllers");
   await browser.findElement(By.name("typed")).sendKeys("dr", Key.ENTER);
-  await shows("Waiting for");
+  await shows("Not writable yet");
   await inspect("failover-waits");
   process.kill(Number(brokerPid), "SIGCONT");
   await shows("The cluster fences paris");
   await inspect("failover-fenced");
-  await click("Check the fence");
+  await click("the status");
   await shows("Writable in this cluster");
   await inspect("now-fenced");
   await click("History");

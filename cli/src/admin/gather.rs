@@ -39,6 +39,11 @@ pub async fn describe_all(
     gather_answers(session, request(mirror)).await?.all_partitions()
 }
 
+/// Of all mirrors, without the topics that the user may not see.
+pub async fn describe_visible(session: &mut Session) -> Result<Vec<DescribedPartition>, Failure> {
+    gather_answers(session, request(None)).await?.partitions()
+}
+
 /// The topics of the mirror that take no writes.
 pub async fn copied_by(session: &mut Session, mirror: &str) -> Result<BTreeSet<String>, Failure> {
     let partitions = describe_all(session, Some(mirror)).await?;

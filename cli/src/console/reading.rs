@@ -16,7 +16,7 @@ use super::view::View;
 use super::watching::{LIMIT, Watched};
 use super::{Console, Visitor, surveys};
 use crate::admin::gather::DescribedPartition;
-use crate::admin::gather::describe_all;
+use crate::admin::gather::describe_visible;
 use crate::admin::history;
 use crate::failure::Failure;
 use crate::mirror::{Selection, failover};
@@ -42,7 +42,11 @@ pub fn page<'a>(
             "/clusters" => pages::clusters::page(&seen),
             "/partitions" => {
                 let asked: Vec<_> = view.clusters.iter().map(partitions).collect();
-                pages::partitions::page(&join_all(asked).await, wish, now_ms())
+                let hides_topics = seen
+                    .iter()
+                    .flat_map(|seen| &seen.status.mirrors)
+                    .any(|it| it.described.hidden_topics > 0);
+                pages::partitions::page(&join_all(asked).await, hides_topics, wish, now_ms())
             }
             "/groups" | "/group" => groups(view, &seen, path, wish).await?,
             "/history" => {
@@ -110,7 +114,7 @@ fn is_foreign(watched: &Watched) -> bool {
 }
 
 async fn partitions(watched: &Watched) -> pages::Answer<DescribedPartition> {
-    let asked = async { describe_all(&mut watched.reader(LIMIT)?, None).await };
+    let asked = async { describe_visible(&mut watched.reader(LIMIT)?).await };
     answer(watched, asked.boxed()).await
 }
 

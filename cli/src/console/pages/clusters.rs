@@ -17,7 +17,7 @@ pub fn page(all: &[Arc<Seen>]) -> Page {
         @for seen in all {
             @let status = &seen.status;
             section.card {
-                (overview(seen))
+                (overview(seen, false))
                 @if let Some(facts) = &status.report {
                     @let rows = html! { @for node in &facts.nodes { (row(node, status.at_ms)) } };
                     (table(&format!("Nodes of {}", status.access.name), &HEADINGS, rows))
@@ -29,7 +29,7 @@ pub fn page(all: &[Arc<Seen>]) -> Page {
     Page::new("Clusters", all.iter().filter_map(|seen| seen.updated_ms()).min(), content)
 }
 
-pub fn overview(seen: &Seen) -> Markup {
+pub fn overview(seen: &Seen, is_under_button: bool) -> Markup {
     let status = &seen.status;
     let (tone, word) = match status.of_cluster.iter().map(|found| found.severity).max() {
         Some(severity) if severity.needs_attention() => (severity.into(), "needs attention"),
@@ -51,7 +51,7 @@ pub fn overview(seen: &Seen) -> Markup {
                 ul.summary { @for part in headline::summary(status) { li { (part) } } }
             }
             @for line in headline::below_summary(status) { p { (line) } }
-            (list_of_findings(&status.of_cluster, false))
+            (list_of_findings(&status.of_cluster, is_under_button))
             @if !next.is_empty() { h3 { "Commands" } (commands(&next)) }
         }
     }

@@ -66,9 +66,9 @@ pub fn question(
     now_ms: i64,
 ) -> Page {
     let fence = format!(
-        "As soon as {source} answers, it refuses writes to these topics, until a failback or an undo. The failover \
-         does not wait for that. The mirror's user needs ALTER_CONFIGS on the topics at {source}, and at Kagami also \
-         ALTER on the mirror."
+        "This stops the clients that still write to {source}: once it is reachable, it refuses their writes until a \
+         failback or an undo. The failover does not wait for that. At {source}, the mirror's user needs ALTER_CONFIGS \
+         on the topics, and ALTER on the mirror if {source} runs Kagami."
     );
     let fewer = "Only if brokers of this cluster are down: finish the failover, and accept writes, with the replicas \
                  that are left. One more failure can then lose acknowledged records.";
@@ -121,7 +121,8 @@ fn fence(done: &Done, was_chosen: bool, again: &str) -> Markup {
     html! {
         p {
             @if done.fences_source {
-                "The cluster fences " (source) " as soon as it answers. " a href="/" { "Check the fence" }
+                "The cluster fences " (source) " as soon as it answers. If that fails, "
+                a href="/" { "the status" } " has a finding."
             } @else if was_chosen {
                 (marked(Tone::Warning, &format!(
                     "NOT FENCED: this cluster can fence {source} only after its upgrade is finished. Keep the clients away from {source}."
@@ -166,11 +167,12 @@ pub fn progress(wish: &Wish, run: &Run, now_ms: i64) -> Page {
             } @else if let Some(Err(why)) = &run.end {
                 div.padded {
                     pre { (why) }
-                    p { "What the cluster has accepted goes on. " a href=(again) { "Fail over what is left" } }
+                    p { "What the cluster has accepted goes on, but this page no longer follows it. See " a href="/" { "the status" } "." }
+                    p { a href=(again) { "Fail over what is left" } }
                 }
             } @else if let Some(awaited) = &run.awaited {
                 div.padded {
-                    p { "Waiting for " (awaited) }
+                    p { "Not writable yet: " (awaited) }
                     @if !run.choices.fewer_replicas {
                         p { "If too few replicas are in sync, and their brokers stay down: " a href=(again) { "Accept fewer replicas …" } }
                     }

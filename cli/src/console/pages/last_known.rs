@@ -38,7 +38,7 @@ pub fn lead(seen: &Seen, mirror: &MirrorStatus, may_act: bool) -> Markup {
                 } @else {
                     p { "A broker or the controllers must answer first. The preview keeps trying." }
                 }
-                p { "It is not known which records are missing." }
+                p { "It is not known which records are missing. Check " (mirror.source_name()) " first: it may be healthy." }
                 div.row {
                     @if may_act { a.button href=(preview) { "Fail over …" } } @else { a href=(preview) { "The whole preview" } }
                 }

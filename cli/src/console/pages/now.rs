@@ -50,7 +50,7 @@ pub fn page(all: &[Arc<Seen>], wish: &Wish, token: Option<&str>) -> Page {
                 }
             }
         }
-        div.columns { @for seen in all { section.card { (clusters::overview(seen)) } } }
+        div.columns { @for seen in all { section.card { (clusters::overview(seen, !mirrors.is_empty())) } } }
     };
     Page::new("Now", all.iter().filter_map(|seen| seen.updated_ms()).min(), content)
 }
@@ -86,7 +86,9 @@ fn block(all: &[Arc<Seen>], seen: &Seen, mirror: &MirrorStatus, span: Span, toke
                 div.padded {
                     div.row {
                         h3 { "Findings" }
-                        @if has_outlook { span.quiet { "None of them forbids a failover. Its preview shows what it would miss or wait for." } }
+                        @if has_outlook && mirror.described.hidden_topics == 0 {
+                            span.quiet { "You can still fail over. The preview shows what a failover would miss or wait for." }
+                        }
                     }
                     (list_of_findings(&findings, has_outlook))
                 }

@@ -13,7 +13,7 @@ const STATES: [&str; 7] = ["MIRRORING", "PUSHING", "FAILED", "PREPARING", "STOPP
 const HEADINGS: [&str; 8] =
     ["Partition", "Mirror", "State", "Since", "Lag in records", "Behind", "Next retry", "Reason"];
 
-pub fn page(answers: &[Answer<DescribedPartition>], wish: &Wish, now_ms: i64) -> Page {
+pub fn page(answers: &[Answer<DescribedPartition>], hides_topics: bool, wish: &Wish, now_ms: i64) -> Page {
     let fits = |wanted: &str, value: &str| wanted.is_empty() || wanted == value;
     let answers: Vec<_> = answers.iter().filter(|answer| fits(&wish.cluster, &answer.cluster)).collect();
     let chosen: Vec<_> = answers
@@ -34,6 +34,7 @@ pub fn page(answers: &[Answer<DescribedPartition>], wish: &Wish, now_ms: i64) ->
     let causes = Causes::of(&chosen, shown);
     let rows = html! { @for one in shown { (row(one.0, one.1, &causes.cell(*one), now_ms)) } };
     let content = html! {
+        @if hides_topics { p.notice { "Topics on which you lack the permission DESCRIBE are left out." } }
         div.stack { @for answer in &answers { (answer.trouble()) } (causes.list()) }
         div.card {
             (filter(wish))

@@ -137,7 +137,7 @@ fn partitions_are_filtered_and_come_a_hundred_a_page() {
         (Wish { topic: "pay".into(), ..Wish::default() }, 0),
     ];
     for (wish, shown) in wishes {
-        let page = words(&partitions::page(&answers, &wish, 0));
+        let page = words(&partitions::page(&answers, false, &wish, 0));
         assert_eq!((page.matches("orders-").count(), page.matches(NOT_KNOWN).count()), (shown, 3 * shown));
         assert!(page.contains("Nothing is known of paris: refused."));
     }

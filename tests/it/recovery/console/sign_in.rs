@@ -49,7 +49,7 @@ async fn threat_a_visitor_sees_and_does_only_what_the_own_user_may() -> Result<(
 
     let (admin, bob) = (stranger.sign_in("admin").await?, stranger.sign_in("bob").await?);
     for (path, allowed) in
-        [("/", "mirror=dr"), ("/partitions", "orders-1"), ("/history", "orders"), ("/groups", "dr")]
+        [("/", "mirror=dr"), ("/partitions", "orders-1"), ("/history", "create dr"), ("/groups", "dr")]
     {
         admin.await_page(path, "payroll").await?;
         let page = bob.await_page(path, allowed).await?;
@@ -70,7 +70,10 @@ async fn threat_a_visitor_sees_and_does_only_what_the_own_user_may() -> Result<(
     alice.fail_over("").await?;
     alice.await_page("/history", "User:alice").await?;
     stage.berlin.cluster.resume(1)?;
-    alice.await_page(PROGRESS, "Done after").await.map(drop)
+    alice.await_page(PROGRESS, "Done after").await?;
+    alice.await_page("/partitions", "are left out").await?;
+    assert!(!alice.await_page("/partitions", "orders-1").await?.contains("salaries"));
+    Ok(())
 }
 
 #[tokio::test]
