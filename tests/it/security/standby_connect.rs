@@ -92,6 +92,12 @@ async fn start(source: SecuredSpec) -> Result<(OwnedSemaphorePermit, Secured, Se
     Ok((slots, paris, berlin, desk))
 }
 
+fn mirror_file(paris: &Access) -> Result<String> {
+    let mut settings = paris.scram_settings(Protocol::SaslSsl, SHA_512, "kagami-berlin")?;
+    settings.insert("bootstrap.servers".to_owned(), paris.bootstrap(Protocol::SaslSsl));
+    Ok(fs::read_to_string(paris.write_settings("mirror.properties", &settings)?)?)
+}
+
 async fn may(paris: &Access, operation: Operation, topic: &str) -> Result<bool> {
     let all = acls::list(paris).await?;
     Ok(all.iter().any(|acl| {
@@ -186,6 +192,19 @@ async fn connect_follows_the_file_and_takes_nothing_back_after_a_failover() -> R
     assert_eq!(desk.connect().await?, ["grant"; 3]);
     desk.edit(with_fence, without_fence)?;
     ensure!(desk.connect().await?.is_empty() && may(&paris, Operation::AlterConfigs, "orders-1").await?);
+
+    acls::kagami(&paris, "user delete --user kagami-berlin").await?;
+    let repair = format!("mirror alter --cluster berlin --mirror dr --mirror-config {MIRROR_FILE}");
+    eventually("the refusal", LIMIT, || async { desk.refuses(&repair).await.map(Some) }).await?;
+    desk.write("password", &password("kagami-berlin"))?;
+    desk.run(
+        "user create --command-config admin.properties --user kagami-berlin --password-file password",
+        0,
+    )
+    .await?;
+    desk.write(MIRROR_FILE, &mirror_file(&paris)?)?;
+    desk.run(&repair, 0).await?;
+    eventually("the new password", LIMIT, || async { desk.connect().await.map(Some) }).await?;
     paris.cluster.kill(1)?;
     assert_eq!(desk.run(&format!("{CONNECT} --timeout 4"), 0).await?["changed"], 0);
     Ok(())
@@ -201,11 +220,9 @@ async fn connect_resets_no_password_and_uses_nobody_elses_credentials() -> Resul
     desk.refuses("credentials of Kafka's administrator").await?;
     desk.client_file(MIRROR_FILE, &paris, Protocol::SaslSsl, "alice")?;
     desk.refuses("credentials of alice").await?;
-    let mut settings = paris.scram_settings(Protocol::SaslSsl, SHA_512, "kagami-berlin")?;
-    settings.insert("bootstrap.servers".to_owned(), paris.bootstrap(Protocol::SaslSsl));
-    let text = fs::read_to_string(paris.write_settings("mirror.properties", &settings)?)?;
-    desk.write(MIRROR_FILE, &text.replace(&password("kagami-berlin"), "another"))?;
+    desk.write(MIRROR_FILE, &mirror_file(&paris)?.replace(&password("kagami-berlin"), "another"))?;
     desk.refuses("does not work").await?;
+    let settings = paris.scram_settings(Protocol::SaslSsl, SHA_512, "kagami-berlin")?;
     dialer_of(&settings)?.connect(&paris.address(Protocol::SaslSsl, 1)).await?;
     ensure!(acls::list(&paris).await?.is_empty());
 
@@ -215,6 +232,21 @@ async fn connect_resets_no_password_and_uses_nobody_elses_credentials() -> Resul
     desk.await_ready().await?;
     ensure!(desk.connect().await?.is_empty());
     Ok(())
+}
+
+#[tokio::test]
+async fn a_trial_is_granted_only_the_copying_and_revokes_nothing() -> Result<()> {
+    let (_slots, paris, berlin, desk) = start(small_cluster()).await?;
+    desk.client_file("clusters/berlin-trial.properties", &berlin, Protocol::SaslSsl, "admin")?;
+    acls::set(&paris, &[Acl::allow("User:kagami-berlin", Operation::Read, Resource::Topic("secret"))])
+        .await?;
+    desk.run(&format!("{INIT} --topic orders-1 --allow copy,fence"), 0).await?;
+    desk.run(&format!("{CONNECT} --trial"), 0).await?;
+    ensure!(
+        may(&paris, Operation::Read, "secret").await?
+            && !may(&paris, Operation::AlterConfigs, "orders-1").await?
+    );
+    desk.await_ready().await
 }
 
 #[tokio::test]

@@ -12,6 +12,7 @@ use crate::admin::metadata::cluster_id;
 use crate::command_config::BOOTSTRAP_SERVERS;
 use crate::failure::Failure;
 use crate::site::Site;
+use crate::standby::configs;
 use crate::standby::file::Standby;
 use crate::standby::folder::{site_path, write_private};
 use crate::standby::kafka::{ANONYMOUS, Entrance, Kafka, Settings, user_of};
@@ -163,10 +164,8 @@ impl Account {
     /// The file comes first, so that Kafka never has a password that nobody knows.
     pub async fn create(&self, kafka: &mut Kafka) -> Result<(), Failure> {
         if self.lacks_file {
-            let line = |(key, value): (&String, &String)| {
-                format!("{key}={}\n", value.replace('\\', r"\\").replace('\r', "").replace('\n', r"\n"))
-            };
-            write_private(&self.path, &String::from_iter(self.settings.iter().map(line)))?;
+            let heading = "The client file of a standby's mirror. Keep it for the failback.";
+            write_private(&self.path, &configs::text(heading, &self.settings.iter().collect()))?;
         }
         match &self.to_create {
             Some((hash, credentials)) => user::create(&mut kafka.session, *hash, credentials).await,

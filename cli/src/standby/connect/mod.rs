@@ -71,7 +71,6 @@ struct Task {
     credentials: Vec<StoredCredential>,
     has_metadata_copy: bool,
     is_trial: bool,
-    is_beside_real_standby: bool,
 }
 
 impl Task {
@@ -106,8 +105,6 @@ pub async fn run(arguments: ConnectArguments) -> Result<(), Failure> {
         },
         has_metadata_copy: arguments.kafka_metadata.is_some(),
         is_trial: arguments.trial,
-        is_beside_real_standby: arguments.trial
-            && Folder::new(&arguments.file, &standby, false).path.exists(),
         standby,
     };
     let mut here = Box::pin(reach_standby(&task, &folder, &arguments)).await?;

@@ -47,6 +47,18 @@ impl<'a> Plan<'a> {
         kafka: &mut Kafka,
     ) -> Result<Plan<'a>, Failure> {
         let account = Box::pin(Account::plan(&task.standby, kafka, task.timeout)).await?;
+        // Somebody may have locked the mirror out on purpose.
+        if let Some(mirror) = standing.moved.first().filter(|_| account.to_create.is_some()) {
+            let file = words::quoted(&account.path.to_string_lossy());
+            return Err(Failure::refused(format!(
+                "Kafka lacks the user {}, and the command creates none after a failover. Nothing was changed. For \
+                 the way back, create it with `kagami user create`, write its client file to {file}, and run: \
+                 kagami mirror alter {} {} --mirror-config {file}",
+                task.standby.mirror_user(),
+                here.site().flags(),
+                words::flag("--mirror", mirror),
+            )));
+        }
         let mut configs = BTreeMap::new();
         for (name, entry) in task.standby.mirrors.iter().filter(|(name, _)| !standing.is_retired(name)) {
             let known = standing.mirrors.get(name).and_then(|mirror| mirror.source_id.as_deref());
@@ -60,13 +72,6 @@ impl<'a> Plan<'a> {
         }
         let (acls, imports, of_mirrors, notes) = Default::default();
         let mut plan = Plan { task, standing, account, acls, imports, configs, of_mirrors, notes };
-        if !plan.standing.moved.is_empty() && !plan.account.works() {
-            // Somebody may have locked the mirror out on purpose.
-            (plan.account.lacks_file, plan.account.to_create) = (false, None);
-            plan.notes
-                .push("The mirror's user or its cluster file is missing, and is not created now.".to_owned());
-            return Ok(plan);
-        }
         Box::pin(plan.add_acls(here, kafka)).await?;
         if plan.standing.moved.is_empty() {
             Box::pin(plan.add_users(here, kafka)).await?;
@@ -112,6 +117,13 @@ impl<'a> Plan<'a> {
         }
         let revoke = grants::surplus(&principal, &grant, &existing, kafka.is_kagami());
         grant.retain(|acl, _| !existing.contains(acl));
+        // A cluster that will be thrown away must not be able to stop production.
+        if self.task.is_trial && grant.values().any(|purpose| *purpose != Grant::Copy) {
+            grant.retain(|_, purpose| *purpose == Grant::Copy);
+            self.notes.push(
+                "A trial is granted only `copy`. The rest of `allow` waits for the real standby.".to_owned(),
+            );
+        }
         self.acls = AclPlan { existing, grant, revoke, is_open: false };
         if self.account.works() {
             self.acls.protect_other_clients(&mut self.task.as_mirror()?).await?;
@@ -155,7 +167,7 @@ impl<'a> Plan<'a> {
         let reasons = [
             (!self.standing.moved.is_empty(), "the way back may need them"),
             (standby.source.user.is_some(), "a user that you have named may have other uses"),
-            (self.task.is_beside_real_standby, "the trial shares this user with the real standby"),
+            (self.task.is_trial, "the trial shares this user with the real standby"),
             (
                 self.standing.mirrors.keys().any(|name| !standby.mirrors.contains_key(name)),
                 "a mirror that the file does not name may need them",
@@ -166,13 +178,12 @@ impl<'a> Plan<'a> {
 
     async fn add_users(&mut self, here: &mut Session, kafka: &mut Kafka) -> Result<(), Failure> {
         let (cluster, source) = (&self.task.cluster, &self.task.standby.source.name);
-        let own = [user_of(&kafka.settings), self.account.user.clone()];
+        let is_needed = |user: &str| {
+            !self.configs.values().all(|configs| is_excluded(configs, user) || is_copied(configs, user))
+        };
+        let administrator = user_of(&kafka.settings);
         let is_wanted = |user: &str| {
-            !own.iter().flatten().any(|name| name == user)
-                && !self
-                    .configs
-                    .values()
-                    .all(|configs| is_excluded(configs, user) || is_copied(configs, user))
+            is_needed(user) && ![administrator.as_deref(), self.account.user.as_deref()].contains(&Some(user))
         };
         let mut offered =
             Vec::from_iter(self.task.credentials.iter().filter(|it| is_wanted(&it.user)).cloned());
@@ -197,6 +208,13 @@ impl<'a> Plan<'a> {
             ));
         }
         let present = user::names(here).await?;
+        let is_at_kafka = |user: &str| at_kafka.as_ref().is_ok_and(|users| users.contains(user));
+        if let Some(user) = administrator
+            .as_deref()
+            .filter(|user| is_needed(user) && is_at_kafka(user) && !present.contains(*user))
+        {
+            self.notes.push(format!("The command never imports Kafka's administrator, {user}. If applications use it, run `kagami user import`."));
+        }
         let is_missing =
             |user: &&String| is_wanted(user) && !present.contains(*user) && !added.contains(user.as_str());
         match at_kafka.map(|users| some_of(users.iter().filter(is_missing))) {

@@ -89,6 +89,11 @@ pub async fn run(arguments: InitArguments) -> Result<(), Failure> {
 
     let administrator =
         user_of(&kafka.settings).filter(|user| survey.users.iter().any(|users| users.contains(user)));
+    if let Some(user) = &administrator {
+        println!(
+            "The standby will not get Kafka's administrator, {user}. No application should use that user."
+        );
+    }
     let text = text_with(
         &Vec::from_iter(administrator.into_iter().chain([standby.mirror_user()])),
         survey.lists_quotas,
