@@ -4,6 +4,7 @@ RUN apt-get update \
     && apt-get install -y --no-install-recommends dpkg-dev libclang-dev libkrb5-dev python3
 WORKDIR /source
 COPY . .
+ARG KAGAMI_MAINTAINER
 RUN cargo build --profile dist --locked \
     && scripts/kerberos.sh target/dist \
     && scripts/package.sh --fast target/dist /package \

@@ -14,6 +14,7 @@ builder=${KAGAMI_BUILDER:-$(command -v podman || command -v docker || command -v
 
 arguments=(--file "$tree/Containerfile")
 if [ $# = 1 ]; then
+    arguments+=(--build-arg "KAGAMI_MAINTAINER=${KAGAMI_MAINTAINER:-}")
     image=$1:$(sed -n 's/^version = "\(.*\)"$/\1/p' "$tree/Cargo.toml")
 else
     # A new folder, because the Containerfile installs every package that it finds.

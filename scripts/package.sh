@@ -18,7 +18,8 @@ for program in "${programs[@]}"; do
   "$parts/glibc.sh" "$built/$program"
 done
 version=$("$built/kagami" --version | cut -d ' ' -f 2)
-maintainer=${KAGAMI_MAINTAINER:-Kagami maintainers <kagami@example.org>}
+# Debian demands an address. This domain is reserved for examples.
+maintainer=${KAGAMI_MAINTAINER:-Not set <not-set@example.org>}
 architecture=$(dpkg --print-architecture)
 name=kagami-$version-linux-$architecture
 
