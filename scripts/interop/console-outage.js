@@ -50,7 +50,7 @@ async function failsOverWithAFence() {
   await shows("Not writable yet");
   await inspect("failover-waits");
   process.kill(Number(brokerPid), "SIGCONT");
-  await shows("The cluster fences paris");
+  await shows("The cluster tries to fence paris");
   await inspect("failover-fenced");
   await click("the status");
   await shows("Writable in this cluster");

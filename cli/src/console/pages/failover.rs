@@ -121,7 +121,7 @@ fn fence(done: &Done, was_chosen: bool, again: &str) -> Markup {
     html! {
         p {
             @if done.fences_source {
-                "The cluster fences " (source) " as soon as it answers. If that fails, "
+                "The cluster tries to fence " (source) " as soon as it answers. If that fails, "
                 a href="/" { "the status" } " has a finding."
             } @else if was_chosen {
                 (marked(Tone::Warning, &format!(

@@ -46,7 +46,10 @@ pub fn page(all: &[Arc<Seen>], wish: &Wish, token: Option<&str>) -> Page {
                     "No cluster has reported a mirror that you may see. "
                     @if all.iter().all(|seen| seen.contact == Contact::Brokers) {
                         "That needs the permission DESCRIBE on the mirror. " code { "kagami mirror create" } " creates one."
-                    } @else { "A cluster that does not answer may have one." }
+                    } @else {
+                        "A cluster that does not answer may have one. If only its brokers are away, "
+                        code { "kagami mirror failover" } " still works with " code { "--bootstrap-controller" } "."
+                    }
                 }
             }
         }

@@ -26,7 +26,7 @@ async fn the_console_keeps_the_mirror_and_fails_over_with_a_fence_through_the_co
     visitor.await_page("/history", "failover dr").await?;
 
     stage.berlin.resume(1)?;
-    visitor.await_page(PROGRESS, "The cluster fences paris").await?;
+    visitor.await_page(PROGRESS, "The cluster tries to fence paris").await?;
     let page = visitor.await_page("/", "Writable in this cluster").await?;
     assert!(!page.contains("Last known"), "{page}");
     stage
