@@ -402,7 +402,7 @@ def check_standby() -> None:
         objects = parse(render(folder / "berlin/helm/values.yaml", "--namespace=kafka"))
         secrets = RenderedSecrets(folder / "berlin/helm/secrets.yaml")
         manifests = json.dumps(list(objects.values()))
-        unused = [secret for secret in secrets.by_name if f'"{secret}"' not in manifests]
+        unused = [secret for secret in secrets.by_name.keys() - {"berlin-cluster-id"} if f'"{secret}"' not in manifests]
         require(not unused, f"the chart does not use the standby's Secrets {unused}")
         Pod(folder / "101", objects, secrets, "controller", 101).check()
         broker = Pod(folder / "3", objects, secrets, "broker", 3)

@@ -107,8 +107,8 @@ impl Plan {
             .filter(|change| matches!(change.action, Action::Create | Action::Update | Action::Replace))
     }
 
-    /// The keys come first and the record last, so the next run completes a run that was interrupted. Gives the
-    /// folder with the replaced files.
+    /// The keys come first and the record last, so the next run completes one that was interrupted after the
+    /// keys. Gives the folder with the replaced files.
     pub fn carry_out(&self) -> Result<Option<PathBuf>, Failure> {
         let time = humantime::format_rfc3339_millis(SystemTime::now()).to_string().replace(':', "");
         let saved = self.folder.join(REPLACED).join(time);
@@ -150,7 +150,7 @@ fn read_record(folder: &Path) -> Result<Files, Failure> {
     Ok(read(&folder.join(RECORD))?.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default())
 }
 
-fn checksum(text: &str) -> String {
+pub fn checksum(text: &str) -> String {
     String::from_iter(digest(&SHA256, text.as_bytes()).as_ref().iter().map(|byte| format!("{byte:02x}")))
 }
 

@@ -3,7 +3,7 @@
 use common::security::authority::Holder;
 use serde_json::{Value, json};
 
-use super::changes::Files;
+use super::changes::{Files, checksum};
 use super::configs;
 use super::file::{Kubernetes, Standby};
 use super::keys::{Keys, StoreAccess};
@@ -20,15 +20,26 @@ pub fn files(
     keys: &mut Keys<'_>,
     store: &StoreAccess,
 ) -> Result<Files, Failure> {
-    let secret = |(name, files): (String, Value)| {
-        let metadata =
-            json!({ "name": format!("{}-{name}", standby.name), "namespace": kubernetes.namespace });
+    let cluster_id = keys.cluster_id.clone();
+    let secret = |name: String, files: Value| {
+        let metadata = json!({ "name": name, "namespace": kubernetes.namespace });
         json!({ "apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": files })
     };
-    let items = Value::from_iter(secrets(nodes, keys, store)?.into_iter().map(secret));
+    // Kubernetes refuses another id, so the printed command stops before Helm restarts a pod.
+    let mut guard = secret(format!("{}-cluster-id", standby.name), json!({ "cluster.id": cluster_id }));
+    guard["immutable"] = true.into();
+    let mut items = vec![guard];
+    for (purpose, files) in secrets(nodes, keys, store)? {
+        items.push(secret(secret_name(standby, &cluster_id, &purpose), files));
+    }
     let list = json!({ "apiVersion": "v1", "kind": "List", "items": items });
-    let files = [(VALUES, values(standby, kubernetes, &keys.cluster_id)), (SECRETS, list)];
+    let files = [(VALUES, values(standby, kubernetes, &cluster_id)), (SECRETS, list)];
     Ok(files.map(|(name, content)| (name.to_owned(), format!("{content:#}\n"))).into())
+}
+
+/// `kubectl apply` goes on after an error, so only a name of its own protects a Secret from another cluster's keys.
+fn secret_name(standby: &Standby, cluster_id: &str, purpose: &str) -> String {
+    format!("{}-{:.8}-{purpose}", standby.name, checksum(cluster_id))
 }
 
 /// The files of each Secret, by the end of its name.
@@ -59,14 +70,19 @@ fn secrets(
 }
 
 fn values(standby: &Standby, kubernetes: &Kubernetes, cluster_id: &str) -> Value {
-    let secret = |name: &str| format!("{}-{name}", standby.name);
+    let secret = |purpose: &str| secret_name(standby, cluster_id, purpose);
     // A colon before a slash belongs to the port of a registry.
     let tagged = kubernetes.image.rsplit_once(':').filter(|(_, tag)| !tag.contains('/'));
     let (repository, tag) = tagged.unwrap_or((&kubernetes.image, ""));
     let mut values = json!({
         "clusterId": cluster_id,
         "image": { "repository": repository, "tag": tag },
-        "tls": { "enabled": true },
+        "tls": {
+            "enabled": true,
+            "controllerSecret": secret("controller-tls"),
+            "brokerSecret": secret("broker-tls"),
+            "adminSecret": secret("admin-tls"),
+        },
         "auth": { "usersSecret": secret("users"), "acls": true, "superUsers": configs::super_users(standby) },
         "masterKeys": { "secret": secret("master-keys") },
         "external": { "enabled": true, "address": kubernetes.address },

@@ -24,12 +24,31 @@ role=broker
 [ ! -f "$folder/controller.properties" ] || role=controller
 files="ca.pem master.keys $role.pem $role.properties"
 record=$etc/.installed
-set -- storage format --cluster-id "$(cat "$folder/cluster.id")" --ignore-formatted
+cluster_id=$(cat "$folder/cluster.id")
+set -- storage format --cluster-id "$cluster_id" --ignore-formatted
 # The node's user may not be allowed to enter the folder.
 cd /
 
 kagami "$@" --config "$folder/$role.properties" --dry-run >/dev/null ||
     fail "the data directories of this machine do not fit this node. Nothing was changed."
+
+# With other log.dirs or another role, that check does not see the data that needs this machine's keys.
+if [ -f $record/cluster.id ] && [ "$(cat $record/cluster.id)" != "$cluster_id" ]; then
+    fail "this machine has the keys of the cluster $(cat $record/cluster.id), but the folder is for $cluster_id." \
+        "Nothing was changed. Render with the keys/ of that cluster. If it is gone for good, remove $record."
+fi
+
+# An empty directory of a node that has run may be a disk that is not mounted, so only the first run formats.
+if [ -f $record/$role.started ] && [ "$option" != --files-only ]; then
+    directories=$(sed -n 's/^log\.dirs *= *//p' "$folder/$role.properties" | tail -n 1)
+    printf '%s\n' "$directories" | tr , '\n' | while read -r directory; do
+        quoted=$(printf %s "$directory" | sed "s/'/'\\\\''/g")
+        [ -z "$directory" ] || [ -f "$directory/meta.properties" ] ||
+            fail "$directory is not formatted. Nothing was changed. Mount its disk, or move the node's data there." \
+                "If it is meant to be empty, format it, and install again:" \
+                "sudo runuser -u $user -- kagami $* --config $etc/$role.properties --override 'log.dirs=$quoted'"
+    done
+fi
 
 may_replace() {
     if [ ! -e "$etc/$1" ] || cmp -s "$folder/$1" "$etc/$1" || [ "$option" = --overwrite ]; then
@@ -49,17 +68,24 @@ done
 
 umask 077
 mkdir -p $record
-changed=
+echo "$cluster_id" >$record/cluster.id
 for file in $files; do
     if ! cmp -s "$folder/$file" "$etc/$file"; then
         install --verbose --backup=numbered -o $user -m 600 "$folder/$file" "$etc/$file"
-        changed="$changed $file"
+        rm -f $record/*/"$file"
     fi
     sha256sum <"$etc/$file" >"$record/$file"
 done
 [ "$option" != --files-only ] || exit 0
 
-# An empty directory of a node that has run may be a disk that is not mounted, so only the first run formats.
+# Two nodes on one machine share files, so each has its own mark for a file whose change it has reported.
+mkdir -p $record/$role
+changed=
+for file in $files; do
+    [ -f "$record/$role/$file" ] || changed="$changed $file"
+    touch "$record/$role/$file"
+done
+
 if [ -f $record/$role.started ]; then
     case $changed in
         '') echo "Nothing to change." ;;

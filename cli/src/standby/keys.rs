@@ -43,7 +43,9 @@ pub struct Keys<'a> {
 
 impl Keys<'_> {
     pub fn open(folder: &Path, renew: Renew) -> Result<Keys<'_>, Failure> {
-        let new = if folder.join(RECORD).exists() { Files::new() } else { first_keys(folder)? };
+        // A part of the keys may be an incomplete restore, so a run makes all of them or none.
+        let exists = folder.join(RECORD).exists() || folder.join("keys").exists();
+        let new = if exists { Files::new() } else { first_keys()? };
         let text = |name: &str| needed(folder, &new, name);
         let (cluster_id, password) =
             (text("cluster.id")?.trim().to_owned(), text("admin.password")?.trim().to_owned());
@@ -78,7 +80,7 @@ impl Keys<'_> {
     /// Only a new certificate needs `ca.key`, so the operator can keep that file elsewhere.
     pub fn keystore(&mut self, holder: &Holder) -> Result<String, Failure> {
         let name = format!("keys/{}.pem", holder.common_name);
-        let is_kept = self.renew != Renew::All && !self.new.contains_key("keys/ca.pem");
+        let is_kept = self.renew != Renew::All;
         if let Some(found) = changes::read(&self.folder.join(&name))?.filter(|_| is_kept) {
             match days_left(&found, holder) {
                 Some(WARNING_DAYS..) => return Ok(found),
@@ -96,19 +98,16 @@ impl Keys<'_> {
     }
 }
 
-/// The operator may have brought some of the files, for example the id and the master key of a cluster to rebuild.
-fn first_keys(folder: &Path) -> Result<Files, Failure> {
+fn first_keys() -> Result<Files, Failure> {
     let master_key = sealing::new_key().map_err(|error| Failure::refused(error.to_string()))?;
-    let mut made = vec![
+    let authority = certificate::new_authority(certificate::CA_DAYS)?;
+    let made = [
         ("keys/cluster.id", crate::storage::random_uuid() + "\n"),
         ("keys/master.keys", format!("{}\n", *master_key)),
         ("keys/admin.password", format!("{}\n", uuid::Uuid::new_v4().simple())),
+        ("keys/ca.key", authority.key()),
+        ("keys/ca.pem", authority.certificate().to_owned()),
     ];
-    made.retain(|(name, _)| !folder.join(name).exists());
-    if !folder.join("keys/ca.pem").exists() {
-        let authority = certificate::new_authority(certificate::CA_DAYS)?;
-        made.extend([("keys/ca.key", authority.key()), ("keys/ca.pem", authority.certificate().to_owned())]);
-    }
     Ok(made.into_iter().map(|(name, text)| (name.to_owned(), text)).collect())
 }
 
@@ -117,8 +116,9 @@ fn needed(folder: &Path, new: &Files, name: &str) -> Result<String, Failure> {
     let path = folder.join(&name);
     new.get(&name).cloned().or(changes::read(&path)?).ok_or_else(|| {
         Failure::refused(format!(
-            "{} is missing. A new one would not fit the nodes that exist, so nothing was changed. Put the file back",
-            path.display()
+            "{} is missing. A new one would not fit the nodes that exist, so nothing was changed. Put the file \
+             back. For a new cluster, move {} away",
+            path.display(), folder.display()
         ))
     })
 }

@@ -6,7 +6,7 @@ use super::changes::Files;
 use super::configs::{self, PACKAGE};
 use super::file::Standby;
 use super::keys::{Keys, StoreAccess};
-use super::nodes::{Node, Role};
+use super::nodes::{Node, Role, is_loopback};
 use crate::failure::Failure;
 use crate::words::quoted;
 
@@ -22,7 +22,7 @@ pub fn files(
         files.extend(node_files(&standby.name, node, config, keys, store)?);
         files.insert(format!("{name}/cluster.id"), format!("{}\n", keys.cluster_id));
         files.insert(format!("{name}/install.sh"), include_str!("install-node.sh").to_owned());
-        let host = if node.is_local() { "localhost" } else { &node.host };
+        let host = if is_loopback(&node.host) { "localhost" } else { &node.host };
         script.push_str(&format!("install_node {name} {}\n", quoted(host)));
     }
     files.insert("install.sh".to_owned(), script);

@@ -15,6 +15,8 @@ use super::folder::TRIAL_SUFFIX;
 use super::nodes::{self, Node, Role};
 use crate::toml_file::{Mistake, config_text};
 
+/// The place for keys that the standby's file refuses. No later `render` or install touches it.
+pub const SECOND_FILE: &str = "a second --config file of the node, or into the chart's configSecret";
 /// The chart allows no longer name for a release.
 const LONGEST_NAME: usize = 40;
 const MOST_CONTROLLERS: usize = 9;
@@ -115,6 +117,8 @@ fn check_machines(machines: &Machines) -> Result<(), Mistake> {
     let are_racks = [0, machines.brokers.len()].contains(&racks.len())
         && racks.iter().all(|rack| !rack.trim().is_empty());
     require(are_racks, &["racks"], "give one rack for each broker, in the same order")?;
+    let is_one_machine =
+        machines.controllers.iter().chain(&machines.brokers).all(|host| nodes::is_loopback(host));
     for role in Role::BOTH {
         let (key, mut seen) = (format!("{}s", role.name()), BTreeSet::new());
         for host in machines.hosts(role) {
@@ -122,6 +126,10 @@ fn check_machines(machines: &Machines) -> Result<(), Mistake> {
                 "{host:?} is not the host name or the IP address of a machine. Give it without a port"
             );
             require(is_host(host), &[&key], &why)?;
+            let why = format!(
+                "the nodes on other machines cannot reach {host}. Give the machine's name in the network"
+            );
+            require(is_one_machine || !nodes::is_loopback(host), &[&key], &why)?;
             let why = format!("two {key} would need the same ports of {host}. Give each its own machine");
             require(seen.insert(host.to_ascii_lowercase()), &[&key], &why)?;
         }
@@ -216,9 +224,9 @@ fn check_own_keys(standby: &Standby, role: Role) -> Result<(), Mistake> {
         let why = if let Some((_, other)) = OF_BUCKET.iter().find(|(own, _)| *own == key) {
             format!("{key} comes from `{other}` in [bucket]")
         } else if split_argument(&line).is_err() {
-            "this file must hold no secret. Add the key to the rendered files instead".to_owned()
+            format!("this file must hold no secret. Put the key into {SECOND_FILE}")
         } else if DERIVED.contains(&key) {
-            format!("`kagami standby render` sets {key} itself. For another value, edit the rendered files")
+            format!("`kagami standby render` sets {key} itself. Put another value into {SECOND_FILE}")
         } else if role == Role::Controller && SHARED.contains(&key) {
             format!(
                 "all nodes need the same {key}. Put it into [broker], from where the controllers get it too"
@@ -305,6 +313,8 @@ mod tests {
             ("'b1'", "'b1:9092'", 4, "without a port"),
             ("'b1'", "'-b1'", 4, "not the host name"),
             ("'b1'", "'0.0.0.0'", 4, "not the host name"),
+            ("'b1'", "'localhost'", 4, "cannot reach localhost"),
+            ("'c2'", "'::1'", 3, "cannot reach ::1"),
             ("[source]", "racks = ['a']\n[source]", 5, "one rack for each"),
             ("'paris'", "'berlin'", 6, "another name"),
             ("allow =", "password = 'hunter2'\nallow =", 8, "unknown field `password`"),
@@ -320,7 +330,7 @@ mod tests {
             ("#", "'num.partitons' = 3", 16, "did you mean num.partitions"),
             ("#", "'num.partitions' = 0", 16, "Invalid value 0"),
             ("#", "num.partitions = 3", 16, "in quotes"),
-            ("#", "'ssl.key.password' = 'hunter2'", 16, "no secret"),
+            ("#", "'ssl.key.password' = 'hunter2'", 16, "no secret. Put the key into a second --config"),
             ("#", "'remote.log.store.url' = 's3://other'", 16, "[bucket]"),
             ("#", "'node.id' = 7", 16, "itself"),
             ("#", "'min.insync.replicas' = 4", 16, "acks=all"),

@@ -111,14 +111,13 @@ impl Node {
 
     /// On its own machine, a host name often leads to a loopback address, which no other node could reach.
     pub fn socket(&self, port: u16) -> HostPort {
-        let is_exact = self.is_local() || self.host.parse::<IpAddr>().is_ok();
+        let is_exact = is_loopback(&self.host) || self.host.parse::<IpAddr>().is_ok();
         if is_exact { self.address(port) } else { HostPort::new("0.0.0.0", port) }
     }
+}
 
-    pub fn is_local(&self) -> bool {
-        self.host.eq_ignore_ascii_case("localhost")
-            || self.host.parse::<IpAddr>().is_ok_and(|host| host.is_loopback())
-    }
+pub fn is_loopback(host: &str) -> bool {
+    host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|host| host.is_loopback())
 }
 
 /// The controllers come first.

@@ -12,6 +12,7 @@ use super::changes::{Action, Change, Files, Plan, RECORD, REPLACED};
 use super::file::Standby;
 use super::folder::{Folder, site_path};
 use super::keys::{Keys, Renew, StoreAccess};
+use super::mistakes::SECOND_FILE;
 use super::nodes::{self, Node};
 use super::{configs, helm, machines};
 use crate::failure::Failure;
@@ -57,6 +58,12 @@ pub fn run(arguments: &RenderArguments) -> Result<(), Failure> {
         json!({ "cluster": folder.cluster, "directory": folder.path.to_string_lossy(), "files": plan.changes }),
     );
     review(&folder, &plan)?;
+    if keys.new.contains_key("keys/cluster.id") {
+        let (cluster, path) = (&folder.cluster, folder.path.display());
+        println!(
+            "This is a new cluster. If {cluster} exists already, replace {path}/keys with its keys, and render again."
+        );
+    }
     let count = plan.writes().count();
     let files = format!("{} for {}", words::count(count, "file"), folder.cluster);
     if arguments.dry_run {
@@ -125,7 +132,8 @@ pub fn review(folder: &Folder, plan: &Plan) -> Result<(), Failure> {
         )
     } else {
         format!(
-            "edits in {files} would be lost. To keep a key, put it into [broker] or [controller] of the standby's file"
+            "edits in {files} would be lost. To keep a key, put it into [broker] or [controller] of the standby's file. \
+             If that file refuses the key, put it into {SECOND_FILE}"
         )
     };
     Err(Failure::refused(format!(
@@ -186,9 +194,9 @@ fn show_next_steps(standby: &Standby, folder: &Folder, file: &Path, is_first: bo
         if is_first {
             step(format!("kubectl create namespace {namespace}"));
         }
-        step(format!("kubectl apply -f {}", path(helm::SECRETS)));
         step(format!(
-            "helm upgrade --install {name} CHART --namespace {namespace} -f {} --wait",
+            "kubectl apply -f {} && helm upgrade --install {name} CHART --namespace {namespace} -f {} --wait",
+            path(helm::SECRETS),
             path(helm::VALUES)
         ));
     } else {

@@ -195,7 +195,8 @@ fn announce(
         println!("  Bucket       {}", bucket.url);
     }
     println!(
-        "It is another cluster than {}, but its source is the real {source}. A fence or a failback changes {source}.",
+        "It is another cluster than {0}, but shares its user at the real {source}. A trial is granted only `copy`.\n\
+         Once {0} is connected, the trial has its permissions too, so stop the trial before that.",
         standby.name
     );
     println!("Next, in another terminal:");

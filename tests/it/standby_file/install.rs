@@ -40,6 +40,12 @@ async fn one_command_installs_a_secured_cluster_on_one_machine() -> Result<()> {
     station.append("berlin/broker-1/broker.properties", "num.partitions=6")?;
     station.expect(INSTALL, 0, "systemctl restart kagami-broker").await?;
     assert_eq!(station.read("units")?, units);
+
+    station.run("sed -i '/^log.dirs/s#.*=\\(.*\\)#&,\\1 2#' berlin/broker-1/broker.properties").await?;
+    station.expect(INSTALL, 1, "broker 2 is not formatted").await?;
+    station.run(&format!("{INSTALL} 2>&1 | sed -n 's/.*install again: //p' | sh")).await?;
+    station.expect(INSTALL, 0, "systemctl restart kagami-broker").await?;
+
     station.run("kagami storage random-uuid >berlin/broker-1/cluster.id").await?;
     station.expect(&format!("{INSTALL} --overwrite"), 1, "do not fit this node").await
 }
@@ -58,4 +64,26 @@ async fn a_key_that_was_added_on_a_machine_is_not_lost() -> Result<()> {
     station.run(&format!("{INSTALL} --overwrite")).await?;
     assert_eq!(station.read("etc/kagami/master.keys.~1~")?, keys);
     Ok(())
+}
+
+#[tokio::test]
+async fn a_new_master_key_needs_a_restart_of_both_nodes_of_a_machine() -> Result<()> {
+    let station = machine("backup.invalid").await?;
+    station
+        .run(&format!("{INSTALL}; kagami master-key new --file berlin/keys/master.keys; {RENDER}"))
+        .await?;
+    let said = station.run(INSTALL).await?;
+    assert!(said.contains("restart kagami-controller") && said.contains("restart kagami-broker"), "{said}");
+    assert_eq!(station.run(INSTALL).await?.matches("Nothing to change.").count(), 2);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_fresh_checkout_cannot_replace_the_keys_of_a_machine() -> Result<()> {
+    let station = machine("backup.invalid").await?;
+    station.run(&format!("{INSTALL} --files-only; rm -r berlin clusters; {RENDER}; {MACHINE}")).await?;
+    let (before, overwrite) = (station.checksums("etc").await?, format!("{INSTALL} --overwrite"));
+    station.expect(&overwrite, 1, "this machine has the keys of the cluster").await?;
+    assert_eq!(station.checksums("etc").await?, before);
+    station.expect(&format!("rm -r etc/kagami/.installed; {overwrite}"), 0, "kagami-broker is starting").await
 }

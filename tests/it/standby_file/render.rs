@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use kagami_tests::json_schema;
+use serde_json::Value;
 
 use super::{RENDER, Workstation};
 
@@ -60,7 +61,42 @@ async fn a_lost_key_or_folder_does_not_become_a_new_cluster() -> Result<()> {
     station.run("mv master.keys berlin/keys; mv berlin safe").await?;
     station.expect(RENDER, 1, "a new cluster with new keys").await?;
 
-    station.run(&format!("mkdir -p berlin; cp -r safe/keys berlin; {RENDER}")).await?;
+    for lost in ["cluster.id", "master.keys", "ca.pem", "admin.password"] {
+        station.run(&format!("cp -r safe/keys berlin; rm berlin/keys/{lost}")).await?;
+        station.expect(RENDER, 1, &format!("keys/{lost} is missing")).await?;
+    }
+    station.run(&format!("cp -r safe/keys berlin; {RENDER}")).await?;
     assert_eq!(station.checksums("berlin clusters").await?, before, "the keys alone give the same files");
+    Ok(())
+}
+
+async fn render_secrets(station: &Workstation) -> Result<Vec<Value>> {
+    station.run(RENDER).await?;
+    let mut list: Value = station.read("berlin/helm/secrets.yaml")?.parse()?;
+    Ok(serde_json::from_value(list["items"].take())?)
+}
+
+#[tokio::test]
+async fn a_fresh_checkout_cannot_replace_the_secrets_of_a_release() -> Result<()> {
+    let station = Workstation::new(&[], &[])?;
+    station.run("sed -i '/nodes/,/brokers/d' berlin.toml").await?;
+    station.append(
+        "berlin.toml",
+        "[kubernetes]\nnamespace = 'kafka'\nimage = 'k'\naddress = 'b{id}.invalid:1'",
+    )?;
+    let live = render_secrets(&station).await?;
+    let is_live = |secret: &Value| live.iter().any(|other| other["metadata"] == secret["metadata"]);
+
+    station.run("kagami master-key new --file berlin/keys/master.keys").await?;
+    let rotated = render_secrets(&station).await?;
+    let changed = Vec::from_iter(rotated.iter().filter(|secret| !live.contains(secret)));
+    assert!(changed.len() == 1 && is_live(changed[0]) && changed[0]["immutable"].is_null());
+
+    station.expect(&format!("mv berlin safe; rm -r clusters; {RENDER}"), 0, "This is a new cluster").await?;
+    let shared = Vec::from_iter(render_secrets(&station).await?.into_iter().filter(is_live));
+    assert!(shared.len() == 1 && shared[0]["immutable"] == true && !live.contains(&shared[0]));
+
+    station.run("rm -r berlin/keys; mv safe/keys berlin").await?;
+    assert_eq!(render_secrets(&station).await?, rotated);
     Ok(())
 }
