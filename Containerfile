@@ -1,5 +1,5 @@
 # Builds Kagami from source: docker build --file Containerfile --tag kagami .
-FROM docker.io/library/rust:1.95-slim-bookworm AS build
+FROM rust:1.95-slim-bookworm AS build
 RUN apt-get update \
     && apt-get install -y --no-install-recommends dpkg-dev libclang-dev libkrb5-dev python3
 WORKDIR /source
@@ -14,7 +14,7 @@ RUN cargo build --profile dist --locked \
 FROM scratch AS package
 COPY --from=build /package/kagami_*.deb /
 
-FROM docker.io/library/debian:12-slim
+FROM debian:12-slim
 COPY --from=package /kagami_*.deb /tmp/
 # A fixed user id keeps the volumes readable for the next image. The platform may choose any other id, so everybody can
 # read the shipped configs, which hold no secret, and create data directories.

@@ -22,7 +22,7 @@ x-node: &node
 
 services:
   kafka:
-    image: docker.io/apache/kafka:4.4.0
+    image: apache/kafka:4.4.0
     ports: ["127.0.0.1:29092:29092"]
     environment:
       KAFKA_NODE_ID: 1
@@ -41,7 +41,7 @@ services:
     healthcheck: {test: [CMD, bash, -c, "</dev/tcp/127.0.0.1/9092"], interval: 2s, retries: 90}
 
   minio:
-    image: ${MINIO_IMAGE:-quay.io/minio/minio:RELEASE.2025-01-20T14-49-07Z}
+    image: ${MINIO_IMAGE:-minio/minio:RELEASE.2025-01-20T14-49-07Z}
     # MinIO takes each folder for a bucket.
     entrypoint: [sh, -c, "mkdir -p /data/kafka-backup && exec minio server /data"]
     environment:

@@ -61,7 +61,7 @@ step "the container file"
 builder() { TMPDIR=$PWD/tmp BUILDAH_ISOLATION=chroot buildah --root "$PWD/images" --runroot "$PWD/run" --storage-driver vfs "$@"; }
 base=$(builder from scratch)
 builder copy --quiet "$base" root /
-builder commit --quiet --rm "$base" docker.io/library/debian:12-slim >/dev/null
+builder commit --quiet --rm "$base" debian:12-slim >/dev/null
 http_proxy=${http_proxy:-} builder build --pull-never --build-context "package=$PWD/out" \
   --file "$here/../../Containerfile" --tag kagami out \
   >image.log 2>&1 || { tail -n 20 image.log >&2; exit 1; }
