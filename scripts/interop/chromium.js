@@ -51,6 +51,8 @@ async function tabTo(selector) {
 async function run(steps) {
   fs.mkdirSync(folder, { recursive: true });
   try {
+    // On a busy machine, axe-core needs more than the default of 30 s.
+    await browser.manage().setTimeouts({ script: 2 * LIMIT_MS });
     for (const step of steps) await step();
   } catch (error) {
     process.exitCode = 1;
