@@ -44,6 +44,27 @@ async fn an_acl_that_closes_a_topic_which_is_open_at_the_source_makes_the_answer
 }
 
 #[tokio::test]
+async fn a_mirror_without_acl_sync_fails_while_no_acl_admits_a_client() -> Result<()> {
+    let spec = || http_api::spec(1).with(AUTHORIZER.0, AUTHORIZER.1).with("super.users", "User:ANONYMOUS");
+    let mut stage = Stage::start(spec(), spec()).await?;
+    stage.mirror(&[("orders", 1)]).await?;
+    let sites = &stage.sites;
+    sites.kagami("mirror alter --cluster berlin --mirror dr --config mirror.acl.include=NONE").await?;
+    await_applications(&stage, "no", "acls_not_copied").await?;
+
+    let acl = "--principal User:shop --topic orders --operation read";
+    sites.kagami(&format!("acl add --cluster paris {acl}")).await?;
+    sites.kagami(&format!("acl add --cluster berlin {acl}")).await?;
+    await_applications(&stage, "unknown", "unavailable").await?;
+    await_ready(&stage.berlin).await?;
+
+    sites.kagami(&format!("acl remove --cluster berlin {acl}")).await?;
+    await_failure(&stage.berlin, ReasonCode::AclsNotCopied, "is NONE").await?;
+    run_remedies(sites, BERLIN, "acls_not_copied").await?;
+    await_applications(&stage, "yes", "").await
+}
+
+#[tokio::test]
 async fn a_denial_at_the_standby_fails_while_it_would_refuse_a_client_of_the_source() -> Result<()> {
     let spec = || http_api::spec(1).with(AUTHORIZER.0, AUTHORIZER.1).with("super.users", "User:ANONYMOUS");
     let mut stage = Stage::start(spec(), spec()).await?;

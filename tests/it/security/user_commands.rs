@@ -251,6 +251,7 @@ async fn a_switchover_moves_the_newest_password() -> Result<()> {
     acls::mirror(&here, "admin", source.bootstrap(Protocol::SaslSsl), settings, "orders").await?;
     await_login(&here, "shop", "first").await?;
 
+    kagami(&here, "acl add --principal User:shop --topic orders --operation read").await?;
     let (from, login) = (source.bootstrap(acls::SASL), source.command_config(acls::SASL, "admin")?);
     let line = format!("mirror switchover --from {from} --from-config {} --max-pause 80s", login.display());
     let dry_run = format!("{line} --dry-run");

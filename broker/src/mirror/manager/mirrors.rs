@@ -618,6 +618,8 @@ impl Mirrors {
             differences.below_start = report.below_start();
             refusal.clone_from(&report.refusal);
         }
+        let own = self.config.own_rights.as_deref();
+        differences.reasons.extend(uncopied::all_clients_refused(&self.deps.metadata.image(), mirror, own));
         let acls = sync.acls_report.lock();
         differences.reasons.extend(acls.failure.clone());
         differences.of_acls.clone_from(&acls.differences);

@@ -24,6 +24,8 @@ impl Mirrors {
                 let report = sync.acls_report.lock();
                 report.compared.observation(interval).unless_partial(report.is_undecided)
             }
+            // Nothing compares the ACLs of this cluster with those of the source.
+            false if self.config.own_rights.is_some() => Observation::Unavailable,
             false => Observation::NotUsed,
         };
         let users = sync.access.observation(interval);

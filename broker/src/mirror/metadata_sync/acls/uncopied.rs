@@ -1,18 +1,23 @@
 //! For a cluster that cannot take ACLs: whether the source has any. If so, a failover changes what clients may do.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use common::config::mirror::acls::INCLUDE;
+use common::metadata::MetadataImage;
 use common::metadata::image::ConfigMap;
-use common::security::acl::{Include, wire};
-use kagami_mirror::reason::{Reason, ReasonCode};
+use common::metadata::record::ConfigResourceType;
+use common::security::acl::{Include, Operation, Permission, ResourceType, wire};
+use kagami_mirror::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
 use parking_lot::Mutex;
 use protocol::{ApiKey, ErrorCode, Response};
 
+use super::plan::fitting;
 use super::{PAUSE_BEFORE_FIRST_ROUND, Report};
 use crate::mirror::metadata_sync::last_success::LastSuccess;
 use crate::mirror::metadata_sync::runner::SyncJob;
+use crate::mirror::metadata_sync::topics::mirrored;
 use crate::mirror::source::SourceClient;
 use crate::mirror::source::client::unexpected;
 use crate::mirror::state::SourceFailure;
@@ -27,6 +32,27 @@ pub fn obstacle(mirror: &ConfigMap, own: Option<&OwnRights>) -> Option<Reason> {
         Some(_) => (ReasonCode::AclsNotCopied, "add the brokers' principals to super.users"),
     };
     Some(Reason::new(code, format!("{advice}, or set {INCLUDE}=NONE on the mirror")))
+}
+
+/// A mirror gets NONE unasked if its creator may not create ACLs. So NONE does not prove that anybody manages them.
+pub fn all_clients_refused(image: &MetadataImage, mirror: &str, own: Option<&OwnRights>) -> Option<Reason> {
+    let rules = image.config(ConfigResourceType::Mirror, mirror)?.get(INCLUDE)?;
+    if own?.policy.allow_if_no_acl || !Include::turns_off(rules) {
+        return None;
+    }
+    let topics: BTreeSet<&str> = mirrored(image, mirror).map(|topic| &*topic.name).collect();
+    let admits_a_client = image.acls.iter().any(|(acl, _)| {
+        (acl.permission, acl.resource_type) == (Permission::Allow, ResourceType::Topic)
+            && matches!(acl.operation, Operation::Read | Operation::Write | Operation::All)
+            && fitting(acl, &topics).next().is_some()
+    });
+    (!admits_a_client && !topics.is_empty()).then(|| {
+        let why = format!(
+            "{INCLUDE} is NONE, and no ACL in this cluster lets a client read or write the mirror's topics. Add the \
+             ACLs yourself, or let a user with ALTER on the cluster turn the copying on"
+        );
+        Reason::new(ReasonCode::AclsNotCopied, why).mended_by(format!("kagami mirror alter {CLUSTER_FLAGS} --mirror {mirror} --config {INCLUDE}="))
+    })
 }
 
 /// Holds until the source has answered once.
