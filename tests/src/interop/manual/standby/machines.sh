@@ -4,6 +4,10 @@
 export KAGAMI_CLUSTERS=$PWD/.config/kagami MACHINES=$PWD
 printf 'remote.log.store.%s\n' "access.key.id=$STORE_KEY_ID" "secret.access.key=$STORE_SECRET" >store.properties
 
+# The nodes that install.sh starts are no jobs of this shell. Those of a trial end with `up`.
+touch pids
+trap 'kill -KILL $(jobs -p) $(cat pids) 2>/dev/null || true' EXIT
+
 # By default, a restore point takes five minutes.
 hasten_backup() {
     [ ! -f "$1/broker.properties" ] ||

@@ -4,8 +4,6 @@
 "$SCRIPTS/kafka/kafka-tool.sh" configs --bootstrap-server "$KAFKA" --command-config kafka-admin.properties \
     --alter --user shop --add-config producer_byte_rate=7654321 >>application.log
 ln -s "$KAFKA_DATA/__cluster_metadata-0" .
-# The trial must stop its own nodes, so it gets no SIGKILL.
-trap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT
 
 stop_trial() {
     kill $!
