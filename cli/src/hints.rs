@@ -46,7 +46,12 @@ pub fn of(error: &clap::Error, words: &[String]) -> Option<Hint> {
             None => rest.push(word.as_str()),
         }
     }
-    rest.extend(words.iter().skip(end + 1).map(String::as_str));
+    // Other tools put the verb first, as in `delete group x`.
+    let noun = words.get(end + 1).filter(|_| typed.path.len() == 1).and_then(|word| {
+        root.find_subcommand(word).or_else(|| root.find_subcommand(word.strip_suffix('s')?))
+    });
+    let noun = noun.filter(|noun| noun.has_subcommands()).map(|noun| typed.child(noun));
+    rest.extend(words.iter().skip(end + 1 + usize::from(noun.is_some())).map(String::as_str));
     // An address with an `@` can hold a password.
     if words.iter().any(|word| names_a_secret(word) || word.contains('@')) {
         rest = vec!["--help"];
@@ -54,7 +59,7 @@ pub fn of(error: &clap::Error, words: &[String]) -> Option<Hint> {
     let (problem, meant) = match unknown {
         Some(word) => (
             format!("`{}` has no command {}", typed.path.join(" "), quoted(word)),
-            meant(&root, &typed, word),
+            meant(&root, noun.as_ref().unwrap_or(&typed), word),
         ),
         None if typed.lacks_topics(error) => {
             ("name the topics with --topic, or give --all for the whole mirror".to_owned(), vec![typed])
@@ -74,6 +79,9 @@ fn meant<'a>(root: &'a Command, typed: &Verb<'a>, word: &str) -> Vec<Verb<'a>> {
     let is_named = |verb: &Verb<'_>| verb.command.get_name() == word;
     if typed.path.len() == 1 {
         return top.iter().flat_map(Verb::children).filter(is_named).collect();
+    }
+    if let Some(verb) = typed.children().into_iter().find(is_named) {
+        return vec![verb];
     }
     let is_synonym = |verb: &Verb<'_>| SYNONYMS.contains(&(word, verb.command.get_name()));
     top.into_iter().filter(is_named).chain(typed.children().into_iter().filter(is_synonym)).collect()
@@ -148,6 +156,9 @@ mod tests {
             ("mirror failover dr", "kagami mirror failover dr --all --dry-run"),
             ("group remove -- a", "kagami group delete --help"),
             ("mirror topic delete --topic a", "kagami topic --help"),
+            ("delete group x", "kagami group delete x --dry-run"),
+            ("remove group x", "kagami group delete x --dry-run"),
+            ("list topics", "kagami topic list"),
             ("switchover", "kagami mirror switchover --help"),
             ("help failover", "kagami mirror failover --help"),
         ] {

@@ -97,7 +97,8 @@ impl Session {
 
     /// The answer of the cluster, which may be an error.
     pub async fn call<R: ApiRequest>(&mut self, request: R) -> Result<R::Response, Failure> {
-        let response = self.cluster.call(request).await.map_err(|error| failure("the cluster", error))?;
+        let response =
+            self.cluster.call(request).await.map_err(|error| failure(&self.site, "the cluster", error))?;
         if self.may_be_stale() && !R::KEY.spec().forwarded && std::mem::take(&mut self.will_warn) {
             let name = self.site.name();
             eprintln!(
@@ -113,7 +114,7 @@ impl Session {
         what: &str,
         request: R,
     ) -> Result<Changed<R::Response>, Failure> {
-        self.cluster.change(request).await.map_err(|error| failure(what, error))
+        self.cluster.change(request).await.map_err(|error| failure(&self.site, what, error))
     }
 
     /// For `map_err` on a change and on its answer. A time-out then says that the change may still happen.
@@ -219,14 +220,17 @@ impl Patience {
     }
 }
 
-fn failure(what: &str, error: CallError) -> Failure {
+fn failure(site: &Site, what: &str, error: CallError) -> Failure {
     match error {
         CallError::NoAnswer(reasons) => Failure::timed_out(reasons.to_string()),
         CallError::NotInTime { message } => {
             Failure::code(what, ErrorCode::RequestTimedOut.code(), message.as_deref())
         }
         CallError::OtherKind { address, expected } => Failure::usage(other_kind(&address, expected)),
-        CallError::Distrust(error) => Failure::refused(format!("{error} (see --command-config)")),
+        CallError::Distrust(error) => Failure::refused(match site.file() {
+            Some((path, _)) => format!("{error} (see {})", path.display()),
+            None => format!("{error} (see --command-config)"),
+        }),
         CallError::Incompatible(error) => Failure::refused(error.to_string()),
     }
 }

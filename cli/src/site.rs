@@ -222,7 +222,7 @@ impl Site {
     }
 
     /// The file with the client properties, and what a message calls it.
-    fn file(&self) -> Option<(&Path, String)> {
+    pub fn file(&self) -> Option<(&Path, String)> {
         let given = self.client_file.as_deref().map(|path| (path, "--command-config".to_owned()));
         given.or_else(|| self.named.as_ref().map(|(name, path)| (path.as_path(), format!("cluster {name}"))))
     }

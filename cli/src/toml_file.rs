@@ -51,6 +51,7 @@ impl From<Mistake> for Failure {
 
 pub fn read<T>(path: &Path, parse: impl FnOnce(&str) -> Result<T, String>) -> Result<T, Failure> {
     let parsed = match properties_file::read_text(path) {
+        Err(_) if path.is_dir() => Err("this is a folder. Give the TOML file".to_owned()),
         Err(error) => Err(error.to_string()),
         Ok(text) if text.len() > MAX_BYTES => Err("the file is larger than 1 MiB".to_owned()),
         Ok(text) => parse(&text),

@@ -60,7 +60,7 @@ const INNER_LAYERS: &[(&str, &[&str], Layers)] = &[
         &[
             &["main", "manual", "console", "dev", "demo", "standby"],
             &["mirror", "verify", "group"],
-            &["status", "topic"],
+            &["status", "topic", "user"],
             &["admin"],
         ],
     ),

@@ -8,6 +8,7 @@ use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource
 use protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 use protocol::mirror::create_mirror::MirrorConfig;
 
+use super::metadata::listing;
 use super::{text, was_found};
 use crate::failure::Failure;
 use crate::session::Session;
@@ -48,6 +49,19 @@ pub async fn tools_for_source(session: &mut Session, mirror: &str, bootstrap: &s
     let stored = Box::pin(configs_of(session, mirror)).await.ok().flatten().unwrap_or_default();
     let shown = stored.into_iter().filter_map(|(key, value)| Some((key, value?)));
     KafkaTools::for_source(bootstrap, &shown.collect())
+}
+
+/// By mirror, without secrets. Only advice depends on it, so it leaves out what cannot be read.
+pub async fn of_all_mirrors(session: &mut Session) -> BTreeMap<String, BTreeMap<String, String>> {
+    let mut all = BTreeMap::new();
+    for listed in listing(session, "mirrors").await.map(|told| told.mirrors).unwrap_or_default() {
+        let mirror = listed.mirror_name.to_string();
+        if let Ok(Some(stored)) = configs_of(session, &mirror).await {
+            all.insert(mirror, stored.into_iter().filter_map(|(key, value)| Some((key, value?))).collect());
+        }
+    }
+    session.renew();
+    all
 }
 
 /// A user may have the right to create a mirror, and lack the right to read its configs.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use common::config::HostPort;
+use common::config::mirror::MirrorGroups;
 use kagami_mirror::group_survey::Survey;
 use protocol::ErrorCode;
 use protocol::messages::{DeleteGroupsRequest, FindCoordinatorRequest, GroupId};
@@ -12,6 +13,8 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use super::{require_group, show, survey};
+use crate::admin::configs::of_all_mirrors;
+use crate::admin::gather::describe_all;
 use crate::admin::text;
 use crate::failure::Failure;
 use crate::session::Session;
@@ -108,6 +111,7 @@ pub async fn run(Arguments { target, groups, group_flags, consent }: Arguments) 
     let mut session = target.session()?;
     let preview = Preview::look(&mut session, &ids).await?;
     preview.show();
+    Box::pin(tell_of_mirrors(&mut session, &ids)).await;
     if consent.dry_run {
         return dry_run::done(&format!("{} would be deleted.", words::count(ids.len(), "group")), json!({}));
     }
@@ -123,6 +127,24 @@ pub async fn run(Arguments { target, groups, group_flags, consent }: Arguments) 
         output::done(&format!("Deleted group {}.", show::name(id)), json!({ "deleted": deleted }))?;
     }
     Ok(())
+}
+
+async fn tell_of_mirrors(session: &mut Session, ids: &BTreeSet<String>) {
+    for (mirror, configs) in of_all_mirrors(session).await {
+        let Ok(groups) = MirrorGroups::from_values(&configs) else { continue };
+        let copied = words::some_of(
+            ids.iter().filter(|id| !groups.is_off() && groups.is_chosen(id)).map(|id| show::name(id)),
+        );
+        if !copied.is_empty()
+            && describe_all(session, Some(&mirror)).await.is_ok_and(|all| all.iter().any(|one| !one.writable))
+        {
+            println!(
+                "Mirror {mirror} copies the offsets of {copied} again if its source has them. To prevent that, delete \
+                 them at the source first, or use mirror.groups.exclude."
+            );
+        }
+    }
+    session.renew();
 }
 
 async fn delete(session: &mut Session, id: &str) -> Result<(), Failure> {

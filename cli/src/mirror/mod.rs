@@ -33,14 +33,14 @@ mod results;
 mod resumption;
 mod reverse;
 mod round_trip;
-mod selection;
+pub mod selection;
 mod start;
 mod swapped;
 pub mod switchover;
 mod synchronous;
 mod unsync;
 mod wait;
-mod wish;
+pub mod wish;
 
 use clap::Subcommand;
 

@@ -325,6 +325,7 @@ mod tests {
             ("s3://", "", 10, "s3://BUCKET/PREFIX"),
             ("url =", "endpoint = 'https://me:hunter2@store'\nurl =", 10, "no user name"),
             ("source = 'paris'", "source = 'rome'", 13, "is called paris"),
+            ("orders.*", "*", 14, ": topics: "),
             ("orders.*", "(", 14, "regular expression"),
             ("[broker]", "[mirrors.dr.config]\n'request.timeout' = 1", 16, "request.timeout.ms"),
             ("#", "'num.partitons' = 3", 16, "did you mean num.partitions"),

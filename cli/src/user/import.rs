@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use common::config::mirror::users::is_excluded;
 use common::process::concurrent::spawn_blocking;
 use common::process::kafka_metadata::{self, KafkaUsers};
 use common::security::sasl::ScramHash;
@@ -16,6 +17,7 @@ use protocol::mirror::credentials::{
 use serde_json::{Value, json};
 
 use super::{Credential, credentials_of};
+use crate::admin::configs::of_all_mirrors;
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::stakes::{AtStake, Stakes};
@@ -140,6 +142,7 @@ pub async fn run(import: &Import) -> Result<(), Failure> {
     output::fields(json!({ "written": written_ms.map(words::rfc3339), "credentials": preview.as_value() }));
     tell_of_others(&mut session, &at_kafka).await;
     let changes = [ImportOutcome::Added, ImportOutcome::Replaced];
+    Box::pin(tell_of_excluded(&mut session, &preview)).await;
     let mut outcomes = preview;
     if !import.consent.dry_run && !outcomes.with(&changes).is_empty() {
         let question = ("the cluster's name", site.name());
@@ -173,6 +176,20 @@ pub async fn run(import: &Import) -> Result<(), Failure> {
             "the cluster refuses credentials of {}. Create these users with `kagami user create`",
             words::some_of(refused)
         ))),
+    }
+}
+
+/// The import belongs to no mirror, and scripts rely on it to take these users too.
+async fn tell_of_excluded(session: &mut Session, preview: &Outcomes<'_>) {
+    let mirrors = of_all_mirrors(session).await;
+    let mut users = BTreeSet::from_iter(preview.with(&[ImportOutcome::Added]));
+    users.retain(|user| !mirrors.is_empty() && mirrors.values().all(|configs| is_excluded(configs, user)));
+    if !users.is_empty() {
+        let flags = Vec::from_iter(users.iter().map(|user| words::flag("--exclude-user", user)));
+        eprintln!(
+            "warning: this also imports users that are in mirror.users.exclude. To leave them out, add: {}",
+            flags.join(" ")
+        );
     }
 }
 

@@ -241,7 +241,8 @@ async fn a_group_is_deleted_only_without_members_and_with_the_offsets_that_were_
     const DELETE: &str = "group delete --cluster paris billing";
     let stage = with_groups(&["billing", "search", "test"]).await?;
     let (sites, paris) = (&stage.sites, stage.paris.bootstrap());
-    sites.kagami("group delete --cluster berlin billing").await?;
+    let told = sites.kagami("group delete --cluster berlin billing").await?;
+    ensure!(told.contains("Mirror dr copies the offsets of billing again"), "{told}");
     of("billing").becomes(&stage.berlin.bootstrap(), 4).await?;
 
     join_classic(&paris, "search").await?;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use common::security::acl::{Acl, Operation, Resource};
 use kagami_tests::acls::{self, small_cluster};
 use kagami_tests::eventually::eventually;
@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::sync::OwnedSemaphorePermit;
 
+use super::user_commands::{await_login, kafka_record};
 use crate::support::{LIMIT, batch, now_ms, slots};
 
 const INIT: &str = "standby init berlin.toml --source admin.properties --source-name paris --one-machine b1";
@@ -60,6 +61,24 @@ impl Workstation {
             json_schema::check(verb, &value);
         }
         Ok(value)
+    }
+
+    /// Both outputs of a command that succeeds, as a person sees them.
+    async fn screen(&self, line: &str) -> Result<String> {
+        let mut shell = remedy::shell(&format!("kagami {line}"))?;
+        shell.current_dir(&self.0).env("KAGAMI_CLUSTERS", "clusters");
+        let told = process::run(line, shell, 3 * LIMIT).await?;
+        ensure!(told.code == 0, "{line}: {told:?}");
+        Ok(format!("{}\n{}", told.output, told.errors))
+    }
+
+    fn copy_metadata(&self, password: &str) -> Result<()> {
+        let records = ["kagami-berlin", "shop"].map(|user| kafka_record(user, password));
+        let batch =
+            records.iter().fold(BatchBuilder::new(), |batch, value| batch.record(1, None, Some(&value[..])));
+        let partition = self.0.path().join("__cluster_metadata-0");
+        fs::create_dir_all(&partition)?;
+        Ok(fs::write(partition.join("00000000000000000000.log"), batch.build())?)
     }
 
     /// Gives the action of each step.
@@ -231,6 +250,64 @@ async fn connect_resets_no_password_and_uses_nobody_elses_credentials() -> Resul
     eventually("the user's creation", LIMIT, || async { desk.connect().await.map(Some) }).await?;
     desk.await_ready().await?;
     ensure!(desk.connect().await?.is_empty());
+    Ok(())
+}
+
+fn rest_of_line<'a>(screen: &'a str, words: &str) -> Result<&'a str> {
+    let rest = screen.split_once(words).and_then(|(_, rest)| rest.lines().next());
+    rest.with_context(|| format!("no {words} in {screen}"))
+}
+
+#[tokio::test]
+async fn a_changed_password_follows_until_a_topic_has_failed_over() -> Result<()> {
+    let (_slots, _paris, berlin, desk) = start(small_cluster().with_scram_user(SHA_512, "shop")).await?;
+    desk.run(INIT, 0).await?;
+    let connect = format!("{CONNECT} --kafka-metadata __cluster_metadata-0");
+    for (password, action) in [("first", "import"), ("second", "replace")] {
+        desk.copy_metadata(password)?;
+        let told = desk.run(&connect, 0).await?;
+        ensure!(told["steps"].to_string().contains(action), "{told}");
+        await_login(&berlin, "shop", password).await?;
+    }
+    desk.await_ready().await?;
+    assert_eq!(desk.run(&connect, 0).await?["changed"], 0);
+
+    desk.run("mirror failover --cluster berlin --topic secret --yes", 0).await?;
+    desk.copy_metadata("third")?;
+    let screen = desk.screen(&connect).await?;
+    ensure!(!screen.contains("Nothing to change"), "{screen}");
+    await_login(&berlin, "shop", "second").await?;
+    let import = rest_of_line(&screen, "To take Kafka's, run: kagami ")?;
+    let preview = desk.screen(&format!("{import} --dry-run")).await?;
+    let flags = rest_of_line(&preview, "To leave them out, add: ")?;
+    assert_eq!(flags, "--exclude-user kagami-berlin");
+    desk.run(&format!("{import} {flags} --yes"), 0).await?;
+    await_login(&berlin, "shop", "third").await
+}
+
+#[tokio::test]
+async fn wrong_topics_are_refused_in_the_plan_and_a_failover_names_the_second_mirror() -> Result<()> {
+    let (_slots, paris, _berlin, desk) = start(small_cluster()).await?;
+    desk.run(&format!("{INIT} --topic orders-1"), 0).await?;
+    let file = desk.read("berlin.toml")?;
+    let add_mirror = |topic: &str| {
+        desk.write("berlin.toml", &format!("{file}\n[mirrors.crm]\nsource = 'paris'\ntopics = ['{topic}']\n"))
+    };
+    for (topic, why) in [("secrte", "no topic secrte"), ("ord.*", "both crm and dr would copy orders-1")] {
+        add_mirror(topic)?;
+        desk.refuses(why).await?;
+        ensure!(desk.screen(&format!("{CONNECT} --dry-run --force")).await?.contains(why));
+    }
+    ensure!(desk.read(MIRROR_FILE).is_err() && acls::list(&paris).await?.is_empty());
+    add_mirror("secret")?;
+    desk.connect().await?;
+    desk.await_ready().await?;
+
+    let first = desk.screen("mirror failover --cluster berlin --mirror dr --all --yes").await?;
+    let advice = rest_of_line(&first, "If its clients move too, run: kagami ")?;
+    ensure!(advice.contains("--mirror crm"), "{first}");
+    let second = desk.screen(advice).await?;
+    ensure!(!second.contains("still has read-only"), "{second}");
     Ok(())
 }
 

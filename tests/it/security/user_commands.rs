@@ -33,7 +33,7 @@ async fn await_listed(cluster: &Access, line: &str, wanted: Value) -> Result<()>
     .await
 }
 
-async fn await_login(cluster: &Access, user: &str, password: &str) -> Result<()> {
+pub async fn await_login(cluster: &Access, user: &str, password: &str) -> Result<()> {
     let mut settings = cluster.scram_settings(Protocol::SaslSsl, SHA_512, user)?;
     settings.insert("sasl.jaas.config".to_owned(), jaas(SHA_512, user, password));
     let (dialer, address) = (dialer_of(&settings)?, cluster.address(Protocol::SaslSsl, 1));
@@ -72,7 +72,7 @@ async fn an_editor_changes_no_password_in_silence() -> Result<()> {
 }
 
 /// Kafka's UserScramCredentialRecord, with 8,192 iterations.
-fn kafka_record(user: &str, password: &str) -> Vec<u8> {
+pub fn kafka_record(user: &str, password: &str) -> Vec<u8> {
     let stretch = Stretch { hash: ScramHash::Sha512, salt: b"salt".to_vec(), iterations: 8192 };
     let keys = stretch.run(&Credentials::new(user, password)).keys(stretch.hash);
     let compact = |bytes: &[u8]| [&[bytes.len() as u8 + 1][..], bytes].concat();

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use common::config::mirror::{ROUTE, validate_mirror_config, validate_mirror_configs};
+use common::topic_patterns::TopicPatterns;
 use serde::Deserialize;
 use toml::Value;
 
@@ -42,6 +43,7 @@ impl Entry {
     /// `configs` tell how the mirror reaches its source.
     pub fn wish_with(&self, mirror: &str, mut configs: BTreeMap<String, String>) -> Result<Wish, Failure> {
         configs.extend(self.own_configs()?);
+        self.check_patterns()?;
         let wish = Wish::new(mirror.to_owned(), configs, self.topics.clone())?;
         validate_mirror_configs(&wish.configs).map_err(|error| Failure::usage(error.to_string()))?;
         Ok(wish)
@@ -50,8 +52,15 @@ impl Entry {
     /// The checks that need no file of the source.
     pub fn check(&self) -> Result<(), Mistake> {
         let configs = self.own_configs().map_err(|mistake| mistake.within("config"))?;
+        self.check_patterns()?;
         let wish = Wish::new(String::new(), configs, self.topics.clone());
         wish.map(drop).map_err(|why| Mistake::at(&["topics"], why))
+    }
+
+    /// The error of a `Wish` would name the flag `--topic`.
+    fn check_patterns(&self) -> Result<(), Mistake> {
+        let Some(topics) = &self.topics else { return Ok(()) };
+        TopicPatterns::new(topics).map(drop).map_err(|why| Mistake::at(&["topics"], format!("topics: {why}")))
     }
 
     fn own_configs(&self) -> Result<BTreeMap<String, String>, Mistake> {

@@ -59,7 +59,7 @@ pub struct ApplyArguments {
 pub struct Overrides {
     /// Go on even if a check of a source fails.
     #[arg(long)]
-    force: bool,
+    pub force: bool,
     #[command(flatten)]
     consent: ConfigConsent,
 }

@@ -41,7 +41,7 @@ pub async fn after_undo(session: &mut Session, mirror: &str, undone: Instant) ->
             // No round replaces such an offset.
             let lasts = round.left_alone.iter().any(|group| group.cause.as_str() == "only_here");
             if found == Groups::Unknown || lasts {
-                eprintln!("{}", advice(round, &session.site().bootstrap()).join("\n"));
+                eprintln!("{}", advice(round, &session.site().broker_flags()).join("\n"));
             }
             found = Groups::Own(own.len());
             if lasts {
@@ -54,7 +54,7 @@ pub async fn after_undo(session: &mut Session, mirror: &str, undone: Instant) ->
 }
 
 /// What to do about the groups that keep their own offsets.
-fn advice(round: &GroupOffsets, bootstrap: &str) -> Vec<String> {
+fn advice(round: &GroupOffsets, cluster_flags: &str) -> Vec<String> {
     let groups = |cause: &str| -> Vec<String> {
         let found = round.left_alone.iter().filter(|group| group.cause.as_str() == cause);
         found.map(|group| printable(&group.group_id)).collect()
@@ -71,13 +71,8 @@ fn advice(round: &GroupOffsets, bootstrap: &str) -> Vec<String> {
         lines.push(
             "Delete the groups here. Then the mirror writes the offsets of the source again:".to_owned(),
         );
-        let flags: Vec<String> =
-            only_here.iter().map(|id| format!("--group {}", words::quoted(id))).collect();
-        let server = words::quoted(bootstrap);
-        lines.push(format!(
-            "  kafka-consumer-groups.sh --bootstrap-server {server} --delete {}",
-            flags.join(" ")
-        ));
+        let flags: Vec<String> = only_here.iter().map(|id| words::flag("--group", id)).collect();
+        lines.push(format!("  kagami group delete {cluster_flags} {}", flags.join(" ")));
     }
     lines
 }
@@ -92,14 +87,11 @@ mod tests {
     fn the_advice_follows_the_cause() {
         let said = |cause: &'static str| {
             let group = GroupLeftAlone { group_id: "a b".into(), cause: cause.into(), reason: "".into() };
-            advice(&GroupOffsets { left_alone: vec![group], ..Default::default() }, "here:1").join("\n")
+            advice(&GroupOffsets { left_alone: vec![group], ..Default::default() }, "--cluster b").join("\n")
         };
         let (in_use, only_here) = (said("in_use"), said("only_here"));
-        assert!(
-            in_use.ends_with("Stop their consumers here: a b") && !in_use.contains("--delete"),
-            "{in_use}"
-        );
-        assert!(only_here.ends_with("--bootstrap-server here:1 --delete --group 'a b'"), "{only_here}");
+        assert!(in_use.ends_with("Stop their consumers here: a b") && !in_use.contains("delete"), "{in_use}");
+        assert!(only_here.ends_with("kagami group delete --cluster b --group 'a b'"), "{only_here}");
         assert!(!only_here.contains("Stop"), "{only_here}");
     }
 }

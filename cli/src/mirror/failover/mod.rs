@@ -11,6 +11,7 @@ mod request;
 pub mod screen;
 #[cfg(test)]
 mod screen_tests;
+mod siblings;
 pub mod verb;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::claim::Claim;
 use super::pages::{self, Places};
-use super::{FailedOver, Preview, account, finish, preview_for, request, screen, submit};
+use super::{FailedOver, Preview, account, finish, preview_for, request, screen, siblings, submit};
 use crate::admin::history::{self, Command, Entry};
 use crate::admin::wait::Standing;
 use crate::failure::Failure;
@@ -189,6 +189,9 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
     Box::pin(tell_end(&mut session, &mirror, &over, &command, &places)).await;
     let missing = shown::sentence(&over.report());
     command.ended(&mut session, &mirror, over.standing.ended(), over.took, &missing).await;
+    if all && !detach && over.standing.left.is_empty() {
+        Box::pin(siblings::tell(&mut session, &mirror, fence_source)).await;
+    }
     over.standing.check()
 }
 

@@ -7,6 +7,7 @@ mod grants;
 mod plan;
 mod scope;
 mod standing;
+mod topics;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -69,7 +70,8 @@ struct Task {
     timeout: Duration,
     /// Of the applications' users.
     credentials: Vec<StoredCredential>,
-    has_metadata_copy: bool,
+    metadata_copy: Option<PathBuf>,
+    force: bool,
     is_trial: bool,
 }
 
@@ -103,7 +105,8 @@ pub async fn run(arguments: ConnectArguments) -> Result<(), Failure> {
             (None, Some(file)) => first_users::for_import(file)?,
             (None, None) => Vec::new(),
         },
-        has_metadata_copy: arguments.kafka_metadata.is_some(),
+        metadata_copy: arguments.kafka_metadata.clone(),
+        force: arguments.overrides.force,
         is_trial: arguments.trial,
         standby,
     };
@@ -121,7 +124,12 @@ pub async fn run(arguments: ConnectArguments) -> Result<(), Failure> {
     plan.print();
     output::fields(plan.as_value());
     if plan.steps().is_empty() {
-        return output::done("Nothing to change.", json!({ "changed": 0 }));
+        let line = if plan.leaves_users {
+            "Nothing was changed, but the users in the notes need attention."
+        } else {
+            "Nothing to change."
+        };
+        return output::done(line, json!({ "changed": 0 }));
     }
     if arguments.consent.dry_run {
         return dry_run::done(
@@ -136,7 +144,7 @@ pub async fn run(arguments: ConnectArguments) -> Result<(), Failure> {
     };
     let mut plan =
         arguments.consent.ask(&mut here, ("the standby's name", &task.cluster), plan, look_again).await?;
-    let advice = "The earlier steps of the plan are done. When the cause is gone, repeat the command";
+    let advice = "This concerns only one step: the earlier steps of the plan are done. When the cause is gone, repeat the command";
     Box::pin(carry_out(&task, &mut plan, &mut here, &mut kafka, &arguments))
         .await
         .map_err(|why| and(why, advice))?;
@@ -214,10 +222,11 @@ async fn reach_kafka(task: &Task, standing: &Standing) -> Result<Option<Kafka>, 
     if standing.moved.is_empty() {
         return task.kafka(task.timeout).await.map(Some);
     }
-    println!(
-        "Mirror {} has failed over, or is in a drill or a switchover. The command leaves it and the users alone.",
-        words::some_of(&standing.moved)
-    );
+    for mirror in &standing.moved {
+        println!(
+            "Mirror {mirror} has failed over, or is in a drill or a switchover. The command leaves it and the users alone."
+        );
+    }
     if task.standby.mirrors.keys().all(|name| standing.is_retired(name)) {
         return Ok(None);
     }
@@ -255,8 +264,9 @@ async fn carry_out(
     kafka.session.renew();
     plan.acls.carry_out(kafka).await?;
     here.renew();
-    let refused =
-        words::some_of(import::send(here, &[], &plan.imports, false).await?.with(&[ImportOutcome::Refused]));
+    let refused = words::some_of(
+        import::send(here, &plan.replaced, &plan.imports, false).await?.with(&[ImportOutcome::Refused]),
+    );
     if !refused.is_empty() {
         return Err(Failure::refused(format!("{} refuses the credentials of {refused}", task.cluster)));
     }

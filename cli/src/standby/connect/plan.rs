@@ -11,9 +11,12 @@ use super::account::{Account, require_administrator};
 use super::acls::AclPlan;
 use super::grants::{self, Coverage};
 use super::standing::Standing;
+use super::topics::{self, Doubt};
 use crate::admin::metadata::topic_names_at;
 use crate::failure::{Failure, and};
 use crate::mirror::apply;
+use crate::mirror::apply::file::Entry;
+use crate::mirror::wish::Wish;
 use crate::session::Session;
 use crate::stakes::{AtStake, Stakes};
 use crate::standby::file::Grant;
@@ -33,6 +36,10 @@ pub struct Plan<'a> {
     pub account: Account,
     pub acls: AclPlan,
     pub imports: Vec<StoredCredential>,
+    /// The users among `imports` who have another credential at the standby.
+    pub replaced: Vec<String>,
+    /// Some users of Kafka may be unable to authenticate at the standby, even after the steps.
+    pub leaves_users: bool,
     /// By mirror, without the retired ones.
     configs: BTreeMap<String, Settings>,
     of_mirrors: Vec<(&'static str, String)>,
@@ -70,13 +77,24 @@ impl<'a> Plan<'a> {
             }
             configs.insert(name.clone(), entry.wish_with(name, account.settings.clone())?.configs);
         }
-        let (acls, imports, of_mirrors, notes) = Default::default();
-        let mut plan = Plan { task, standing, account, acls, imports, configs, of_mirrors, notes };
+        let (acls, imports, replaced, leaves_users, of_mirrors, notes) = Default::default();
+        let mut plan = Plan {
+            task,
+            standing,
+            account,
+            acls,
+            imports,
+            replaced,
+            leaves_users,
+            configs,
+            of_mirrors,
+            notes,
+        };
         Box::pin(plan.add_acls(here, kafka)).await?;
         if plan.standing.moved.is_empty() {
             Box::pin(plan.add_users(here, kafka)).await?;
         }
-        Box::pin(plan.add_mirrors(here)).await?;
+        Box::pin(plan.add_mirrors(here, kafka)).await?;
         if task.is_trial && plan.standing.mirrors.is_empty() {
             plan.notes.push(
                 "The trial copies all records of these topics to this machine, without a throttle."
@@ -122,6 +140,13 @@ impl<'a> Plan<'a> {
             grant.retain(|_, purpose| *purpose == Grant::Copy);
             self.notes.push(
                 "A trial is granted only `copy`. The rest of `allow` waits for the real standby.".to_owned(),
+            );
+        }
+        if self.task.is_trial {
+            self.notes.push(
+                "The trial's status may warn that Kafka cannot be fenced. That is expected: do not grant \
+                 ALTER_CONFIGS for a trial."
+                    .to_owned(),
             );
         }
         self.acls = AclPlan { existing, grant, revoke, is_open: false };
@@ -188,23 +213,50 @@ impl<'a> Plan<'a> {
         let mut offered =
             Vec::from_iter(self.task.credentials.iter().filter(|it| is_wanted(&it.user)).cloned());
         let at_kafka = kafka.users().await;
-        if let Some(at_kafka) = at_kafka.as_ref().ok().filter(|_| self.task.has_metadata_copy) {
+        if let Some(at_kafka) = at_kafka.as_ref().ok().filter(|_| self.task.metadata_copy.is_some()) {
             // An old copy of the files must not bring back a user that Kafka has deleted.
             offered.retain(|it| at_kafka.contains(it.user.as_str()));
         }
         let outcomes = import::send(here, &[], &offered, true).await?;
         let added = BTreeSet::from_iter(outcomes.with(&[ImportOutcome::Added]));
-        self.imports = offered.iter().filter(|it| added.contains(it.user.as_str())).cloned().collect();
-        let mut skipped = outcomes.with(&[ImportOutcome::Privileged, ImportOutcome::Refused]);
-        // A password gets a new salt in each run, so it never equals the stored credential.
-        if self.task.has_metadata_copy {
-            skipped.extend(outcomes.with(&[ImportOutcome::Exists]));
+        // A super user is `Privileged`, and so never among these.
+        let differing = BTreeSet::from_iter(outcomes.with(&[ImportOutcome::Exists]));
+        let (names, flags) = (some_of(&differing), here.site().flags());
+        match &self.task.metadata_copy {
+            _ if differing.is_empty() => {}
+            // A password gets a new salt in each run, so it never equals the stored credential.
+            None => self.notes.push(format!(
+                "{cluster} has these users already, and their passwords are not compared: {names}. To change one, use \
+                 `kagami user alter`."
+            )),
+            Some(directory) if self.standing.has_writable_topic => {
+                let allowed = Vec::from_iter(differing.iter().map(|user| words::flag("--allow-user", user)));
+                self.leaves_users = true;
+                self.notes.push(format!(
+                    "{cluster} keeps its other credentials for {names}, because a topic has failed over. To take \
+                     Kafka's, run: kagami user import {flags} {} {}",
+                    words::flag("--kafka-metadata", &directory.to_string_lossy()),
+                    allowed.join(" ")
+                ));
+            }
+            Some(_) => {
+                self.replaced = differing.iter().map(|user| (*user).to_owned()).collect();
+                self.notes.push(format!(
+                    "Kafka's metadata has other credentials than {cluster} for {names}. An old copy of the metadata \
+                     would bring back old passwords."
+                ));
+            }
         }
+        let sent = BTreeSet::from_iter(added.iter().copied().chain(self.replaced.iter().map(String::as_str)));
+        self.imports = offered.iter().filter(|it| sent.contains(it.user.as_str())).cloned().collect();
+        let skipped =
+            BTreeSet::from_iter(outcomes.with(&[ImportOutcome::Privileged, ImportOutcome::Refused]));
         if !skipped.is_empty() {
+            self.leaves_users = true;
             self.notes.push(format!(
-                "{cluster} has other credentials for these users, or refuses them, so they are skipped: {}. To replace \
-                 one, use `kagami user import --allow-user` or `kagami user alter`.",
-                some_of(BTreeSet::from_iter(skipped))
+                "These users are skipped, because they are super users of {cluster}, or it refuses their credentials: \
+                 {}. Set their passwords with `kagami user create` or `kagami user alter`.",
+                some_of(&skipped)
             ));
         }
         let present = user::names(here).await?;
@@ -217,36 +269,48 @@ impl<'a> Plan<'a> {
         }
         let is_missing =
             |user: &&String| is_wanted(user) && !present.contains(*user) && !added.contains(user.as_str());
+        let remedy = match self.task.metadata_copy {
+            Some(_) => "The copy of Kafka's metadata may be too old, so make a new one",
+            None => {
+                "Kafka does not reveal passwords, so add --kafka-metadata DIRECTORY or --add-scram-file FILE"
+            }
+        };
         match at_kafka.map(|users| some_of(users.iter().filter(is_missing))) {
             Ok(missing) if missing.is_empty() => {}
-            Ok(missing) => self.notes.push(format!(
-                "{cluster} lacks these users of {source}: {missing}. It is not ready while it lacks one who may use a \
-                 copied topic. Kafka does not reveal passwords, so add --kafka-metadata DIRECTORY or --add-scram-file \
-                 FILE. List the users that no application needs in mirror.users.exclude."
-            )),
+            Ok(missing) => {
+                self.leaves_users = true;
+                self.notes.push(format!(
+                    "{cluster} lacks these users of {source}: {missing}. It is not ready while it lacks one who may \
+                     use a copied topic. {remedy}. List the users that no application needs in mirror.users.exclude."
+                ));
+            }
             Err(why) => self.notes.push(format!("The users of {source} are not known: {why}.")),
         }
         Ok(())
     }
 
-    async fn add_mirrors(&mut self, here: &mut Session) -> Result<(), Failure> {
+    async fn add_mirrors(&mut self, here: &mut Session, kafka: &Kafka) -> Result<(), Failure> {
         for (name, entry) in
             self.task.standby.mirrors.iter().filter(|(name, _)| !self.standing.moved.contains(*name))
         {
             let wish = entry.wish_with(name, self.account.settings.clone())?;
-            if self.standing.mirrors.contains_key(name) {
-                self.of_mirrors.extend(apply::preview(here, wish).await?);
-                continue;
-            }
-            let topics = if wish.patterns.is_empty() {
-                String::new()
-            } else {
-                format!(" for the topics {}", some_of(&wish.patterns))
+            let doubts = topics::doubts(&wish, &self.configs, &self.standing, &kafka.topic_names().collect());
+            let steps = match self.standing.mirrors.contains_key(name) {
+                true => apply::preview(here, wish).await?,
+                false => creation(&wish, entry),
             };
-            self.of_mirrors.push(("create", format!("mirror {name}{topics}")));
-            let own = wish.configs.iter().filter(|(key, _)| entry.config.contains_key(*key));
-            self.of_mirrors
-                .extend(own.map(|(key, value)| ("set", format!("config {key}={value} of mirror {name}"))));
+            for doubt in doubts {
+                match doubt {
+                    // A repeated command that leaves the mirror alone must not fail.
+                    Doubt::Mistake(why) if !steps.is_empty() && !self.task.force => {
+                        return Err(Failure::refused(format!(
+                            "{why}. Nothing was changed. Correct `topics` in the file, or add --force"
+                        )));
+                    }
+                    Doubt::Mistake(why) | Doubt::Note(why) => self.notes.push(format!("{why}.")),
+                }
+            }
+            self.of_mirrors.extend(steps);
         }
         Ok(())
     }
@@ -279,7 +343,10 @@ impl<'a> Plan<'a> {
             step(source, "revoke", format!("{user}: {text}"));
         }
         for name in BTreeSet::from_iter(self.imports.iter().map(|it| it.user.as_str())) {
-            step(cluster, "import", format!("user {}", words::quoted(name)));
+            match self.replaced.iter().any(|user| user == name) {
+                true => step(cluster, "replace", format!("the password of user {}", words::quoted(name))),
+                false => step(cluster, "import", format!("user {}", words::quoted(name))),
+            }
         }
         for (action, what) in &self.of_mirrors {
             step(cluster, action, what.clone());
@@ -299,6 +366,19 @@ impl<'a> Plan<'a> {
         let steps = self.steps().into_iter().map(|step| COLUMNS.into_iter().zip(step).collect::<Value>());
         json!({ "steps": steps.collect::<Value>(), "notes": self.notes })
     }
+}
+
+fn creation(wish: &Wish, entry: &Entry) -> Vec<(&'static str, String)> {
+    let name = &wish.mirror;
+    let topics = if wish.patterns.is_empty() {
+        String::new()
+    } else {
+        format!(" for the topics {}", some_of(&wish.patterns))
+    };
+    let mut steps = vec![("create", format!("mirror {name}{topics}"))];
+    let own = wish.configs.iter().filter(|(key, _)| entry.config.contains_key(*key));
+    steps.extend(own.map(|(key, value)| ("set", format!("config {key}={value} of mirror {name}"))));
+    steps
 }
 
 impl AtStake for Plan<'_> {

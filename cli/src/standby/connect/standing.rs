@@ -24,6 +24,8 @@ pub struct Standing {
     pub mirrors: BTreeMap<String, ExistingMirror>,
     /// The mirrors of the file that have failed over, are in a drill, or are changing sides.
     pub moved: BTreeSet<String>,
+    /// Also true after the failover of a single topic, or of a mirror that the file does not name.
+    pub has_writable_topic: bool,
 }
 
 impl Standing {
@@ -46,6 +48,7 @@ impl Standing {
             if has_moved && standby.mirrors.contains_key(&name) {
                 standing.moved.insert(name.clone());
             }
+            standing.has_writable_topic |= partitions.iter().any(|partition| partition.writable);
             let topics = partitions.into_iter().map(|partition| partition.topic).collect();
             let source_id = mirror.source_cluster_id.map(|id| id.to_string());
             standing.mirrors.insert(name, ExistingMirror { source_id, topics });
