@@ -5,10 +5,15 @@ use std::time::Duration;
 
 use common::config::mirror::acls::MirrorAcls;
 use common::config::mirror::quotas::QuotaFilter;
+use common::config::mirror::users::is_copied;
 use common::ids::MetadataOffset;
+use common::metadata::MetadataImage;
 use common::metadata::access::{ACCESS_LEVEL, AccessChanges, AccessGaps, Hidden};
+use common::metadata::image::ConfigMap;
+use common::metadata::record::ConfigResourceType;
 use common::security::acl::Policy;
 use kagami_mirror::access::quotas::{Missed, SourceQuotas};
+use kagami_mirror::access::siblings::Siblings;
 use kagami_mirror::access::users::Topics;
 use parking_lot::Mutex;
 use protocol::proto::controller::{ProposeMirrorRequest, propose_mirror_request as wire};
@@ -130,8 +135,13 @@ impl AccessSync {
             Ok(users) => {
                 // Each cluster has its own administrators and nodes.
                 let privileged = standby.image.acls.privileged_users(Some(&self.policy));
+                // Another mirror that copies a password gives the evidence for it.
+                let siblings = configs_of_copying_siblings(&standby.image, &client.mirror);
                 self.report.lock().has_separate_passwords =
-                    users.with_separate_passwords.iter().any(|user| !privileged.contains(user.as_str()));
+                    users.with_separate_passwords.iter().any(|user| {
+                        !privileged.contains(user.as_str())
+                            && !siblings.iter().any(|configs| is_copied(configs, user))
+                    });
                 (gaps.users, gaps.users_hidden) = (users.gaps, None);
             }
             Err(hidden) => gaps.users_hidden = Some(hidden),
@@ -195,4 +205,12 @@ impl AccessSync {
         }
         why.is_empty()
     }
+}
+
+fn configs_of_copying_siblings<'a>(image: &'a MetadataImage, mirror: &str) -> Vec<&'a Arc<ConfigMap>> {
+    let siblings = Siblings::of(image, mirror, None);
+    let copies =
+        |name: &str| siblings.contains(name) && !siblings.has_stopped(name) && !image.is_paused(name);
+    let names = image.mirrors.keys().filter(|name| copies(name));
+    names.filter_map(|name| image.config(ConfigResourceType::Mirror, name)).collect()
 }
