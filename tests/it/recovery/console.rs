@@ -146,6 +146,8 @@ async fn cases_34_35_the_console_refuses_strangers_and_works_without_javascript(
     visitor.await_page("/", "2 MIRRORING").await?;
     visitor.await_page("/", ">resume</text>").await?;
 
+    // The link carries only the broker's traffic, and the console also asks the controllers.
+    stage.paris.pause(101)?;
     stage.sites.set_link(Link::Silent);
     visitor.await_page("/clusters", "NO NODE ANSWERS").await?;
     assert!(visitor.await_page("/partitions", "orders-1").await?.contains("Nothing is known of paris"));
