@@ -198,12 +198,14 @@ impl Company {
             Box::pin(self.check_team(place)).await.with_context(|| format!("team {}", team.name))?;
         }
         for site in [0, 1] {
-            let status = self.await_status(site, "is ready", |status| status["ready"] == true).await?;
-            let (mirrors, roles) = (list(&status["mirrors"]), list(&status["roles"]));
-            ensure!(
-                mirrors.len().max(roles.len()) <= self.teams.len(),
-                "a team has two mirrors or roles: {status}"
-            );
+            // The first cluster presumes that it is production for each listener, until a new mirror disproves that.
+            let is_settled = |status: &Value| {
+                let most = list(&status["mirrors"]).len().max(list(&status["roles"]).len());
+                status["ready"] == true && most <= self.teams.len()
+            };
+            let what = "is ready, with at most one mirror and one role for each team";
+            let status = self.await_status(site, what, is_settled).await?;
+            let roles = list(&status["roles"]);
             let standbys = self.production.iter().filter(|production| **production != site).count();
             ensure!(roles.iter().filter(|role| role["role"] == "standby").count() == standbys, "{roles:?}");
         }
