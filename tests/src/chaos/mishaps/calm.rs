@@ -58,6 +58,7 @@ struct Unknown {
 
 #[derive(Default)]
 struct Watch {
+    is_source_kafka: bool,
     polls: usize,
     unhealthy: Spell,
     questions: BTreeMap<String, Unknown>,
@@ -69,7 +70,8 @@ pub async fn run(seed: u64, kafka: bool, lasts: Duration) -> Result<String> {
     let mut scene = Box::pin(Scene::start(setup, kafka, &PROPERTIES)).await?.context("no standby")?;
     await_calm(&scene, Instant::now() + FIRST_SCRUB).await.context("before the first event")?;
 
-    let (operator, mut load, mut watch) = (scene.operator.clone(), scene.load.clone(), Watch::default());
+    let (operator, mut load) = (scene.operator.clone(), scene.load.clone());
+    let mut watch = Watch { is_source_kafka: scene.paris.is_kafka(), ..Watch::default() };
     let end = CancellationToken::new();
     let events = async {
         let _ends_the_others = end.clone().drop_guard();
@@ -134,13 +136,18 @@ impl Watch {
             self.unhealthy.observe(!status.healthy, now);
             let is_explained = status.findings.iter().any(|it| it.needs_person && it.code != "not_known");
             for id in BTreeSet::from_iter(status.answers().map(|answer| &answer.id)) {
-                let unknown = status.answers().find(|it| it.id == *id && it.answer == "unknown");
+                let unknown = status
+                    .answers()
+                    .find(|it| it.id == *id && it.is_unexpectedly_unknown(self.is_source_kafka));
                 let question = self.questions.entry(id.clone()).or_default();
                 let was_within_limit = question.unexplained.longest <= UNEXPLAINED_LIMIT;
                 question.in_all.observe(unknown.is_some(), now);
                 question.unexplained.observe(unknown.is_some() && !is_explained, now);
                 if was_within_limit && question.unexplained.longest > UNEXPLAINED_LIMIT {
-                    note(&format!("{id} has been unknown for too long: {:?}", status.doubts()));
+                    note(&format!(
+                        "{id} has been unknown for too long: {:?}",
+                        status.doubts(self.is_source_kafka)
+                    ));
                 }
             }
             sleep(POLL).await;

@@ -82,6 +82,7 @@ struct Look {
     statuses: Vec<Status>,
     /// The standby claims to have the last write. Until then, a failover may miss it.
     is_current: bool,
+    is_source_kafka: bool,
 }
 
 impl Look {
@@ -98,7 +99,7 @@ impl Look {
             let has_cause = status.findings.iter().any(|found| found.needs_person);
             ensure!(status.healthy != has_cause, "the findings contradict the result: {status:?}");
         }
-        Ok(Look { statuses, is_current })
+        Ok(Look { statuses, is_current, is_source_kafka: scene.paris.is_kafka() })
     }
 
     fn alarms(&self) -> impl Iterator<Item = &Finding> {
@@ -108,7 +109,8 @@ impl Look {
     fn complaints(&self) -> Vec<String> {
         let texts = self.alarms().map(|found| format!("{}: {}", found.code, found.text));
         let lag = (!self.is_current).then(|| "the copy is older than the last write".to_owned());
-        texts.chain(lag).chain(self.statuses.iter().flat_map(Status::doubts)).collect()
+        let doubts = self.statuses.iter().flat_map(|status| status.doubts(self.is_source_kafka));
+        texts.chain(lag).chain(doubts).collect()
     }
 }
 

@@ -91,6 +91,19 @@ pub struct Answer {
     pub evidence: Value,
 }
 
+impl Answer {
+    fn lacks_only_passwords(&self) -> bool {
+        let evidence = self.evidence.as_array().into_iter().flatten();
+        let missing = Vec::from_iter(evidence.filter(|it| it["state"] != "seen"));
+        matches!(missing[..], [one] if one["kind"] == "password_sync" && one["state"] == "unavailable")
+    }
+
+    /// Kafka shows its passwords to nobody, so that gap is no false alarm.
+    pub fn is_unexpectedly_unknown(&self, is_source_kafka: bool) -> bool {
+        self.answer == "unknown" && !(is_source_kafka && self.lacks_only_passwords())
+    }
+}
+
 impl Status {
     /// The findings on which the operator acts.
     pub fn alarms(&self) -> impl Iterator<Item = &Finding> {
@@ -106,8 +119,9 @@ impl Status {
     }
 
     /// The answers `no` and `unknown`, each with its evidence.
-    pub fn doubts(&self) -> BTreeSet<String> {
-        let doubtful = self.answers().filter(|it| matches!(it.answer.as_str(), "no" | "unknown"));
+    pub fn doubts(&self, is_source_kafka: bool) -> BTreeSet<String> {
+        let doubtful =
+            self.answers().filter(|it| it.answer == "no" || it.is_unexpectedly_unknown(is_source_kafka));
         doubtful.map(|it| format!("{} is {}: {}", it.id, it.answer, it.evidence)).collect()
     }
 }
