@@ -44,6 +44,7 @@ use crate::api::pulses::PulseWatch;
 use crate::api::rivals::Rivals;
 use crate::api::service::Services;
 use crate::control::ControlSettings;
+use crate::control::pulses::session_outlasts_deposed_leader;
 use crate::metrics;
 use crate::quorum::controller::MAX_PAYLOAD_BYTES;
 use crate::quorum::disk::LogDisk;
@@ -436,6 +437,8 @@ fn raft_config(
     raft.auto_join = config.auto_join_enable;
     raft.heartbeat_ms = config.quorum_heartbeat_interval_ms;
     raft.election_timeout_ms = config.quorum_election_timeout_ms;
+    raft.elects_early =
+        session_outlasts_deposed_leader(u64::try_from(config.broker_session_timeout_ms).unwrap_or(0));
     raft.max_payload_bytes = MAX_PAYLOAD_BYTES;
     raft
 }

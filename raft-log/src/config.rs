@@ -50,6 +50,8 @@ pub struct RaftLogConfig {
     pub heartbeat_ms: u64,
     /// A follower waits this long to twice as long for a heartbeat before it asks for votes.
     pub election_timeout_ms: u64,
+    /// Whether this voter stands before that timeout if the leader refuses the connections of a majority.
+    pub elects_early: bool,
     pub snapshot_every_entries: u64,
     /// Large entries bring a snapshot earlier. The log then keeps about twice so many bytes.
     pub snapshot_every_bytes: u64,
@@ -70,6 +72,7 @@ impl RaftLogConfig {
             data_dir: data_dir.into(),
             heartbeat_ms: 50,
             election_timeout_ms: 200,
+            elects_early: true,
             snapshot_every_entries: 10_000,
             snapshot_every_bytes: 256 << 20,
             max_payload_bytes: 8 << 20,

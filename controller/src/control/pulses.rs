@@ -54,6 +54,12 @@ fn holds_up_failover(image: &MetadataImage, trace: &Trace) -> bool {
     })
 }
 
+/// Whether a session that begins when a leader is deposed outlasts each lease that this leader can still renew. If not,
+/// the wait before an election is part of the margin, and must stay.
+pub fn session_outlasts_deposed_leader(session_timeout_ms: u64) -> bool {
+    session_timeout_ms >= QUORUM_PATIENCE_MS + PulseTimes::of_session(session_timeout_ms).lease_ms
+}
+
 impl Pulses {
     pub fn new(times: PulseTimes) -> Pulses {
         Pulses { times, heard_ms: None, deaf_since_ms: None, brokers: BTreeMap::new(), traced_offset: None }
@@ -187,6 +193,12 @@ mod tests {
 
     fn given_up(image: &MetadataImage, living: &[i32], active_since_ms: u64, now_ms: u64) -> Vec<BrokerId> {
         pulses_until(image, living, now_ms).given_up(image, active_since_ms, now_ms)
+    }
+
+    #[test]
+    fn a_session_outlasts_a_deposed_leader_from_six_seconds_on() {
+        let outlasts = [1_500, 5_999, 6_000, 60_000].map(session_outlasts_deposed_leader);
+        assert_eq!(outlasts, [false, false, true, true]);
     }
 
     #[test]

@@ -1,11 +1,10 @@
 //! Dials a broker's listener: the edge of `control::fast_detection`.
 
-use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
 use common::process::clock::Clock;
-use tokio::net::{TcpStream, lookup_host};
+use raft_log::refuses_connections;
 use tokio::time::{sleep, timeout};
 
 use crate::control::fast_detection::{self, DIAL_INTERVAL_MS, Dial, Evidence, Next, Suspect};
@@ -39,17 +38,8 @@ pub(super) async fn dial_until_clear(suspect: Suspect, clock: Arc<dyn Clock>) ->
     }
 }
 
-/// Refused only where every address of the name refuses: a listener is often bound to one of them.
 async fn dial(host: &str, port: u16) -> Dial {
-    let Ok(addresses) = lookup_host((host, port)).await else { return Dial::NoEvidence };
-    let mut refused = false;
-    for address in addresses {
-        match TcpStream::connect(address).await {
-            Err(error) if error.kind() == ErrorKind::ConnectionRefused => refused = true,
-            _ => return Dial::NoEvidence,
-        }
-    }
-    if refused { Dial::Refused } else { Dial::NoEvidence }
+    if refuses_connections((host, port)).await { Dial::Refused } else { Dial::NoEvidence }
 }
 
 #[cfg(test)]

@@ -54,7 +54,7 @@ impl RaftNetworkFactory<TypeConfig> for PeerFactory {
 }
 
 impl PeerFactory {
-    fn peer(&self, target: VoterId, node: &BasicNode, purpose: Use) -> Peer {
+    pub fn peer(&self, target: VoterId, node: &BasicNode, purpose: Use) -> Peer {
         let (peers, first_address) = (self.0.clone(), node.addr.clone());
         Peer { peers, first_address, purpose, target, called: Mutex::default() }
     }

@@ -3,6 +3,7 @@
 pub(crate) mod addresses;
 pub(crate) mod admission;
 pub(crate) mod client;
+pub(crate) mod dial;
 pub(crate) mod peers;
 pub(crate) mod probe;
 pub mod server;

@@ -20,6 +20,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::config::{Identity, VoterId};
 use crate::contact::Contact;
+use crate::early_election::EarlyElection;
 use crate::error::MembershipError;
 use crate::history::History;
 use crate::identity::Incarnation;
@@ -40,6 +41,7 @@ struct QuorumService {
     store: Store,
     snapshots: Snapshots,
     contact: Contact,
+    early_election: EarlyElection,
     changer: Changer,
     lineage: Lineage,
     me: Incarnation,
@@ -56,6 +58,7 @@ pub(crate) fn quorum_service(
     store: Store,
     snapshots: Snapshots,
     contact: Contact,
+    early_election: EarlyElection,
     changer: Changer,
     lineage: Lineage,
     me: Incarnation,
@@ -71,6 +74,7 @@ pub(crate) fn quorum_service(
         store,
         snapshots,
         contact,
+        early_election,
         changer,
         lineage,
         me,
@@ -254,7 +258,12 @@ impl RaftService for QuorumService {
     async fn pre_vote(&self, request: Request<wire::Call>) -> Result<Response<wire::Answer>, Status> {
         let (caller, request) = self.read(&peer_of(&request), request.get_ref())?;
         self.check_candidate(&caller, &request).await?;
-        self.answer(&self.raft.pre_vote(request).await.map_err(unavailable)?).map(Response::new)
+        let asks_for_early_election = request.leadership_transfer;
+        let mut response = self.raft.pre_vote(request).await.map_err(unavailable)?;
+        if asks_for_early_election {
+            response.vote_granted = self.early_election.has_lost(response.vote).await;
+        }
+        self.answer(&response).map(Response::new)
     }
 
     async fn vote(&self, request: Request<wire::Call>) -> Result<Response<wire::Answer>, Status> {
@@ -330,10 +339,10 @@ impl RaftService for QuorumService {
         // on to both directions.
         let rest = rest.take_until(self.stopped());
         let results = self.raft.stream_append(stream::iter([first]).chain(rest));
-        let (contact, me) = (self.contact.clone(), self.me);
+        let (open_stream, me) = (self.contact.open_stream(vote.leader_id.term), self.me);
         let answers = results.map(move |result| {
             let result = result.map_err(unavailable)?;
-            contact.heard();
+            open_stream.heard();
             answer(me, &result)
         });
         Ok(Response::new(Box::pin(answers.take_until(self.stopped()))))

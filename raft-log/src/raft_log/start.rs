@@ -15,6 +15,7 @@ use super::{CONTACT_TIMEOUTS, Inner, RaftLog, compaction};
 use crate::announce::Announcer;
 use crate::config::{Identity, RaftLogConfig, quorum_directory};
 use crate::contact::Contact;
+use crate::early_election::EarlyElection;
 use crate::error::OpenError;
 use crate::founding::Founding;
 use crate::gate::Gate;
@@ -129,6 +130,18 @@ pub async fn start(config: RaftLogConfig, listener: Arc<dyn Listener>) -> Result
         };
         tasks.push(start("quorum-announcer", Box::pin(announcer.run())));
     }
+    let election_timeout = Duration::from_millis(config.election_timeout_ms);
+    let early_election = EarlyElection {
+        me: config.voter,
+        raft: raft.clone(),
+        peers: peers.clone(),
+        contact: contact.clone(),
+        heartbeat: Duration::from_millis(config.heartbeat_ms),
+        election_timeout,
+    };
+    if config.elects_early {
+        tasks.push(start("quorum-early-election", Box::pin(early_election.clone().run(leadership.clone()))));
+    }
     let history = History::new(store.clone());
     let service = server::quorum_service(
         identity,
@@ -136,6 +149,7 @@ pub async fn start(config: RaftLogConfig, listener: Arc<dyn Listener>) -> Result
         store.clone(),
         snapshots,
         contact.clone(),
+        early_election,
         changer.clone(),
         lineage.clone(),
         incarnation,
@@ -154,7 +168,7 @@ pub async fn start(config: RaftLogConfig, listener: Arc<dyn Listener>) -> Result
         admission,
         history,
         max_payload_bytes: config.max_payload_bytes,
-        election_timeout: Duration::from_millis(config.election_timeout_ms),
+        election_timeout,
         service,
         contact,
         changer,

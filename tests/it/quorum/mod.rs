@@ -2,6 +2,7 @@
 
 mod controllers;
 mod cut_links;
+mod early_election;
 mod new_disks;
 mod q01_leader_dies_during_create;
 mod q03_leader_cut_off;
