@@ -45,7 +45,7 @@ use super::topics::{self, Gone, MissingTopics, TopicPlan};
 use super::waiting::WaitingTopics;
 use super::{configs, coverage, first_listing, gained_ids};
 
-/// Topics in one DescribeConfigs, and creations in one proposal.
+/// Topics in one DescribeConfigs.
 const CHUNK: usize = 100;
 /// The source tells all keys of a topic, which is dear. The topics of a large mirror take turns.
 const CHUNKS_IN_A_CYCLE: usize = 2;
@@ -371,7 +371,6 @@ impl Refresh {
     ) -> bool {
         let (mut has_configs, settings) = (true, self.client.settings());
         let new_topic = LocalTopic { own: &ConfigMap::new(), defaults };
-        let mut unapplied = None;
         for chunk in plan.creates.chunks(CHUNK) {
             let names: Vec<Arc<str>> = chunk.iter().map(|(name, ..)| name.clone()).collect();
             // Created with its configs, or later: never with the wrong ones.
@@ -381,7 +380,7 @@ impl Refresh {
             };
             let disputed = agreement::disputed_creations(&self.client, &configs).await;
             has_configs &= disputed.is_empty();
-            let (mut creates, mut created) = (Vec::new(), Vec::new());
+            let mut creates = Vec::new();
             for (name, topic_id, partitions) in chunk {
                 if drilled.contains(name) {
                     self.waiting.awaits_undo(name);
@@ -391,7 +390,6 @@ impl Refresh {
                     self.waiting.lacks_configs(name);
                     continue;
                 };
-                created.push(name.clone());
                 let mut first = new_topic.plan(configs, |key| settings.excludes(key), MayKeepLess::AnyValue);
                 if settings.has_own_retention(name) {
                     first.changes.extend(new_topic.first_own_retention(configs));
@@ -406,15 +404,14 @@ impl Refresh {
                     replication_factor: u32::try_from(replicas).unwrap_or(u32::MAX),
                 });
             }
-            if creates.is_empty() {
-                continue;
+            // The image has a step before the replicas do. So the next step is committed while they make their logs.
+            for creates in topics::in_steps(creates, |create| create.partitions) {
+                let names: Vec<Arc<str>> =
+                    creates.iter().map(|create| create.topic.as_str().into()).collect();
+                let request = ProposeMirrorRequest { creates, ..Default::default() };
+                self.propose(NEW_TOPICS, &names, request, remarks).await;
             }
-            let request = ProposeMirrorRequest { creates, ..Default::default() };
-            let committed = self.commit(NEW_TOPICS, &created, request, remarks).await;
-            // The next chunk is prepared and committed while this broker makes the logs of this one.
-            self.await_applied(std::mem::replace(&mut unapplied, committed)).await;
         }
-        self.await_applied(unapplied).await;
         if !plan.grows.is_empty() {
             let grows = plan.grows.iter().map(|(_, topic_id, partitions)| wire::Grow {
                 mirror: self.mirror.to_string(),
@@ -595,12 +592,7 @@ impl Refresh {
         request: ProposeMirrorRequest,
         remarks: &mut Remarks,
     ) {
-        let committed = self.commit(what, topics, request, remarks).await;
-        self.await_applied(committed).await;
-    }
-
-    async fn await_applied(&self, committed: Option<MetadataOffset>) {
-        if let Some(offset) = committed {
+        if let Some(offset) = self.commit(what, topics, request, remarks).await {
             self.metadata.wait_for(offset, APPLY_TIMEOUT).await;
         }
     }

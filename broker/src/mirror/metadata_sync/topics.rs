@@ -17,6 +17,8 @@ use crate::mirror::source::{SourceMetadata, SourceTopic};
 
 /// Complete listings in a row that must leave a topic out before it counts as gone (rules.md#source-identity).
 const LISTINGS_WITHOUT: u32 = 2;
+/// A broker applies no other metadata while it makes the logs of one step (ADR 146).
+const PARTITIONS_IN_A_STEP: i32 = 2_000;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TopicPlan {
@@ -123,6 +125,23 @@ fn add_by_patterns(image: &MetadataImage, mirror: &str, listing: &SourceMetadata
             plan.skips.push((name.clone(), why));
         }
     }
+}
+
+/// Divides new topics into proposals. A topic that is too large for a step gets one for itself.
+pub fn in_steps<T>(topics: Vec<T>, partitions_of: fn(&T) -> i32) -> Vec<Vec<T>> {
+    let (mut steps, mut room) = (Vec::<Vec<T>>::new(), 0_i32);
+    for topic in topics {
+        let partitions = partitions_of(&topic);
+        match steps.last_mut() {
+            Some(step) if partitions <= room => step.push(topic),
+            _ => {
+                steps.push(vec![topic]);
+                room = PARTITIONS_IN_A_STEP;
+            }
+        }
+        room = room.saturating_sub(partitions);
+    }
+    steps
 }
 
 /// A mirrored topic that the source no longer has.
@@ -282,6 +301,14 @@ mod tests {
         assert_eq!(plan.creates, [("new".into(), id(2), 6)]);
         assert_eq!(plan.present, ["t".into()]);
         assert!(plan.grows.is_empty() && plan.missing.is_empty() && plan.complaints.is_empty());
+    }
+
+    #[test]
+    fn many_partitions_are_created_in_steps_of_whole_topics() {
+        let half = PARTITIONS_IN_A_STEP / 2;
+        let steps = in_steps(vec![half, half, 1, i32::MAX, 2, 3], |partitions| *partitions);
+        assert_eq!(steps, [vec![half, half], vec![1], vec![i32::MAX], vec![2, 3]]);
+        assert!(in_steps(Vec::<i32>::new(), |partitions| *partitions).is_empty());
     }
 
     #[test]
