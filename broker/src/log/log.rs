@@ -78,6 +78,8 @@ pub struct Log {
     pub(super) durable_truncations: Option<u64>,
     /// A cut has not waited for the disk, so the next checkpoint flushes the log.
     pub(super) owes_flush: bool,
+    /// The same for the cut of a log that had never held a record. Only its folder has to become durable.
+    pub(super) owes_folder_sync: bool,
     /// The lowest offset that was cut to since a move of the log looked last (`future`).
     pub(super) cut_since: Option<i64>,
     /// Where the last cleaning ended; None: never cleaned.

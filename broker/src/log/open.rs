@@ -179,6 +179,7 @@ impl Log {
             truncations: 0,
             durable_truncations: None,
             owes_flush: false,
+            owes_folder_sync: false,
             cut_since: None,
             cleaned_to: None,
             compacted_end,

@@ -64,6 +64,19 @@ fn flush_owed(directory: &LogDirectory, logs: &[Arc<SharedLog>]) -> Result<(), L
     if matches!(flushed, Err(LogError::Offline { .. })) { Ok(()) } else { flushed }
 }
 
+/// These logs may have their first records by now. A flush would make three more files in each of them (ADR 146).
+fn sync_new_folders(directory: &LogDirectory, logs: &[Arc<SharedLog>]) -> Result<(), LogError> {
+    let synced = disk::sync_file_system(directory.path());
+    for log in logs {
+        if synced.is_ok() {
+            log.maintain().newly_made = false;
+        } else {
+            log.write().owes_folder_sync = true;
+        }
+    }
+    synced
+}
+
 fn sync_manifests(directory: &LogDirectory, paths: &[PathBuf]) -> Result<(), LogError> {
     if paths.len() > FILE_SYNCS {
         return disk::sync_file_system(directory.path());
@@ -128,7 +141,7 @@ impl LogManager {
             other => other,
         };
         if directory.written.swap(false, Ordering::Relaxed) {
-            let (mut owing, mut manifests) = (Vec::new(), Vec::new());
+            let (mut owing, mut new_folders, mut manifests) = (Vec::new(), Vec::new(), Vec::new());
             for log in self.logs_in(directory) {
                 if !log.take_written() {
                     continue;
@@ -136,8 +149,13 @@ impl LogManager {
                 let due = {
                     let mut guard = log.maintain();
                     // Taken before the flush, because a cut during the flush owes another flush.
-                    if guard.check_online().is_ok() && std::mem::take(&mut guard.owes_flush) {
-                        owing.push(log.clone());
+                    if guard.check_online().is_ok() {
+                        let is_new = std::mem::take(&mut guard.owes_folder_sync);
+                        if std::mem::take(&mut guard.owes_flush) {
+                            owing.push(log.clone());
+                        } else if is_new {
+                            new_folders.push(log.clone());
+                        }
                     }
                     let due = guard.flush_due(now_ms);
                     let waits_for_time = guard.config().flush_ms != i64::MAX
@@ -163,6 +181,11 @@ impl LogManager {
                 }
             }
             go_on(sync_manifests(directory, &manifests))?;
+            if new_folders.len() > FILE_SYNCS {
+                go_on(sync_new_folders(directory, &new_folders))?;
+            } else {
+                owing.extend(new_folders);
+            }
             go_on(flush_owed(directory, &owing))?;
             // On a full disk the next pass tries again.
             let again = |_: &LogError| directory.written.store(true, Ordering::Relaxed);
@@ -357,7 +380,7 @@ impl LogManager {
             let log = shared.read();
             (log.durable_truncations != Some(log.truncations)).then_some((shared, log.truncations))
         };
-        // A log that has never held a record has no tail. The next checkpoint flushes it.
+        // A log that has never held a record has no tail. The next checkpoint syncs its folder.
         let (unused, logs): (Vec<_>, Vec<_>) = cuts.clone().filter_map(unsynced).partition(|(shared, _)| {
             let log = shared.read();
             log.was_made_empty && log.truncations == 0 && log.log_end_offset() == Offset::ZERO
@@ -367,6 +390,10 @@ impl LogManager {
         for (shared, _) in cuts.clone() {
             let mut log = shared.write();
             log.owes_flush = log.newly_made || log.recovery_point() < log.log_end_offset();
+        }
+        for (shared, _) in &unused {
+            let mut log = shared.write();
+            log.owes_folder_sync = std::mem::take(&mut log.owes_flush);
         }
         if !logs.is_empty() {
             self.write_recovery_points(directory)?;

@@ -126,3 +126,29 @@ fn new_logs_take_few_steps_and_their_first_cut_waits_only_for_its_note() {
     manager.checkpoint(NOW);
     assert!(cuts.iter().all(|cut| !cut.log.read().newly_made));
 }
+
+#[test]
+fn many_new_copies_become_durable_without_further_files() {
+    let directory = directory();
+    let manager = open_one(directory.path());
+    let faults = Faults::watch(directory.path());
+    faults.model_power();
+    let cut = |partition| {
+        let log = manager.create(placement(1, partition), NOW).unwrap();
+        PendingCut { log, offset: Offset::ZERO, cut: Some(CutId(7)) }
+    };
+    let cuts = Vec::from_iter((0..20).map(cut));
+    assert!(manager.apply_cuts(&cuts).iter().all(Result::is_ok));
+    let log = cuts[0].log.clone();
+    fill(&log, 1);
+    let files = || std::fs::read_dir(log.read().directory()).unwrap().count();
+    let before = files();
+    manager.checkpoint(NOW);
+    assert_eq!(files(), before);
+    let ids = [log.id(), cuts[1].log.id()];
+    drop((cuts, log, manager));
+    faults.cut_power();
+    let manager = open_one(directory.path());
+    assert_eq!(ids.map(|id| manager.log(id).unwrap().read().log_end_offset()), [Offset(3), Offset::ZERO]);
+    assert_eq!(ids.map(|id| manager.applied_cut(id)), [Some(CutId(7)); 2]);
+}
