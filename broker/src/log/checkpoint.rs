@@ -32,6 +32,11 @@ pub(crate) fn replace_file(path: &Path, content: &[u8], durability: Durability) 
     written
 }
 
+/// For a file without an old version that has to survive a crash. Its reader must take a torn file for none.
+pub(crate) fn write_new_file(path: &Path, content: &[u8]) -> Result<(), LogError> {
+    disk::write_at(&disk::create(path)?, || path, content, 0).inspect_err(|_| drop(disk::remove(path)))
+}
+
 fn write_beside(
     temporary: &Path,
     path: &Path,

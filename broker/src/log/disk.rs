@@ -62,7 +62,8 @@ use faults::{after, before, before_open, before_read};
 /// For reading and writing; made if it is not there.
 pub(crate) fn open(path: &Path) -> Result<File, LogError> {
     let mut options = OpenOptions::new();
-    options.read(true).write(true);
+    // A second call is needed only where a test may refuse the creation.
+    options.read(true).write(true).create(!cfg!(test) && !fault::is_disk_full());
     let opened = match before_open(path).and_then(|()| options.open(path)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             before(Step::Create, path).and_then(|()| options.create(true).open(path))
@@ -72,10 +73,10 @@ pub(crate) fn open(path: &Path) -> Result<File, LogError> {
     opened.map_err(|error| LogError::io("open", path, error))
 }
 
-/// For writing, in a directory that was just made.
+/// For writing from the beginning.
 pub(crate) fn create(path: &Path) -> Result<File, LogError> {
     let created =
-        before_open(path).and_then(|()| before(Step::Create, path)).and_then(|()| File::create_new(path));
+        before_open(path).and_then(|()| before(Step::Create, path)).and_then(|()| File::create(path));
     created.map_err(|error| LogError::io("open", path, error))
 }
 

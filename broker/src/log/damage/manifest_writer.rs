@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use common::ids::{CutId, Offset};
 
 use super::manifest::{ListedSegment, MANIFEST, Manifest};
-use crate::log::checkpoint::{Durability, replace_file};
+use crate::log::checkpoint::{Durability, replace_file, write_new_file};
 use crate::log::cleaner::DROPPING;
 use crate::log::disk;
 use crate::log::epoch_cache::EpochCache;
@@ -143,7 +143,12 @@ impl Log {
         let text = self.describe(&leaving).encode();
         let crc = Some(crc_fast::crc32_iscsi(text.as_bytes()));
         if written.crc != crc {
-            replace_file(&self.directory.join(MANIFEST), text.as_bytes(), Durability::Process)?;
+            let path = self.directory.join(MANIFEST);
+            if self.was_made_empty && self.log_end == 0 && written.crc.is_none() {
+                write_new_file(&path, text.as_bytes())?;
+            } else {
+                replace_file(&path, text.as_bytes(), Durability::Process)?;
+            }
             written.crc = crc;
         }
         written.outline = leaving.is_empty().then(|| self.outline());

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use common::ids::{MetadataOffset, TopicId};
 
-use crate::log::checkpoint::{Durability, read_text, replace_file};
+use crate::log::checkpoint::{Durability, read_text, replace_file, write_new_file};
 use crate::log::disk;
 use crate::log::error::LogError;
 
@@ -38,7 +38,7 @@ impl PartitionMetadata {
     /// For a directory that was just made, so no old file has to survive a crash.
     pub fn write_first(&self, log_directory: &Path) -> Result<(), LogError> {
         let mut texts = self.texts(log_directory).into_iter();
-        texts.try_for_each(|(path, text)| disk::write_at(&disk::create(&path)?, || &path, text.as_bytes(), 0))
+        texts.try_for_each(|(path, text)| write_new_file(&path, text.as_bytes()))
     }
 
     /// To be synced with a log's first flush; none where the log stands alone, as in tests.

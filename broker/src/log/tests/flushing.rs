@@ -8,7 +8,8 @@ use common::ids::{CutId, Offset};
 use super::managing::{fill, placement};
 use super::support::*;
 use crate::log::checkpoint::{HIGH_WATERMARK_CHECKPOINT, RECOVERY_POINT_CHECKPOINT};
-use crate::log::disk::faults::Faults;
+use crate::log::damage::manifest::Manifest;
+use crate::log::disk::faults::{Fault, Faults};
 use crate::log::{LogConfig, LogManager, LogPlacement, PendingCut, SharedLog};
 
 #[test]
@@ -151,4 +152,25 @@ fn many_new_copies_become_durable_without_further_files() {
     let manager = open_one(directory.path());
     assert_eq!(ids.map(|id| manager.log(id).unwrap().read().log_end_offset()), [Offset(3), Offset::ZERO]);
     assert_eq!(ids.map(|id| manager.applied_cut(id)), [Some(CutId(7)); 2]);
+}
+
+#[test]
+fn a_first_append_takes_four_steps_and_survives_a_crash_in_each() {
+    for step in 0..=4 {
+        let directory = directory();
+        let manager = open_one(directory.path());
+        let log = manager.create(placement(1, 0), NOW).unwrap();
+        let faults = Faults::watch(directory.path());
+        faults.at(step, Fault::Died);
+        let is_appended = log.write().append_as_follower(&plain(3, 0), NOW).is_ok();
+        assert_eq!(is_appended, step == 4, "step {step}");
+        let id = log.id();
+        drop((log, manager));
+        faults.revive();
+        let manager = open_one(directory.path());
+        let log = manager.log(id).unwrap();
+        fill(&log, 1);
+        assert_eq!(log.read().log_end_offset(), Offset(if is_appended { 6 } else { 3 }), "step {step}");
+        assert!(Manifest::read(log.read().directory()).unwrap().is_some(), "step {step}");
+    }
 }
