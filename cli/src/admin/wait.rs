@@ -25,6 +25,9 @@ const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_PAUSE: Duration = Duration::from_millis(250);
 /// Each look lists all partitions. So while many are left, the next look can wait.
 const LEAST_FOR_A_PARTITION: Duration = Duration::from_micros(20);
+/// A partition that is added also needs a folder and its first files.
+const LEAST_FOR_A_NEW_PARTITION: Duration = Duration::from_micros(80);
+const LONGEST_PAUSE_OF_ADDING: Duration = Duration::from_secs(2);
 const PATIENCE_FOR_A_PARTITION: Duration = Duration::from_millis(1);
 /// The operator sees no progress while the command waits for the controller.
 const LONGEST_SILENCE: Duration = Duration::from_secs(10);
@@ -109,6 +112,18 @@ pub enum Wanted {
 impl Wanted {
     pub fn caught_up(partitions: BTreeMap<String, i32>) -> Wanted {
         Wanted::CaughtUp { partitions, source_ends: ByPartition::new(), begun: Instant::now() }
+    }
+
+    /// The wait is unlikely to end sooner than this.
+    fn least_time_left(&self, standing: &Standing) -> Duration {
+        let times =
+            |each: Duration, left: usize| each.saturating_mul(u32::try_from(left).unwrap_or(u32::MAX));
+        let of_listed = times(LEAST_FOR_A_PARTITION, standing.left.len());
+        let Wanted::CaughtUp { partitions, .. } = self else { return of_listed };
+        // A topic that waits to be created has one line, however many partitions it will get.
+        let all: usize = partitions.values().filter_map(|count| usize::try_from(*count).ok()).sum();
+        let of_new = times(LEAST_FOR_A_NEW_PARTITION, all.saturating_sub(standing.done));
+        of_listed.max(of_new.min(LONGEST_PAUSE_OF_ADDING))
     }
 
     /// What a topic lacks, whatever its partitions here have.
@@ -253,8 +268,7 @@ pub async fn watch(
         progress(&standing);
         // The questions must leave the brokers time for the work itself.
         let pause = (asked.elapsed() * 2).max(began.elapsed() / 20).clamp(SHORTEST_PAUSE, LONGEST_PAUSE);
-        let left = u32::try_from(standing.left.len()).unwrap_or(u32::MAX);
-        sleep(pause.max(LEAST_FOR_A_PARTITION.saturating_mul(left).min(session.time_left() / 4))).await;
+        sleep(pause.max(wanted.least_time_left(&standing).min(session.time_left() / 4))).await;
     }
 }
 
@@ -341,6 +355,15 @@ mod tests {
                 "{cause:?}"
             );
         }
+    }
+
+    #[test]
+    fn the_pause_of_adding_counts_partitions_that_are_not_created_yet() {
+        let wanted = Wanted::caught_up(BTreeMap::from([("t".to_owned(), 50_000), ("u".to_owned(), -1)]));
+        let pause = |done| wanted.least_time_left(&Standing { done, ..Standing::default() });
+        assert_eq!(pause(0), LONGEST_PAUSE_OF_ADDING);
+        assert_eq!(pause(49_990), 10 * LEAST_FOR_A_NEW_PARTITION);
+        assert_eq!(pause(50_001), Duration::ZERO);
     }
 
     #[test]
