@@ -26,6 +26,7 @@ import bench
 import copying
 import dr
 import instructions
+import outage
 import results
 import round_trip
 import scripted
@@ -52,7 +53,23 @@ class Part:
     needs_scenarios: bool = False
 
 
+def outage_part(name: str, seconds: int, runs: int, title: str, shape: outage.Shape, goal: str = "") -> Part:
+    return Part(name, seconds, runs, title, partial(outage.measure, shape=shape), goal, "in turn")
+
+
 GROUPS = {
+    "outage": [
+        outage_part("outage-1000", 25, 3, "An outage with 1,000 partitions and 20 writers",
+                    outage.Shape(partitions=1000), "a failover in 0.3 s"),
+        outage_part("outage-10000", 90, 3, "An outage with 10,000 partitions and 20 writers", outage.Shape(),
+                    "a failover in 1.5 s"),
+        outage_part("outage-clients", 90, 3, "An outage with 10,000 partitions and 300 writers",
+                    outage.Shape(writers=300)),
+        outage_part("outage-50000", 80, 1, "An outage with 50,000 partitions on one broker, and 20 writers",
+                    outage.Shape(partitions=50_000, controllers=1, brokers=1), "adding in 10 s, and a failover in 3 s"),
+    ],
+    "factors": [outage_part(f"factor-{name}", 30, 1, f"As outage-10000, but with {difference}", shape)
+                for name, (difference, shape) in outage.FACTORS.items()],
     "limits": [
         Part("copy-distant", 45, 3, "One partition over a distant link, beside a bare copy",
              partial(copying.copy, partitions=1, round_trip_ms=100), "0.8 of the bare copy", "in turn"),
@@ -138,6 +155,7 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--peers", choices=["none", "page", "all"], default="page",
                         help="where to measure Kafka, MirrorMaker 2 and curl too (default: as docs/benchmarks.md does)")
     parser.add_argument("--small", action="store_true", help="tiny sizes and one run: only shows that the parts work")
+    parser.add_argument("--profile", action="store_true", help="sample the outages and the copies with perf")
     parser.add_argument("--out", type=Path, metavar="FOLDER", help="(default: target/bench, or target/bench-small)")
     parser.add_argument("--port", type=int, default=21000, help="the first of 1,000 free ports (default: %(default)s)")
     parser.add_argument("--report", action="store_true", help="measure nothing, and write the tables and the chart")
@@ -146,6 +164,8 @@ def parse_options() -> argparse.Namespace:
         parser.error(f"there is no part or group {', '.join(sorted(unknown))}. --help lists them")
     if options.runs is not None and options.runs < 1:
         parser.error("--runs must be at least 1")
+    if options.profile and not shutil.which("perf"):
+        parser.error("--profile needs the program perf")
     if options.port % 10 or not 1024 < options.port < 64_000:
         parser.error("--port must be a multiple of 10 between 1024 and 64000")
     return options
@@ -166,6 +186,7 @@ def prepare(parts: list[Part], beside: Path | None) -> list[Build]:
             sys.exit(f"run.py: there is no program {program}")
     bench.rkperf()
     bench.program("wire")
+    bench.program("writers")
     return builds
 
 
@@ -232,7 +253,8 @@ def run_part(part: Part, builds: list[Build], options: argparse.Namespace, out: 
     runs = options.runs or (1 if options.small else part.runs)
     set_ups = {"in turn": [builds], "each": [[build] for build in builds], "one": [builds[:1]]}[part.builds]
     outcomes = [
-        has_measured(part, Stage(chosen, runs, options.small, has_peers and not number, options.port, out, file))
+        has_measured(part, Stage(chosen, runs, options.small, has_peers and not number, options.port, out, file,
+                                 options.profile))
         for number, chosen in enumerate(set_ups)
     ]
     is_good, seconds = all(outcomes), time.monotonic() - began

@@ -37,6 +37,7 @@ class Stage:
     port: int
     work: Path
     results: Path
+    has_profiles: bool
 
     @property
     def build(self) -> Build:
@@ -109,10 +110,10 @@ def link(front: int, back: int, round_trip_ms: float, bytes_per_second: int = 0)
 
 
 class Site:
-    """A cluster of Kagami with one controller. Each slot has 100 ports. `with` starts it, and deletes it at the end."""
+    """A cluster of Kagami. Each slot has 100 ports. `with` starts it, and deletes it at the end."""
 
-    def __init__(self, stage: Stage, build: Build, name: str, slot: int, brokers: int = 1) -> None:
-        self.build, self.name, self.brokers = build, name, brokers
+    def __init__(self, stage: Stage, build: Build, name: str, slot: int, brokers: int = 1, controllers: int = 1) -> None:
+        self.build, self.name, self.brokers, self.controllers = build, name, brokers, controllers
         self.directory, self.port = stage.work / name, stage.port + 100 * slot
         self.bootstrap = ",".join(f"127.0.0.1:{self.port + index}" for index in range(brokers))
         self.properties: list[str] = []
@@ -134,7 +135,7 @@ class Site:
             KAGAMI_PROPS="\n".join(self.properties), KAGAMI_BROKER_PROPS="\n".join(self.broker_properties))
 
     def start(self) -> None:
-        self.cluster("up", self.port, self.brokers, 1)
+        self.cluster("up", self.port, self.brokers, self.controllers)
 
     def pids(self) -> dict[str, int]:
         return {f"{self.name}/{node}": pid for node, pid in bench.node_pids(self.directory).items()}
