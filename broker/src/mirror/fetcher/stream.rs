@@ -14,6 +14,8 @@ const SHORTEST_STEP: Duration = Duration::from_millis(2);
 const IDLE_STEPS: u32 = 3;
 /// A backlog gets so many requests for each answer of the last round trip. Two round trips reach the full credit.
 const GROWTH: usize = 8;
+/// The credit of a fast link is so many times what it used in the last round trip, up to so many memory budgets.
+const HEADROOM: usize = 2;
 /// What the two brokers may add to a round trip.
 const SLACK: Duration = Duration::from_millis(10);
 
@@ -85,7 +87,7 @@ impl Credit {
             Brought::Nothing => self.steps.saturating_sub(1).max(self.least_steps),
             Brought::Trickle => (2 * self.steps).clamp(1, self.most_steps),
             Brought::Backlog { took } if took <= 2 * horizon => {
-                if self.backlog_at.len() == MOST_UNDER_WAY / GROWTH {
+                if self.backlog_at.len() == MOST_UNDER_WAY / HEADROOM {
                     self.backlog_at.pop_front();
                 }
                 self.backlog_at.push_back(now);
@@ -105,10 +107,17 @@ impl Credit {
         (for_trickle + GROWTH * self.backlog_at.len()).min(MOST_UNDER_WAY)
     }
 
+    /// How much all requests under way may ask for, if each asks for `request_bytes`. The budget alone would leave a
+    /// fast link idle: whole batches seldom fill an answer, and its credit returns only when all of it has been read.
+    pub fn bytes(&self, request_bytes: usize, budget_bytes: usize) -> usize {
+        let used_bytes = request_bytes.saturating_mul(self.backlog_at.len());
+        used_bytes.min(budget_bytes).saturating_mul(HEADROOM).max(budget_bytes)
+    }
+
     /// How long the source lets records gather after an answer. At that pace the requests last for a round trip, so
     /// the next one is always there.
     pub fn spacing(&self) -> Duration {
-        let steps = self.steps + (GROWTH * self.backlog_at.len()) as u32;
+        let steps = self.steps + (GROWTH * self.backlog_at.len()).min(MOST_UNDER_WAY) as u32;
         self.round_trip.checked_div(steps).unwrap_or_default()
     }
 
@@ -176,6 +185,20 @@ mod tests {
         assert!(answers.len() > 4_500, "{} of 5,000", answers.len());
         let (_, credit) = run(false, |at, _, _| (at + 1_000 * MS, backlog));
         assert_eq!(credit.requests(), 2);
+    }
+
+    #[test]
+    fn only_a_fast_link_gets_more_credit_than_the_memory_budget() {
+        let credit_mib = |request_mib: u32, per_mib: Duration| {
+            let backlog = Brought::Backlog { took: Duration::ZERO };
+            let (_, credit) = run(false, |at, _, _| (at + request_mib * per_mib, backlog));
+            credit.bytes((request_mib as usize) << 20, 128 << 20) >> 20
+        };
+        for request_mib in [1, 8] {
+            assert_eq!(credit_mib(request_mib, MS / 2), 256);
+            assert!((200..256).contains(&credit_mib(request_mib, MS)));
+            assert_eq!(credit_mib(request_mib, 4 * MS), 128);
+        }
     }
 
     #[test]

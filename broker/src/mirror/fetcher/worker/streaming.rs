@@ -96,8 +96,9 @@ impl Worker {
         let gathers = !self.is_synchronous && (1..TRICKLE_BYTES).contains(&stream.record_bytes);
         let spacing = stream.credit.spacing().max(if gathers { GATHERING } else { Duration::ZERO });
         let wait = stream.credit.wait(self.longest_wait());
+        let credit_bytes = stream.credit.bytes(bytes, self.budget.total_bytes());
         while stream.under_way.len() < stream.credit.requests()
-            && stream.granted_bytes + bytes <= self.budget.total_bytes()
+            && stream.granted_bytes + bytes <= credit_bytes
             && line.connection.may_send()
         {
             self.want(partitions, &mut line.session, PARTITION_BYTES.min(partition_max));
