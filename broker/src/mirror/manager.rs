@@ -61,7 +61,7 @@ pub use mirrors::Mirrors;
 pub use planning::{Planned, Positions};
 use stalled::watch_stalled;
 
-const MESSAGES_IN_A_TURN: usize = 1_024;
+const MESSAGES_IN_A_TURN: usize = 4_096;
 
 #[derive(Clone, Debug)]
 pub struct MirrorManagerConfig {
@@ -190,6 +190,7 @@ impl MirrorManager {
             image: Arc::default(),
             machines: HashMap::new(),
             timers: Timers::default(),
+            answers: Vec::new(),
             batches: Batches::default(),
             reports: reports::Reports::default(),
             fetchers: fetchers.clone(),
@@ -337,6 +338,8 @@ struct ManagerTask {
     machines: HashMap<TopicIdPartition, Box<Entry>>,
     /// When which machine wants to be woken, by the steady clock.
     timers: Timers<TopicIdPartition>,
+    /// To the effects that are being run.
+    answers: Vec<(TopicIdPartition, MirrorEvent)>,
     batches: Batches,
     reports: reports::Reports,
     fetchers: Arc<FetcherManager>,
@@ -346,8 +349,7 @@ struct ManagerTask {
 }
 
 struct Entry {
-    /// Taken out while it makes a step.
-    machine: Option<MirrorPartition>,
+    machine: MirrorPartition,
     lag: Arc<Lag>,
     /// Waits for replicas or the high watermark.
     watcher: Option<AbortHandle>,
@@ -383,6 +385,8 @@ impl ManagerTask {
                 self.event(id, MirrorEvent::Tick);
             }
             self.flush();
+            // The requests of this turn wait for this thread, which a backlog would keep for many turns.
+            tokio::task::yield_now().await;
         }
         for (_, entry) in self.machines.drain() {
             if let Some(watcher) = entry.watcher {
@@ -392,6 +396,10 @@ impl ManagerTask {
         self.pushers.stop_all();
         self.mirrors.shutdown();
         self.fetchers.shutdown();
+    }
+
+    fn machine(&self, id: TopicIdPartition) -> Option<&MirrorPartition> {
+        self.machines.get(&id).map(|entry| &entry.machine)
     }
 
     fn moment(&self) -> Moment {
@@ -476,8 +484,7 @@ impl ManagerTask {
         let (machine, effects) = MirrorPartition::lead(id, facts, self.moment());
         self.view.set(id, machine.facts(), machine.shown(), &lag);
         self.reports.changed(id);
-        self.machines
-            .insert(id, Box::new(Entry { machine: Some(machine), lag, watcher: None, source_chain: None }));
+        self.machines.insert(id, Box::new(Entry { machine, lag, watcher: None, source_chain: None }));
         self.run_effects(id, effects);
     }
 
@@ -498,12 +505,11 @@ impl ManagerTask {
     fn event(&mut self, id: TopicIdPartition, event: MirrorEvent) {
         let moment = self.moment();
         let Some(entry) = self.machines.get_mut(&id) else { return };
-        let Some(machine) = entry.machine.take() else { return };
-        self.reports.wake(id);
+        let machine = &mut entry.machine;
         let facts_changed = matches!(event, MirrorEvent::FactsChanged(_));
         let before = machine.shown().state;
         let association = machine.facts().association;
-        let (machine, effects) = hearing::step(machine, event, moment, &entry.lag);
+        let effects = hearing::step(machine, event, moment, &entry.lag);
         let after = machine.shown();
         if machine.facts().association != association {
             // The topic was removed and added again: what the source told for the earlier copy is out of date, and
@@ -513,6 +519,8 @@ impl ManagerTask {
         if facts_changed || effects.iter().any(|effect| matches!(effect, MirrorEffect::Report(_))) {
             self.view.set(id, machine.facts(), machine.shown(), &entry.lag);
             self.reports.changed(id);
+        } else {
+            self.reports.wake(id);
         }
         if before != after.state {
             if after.state == MirrorState::Mirroring {
@@ -530,14 +538,12 @@ impl ManagerTask {
         if let Some(at_ms) = machine.wakes_at_ms() {
             self.timers.set(id, at_ms);
         }
-        entry.machine = Some(machine);
         self.run_effects(id, effects);
     }
 
     /// New settings or credentials: connections are rebuilt, states stay, what failed is tried at once.
     fn settings_changed(&mut self, mirror: &str) {
-        let of_mirror =
-            |entry: &Entry| entry.machine.as_ref().is_some_and(|machine| &*machine.facts().mirror == mirror);
+        let of_mirror = |entry: &Entry| &*entry.machine.facts().mirror == mirror;
         let ids: Vec<_> =
             self.machines.iter().filter(|(_, entry)| of_mirror(entry)).map(|(id, _)| *id).collect();
         for id in ids {

@@ -260,7 +260,8 @@ impl MirrorPartition {
         self.own_record().map_or(MirrorState::Unknown, |record| record.state)
     }
 
-    fn apply(&mut self, event: MirrorEvent, at: Moment, out: &mut Effects) {
+    /// As `step`, without moving the machine.
+    pub(super) fn apply(&mut self, event: MirrorEvent, at: Moment, out: &mut Effects) {
         if event.token().is_some_and(|token| token != self.token()) {
             let why = "late: its question is no longer the current one";
             return out.push(MirrorEffect::Ignore { event: event.name(), why });

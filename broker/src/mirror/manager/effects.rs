@@ -30,6 +30,8 @@ use super::{ManagerTask, Message};
 
 /// A watched partition is looked at again after this time even if no change was told.
 const WATCH_AGAIN: Duration = Duration::from_secs(1);
+/// Each request with cuts makes the replicas rewrite a checkpoint, but a larger one would hold up the controller.
+const PROPOSALS_IN_A_REQUEST: usize = 4_096;
 
 type Write = (TopicIdPartition, Token, StateWrite);
 
@@ -53,6 +55,19 @@ impl ManagerTask {
                 None => self.run_effect(id, effect),
             }
         }
+        if self.batches.proposals.len() >= PROPOSALS_IN_A_REQUEST {
+            self.flush_proposals();
+        }
+        for (id, answer) in std::mem::take(&mut self.answers) {
+            self.event(id, answer);
+        }
+    }
+
+    /// The machine gets the answer after the other effects of its step, while the processor's cache still has the
+    /// partition. An answer that can lead to the same question again must take `send`, or no other machine would run.
+    pub(super) fn answer_at_once(&mut self, id: TopicIdPartition, answer: MirrorEvent) {
+        self.replace_watcher(id, None);
+        self.answers.push((id, answer));
     }
 
     /// The answer to a proposal that violates an invariant. The controller never sees that proposal.
@@ -61,7 +76,7 @@ impl ManagerTask {
         else {
             return None;
         };
-        let facts = self.machines.get(&id)?.machine.as_ref()?.facts();
+        let facts = self.machine(id)?.facts();
         let partition = self.deps.replicas.partition(id)?;
         // In this order, a new epoch or log start that has moved the last stable offset shows in the status.
         let last_stable = partition.status().last_stable_offset;
@@ -72,7 +87,7 @@ impl ManagerTask {
     }
 
     fn machine_key(&self, id: TopicIdPartition) -> Option<StateKey> {
-        let facts = self.machines.get(&id)?.machine.as_ref()?.facts();
+        let facts = self.machine(id)?.facts();
         Some(StateKey { mirror: facts.mirror.clone(), topic_id: id.topic_id, partition: id.partition })
     }
 
@@ -224,10 +239,12 @@ impl ManagerTask {
             let is_wrong = decides_wrongly("wrong.stopping_cut", id);
             let cut_point = if is_wrong { status.log_start_offset } else { status.log_end_offset };
             let highest_batch_epoch = status.latest_batch_epoch.unwrap_or(LeaderEpoch::UNKNOWN);
-            self.replace_watcher(id, None);
-            return self.send(id, MirrorEvent::HighWatermarkAtEnd { token, cut_point, highest_batch_epoch });
+            return self.answer_at_once(
+                id,
+                MirrorEvent::HighWatermarkAtEnd { token, cut_point, highest_batch_epoch },
+            );
         }
-        let machine = self.machines.get(&id).and_then(|entry| entry.machine.as_ref());
+        let machine = self.machine(id);
         let keeps_all = machine.is_some_and(|machine| machine.facts().is_synchronous);
         self.watch(id, token, move |partition, token| {
             let status = partition.status();
@@ -248,8 +265,7 @@ impl ManagerTask {
         token: Token,
         kind: impl FnOnce(&dyn LocalPartition, &MirrorFacts) -> QuestionKind,
     ) {
-        let Some(facts) = self.machines.get(&id).and_then(|entry| entry.machine.as_ref()).map(|m| m.facts())
-        else {
+        let Some(facts) = self.machine(id).map(|m| m.facts()) else {
             return;
         };
         let (topic, mirror) = (facts.topic.clone(), facts.mirror.clone());
@@ -281,7 +297,7 @@ impl ManagerTask {
         source_starts: SourceStarts,
     ) {
         let Some(entry) = self.machines.get(&id) else { return };
-        let Some(facts) = entry.machine.as_ref().map(|machine| machine.facts()) else { return };
+        let facts = entry.machine.facts();
         let client = self.mirrors.start_client(&facts.mirror, &self.image);
         match (client, self.deps.replicas.partition(id)) {
             (Some(client), Some(partition)) if partition.withheld().is_none() => {
@@ -318,10 +334,7 @@ impl ManagerTask {
         reached: impl Fn(&dyn LocalPartition, Token) -> Option<MirrorEvent> + Send + 'static,
     ) {
         match self.deps.partition(id).and_then(|partition| reached(&*partition, token)) {
-            Some(event) => {
-                self.replace_watcher(id, None);
-                self.send(id, event);
-            }
+            Some(event) => self.answer_at_once(id, event),
             None => self.watch(id, token, reached),
         }
     }

@@ -7,7 +7,7 @@ use common::mirror_state::MirrorState;
 use tracing::{info, warn};
 
 use crate::mirror::lag::{Lag, Silence};
-use crate::mirror::state::{self, MirrorEffect, MirrorEvent, MirrorPartition, Moment, StoreError};
+use crate::mirror::state::{MirrorEffect, MirrorEvent, MirrorPartition, Moment, StoreError};
 use crate::mirror::view::{MirrorView, Now, Seen};
 
 /// A leader change at the source takes less time, and should cost no write.
@@ -15,11 +15,11 @@ const RECORD_AFTER_MS: i64 = 1_000;
 
 /// One step of the machine, and a second step if the source's last answer is to be recorded.
 pub(super) fn step(
-    machine: MirrorPartition,
+    machine: &mut MirrorPartition,
     event: MirrorEvent,
     at: Moment,
     lag: &Lag,
-) -> (MirrorPartition, Vec<MirrorEffect>) {
+) -> Vec<MirrorEffect> {
     if let MirrorEvent::SourceAnswered { token, result: Ok(position) } = &event
         && *token == machine.current_token()
     {
@@ -29,7 +29,8 @@ pub(super) fn step(
         lag.mark_unrecorded();
     }
     let was_paused = machine.facts().paused;
-    let (mut machine, mut effects) = state::step(machine, event, at);
+    let mut effects = Vec::new();
+    machine.apply(event, at, &mut effects);
     if was_paused && !machine.facts().paused {
         lag.begins(at.steady_ms);
     }
@@ -44,10 +45,10 @@ pub(super) fn step(
     let is_last_chance = machine.shown().state == MirrorState::Failed || machine.facts().paused;
     let least_age_ms = if is_last_chance { 0 } else { RECORD_AFTER_MS };
     let heard = machine.can_record_heard().then(|| lag.take_unrecorded(least_age_ms, now));
-    let Some(heard) = heard.flatten() else { return (machine, effects) };
-    let (machine, more) = state::step(machine, MirrorEvent::FellSilent(heard), at);
-    effects.extend(more);
-    (machine, effects)
+    if let Some(heard) = heard.flatten() {
+        machine.apply(MirrorEvent::FellSilent(heard), at, &mut effects);
+    }
+    effects
 }
 
 /// The event, if the record of a partition that is being fetched does not fit what the partition hears.

@@ -38,7 +38,7 @@ impl ManagerTask {
     }
 
     pub(super) fn take_marked_cut(&mut self, marked: WantedCut) {
-        let machine = self.machines.get(&marked.id).and_then(|entry| entry.machine.as_ref());
+        let machine = self.machine(marked.id);
         if machine.is_some_and(|machine| machine.current_token() == marked.token) {
             self.queue_cut(marked);
         }

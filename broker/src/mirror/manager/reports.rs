@@ -188,7 +188,7 @@ impl ManagerTask {
             // The log end only decides whether a report is due.
             let is_report_due = self.reports.changed.contains(&id);
             let seen = if is_report_due { entry.seen(now) } else { self.seen(id, &entry, now) };
-            let machine = self.machines.get(&id).and_then(|entry| entry.machine.as_ref());
+            let machine = self.machine(id);
             let hearing = machine.and_then(|machine| beside_fetch(machine, &seen, &entry.lag, now));
             hearings.extend(hearing.map(|event| (id, event)));
             is_any_silent |= seen.silence == Some(Silence::Source);

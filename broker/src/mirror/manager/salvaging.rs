@@ -44,8 +44,7 @@ impl ManagerTask {
     pub(super) fn save_records(&mut self, id: TopicIdPartition, wanted: Wanted) {
         let log = self.deps.replicas.partition(id).map(|partition| partition.shared_log());
         if log.is_some_and(|log| self.deps.salvage.finds_nothing(&log, wanted)) {
-            self.replace_watcher(id, None);
-            return self.send(id, MirrorEvent::Salvaged { token: wanted.token, result: Ok(()) });
+            return self.answer_at_once(id, MirrorEvent::Salvaged { token: wanted.token, result: Ok(()) });
         }
         let (replicas, salvage) = (self.deps.replicas.clone(), self.deps.salvage.clone());
         let (messages, now_ms) = (self.messages.clone(), self.deps.clock.now_ms());

@@ -31,8 +31,8 @@ pub fn proposal(id: TopicIdPartition, leader_epoch: LeaderEpoch, start: StartPoi
 
 impl ManagerTask {
     pub(super) fn find_start(&mut self, id: TopicIdPartition, token: Token, question: StartQuestion) {
-        let Some(machine) = self.machines.get(&id).and_then(|entry| entry.machine.as_ref()) else { return };
-        let facts = machine.facts();
+        let Some(entry) = self.machines.get(&id) else { return };
+        let facts = entry.machine.facts();
         let waiting = self.batches.starts.entry((facts.mirror.clone(), question.choice.from)).or_default();
         waiting.push(((facts.topic.clone(), id), question, token));
     }
