@@ -42,6 +42,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::context::MirrorDeps;
+use super::coordinator::service::has_same_coordinators;
 use super::fetcher::progress::{self, LeaderProgress};
 use super::fetcher::throttle::ThrottledTopics;
 use super::fetcher::{FetchBudget, FetcherManager};
@@ -436,6 +437,7 @@ impl ManagerTask {
     fn take_metadata(&mut self) {
         let noted = std::mem::take(&mut *self.noted.lock());
         let Some(image) = noted.image else { return };
+        let has_new_coordinators = !has_same_coordinators(&self.image, &image);
         self.image = image.clone();
         if !self.may_act(&image) {
             // What was noted comes again with the registration, which touches everything.
@@ -445,8 +447,9 @@ impl ManagerTask {
         }
         if noted.mirrors {
             let changed = self.mirrors.reconcile(&image);
+            // New settings or credentials: connections are rebuilt, and states stay.
             for mirror in changed {
-                self.settings_changed(&mirror);
+                self.retry_now(|machine| machine.facts().mirror == mirror);
             }
             let rate = self.deps.replicas.rates(&image).mirror;
             for id in self.fetchers.set_throttle(rate, ThrottledTopics::of(&image, rate)) {
@@ -476,6 +479,9 @@ impl ManagerTask {
                 }
                 Some(facts) => self.lead(id, facts),
             }
+        }
+        if has_new_coordinators {
+            self.retry_now(MirrorPartition::pauses_for_coordinator);
         }
     }
 
@@ -541,11 +547,9 @@ impl ManagerTask {
         self.run_effects(id, effects);
     }
 
-    /// New settings or credentials: connections are rebuilt, states stay, what failed is tried at once.
-    fn settings_changed(&mut self, mirror: &str) {
-        let of_mirror = |entry: &Entry| &*entry.machine.facts().mirror == mirror;
+    fn retry_now(&mut self, is_meant: impl Fn(&MirrorPartition) -> bool) {
         let ids: Vec<_> =
-            self.machines.iter().filter(|(_, entry)| of_mirror(entry)).map(|(id, _)| *id).collect();
+            self.machines.iter().filter(|(_, entry)| is_meant(&entry.machine)).map(|(id, _)| *id).collect();
         for id in ids {
             self.event(id, MirrorEvent::SettingsChanged);
         }

@@ -242,6 +242,10 @@ impl MirrorPartition {
         }
     }
 
+    pub fn pauses_for_coordinator(&self) -> bool {
+        matches!(self.phase, Phase::Pausing { action: Action::Read | Action::Save(_), .. })
+    }
+
     /// Of the question whose answer is waited for.
     pub fn current_token(&self) -> Token {
         self.token()

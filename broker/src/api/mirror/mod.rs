@@ -29,11 +29,26 @@ mod transactions;
 pub mod verify_mirror;
 pub mod write_mirror_states;
 
+use std::time::Duration;
+
 use common::metadata::MetadataImage;
 use common::metadata::record::{ConfigResource, ConfigResourceType};
 use protocol::StrBytes;
 
+use crate::api::BrokerContext;
+use crate::mirror::coordinator::service::has_same_coordinators;
 use crate::mirror::plan::source_code;
+
+const ELECTION_PATIENCE: Duration = Duration::from_secs(1);
+
+/// Another broker can apply an election sooner than the elected coordinator does. A refusal would make its partitions
+/// pause, just when a failover waits for them.
+async fn await_elected_shards(broker: &BrokerContext) {
+    let (applied, newest) = (broker.metadata.image(), broker.mirroring.cache.image());
+    if !has_same_coordinators(&applied, &newest) {
+        broker.metadata.wait_for(newest.offset, ELECTION_PATIENCE).await;
+    }
+}
 
 fn text(text: impl Into<String>) -> StrBytes {
     StrBytes::from_string(text.into())

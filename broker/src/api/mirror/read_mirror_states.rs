@@ -14,7 +14,7 @@ use crate::api::BrokerContext;
 use crate::mirror::coordinator::StateKey;
 use crate::mirror::coordinator::service::read_result;
 
-use super::text;
+use super::{await_elected_shards, text};
 
 pub async fn handle(
     call: &Call,
@@ -59,6 +59,7 @@ pub async fn handle(
         }
         response.topics.push(ReadTopicState { name: TopicName(text(name)), partitions: answered });
     }
+    await_elected_shards(broker).await;
     let results = mirroring.states.read_here(keys.clone()).await;
     for ((place, key), result) in places.into_iter().zip(&keys).zip(results) {
         let (recorded_name, state) = read_result(key, result);

@@ -16,7 +16,7 @@ use crate::mirror::coordinator::StateKey;
 use crate::mirror::coordinator::codec::{coordinator_code, from_write_state, refusal_code};
 use crate::mirror::deps::StateWrite;
 
-use super::text;
+use super::{await_elected_shards, text};
 
 pub async fn handle(
     call: &Call,
@@ -65,6 +65,7 @@ pub async fn handle(
         }
         response.topics.push(WrittenTopic { name: TopicName(text(&*name)), partitions: answered });
     }
+    await_elected_shards(broker).await;
     let results = mirroring.states.write_here(writes).await;
     for ((place, key), result) in places.into_iter().zip(results) {
         let mut written = WrittenPartition {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::ids::*;
+use common::metadata::MetadataImage;
 use common::mirror_state::MIRROR_STATE_TOPIC;
 use common::process::concurrent::join_all;
 use protocol::messages::TopicName;
@@ -300,6 +301,15 @@ impl MirrorStateService {
             }
         }
     }
+}
+
+/// Whether each partition of `__mirror_state` has the same leader in both images.
+pub fn has_same_coordinators(one: &MetadataImage, other: &MetadataImage) -> bool {
+    let [one, other] = [one, other].map(|image| {
+        let partitions = image.topic(MIRROR_STATE_TOPIC).into_iter().flat_map(|topic| &topic.partitions);
+        partitions.map(|partition| partition.registration.leader)
+    });
+    one.eq(other)
 }
 
 fn unavailable<T>(count: usize, why: &str) -> Vec<Result<T, StoreError>> {
