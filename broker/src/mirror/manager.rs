@@ -190,6 +190,7 @@ impl MirrorManager {
             messages,
             image: Arc::default(),
             machines: HashMap::new(),
+            failing_over: 0,
             timers: Timers::default(),
             answers: Vec::new(),
             batches: Batches::default(),
@@ -337,6 +338,8 @@ struct ManagerTask {
     image: Arc<MetadataImage>,
     /// An entry is large, and the table has up to twice as many places as entries.
     machines: HashMap<TopicIdPartition, Box<Entry>>,
+    /// The number of machines whose failover has not ended.
+    failing_over: usize,
     /// When which machine wants to be woken, by the steady clock.
     timers: Timers<TopicIdPartition>,
     /// To the effects that are being run.
@@ -362,7 +365,8 @@ impl ManagerTask {
     async fn run(mut self) {
         let mut waiting = Vec::new();
         loop {
-            let reports = if self.machines.is_empty() { None } else { self.reports.next() };
+            let reports =
+                if self.machines.is_empty() { None } else { Some(self.reports.next(self.backlog())) };
             let next =
                 [self.timers.next_ms().map(|due_ms| self.deps.clock.instant_at(due_ms).into()), reports];
             let next = next.into_iter().flatten().min();
@@ -401,6 +405,11 @@ impl ManagerTask {
 
     fn machine(&self, id: TopicIdPartition) -> Option<&MirrorPartition> {
         self.machines.get(&id).map(|entry| &entry.machine)
+    }
+
+    /// About how many partitions will change in a moment.
+    fn backlog(&self) -> usize {
+        self.queue.len() + self.failing_over
     }
 
     fn moment(&self) -> Moment {
@@ -488,6 +497,7 @@ impl ManagerTask {
     fn lead(&mut self, id: TopicIdPartition, facts: MirrorFacts) {
         let lag = Arc::new(Lag::since(self.deps.clock.steady_ms()));
         let (machine, effects) = MirrorPartition::lead(id, facts, self.moment());
+        self.failing_over += usize::from(machine.facts().is_failing_over());
         self.view.set(id, machine.facts(), machine.shown(), &lag);
         self.reports.changed(id);
         self.machines.insert(id, Box::new(Entry { machine, lag, watcher: None, source_chain: None }));
@@ -497,6 +507,7 @@ impl ManagerTask {
     fn drop_machine(&mut self, id: TopicIdPartition) {
         self.fetchers.stop(id);
         if let Some(entry) = self.machines.remove(&id) {
+            self.failing_over -= usize::from(entry.machine.facts().is_failing_over());
             if let Some(watcher) = entry.watcher {
                 watcher.abort();
             }
@@ -515,7 +526,9 @@ impl ManagerTask {
         let facts_changed = matches!(event, MirrorEvent::FactsChanged(_));
         let before = machine.shown().state;
         let association = machine.facts().association;
+        self.failing_over -= usize::from(machine.facts().is_failing_over());
         let effects = hearing::step(machine, event, moment, &entry.lag);
+        self.failing_over += usize::from(machine.facts().is_failing_over());
         let after = machine.shown();
         if machine.facts().association != association {
             // The topic was removed and added again: what the source told for the earlier copy is out of date, and

@@ -16,7 +16,7 @@ use crate::mirror::view::{Now, Seen, ViewEntry};
 
 use super::hearing::{SilentSources, beside_fetch};
 use super::proposals::topic_bytes;
-use super::{MESSAGES_IN_A_TURN, ManagerTask, Message};
+use super::{ManagerTask, Message};
 
 const LAG_INTERVAL: Duration = Duration::from_secs(1);
 /// A new active controller knows nothing. So in every so many rounds a report goes out, even an empty one, and its
@@ -27,6 +27,7 @@ const EVERYTHING_EVERY: u32 = 30;
 /// After a large report the next one waits, so the states that a failover passes in the meantime cost no report.
 const REST_FOR_A_PARTITION: Duration = Duration::from_micros(200);
 const PARTITIONS_WITHOUT_REST: usize = 100;
+const SMALL_BACKLOG: usize = 256;
 /// How long a round that is due may wait for the manager's backlog.
 const LONGEST_DELAY: Duration = Duration::from_secs(2);
 
@@ -136,9 +137,9 @@ impl Reports {
         }
     }
 
-    /// The waiting messages would outdate a report at once, and their partitions would wait while it is made.
-    fn gives_way(&self, waiting_messages: usize, now: Instant) -> bool {
-        waiting_messages > MESSAGES_IN_A_TURN && now < self.next + LONGEST_DELAY
+    /// A backlog would outdate a report at once, and its partitions would wait while it is made.
+    fn gives_way(&self, backlog: usize, now: Instant) -> bool {
+        backlog > SMALL_BACKLOG && now < self.next + LONGEST_DELAY
     }
 
     fn may_send(&self) -> bool {
@@ -159,8 +160,11 @@ impl Reports {
         self.rests_until.take_if(|until| *until <= now);
     }
 
-    pub fn next(&self) -> Option<Instant> {
-        Some(self.rests_until.map_or(self.next, |until| until.min(self.next)))
+    pub fn next(&self, backlog: usize) -> Instant {
+        if backlog > SMALL_BACKLOG {
+            return self.next + LONGEST_DELAY;
+        }
+        self.rests_until.map_or(self.next, |until| until.min(self.next))
     }
 }
 
@@ -203,7 +207,7 @@ impl ManagerTask {
 
     pub(super) fn flush_reports(&mut self) {
         let now = Instant::now();
-        if self.reports.gives_way(self.queue.len(), now) {
+        if self.reports.gives_way(self.backlog(), now) {
             return;
         }
         if now >= self.reports.next {
@@ -329,9 +333,18 @@ mod tests {
     #[test]
     fn reports_give_way_only_to_a_backlog_and_only_for_a_limited_time() {
         let reports = Reports::default();
-        assert!(!reports.gives_way(MESSAGES_IN_A_TURN, reports.next));
-        assert!(reports.gives_way(MESSAGES_IN_A_TURN + 1, reports.next));
+        assert!(!reports.gives_way(SMALL_BACKLOG, reports.next));
+        assert!(reports.gives_way(SMALL_BACKLOG + 1, reports.next));
         assert!(!reports.gives_way(usize::MAX, reports.next + LONGEST_DELAY));
+    }
+
+    #[test]
+    fn a_stuck_failover_wakes_the_manager_only_when_it_may_report() {
+        let mut reports = Reports::default();
+        reports.sent(1_000, Instant::now());
+        for backlog in [0, SMALL_BACKLOG, SMALL_BACKLOG + 1] {
+            assert!(!reports.gives_way(backlog, reports.next(backlog)), "{backlog}");
+        }
     }
 
     /// Has told of three partitions.

@@ -73,6 +73,10 @@ impl MirrorFacts {
         &self.consent
     }
 
+    pub fn is_failing_over(&self) -> bool {
+        self.removed && !self.released
+    }
+
     /// Whether the log ends with records of a source. Only then does a failover cut it.
     pub(super) fn holds_copies(&self) -> bool {
         self.preparing_cut.is_some() || self.has_new_source
