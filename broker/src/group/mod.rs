@@ -11,6 +11,7 @@
 //! - `tombstones.rs`: deletions that need several batches.
 //! - `pending.rs`: offsets of open transactions.
 //! - `mirrored/`: offsets that a mirror writes, and offsets of partitions that were cut.
+//! - `newest_cut.rs`: the search for cuts that all shards share.
 //! - `log_starts.rs`: what a consumer is told of a copied offset below the log start.
 //! - `saved.rs`: offsets for restore points. `rebuilt.rs`: the first offsets of a rebuilt cluster.
 //! - `test_groups.rs`: the groups that the undo of a drill removes.
@@ -28,6 +29,7 @@ mod leave;
 mod log_starts;
 mod member;
 mod mirrored;
+mod newest_cut;
 mod offsets;
 mod pending;
 mod rebalance;

@@ -28,6 +28,7 @@ use protocol::{ErrorCode, Response, StrBytes};
 use super::join::Join;
 use super::log_starts;
 use super::mirrored::FullRounds;
+use super::newest_cut::NewestCut;
 use super::offsets::Commit;
 use super::pending::end_transaction;
 use super::rebalance::text;
@@ -64,7 +65,7 @@ impl GroupCoordinator {
     ) -> Arc<GroupCoordinator> {
         let logs = Arc::new(ReplicaLogs(replicas));
         let write_timeout = milliseconds(config.offsets_commit_timeout_ms.into());
-        let shared = Arc::new(config.clone());
+        let (shared, newest_cut) = (Arc::new(config.clone()), NewestCut::default());
         let runtime = CoordinatorRuntime::<GroupShard>::with_soft(
             OFFSETS_TOPIC,
             broker,
@@ -72,7 +73,11 @@ impl GroupCoordinator {
             metadata.clone(),
             clock.clone(),
             write_timeout,
-            move || AllMembers { config: shared.clone(), ..AllMembers::default() },
+            move || AllMembers {
+                config: shared.clone(),
+                newest_cut: newest_cut.clone(),
+                ..AllMembers::default()
+            },
         );
         let tasks = TaskGroup::new();
         let shutdown = tasks.shutdown_token();

@@ -15,6 +15,7 @@ use super::group_offsets::GroupOffsets;
 use super::kind::GroupKind;
 use super::member::{MemberId, Members};
 use super::mirrored::{LastUses, RecentCuts};
+use super::newest_cut::NewestCut;
 use super::pending::{OpenTransactions, PendingOffsets};
 use super::rebalance::{Room, State, is_stored, text};
 use super::share::{ShareGroup, ShareTimer};
@@ -161,6 +162,7 @@ pub struct AllMembers {
     pub(super) classic: HashMap<Arc<str>, Members>,
     pub(super) last_uses: LastUses,
     pub(super) recent_cuts: RecentCuts,
+    pub(super) newest_cut: NewestCut,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -234,7 +236,7 @@ impl Shard for GroupShard {
                 at.timers.set(Timer::Cuts, at.steady_ms);
             }
             Event::Metadata(delta) => {
-                if self.brings_cuts(at.image, &delta) {
+                if self.brings_cuts(soft, at.image, &delta) {
                     at.timers.set(Timer::Cuts, at.steady_ms);
                 }
                 for topic in &delta.topics_deleted {
@@ -254,7 +256,7 @@ impl Shard for GroupShard {
             }
             Event::Due(Timer::Phase(group)) => return self.with(soft, at, &group, |room| room.phase_ended()),
             Event::Due(Timer::Share(group, timer)) => return self.share_timer_due(soft, at, &group, timer),
-            Event::Due(Timer::Cuts) => return self.follow_cuts(&mut soft.recent_cuts, at),
+            Event::Due(Timer::Cuts) => return self.follow_cuts(soft, at),
             Event::Due(Timer::Forget(topic, id)) => return self.forget_topic(at, &topic, id),
         }
         Outcome::default()

@@ -14,11 +14,13 @@ use protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 
 use crate::coordinator::{At, CoordinatorRecord, Outcome, Replayed, StoredRecord};
 use crate::group::offsets::tombstone;
-use crate::group::shard::{Committed, Group, GroupShard, Timer};
+use crate::group::shard::{AllMembers, Committed, Group, GroupShard, Timer};
 
 const NO_EPOCH: i32 = LeaderEpoch::UNKNOWN.0;
 /// A consumer commits what it has read within this time: it is the default of `max.poll.interval.ms`.
 const LATE_MS: i64 = 300_000;
+/// Each shard can look at so many changed partitions in less time than one search of the image takes.
+const FEW_PARTITIONS: usize = 256;
 
 /// When this coordinator began to follow cuts, oldest first. Each entry stands for the cuts after its `applied`.
 #[derive(Default)]
@@ -157,24 +159,31 @@ impl GroupShard {
         answer
     }
 
-    pub(in crate::group) fn brings_cuts(&self, image: &MetadataImage, delta: &MetadataDelta) -> bool {
+    pub(in crate::group) fn brings_cuts(
+        &self,
+        soft: &AllMembers,
+        image: &MetadataImage,
+        delta: &MetadataDelta,
+    ) -> bool {
         let has_new_cut = |id: &TopicIdPartition| {
             let topic = image.topic_by_id(id.topic_id);
             topic.is_some_and(|topic| cuts_of(topic, id.partition).any(|(cut, _)| self.is_new(cut)))
         };
-        delta.everything || delta.partitions.iter().any(has_new_cut)
+        let may_have_some =
+            delta.partitions.len() <= FEW_PARTITIONS || soft.newest_cut.of(image) > self.applied_cut;
+        delta.everything || (may_have_some && delta.partitions.iter().any(has_new_cut))
     }
 
     /// One step. The last step notes the newest cut, so that no later coordinator applies that cut to newer offsets.
-    pub(in crate::group) fn follow_cuts(&self, recent: &mut RecentCuts, at: &mut At<'_, Timer>) -> Outcome {
+    pub(in crate::group) fn follow_cuts(&self, soft: &mut AllMembers, at: &mut At<'_, Timer>) -> Outcome {
         let mut outcome = Outcome::default();
-        let newest = newest_cut(at.image);
+        let newest = soft.newest_cut.of(at.image);
         // The controllers were restored to an older copy, so the ids of cuts come again.
         let was_taken_back = self.applied_cut > Some(CutId(at.image.offset.0));
         if newest <= self.applied_cut && !was_taken_back {
             return outcome;
         }
-        let (image, began_ms, mut bytes) = (at.image, recent.follow(self.applied_cut, at), 0);
+        let (image, began_ms, mut bytes) = (at.image, soft.recent_cuts.follow(self.applied_cut, at), 0);
         for record in
             self.groups.iter().flat_map(|(id, group)| self.offsets_after_cuts(image, began_ms, id, group))
         {
@@ -237,10 +246,4 @@ impl GroupShard {
         });
         records.collect()
     }
-}
-
-fn newest_cut(image: &MetadataImage) -> Option<CutId> {
-    let topics = image.topics.by_id.values().filter(|topic| topic.mirror.is_some());
-    let partitions = topics.flat_map(|topic| &topic.partitions);
-    partitions.filter_map(|partition| partition.mirror.newest_cut()).map(|cut| cut.id).max()
 }
