@@ -37,7 +37,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::AbortHandle;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
@@ -63,6 +63,10 @@ pub use planning::{Planned, Positions};
 use stalled::watch_stalled;
 
 const MESSAGES_IN_A_TURN: usize = 4_096;
+const FEW_REQUESTS: usize = 3;
+/// The pause between two turns while more than a few requests are unanswered. Without it, events that trickle in
+/// would each get their own request, connection and commit.
+const GATHERING: Duration = Duration::from_millis(10);
 
 #[derive(Clone, Debug)]
 pub struct MirrorManagerConfig {
@@ -390,8 +394,12 @@ impl ManagerTask {
                 self.event(id, MirrorEvent::Tick);
             }
             self.flush();
-            // The requests of this turn wait for this thread, which a backlog would keep for many turns.
-            tokio::task::yield_now().await;
+            if self.batches.unanswered_requests() > FEW_REQUESTS && self.queue.len() < MESSAGES_IN_A_TURN {
+                sleep(GATHERING).await;
+            } else {
+                // The requests of this turn wait for this thread, which a backlog would keep for many turns.
+                tokio::task::yield_now().await;
+            }
         }
         for (_, entry) in self.machines.drain() {
             if let Some(watcher) = entry.watcher {

@@ -45,6 +45,14 @@ pub struct Batches {
     source_chains: HashMap<TopicId, propose_mirror_request::SourceChain>,
     /// Mirrors whose first contact is being recorded.
     pub first_contacts: HashSet<Arc<str>>,
+    /// Each request with writes or proposals holds a clone until its answer.
+    unanswered: Arc<()>,
+}
+
+impl Batches {
+    pub fn unanswered_requests(&self) -> usize {
+        Arc::strong_count(&self.unanswered) - 1
+    }
 }
 
 impl ManagerTask {
@@ -428,6 +436,7 @@ impl ManagerTask {
         }
         let writes = std::mem::take(&mut self.batches.writes);
         let (states, messages) = (self.deps.states.clone(), self.messages.clone());
+        let unanswered = self.batches.unanswered.clone();
         spawn_on(&self.runtime, "mirror-states-write", async move {
             for (id, _, write) in &writes {
                 let passed = fault::point("mirror.state.write", format_args!("{id}@{}", write.record.state));
@@ -435,6 +444,7 @@ impl ManagerTask {
             }
             let batch = writes.iter().map(|(_, _, write)| write.clone()).collect();
             let mut results = states.write(batch).await.into_iter();
+            drop(unanswered);
             for (id, token, write) in writes {
                 let passed =
                     fault::point("mirror.state.written", format_args!("{id}@{}", write.record.state));
@@ -452,6 +462,7 @@ impl ManagerTask {
         let batch = std::mem::take(&mut self.batches.proposals);
         let source_chains = std::mem::take(&mut self.batches.source_chains).into_values().collect();
         let (controller, messages) = (self.deps.controller.clone(), self.messages.clone());
+        let unanswered = self.batches.unanswered.clone();
         spawn_on(&self.runtime, "mirror-proposals", async move {
             for proposal in &batch {
                 let (name, id) = proposal.fault_point();
@@ -460,6 +471,7 @@ impl ManagerTask {
             let (request, order) = proposals::request(batch);
             let request = ProposeMirrorRequest { source_chains, ..request };
             let results = proposals::propose(&controller, request, order.len()).await;
+            drop(unanswered);
             for (id, _) in &order {
                 fault::point("mirror.proposal.answered", id).await;
             }
