@@ -228,10 +228,16 @@ impl MirrorManager {
     pub fn apply_metadata(&self, before: &MetadataImage, delta: &MetadataDelta, after: &Arc<MetadataImage>) {
         let mut noted = self.noted.lock();
         let me = self.config.broker;
+        let leads = |image: &MetadataImage, id| {
+            image.partition(id).is_some_and(|partition| partition.registration.leader == Some(me))
+        };
         for id in &delta.partitions {
+            let is_led = leads(after, *id);
+            if !is_led && !leads(before, *id) {
+                continue;
+            }
             noted.touched.insert(*id);
-            let leader = after.partition(*id).and_then(|partition| partition.registration.leader);
-            if leader != Some(me) || delta.leaders_changed.contains(id) {
+            if !is_led || delta.leaders_changed.contains(id) {
                 noted.lost.insert(*id);
             }
         }
