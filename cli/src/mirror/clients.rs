@@ -24,10 +24,20 @@ pub fn has_faulty_listener(verdict: &Verdict) -> bool {
 
 /// The name of a bootstrap listener of the mirror that its role opens. `None`: the cluster has reported none.
 pub async fn open_listener(session: &mut Session, mirror: &str) -> Option<String> {
+    let sites = Box::pin(sites(session)).await?;
+    open_listener_of(session, mirror, sites).await
+}
+
+/// Begins with an answer of `sites`, because each answer costs a broker a look at all its mirror partitions.
+pub async fn open_listener_of(
+    session: &mut Session,
+    mirror: &str,
+    mut reported: Vec<DescribedSite>,
+) -> Option<String> {
     let began = Instant::now();
     loop {
         let mut is_due = false;
-        for site in Box::pin(sites(session)).await? {
+        for site in reported {
             // A listener may have the name of the mirror in the other direction.
             let role = site.roles.iter().find(|role| role.has_local(mirror));
             let follows = |one: &&DescribedListener| match one.pair_id.as_deref() {
@@ -47,13 +57,19 @@ pub async fn open_listener(session: &mut Session, mirror: &str) -> Option<String
             return None;
         }
         sleep(LOOK_AGAIN).await;
+        reported = Box::pin(sites(session)).await?;
     }
 }
 
 /// The value of `bootstrap.servers` for applications. `None`: the cluster has not reported it. The command's own
 /// address is no substitute, because it may belong to a listener that only brokers and operators can use.
 pub async fn bootstrap_servers(session: &mut Session) -> Option<String> {
-    let mut reported = Box::pin(sites(session)).await?.into_iter().map(|site| site.client_listeners);
+    let sites = Box::pin(sites(session)).await?;
+    bootstrap_servers_of(session, sites)
+}
+
+pub fn bootstrap_servers_of(session: &Session, sites: Vec<DescribedSite>) -> Option<String> {
+    let mut reported = sites.into_iter().map(|site| site.client_listeners);
     let mut listeners = reported.find(|listeners| !listeners.is_empty())?;
     listeners.sort_by_key(|listener| !listener.is_of_request);
     let named = |one: &ClientListener| {

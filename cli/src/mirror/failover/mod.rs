@@ -14,6 +14,7 @@ mod screen_tests;
 mod siblings;
 pub mod verb;
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -183,7 +184,8 @@ impl Preview {
         session.hurry();
         let look = look_with_verdict(session, mirror, cuts).await?;
         let stops_all = selection.is_all() && look.head.patterns_active;
-        let names = look.partitions.iter().map(|partition| &*partition.topic);
+        let names =
+            look.partitions.chunk_by(|one, next| one.topic == next.topic).map(|of_topic| &*of_topic[0].topic);
         let matched = selection.require_matches(names.clone(), &format!("of mirror {mirror}"));
         // What an expression means is settled once: a topic that comes while the command runs was not asked for.
         let chosen = selection.choose(names);
@@ -298,19 +300,25 @@ impl Preview {
     /// `partitions` are those of this look, or those that the command has seen after the failover.
     fn facts(&self, partitions: &[DescribedPartition], asked_ms: i64) -> Facts {
         let MirrorLook { head, at_ms, .. } = &self.look;
-        let first = self.look.partitions.iter().filter(|one| one.partition >= 0);
-        let first = BTreeMap::from_iter(first.map(|one| ((&one.topic, one.partition), one)));
-        let partitions = partitions.iter().filter(|one| one.partition >= 0).map(|one| {
-            let now = facts_of(one, asked_ms);
-            // Controllers and older brokers tell nothing of the source after a release.
-            let then =
-                first.get(&(&one.topic, one.partition)).map(|one| facts_of(one, *at_ms)).unwrap_or_default();
-            PartitionFacts {
-                missing: then.missing.or(now.missing),
-                complete_ms: then.complete_ms.or(now.complete_ms),
-                ..now
-            }
-        });
+        let first = &self.look.partitions;
+        let by_name =
+            LazyCell::new(|| BTreeMap::from_iter(first.iter().map(|one| ((&one.topic, one.partition), one))));
+        let partitions =
+            partitions.iter().enumerate().filter(|(_, one)| one.partition >= 0).map(|(place, one)| {
+                // As a rule, both looks have the same partitions.
+                let then = first
+                    .get(place)
+                    .filter(|then| then.partition == one.partition && then.topic == one.topic);
+                let then = then.or_else(|| by_name.get(&(&one.topic, one.partition)).copied());
+                let now = facts_of(one, asked_ms);
+                // Controllers and older brokers tell nothing of the source after a release.
+                let then = then.map(|one| facts_of(one, *at_ms)).unwrap_or_default();
+                PartitionFacts {
+                    missing: then.missing.or(now.missing),
+                    complete_ms: then.complete_ms.or(now.complete_ms),
+                    ..now
+                }
+            });
         let pending = self.look.partitions.iter().filter(|one| one.partition < 0);
         let mut skipped = self.look.verdict.topics_with(ReasonCode::TopicSkipped);
         skipped.retain(|topic| !self.topics.contains(topic));
@@ -338,7 +346,8 @@ impl Preview {
     /// Leaves out the topics of earlier failovers, unless there are no others.
     fn report_of(&self, mut facts: Facts) -> FailoverReport {
         let drilled = BTreeSet::from_iter(self.look.head.drill.iter().flat_map(|drill| &drill.topics));
-        let mut earlier = BTreeSet::from_iter(self.look.partitions.iter().map(|one| &one.topic));
+        let mut earlier =
+            BTreeSet::from_iter(self.look.partitions.iter().filter(|one| one.writable).map(|one| &one.topic));
         for moved in
             self.look.partitions.iter().filter(|one| !one.writable || drilled.contains(&one.topic_id))
         {

@@ -178,12 +178,15 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
     let mut on_progress = |standing: &Standing| progress.show(&standing.line("writable"));
     let over = finish(&mut session, &mirror, before, &command, began, &mut on_progress).await?;
     drop(progress);
-    if over.standing.left.is_empty() {
+    if over.standing.left.is_empty()
+        && let Some(sites) = Box::pin(clients::sites(&mut session)).await
+    {
         if !has_faulty_listener {
-            places.open_listener = Box::pin(clients::open_listener(&mut session, &mirror)).await;
+            places.open_listener =
+                Box::pin(clients::open_listener_of(&mut session, &mirror, sites.clone())).await;
         }
         if places.open_listener.is_none() {
-            places.bootstrap = Box::pin(clients::bootstrap_servers(&mut session)).await;
+            places.bootstrap = clients::bootstrap_servers_of(&session, sites);
         }
     }
     Box::pin(tell_end(&mut session, &mirror, &over, &command, &places)).await;
