@@ -6,7 +6,6 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
-use std::time::Duration;
 
 use common::ids::*;
 use common::metadata::local_changes::LocalReplica;
@@ -18,6 +17,7 @@ use tracing::{error, info, warn};
 use super::attaching::truncation_for_cut;
 use super::cut::{self, LossPart};
 use super::manager::{ReplicaManager, TopicSettings};
+use super::nudges::AwaitedFollowers;
 use super::partition::Partition;
 use super::state::{Assignment, ReplicaEffect, ReplicaEvent, ReplicaSettings};
 use super::tiered::tell_log;
@@ -28,8 +28,6 @@ use crate::replica::fetcher::manager::FetchAssignment;
 /// More new logs than this are made by several threads.
 const PARALLEL_FROM: usize = 64;
 const CREATE_THREADS: usize = 4;
-/// Pauses after which followers of what is newly led are woken.
-const NUDGES: [Duration; 2] = [Duration::from_millis(20), Duration::from_millis(100)];
 
 type SettingsByTopic = HashMap<TopicId, TopicSettings>;
 
@@ -259,9 +257,7 @@ impl ReplicaManager {
         let mut touched: BTreeSet<TopicIdPartition> = delta.partitions.clone();
         for topic in delta.topics_mirror.iter().filter_map(|id| image.topic_by_id(*id)) {
             let count = topic.partitions.len() as i32;
-            let ids = (0..count).map(|partition| TopicIdPartition::new(topic.id, partition));
-            touched.extend(ids.clone());
-            self.fetchers.announce_moves(ids);
+            touched.extend((0..count).map(|partition| TopicIdPartition::new(topic.id, partition)));
         }
         if delta.everything {
             touched.extend(self.partitions.read().keys());
@@ -400,7 +396,7 @@ impl ReplicaManager {
         let mut to_fetch = Vec::new();
         let mut leaderless = Vec::new();
         let (mut led, mut withheld) = (Vec::new(), Vec::new());
-        let mut followers = BTreeSet::new();
+        let mut followers = AwaitedFollowers::default();
         for (replica, partition) in hosted {
             let registration = &replica.partition.registration;
             let assignment = Assignment {
@@ -437,7 +433,7 @@ impl ReplicaManager {
                     ReplicaEffect::Lead { .. } => {
                         led.push(replica.id);
                         let others = registration.replicas.iter().filter(|id| **id != self.broker_id());
-                        followers.extend(others.copied());
+                        others.for_each(|follower| followers.add(*follower, &partition));
                     }
                     ReplicaEffect::Follow { leader, leader_epoch } => {
                         leaderless.extend(partition.log_end_without_leader());
@@ -452,25 +448,7 @@ impl ReplicaManager {
         }
         self.fetchers.remove(led.iter().copied().chain(withheld));
         self.fetchers.assign(to_fetch);
-        self.nudge_later(followers);
-    }
-
-    /// A follower that hears of the change after this leader did has sent its next fetch without it, and
-    /// would wait out its long poll: it is woken again once it must have heard.
-    fn nudge_later(&self, followers: BTreeSet<BrokerId>) {
-        if followers.is_empty() {
-            return;
-        }
-        let (context, token) = (self.context.clone(), self.tasks.shutdown_token());
-        let followers: Vec<BrokerId> = followers.into_iter().collect();
-        self.tasks.spawn("replica-nudge", async move {
-            for pause in NUDGES {
-                if token.run_until_cancelled(tokio::time::sleep(pause)).await.is_none() {
-                    return;
-                }
-                context.nudge(&followers);
-            }
-        });
+        self.nudge_until_fetched(followers);
     }
 
     /// Configs of topics and brokers that changed; what is new has its configs already.

@@ -163,7 +163,8 @@ impl ReplicaManager {
         let mut queue = watch.take();
         // A consumer takes a partition that the answer leaves out as unchanged, and counts its lag by that.
         let may_skip = context.is_incremental() && params.reader.is_follower();
-        let tells_news = params.reader.is_follower() && matches!(context, FetchContext::Session { .. });
+        let is_follower_session =
+            params.reader.is_follower() && matches!(context, FetchContext::Session { .. });
         context.with(|set| {
             let (mut is_ready, mut is_full) = (nudged, false);
             while let Some(slot) = queue.pop_front() {
@@ -174,6 +175,12 @@ impl ReplicaManager {
                 }
                 let room = if is_full { 0 } else { params.max_bytes.saturating_sub(others) };
                 let Some(fetched) = set.visit(slot, self, params, room, others == 0) else { continue };
+                if is_follower_session && fetched.is_early() {
+                    // After an error the follower would back off. So the partition waits in the session, until the new
+                    // epoch queues it again. It is then answered even if nothing has moved.
+                    set.tell(slot, &fetched);
+                    continue;
+                }
                 if fetched.result.as_ref().is_ok_and(|read| read.lacks_room) {
                     // No write may come that queues the partition again. It comes first in the next answer.
                     gathered.skipped.push(slot);
@@ -187,7 +194,7 @@ impl ReplicaManager {
                     gathered.delay(slot, not_now);
                 }
                 is_ready |= fetched.is_urgent() || fetched.is_remote();
-                if tells_news && set.has_news(slot, &fetched) {
+                if is_follower_session && set.has_news(slot, &fetched) {
                     gathered.news();
                 }
                 gathered.put(slot, fetched);

@@ -100,6 +100,11 @@ impl FetchedPartition {
             .map_or(true, |result| result.diverging.is_some() || result.preferred_read_replica.is_some())
     }
 
+    /// The reader has newer metadata than this broker.
+    pub(super) fn is_early(&self) -> bool {
+        matches!(self.result, Err(ReadFailure::Partition(PartitionError::UnknownLeaderEpoch { .. })))
+    }
+
     /// Its records hold memory of the remote tier, so they do not wait for `min_bytes`.
     pub fn is_remote(&self) -> bool {
         matches!(

@@ -27,6 +27,7 @@ pub mod list_offset;
 mod log_dir_moves;
 pub mod manager;
 pub mod mirrored;
+mod nudges;
 pub mod partition;
 pub mod permits;
 pub mod position;

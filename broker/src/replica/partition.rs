@@ -289,9 +289,6 @@ impl Partition {
         if !inner.mirroring {
             self.start_epoch(inner, leader_epoch);
         }
-        if let Some(leader) = inner.state.leader() {
-            self.context.nudge(leader.replicas());
-        }
         self.visible_change(inner);
     }
 

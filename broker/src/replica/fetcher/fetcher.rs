@@ -22,20 +22,10 @@ use crate::replica::follower::FollowerOutcome;
 
 /// The first pause after an error: what is wrong is mostly that one side is a moment behind in metadata.
 const FIRST_PAUSE_MS: u64 = 20;
-/// While a command is on its way, a fetch waits at the leader only so long. A new leader epoch reaches a partition
-/// before its command reaches the fetcher, and a long poll without that partition would hold up a failover.
-const SHORT_POLL: Duration = Duration::from_millis(5);
-/// No command comes for a partition whose disk has failed.
-const COMMAND_COMES_WITHIN: Duration = Duration::from_secs(2);
 
 pub(super) enum Command {
-    Follow {
-        partition: Arc<Partition>,
-        leader_epoch: LeaderEpoch,
-    },
+    Follow { partition: Arc<Partition>, leader_epoch: LeaderEpoch },
     Forget(TopicIdPartition),
-    /// A `Follow` comes soon.
-    Expect(TopicIdPartition),
     Refresh(TopicIdPartition),
 }
 
@@ -85,8 +75,6 @@ pub(super) struct Fetcher {
     /// Those that compare, and are not paused.
     pub(super) comparing: BTreeSet<TopicIdPartition>,
     paused: usize,
-    /// Partitions that wait for a new leader epoch, and until when their next command is expected.
-    expected: HashMap<TopicIdPartition, Instant>,
     endpoint: Option<Box<dyn LeaderEndpoint>>,
     failures: u32,
     /// The same for all partitions of one answer. So the partitions that pause together come back in one request.
@@ -110,7 +98,6 @@ impl Fetcher {
             followed: HashMap::new(),
             comparing: BTreeSet::new(),
             paused: 0,
-            expected: HashMap::new(),
             endpoint: None,
             failures: 0,
             jitter: fastrand::u64(..),
@@ -164,7 +151,6 @@ impl Fetcher {
             match command {
                 Command::Follow { partition, leader_epoch } => self.follow(partition, leader_epoch),
                 Command::Forget(id) => self.forget(id),
-                Command::Expect(id) => self.expect_command(id),
                 Command::Refresh(id) if self.session.contains(id) => self.begin(id),
                 Command::Refresh(_) => {}
             }
@@ -192,26 +178,11 @@ impl Fetcher {
         match followed.partition.fetch_position(followed.leader_epoch) {
             Some(position) => self.session.set(id, position),
             // A later command is on its way where it no longer follows under that epoch.
-            None => self.expect_command(id),
+            None => self.forget(id),
         }
-    }
-
-    fn expect_command(&mut self, id: TopicIdPartition) {
-        self.forget(id);
-        self.expected.insert(id, Instant::now() + COMMAND_COMES_WITHIN);
-    }
-
-    fn next_look_for_commands(&mut self) -> Option<Instant> {
-        if self.expected.is_empty() {
-            return None;
-        }
-        let now = Instant::now();
-        self.expected.retain(|_, until| *until > now);
-        Some(now + SHORT_POLL)
     }
 
     pub(super) fn forget(&mut self, id: TopicIdPartition) {
-        self.expected.remove(&id);
         self.comparing.remove(&id);
         if let Some(followed) = self.followed.remove(&id) {
             self.paused -= usize::from(followed.resume_at.is_some());
@@ -257,7 +228,7 @@ impl Fetcher {
 
     async fn fetch_once(&mut self) -> Result<LeaderResponse, EndpointError> {
         // When its pause ends, a partition must not wait for the long poll of the other partitions.
-        let wait_ms = self.next_resume().into_iter().chain(self.next_look_for_commands()).min().map(|at| {
+        let wait_ms = self.next_resume().map(|at| {
             let wait = at.saturating_duration_since(Instant::now());
             i32::try_from(wait.as_millis()).unwrap_or(i32::MAX).max(1)
         });
@@ -334,7 +305,7 @@ impl Fetcher {
                     self.comparing.insert(answered.id);
                 }
                 FollowerOutcome::Throttled(wait) => self.pause_for(answered.id, wait),
-                FollowerOutcome::Stop => self.expect_command(answered.id),
+                FollowerOutcome::Stop => self.forget(answered.id),
             }
         }
         self.lower_recovery_points();

@@ -139,18 +139,6 @@ impl FetcherManager {
         }
     }
 
-    /// Tells each fetcher of the partitions that will move to that fetcher with their next leader epoch.
-    pub fn announce_moves(&self, ids: impl IntoIterator<Item = TopicIdPartition>) {
-        let state = self.state.lock();
-        for id in ids {
-            let Some(now) = state.assigned.get(&id) else { continue };
-            let next = self.key(now.leader, id);
-            if let Some(running) = state.running.get(&next).filter(|_| now.is_copy && !next.is_copy) {
-                running.inbox.send(Command::Expect(id));
-            }
-        }
-    }
-
     /// The leader hears the partition's log start again, even if the partition is idle.
     pub fn refresh(&self, id: TopicIdPartition) {
         let state = self.state.lock();

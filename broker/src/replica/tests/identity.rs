@@ -8,7 +8,7 @@ use protocol::mirror::{ReadMirrorStatesRequest, WriteMirrorStatesRequest};
 use protocol::{ApiKey, ErrorCode, Response};
 
 use super::cluster::*;
-use super::fetching::{fetch, fetch_request};
+use super::fetching::{fetch, fetch_request, summary};
 use common::client::{Dialer, NodeIdentity};
 
 /// Says that broker 2 has everything below `offset`.
@@ -55,6 +55,32 @@ async fn a_stranger_with_the_ids_of_a_replica_moves_no_high_watermark() {
     let counted = fetch(&mut earlier_life, version, as_broker_2(registered, 8)).await;
     assert_eq!(counted.error_code, 0);
     assert_eq!(partition.status().high_watermark, Offset(8));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_that_knows_an_epoch_first_counts_once_the_leader_knows_it() {
+    let cluster = Cluster::start(2, 1).await;
+    cluster.create_topic(1);
+    cluster.produce_all(1, 3).await;
+    cluster.broker(2).replicas.shutdown(PATIENCE).await;
+    cluster.produce(1, 5, -1).expect("append");
+    let meant = NodeIdentity { cluster_id: CLUSTER_ID.to_owned(), node_id: 1 };
+    let mut follower =
+        Dialer::new("test").connect_to_node(&cluster.broker(1).address, meant).await.expect("connects");
+    let version = follower.version_of(ApiKey::Fetch).expect("Fetch");
+    let mut early = as_broker_2(cluster.image().brokers[&BrokerId(2)].broker_epoch.0, 8);
+    early.topics[0].partitions[0].current_leader_epoch = 1;
+
+    let without_session = fetch(&mut follower, version, early.clone()).await;
+    assert_eq!(summary(&without_session)[0].1, ErrorCode::UnknownLeaderEpoch.code());
+    let opened = fetch(&mut follower, version, early.clone().with_session_epoch(0)).await;
+    assert!(summary(&opened).is_empty());
+    assert_eq!(cluster.partition(1, 0).status().high_watermark, Offset(3));
+
+    cluster.commit_silently(vec![Cluster::elect(1)]);
+    cluster.catch_up(1);
+    let next = early.with_session_id(opened.session_id).with_session_epoch(1).with_topics(Vec::new());
+    assert_eq!(summary(&fetch(&mut follower, version, next).await), [(0, 0, 8, 0)]);
 }
 
 /// Two clusters that mirror each other may have mirrors of the same name.

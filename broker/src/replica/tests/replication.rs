@@ -333,6 +333,20 @@ async fn a_raise_is_fetched_under_without_waiting_for_a_long_poll() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_keeps_waking_a_follower_whose_metadata_is_late() {
+    let cluster = Cluster::start(2, 1).await;
+    let session = purgatory::FetchWatch::new();
+    cluster.broker(1).replicas.context.register_follower(BrokerId(2), &session);
+    cluster.commit_silently(cluster.topic_records(1));
+    cluster.catch_up(1);
+    for _ in 0..4 {
+        while !session.take_nudge() {
+            tokio::time::timeout(PATIENCE, session.arrived()).await.expect("another nudge");
+        }
+    }
+}
+
 /// Its epoch stands at the end of its log without a batch, and the next leader has never heard of it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_wrote_nothing_follows_the_next_one() {
