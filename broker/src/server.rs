@@ -331,6 +331,7 @@ impl BrokerServer {
             peers,
             producer_ids,
             auto_creation: Default::default(),
+            all_topics: Default::default(),
             old_metadata: Default::default(),
             moving: Moving::new(&config, &storage.cluster_id),
             points: Default::default(),

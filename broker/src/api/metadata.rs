@@ -252,7 +252,7 @@ pub fn describe(image: &MetadataImage, request: &MetadataRequest, asker: &Asker<
     response
 }
 
-fn all_topics(image: &MetadataImage) -> impl Iterator<Item = &Arc<TopicImage>> {
+pub(super) fn all_topics(image: &MetadataImage) -> impl Iterator<Item = &Arc<TopicImage>> {
     image.topics.by_name.values().filter_map(|id| image.topic_by_id(*id))
 }
 

@@ -5,6 +5,7 @@
 //! neither copied nor decoded.
 
 pub mod admin;
+pub mod all_topics;
 pub mod alter_replica_log_dirs;
 mod current_leader;
 mod delegation_tokens;
@@ -77,6 +78,7 @@ pub struct BrokerContext {
     pub share_states: Arc<ShareStates>,
     pub peers: Arc<Peers>,
     pub producer_ids: Arc<ProducerIds>,
+    pub all_topics: all_topics::AllTopics,
     pub auto_creation: InFlight,
     pub old_metadata: old_metadata::OldMetadata,
     pub moving: Moving,
@@ -94,6 +96,15 @@ impl BrokerContext {
             self.share_coordinator.failing(),
             self.mirroring.coordinator.failing(),
         ]
+    }
+
+    fn shared_answer(&self, call: &Call, request: &Request) -> Option<Answer> {
+        match request {
+            Request::Metadata(request) if !old_metadata::sends_away(call, self) => {
+                self.all_topics.answer(call, request, &metadata::Asker::new(call, &self.node))
+            }
+            _ => None,
+        }
     }
 
     /// How long a fetch may wait for records. A connection with a waiting request is never idle. So without this limit,
@@ -164,7 +175,10 @@ impl Service for BrokerContext {
                     };
                     let call = &admitted.call;
                     break 'decoded match self.moving.departure(call, &call.image) {
-                        None => handler(call, self, request),
+                        None => match self.shared_answer(call, &request) {
+                            Some(answer) => return answer,
+                            None => handler(call, self, request),
+                        },
                         Some(departure) => moving::refusals::answer(call, self, request, departure).boxed(),
                     };
                 }

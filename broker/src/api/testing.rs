@@ -117,6 +117,7 @@ pub fn broker(id: BrokerId, cluster_id: &str, replicas: &Arc<ReplicaManager>) ->
         mirroring,
         groups,
         auto_creation: Default::default(),
+        all_topics: Default::default(),
         old_metadata: Default::default(),
         moving: Default::default(),
         points: Default::default(),

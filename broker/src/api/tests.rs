@@ -1,13 +1,15 @@
 //! Answers from an image, as clients of one listener see them.
 
+use std::sync::Arc;
+
 use common::ids::{
     BrokerEpoch, BrokerId, DirectoryId, IncarnationId, LeaderEpoch, MetadataOffset, PartitionEpoch, Term,
     TopicId,
 };
 use common::metadata::record::*;
 use common::metadata::{MetadataBatch, MetadataDelta, MetadataImage, MetadataRecord};
-use common::network::Frame;
-use common::service::{Call, Service};
+use common::network::{Chunk, Frame};
+use common::service::{Answer, Authorizer, Call, Service};
 use protocol::StrBytes;
 use protocol::error_code::ErrorCode;
 use protocol::messages::describe_topic_partitions_request::TopicRequest;
@@ -317,6 +319,34 @@ fn eligible_leader_replicas_show_in_describe_topic_partitions() {
         shown.collect::<Vec<_>>(),
         [(wire(&[3]), wire(&[2])), (wire(&[]), wire(&[])), (wire(&[]), wire(&[]))]
     );
+}
+
+#[test]
+fn only_clients_that_see_the_same_share_the_answer_for_all_topics() {
+    let (answers, key) = (super::all_topics::AllTopics::default(), protocol::ApiKey::Metadata);
+    let request = MetadataRequest::default().with_topics(None);
+    let body = |call: &Call, asker: &Asker<'_>| {
+        let Some(Answer::Chunks(chunks)) = answers.answer(call, &request, asker) else {
+            panic!("not shared")
+        };
+        let [Chunk::Bytes(header), Chunk::Bytes(body)] = &chunks[..] else { panic!("{chunks:?}") };
+        let mut expected = metadata::describe(&call.image, &request, asker);
+        expected.topics.retain(|_| !call.checks_rights());
+        let expected = protocol::encode_response_frame(&expected.into(), asker.version, 0).expect("encodes");
+        assert_eq!([&header[..], &body[..]].concat(), expected.to_vec());
+        body.clone()
+    };
+    let without_topics = super::testing::call(key, 12);
+    let allowed = Call { image: Arc::new(image()), ..without_topics.clone() };
+    let denied = Call { authorizer: Some(Arc::new(Authorizer::new(Default::default()))), ..allowed.clone() };
+    for call in [&without_topics, &allowed, &denied] {
+        for asker in [asker("PLAINTEXT", 12), asker("PLAINTEXT", 4), asker("OTHER", 12)] {
+            let (first, second) = (body(call, &asker), body(call, &asker));
+            assert_eq!(first.as_ptr(), second.as_ptr());
+        }
+    }
+    let with_operations = request.with_include_topic_authorized_operations(true);
+    assert!(answers.answer(&allowed, &with_operations, &asker("PLAINTEXT", 12)).is_none());
 }
 
 /// Every request allocates this much, so one large handler would cost all of them.
