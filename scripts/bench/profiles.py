@@ -19,7 +19,8 @@ FIRST_KERNEL_ADDRESS = 1 << 63
 @contextlib.contextmanager
 def sampling(data: Path, pids: list[int]) -> Iterator[None]:
     words = ["perf", "record", "--quiet", "--event=cpu-clock", f"--freq={SAMPLES_PER_SECOND}", "--no-buildid",
-             "--no-bpf-event", "--delay=-1", "--control=fd:0,1", f"--output={data}", f"--pid={','.join(map(str, pids))}"]
+             "--no-bpf-event", "--delay=-1", "--control=fd:0,1", f"--output={data}",
+             f"--pid={','.join(map(str, pids))}"]
     with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as perf:
         try:
             print("enable", file=perf.stdin, flush=True)

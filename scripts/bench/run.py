@@ -59,16 +59,17 @@ def outage_part(name: str, seconds: int, runs: int, title: str, shape: outage.Sh
 
 GROUPS = {
     "outage": [
-        outage_part("outage-1000", 25, 3, "An outage with 1,000 partitions and 20 writers",
+        outage_part("outage-1000", 45, 3, "An outage with 1,000 partitions and 20 writers",
                     outage.Shape(partitions=1000), "a failover in 0.3 s"),
-        outage_part("outage-10000", 90, 3, "An outage with 10,000 partitions and 20 writers", outage.Shape(),
+        outage_part("outage-10000", 150, 3, "An outage with 10,000 partitions and 20 writers", outage.Shape(),
                     "a failover in 1.5 s"),
-        outage_part("outage-clients", 90, 3, "An outage with 10,000 partitions and 300 writers",
+        outage_part("outage-clients", 150, 3, "An outage with 10,000 partitions and 300 writers",
                     outage.Shape(writers=300)),
-        outage_part("outage-50000", 80, 1, "An outage with 50,000 partitions on one broker, and 20 writers",
-                    outage.Shape(partitions=50_000, controllers=1, brokers=1), "adding in 10 s, and a failover in 3 s"),
+        outage_part("outage-50000", 120, 1, "An outage with 50,000 partitions on one broker, and 20 writers",
+                    outage.Shape(partitions=50_000, topic_size=1000, controllers=1, brokers=1),
+                    "adding in 10 s, and a failover in 3 s"),
     ],
-    "factors": [outage_part(f"factor-{name}", 30, 1, f"As outage-10000, but with {difference}", shape)
+    "factors": [outage_part(f"factor-{name}", 50, 1, f"As outage-10000, but with {difference}", shape)
                 for name, (difference, shape) in outage.FACTORS.items()],
     "limits": [
         Part("copy-distant", 45, 3, "One partition over a distant link, beside a bare copy",
@@ -111,7 +112,7 @@ GROUPS = {
         Part("first-copy-zstd", 220, 3, "The same with zstd", partial(scripted.first_copy, compression="zstd")),
         Part("lag", 65, 1, "The lag of a copy of Kafka", scripted.lag, shows_peer=False),
         Part("distance", 45, 3, "Eight partitions over a distant link",
-             partial(copying.copy, partitions=8, round_trip_ms=100), builds="in turn"),
+             partial(copying.copy, partitions=8, round_trip_ms=100), "0.8 of the bare copy", "in turn"),
         Part("idle", 55, 1, "10,000 idle partitions", dr.idle),
         Part("failover", 35, 3, "Failovers of 1 and 1,000 partitions, with one of three brokers dead", dr.failover),
         Part("switchover", 20, 5, "The pause of a switchover", dr.switchover, "a pause below 1 s"),
@@ -121,7 +122,10 @@ GROUPS = {
         Part("synchronous", 90, 1, "Synchronous mirroring over 200 ms", synchronous.synchronous, builds="in turn"),
         Part("broker", 115, 3, "One broker with and without TLS, beside Kafka", scripted.broker),
         Part("replicas", 65, 3, "Three brokers with three replicas", scripted.replicas, shows_peer=False),
-        Part("lost-node", 130, 3, "The recovery from a lost node", scripted.lost_node, shows_peer=False),
+        Part("lost-controller", 30, 3, "The recovery from a killed controller",
+             partial(scripted.lost_node, faults=["controller"]), "a new topic after 0.35 s", shows_peer=False),
+        Part("lost-broker", 100, 3, "The recovery from a killed or frozen broker",
+             partial(scripted.lost_node, faults=["broker", "pause"]), shows_peer=False),
         Part("instructions", 120, 1, "The instructions of the nodes for fixed work", instructions.count),
     ],
     "scenarios": [
@@ -156,6 +160,7 @@ def parse_options() -> argparse.Namespace:
                         help="where to measure Kafka, MirrorMaker 2 and curl too (default: as docs/benchmarks.md does)")
     parser.add_argument("--small", action="store_true", help="tiny sizes and one run: only shows that the parts work")
     parser.add_argument("--profile", action="store_true", help="sample the outages and the copies with perf")
+    parser.add_argument("--keep", action="store_true", help="do not delete the data and the logs of the clusters")
     parser.add_argument("--out", type=Path, metavar="FOLDER", help="(default: target/bench, or target/bench-small)")
     parser.add_argument("--port", type=int, default=21000, help="the first of 1,000 free ports (default: %(default)s)")
     parser.add_argument("--report", action="store_true", help="measure nothing, and write the tables and the chart")
@@ -224,7 +229,7 @@ def measure_in_child(part: Part, stage: Stage, limit_s: int) -> None:
 
 
 def has_measured(part: Part, stage: Stage) -> bool:
-    """In a process of its own. Whatever happens, no server and no file of the part is left."""
+    """In a process of its own. Whatever happens, no server of the part is left, and without --keep no file."""
     work = Path(tempfile.mkdtemp(prefix="kagami-bench-")).resolve()
     limit_s = 120 + 4 * part.seconds * len(stage.builds) * max(stage.runs, part.runs) // part.runs
     try:
@@ -240,7 +245,10 @@ def has_measured(part: Part, stage: Stage) -> bool:
         return not ended[1]
     finally:
         end_children()
-        shutil.rmtree(work)
+        if stage.keeps_data:
+            print(f"  The data is in {work}.")
+        else:
+            shutil.rmtree(work)
         os.sync()
 
 
@@ -254,7 +262,7 @@ def run_part(part: Part, builds: list[Build], options: argparse.Namespace, out: 
     set_ups = {"in turn": [builds], "each": [[build] for build in builds], "one": [builds[:1]]}[part.builds]
     outcomes = [
         has_measured(part, Stage(chosen, runs, options.small, has_peers and not number, options.port, out, file,
-                                 options.profile))
+                                 options.profile, options.keep))
         for number, chosen in enumerate(set_ups)
     ]
     is_good, seconds = all(outcomes), time.monotonic() - began

@@ -58,11 +58,10 @@ def replicas(stage: Stage) -> None:
                      costs(line, line["records"] * line["size"], without="controller"))
 
 
-def lost_node(stage: Stage) -> None:
+def lost_node(stage: Stage, faults: list[str]) -> None:
     cases = {"controller": ("the active controller is killed", "create_ok_s"),
              "failover": ("a broker is killed", "all_s"), "pause": ("a broker freezes", "all_s")}
-    parts = stage.sized(["controller", "broker", "pause"], ["controller"])
-    for system, line in measured(stage, "replication.sh", "Kafka", *parts):
+    for system, line in measured(stage, "replication.sh", "Kafka", *stage.sized(faults, faults[:1])):
         case, key = cases[line["bench"]]
         stage.record(case, system, {"until it works again, s": line[key], "foreign cores": line["foreign_cores"]})
 

@@ -7,6 +7,7 @@ import select
 import shutil
 import signal
 import subprocess
+import tempfile
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
@@ -38,6 +39,7 @@ class Stage:
     work: Path
     results: Path
     has_profiles: bool
+    keeps_data: bool
 
     @property
     def build(self) -> Build:
@@ -116,6 +118,7 @@ class Site:
         self.build, self.name, self.brokers, self.controllers = build, name, brokers, controllers
         self.directory, self.port = stage.work / name, stage.port + 100 * slot
         self.bootstrap = ",".join(f"127.0.0.1:{self.port + index}" for index in range(brokers))
+        self.keeps_data = stage.keeps_data
         self.properties: list[str] = []
         self.broker_properties: list[str] = []
         (stage.work / f"{name}.properties").write_text(f"bootstrap.servers={self.bootstrap}\n")
@@ -127,7 +130,11 @@ class Site:
     def __exit__(self, error: object, *_: object) -> None:
         self.kill()
         # After an error, run.py shows the logs first.
-        if not error:
+        if error:
+            return
+        if self.keeps_data:
+            self.directory.rename(tempfile.mkdtemp(prefix=f"{self.name}-", dir=self.directory.parent))
+        else:
             shutil.rmtree(self.directory)
 
     def cluster(self, verb: str, *words: object) -> None:
