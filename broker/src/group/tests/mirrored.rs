@@ -214,6 +214,19 @@ fn case_58_a_failover_lowers_offsets_and_late_commits() {
 }
 
 #[test]
+fn a_large_change_brings_cuts_only_in_the_image_that_has_them() {
+    let mut copying = Copying::new();
+    let before = copying.0.leader.image.clone();
+    let shard = GroupShard { applied_cut: Some(CutId(before.offset.0)), ..GroupShard::default() };
+    copying.stop(80);
+    let (after, soft) = (&copying.0.leader.image, crate::group::AllMembers::default());
+    let partitions = (0..1_000).map(|index| TopicIdPartition::new(topic_id(1), index)).collect();
+    let delta = MetadataDelta { partitions, ..MetadataDelta::default() };
+    let brings = [&before, after, after, &before].map(|image| shard.brings_cuts(&soft, image, &delta));
+    assert_eq!(brings, [false, true, true, false]);
+}
+
+#[test]
 fn a_reader_of_new_records_can_commit_whatever_epoch_it_sends() {
     let mut copying = Copying::new();
     let old = copying.epoch();

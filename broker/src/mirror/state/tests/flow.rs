@@ -135,6 +135,18 @@ fn case_19_a_write_of_unknown_outcome_is_repeated_then_read() {
     assert!(machine.wants(|effect| matches!(effect, MirrorEffect::Quiesce { .. })), "{:?}", machine.effects);
 }
 
+#[test]
+fn a_failover_can_end_its_pause_for_a_dead_coordinator_early() {
+    let mut machine = Machine::mirroring();
+    machine.facts(MirrorFacts { removed: true, ..machine.state().facts().clone() });
+    assert!(!machine.state().pauses_for_coordinator(), "its write is under way");
+    let (token, result) = (machine.token(), Err(StoreError::Unavailable("connection refused".to_owned())));
+    machine.send(MirrorEvent::StateWritten { token, result });
+    assert!(machine.state().pauses_for_coordinator());
+    machine.send(MirrorEvent::SettingsChanged);
+    assert_eq!(machine.saving().unwrap().state, MirrorState::Stopping);
+}
+
 /// Cases 20 and 21: the epoch is adopted, grows, and never falls.
 #[test]
 fn case_20_21_the_sources_epoch_is_adopted_and_never_falls() {
