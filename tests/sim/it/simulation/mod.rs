@@ -15,3 +15,4 @@ mod t03_unclean_elections;
 mod t04_coordinators;
 mod third_site;
 mod tier;
+mod witness;

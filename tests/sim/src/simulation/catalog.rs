@@ -8,6 +8,7 @@ use super::synchronous::{self, Situation, Transfer};
 use super::world::Violation;
 use super::{
     Mutation, Outcome, Run, coordinators, direction, patterns, push, readiness, site_role, third_site, tier,
+    witness,
 };
 
 /// The rule that a seed has broken if it has panicked.
@@ -95,6 +96,10 @@ pub fn all() -> Vec<Simulation> {
         simulation!("push", 500, push::run, push::Mutation::ALL),
         Simulation { least_count: 3, ..of_synchronous_mirrors("synchronous", 300, Transfer::Fetch) },
         of_synchronous_mirrors("synchronous-stream", 100, Transfer::Stream),
+        Simulation {
+            least_count: 100,
+            ..simulation!("witness", 3_000, witness::run, witness::Mutation::ALL)
+        },
         simulation!("tier", 10_000, tier::run, tier::Mutation::ALL),
         simulation!("quorum", 500, run_quorum, quorum::Mutation::ALL),
     ]

@@ -48,6 +48,7 @@ pub mod synchronous;
 pub mod third_site;
 pub mod tier;
 pub mod verbs;
+pub mod witness;
 pub mod world;
 
 pub use mutation::Mutation;

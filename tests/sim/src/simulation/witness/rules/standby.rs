@@ -1,0 +1,170 @@
+//! PURE: when the standby is armed, takes over and rejoins (W4, W5, W7, W11, W12, W13).
+
+use super::claims::{Side, Step, WitnessView, contend};
+use super::terms::{Agreement, Folder, Mode, QUESTION_INTERVAL_MS, Settings, Term};
+
+pub const WINDOW_MS: i64 = 60_000;
+const FLAPPING_MS: i64 = 600_000;
+const STABLE_MS: i64 = 60_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Finding {
+    AsynchronousTopic,
+    MayLoseRecords,
+    PatternsNotCovered,
+    CannotFence,
+    UsersMissing,
+    /// The silence of the source, or of one broker, explains it. A site dies node by node, so it never disarms.
+    ExplainedBySilence,
+}
+
+/// W13: why the standby would not take over.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unarmed {
+    Off,
+    FailedOver,
+    OperationRuns,
+    NotInSync,
+    NotReady(Finding),
+    NewCoordinator,
+    SourceLacksWitness,
+    WitnessUnreachable,
+    SourceHasWon,
+    WindowEnded,
+}
+
+/// What the metadata says of a standby.
+#[derive(Clone, Copy, Debug)]
+pub struct Standby {
+    pub proof: Option<Agreement>,
+    /// The proof is for an older request, so it may lack a topic.
+    pub is_joining: bool,
+    pub has_failed_over: bool,
+    pub has_operation: bool,
+    /// Each partition has enough in-sync replicas to become writable.
+    pub has_replicas: bool,
+}
+
+impl Standby {
+    /// W4, W11: the controller checks this for the intent, and again for the failover, which orders the fence.
+    /// W7: what a coordinator has seen ends with its epoch, because the replicas may have lost records since.
+    pub fn may_fail_over(&self, term: Term, is_present_coordinator: bool) -> bool {
+        is_present_coordinator
+            && self.has_replicas
+            && self.proven().is_ok_and(|proof| proof.is_on() && proof.term == term)
+    }
+
+    /// W5: for a term that has an object, once the source's controller answers. An operator's failover needs its win.
+    pub fn gives_up_spent_term(&self) -> bool {
+        !self.has_failed_over && !self.has_operation
+    }
+
+    fn proven(&self) -> Result<Agreement, Unarmed> {
+        require(!self.has_failed_over, Unarmed::FailedOver)?;
+        require(!self.has_operation, Unarmed::OperationRuns)?;
+        self.proof.filter(|_| !self.is_joining).ok_or(Unarmed::NotInSync)
+    }
+}
+
+fn require(holds: bool, otherwise: Unarmed) -> Result<(), Unarmed> {
+    if holds { Ok(()) } else { Err(otherwise) }
+}
+
+/// For how long no broker of the source has answered any broker of the standby. Each answer begins a new one.
+#[derive(Clone, Copy, Debug)]
+pub struct Silence {
+    since_ms: i64,
+    ticked_ms: i64,
+    observed_ms: i64,
+}
+
+impl Silence {
+    pub fn new(now_ms: i64) -> Silence {
+        Silence { since_ms: now_ms, ticked_ms: now_ms, observed_ms: 0 }
+    }
+
+    /// W4: a broker that was frozen has asked nothing, so that time says nothing about the source.
+    pub fn tick(&mut self, now_ms: i64) {
+        self.observed_ms += (now_ms - self.ticked_ms).min(QUESTION_INTERVAL_MS);
+        self.ticked_ms = now_ms;
+    }
+
+    /// Each question carries it.
+    pub fn unanswered_ms(&self) -> i64 {
+        (self.observed_ms - QUESTION_INTERVAL_MS).max(0)
+    }
+
+    /// W4, W9, for the agreement that `Arming::armed` has returned.
+    pub fn step(&self, armed: &Agreement, winner: Option<Side>) -> Step {
+        if self.observed_ms >= armed.settings.standby_wait_ms() {
+            contend(Side::Standby, armed.settings.mode, winner)
+        } else {
+            Step::Wait
+        }
+    }
+}
+
+/// W7: what this coordinator has seen itself. A new one begins with nothing.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Arming {
+    /// Each partition has reached a log end that its source has shown in this term.
+    pub caught_up: Option<Term>,
+    /// The source's controller has shown the hold of this term without a lift.
+    pub unlifted: Option<Term>,
+    /// A broker of the source has read the anchor of this folder.
+    pub shared_folder: Option<Folder>,
+}
+
+impl Arming {
+    /// The status and the claim use this one answer, so they cannot disagree.
+    pub fn armed(
+        &self,
+        standby: &Standby,
+        findings: impl IntoIterator<Item = Finding>,
+        witness: &WitnessView,
+        silence: &Silence,
+        now_ms: i64,
+    ) -> Result<Agreement, Unarmed> {
+        let proof = standby.proven()?;
+        require(proof.settings.mode != Mode::Off, Unarmed::Off)?;
+        if let Some(finding) = findings.into_iter().find(|finding| *finding != Finding::ExplainedBySilence) {
+            return Err(Unarmed::NotReady(finding));
+        }
+        require([self.caught_up, self.unlifted] == [Some(proof.term); 2], Unarmed::NewCoordinator)?;
+        require(witness.is_reachable(&proof, now_ms), Unarmed::WitnessUnreachable)?;
+        require(self.shared_folder == Some(proof.settings.folder), Unarmed::SourceLacksWitness)?;
+        require(witness.winner(proof.term) != Some(Side::Source), Unarmed::SourceHasWon)?;
+        require(
+            now_ms - silence.since_ms <= proof.settings.standby_wait_ms() + WINDOW_MS,
+            Unarmed::WindowEnded,
+        )?;
+        Ok(proof)
+    }
+}
+
+/// W12: each rejoining can cost the producers another time-out. A new coordinator knows no earlier lift.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Rejoining {
+    last_lift: Option<(Term, i64)>,
+    waits_since_ms: Option<i64>,
+}
+
+impl Rejoining {
+    pub fn note_lift(&mut self, term: Term, now_ms: i64) {
+        if self.last_lift.is_none_or(|(known, _)| known != term) {
+            self.waits_since_ms = self.last_lift.filter(|(_, ms)| now_ms - ms < FLAPPING_MS).map(|_| now_ms);
+            self.last_lift = Some((term, now_ms));
+        }
+    }
+
+    pub fn tick(&mut self, settings: &Settings, silence: &Silence, now_ms: i64) {
+        if now_ms - silence.since_ms >= settings.timeout_ms {
+            self.waits_since_ms = self.waits_since_ms.map(|_| now_ms);
+        }
+    }
+
+    /// Whether the coordinator may send the request that ends a lift.
+    pub fn is_due(&self, settings: &Settings, now_ms: i64) -> bool {
+        settings.mode != Mode::On || self.waits_since_ms.is_none_or(|ms| now_ms - ms >= STABLE_MS)
+    }
+}
