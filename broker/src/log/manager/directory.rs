@@ -50,6 +50,8 @@ pub struct LogDirectory {
     pub(in crate::log) high_watermark_moved: AtomicBool,
     /// Some log was cut below its recovery point, which the checkpoint does not know yet.
     pub(in crate::log) recovery_point_lowered: AtomicBool,
+    /// Many logs were cut in one step since the last checkpoint.
+    pub(in crate::log) has_many_new_cuts: AtomicBool,
     /// Logs that were written since the cleaner looked last.
     pub(in crate::log) touched: Mutex<Vec<TopicIdPartition>>,
     pub(in crate::log) findings: Findings,
@@ -86,6 +88,7 @@ impl LogDirectory {
             written: AtomicBool::new(false),
             high_watermark_moved: AtomicBool::new(false),
             recovery_point_lowered: AtomicBool::new(false),
+            has_many_new_cuts: AtomicBool::new(false),
             touched: Mutex::default(),
             findings: Findings::default(),
             checkpointed: Mutex::default(),

@@ -26,6 +26,7 @@ use crate::log::shared_log::SharedLog;
 
 /// Above so many logs one sync of the file system is cheaper than one of each file.
 const FILE_SYNCS: usize = 16;
+const MANY_CUTS: usize = 64;
 
 fn flush_whole(directory: &LogDirectory, logs: &[Arc<SharedLog>]) -> Result<(), LogError> {
     if logs.len() <= FILE_SYNCS {
@@ -54,8 +55,12 @@ fn flush_whole(directory: &LogDirectory, logs: &[Arc<SharedLog>]) -> Result<(), 
 }
 
 fn flush_owed(directory: &LogDirectory, logs: &[Arc<SharedLog>]) -> Result<(), LogError> {
-    let flushed = flush_whole(directory, logs);
-    if flushed.is_err() {
+    // A flush writes three files in each log, and the failover may still need the disk and the processor. The sync
+    // alone makes the records durable (ADR 145).
+    let is_postponed = directory.has_many_new_cuts.swap(false, Ordering::Relaxed) && logs.len() > FILE_SYNCS;
+    let flushed =
+        if is_postponed { disk::sync_file_system(directory.path()) } else { flush_whole(directory, logs) };
+    if is_postponed || flushed.is_err() {
         for log in logs {
             log.write().owes_flush = true;
         }
@@ -386,6 +391,7 @@ impl LogManager {
             log.was_made_empty && log.truncations == 0 && log.log_end_offset() == Offset::ZERO
         });
         flush_whole(directory, &logs.iter().map(|(log, _)| Arc::clone(log)).collect::<Vec<_>>())?;
+        directory.has_many_new_cuts.fetch_or(cuts.len() > MANY_CUTS, Ordering::Relaxed);
         // After a failover this log may be the only copy of records that the source has acknowledged.
         for (shared, _) in cuts.clone() {
             let mut log = shared.write();

@@ -174,3 +174,33 @@ fn a_first_append_takes_four_steps_and_survives_a_crash_in_each() {
         assert!(Manifest::read(log.read().directory()).unwrap().is_some(), "step {step}");
     }
 }
+
+#[test]
+fn after_a_large_failover_the_first_checkpoint_saves_the_records_and_the_second_flushes() {
+    for (checkpoints, recovery_point) in [(1, 0), (2, 3)] {
+        let directory = directory();
+        let manager = open_one(directory.path());
+        let faults = Faults::watch(directory.path());
+        faults.model_power();
+        let logs =
+            Vec::from_iter((0..65).map(|partition| manager.create(placement(1, partition), NOW).unwrap()));
+        let cut_all = |offset, id| {
+            let cuts = logs.iter().map(|log| PendingCut {
+                log: log.clone(),
+                offset: Offset(offset),
+                cut: Some(CutId(id)),
+            });
+            assert!(manager.apply_cuts(&Vec::from_iter(cuts)).iter().all(Result::is_ok));
+        };
+        cut_all(0, 7);
+        manager.checkpoint(NOW);
+        logs.iter().for_each(|log| fill(log, 1));
+        cut_all(3, 8);
+        (0..checkpoints).for_each(|_| manager.checkpoint(NOW));
+        assert_eq!(logs[0].read().recovery_point(), Offset(recovery_point));
+        let id = logs[0].id();
+        drop((logs, manager));
+        faults.cut_power();
+        assert_eq!(open_one(directory.path()).log(id).unwrap().read().log_end_offset(), Offset(3));
+    }
+}
