@@ -138,8 +138,10 @@ impl Wanted {
 
     /// What a partition still lacks.
     fn lacks(&mut self, partition: &DescribedPartition) -> Option<String> {
-        let reason = partition.reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
-        let state = format!("{}{reason}", partition.state);
+        let state = || match &partition.reason {
+            Some(reason) => format!("{}: {reason}", partition.state),
+            None => partition.state.clone(),
+        };
         match self {
             // Such a reason tells why the copying stands still, but a failover does not need the source.
             Wanted::Writable | Wanted::AllWritable
@@ -148,21 +150,21 @@ impl Wanted {
                     && partition.lag < 0
                     && partition.reason_codes.is_empty() =>
             {
-                Some(partition.leader.map_or(state, |leader| {
+                Some(partition.leader.map_or_else(state, |leader| {
                     format!(
                         "{}: its leader, broker {leader}, has not recorded the failover yet",
                         partition.state
                     )
                 }))
             }
-            Wanted::Writable | Wanted::AllWritable => (!partition.writable).then_some(state),
-            Wanted::Mirroring => (partition.state != MirrorState::Mirroring.name()).then_some(state),
+            Wanted::Writable | Wanted::AllWritable => (!partition.writable).then(state),
+            Wanted::Mirroring => (partition.state != MirrorState::Mirroring.name()).then(state),
             Wanted::Paused => unconfirmed_leader(partition).map(|leader| format!("at broker {leader}")),
             // Without a lag nobody knows where the source ends now, whatever it told before.
             Wanted::CaughtUp { .. }
                 if partition.state != MirrorState::Mirroring.name() || partition.lag < 0 =>
             {
-                Some(state)
+                Some(state())
             }
             Wanted::CaughtUp { source_ends, begun, .. } => {
                 let key = (partition.topic.clone(), partition.partition);
@@ -170,11 +172,11 @@ impl Wanted {
                 // Controllers do not know how old the answer is.
                 let is_old = partition.source_answered_ms_ago.is_some_and(|age_ms| age_ms > waited_ms);
                 if is_old && !source_ends.contains_key(&key) {
-                    return Some(format!("{state}, the source's next answer"));
+                    return Some(format!("{}, the source's next answer", state()));
                 }
                 let end = *source_ends.entry(key).or_insert(partition.source_offset);
                 let left = end - partition.destination_offset;
-                (left > 0).then(|| format!("{state}, {left} records to copy"))
+                (left > 0).then(|| format!("{}, {left} records to copy", state()))
             }
         }
     }

@@ -37,11 +37,12 @@ pub async fn of(session: &mut Session, mirror: &str, over: &FailedOver, command:
         }
         Err(_) => (Keeping::Pending, None, BTreeSet::new()),
     };
-    let mut facts = over.facts.clone();
-    let chosen = BTreeSet::from_iter(facts.partitions.iter().map(|one| one.topic.clone()));
+    let by_topic = over.facts.partitions.chunk_by(|one, next| one.topic == next.topic);
+    let chosen = BTreeSet::from_iter(by_topic.map(|of_topic| of_topic[0].topic.clone()));
     if let Some(report) = stored.as_ref().filter(|report| released == chosen && report.more_torn == 0) {
         return Account { torn: report.torn.clone(), report: report.clone(), keeping };
     }
+    let mut facts = over.facts.clone();
     Box::pin(ask_for_commits(session, &mut facts)).await;
     let torn = conclude(&facts.sync, &facts.partitions).torn;
     Account { report: stored.unwrap_or_else(|| over.before.report_of(facts)), keeping, torn }

@@ -14,6 +14,7 @@ mod screen_tests;
 mod siblings;
 pub mod verb;
 
+use std::borrow::Cow;
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -215,8 +216,10 @@ impl Preview {
         if !is_all {
             look.verdict = look.verdict.of_topics(|topic| chosen.contains(topic));
         }
-        let copies: Vec<_> =
-            look.partitions.iter().filter(|partition| !partition.writable).cloned().collect();
+        let mut copies = Cow::from(&look.partitions);
+        if copies.iter().any(|partition| partition.writable) {
+            copies.to_mut().retain(|partition| !partition.writable);
+        }
         let moment = match (copies.is_empty(), is_counted) {
             (true, _) => Moment::Done,
             (false, true) => Moment::Preview,
