@@ -144,6 +144,7 @@ GROUPS = {
     ],
 }
 PARTS = {part.name: part for group in GROUPS.values() for part in group}
+GROUPS["lost-node"] = [PARTS["lost-controller"], PARTS["lost-broker"]]
 
 
 def parse_options() -> argparse.Namespace:
@@ -289,7 +290,7 @@ def main() -> int:
     options = parse_options()
     out = (options.out or SCRIPTS.parent / "target" / ("bench-small" if options.small else "bench")).resolve()
     out.mkdir(parents=True, exist_ok=True)
-    parts = [] if options.report else [part for name in options.names or GROUPS
+    parts = [] if options.report else [part for name in options.names or PARTS
                                        for part in GROUPS.get(name) or [PARTS[name]]]
     builds = prepare(parts, options.beside) if parts else []
 
