@@ -61,6 +61,19 @@ coded! {
         CaughtUp = 2,
     }
 
+    /// Why a broker of the source cannot read the anchor of the witness.
+    AnchorTrouble {
+        /// The broker has read the anchor, or has not tried yet.
+        #[default]
+        None = 0,
+        /// The broker has no `witness.store.url`.
+        NoStore = 1,
+        /// The store does not answer, or refuses the broker.
+        Unreachable = 2,
+        /// The store answers, but lacks the anchor. It is another store, or it was emptied.
+        NoAnchor = 3,
+    }
+
     /// What a hold does about the topics that fit the mirror's patterns.
     PatternState {
         /// The source is below metadata level 4, or this is not its controller's answer to a `Look`.
@@ -164,6 +177,24 @@ structure! {
         request_id: i64 = -1,
         partitions: Vec<CopiedPartition>,
     }
+    tagged {
+        0 => question: Option<StandbyQuestion>,
+    }
+
+    /// With a witness, each broker of the standby asks each broker of the source whether it is alive (ADR 149).
+    pub struct StandbyQuestion {
+        /// For so long, no broker of the source has answered the asking broker.
+        unanswered_ms: i64,
+        /// The broker reads the anchor of this folder before it answers. Such a question is no contact. Nil: no trial.
+        trial_folder: Uuid,
+    }
+
+    pub struct SourceAnswer {
+        cluster_id: StrBytes,
+        /// The folder of the trial, or else of the hold, if this broker has read its anchor. Otherwise nil.
+        anchored_folder: Uuid,
+        trouble: AnchorTrouble,
+    }
 
     pub struct CopiedPartition {
         topic_id: Uuid,
@@ -180,6 +211,10 @@ structure! {
         error_message: Option<StrBytes>,
         /// In the order of the request.
         partitions: Vec<ConfirmedPartition>,
+    }
+    tagged {
+        /// Null: there was no question, a permission is missing, or the broker is older than this field.
+        0 => answer: Option<SourceAnswer>,
     }
 
     pub struct ConfirmedPartition {

@@ -244,6 +244,7 @@ impl ConfirmTask {
             // One image has one request of the mirror.
             request_id: all.first().map_or(-1, |(_, sent)| sent.request_id),
             partitions: partitions.collect(),
+            question: None,
         };
         talk.under_way.push_back(all);
         talk.idle_at_ms = now_ms + IDLE_MS;
