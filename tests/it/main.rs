@@ -41,4 +41,5 @@ mod synchronous;
 mod tier;
 #[cfg(debug_assertions)]
 mod transactions;
+mod witness;
 mod writer_epochs;

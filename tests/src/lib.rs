@@ -43,3 +43,4 @@ pub mod status;
 pub mod store_check;
 pub mod transactional;
 pub mod web;
+pub mod witness;

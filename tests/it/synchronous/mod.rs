@@ -8,7 +8,7 @@ mod joining;
 mod journal;
 mod leaving;
 mod line_down;
-mod load;
+pub mod load;
 mod lost_in_commit;
 mod lost_site;
 mod refusals;
@@ -67,12 +67,12 @@ async fn synchronise(stage: &mut Stage, topics: &[(&str, i32)], flags: &str) -> 
     await_sync(&stage.sites, BERLIN, "in_sync").await.map(drop)
 }
 
-async fn alter(stage: &Stage, flags: &str) -> Result<()> {
+pub async fn alter(stage: &Stage, flags: &str) -> Result<()> {
     stage.sites.kagami(&format!("mirror alter --cluster berlin --mirror dr {flags}")).await.map(drop)
 }
 
 /// The JSON output of a command that must succeed.
-async fn done(stage: &Stage, line: &str) -> Result<Value> {
+pub async fn done(stage: &Stage, line: &str) -> Result<Value> {
     let (code, told) = stage.sites.json(line).await?;
     ensure!(code == 0, "kagami {line}: exit code {code}: {told:#}");
     json_schema::check(told["command"].as_str().context("the output names no command")?, &told);
@@ -80,7 +80,7 @@ async fn done(stage: &Stage, line: &str) -> Result<Value> {
 }
 
 /// A dry run of the failover that the mirror's coordinator has answered in time.
-async fn preview(stage: &Stage) -> Result<Value> {
+pub async fn preview(stage: &Stage) -> Result<Value> {
     eventually("the answer of the mirror's coordinator", LIMIT, || async {
         let told = done(stage, &format!("{FAILOVER} --dry-run")).await?;
         Ok((told["sync_topics"] == json!([]) || !told["groups_in_use"].is_null()).then_some(told))
@@ -104,11 +104,11 @@ async fn await_no_hold(stage: &Stage, site: &str) -> Result<()> {
 }
 
 /// Kills all processes of a site.
-fn lose(side: &mut Side) -> Result<()> {
+pub fn lose(side: &mut Side) -> Result<()> {
     [side.awake_brokers(), side.cluster.controllers()].concat().into_iter().try_for_each(|id| side.kill(id))
 }
 
-fn revive(side: &mut Side) -> Result<()> {
+pub fn revive(side: &mut Side) -> Result<()> {
     [side.cluster.controllers(), side.cluster.brokers()]
         .concat()
         .into_iter()
@@ -116,7 +116,7 @@ fn revive(side: &mut Side) -> Result<()> {
 }
 
 /// The first answer of a leader to a batch with acks=all. The leader waits only briefly.
-async fn answer_to(client: &Client, topic: &str, partition: i32, records: Bytes) -> Result<ErrorCode> {
+pub async fn answer_to(client: &Client, topic: &str, partition: i32, records: Bytes) -> Result<ErrorCode> {
     eventually("the answer of a leader", LIMIT, || async {
         let produced =
             client.another().produce_with(topic, partition, records.clone(), -1, SHORT_WAIT_MS).await?;
@@ -130,7 +130,7 @@ async fn answer_to(client: &Client, topic: &str, partition: i32, records: Bytes)
 }
 
 /// The leader waits for the copy in vain, or has given up and refuses the batch.
-async fn ensure_waits(side: &Side, topic: &str, partition: i32, records: Bytes) -> Result<()> {
+pub async fn ensure_waits(side: &Side, topic: &str, partition: i32, records: Bytes) -> Result<()> {
     let code = answer_to(&side.client, topic, partition, records).await?;
     let waits = matches!(code, ErrorCode::RequestTimedOut | ErrorCode::NotEnoughReplicas);
     ensure!(waits, "{topic}-{partition} answers {} without its copy", code.name());
@@ -138,13 +138,13 @@ async fn ensure_waits(side: &Side, topic: &str, partition: i32, records: Bytes) 
 }
 
 /// All that a consumer gets from a partition without transactions.
-async fn consumed(side: &mut Side, topic: &str, partition: i32) -> Result<Vec<String>> {
+pub async fn consumed(side: &mut Side, topic: &str, partition: i32) -> Result<Vec<String>> {
     side.end(topic, partition).await?;
     values_of(&side.consume(topic, partition).await?)
 }
 
 /// The source acknowledges a record only when consumers of the copy can read that record.
-async fn ensure_synchronous(source: &mut Side, copy: &mut Side, topic: &str) -> Result<()> {
+pub async fn ensure_synchronous(source: &mut Side, copy: &mut Side, topic: &str) -> Result<()> {
     for value in values("synchronous", 3) {
         let offset = source.write(topic, 0, batch(&[value])).await?;
         let end = copy.end(topic, 0).await?;

@@ -1,0 +1,4 @@
+//! Automatic failover. Berlin is the strict copy of paris, and a bucket is the witness of both.
+
+mod fixture;
+mod outage;

@@ -1,0 +1,59 @@
+//! The witness of a pair: a store that each site reaches through a link of its own.
+
+use anyhow::{Context, Result};
+use serde_json::Value;
+
+use crate::cluster::Cluster;
+use crate::proxy::{Link, Proxy};
+use crate::sites::Sites;
+use crate::status::await_status;
+
+/// On the address of the site.
+const FRONT_PORT: u16 = 9790;
+
+#[derive(Default)]
+pub struct WitnessLinks(Vec<(&'static str, Proxy)>);
+
+impl WitnessLinks {
+    /// Gives a witness to the brokers of a cluster that does not run yet. `store` has the `properties()` of `S3` or of
+    /// `RealStore`.
+    pub async fn add(
+        &mut self,
+        site: &'static str,
+        cluster: &Cluster,
+        store: &[(String, String)],
+    ) -> Result<()> {
+        let front = format!("{}:{FRONT_PORT}", cluster.host());
+        for (key, value) in store {
+            let (key, mut value) = (key.replace("remote.log.", "witness."), value.clone());
+            if key == "witness.store.endpoint" {
+                let back =
+                    value.strip_prefix("http://").context("a link cannot stand before a store with TLS")?;
+                self.0.push((site, Proxy::start(&front, back).await?));
+                value = format!("http://{front}");
+            }
+            for id in cluster.brokers() {
+                cluster.set_properties(id, &[(&key, &value)])?;
+            }
+        }
+        Ok(())
+    }
+
+    pub fn set(&self, site: &str, link: Link) {
+        self.0.iter().filter(|(from, _)| *from == site).for_each(|(_, proxy)| proxy.set(link));
+    }
+
+    pub fn set_both(&self, link: Link) {
+        self.0.iter().for_each(|(_, proxy)| proxy.set(link));
+    }
+}
+
+/// Of the only mirror in the JSON output of `kagami status`.
+pub fn is_armed(status: &Value) -> bool {
+    status["mirrors"][0]["sync"]["automatic_failover"]["armed"] == true
+}
+
+/// Returns the whole status of the standby.
+pub async fn await_armed(sites: &Sites, standby: &str) -> Result<Value> {
+    Ok(await_status(sites, standby, is_armed).await?.1)
+}
