@@ -345,6 +345,19 @@ reason_codes! {
         fix "give the corrected list in place of LIST, and leave out --dry-run.",
     TopicIsSynchronous "topic_is_synchronous" Fails Failover "the source waits for the topic",
 
+    // Of automatic failover.
+    NotArmed "not_armed" Warns Failover "automatic failover is not armed"
+        so "If the source is lost now, this cluster does not take over until an operator fails over."
+        runbook "witness",
+    WitnessUnreachable "witness_unreachable" Warns Failover "a broker cannot read the witness"
+        so "Production goes on. But if the standby or the network link fails too, the source stops serving clients."
+        fix "check the bucket, the network link to it, and witness.store.* of these brokers." runbook "witness",
+    StandsBack "stands_back" Fails Cluster "brokers send their clients away, because the standby may have taken over"
+        so "They refuse all writes to the synchronous topics, and have closed their bootstrap listeners."
+        runbook "witness",
+    WitnessNotWon "witness_not_won" Fails Failover "the witness has not granted this step"
+        so "The other site may accept writes too." runbook "witness",
+
     // Of the records.
     LogDamaged "log_damaged" Fails Records "a replica has lost records"
         so "Consumers cannot read these records from this replica."

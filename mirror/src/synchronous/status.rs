@@ -61,6 +61,7 @@ pub fn described_sync(
         failover,
         reason: fits_nothing.then(|| Reason::new(ReasonCode::NoSyncTopic, detail).described()),
         progress: Vec::new(),
+        arming: None,
     })
 }
 

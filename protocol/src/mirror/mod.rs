@@ -5,6 +5,7 @@
 
 pub mod add_topics_to_mirror;
 pub mod alter_fence;
+pub mod arming;
 pub mod borrowed;
 pub mod check_mirror_source;
 pub mod cluster_report;

@@ -5,6 +5,7 @@ use uuid::Uuid;
 
 use super::CommandNote;
 use super::alter_fence::coded;
+use super::arming::{DescribedArming, DescribedWatch};
 use super::commits::SettledTransactions;
 use super::operations::named;
 use super::patterns::SyncPatterns;
@@ -156,6 +157,8 @@ structure! {
         1 => pattern_state: PatternState,
         /// The topics of `blocked_partitions` that the client may see. An older broker names none.
         2 => blocked_topics: Vec<StrBytes>,
+        /// Null: automatic failover is off, or a controller answers.
+        10 => watch: Option<DescribedWatch>,
     }
 
     pub struct DescribedHeldTopic {
@@ -238,6 +241,9 @@ structure! {
         reason: Option<DescribedReason>,
         /// Only for `include_sync_progress`.
         progress: Vec<TopicProgress>,
+    }
+    tagged {
+        0 => arming: Option<DescribedArming>,
     }
 
     /// The partitions of one synchronous topic that a broker of the copy leads.

@@ -1,0 +1,65 @@
+//! What each node tells of automatic failover in a status (ADR 149, W13).
+
+use kafka_protocol::protocol::StrBytes;
+
+use super::alter_fence::coded;
+use super::operations::named;
+use crate::error::{DecodeError, EncodeError};
+use crate::wire::{Field, Reader, Writer, structure};
+
+named! {
+    ArmingState {
+        /// This node is not the mirror's coordinator, or has no recent result.
+        #[default]
+        NotKnown = 0 "not_known",
+        Armed = 1 "armed",
+        /// The key is set, but the witness has no anchor yet that both sites can read.
+        NotSetUp = 2 "not_set_up",
+        FailedOver = 3 "failed_over",
+        OperationRuns = 4 "operation_runs",
+        NotInSync = 5 "not_in_sync",
+        AsynchronousTopic = 6 "asynchronous_topic",
+        MayLoseRecords = 7 "may_lose_records",
+        PatternsNotCovered = 8 "patterns_not_covered",
+        CannotFence = 9 "cannot_fence",
+        UsersMissing = 10 "users_missing",
+        NewCoordinator = 11 "new_coordinator",
+        SourceLacksWitness = 12 "source_lacks_witness",
+        WitnessUnreachable = 13 "witness_unreachable",
+        SourceHasWon = 14 "source_has_won",
+        WindowEnded = 15 "window_ended",
+    }
+    StandBack {
+        #[default]
+        No = 0 "no",
+        /// The broker has heard neither the standby nor the witness.
+        Isolated = 1 "isolated",
+        Restored = 2 "restored",
+        StandbyHasWon = 3 "standby_has_won",
+    }
+}
+
+structure! {
+    /// One node's part at the standby. A mirror with the mode `off` has none.
+    pub struct DescribedArming {
+        only_observes: bool,
+        state: ArmingState,
+        /// More about the state, such as the store's error. It names no topic, group or user, and may be empty.
+        detail: StrBytes,
+        /// Null: a controller answers, or the broker has nothing to probe.
+        contact: Option<WitnessContact>,
+    }
+
+    /// One broker's part at the source. A hold with the mode `off` has none.
+    pub struct DescribedWatch {
+        only_observes: bool,
+        stand_back: StandBack,
+        contact: WitnessContact,
+    }
+
+    pub struct WitnessContact {
+        broker_id: i32 = -1,
+        /// Null: the broker has read the anchor within the time-out.
+        trouble: Option<StrBytes>,
+    }
+}
