@@ -17,12 +17,13 @@ use super::listener::{
 };
 use super::properties::Properties;
 use super::reader::{Reader, find};
-use super::remote_store::StoreConfig;
+use super::remote_store::{self, StoreConfig};
 use super::resolve::BrokerLevels;
 use super::security::{NodeFile, SecurityConfig, tls};
 use super::tiering::TieringConfig;
 use super::topic::TopicConfig;
 use super::transactions::TransactionConfig;
+use super::witness_store;
 
 pub use super::broker_keys::BROKER_CONFIGS;
 
@@ -57,6 +58,7 @@ pub struct BrokerConfig {
     pub metrics_topic_bytes: bool,
     pub security: SecurityConfig,
     pub remote_store: Option<StoreConfig>,
+    pub witness_store: Option<StoreConfig>,
 
     pub auto_create_topics_enable: bool,
     pub delete_topic_enable: bool,
@@ -147,7 +149,8 @@ impl BrokerConfig {
         };
         let config = BrokerConfig {
             security: SecurityConfig::read(&node, &mut warnings)?,
-            remote_store: StoreConfig::read(&reader, properties, &mut warnings)?,
+            remote_store: StoreConfig::read(remote_store::STORE_KEYS, &reader, properties, &mut warnings)?,
+            witness_store: StoreConfig::read(witness_store::STORE_KEYS, &reader, properties, &mut warnings)?,
             node_id: BrokerId(node_id(&reader)?),
             broker_rack: reader.non_empty_text("broker.rack")?.map(str::to_owned),
             inter_broker_listener_name: listeners.inter_broker,

@@ -10,8 +10,14 @@ const LEADER_SELECTOR: &str = "org.apache.kafka.common.replica.LeaderSelector";
 pub(super) const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
 pub static BROKER_CONFIGS: &[ConfigDef] = &concatenated::<{ total_length(TABLES) }>(TABLES);
-const TABLES: &[&[ConfigDef]] =
-    &[KEYS, GROUP_KEYS, super::tiering::BROKER_KEYS, super::security::KEYS, super::remote_store::KEYS];
+const TABLES: &[&[ConfigDef]] = &[
+    KEYS,
+    GROUP_KEYS,
+    super::tiering::BROKER_KEYS,
+    super::security::KEYS,
+    super::remote_store::KEYS,
+    super::witness_store::KEYS,
+];
 
 /// In the order of their names, Kafka's first.
 const KEYS: &[ConfigDef] = &[

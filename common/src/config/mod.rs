@@ -33,6 +33,7 @@ pub mod tiering;
 pub mod topic;
 mod topic_keys;
 mod transactions;
+pub mod witness_store;
 
 pub use broker::BrokerConfig;
 pub use controller::ControllerConfig;

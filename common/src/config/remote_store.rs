@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use super::definition::ValueType::{Boolean, OneOf, Password, String as Text};
-use super::definition::{ConfigDef, types};
+use super::definition::{ConfigDef, ValueType, types};
 use super::error::{ConfigError, Warning};
 use super::properties::Properties;
 use super::reader::Reader;
@@ -29,6 +29,23 @@ const MEMORY: &str = "remote.log.memory.bytes";
 const KEY_PREFIX: &str = "remote.log.store.";
 /// S3 allows 1,024 bytes for the whole name of an object.
 const LONGEST_URL_BYTES: usize = 512;
+pub(super) const ENCRYPTIONS: ValueType = OneOf(&["none", "AES256", "aws:kms", "aws:kms:dsse"]);
+
+pub const STORE_KEYS: StoreKeys = StoreKeys { prefix: KEY_PREFIX, table: KEYS };
+
+/// The keys of one store: that of tiered logs, or the witness.
+#[derive(Clone, Copy)]
+pub struct StoreKeys {
+    pub(super) prefix: &'static str,
+    pub(super) table: &'static [ConfigDef],
+}
+
+impl StoreKeys {
+    /// Turns each `remote.log.store.*` in a key or a message into the key of this store.
+    pub fn spell(self, text: &str) -> String {
+        text.replace(KEY_PREFIX, self.prefix)
+    }
+}
 
 pub(super) const KEYS: &[ConfigDef] = &[
     ConfigDef::new(
@@ -51,7 +68,7 @@ pub(super) const KEYS: &[ConfigDef] = &[
     ),
     ConfigDef::new(
         ENCRYPTION,
-        OneOf(&["none", "AES256", "aws:kms", "aws:kms:dsse"]),
+        ENCRYPTIONS,
         Some("none"),
         "The server-side encryption that each upload asks for. With none, the bucket's default encryption applies.",
     ),
@@ -199,54 +216,58 @@ impl StoreConfig {
     /// directories need not be on this machine.
     pub fn for_reading(properties: &Properties) -> Result<StoreConfig, ConfigError> {
         let (reader, _) = Reader::new(KEYS, &[], properties)?;
-        let config = StoreConfig::read(&reader, properties, &mut Vec::new())?.ok_or_else(|| {
-            let allowed =
-                "give the file of a broker, which names the bucket as s3://BUCKET/PREFIX".to_owned();
-            ConfigError::Missing { key: URL.to_owned(), allowed }
-        })?;
+        let config =
+            StoreConfig::read(STORE_KEYS, &reader, properties, &mut Vec::new())?.ok_or_else(|| {
+                let allowed =
+                    "give the file of a broker, which names the bucket as s3://BUCKET/PREFIX".to_owned();
+                ConfigError::Missing { key: URL.to_owned(), allowed }
+            })?;
         Ok(StoreConfig { is_read_only: true, ..config })
     }
 
     /// `None`: the file names no bucket.
     pub(super) fn read(
+        keys: StoreKeys,
         reader: &Reader<'_>,
         properties: &Properties,
         warnings: &mut Vec<Warning>,
     ) -> Result<Option<StoreConfig>, ConfigError> {
+        let [url_key, endpoint_key, region_key] = &[URL, ENDPOINT, REGION].map(|key| keys.spell(key));
         // Also without a bucket: `--check` prints the endpoint, which must hold no password.
-        let endpoint = reader.non_empty_text(ENDPOINT)?.map(endpoint_url).transpose()?;
-        let Some(text) = reader.non_empty_text(URL)? else {
+        let endpoint =
+            reader.non_empty_text(endpoint_key)?.map(|text| endpoint_url(endpoint_key, text)).transpose()?;
+        let Some(text) = reader.non_empty_text(url_key)? else {
             if endpoint.is_some() {
-                let text = format!("the key has no effect without {URL}");
-                warnings.push(Warning::About { key: ENDPOINT.to_owned(), text });
+                let text = format!("the key has no effect without {url_key}");
+                warnings.push(Warning::About { key: endpoint_key.clone(), text });
             }
             return Ok(None);
         };
         let url = StoreUrl::parse(text).ok_or_else(|| {
             let allowed = "allowed is s3://BUCKET or s3://BUCKET/PREFIX, of at most 512 letters, digits, dots, \
                            hyphens, underscores and slashes";
-            invalid_url(URL, text, allowed)
+            invalid_url(url_key, text, allowed)
         })?;
-        let region = reader.text(REGION)?;
+        let region = reader.text(region_key)?;
         if !is_made_of(region, "-_") || region.len() > 63 {
-            return Err(ConfigError::invalid(REGION, region, "allowed is a name such as eu-central-1"));
+            return Err(ConfigError::invalid(region_key, region, "allowed is a name such as eu-central-1"));
         }
         let server = match endpoint {
             Some(server) => server,
-            None => endpoint_url(&format!("https://s3.{region}.amazonaws.com"))?,
+            None => endpoint_url(endpoint_key, &format!("https://s3.{region}.amazonaws.com"))?,
         };
-        let tls = tls_settings(properties)?;
+        let tls = tls_settings(keys, properties)?;
         if tls.has_truststore() && !server.uses_tls() {
             let reason = "a truststore is set for the object store, but http:// uses no TLS. Write https://";
-            return Err(ConfigError::inconsistent(ENDPOINT, &server, reason));
+            return Err(ConfigError::inconsistent(endpoint_key, &server, reason));
         }
         Ok(Some(StoreConfig {
             url,
             endpoint: Endpoint { tls: server.uses_tls().then_some(tls), url: server },
             region: region.to_owned(),
-            credentials: credentials(reader)?,
-            put_headers: put_headers(reader)?,
-            timeout: Duration::from_millis(reader.number(TIMEOUT)?),
+            credentials: credentials(keys, reader)?,
+            put_headers: put_headers(keys, reader)?,
+            timeout: Duration::from_millis(reader.number(&keys.spell(TIMEOUT))?),
             memory_bytes: reader.number(MEMORY)?,
             is_read_only: false,
         }))
@@ -263,7 +284,7 @@ fn invalid_url(key: &str, text: &str, allowed: &str) -> ConfigError {
 }
 
 /// In the spelling that a signature uses: lower case, and without the default port.
-fn endpoint_url(text: &str) -> Result<Url, ConfigError> {
+fn endpoint_url(key: &str, text: &str) -> Result<Url, ConfigError> {
     let normalised = || {
         let url = Url::parse(text).filter(|url| url.path_and_query() == "/")?;
         let host = match url.host().parse() {
@@ -281,7 +302,7 @@ fn endpoint_url(text: &str) -> Result<Url, ConfigError> {
     };
     let allowed = "allowed is https://HOST or https://HOST:PORT, with no path and no user name. For a store \
                    without TLS, write http://";
-    normalised().ok_or_else(|| invalid_url(ENDPOINT, text, allowed))
+    normalised().ok_or_else(|| invalid_url(key, text, allowed))
 }
 
 /// The signer reads a name that ends in a number as an address, and knows no international names.
@@ -295,45 +316,48 @@ fn is_host(host: &str) -> bool {
 }
 
 /// Only the keys of the table count: the broker has warned that it ignores any other.
-fn tls_settings(properties: &Properties) -> Result<TlsSettings, ConfigError> {
-    let known = KEYS.iter().filter_map(|def| Some((def.name, properties.get(def.name)?)));
-    TlsSettings::read(&Settings::prefixed(&Properties::from_iter(known), KEY_PREFIX))
+fn tls_settings(keys: StoreKeys, properties: &Properties) -> Result<TlsSettings, ConfigError> {
+    let known = keys.table.iter().filter_map(|def| Some((def.name, properties.get(def.name)?)));
+    TlsSettings::read(&Settings::prefixed(&Properties::from_iter(known), keys.prefix))
 }
 
-fn put_headers(reader: &Reader<'_>) -> Result<PutHeaders, ConfigError> {
-    let (name, kms_key) = (reader.text(ENCRYPTION)?, reader.non_empty_text(KMS_KEY)?);
+fn put_headers(keys: StoreKeys, reader: &Reader<'_>) -> Result<PutHeaders, ConfigError> {
+    let [encryption_key, kms_id_key] = &[ENCRYPTION, KMS_KEY].map(|key| keys.spell(key));
+    let (name, kms_key) = (reader.text(encryption_key)?, reader.non_empty_text(kms_id_key)?);
     let encryption = Encryption::ALL.into_iter().find(|encryption| encryption.name() == name);
     if let Some(key) = kms_key {
         // The key becomes a header.
         if !key.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err(ConfigError::invalid(KMS_KEY, key, "allowed are ASCII characters without spaces"));
+            return Err(ConfigError::invalid(kms_id_key, key, "allowed are ASCII characters without spaces"));
         }
         if !encryption.is_some_and(Encryption::uses_kms) {
-            let reason = format!("a KMS key needs {ENCRYPTION}=aws:kms");
-            return Err(ConfigError::inconsistent(KMS_KEY, key, reason));
+            let reason = format!("a KMS key needs {encryption_key}=aws:kms");
+            return Err(ConfigError::inconsistent(kms_id_key, key, reason));
         }
     }
     Ok(PutHeaders {
-        has_checksum: reader.boolean(CHECKSUM)?,
+        has_checksum: reader.boolean(&keys.spell(CHECKSUM))?,
         encryption,
         kms_key: kms_key.map(str::to_owned),
     })
 }
 
-fn credentials(reader: &Reader<'_>) -> Result<StoreCredentials, ConfigError> {
+fn credentials(keys: StoreKeys, reader: &Reader<'_>) -> Result<StoreCredentials, ConfigError> {
+    let [url_key, id_key, secret_key, identity_key] =
+        &[URL, KEY_ID, SECRET_KEY, MACHINE_IDENTITY].map(|key| keys.spell(key));
     let missing = |key: &str, allowed: String| Err(ConfigError::Missing { key: key.to_owned(), allowed });
-    let secret = reader.non_empty_text(SECRET_KEY)?.map(str::trim);
-    match (reader.boolean(MACHINE_IDENTITY)?, reader.non_empty_text(KEY_ID)?, secret) {
+    let secret = reader.non_empty_text(secret_key)?.map(str::trim);
+    match (reader.boolean(identity_key)?, reader.non_empty_text(id_key)?, secret) {
         (true, None, None) => Ok(StoreCredentials::MachineIdentity),
         (true, _, _) => {
-            let reason = format!("set either this key, or {KEY_ID} with its secret");
-            Err(ConfigError::inconsistent(MACHINE_IDENTITY, true, reason))
+            let reason = format!("set either this key, or {id_key} with its secret");
+            Err(ConfigError::inconsistent(identity_key, true, reason))
         }
-        (false, None, _) => missing(KEY_ID, format!("{URL} needs an access key, or {MACHINE_IDENTITY}=true")),
-        (false, Some(_), None) => missing(SECRET_KEY, format!("{KEY_ID} needs its secret")),
+        (false, None, _) => missing(id_key, format!("{url_key} needs an access key, or {identity_key}=true")),
+        (false, Some(_), None) => missing(secret_key, format!("{id_key} needs its secret")),
         // The id becomes a part of a header.
         (false, Some(id), Some(_)) if !id.bytes().all(|byte| byte.is_ascii_graphic()) => {
-            Err(ConfigError::invalid(KEY_ID, "[hidden]", "allowed are ASCII characters without spaces"))
+            Err(ConfigError::invalid(id_key, "[hidden]", "allowed are ASCII characters without spaces"))
         }
         (false, Some(id), Some(secret)) => Ok(StoreCredentials::Keys(AwsKeys {
             id: id.to_owned(),
@@ -347,18 +371,20 @@ fn credentials(reader: &Reader<'_>) -> Result<StoreCredentials, ConfigError> {
 mod tests {
     use super::*;
     use crate::config::broker::BROKER_CONFIGS;
-    use crate::config::{BrokerConfig, in_force};
+    use crate::config::{BrokerConfig, in_force, witness_store};
 
     /// Each line gets the prefix of the store's keys, and wins over the usual lines.
-    fn file(lines: &[&str]) -> Properties {
+    fn file(keys: StoreKeys, lines: &[&str]) -> Properties {
         let usual = ["url=s3://tier/a/b/", "access.key.id=kagami", "secret.access.key=canary"];
-        let lines = String::from_iter(usual.iter().chain(lines).map(|line| format!("{KEY_PREFIX}{line}\n")));
+        let lines =
+            String::from_iter(usual.iter().chain(lines).map(|line| format!("{}{line}\n", keys.prefix)));
         Properties::parse(&format!("node.id=1\nlog.dirs=/data\ncontroller.quorum.voters=9@h:1\n{lines}"))
             .unwrap()
     }
 
     fn store(lines: &[&str]) -> Result<StoreConfig, ConfigError> {
-        BrokerConfig::from_properties(&file(lines)).map(|(config, _)| config.remote_store.unwrap())
+        BrokerConfig::from_properties(&file(STORE_KEYS, lines))
+            .map(|(config, _)| config.remote_store.unwrap())
     }
 
     #[test]
@@ -401,18 +427,37 @@ mod tests {
             (&["secret.access.key=${env:canary}"], SECRET_KEY),
         ];
         for (lines, key) in cases {
-            let error = store(lines).unwrap_err();
-            assert!(error.key() == *key && !error.to_string().contains("canary"), "{lines:?}: {error}");
+            for keys in [STORE_KEYS, witness_store::STORE_KEYS] {
+                let error = BrokerConfig::from_properties(&file(keys, lines)).unwrap_err();
+                assert_eq!(error.key(), keys.spell(key), "{lines:?}");
+                let text = error.to_string();
+                assert!(!text.contains("canary") && keys.spell(&text) == text, "{lines:?}: {text}");
+            }
         }
     }
 
     #[test]
     fn the_secret_is_neither_shown_nor_taken_as_an_argument() {
-        let mut file = file(&[]);
-        let config = BrokerConfig::from_properties(&file).unwrap().0;
-        let refusal = file.set_override(&format!("{SECRET_KEY}=canary")).unwrap_err().to_string();
-        for shown in [format!("{config:?}"), in_force(BROKER_CONFIGS, &file), refusal] {
-            assert!(shown.contains(SECRET_KEY) && !shown.contains("canary"), "{shown}");
+        for keys in [STORE_KEYS, witness_store::STORE_KEYS] {
+            let (mut file, key) = (file(keys, &[]), keys.spell(SECRET_KEY));
+            let config = BrokerConfig::from_properties(&file).unwrap().0;
+            let refusal = file.set_override(&format!("{key}=canary")).unwrap_err().to_string();
+            for shown in [format!("{config:?}"), in_force(BROKER_CONFIGS, &file), refusal] {
+                assert!(shown.contains(&key) && !shown.contains("canary"), "{shown}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_witness_has_each_key_of_the_store() {
+        for def in KEYS.iter().filter(|def| def.name != MEMORY) {
+            let key = witness_store::STORE_KEYS.spell(def.name);
+            assert!(
+                witness_store::KEYS
+                    .iter()
+                    .any(|own| own.name == key && own.value_type.allowed() == def.value_type.allowed()),
+                "{key}"
+            );
         }
     }
 }

@@ -5,8 +5,9 @@ use super::broker::{BROKER_CONFIGS, Listeners, check_role, log_dirs, metrics_lis
 use super::controller::{self, CONTROLLER_CONFIGS, QUORUM_LISTENER};
 use super::listener::{parse_address, parse_voters};
 use super::reader::Reader;
-use super::remote_store::StoreConfig;
+use super::remote_store::{self, StoreConfig};
 use super::security::{self, NodeFile};
+use super::witness_store;
 use super::{ConfigDef, ConfigError, HostPort, ListenerEndpoint, Properties, QuorumVoter, Warning};
 
 const VOTERS: &str = "controller.quorum.voters";
@@ -32,7 +33,9 @@ impl Review {
         let mut review = Review::default();
         let shared = review.shared(properties, "broker", [BROKER_CONFIGS, CONTROLLER_CONFIGS]);
         review.take(log_dirs(&shared.reader));
-        review.take(StoreConfig::read(&shared.reader, properties, &mut Vec::new()));
+        for keys in [remote_store::STORE_KEYS, witness_store::STORE_KEYS] {
+            review.take(StoreConfig::read(keys, &shared.reader, properties, &mut Vec::new()));
+        }
         if let Some(Listeners { bound, inter_broker, .. }) = review.take(Listeners::read(&shared.reader)) {
             review.listeners(properties, &bound, Some(&inter_broker), &shared.warnings);
         }
