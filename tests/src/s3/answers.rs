@@ -99,10 +99,11 @@ fn decide(state: &mut State, request: &Request) -> Step {
         (Some(Fault::Drop), _) => Step::Close,
         (Some(Fault::CutAnswer), _) => Step::CutAnswer(perform(state, call, key, request)),
         (Some(Fault::Hold), Call::Put) => {
-            let released = CancellationToken::new();
+            let (released, is_creation) = (CancellationToken::new(), is_creation(state, request));
             state.held.push(HeldPut {
                 key: key.to_owned(),
                 bytes: request.body.clone(),
+                is_creation,
                 released: released.clone(),
             });
             Step::AnswerAfter(released, stored())
@@ -113,6 +114,9 @@ fn decide(state: &mut State, request: &Request) -> Step {
 
 fn perform(state: &mut State, call: Call, key: &str, request: &Request) -> Answer {
     match call {
+        Call::Put if is_creation(state, request) && state.objects.contains_key(key) => {
+            error(412, "PreconditionFailed")
+        }
         Call::Put => {
             state.store(key.to_owned(), request.body.clone());
             stored()
@@ -137,6 +141,10 @@ fn perform(state: &mut State, call: Call, key: &str, request: &Request) -> Answe
             None => error(404, "NoSuchKey"),
         },
     }
+}
+
+fn is_creation(state: &State, request: &Request) -> bool {
+    request.header("if-none-match") == "*" && !state.ignores_if_none_match
 }
 
 fn stored() -> Answer {

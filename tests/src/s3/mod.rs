@@ -13,7 +13,7 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
-use common::config::Properties;
+use common::config::{Properties, witness_store};
 use common::process::runtime::SideRuntime;
 use common::security::Settings;
 use common::security::authority::{Authority, Holder};
@@ -68,7 +68,8 @@ pub enum Fault {
     Drop,
     /// The request takes effect, and the connection closes in the middle of the answer.
     CutAnswer,
-    /// A PUT waits for `release`, and then takes effect even if its sender is gone. Other calls pass.
+    /// A PUT waits for `release`, and then takes effect even if its sender is gone. Other calls pass. A creation
+    /// replaces no object then, but still reports success.
     Hold,
 }
 
@@ -114,6 +115,7 @@ struct Object {
 struct HeldPut {
     key: String,
     bytes: Bytes,
+    is_creation: bool,
     released: CancellationToken,
 }
 
@@ -140,6 +142,7 @@ struct State {
     objects: BTreeMap<String, Object>,
     imagined: Option<Imagined>,
     habits: Habits,
+    ignores_if_none_match: bool,
     rules: Vec<Rule>,
     healed: CancellationToken,
     held: Vec<HeldPut>,
@@ -238,6 +241,19 @@ impl S3 {
         lines
     }
 
+    /// The lines that make this server a broker's witness.
+    pub fn witness_properties(&self) -> Vec<(String, String)> {
+        self.properties()
+            .into_iter()
+            .map(|(key, value)| (witness_store::STORE_KEYS.spell(&key), value))
+            .collect()
+    }
+
+    /// As a store without conditional writes, where each PUT replaces the object.
+    pub fn ignore_if_none_match(&self, ignores: bool) {
+        self.state.lock().ignores_if_none_match = ignores;
+    }
+
     /// A cluster that can tier to this server, with small objects and short intervals. A later `with` wins.
     pub fn tiering(&self, spec: ClusterSpec) -> ClusterSpec {
         with_tiering(spec, self.properties())
@@ -280,7 +296,9 @@ impl S3 {
     pub fn release(&self) {
         let mut state = self.state.lock();
         for put in std::mem::take(&mut state.held) {
-            state.store(put.key, put.bytes);
+            if !(put.is_creation && state.objects.contains_key(&put.key)) {
+                state.store(put.key, put.bytes);
+            }
             put.released.cancel();
         }
     }

@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use common::security::endpoint::Url;
 use common::security::tls::TlsContext;
-use hyper::header::{HOST, HeaderValue, USER_AGENT};
+use hyper::header::{HOST, HeaderValue, IF_NONE_MATCH, USER_AGENT};
 use hyper::{Method, Response};
 use object_store::ClientOptions;
 use object_store::client::{
@@ -76,10 +76,12 @@ impl Connector {
         }
     }
 
-    /// Each of our requests may take effect twice, so a connection that was closed meanwhile costs no failure.
+    /// Most requests may take effect twice, so a connection that was closed meanwhile costs no failure. A creation is
+    /// sent only once, and so gets a new connection.
     async fn exchange(&self, request: &HttpRequest) -> Result<(Connection, Response<Bytes>), StoreError> {
         let most_bytes = request.extensions().get::<MostBytes>().map_or(USUAL_ANSWER_BYTES, |most| most.0);
-        let (address, mut kept) = (self.server.address(), self.take_idle());
+        let mut kept = self.take_idle().filter(|_| !request.headers().contains_key(IF_NONE_MATCH));
+        let address = self.server.address();
         loop {
             let was_kept = kept.is_some();
             let mut connection = match kept.take() {

@@ -42,13 +42,15 @@ impl Call {
     }
 }
 
-/// Only `Missing` and `TooShort` say anything about an object. After any other error, a PUT may still take effect.
+/// Only `Missing`, `Exists` and `TooShort` say anything about an object. After another error, a PUT may yet take effect.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum StoreError {
     #[error("the object store is unavailable: {0}. Check the store, the network link and {ENDPOINT}")]
     Unavailable(String),
     #[error("the object store has no object {0}")]
     Missing(String),
+    #[error("the object store refuses to replace the object {0}")]
+    Exists(String),
     #[error("the object {0} is shorter than it was")]
     TooShort(String),
     #[error(
@@ -198,6 +200,7 @@ impl StoreError {
             ("NoSuchKey", _) if matches!(call, Call::Get | Call::Delete) => {
                 StoreError::Missing(object.to_owned())
             }
+            (_, 412) if call == Call::Put => StoreError::Exists(object.to_owned()),
             ("InvalidRange", _) if call == Call::Get => StoreError::TooShort(object.to_owned()),
             ("InvalidObjectState", _) => StoreError::Archived(object.to_owned()),
             ("NoSuchBucket" | "InvalidBucketName", _) => {
@@ -239,6 +242,7 @@ impl StoreError {
                 | "SlowDown"
                 | "RequestTimeout"
                 | "OperationAborted"
+                | "ConditionalRequestConflict"
                 | "TemporaryRedirect"
                 | "ThrottlingException"
                 | "KMS.ThrottlingException"

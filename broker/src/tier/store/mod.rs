@@ -1,7 +1,7 @@
 //! The calls of an S3 server. `object_store` signs the requests and reads the answers, and the rest is here.
 //!
 //! Each call is one try. It runs on the tier's runtime, whoever awaits it, and ends when its future is dropped. Keys
-//! are relative to the prefix of `remote.log.store.url`.
+//! are relative to the prefix of the store's URL.
 
 mod check;
 mod connection;
@@ -26,7 +26,7 @@ use common::process::task::spawn_on;
 use common::security::tls::TlsContext;
 use object_store::aws::{AmazonS3, AmazonS3Builder, Checksum};
 use object_store::path::Path;
-use object_store::{GetOptions, GetRange, ObjectStore, PutOptions, PutPayload, RetryConfig};
+use object_store::{GetOptions, GetRange, ObjectStore, PutMode, PutOptions, PutPayload, RetryConfig};
 use thiserror::Error;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
@@ -162,6 +162,13 @@ impl Store {
             |s3| async move { s3.put_opts(&path, payload, PutOptions::default()).await.map(drop) },
         )
         .await
+    }
+
+    /// One PUT with `If-None-Match: *`. The store's refusal to replace an object is `Exists`.
+    pub async fn create(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
+        let (path, options) = (self.path(key)?, PutOptions::from(PutMode::Create));
+        self.run(Call::Put, |s3| async move { s3.put_opts(&path, bytes.into(), options).await.map(drop) })
+            .await
     }
 
     /// With other headers than the configured ones.
