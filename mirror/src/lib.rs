@@ -35,3 +35,4 @@ pub mod synchronous;
 pub mod third_site;
 pub mod verification;
 pub mod withheld;
+pub mod witness;

@@ -69,7 +69,7 @@ const INNER_LAYERS: &[(&str, &[&str], Layers)] = &[
         &["control", "mirror"],
         &[
             &["hooks", "rebuilt"],
-            &["separation", "topic_events", "propose"],
+            &["separation", "topic_events", "propose", "witness"],
             &["operation"],
             &["config_checks"],
             &["access"],

@@ -153,6 +153,7 @@ pub static MIRROR_CONFIGS: &[ConfigDef] = &[
     synchronous::MODE_KEY,
     synchronous::TIMEOUT_KEY,
     synchronous::TOPICS_KEY,
+    synchronous::AUTOMATIC_FAILOVER_KEY,
     ConfigDef::new(
         TOPIC_PROPERTIES_EXCLUDE,
         ValueType::List,

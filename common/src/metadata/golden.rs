@@ -28,6 +28,7 @@ use super::tier::{
     Chain, ChainBase, ChainCommit, ChainState, Mark, OpenRun, Owner, PartitionTier, RemoteRange, RemoteStore,
     RestorePoint, Run,
 };
+use super::witness;
 use super::writer_epochs::WriterEpoch;
 use super::{MetadataDelta, MetadataImage, codec, snapshot};
 
@@ -342,6 +343,11 @@ fn samples() -> Vec<MetadataRecord> {
                 leaving: [(topic_id, Association(9))].into(),
                 is_accepted: true,
                 patterns: Some(sync_patterns()),
+                witness: Some(witness::Offer {
+                    agreement: agreement(),
+                    replaces: Some(witness::Term(10)),
+                    was_on: true,
+                }),
             })),
         },
         R::InSync {
@@ -351,6 +357,7 @@ fn samples() -> Vec<MetadataRecord> {
                 mode: SyncMode::Fallback,
                 topics: [(topic_id, Association(8))].into(),
                 covers_patterns: true,
+                witness: Some(agreement()),
             })),
         },
         R::SyncHold {
@@ -369,7 +376,8 @@ fn samples() -> Vec<MetadataRecord> {
                     },
                 )]
                 .into(),
-                lift: Some(Lift { id: 8, is_forced: true }),
+                lift: Some(Lift { id: 8, is_forced: true, is_granted: true }),
+                witness: Some(witness::Held { agreement: agreement(), is_restored: true }),
                 patterns: Some(super::synchronous::HeldPatterns {
                     wanted: sync_patterns(),
                     principal: "User:mirror".into(),
@@ -684,6 +692,11 @@ fn operation() -> super::operations::MirrorOperation {
         },
         has_stopped_patterns: true,
     }
+}
+
+fn agreement() -> witness::Agreement {
+    let settings = witness::Settings { mode: witness::Mode::On, folder: witness::Folder(12), timeout_ms: 6 };
+    witness::Agreement { term: witness::Term(11), settings }
 }
 
 fn sync_patterns() -> protocol::mirror::patterns::SyncPatterns {

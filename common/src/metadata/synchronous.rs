@@ -10,6 +10,7 @@ use super::delta::MetadataDelta;
 use super::fields::{codes, fields};
 use super::image::{MetadataImage, TopicImage};
 use super::record::MetadataRecord;
+use super::witness::{Agreement, Held, Offer};
 use crate::ids::{Association, MetadataOffset, TopicId, TopicIdPartition};
 
 /// The first level of `kagami.metadata.version` that has these records.
@@ -30,6 +31,8 @@ pub struct SyncRequest {
     pub is_accepted: bool,
     /// Only a strict request with a topic has them (ADR 91).
     pub patterns: Option<SyncPatterns>,
+    /// `None`: the mirror has never had a witness.
+    pub witness: Option<Offer>,
 }
 
 /// At the copy: every leader of the source has acted on that request, and the copy had all that came before.
@@ -40,6 +43,8 @@ pub struct InSync {
     pub topics: BTreeMap<TopicId, Association>,
     /// The source has shown that it holds each topic that fits the patterns of the request, also a future one.
     pub covers_patterns: bool,
+    /// The term of that request. The proof ends with it.
+    pub witness: Option<Agreement>,
 }
 
 /// At the source: an accepted request. It outlives its topics, so that a late request finds a higher id.
@@ -55,6 +60,7 @@ pub struct SyncHold {
     pub topics: BTreeMap<TopicId, HeldTopic>,
     pub lift: Option<Lift>,
     pub patterns: Option<HeldPatterns>,
+    pub witness: Option<Held>,
 }
 
 /// A new topic that fits joins the hold in the batch that creates it.
@@ -95,16 +101,18 @@ pub struct Lift {
     pub id: i64,
     /// An operator has asked for it.
     pub is_forced: bool,
+    /// The source has won the term of the hold at the witness.
+    pub is_granted: bool,
 }
 
-fields!(SyncRequest { id, mode, timeout_ms, lift_seen, topics, leaving, is_accepted, @4 patterns });
-fields!(InSync { request_id, mode, topics, @4 covers_patterns });
-fields!(SyncHold { copy_cluster_id, mirror, id, mode, timeout_ms, topics, lift, @4 patterns });
+fields!(SyncRequest { id, mode, timeout_ms, lift_seen, topics, leaving, is_accepted, @4 patterns, @5 witness });
+fields!(InSync { request_id, mode, topics, @4 covers_patterns, @5 witness });
+fields!(SyncHold { copy_cluster_id, mirror, id, mode, timeout_ms, topics, lift, @4 patterns, @5 witness });
 fields!(HeldPatterns { wanted, principal, address, since });
 fields!(SyncPatterns { patterns, sync_topics });
 fields!(HeldTopic { since, partitions, @4 cause });
 codes!(HoldCause { 0 Named, 1 Fits, 2 DeletedAtCopy });
-fields!(Lift { id, is_forced });
+fields!(Lift { id, is_forced, @5 is_granted });
 codes!(SyncMode { 0 Off, 1 Strict, 2 Fallback });
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -117,6 +125,11 @@ pub struct Synchronous {
 }
 
 impl SyncRequest {
+    /// The term, if its mode is `observe` or `on`.
+    pub fn agreement(&self) -> Option<Agreement> {
+        self.witness.map(|offer| offer.agreement).filter(Agreement::uses_witness)
+    }
+
     /// The source may wait for this association of the topic.
     pub fn covers(&self, topic: TopicId, association: Association) -> bool {
         [&self.topics, &self.leaving].iter().any(|topics| topics.get(&topic) == Some(&association))
@@ -130,6 +143,11 @@ impl HeldTopic {
 }
 
 impl SyncHold {
+    /// The term, if its mode is `observe` or `on` and the hold has topics.
+    pub fn agreement(&self) -> Option<Agreement> {
+        self.witness.map(|held| held.agreement).filter(|it| it.uses_witness() && !self.topics.is_empty())
+    }
+
     /// A topic that was deleted and came back with its id is not the topic that the hold took.
     pub fn has_partition(&self, topic: &TopicImage, partition: i32) -> bool {
         let Some(held) = self.topics.get(&topic.id).filter(|held| topic.created_at <= held.since) else {

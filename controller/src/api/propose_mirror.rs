@@ -10,12 +10,14 @@ use common::mirror_state::SourceGone;
 use common::security::acl::Acl;
 use kagami_mirror::direction::chain_of;
 use kagami_mirror::synchronous::report::SyncReport;
+use kagami_mirror::witness::proposal::WitnessProposal;
 use protocol::proto::controller as wire;
 use tonic::Status;
 
 use super::{ApiContext, sender, topic_id, uuid};
 use crate::control::mirror::access::acls::AclChanges;
-use crate::control::mirror::propose::{Proposal, propose};
+use crate::control::mirror::operation::Deciding;
+use crate::control::mirror::propose::{Proposal, check_sender, propose};
 use crate::control::mirror::sides::writer_epochs::{SourceChains, adopted};
 use crate::control::mirror::topics::cut::{CutRequest, RaiseRequest};
 use crate::control::mirror::topics::from_source::SourceTopic;
@@ -23,6 +25,7 @@ use crate::control::mirror::topics::orphan_expiry::{Orphan, aged};
 use crate::control::mirror::topics::record_deletions::DeletionRequest;
 use crate::control::mirror::topics::release::ReleaseRequest;
 use crate::control::mirror::topics::start_points::StartRequest;
+use crate::control::mirror::witness;
 
 pub async fn propose_mirror(
     context: &ApiContext,
@@ -33,10 +36,25 @@ pub async fn propose_mirror(
     let waits: Vec<bool> = request.cuts.iter().map(|cut| cut.has_open_transaction).collect();
     let chains = source_chains(&request)?;
     let orphans = orphans(&request)?.filter(|_| context.config.delete_topic_enable);
+    let contention = request.witness.as_ref().map(witness_proposal).transpose()?;
     let proposals = proposals(request)?;
+    if contention.is_some() && !proposals.is_empty() {
+        return Err(Status::invalid_argument("a step of the witness comes alone"));
+    }
     let outcome = context
         .controller
         .write("mirror", move |op| {
+            if let Some(proposal) = contention {
+                check_sender(op.image, sender)?;
+                let mut deciding = Deciding {
+                    image: op.image,
+                    settings: op.settings,
+                    random: &mut *op.random,
+                    wall_ms: op.wall_ms,
+                };
+                let decided = witness::decide(&mut deciding, sender.broker_id, &proposal);
+                return Ok(decided.map(|result| vec![result.map(|()| None)]));
+            }
             let timed = proposals.into_iter().enumerate().map(|(place, proposal)| match waits.get(place) {
                 Some(true) => proposal.once_all_know(op.image, op.heartbeats),
                 _ => proposal,
@@ -186,6 +204,10 @@ fn proposals(request: wire::ProposeMirrorRequest) -> Result<Vec<Proposal>, Statu
         proposals.push(Proposal::Access { mirror: told.mirror, changes });
     }
     Ok(proposals)
+}
+
+fn witness_proposal(proposed: &wire::propose_mirror_request::Witness) -> Result<WitnessProposal, Status> {
+    WitnessProposal::of_proposal(proposed).ok_or_else(|| Status::invalid_argument("unknown term or step"))
 }
 
 fn start_request(start: &wire::propose_mirror_request::StartPoint) -> Result<StartRequest, Status> {

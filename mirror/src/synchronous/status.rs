@@ -169,6 +169,8 @@ pub fn described_hold(image: &MetadataImage, hold: &SyncHold, sees: &dyn Fn(&str
         timeout_ms: hold.timeout_ms,
         lift: hold.lift.map_or(-1, |lift| lift.id),
         is_lifted_by_force: hold.lift.is_some_and(|lift| lift.is_forced),
+        is_lift_granted: hold.lift.is_some_and(|lift| lift.is_granted),
+        witness: hold.witness.map(|held| held.to_wire()),
         ..Default::default()
     };
     for (id, held) in &hold.topics {

@@ -11,6 +11,7 @@ use common::ids::TopicId;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::metadata::synchronous::{SyncMode, SyncRequest};
+use common::metadata::witness::{Agreement, Offer};
 use protocol::mirror::synchronous::{
     DescribedHeldTopic, DescribedHold, PatternState, TopicProgress, WantedHold,
 };
@@ -88,7 +89,8 @@ impl Coordinator {
             Source::CannotHold(_) => None,
         };
         let (request, hold_id) = (image.synchronous.requests.get(mirror), hold.map(|hold| hold.id));
-        let lost = Next::Report(SyncReport::HoldLost { request_id: request.map(|it| it.id), hold_id });
+        let term = hold.and_then(|hold| hold.witness.as_ref()).map(|wire| Agreement::of_wire(wire).term);
+        let lost = Next::Report(SyncReport::HoldLost { request_id: request.map(|it| it.id), hold_id, term });
         let Some(request) = request.filter(|request| needs_source(image, request)) else {
             // Either cluster may have been restored to an earlier time.
             let waits = hold.is_some_and(|hold| !hold.topics.is_empty() || hold.hidden_topics > 0);
@@ -298,6 +300,7 @@ pub fn wanted(image: &MetadataImage, mirror: &str, request: &SyncRequest) -> Wan
         patterns: request.patterns.clone(),
         are_patterns_stopped: request.patterns.is_some() && !takes_new_topics(image, mirror, request),
         declined: Vec::new(),
+        witness: request.witness.map(Offer::to_wire),
         deleted: deleted.iter().map(|id| id.0).collect(),
     }
 }

@@ -114,7 +114,7 @@ fn waits(next: Next) -> Option<ReasonCode> {
 }
 
 fn lost(request_id: Option<i64>, hold_id: Option<i64>) -> Next {
-    Next::Report(SyncReport::HoldLost { request_id, hold_id })
+    Next::Report(SyncReport::HoldLost { request_id, hold_id, term: None })
 }
 
 #[test]

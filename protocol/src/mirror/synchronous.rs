@@ -32,6 +32,12 @@ named! {
         Unknown = 3 "unknown",
         Leaving = 4 "leaving",
     }
+    AutomaticFailover {
+        #[default]
+        Off = 0 "off",
+        Observe = 1 "observe",
+        On = 2 "on",
+    }
     HoldState {
         #[default]
         Holding = 0 "holding",
@@ -123,6 +129,20 @@ structure! {
         2 => declined: Vec<Uuid>,
         /// Those of `failed_over` that the copy has deleted since.
         3 => deleted: Vec<Uuid>,
+        /// Null: the mirror has never had a witness.
+        4 => witness: Option<WitnessTerm>,
+    }
+
+    /// The witness's part of a request or of a hold (ADR 149).
+    pub struct WitnessTerm {
+        term: Uuid,
+        mode: AutomaticFailover,
+        folder: Uuid,
+        timeout_ms: i32,
+        /// In a request: the term that the source was last known to hold. Zero: none.
+        replaces: Uuid,
+        /// In a hold: the source was restored, and has accepted no request since.
+        is_restored: bool,
     }
 
     pub struct AlterSyncHoldResponse {
@@ -157,6 +177,10 @@ structure! {
         1 => pattern_state: PatternState,
         /// The topics of `blocked_partitions` that the client may see. An older broker names none.
         2 => blocked_topics: Vec<StrBytes>,
+        /// Null: the request had none, or the source is below metadata level 5.
+        3 => witness: Option<WitnessTerm>,
+        /// The source has won the term before the lift.
+        4 => is_lift_granted: bool,
         /// Null: automatic failover is off, or a controller answers.
         10 => watch: Option<DescribedWatch>,
     }

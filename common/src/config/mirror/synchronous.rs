@@ -5,13 +5,17 @@ use crate::config::definition::{ConfigDef, ValueType, types};
 use crate::metadata::MetadataImage;
 use crate::metadata::record::{ConfigMap, ConfigResourceType};
 use crate::metadata::synchronous::SyncMode;
+use crate::metadata::witness::Mode;
 
 pub const MODE: &str = "mirror.sync.mode";
 pub const TIMEOUT_MS: &str = "mirror.sync.timeout.ms";
 pub const TOPICS: &str = "mirror.sync.topics";
-pub const KEYS: [&str; 3] = [MODE, TIMEOUT_MS, TOPICS];
+pub const AUTOMATIC_FAILOVER: &str = "mirror.automatic.failover";
+pub const KEYS: [&str; 4] = [MODE, TIMEOUT_MS, TOPICS, AUTOMATIC_FAILOVER];
 
 pub const SHORTEST_TIMEOUT_MS: i32 = 1000;
+/// With `on`, a shorter time-out would take a few late questions of the standby for an outage.
+pub const SHORTEST_AUTOMATIC_TIMEOUT_MS: i32 = 2000;
 const DEFAULT_TIMEOUT_MS: i32 = 10_000;
 
 pub(super) const MODE_KEY: ConfigDef = ConfigDef::new(
@@ -34,6 +38,22 @@ pub(super) const TOPICS_KEY: ConfigDef = ConfigDef::new(
     Some(".*"),
     "Topics of the mirror to which mirror.sync.mode applies: regular expressions that must match a whole name.",
 );
+pub(super) const AUTOMATIC_FAILOVER_KEY: ConfigDef = ConfigDef::new(
+    AUTOMATIC_FAILOVER,
+    ValueType::OneOf(&["off", "observe", "on"]),
+    Some("off"),
+    "Whether a witness decides which site continues when a strict mirror loses a site or the network link. With \
+     observe, the history only records what each site would have tried.",
+);
+
+pub fn automatic_failover_in(values: &ConfigMap) -> Mode {
+    let value = values.get(AUTOMATIC_FAILOVER).map(|value| value.trim());
+    Mode::ALL.iter().copied().find(|mode| Some(mode.name()) == value).unwrap_or_default()
+}
+
+pub fn automatic_failover_of(image: &MetadataImage, mirror: &str) -> Mode {
+    image.config(ConfigResourceType::Mirror, mirror).map_or(Mode::Off, |values| automatic_failover_in(values))
+}
 
 pub fn mode_in(values: &ConfigMap) -> SyncMode {
     match values.get(MODE).map(|value| value.trim()) {
@@ -51,6 +71,7 @@ pub fn mode_of(image: &MetadataImage, mirror: &str) -> SyncMode {
 pub struct SyncSettings {
     pub mode: SyncMode,
     pub timeout_ms: i32,
+    pub automatic_failover: Mode,
     /// `None`: all topics.
     topics: Option<Patterns>,
 }
@@ -67,6 +88,7 @@ impl SyncSettings {
         SyncSettings {
             mode: mode_in(values),
             timeout_ms: value(TIMEOUT_MS).and_then(|ms| ms.parse().ok()).unwrap_or(DEFAULT_TIMEOUT_MS),
+            automatic_failover: automatic_failover_in(values),
             topics: value(TOPICS).and_then(|list| Patterns::parse(TOPICS, list).ok()),
         }
     }

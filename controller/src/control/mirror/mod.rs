@@ -3,7 +3,7 @@
 //!
 //! Each module uses only those below it in this list, which `tests/it/structure.rs` checks:
 //!
-//! 1. `hooks`, `rebuilt`, `separation`, `topic_events` and `propose`: what the writer of the log and the brokers call
+//! 1. `hooks`, `rebuilt`, `separation`, `topic_events`, `propose` and `witness`: what the log's writer and the brokers call
 //! 2. `operation`: failovers, failbacks, switchovers and the other stored operations
 //! 3. `config_checks`, `access`, `create` and `delete`: a mirror's definition
 //! 4. `sides`: which cluster accepts writes
@@ -29,3 +29,4 @@ pub mod synchronous;
 pub mod to_kafka;
 pub mod topic_events;
 pub mod topics;
+pub mod witness;

@@ -144,6 +144,14 @@ impl Proposal {
 /// For each item a remark or a refusal.
 pub type ProposeResults = Vec<Result<Option<String>, ControlError>>;
 
+pub fn check_sender(image: &MetadataImage, sender: Sender) -> Result<(), ControlError> {
+    check_broker_epoch(image, sender)?;
+    if image.brokers.get(&sender.broker_id).is_some_and(|broker| broker.fenced) {
+        return refuse(ErrorCode::StaleBrokerEpoch, format!("broker {} is fenced", sender.broker_id));
+    }
+    Ok(())
+}
+
 /// Decides all items on one image.
 pub fn propose(
     image: &MetadataImage,
@@ -152,10 +160,7 @@ pub fn propose(
     proposals: &[Proposal],
     random: &mut dyn Randomness,
 ) -> Result<ControllerResult<ProposeResults>, ControlError> {
-    check_broker_epoch(image, sender)?;
-    if image.brokers.get(&sender.broker_id).is_some_and(|broker| broker.fenced) {
-        return refuse(ErrorCode::StaleBrokerEpoch, format!("broker {} is fenced", sender.broker_id));
-    }
+    check_sender(image, sender)?;
     let mut records: Vec<MetadataRecord> = Vec::new();
     let mut touched = HashSet::new();
     let mut created_ids = HashSet::new();

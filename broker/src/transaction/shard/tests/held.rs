@@ -18,7 +18,7 @@ fn held(lift: Option<i64>) -> (MetadataImage, Arc<SyncHold>) {
         id: 7,
         mode: SyncMode::Strict,
         topics: [(topic_id(1), HeldTopic::named(since, 1))].into(),
-        lift: lift.map(|id| Lift { id, is_forced: false }),
+        lift: lift.map(|id| Lift { id, is_forced: false, is_granted: false }),
         ..Default::default()
     });
     image.synchronous.holds.insert(Default::default(), hold.clone());

@@ -20,6 +20,7 @@ use protocol::mirror::alter_fence::LONGEST_NAME;
 use protocol::mirror::synchronous::{HoldAction, WantedHold};
 use protocol::mirror::{AlterSyncHoldRequest, AlterSyncHoldResponse};
 
+use super::terms;
 use crate::control::limits::at_most;
 use crate::control::mirror::history::{self, Asker, is_retry};
 use crate::control::mirror::lookup::{INTERNAL_TOPICS, every_partition_writable, validate_mirror_name};
@@ -189,6 +190,7 @@ impl HoldCall<'_> {
         if let Some(old) = old.filter(|_| !self.request.validate_only) {
             let mut answer = self.answer(Some(old));
             let obstacle = match old.lift {
+                _ if !terms::follows(wanted, old) => Some("the request does not name the term of the hold"),
                 None if wanted.id == old.id => return Ok(ControllerResult::unchanged(answer)),
                 Some(lift) if lift.id != wanted.lift_seen => {
                     Some("the request does not name the lift of the hold")
@@ -206,6 +208,7 @@ impl HoldCall<'_> {
         let patterns = self.patterns(wanted, unlifted, asker)?;
         let mut topics = self.staying_topics(wanted, unlifted);
         topics.extend(self.named_topics(wanted)?);
+        let witness = terms::held(self.image, self.request, wanted)?;
         let hold = SyncHold {
             copy_cluster_id: self.request.copy_cluster_id.as_str().into(),
             mirror: self.request.mirror_name.as_str().into(),
@@ -215,6 +218,7 @@ impl HoldCall<'_> {
             topics,
             lift: None,
             patterns,
+            witness,
         };
         let answer = self.answer(Some(&hold));
         // The id of an empty hold keeps late requests out. A client that may hold no topic has no such requests, and
@@ -339,8 +343,10 @@ impl HoldCall<'_> {
         {
             return refuse(ErrorCode::PolicyViolation, why);
         }
-        let mut hold =
-            SyncHold { lift: Some(Lift { id: image.offset.next().0, is_forced: true }), ..old.clone() };
+        let mut hold = SyncHold {
+            lift: Some(Lift { id: image.offset.next().0, is_forced: true, is_granted: false }),
+            ..old.clone()
+        };
         let answer = self.answer(Some(&hold));
         let mut detail = format!("goes on without cluster {}", hold.copy_cluster_id);
         if self.request.action == HoldAction::Delete {
@@ -362,7 +368,7 @@ pub fn lift_after_timeout(
 ) -> Vec<MetadataRecord> {
     let meant = image.sync_hold(copy_cluster_id, mirror).filter(|hold| hold.id == hold_id);
     let hold = meant.filter(|hold| hold.mode == SyncMode::Fallback && hold.lift.is_none());
-    let lift = Some(Lift { id: image.offset.next().0, is_forced: false });
+    let lift = Some(Lift { id: image.offset.next().0, is_forced: false, is_granted: false });
     Vec::from_iter(hold.map(|hold| stored(SyncHold { lift, ..SyncHold::clone(hold) })))
 }
 

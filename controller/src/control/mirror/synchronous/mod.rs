@@ -7,6 +7,7 @@ pub mod new_topics;
 pub mod refusals;
 mod request;
 mod settle;
+pub mod terms;
 #[cfg(test)]
 mod tests;
 

@@ -90,7 +90,9 @@ pub fn report(image: &MetadataImage, mirror: &str, report: SyncReport) -> Vec<Me
             let request = SyncRequest { lift_seen: Some(lift), ..newest.clone() };
             renewed(image, mirror, request, next_id, Proof::Ends)
         }
-        (SyncReport::HoldLost { request_id, hold_id }, newest) if request_id == newest.map(|one| one.id) => {
+        (SyncReport::HoldLost { request_id, hold_id, .. }, newest)
+            if request_id == newest.map(|one| one.id) =>
+        {
             // After a restore the source may know higher ids than this log does.
             let least_id = hold_id.map_or(next_id, |id| next_id.max(id.saturating_add(1)));
             renewed(image, mirror, newest.cloned().unwrap_or_default(), least_id, Proof::Ends)
@@ -139,6 +141,7 @@ fn proven(image: &MetadataImage, mirror: &Arc<str>, request: &SyncRequest) -> Op
     }
     topics.extend(old.iter().flat_map(|old| old.topics.clone()));
     let covers_patterns = old.is_some_and(|old| old.covers_patterns);
-    let in_sync = InSync { request_id: request.id, mode: request.mode, topics, covers_patterns };
+    let witness = request.witness.map(|offer| offer.agreement);
+    let in_sync = InSync { request_id: request.id, mode: request.mode, topics, covers_patterns, witness };
     Some(MetadataRecord::InSync { mirror: mirror.clone(), in_sync: Some(Arc::new(in_sync)) })
 }

@@ -290,7 +290,7 @@ fn a_lift_or_a_lost_hold_makes_one_new_request() {
     assert_eq!((copy.request().lift_seen, copy.proven().as_str()), (Some(40), ""));
     copy.prove();
     assert_eq!(report(&copy.0, "m", lifted), vec![]);
-    let lost = SyncReport::HoldLost { request_id: Some(copy.request().id), hold_id: Some(9_000) };
+    let lost = SyncReport::HoldLost { request_id: Some(copy.request().id), hold_id: Some(9_000), term: None };
     copy.tell(lost);
     assert_eq!((copy.request().id, copy.proven().as_str()), (9_001, ""));
     assert_eq!(report(&copy.0, "m", lost), vec![]);
@@ -298,7 +298,7 @@ fn a_lift_or_a_lost_hold_makes_one_new_request() {
     assert_eq!(copy.request().id, 9_002);
 
     let mut restored = Cluster::new();
-    restored.tell(SyncReport::HoldLost { request_id: None, hold_id: Some(9_000) });
+    restored.tell(SyncReport::HoldLost { request_id: None, hold_id: Some(9_000), term: None });
     assert_eq!((restored.request().mode, restored.request().id), (SyncMode::Off, 9_001));
 }
 

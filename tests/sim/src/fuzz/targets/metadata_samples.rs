@@ -12,6 +12,7 @@ use common::metadata::record::*;
 use common::metadata::scram::ScramCredential;
 use common::metadata::settlements::SettledTopic;
 use common::metadata::synchronous::{HeldTopic, InSync, Lift, SyncHold, SyncMode, SyncRequest};
+use common::metadata::witness;
 use common::metadata::writer_epochs::WriterEpoch;
 use common::metadata::{MetadataBatch, MetadataDelta, MetadataImage, MetadataRecord};
 use common::mirror_state::SourceGone;
@@ -408,7 +409,18 @@ fn topic_push() -> TopicPush {
 fn synchronous() -> Vec<MetadataRecord> {
     let (id, mode, timeout_ms) = (5, SyncMode::Strict, 1000);
     let topics = std::collections::BTreeMap::from([(COPIES, Association(5))]);
-    let request = SyncRequest { id, mode, timeout_ms, topics: topics.clone(), ..Default::default() };
+    let settings =
+        witness::Settings { mode: witness::Mode::On, folder: witness::Folder(3), timeout_ms: 2000 };
+    let agreement = witness::Agreement { term: witness::Term(2), settings };
+    let offer = witness::Offer { agreement, replaces: Some(witness::Term(1)), was_on: true };
+    let request = SyncRequest {
+        id,
+        mode,
+        timeout_ms,
+        witness: Some(offer),
+        topics: topics.clone(),
+        ..Default::default()
+    };
     let hold = SyncHold {
         copy_cluster_id: "copy".into(),
         mirror: "dr".into(),
@@ -416,7 +428,8 @@ fn synchronous() -> Vec<MetadataRecord> {
         mode,
         timeout_ms,
         topics: [(ORDERS, HeldTopic::named(MetadataOffset(5), 1))].into(),
-        lift: Some(Lift { id: 6, is_forced: true }),
+        lift: Some(Lift { id: 6, is_forced: true, is_granted: true }),
+        witness: Some(witness::Held { agreement, is_restored: false }),
         patterns: Some(Default::default()),
     };
     let commits = [(0, vec![TransactionRange { producer_id: 7, first_offset: 2, last_offset: 4 }])].into();
@@ -436,7 +449,13 @@ fn synchronous() -> Vec<MetadataRecord> {
         MetadataRecord::SyncRequest { mirror: "m1".into(), request: Some(Arc::new(request)) },
         MetadataRecord::InSync {
             mirror: "m1".into(),
-            in_sync: Some(Arc::new(InSync { request_id: id, mode, topics, covers_patterns: true })),
+            in_sync: Some(Arc::new(InSync {
+                request_id: id,
+                mode,
+                topics,
+                covers_patterns: true,
+                witness: Some(agreement),
+            })),
         },
         MetadataRecord::SyncHold { hold: Arc::new(hold) },
     ]

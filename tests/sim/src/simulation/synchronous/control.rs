@@ -337,7 +337,7 @@ impl World {
         let mut records = lift_after_timeout(&image, SITES[other(site)], MIRROR, hold_id);
         self.reached(Situation::FallbackLifts, !records.is_empty());
         if hold.lift.is_none() && self.is(Mutation::LateLiftCounts) {
-            let lift = Some(Lift { id: image.offset.next().0, is_forced: false });
+            let lift = Some(Lift { id: image.offset.next().0, is_forced: false, is_granted: false });
             records =
                 vec![MetadataRecord::SyncHold { hold: Arc::new(SyncHold { lift, ..SyncHold::clone(hold) }) }];
         }

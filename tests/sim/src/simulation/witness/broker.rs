@@ -1,11 +1,12 @@
 //! What each broker does: it follows the metadata, asks the other site, probes the witness and claims.
 
+use common::metadata::witness::{Agreement, Mode, QUESTION_INTERVAL_MS, Term};
+use kagami_mirror::witness::claims::{Creation, Reading, Side, Step, WitnessView};
+use kagami_mirror::witness::standby::Silence;
+
 use super::controller::Proposal;
 use super::network::{Answer, Call, Target};
 use super::oracle::Event;
-use super::rules::claims::{Creation, Reading, Side, Step, WitnessView};
-use super::rules::standby::Silence;
-use super::rules::terms::{Agreement, Mode, QUESTION_INTERVAL_MS, Term};
 use super::site::{Duty, Node, Role, State};
 use super::{Mutation, TICK_MS, World};
 

@@ -1,10 +1,11 @@
 //! A model of each site's controller, after `control/mirror/synchronous` and `role/exchange.rs`.
 
+use common::metadata::witness::{Agreement, Held, Renewal, Term};
+use kagami_mirror::witness::source::Source;
+use kagami_mirror::witness::standby::{Finding, Standby};
+
 use super::network::{Answer, Call};
 use super::oracle::{Event, Takeover};
-use super::rules::source::{Held, Source};
-use super::rules::standby::{Finding, Standby};
-use super::rules::terms::{Agreement, Renewal, Term};
 use super::site::{Hold, Image, Lift, Node, Partition, Proof, Request, Role, State};
 use super::{Mutation, Operation, World};
 

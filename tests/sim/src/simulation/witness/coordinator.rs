@@ -1,10 +1,11 @@
 //! A model of the mirror's coordinator, after `synchronous/step.rs` and `driver/role.rs`.
 
+use common::metadata::witness::{Agreement, Folder, Term};
+use kagami_mirror::witness::claims::{Reading, Side, Step};
+use kagami_mirror::witness::standby::{Finding, Silence, Unarmed};
+
 use super::controller::{Proposal, SyncReport};
 use super::network::{Call, Target};
-use super::rules::claims::{Reading, Side, Step};
-use super::rules::standby::{Finding, Silence, Unarmed};
-use super::rules::terms::{Agreement, Folder, Term};
 use super::site::{Hold, Node, Partition, Request, Role};
 use super::{Mutation, World};
 

@@ -1,9 +1,10 @@
 //! Faults, storms of them, and the repair after each episode.
 
+use common::metadata::witness::Mode;
+use kagami_mirror::witness::operators::Assurance;
+
 use super::network::Cuts;
 use super::oracle::{ARMED_AGAIN, Event};
-use super::rules::operators::Assurance;
-use super::rules::terms::Mode;
 use super::site::{Broker, Node, State};
 use super::store::Bucket;
 use super::{Checked, World};

@@ -1,9 +1,10 @@
 //! The partition's leader at each site: writes with acks=all, the hold, and the copying.
 
+use common::metadata::witness::Term;
+use kagami_mirror::witness::claims::{Side, Step};
+
 use super::controller::Proposal;
 use super::network::{Answer, Call, Target};
-use super::rules::claims::{Side, Step};
-use super::rules::terms::Term;
 use super::site::{Node, Partition};
 use super::{Mutation, World};
 

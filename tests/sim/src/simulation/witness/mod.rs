@@ -1,5 +1,5 @@
-//! Automatic failover with a witness (ADR 149). `rules` has the decisions. All else is a model of a strict mirror
-//! between two sites, each with a quorum, two brokers and one replicated partition.
+//! Automatic failover with a witness (ADR 149). `kagami_mirror::witness` has the decisions. This is a model of a strict
+//! mirror between two sites, each with a quorum, two brokers and one replicated partition.
 //!
 //! A seed is a row of episodes, and each begins and ends with an armed pair. A scene places its faults, and knows which
 //! site must serve. A storm mixes all faults with the commands of an operator.
@@ -13,12 +13,14 @@ mod mutation;
 mod network;
 mod operator;
 mod oracle;
-pub mod rules;
 mod scenes;
 mod site;
 mod store;
 
 use std::fmt::Arguments;
+
+use common::metadata::witness::{Mode, Term};
+use kagami_mirror::witness::standby::Finding;
 
 use super::Outcome;
 use super::catalog::Report;
@@ -28,8 +30,6 @@ pub use mutation::Mutation;
 use network::Network;
 use operator::Operation;
 use oracle::{Event, Oracle};
-use rules::standby::Finding;
-use rules::terms::{Mode, Term};
 use site::{Node, Site};
 use store::Store;
 

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use common::metadata::witness::{Agreement, Folder, Term};
+use kagami_mirror::witness::claims::{Creation, Reading, Side};
+
 use super::controller::Proposal;
-use super::rules::claims::{Creation, Reading, Side};
-use super::rules::terms::{Agreement, Folder, Term};
 use super::site::{Hold, Node, Request, State};
 use super::{TICK_MS, World};
 

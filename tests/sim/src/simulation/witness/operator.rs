@@ -1,12 +1,13 @@
 //! The commands of an operator. A command does nothing if the cluster refuses it, or cannot be reached.
 
-use super::network::Call;
-use super::oracle::{Event, Takeover};
-use super::rules::claims::Side;
-use super::rules::operators::{
+use common::metadata::witness::{Agreement, Mode, Renewal, Settings};
+use kagami_mirror::witness::claims::Side;
+use kagami_mirror::witness::operators::{
     Assurance, CLAIM_PATIENCE_MS, claim_of_failover, claim_of_unsync, may_unsync, risks_two_writers,
 };
-use super::rules::terms::{Agreement, Mode, Renewal, Settings};
+
+use super::network::Call;
+use super::oracle::{Event, Takeover};
 use super::site::{Hold, Image, Node, Partition, Role, State};
 use super::{Checked, Mutation, World};
 

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::rules::claims::Side;
-use super::rules::terms::Term;
+use common::metadata::witness::Term;
+use kagami_mirror::witness::claims::Side;
+
 use super::site::{Node, Role, State};
 use super::{Checked, World};
 use crate::simulation::world::Violation;

@@ -1,14 +1,15 @@
 //! Orders of events that promise a certain result, or that a storm would seldom reach. Each begins with an armed pair.
 
+use common::metadata::witness::Mode;
+use kagami_mirror::witness::operators::Assurance;
+use kagami_mirror::witness::standby::{Finding, WINDOW_MS};
+
 use super::controller::Proposal;
 use super::network::{Call, Message};
 use super::oracle::{
     ARMED_AGAIN, CLIENTS_LEAVE, Event, HONEST_STATUS, NO_NEEDLESS_PAUSE, ONE_SITE_SERVES, OPERATOR_DECIDES,
     PRODUCTION_STAYS, WITNESS_IS_DISPENSABLE,
 };
-use super::rules::operators::Assurance;
-use super::rules::standby::{Finding, WINDOW_MS};
-use super::rules::terms::Mode;
 use super::site::{Node, State};
 use super::store::Bucket;
 use super::{Checked, TICK_MS, World};

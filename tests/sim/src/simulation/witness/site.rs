@@ -3,11 +3,12 @@
 use std::collections::VecDeque;
 use std::ops::{Index, IndexMut};
 
+use common::metadata::witness::{Agreement, Held, Offer, Settings, Term};
+use kagami_mirror::witness::claims::WitnessView;
+use kagami_mirror::witness::source::StandbyWatch;
+use kagami_mirror::witness::standby::{Arming, Rejoining, Silence};
+
 use super::World;
-use super::rules::claims::WitnessView;
-use super::rules::source::{Held, StandbyWatch};
-use super::rules::standby::{Arming, Rejoining, Silence};
-use super::rules::terms::{Agreement, Offer, Settings, Term};
 use crate::simulation::random::Random;
 
 /// A model of `SyncRequest`.

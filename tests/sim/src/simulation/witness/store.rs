@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use common::metadata::witness::{Folder, Term};
+use kagami_mirror::witness::claims::{Creation, Reading, Side, creates_only_once};
+
 use super::network::{Answer, Call};
-use super::rules::claims::{Creation, Reading, Side, creates_only_once};
-use super::rules::terms::{Folder, Term};
 use super::{Mutation, World};
 
 #[derive(Default)]

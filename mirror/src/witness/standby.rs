@@ -1,7 +1,8 @@
 //! PURE: when the standby is armed, takes over and rejoins (W4, W5, W7, W11, W12, W13).
 
+use common::metadata::witness::{Agreement, Folder, Mode, QUESTION_INTERVAL_MS, Settings, Term};
+
 use super::claims::{Side, Step, WitnessView, contend};
-use super::terms::{Agreement, Folder, Mode, QUESTION_INTERVAL_MS, Settings, Term};
 
 pub const WINDOW_MS: i64 = 60_000;
 const FLAPPING_MS: i64 = 600_000;

@@ -1,8 +1,8 @@
 //! PURE: a manual failover and `unsync --force` claim too (W8).
 
+use common::metadata::witness::{Agreement, Held, Offer, Term};
+
 use super::claims::Side;
-use super::source::Held;
-use super::terms::{Agreement, Offer, Term};
 
 /// A command waits this long for the result of its claim.
 pub const CLAIM_PATIENCE_MS: i64 = 2_000;

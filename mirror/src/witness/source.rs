@@ -1,27 +1,8 @@
 //! PURE: when the source goes on alone, and when its brokers send clients away (W3, W10, W12).
 
+use common::metadata::witness::{Agreement, Held, Term};
+
 use super::claims::{Side, Step, WitnessView, contend};
-use super::terms::{Agreement, Term};
-
-/// The witness's part of a hold.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Held {
-    pub agreement: Agreement,
-    /// The quorum was restored, recovered, rebuilt or separated, and has accepted no request since.
-    pub is_restored: bool,
-}
-
-impl Held {
-    /// W12: the standby may be in a later term. No request from before the restore follows the fresh one.
-    pub fn restored(self, fresh: Term) -> Held {
-        Held { agreement: Agreement { term: fresh, ..self.agreement }, is_restored: true }
-    }
-
-    /// W12: the standby may have rejoined since the lift, and be armed again.
-    pub fn lift_survives_restore(&self) -> bool {
-        !self.agreement.is_on()
-    }
-}
 
 /// What the metadata says of a source whose hold has topics.
 #[derive(Clone, Copy, Debug)]

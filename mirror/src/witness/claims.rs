@@ -1,6 +1,6 @@
 //! PURE: what the objects in the bucket mean (W2, W6, W13).
 
-use super::terms::{Agreement, Folder, Mode, Term};
+use common::metadata::witness::{Agreement, Folder, Mode, Term};
 
 /// The content of a claim. Each term has one source and one standby.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,0 +1,14 @@
+//! PURE: the rules W1 to W13 of automatic failover with a witness (ADR 149).
+//!
+//! The daemons and the simulation call them. Each `now_ms` is from the steady clock of the machine that keeps the
+//! value, and only durations travel between machines.
+
+pub mod claims;
+pub mod operators;
+pub mod proposal;
+pub mod source;
+pub mod standby;
+pub mod terms;
+
+/// The history and the report of a failover show it in place of a user.
+pub const ACTOR: &str = "witness";
