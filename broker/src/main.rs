@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
+use broker::mirror::witness::bucket::Bucket;
 use broker::server::{BrokerServer, StartError};
 use broker::tier::store::{self, OpenError, Store};
 use common::config::{BrokerConfig, ConfigDef, ConfigError, Properties, Review, Warning};
@@ -45,6 +46,17 @@ impl Daemon for Broker {
             store.runtime().block_on(store::check(&store))?;
             tracing::info!("the bucket works: the check has written, read, listed and deleted objects");
         }
+        if let Some(witness) = &config.witness_store {
+            let store = Store::open(witness)?;
+            store.runtime().block_on(Bucket(store.clone()).check()).map_err(|problem| {
+                StartError::UnusableWitness {
+                    url: witness.url.to_string(),
+                    server: witness.endpoint.url.to_string(),
+                    problem: Box::new(problem),
+                }
+            })?;
+            tracing::info!("the witness works: it has created an object, and refused to create it again");
+        }
         Ok(())
     }
 
@@ -52,6 +64,7 @@ impl Daemon for Broker {
         match error {
             StartError::Storage(error) => error.needs_operator(),
             StartError::UnusableStore(error) => !error.is_passing(),
+            StartError::UnusableWitness { problem, .. } => !problem.is_passing(),
             StartError::Config(_)
             | StartError::Store(OpenError::Config(_))
             | StartError::Transport(_)

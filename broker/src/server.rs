@@ -75,6 +75,8 @@ use crate::metadata::{
 use crate::mirror::driver::{Driver, source_fence};
 use crate::mirror::subsystem::Mirroring;
 use crate::mirror::to_kafka::configs;
+use crate::mirror::witness::error::WitnessError;
+use crate::mirror::witness::probe;
 use crate::own_rights::OwnRights;
 use crate::replica::controller_link::ControllerLink;
 use crate::replica::fetcher::FetcherConfig;
@@ -118,6 +120,8 @@ pub enum StartError {
     Store(#[from] OpenError),
     #[error(transparent)]
     UnusableStore(#[from] Unusable),
+    #[error("the witness {url} at {server} is not usable: {problem}")]
+    UnusableWitness { url: String, server: String, problem: Box<WitnessError> },
     #[error("log.dirs names no directory")]
     NoDirectory,
     #[error("no log directory is left; the last one failed: {0}")]
@@ -175,6 +179,7 @@ impl BrokerServer {
         let entrances = Entrances::load(&config.listeners, &config.security)?;
         entrances.register(transport.tls(), &metrics);
         let store = config.remote_store.as_ref().map(Store::open).transpose()?;
+        let witness_store = config.witness_store.as_ref().map(Store::open).transpose()?;
         let bound = Bound::bind(&config).await?;
         let (http, status_slot) = (TaskGroup::new(), StatusSlot::default());
         let metrics_address = serve_metrics(&config, status_slot.clone(), &http).await?;
@@ -207,6 +212,11 @@ impl BrokerServer {
             &replicas,
             between_brokers,
             own_rights.clone(),
+            witness_store,
+        );
+        control.spawn(
+            "witness-probes",
+            probe::run(mirroring.witness.clone(), cache.watch(), control.shutdown_token()),
         );
         let peers = mirroring.peers.clone();
         let share_states = ShareStates::new(config.node_id, cache.clone(), peers.clone());

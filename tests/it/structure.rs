@@ -107,6 +107,7 @@ const INNER_LAYERS: &[(&str, &[&str], Layers)] = &[
             &["synchronous", "report"],
             &["subsystem", "Mirroring"],
             &["manager", "MirrorManager", "MirrorManagerConfig"],
+            &["witness::probe", "witness::store", "witness::bucket", "witness::error"],
             &["source_role"],
             &["to_kafka"],
             &["metadata_sync"],

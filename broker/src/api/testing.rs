@@ -56,6 +56,7 @@ pub fn broker(id: BrokerId, cluster_id: &str, replicas: &Arc<ReplicaManager>) ->
         metadata.clone(),
         controller.clone(),
         replicas.clone(),
+        None,
         Arc::new(SystemClock::new()),
     );
     let peers = mirroring.peers.clone();

@@ -4,6 +4,7 @@
 //! A module uses only those that come later in this list, which `tests/it/structure.rs` checks.
 //!
 //! - `driver` runs the operations, such as a failover or a switchover. `plan` counts what one would truncate.
+//! - `witness` decides on an automatic failover. Its client of the bucket stands below `subsystem`.
 //! - `readiness` gathers what this broker knows about a mirror. `synchronous` asks the source to wait for the copy.
 //! - `subsystem` is the whole, as the server sees it. Its `manager` gives events to the machines of the partitions, and
 //!   carries out their effects.
@@ -40,6 +41,7 @@ pub(crate) mod testing;
 pub mod to_kafka;
 pub mod verify;
 pub mod view;
+pub mod witness;
 
 pub use manager::{MirrorManager, MirrorManagerConfig};
 pub use subsystem::Mirroring;

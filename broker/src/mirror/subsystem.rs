@@ -16,12 +16,14 @@ use crate::coordinator::replica_log::ReplicaLogs;
 use crate::coordinator::{CoordinatorRuntime, Peers};
 use crate::metadata::{ControllerChannel, MetadataCache, MetadataSubscriber};
 use crate::replica::ReplicaManager;
+use crate::tier::store::Store;
 
 use super::context::MirrorDeps;
 use super::coordinator::{MirrorShard, MirrorStateService};
 use super::local::{MirrorController, NetworkConnector};
 use super::manager::{MirrorManager, MirrorManagerConfig};
 use super::salvage::Salvage;
+use super::witness::store::Witness;
 
 /// How long a state record waits for its replicas (KIP-1279's `mirror.coordinator.write.timeout.ms`).
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -35,6 +37,7 @@ pub struct Mirroring {
     pub states: Arc<MirrorStateService>,
     pub peers: Arc<Peers>,
     pub salvage: Arc<Salvage>,
+    pub witness: Arc<Witness>,
     /// For work that talks to sources.
     pub runtime: Handle,
     pub clock: Arc<dyn Clock>,
@@ -58,6 +61,7 @@ impl Mirroring {
         cache: Arc<MetadataCache>,
         channel: Arc<ControllerChannel>,
         replicas: Arc<ReplicaManager>,
+        witness_store: Option<Store>,
         clock: Arc<dyn Clock>,
     ) -> Arc<Mirroring> {
         let broker = config.broker;
@@ -97,6 +101,7 @@ impl Mirroring {
             states,
             peers,
             salvage,
+            witness: Arc::new(Witness::new(witness_store, clock.clone())),
             runtime,
             clock,
             listeners,

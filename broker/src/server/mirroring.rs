@@ -18,6 +18,7 @@ use crate::mirror::state::RetryPolicy;
 use crate::mirror::subsystem::Mirroring;
 use crate::own_rights::OwnRights;
 use crate::replica::ReplicaManager;
+use crate::tier::store::Store;
 
 /// Fetching from a source is I/O and a checksum; two threads take more than one network brings.
 const THREADS: usize = 2;
@@ -57,6 +58,7 @@ pub fn start(
     replicas: &Arc<ReplicaManager>,
     between_brokers: Security,
     own_rights: Option<Arc<OwnRights>>,
+    witness_store: Option<Store>,
 ) -> Arc<Mirroring> {
     let offered = config.security.sasl.values().flat_map(|listener| &listener.mechanisms);
     let manager_config = MirrorManagerConfig {
@@ -93,6 +95,7 @@ pub fn start(
         cache.clone(),
         channel.clone(),
         replicas.clone(),
+        witness_store,
         clock,
     )
 }

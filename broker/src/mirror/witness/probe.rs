@@ -1,0 +1,59 @@
+//! W13: each broker reads the witness four times in each timeout. While no mirror uses a witness, no timer runs.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::metadata::MetadataImage;
+use common::metadata::witness::Agreement;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use tokio::sync::watch;
+use tokio::time::MissedTickBehavior;
+use tokio_util::sync::CancellationToken;
+
+use super::store::Witness;
+
+/// A probe that hangs must not delay the next ones, or one lost packet would look like a lost witness.
+const PROBES_AT_ONCE: usize = 8;
+
+pub async fn run(
+    witness: Arc<Witness>,
+    mut images: watch::Receiver<Arc<MetadataImage>>,
+    shutdown: CancellationToken,
+) {
+    loop {
+        let present = agreements(&images.borrow_and_update());
+        witness.forget_all_but(&present);
+        let mut loops = FuturesUnordered::new();
+        for agreement in &present {
+            loops.push(keep_probing(&witness, agreement));
+        }
+        let has_changed = async { images.wait_for(|image| agreements(image) != present).await.is_ok() };
+        tokio::select! {
+            () = shutdown.cancelled() => return,
+            true = has_changed => {}
+            Some(()) = loops.next() => {}
+        }
+    }
+}
+
+/// A hold outlives its topics, but then there is nothing to decide.
+fn agreements(image: &MetadataImage) -> Vec<Agreement> {
+    let offered = image.synchronous.requests.values().filter_map(|request| Some(request.witness?.agreement));
+    let holds = image.synchronous.holds.values().filter(|hold| !hold.topics.is_empty());
+    let held = holds.filter_map(|hold| Some(hold.witness?.agreement));
+    offered.chain(held).filter(Agreement::uses_witness).collect()
+}
+
+async fn keep_probing(witness: &Witness, agreement: &Agreement) {
+    let interval_ms = agreement.settings.probe_interval_ms().max(1).unsigned_abs();
+    let mut ticks = tokio::time::interval(Duration::from_millis(interval_ms));
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut probes = FuturesUnordered::new();
+    loop {
+        tokio::select! {
+            _ = ticks.tick(), if probes.len() < PROBES_AT_ONCE => probes.push(witness.probe(agreement)),
+            Some(_) = probes.next() => {}
+        }
+    }
+}
