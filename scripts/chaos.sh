@@ -1,6 +1,8 @@
 #!/usr/bin/env bash
 # chaos.sh [--minutes N | --faults N] [--seed S] [--no-full-disks] [--money]
 # chaos.sh --money --lost-sites N [--sync] [--old-site] [--seed S]
+# chaos.sh --money --witness [--faults N | --case NAME,...] [--jobs N] [--seed S]
+# chaos.sh --dance --witness [--small] [--rounds N] [--seed S]
 # chaos.sh --dance [--small] [--sync | --kafka] [--old-site] [--rounds N | --minutes N] [--seed S]
 # chaos.sh --teams --dance [--rounds N] [--seed S]
 # chaos.sh --sick-nodes [--case NAME,...] [--jobs N] [--seed S]
@@ -15,7 +17,8 @@
 #
 # A part of the load moves money in transactions, and the books have to balance (docs/development/testing.md). With --money,
 # every fault is kill -9 of one broker. With --lost-sites, the line to a copy fails, the whole site dies, and the work goes
-# on at the copy. Only the strict mirror of --sync passes that.
+# on at the copy. Only the strict mirror of --sync passes that. With --witness, either site, a link or the witness fails,
+# and the sites must go on without an operator.
 #
 # With --dance, an operator moves production between two such clusters under faults, for 200 rounds unless --rounds says
 # otherwise (docs/development/testing.md). The seed draws the features, such as a start point or strict mirrors. --sync
@@ -33,7 +36,7 @@
 # KAGAMI_BIN is a folder with the built programs, `chaos` among them. Without it, the script makes a release build.
 set -euo pipefail
 here=$(cd -- "$(dirname -- "${BASH_SOURCE[0]}")" && pwd -P)
-case ${1:-} in -h | --help) sed -n '2,32s/^# \{0,1\}//p' "$0"; exit ;; esac
+case ${1:-} in -h | --help) sed -n '2,35s/^# \{0,1\}//p' "$0"; exit ;; esac
 [ -z "${KAGAMI_BIN:-}" ] || KAGAMI_BIN=$(realpath "$KAGAMI_BIN")
 cd "$here/.."
 if [ -z "${KAGAMI_BIN:-}" ]; then
@@ -41,7 +44,7 @@ if [ -z "${KAGAMI_BIN:-}" ]; then
   cargo build --release --locked --quiet -p kagami-tests --bin chaos
 fi
 chaos=${KAGAMI_BIN:-target/release}/chaos
-case " $* " in *" --dance "* | *" --lost-sites"* | *" --sick-nodes "* | *" --mishaps "*) exec "$chaos" "$@" ;; esac
+case " $* " in *" --dance "* | *" --lost-sites"* | *" --sick-nodes "* | *" --mishaps "* | *" --witness "*) exec "$chaos" "$@" ;; esac
 history=$(mktemp)
 trap 'rm -f "$history"' EXIT
 "$chaos" --history "$history" "$@"

@@ -78,3 +78,13 @@ pub async fn await_open_at(production: &Cluster, other: Option<&Cluster>) -> Res
     })
     .await
 }
+
+pub async fn await_closed_at(cluster: &Cluster) -> Result<()> {
+    eventually("the bootstrap listeners are closed", LIMIT, || async {
+        for address in addresses(cluster) {
+            ensure!(!is_open(&address).await, "{address} is open");
+        }
+        Ok(Some(()))
+    })
+    .await
+}

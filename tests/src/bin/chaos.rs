@@ -1,10 +1,12 @@
 //! `chaos [--faults N | --minutes M] [--seed S] [--history FILE]`: breaks a cluster of three controllers and three
 //! brokers under load, and ends with one line of what that came to. Exit 1 where a promise was broken.
 //!
-//! `chaos --dance [--sync | --kafka] [--small] [--rounds N | --minutes M] [--seed S]` does the same for disaster
-//! recovery between two sites.
+//! `chaos --dance [--sync | --kafka | --witness] [--small] [--rounds N | --minutes M] [--seed S]` does the same for
+//! disaster recovery between two sites.
 //!
 //! `chaos --money --lost-sites N [--sync] [--seed S]` moves the money test from a lost site to its copy, N times.
+//!
+//! `chaos --money --witness [--faults N | --case NAME,...] [--jobs N] [--seed S]` leaves each failover to a witness.
 //!
 //! `chaos --sick-nodes [--case NAME,...] [--jobs N] [--seed S]` fails over to a standby that has a sick node.
 //!
@@ -42,8 +44,13 @@ struct Arguments {
     #[arg(long)]
     no_full_disks: bool,
     /// The money test: kills one broker after the other, and uses both transaction versions.
-    #[arg(long)]
+    #[arg(long, group = "with_witness")]
     money: bool,
+    /// A strict pair has a witness. In the money test, sites, links and the witness then fail, and no operator acts.
+    #[arg(long, group = "with_cases", requires = "with_witness", conflicts_with_all = [
+        "minutes", "no_full_disks", "lost_sites", "history", "kafka", "teams", "old_site",
+    ])]
+    witness: bool,
     /// The money test loses its whole site so many times, and goes on at the copy. Without --sync it must fail.
     #[arg(long, group = "two_sites", requires = "money", conflicts_with_all = ["faults", "minutes", "no_full_disks"])]
     lost_sites: Option<NonZeroUsize>,
@@ -51,8 +58,8 @@ struct Arguments {
     #[arg(long, conflicts_with = "lost_sites")]
     history: Option<PathBuf>,
     /// The long dance: failovers, failbacks, switchovers, drills and pauses between two clusters, under faults.
-    #[arg(long, groups = ["two_sites", "with_kafka"], conflicts_with_all = [
-        "faults", "no_full_disks", "money", "history",
+    #[arg(long, groups = ["two_sites", "with_kafka", "with_witness"], conflicts_with_all = [
+        "faults", "no_full_disks", "money", "history", "case", "jobs",
     ])]
     dance: bool,
     /// Ends the dance after so many rounds.
@@ -117,6 +124,7 @@ fn main() -> Result<ExitCode> {
         small: arguments.small,
         kafka: arguments.kafka,
         old_site: arguments.old_site,
+        witness: arguments.witness,
     };
     let jobs = arguments.jobs.map_or(1, NonZeroUsize::get);
     eprintln!("-- chaos, seed {}", options.seed);
@@ -144,6 +152,9 @@ fn main() -> Result<ExitCode> {
                 None if arguments.sick_nodes => chaos::sick::run(options.seed, &arguments.case, jobs).await,
                 None if arguments.teams => dance::teams::run(options.seed, arguments.rounds).await,
                 None if arguments.dance => dance::run(options.seed, options.until, choice).await,
+                None if arguments.witness => {
+                    chaos::witnessed::run(options.seed, arguments.faults, &arguments.case, jobs).await
+                }
                 None => Ok(chaos::run(&options).await?.line()),
             }
         };

@@ -27,7 +27,7 @@ pub use fault::{Action, Fault, Kind, Node, Nodes, Plan};
 use groups::Groups;
 use load::{Outcomes, PARTITIONS, Running, TOPIC};
 use money::Bank;
-pub use money::lost_site;
+pub use money::{lost_site, witnessed};
 use stage::Stage;
 
 /// When a run ends.

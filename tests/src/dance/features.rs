@@ -13,6 +13,8 @@ pub const OLD_AGE_MS: i64 = 3 * HOUR_MS;
 /// A start point of this age lies within the history.
 pub const START_AGE_MS: i64 = 4 * HOUR_MS;
 
+pub const AUTOMATIC: (&str, &str) = ("mirror.automatic.failover", "on");
+
 /// What the flags of the program decide.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Choice {
@@ -24,6 +26,8 @@ pub struct Choice {
     pub kafka: bool,
     /// Paris runs the last release.
     pub old_site: bool,
+    /// The mirrors are strict, and fail over automatically.
+    pub witness: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,6 +94,7 @@ pub struct Features {
     pub rebuilds: bool,
     /// No producer and no group comes to berlin before it first takes writes.
     pub unused_standby: bool,
+    pub witness: bool,
 }
 
 impl Features {
@@ -106,7 +111,8 @@ impl Features {
         // A quota would stretch the push of a whole disk over minutes.
         let kafka =
             KafkaFeatures { quotas: random.chance(750) && !small_disks, slow_store: random.chance(750) };
-        Features {
+        let drawn = Features {
+            witness: choice.witness,
             small: choice.small,
             old_site: choice.old_site,
             kafka: choice.kafka.then_some(kafka),
@@ -123,7 +129,12 @@ impl Features {
             small_disks,
             rebuilds: tiered && !choice.kafka && !choice.old_site,
             unused_standby: Random::new(seed.rotate_left(12)).chance(333) && !choice.kafka,
+        };
+        if !choice.witness {
+            return drawn;
         }
+        // A copy that lacks the older records is never armed.
+        Features { mode: Mode::Strict, start_point: StartPoint::Earliest, bootstrap_listeners: true, ..drawn }
     }
 
     /// One phrase for each feature.
@@ -144,6 +155,7 @@ impl Features {
         ];
         words.extend(self.store_goes_back.then(|| "a store that goes back in time".to_owned()));
         words.extend(self.small_disks.then(|| "small disks at berlin".to_owned()));
+        words.extend(self.witness.then(|| format!("a witness with interface {:?}", self.interface)));
         words.extend(self.old_site.then(|| "the last release at paris".to_owned()));
         words.extend(self.kafka.is_some_and(|it| it.quotas).then(|| "quotas".to_owned()));
         words.extend(self.kafka.is_some_and(|it| it.slow_store).then(|| "a slow remote store".to_owned()));
@@ -153,7 +165,10 @@ impl Features {
     /// The keys that the mirrors of both directions have.
     pub fn mirror_keys(&self) -> Vec<(&'static str, &'static str)> {
         let mut keys = Vec::new();
-        if self.mode == Mode::Strict {
+        if self.witness {
+            // No trouble lasts as long as the default timeout.
+            keys.extend([("mirror.sync.mode", self.mode.value()), AUTOMATIC]);
+        } else if self.mode == Mode::Strict {
             keys.extend([("mirror.sync.mode", self.mode.value()), ("mirror.sync.timeout.ms", "1000")]);
         }
         if self.own_retention {

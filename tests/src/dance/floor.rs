@@ -28,6 +28,7 @@ use crate::process::{Outcome, last_lines};
 use crate::proxy::Link;
 use crate::s3::S3;
 use crate::sites::{BERLIN, PARIS, Running, Sites};
+use crate::witness::WitnessLinks;
 use crate::{bootstrap_listeners, ports};
 
 pub const NAMES: [&str; 2] = [PARIS, BERLIN];
@@ -41,6 +42,8 @@ pub struct Floor {
     pub disks: SmallDisks,
     /// Of the Kagami sites, if their topics are tiered.
     pub store: Option<S3>,
+    _witness: Option<S3>,
+    to_witness: WitnessLinks,
     pub operator: Operator,
     pub features: Features,
     /// Production.
@@ -112,6 +115,13 @@ impl Floor {
             [paris, &berlin].into_iter().try_for_each(|it| bootstrap_listeners::add(it, Some(paris)))?;
         }
         let mut clusters = [paris, Some(berlin)];
+        let (witness, mut to_witness) =
+            (features.witness.then(S3::start).transpose()?, WitnessLinks::default());
+        for (name, cluster) in NAMES.into_iter().zip(&clusters) {
+            if let (Some(witness), Some(cluster)) = (&witness, cluster) {
+                to_witness.add(name, cluster, &witness.properties()).await?;
+            }
+        }
         Sites::launch(&mut Vec::from_iter(clusters.iter_mut().flatten())).await?;
         let time = SystemTime::now() - Duration::from_millis(START_AGE_MS as u64);
         let operator = Operator {
@@ -132,6 +142,8 @@ impl Floor {
             kafka,
             disks,
             store,
+            _witness: witness,
+            to_witness,
             operator,
             features,
             source: 0,
@@ -219,7 +231,10 @@ impl Floor {
     }
 
     fn restore_link(&self) {
-        self.sites.set_link(if let Disaster::LinkCut(link) = self.disaster { link } else { Link::Open });
+        let link = if let Disaster::LinkCut(link) = self.disaster { link } else { Link::Open };
+        self.sites.set_link(link);
+        // A source that reaches the witness would go on alone, and the round needs a failover.
+        self.to_witness.set(NAMES[self.source], link);
     }
 
     /// Gives an order until it succeeds: every verb promises to go on from what the clusters show. The trouble meets

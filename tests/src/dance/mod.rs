@@ -321,9 +321,10 @@ impl Dance {
         trouble: Option<&Round>,
     ) -> Result<Vec<i64>> {
         let (source, copy) = (self.floor.source, 1 - self.floor.source);
-        self.floor.strike(disaster)?;
-        if round.creates_topic {
-            self.late_topic = Some(self.floor.create_topic_without_link().await?);
+        // An automatic failover would not wait until the dance has looked at the copy.
+        let may_be_automatic = disaster.alarms_witness(self.floor.features);
+        if !may_be_automatic {
+            self.strike(disaster, round).await?;
         }
         // A copy that lacks older records claims nothing.
         let is_whole = copy != BERLIN || self.floor.features.start_point == StartPoint::Earliest;
@@ -333,9 +334,17 @@ impl Dance {
         let readable = self.floor.ends(copy, true, &[]).await?;
         let undecided = self.floor.read(copy, &readable).await?;
         self.expect_writes_at_copy();
+        if may_be_automatic {
+            self.strike(disaster, round).await?;
+        }
         let failover = Verb::Failover { fences_source: round.fences_source };
         self.floor.begin_outage(round);
-        self.floor.order(failover, trouble).await?;
+        if may_be_automatic && trouble.is_none() {
+            note("  the failover is left to the witness");
+            self.floor.last_mirrored_offsets(copy).await?;
+        } else {
+            self.floor.order(failover, trouble).await?;
+        }
         self.use_standby().await?;
         self.load.await_writes(copy).await?;
         self.floor.end_outage();
@@ -367,6 +376,14 @@ impl Dance {
             ensure!(lost.is_none(), "the copy has taken over at {offsets:?}, without {lost:?}");
         }
         Ok(offsets)
+    }
+
+    async fn strike(&mut self, disaster: Disaster, round: &Round) -> Result<()> {
+        self.floor.strike(disaster)?;
+        if round.creates_topic {
+            self.late_topic = Some(self.floor.create_topic_without_link().await?);
+        }
+        Ok(())
     }
 
     /// Ends the time in which the copy must refuse writes, and returns that end.

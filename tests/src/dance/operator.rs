@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use super::LIMIT;
 use super::check::Site;
-use super::features::Mode;
+use super::features::{AUTOMATIC, Mode};
 use super::floor::NAMES;
 use crate::http;
 
@@ -68,7 +68,10 @@ impl Operator {
             Verb::Drill => at_copy("drill --for 1s --yes"),
             Verb::Pause => at_copy("pause"),
             Verb::Resume => at_copy("resume"),
-            Verb::SetMode(mode) => at_copy(&format!("alter --config mirror.sync.mode={}", mode.value())),
+            Verb::SetMode(mode) => {
+                let keys = self.keys_of(mode).map(|(key, value)| format!(" --config {key}={value}"));
+                at_copy(&format!("alter{}", String::from_iter(keys)))
+            }
             // The writers still run.
             Verb::SwitchoverFromKafka => at_copy("switchover --from paris --force --yes"),
             Verb::FailbackToKafka => "mirror failback --cluster paris --from berlin --yes".to_owned(),
@@ -96,7 +99,7 @@ impl Operator {
             ],
             Verb::Resume => vec![(copy, json!({"kind": "resume"}))],
             Verb::SetMode(mode) => {
-                vec![(copy, json!({"kind": "alter", "configs": {"mirror.sync.mode": mode.value()}}))]
+                vec![(copy, json!({"kind": "alter", "configs": Value::from_iter(self.keys_of(mode))}))]
             }
             Verb::SwitchoverFromKafka => {
                 vec![(berlin, json!({"kind": "switchover_from_kafka", "force": true}))]
@@ -125,6 +128,14 @@ impl Operator {
         let (code, answer) = ask(&self.apis, site, line, body).await?;
         ensure!(code == 200, "{line}: {code} {answer}");
         Ok(answer)
+    }
+
+    /// Only a strict mirror can fail over automatically, so both keys change together.
+    fn keys_of(&self, mode: Mode) -> impl Iterator<Item = (&str, &str)> {
+        let automatic = if mode == Mode::Strict { AUTOMATIC } else { (AUTOMATIC.0, "off") };
+        [("mirror.sync.mode", mode.value())]
+            .into_iter()
+            .chain(self.keys.contains(&AUTOMATIC).then_some(automatic))
     }
 
     fn keys_at(&self, site: Site) -> impl Iterator<Item = (&str, &str)> {

@@ -52,6 +52,13 @@ pub enum Disaster {
     SiteLost,
 }
 
+impl Disaster {
+    /// The standby then fails over with a fence, unless the operator is faster.
+    pub fn alarms_witness(self, features: Features) -> bool {
+        features.witness && self != Disaster::FalseAlarm
+    }
+}
+
 /// What happens while a command runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trouble {
@@ -189,7 +196,7 @@ pub fn rounds(seed: u64, features: Features) -> impl Iterator<Item = Round> {
             && draw(&mut for_variants, &mut topics, &[true, true, false]);
         late_topics += usize::from(creates_topic);
         let round = Round {
-            fences_source,
+            fences_source: fences_source || figure.disaster().is_some_and(|it| it.alarms_witness(features)),
             creates_topic,
             chore,
             outage: draw(&mut for_outages, &mut outages, &OUTAGES).filter(|_| features.tiered),
@@ -319,10 +326,16 @@ mod tests {
                 small: has("--small"),
                 kafka: has("--kafka"),
                 old_site: has("--old-site"),
+                witness: has("--witness"),
             };
             covered.extend(drawn(number("--seed"), choice, number("--rounds") as usize));
         }
-        let choices = [false, true].map(|kafka| Choice { small: kafka, kafka, ..Choice::default() });
+        let choices = [(false, false), (true, false), (false, true)].map(|(kafka, witness)| Choice {
+            small: kafka,
+            kafka,
+            witness,
+            ..Choice::default()
+        });
         let possible = (0..100).flat_map(|seed| choices.map(|choice| drawn(seed, choice, 20))).flatten();
         assert_eq!(BTreeSet::from_iter(possible.filter(|name| !covered.contains(name))), BTreeSet::new());
     }

@@ -25,6 +25,7 @@ use crate::process::last_lines;
 use crate::sites::salvage_directory;
 use crate::status::{await_hold, await_sync};
 use crate::transactional::read_committed;
+use crate::witness::is_armed;
 use crate::{salvage, segments};
 
 impl Floor {
@@ -130,6 +131,14 @@ impl Floor {
         if self.features.mode == Mode::Strict {
             self.await_sync("in_sync").await?;
             await_hold(&self.sites, NAMES[self.source], "holding").await?;
+        }
+        if self.features.witness {
+            eventually("the standby is armed", LIMIT, || async {
+                let status = self.status(1 - self.source).await?;
+                ensure!(is_armed(&status), "{status}");
+                Ok(Some(()))
+            })
+            .await?;
         }
         self.await_roles().await?;
         self.await_listeners().await?;

@@ -126,6 +126,10 @@ impl RealStore {
         self.listed("", "Contents", "").await
     }
 
+    pub async fn get(&self, key: &str) -> Result<String> {
+        self.ask("GET", &format!("/{key}"), &[]).await
+    }
+
     pub async fn put(&self, key: &str, text: &str) -> Result<()> {
         self.ask("PUT", &format!("/{key}"), &["--data", text]).await.map(drop)
     }

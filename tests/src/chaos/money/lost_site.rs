@@ -67,7 +67,7 @@ pub async fn run(seed: u64, losses: usize, mode: Mode, old_site: bool) -> Result
     let mut story = Story { sites, clusters, source: 0, mode, random, damage: Damage::default() };
     let outcome = Box::pin(story.all(seed, losses)).await;
     if outcome.is_err() {
-        story.show().await;
+        show(&story.sites, &story.clusters).await;
     }
     outcome?;
     let Damage { acknowledged, incomplete, vanished, halved, booked_twice, wrong } = story.damage;
@@ -114,7 +114,7 @@ impl Story {
         let (ordered, books) = (ordered_bookings(&bootstrap).await?, read_ledger(&bootstrap).await?);
         self.damage.booked_twice = books.repeated.len();
         self.damage.wrong = ordered.symmetric_difference(&books.bookings).count();
-        self.ensure_no_panic()
+        ensure_no_panic(&self.clusters)
     }
 
     fn bootstrap(&self) -> String {
@@ -188,24 +188,24 @@ impl Story {
         );
         self.sites.run_until(&line, |outcome| outcome.code == 0).await.map(drop)
     }
+}
 
-    fn ensure_no_panic(&self) -> Result<()> {
-        for (site, cluster) in self.clusters.iter().enumerate() {
-            for id in self.nodes(site) {
-                if let Some(line) = cluster.log(id).lines().find(|line| line.contains("panicked")) {
-                    bail!("node {id} of {}: {line}", NAMES[site]);
-                }
+pub(super) fn ensure_no_panic(clusters: &[Cluster; 2]) -> Result<()> {
+    for (site, cluster) in clusters.iter().enumerate() {
+        for id in [cluster.controllers(), cluster.brokers()].concat() {
+            if let Some(line) = cluster.log(id).lines().find(|line| line.contains("panicked")) {
+                bail!("node {id} of {}: {line}", NAMES[site]);
             }
         }
-        Ok(())
     }
+    Ok(())
+}
 
-    async fn show(&self) {
-        for (name, cluster) in NAMES.into_iter().zip(&self.clusters) {
-            note(&format!("{name}, with broker 1 in {}:", cluster.data_directory(1).display()));
-            if let Ok(outcome) = self.sites.run(&format!("status --cluster {name}")).await {
-                outcome.output.lines().chain(outcome.errors.lines()).for_each(note);
-            }
+pub(super) async fn show(sites: &Sites, clusters: &[Cluster; 2]) {
+    for (name, cluster) in NAMES.into_iter().zip(clusters) {
+        note(&format!("{name}, with broker 1 in {}:", cluster.data_directory(1).display()));
+        if let Ok(outcome) = sites.run(&format!("status --cluster {name}")).await {
+            outcome.output.lines().chain(outcome.errors.lines()).for_each(note);
         }
     }
 }

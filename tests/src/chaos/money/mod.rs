@@ -6,6 +6,7 @@
 mod books;
 pub mod lost_site;
 mod teller;
+pub mod witnessed;
 
 use std::collections::BTreeSet;
 use std::future::ready;
