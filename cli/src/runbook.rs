@@ -16,6 +16,7 @@ macro_rules! runbooks {
 const RUNBOOKS: &[(&str, &str)] = runbooks![
     "source-lost",
     "copy-lost",
+    "witness",
     "failback-kafka",
     "failback",
     "site-lost",

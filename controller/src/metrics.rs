@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use common::ids::Term;
 use common::metadata::MetadataImage;
+use common::metadata::commands::is_failover;
 use common::metadata::record::LeaderRecoveryState;
 use common::process::telemetry::{Metrics, Page};
+use kagami_mirror::witness::ACTOR;
 
 use crate::api::ApiContext;
 
@@ -127,5 +129,15 @@ fn mirrors(page: &mut Page<'_>, image: &MetadataImage) {
         "mirror_last_failover_duration_seconds",
         "Seconds that the last failover of a mirror took. Absent if the history has no failover",
         &|mirror| Some(image.commands.last_failover_ms(mirror)? as f64 / 1_000.0),
+    );
+    gauge(
+        "mirror_last_automatic_failover_timestamp_seconds",
+        "Unix time at which the last automatic failover of a mirror began. Absent if the history has none",
+        &|mirror| {
+            let mut entries = image.commands.iter();
+            let last =
+                entries.rfind(|it| it.mirror == mirror && it.principal == ACTOR && is_failover(&it.verb))?;
+            Some(last.at_ms as f64 / 1_000.0)
+        },
     );
 }

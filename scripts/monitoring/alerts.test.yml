@@ -81,6 +81,122 @@ tests:
         alertname: KagamiSyncLifted
         exp_alerts: []
 
+  - name: KagamiNotArmed fires
+    interval: 1m
+    input_series:
+      - series: kagami_mirror_failover_armed{cluster="berlin",mirror="dr",mode="on",instance="a"}
+        values: 1 0x9
+      - series: kagami_mirror_failover_armed{cluster="berlin",mirror="dr",mode="on",instance="b"}
+        values: NaN NaN NaN NaN NaN NaN NaN NaN NaN NaN
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: KagamiNotArmed
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: berlin, mirror: dr}
+            exp_annotations:
+              summary: berlin would not take over mirror dr by itself.
+              next: kagami status --cluster berlin
+              runbook: witness
+  - name: KagamiNotArmed fires if no broker knows
+    interval: 1m
+    input_series:
+      - series: kagami_mirror_failover_armed{cluster="berlin",mirror="dr",mode="on",instance="a"}
+        values: NaN NaN NaN NaN NaN NaN NaN NaN NaN NaN
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: KagamiNotArmed
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: berlin, mirror: dr}
+            exp_annotations:
+              summary: berlin would not take over mirror dr by itself.
+              next: kagami status --cluster berlin
+              runbook: witness
+  - name: KagamiNotArmed is quiet while the coordinator is armed
+    interval: 1m
+    input_series:
+      - series: kagami_mirror_failover_armed{cluster="berlin",mirror="dr",mode="on",instance="a"}
+        values: 1x9
+      - series: kagami_mirror_failover_armed{cluster="berlin",mirror="dr",mode="on",instance="b"}
+        values: NaN NaN NaN NaN NaN NaN NaN NaN NaN NaN
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: KagamiNotArmed
+        exp_alerts: []
+
+  - name: KagamiWitnessUnreachable fires for one broker
+    interval: 1m
+    input_series:
+      - series: kagami_mirror_witness_up{cluster="paris",mirror="dr",instance="a"}
+        values: 1 0x9
+      - series: kagami_mirror_witness_up{cluster="paris",mirror="dr",instance="b"}
+        values: 1x9
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: KagamiWitnessUnreachable
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: paris, mirror: dr}
+            exp_annotations:
+              summary: A broker of paris cannot read the witness of mirror dr.
+              next: kagami status --cluster paris
+              runbook: witness
+  - name: KagamiWitnessUnreachable is quiet in a short outage
+    interval: 1m
+    input_series:
+      - series: kagami_mirror_witness_up{cluster="paris",mirror="dr",instance="a"}
+        values: 1x5 0x3
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: KagamiWitnessUnreachable
+        exp_alerts: []
+
+  - name: KagamiStandsBack fires
+    interval: 1m
+    input_series:
+      - series: kagami_mirror_standing_back{cluster="paris",mirror="dr",instance="a"}
+        values: 0 1x9
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: KagamiStandsBack
+        exp_alerts:
+          - exp_labels: {severity: page, cluster: paris, mirror: dr}
+            exp_annotations:
+              summary: paris sends its clients away, because mirror dr may have taken over.
+              next: kagami status --cluster paris
+              runbook: witness
+  - name: KagamiStandsBack is quiet if it passes at once
+    interval: 1m
+    input_series:
+      - series: kagami_mirror_standing_back{cluster="paris",mirror="dr",instance="a"}
+        values: 0x7 1 0
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: KagamiStandsBack
+        exp_alerts: []
+
+  - name: KagamiAutomaticFailover fires
+    interval: 1m
+    input_series:
+      - series: kagami_mirror_last_automatic_failover_timestamp_seconds{cluster="berlin",mirror="dr",instance="a"}
+        values: _ 60x9
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: KagamiAutomaticFailover
+        exp_alerts:
+          - exp_labels: {severity: page, cluster: berlin, mirror: dr}
+            exp_annotations:
+              summary: berlin has taken over mirror dr by itself.
+              next: kagami status --cluster berlin
+              runbook: witness
+  - name: KagamiAutomaticFailover is quiet after an hour
+    interval: 1m
+    input_series:
+      - series: kagami_mirror_last_automatic_failover_timestamp_seconds{cluster="berlin",mirror="dr",instance="a"}
+        values: -3600x9
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: KagamiAutomaticFailover
+        exp_alerts: []
+
   - name: KagamiTwoProductionSites fires
     interval: 1m
     input_series:

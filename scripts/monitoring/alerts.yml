@@ -56,6 +56,54 @@ groups:
           next: kagami status --cluster {{ $labels.cluster }}
           runbook: copy-lost
 
+      # At the standby. Only the mirror's coordinator knows, so the alert also fires if no broker does.
+      - alert: KagamiNotArmed
+        expr: >-
+          count by (namespace, cluster, mirror) (kagami_mirror_failover_armed{mode="on"})
+          unless on (namespace, cluster, mirror) kagami_mirror_failover_armed == 1
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            {{ $labels.cluster }} would not take over mirror {{ $labels.mirror }} by itself.
+          next: kagami status --cluster {{ $labels.cluster }}
+          runbook: witness
+
+      # At both sites.
+      - alert: KagamiWitnessUnreachable
+        expr: min by (namespace, cluster, mirror) (kagami_mirror_witness_up) == 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            A broker of {{ $labels.cluster }} cannot read the witness of mirror {{ $labels.mirror }}.
+          next: kagami status --cluster {{ $labels.cluster }}
+          runbook: witness
+
+      # At the source. Once it has heard of a failover, KagamiSuperseded takes over.
+      - alert: KagamiStandsBack
+        expr: >-
+          max by (namespace, cluster, mirror) (kagami_mirror_standing_back) == 1
+          unless on (namespace, cluster, mirror) kagami_mirror_role{role="superseded"} == 1
+        for: 15s
+        labels: {severity: page}
+        annotations:
+          summary: >-
+            {{ $labels.cluster }} sends its clients away, because mirror {{ $labels.mirror }} may have taken over.
+          next: kagami status --cluster {{ $labels.cluster }}
+          runbook: witness
+
+      # At the new production site, for an hour.
+      - alert: KagamiAutomaticFailover
+        expr: >-
+          time() - max by (namespace, cluster, mirror) (kagami_mirror_last_automatic_failover_timestamp_seconds) < 3600
+        labels: {severity: page}
+        annotations:
+          summary: >-
+            {{ $labels.cluster }} has taken over mirror {{ $labels.mirror }} by itself.
+          next: kagami status --cluster {{ $labels.cluster }}
+          runbook: witness
+
       - alert: KagamiTwoProductionSites
         expr: max by (namespace, cluster, mirror) (kagami_mirror_role_conflict) == 1
         for: 30s

@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::extract::{Extension, Path};
 use kagami_mirror::synchronous::status::SyncStatus;
-use kagami_report::json::{HeldCopy, Reason};
+use kagami_report::json::{AutomaticFailover, HeldCopy, Reason};
 use protocol::StrBytes;
 use protocol::mirror::commits::SettledTransactions;
 use protocol::mirror::synchronous::{AlterSyncHoldRequest, HoldAction};
@@ -24,6 +24,8 @@ pub struct MirrorSync {
     /// The synchronous topics that the client may see.
     topics: Vec<String>,
     reason: Option<Reason>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    automatic_failover: Option<AutomaticFailover>,
 }
 
 impl From<SyncStatus> for MirrorSync {
@@ -33,6 +35,7 @@ impl From<SyncStatus> for MirrorSync {
             state: status.state.name().to_owned(),
             topics: status.topics,
             reason: status.reason.as_ref().map(Reason::of),
+            automatic_failover: status.arming.as_ref().map(AutomaticFailover::of),
         }
     }
 }

@@ -1,5 +1,6 @@
 //! PURE: how a copy gets its source to wait for it, and what both clusters may say about that (ADR 74).
 
+pub mod arming;
 pub mod claim;
 pub mod journal;
 pub mod report;

@@ -6,12 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::config::mirror::synchronous::mode_of;
 use common::metadata::MetadataImage;
 use common::metadata::synchronous::{HoldCause, SyncHold, SyncMode};
+use protocol::mirror::arming::{ArmingState, StandBack};
 use protocol::mirror::describe_mirrors::DescribedMirror;
 use protocol::mirror::reason::DescribedReason;
 use protocol::mirror::synchronous::{
     DescribedHeldTopic, DescribedHold, DescribedSync, FailoverClaim, HoldState, SyncState,
 };
 
+use super::arming::{ArmingStatus, WatchStatus, described_arming};
 use super::claim::failover_claim;
 use super::copies;
 use super::step::is_joining;
@@ -61,7 +63,7 @@ pub fn described_sync(
         failover,
         reason: fits_nothing.then(|| Reason::new(ReasonCode::NoSyncTopic, detail).described()),
         progress: Vec::new(),
-        arming: None,
+        arming: described_arming(image, mirror),
     })
 }
 
@@ -105,9 +107,16 @@ pub struct SyncStatus {
     /// Each state has one, except `Off` and `InSync`.
     pub reason: Option<DescribedReason>,
     pub failover: Option<FailoverClaim>,
+    /// `None`: automatic failover is off, or no broker has answered.
+    pub arming: Option<ArmingStatus>,
 }
 
 impl SyncStatus {
+    /// `None`: neither site acts by itself.
+    pub fn automatic_state(&self) -> Option<ArmingState> {
+        self.arming.as_ref().filter(|arming| !arming.only_observes).map(|arming| arming.state)
+    }
+
     /// `None`: no broker has answered.
     pub fn told_mode(&self) -> Option<SyncMode> {
         Some(self.mode).filter(|mode| (*mode, self.state) != (SyncMode::Off, SyncState::Unknown))
@@ -156,6 +165,7 @@ pub fn join_sync(parts: &[Option<&DescribedSync>], is_complete: bool) -> SyncSta
         topics: newest.topics.iter().map(ToString::to_string).collect(),
         reason,
         failover: newest.failover.clone(),
+        arming: ArmingStatus::join(told().filter(|part| part.request_id == newest.request_id)),
     }
 }
 
@@ -208,8 +218,15 @@ pub struct HoldStatus {
     pub hold: DescribedHold,
     /// `None`: a broker that has not told its part may lead a blocked partition.
     pub state: Option<HoldState>,
-    /// Each state has one, except `Holding`.
+    /// Each state has one, except `Holding` while no broker stands back.
     pub reason: Option<DescribedReason>,
+    pub watch: Option<WatchStatus>,
+}
+
+impl HoldStatus {
+    pub fn stands_back(&self) -> bool {
+        self.watch.as_ref().is_some_and(|watch| watch.stand_back != StandBack::No)
+    }
 }
 
 /// `parts` and `is_complete` are as for `join_sync`.
@@ -252,7 +269,10 @@ pub fn join_holds(parts: &[&[DescribedHold]], is_complete: bool) -> Vec<HoldStat
             mixed_topics,
             ..newest.clone()
         };
-        Some(HoldStatus { hold, state, reason: reason.map(|reason| reason.described()) })
+        let watch = WatchStatus::join(&told);
+        let cause = watch.as_ref().map(|watch| watch.stand_back).filter(|cause| *cause != StandBack::No);
+        let reason = cause.map(|cause| Reason::new(ReasonCode::StandsBack, of(cause.name()))).or(reason);
+        Some(HoldStatus { hold, state, reason: reason.map(|reason| reason.described()), watch })
     });
     joined.collect()
 }

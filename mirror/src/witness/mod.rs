@@ -8,6 +8,7 @@ pub mod operators;
 pub mod proposal;
 pub mod source;
 pub mod standby;
+mod status;
 pub mod terms;
 
 /// The history and the report of a failover show it in place of a user.

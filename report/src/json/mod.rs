@@ -11,6 +11,7 @@ mod site;
 mod status;
 #[cfg(test)]
 mod tests;
+mod witness;
 
 pub use self::answer::Answer;
 pub use self::finding::{Check, Finding, Plan, Readiness, Reason};
@@ -19,3 +20,4 @@ pub use self::history::{FailoverReport, HistoryEntry, Names, TornCommit};
 pub use self::partitions::{AclSync, OffsetSync, OpenTransaction, PartitionRow, Push, VerifiedRow};
 pub use self::site::{BootstrapListener, HeldCopy, Hold, SiteRole, Synchronous, Tier, TierFigures};
 pub use self::status::StatusPage;
+pub use self::witness::AutomaticFailover;

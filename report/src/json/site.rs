@@ -7,6 +7,7 @@ use protocol::mirror::roles::{self, DescribedListener, DescribedRole};
 use protocol::mirror::synchronous::DescribedHold;
 
 use super::shape::{known, not_empty, one_of, shapes, text, texts};
+use super::witness::{AutomaticFailover, SourceWatch};
 use crate::status::report::ClusterReport;
 use crate::status::tier::{Figures, TierStatus};
 use crate::status::verdict::sentence;
@@ -51,6 +52,8 @@ shapes! {
         /// Those that the user may see.
         topics: Vec<String> = sync.topics.clone(),
         reason: Option<SyncReason> = sync.reason.as_ref().map(SyncReason::of),
+    } + optional {
+        automatic_failover: AutomaticFailover = sync.arming.as_ref().map(AutomaticFailover::of),
     }
     SyncReason(reason: &DescribedReason) {
         code: String = reason.code.to_string(),
@@ -72,6 +75,8 @@ shapes! {
         state: Option<HoldState> = status.state.map(|state| HoldState(state.name().into())),
         /// Other topics that recent transactions have used together with `topics`. A failover can tear those.
         mixed_topics: Vec<String> = texts(&status.hold.mixed_topics),
+    } + optional {
+        automatic_failover: SourceWatch = status.watch.as_ref().map(SourceWatch::of),
     }
     /// The tiered logs of the cluster. Absent if no broker has reported one. A figure is null if it is not known, or if
     /// the user lacks DESCRIBE on the cluster.

@@ -81,6 +81,7 @@ impl MirrorStatus {
             all.extend(self.verdict.clone().only(|reason| reason.fails).findings());
         }
         self.add_group_offsets(&mut all);
+        all.extend(self.of_witness());
         all.extend(self.described.warning.as_deref().map(|warning| {
             Finding::new("unsafe_connection", Severity::Warning, "the connection to the source is not safe")
                 .detail(warning)
@@ -306,7 +307,7 @@ impl MirrorStatus {
             .so(format!("{stopped} {}", risk.clone().unwrap_or_else(|| {
                 format!("Clients may still reach {source}, and a failover would lose what it has accepted since.")
             })))
-            .fix(format!("if {source} still runs, restore the network link. If it is lost, fail over."))
+            .fix(self.advice_for_silence())
             .run(self.command("failover").with("--all --dry-run").to("shows what a failover would lose"))
             .with_runbook();
         match risk {

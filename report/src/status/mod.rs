@@ -15,6 +15,7 @@ pub mod roles;
 pub mod synchronous;
 pub mod tier;
 pub mod verdict;
+mod witness;
 
 use kagami_mirror::answers::{Answer, Reporters, answers};
 use kagami_mirror::reason::ReasonCode;

@@ -4,12 +4,14 @@ use common::config::mirror::synchronous::MODE;
 use common::words::{count, duration_ms, flag, quoted, some_of};
 use kagami_mirror::reason::{CLUSTER_FLAGS, ReasonCode};
 use kagami_mirror::synchronous::status::{HoldStatus, SyncStatus};
+use protocol::mirror::arming::ArmingState;
 use protocol::mirror::reason::DescribedReason;
 use protocol::mirror::synchronous::{DescribedHold, HoldState, SyncMode, SyncState};
 
 use super::command::{Access, Command};
 use super::finding::{Finding, Severity};
 use super::verdict::{code, sentence};
+use super::witness;
 
 pub const RUNBOOK: &str = ReasonCode::SyncBlocked.row().runbook;
 
@@ -43,7 +45,8 @@ pub fn sentences(sync: &SyncStatus, source: &str) -> Vec<String> {
         (_, Some(risk)) => format!("SYNC NOT KNOWN ({mode}). {risk}"),
     };
     let why = sync.reason.as_ref().filter(|_| needs_person(sync));
-    [state].into_iter().chain(why.map(|reason| format!("Why: {}.", sentence(reason)))).collect()
+    let armed = sync.arming.as_ref().and_then(|arming| witness::armed_sentence(arming, source));
+    [state].into_iter().chain(why.map(|reason| format!("Why: {}.", sentence(reason)))).chain(armed).collect()
 }
 
 /// What a mirror that is not in sync means for producers and for a failover.
@@ -55,6 +58,15 @@ pub(super) fn risk(sync: &SyncStatus, source: &str) -> Option<String> {
         SyncState::Joining => format!(
             "A failover can still lose acknowledged records. Producers at {source} may already wait for this copy of \
              {topics}."
+        ),
+        SyncState::Unknown if sync.automatic_state() == Some(ArmingState::SourceHasWon) => {
+            format!(
+                "The witness has allowed {source} to go on alone, so a failover can lose records of {topics}."
+            )
+        }
+        SyncState::Unknown if sync.automatic_state().is_some() => format!(
+            "If {source} runs and cannot reach this copy, its producers of {topics} wait until the witness lets it go \
+             on alone."
         ),
         SyncState::Unknown if sync.mode == SyncMode::Strict => {
             format!("If {source} runs and cannot reach this copy, its producers of {topics} are blocked.")
@@ -138,11 +150,14 @@ pub(super) fn of_holds(all: &[HoldStatus], here: &str, is_rebuilt: bool) -> Vec<
         Command::parse(&format!("kagami {unsync}"))
     };
     let findings = all.iter().map(|status| {
-        of_hold(status, here, command(status))
+        let (copy, watch) = (copy_name(&status.hold), status.watch.as_ref());
+        watch
+            .and_then(|watch| witness::of_standing_back(watch, &copy, command(status)))
+            .unwrap_or_else(|| of_hold(status, here, command(status)))
             .of_topics(blocked_topics(status).unwrap_or_else(|| topic_names(&status.hold)))
     });
     let findings = findings.chain(all.iter().filter_map(|status| {
-        let mut found = unconfirmed(status)?;
+        let mut found = unconfirmed(status).filter(|_| !status.stands_back())?;
         if is_rebuilt {
             let purpose =
                 "if the copy has not followed this cluster since its rebuild, and has not taken over";
@@ -150,6 +165,7 @@ pub(super) fn of_holds(all: &[HoldStatus], here: &str, is_rebuilt: bool) -> Vec<
         }
         Some(found)
     }));
+    let findings = findings.chain(all.iter().filter_map(|status| witness::of_watch(status.watch.as_ref()?)));
     findings.chain(all.iter().filter_map(|status| mixed(&status.hold))).collect()
 }
 
@@ -190,12 +206,20 @@ fn mixed(hold: &DescribedHold) -> Option<Finding> {
 fn of_hold(status: &HoldStatus, here: &str, unsync: Command) -> Finding {
     let HoldStatus { hold, state, .. } = status;
     let (copy, topics, mode) = (copy_name(hold), held_topics(hold), hold.mode.name());
+    let has_witness = status.watch.as_ref().is_some_and(|watch| !watch.only_observes);
     let not_ready =
         |code: ReasonCode, problem: String| Finding::new(code.name(), Severity::NotReady, problem);
     let finding = match state {
         Some(HoldState::Holding) => {
             let problem = format!("each write to {topics} waits for {copy} ({mode})");
-            return Finding::new("sync_holding", Severity::Note, problem);
+            let note = Finding::new("sync_holding", Severity::Note, problem);
+            return match has_witness {
+                true => note.so(format!(
+                    "Automatic failover is on: if the copy is lost, {here} asks the witness to let it go on alone. The \
+                     copy's status shows whether it is armed to take over."
+                )),
+                false => note,
+            };
         }
         Some(HoldState::Blocked) => {
             let (partitions, timeout) =
@@ -203,6 +227,10 @@ fn of_hold(status: &HoldStatus, here: &str, unsync: Command) -> Finding {
             let topics = blocked_topics(status).map_or_else(|| "the synchronous topics".to_owned(), some_of);
             let end = match hold.mode {
                 SyncMode::Fallback => format!("until the controllers of {here} agree to go on alone"),
+                _ if has_witness => format!(
+                    "until the copy confirms again, or until the witness and the controllers of {here} agree to go on \
+                     alone"
+                ),
                 _ => "until the copy confirms again, or until you go on without it".to_owned(),
             };
             not_ready(ReasonCode::SyncBlocked, format!("producers are blocked in {partitions} of {topics}"))
@@ -214,8 +242,13 @@ fn of_hold(status: &HoldStatus, here: &str, unsync: Command) -> Finding {
         }
         Some(HoldState::Lifted) => {
             let cause = if hold.is_lifted_by_force { "an operator's unsync" } else { "a time-out" };
+            let disarmed = if hold.is_lift_granted {
+                " The witness has granted this, so the copy does not take over by itself."
+            } else {
+                ""
+            };
             not_ready(ReasonCode::SyncLifted, format!("since {cause}, {here} no longer waits for {copy}"))
-                .so(format!("A failover can lose acknowledged records of {topics}."))
+                .so(format!("A failover can lose acknowledged records of {topics}.{disarmed}"))
                 .fix(format!("bring the copy back. When it has caught up, {here} waits for it again."))
                 .run(unsync.with("--delete --dry-run").to("only if the copy is lost for good"))
         }
@@ -237,7 +270,7 @@ mod tests {
     fn hold(mirror: &'static str, copy: &'static str, state: Option<HoldState>) -> HoldStatus {
         let hold =
             DescribedHold { mirror_name: mirror.into(), copy_cluster_id: copy.into(), ..Default::default() };
-        HoldStatus { hold, state, reason: None }
+        HoldStatus { hold, state, reason: None, watch: None }
     }
 
     #[test]

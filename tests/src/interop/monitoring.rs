@@ -26,11 +26,14 @@ const PORT: u16 = 9900;
 const LAST_FAILOVER: &str = "kagami_mirror_last_failover_duration_seconds";
 /// These clusters have no TLS, no synchronous mirror and no tiering. They do not live until the rule for the quarter
 /// runs, so only promtool tests that rule.
-const ABSENT: [&str; 5] = [
+const ABSENT: [&str; 8] = [
     "kagami:rpo_met:ratio_90d",
     "kagami_certificate_expiry_timestamp_seconds",
     "kagami_mirror_sync_blocked_partitions",
     "kagami_mirror_sync_lifted",
+    "kagami_mirror_failover_armed",
+    "kagami_mirror_standing_back",
+    "kagami_mirror_witness_up",
     "kagami_remote_",
 ];
 

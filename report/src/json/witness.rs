@@ -1,0 +1,31 @@
+//! Automatic failover in the status of a standby and of a source.
+
+use kagami_mirror::synchronous::arming::{ArmingStatus, WatchStatus, mode_name};
+use protocol::mirror::arming::StandBack;
+
+use super::shape::{one_of, shapes};
+
+one_of!(WitnessMode: "observe, on");
+one_of!(StandBackCause: "isolated, restored, standby_has_won");
+
+shapes! {
+    /// Whether this standby would take over by itself. Absent if `mirror.automatic.failover` is `off`.
+    AutomaticFailover(arming: &ArmingStatus) {
+        mode: WitnessMode = WitnessMode(mode_name(arming.only_observes).into()),
+        /// With `observe`: whether it would be armed with `on`. Null: the mirror's coordinator has not reported.
+        armed: Option<bool> = arming.is_armed(),
+        /// Why `armed` is false, such as `not_in_sync`. status.md lists the causes.
+        cause: Option<String> = (arming.is_armed() == Some(false)).then(|| arming.state.name().to_owned()),
+        /// Of the brokers that have answered.
+        brokers_without_witness: Vec<i32> = arming.without_witness.keys().copied().collect(),
+    }
+    /// The source's part in automatic failover, by the brokers that have answered. Absent if the mode is `off`.
+    SourceWatch(watch: &WatchStatus) {
+        mode: WitnessMode = WitnessMode(mode_name(watch.only_observes).into()),
+        /// Why brokers send their clients away. Null: none does.
+        stands_back: Option<StandBackCause> =
+            (watch.stand_back != StandBack::No).then(|| StandBackCause(watch.stand_back.name().into())),
+        brokers_standing_back: Vec<i32> = watch.standing_back.iter().copied().collect(),
+        brokers_without_witness: Vec<i32> = watch.without_witness.keys().copied().collect(),
+    }
+}
