@@ -62,6 +62,9 @@ REFUSED = [
     ("tiering.url=s3://b,tiering.credentialsSecret=store,tiering.machineIdentity=true", "either"),
     ("tiering.url=s3://b,tiering.credentialsSecret=store,tiering.endpoint=https://user:secret@store", "endpoint"),
     ("tiering.url=s3://b,tiering.credentialsSecret=store,tiering.endpoint=http://store,tiering.caSecret=ca", "no TLS"),
+    ("witness.credentialsSecret=witness", "without witness.url"),
+    ("witness.url=b,witness.endpoint=http://127.0.0.1:1,witness.credentialsSecret=witness", "url"),
+    ("witness.url=s3://b,witness.endpoint=http://127.0.0.1:1", "either witness.credentialsSecret"),
 ]
 
 
@@ -388,30 +391,33 @@ def check_rebuild() -> None:
         require(f"cannot connect to {address}" in errors, f"the rebuild has not tried the store:\n{errors}")
 
 
-def check_standby() -> None:
-    """The manual's standby gets as far as its store, which is a closed port of this process."""
+def check_standby(table: str, key_prefix: str) -> None:
+    """The manual's standby gets as far as the store of this table, which is a closed port of this process."""
     manual = (TREE / "docs/reference/standby-file.md").read_text()
     whole, kubernetes = re.findall(r"```toml\n(.*?)```", manual, re.DOTALL)
     with socket.socket() as closed, tempfile.TemporaryDirectory() as name:
         closed.bind(("127.0.0.1", 0))
         folder, endpoint = Path(name), f"https://127.0.0.1:{closed.getsockname()[1]}"
         text = re.sub(r"\[nodes\]\n(.+\n)+", kubernetes, whole)
-        (folder / "berlin.toml").write_text(text.replace("[bucket]", f"[bucket]\nendpoint='{endpoint}'\nca='ca.pem'"))
-        (folder / "store.properties").write_text(Secrets(folder, "").files("store", "")["store.properties"])
+        (folder / "berlin.toml").write_text(text.replace("[bucket]", f"[{table}]\nendpoint='{endpoint}'\nca='ca.pem'"))
+        credentials = Secrets(folder, "").files("store", "")["store.properties"]
+        (folder / "store.properties").write_text(credentials.replace("remote.log.store", key_prefix))
         run("env", f"KAGAMI_CLUSTERS={folder}", "kagami", "standby", "render", folder / "berlin.toml")
         objects = parse(render(folder / "berlin/helm/values.yaml", "--namespace=kafka"))
         secrets = RenderedSecrets(folder / "berlin/helm/secrets.yaml")
         manifests = json.dumps(list(objects.values()))
         unused = [secret for secret in secrets.by_name.keys() - {"berlin-cluster-id"} if f'"{secret}"' not in manifests]
         require(not unused, f"the chart does not use the standby's Secrets {unused}")
-        Pod(folder / "101", objects, secrets, "controller", 101).check()
+        controller = Pod(folder / "101", objects, secrets, "controller", 101)
+        controller.check()
+        require("witness" not in json.dumps(controller.spec), "a controller gets the witness's credentials")
         broker = Pod(folder / "3", objects, secrets, "broker", 3)
         broker.run(broker.spec["initContainers"][0])
         result = attempt(*broker.command(broker.spec["containers"][0]), "--check")
         output = result.stdout + result.stderr
-        has_tried = f"berlin at {endpoint}" in output and "store is unavailable" in output
+        has_tried = all(part in output for part in (f"berlin at {endpoint}", "store is unavailable", key_prefix))
         require(has_tried and "WARN" not in output, f"the standby's broker has a problem beside its store:\n{output}")
-    print("the chart and the programs accept a rendered standby")
+    print(f"the chart and the programs accept a rendered standby with a {table}")
 
 
 def check_released_values() -> None:
@@ -459,7 +465,8 @@ def main():
     check_placement()
     check_tiering()
     check_rebuild()
-    check_standby()
+    check_standby("bucket", "remote.log.store")
+    check_standby("witness", "witness.store")
     check_released_values()
     check_refusals()
     print(f"the chart refuses {len(REFUSED)} wrong settings")

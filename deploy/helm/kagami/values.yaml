@@ -150,6 +150,21 @@ tiering:
   # new cluster. The controllers get the store's keys, and mirrors.file is not applied.
   rebuild: false
 
+# A bucket at a third place, for mirrors with mirror.automatic.failover (docs/reference/witness-bucket.md).
+witness:
+  # s3://BUCKET/PREFIX, the same at both sites. Empty means no witness.
+  url: ""
+  # A Secret whose key witness.properties sets witness.store.access.key.id and witness.store.secret.access.key.
+  credentialsSecret: ""
+  # The other values mean the same as below `tiering`.
+  endpoint: ""
+  region: ""
+  machineIdentity: false
+  caSecret: ""
+  checksum: false
+  encryption: ""
+  kmsKeyId: ""
+
 mirrors:
   # The TOML text for `kagami mirror apply`. A Job applies it after each install and upgrade.
   file: ""

@@ -12,6 +12,9 @@
 {{- if and (eq $role "broker") $.Values.tiering.credentialsSecret }}
 - --config=/etc/kagami/store/store.properties
 {{- end }}
+{{- if and (eq $role "broker") $.Values.witness.credentialsSecret }}
+- --config=/etc/kagami/witness/witness.properties
+{{- end }}
 {{- if (get $.Values $role).configSecret }}
 - --config=/etc/kagami/secret-config/secret.properties
 {{- end }}
@@ -65,6 +68,12 @@
 {{- if and $readsStore $.Values.tiering.caSecret }}
 - {name: store-ca, mountPath: /etc/kagami/store-ca, readOnly: true}
 {{- end }}
+{{- if and (eq (index . 1) "broker") $.Values.witness.credentialsSecret }}
+- {name: witness, mountPath: /etc/kagami/witness, readOnly: true}
+{{- end }}
+{{- if and (eq (index . 1) "broker") $.Values.witness.caSecret }}
+- {name: witness-ca, mountPath: /etc/kagami/witness-ca, readOnly: true}
+{{- end }}
 {{- end }}
 
 {{- define "kagami.nodeVolumes" -}}
@@ -102,6 +111,14 @@
 {{- end }}
 {{- with $.Values.tiering.caSecret }}
 {{ include "kagami.secretVolume" (list "store-ca" .) }}
+{{- end }}
+{{- end }}
+{{- if eq $role "broker" }}
+{{- with $.Values.witness.credentialsSecret }}
+{{ include "kagami.secretVolume" (list "witness" .) }}
+{{- end }}
+{{- with $.Values.witness.caSecret }}
+{{ include "kagami.secretVolume" (list "witness-ca" .) }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -109,31 +109,39 @@ transaction.state.log.replication.factor={{ include "kagami.replicationFactor" .
 transaction.state.log.min.isr={{ include "kagami.minInSync" . }}
 share.coordinator.state.topic.replication.factor={{ include "kagami.replicationFactor" . }}
 share.coordinator.state.topic.min.isr={{ include "kagami.minInSync" . }}
-{{- with .Values.tiering.url }}
-remote.log.store.url={{ . }}
-{{- end }}
-{{- with .Values.tiering.endpoint }}
-remote.log.store.endpoint={{ . }}
-{{- end }}
-{{- with .Values.tiering.region }}
-remote.log.store.region={{ . }}
-{{- end }}
-{{- if .Values.tiering.machineIdentity }}
-remote.log.store.machine.identity.enable=true
-{{- end }}
-{{- if .Values.tiering.checksum }}
-remote.log.store.checksum.enable=true
-{{- end }}
-{{- with .Values.tiering.encryption }}
-remote.log.store.encryption={{ . }}
-{{- end }}
-{{- with .Values.tiering.kmsKeyId }}
-remote.log.store.kms.key.id={{ . }}
-{{- end }}
-{{- if .Values.tiering.caSecret }}
-remote.log.store.ssl.truststore.location=/etc/kagami/store-ca/ca.pem
-{{- end }}
+{{- include "kagami.storeProperties" (list .Values.tiering "remote.log.store" "store-ca") }}
+{{- include "kagami.storeProperties" (list .Values.witness "witness.store" "witness-ca") }}
 {{- include "kagami.ownProperties" .Values.broker.config }}
+{{- end }}
+
+{{/* The keys of one bucket: (list VALUES PREFIX VOLUME-OF-THE-CA). */}}
+{{- define "kagami.storeProperties" -}}
+{{- $store := index . 0 -}}
+{{- $prefix := index . 1 -}}
+{{- with $store.url }}
+{{ $prefix }}.url={{ . }}
+{{- end }}
+{{- with $store.endpoint }}
+{{ $prefix }}.endpoint={{ . }}
+{{- end }}
+{{- with $store.region }}
+{{ $prefix }}.region={{ . }}
+{{- end }}
+{{- if $store.machineIdentity }}
+{{ $prefix }}.machine.identity.enable=true
+{{- end }}
+{{- if $store.checksum }}
+{{ $prefix }}.checksum.enable=true
+{{- end }}
+{{- with $store.encryption }}
+{{ $prefix }}.encryption={{ . }}
+{{- end }}
+{{- with $store.kmsKeyId }}
+{{ $prefix }}.kms.key.id={{ . }}
+{{- end }}
+{{- if $store.caSecret }}
+{{ $prefix }}.ssl.truststore.location=/etc/kagami/{{ index . 2 }}/ca.pem
+{{- end }}
 {{- end }}
 
 {{/* The last line of a key wins. Go would print a large number from YAML as 1e+09, which toJson does not. */}}

@@ -60,18 +60,18 @@
 {{- end }}
 {{- end }}
 
-{{- with .Values.tiering }}
+{{- range $name, $_ := pick .Values "tiering" "witness" }}
 {{- if and (not .url) (or .endpoint .region .credentialsSecret .machineIdentity .caSecret .checksum .encryption .kmsKeyId .newTopics .rebuild) }}
-{{- fail "The values below tiering have no effect without tiering.url. Name the bucket, as in s3://BUCKET/PREFIX." }}
+{{- fail (printf "The values below %[1]s have no effect without %[1]s.url. Name the bucket, as in s3://BUCKET/PREFIX." $name) }}
 {{- end }}
 {{- if and .url (eq (empty .credentialsSecret) (not .machineIdentity)) }}
-{{- fail "The brokers need one way to authenticate at the object store. Set either tiering.credentialsSecret or tiering.machineIdentity." }}
+{{- fail (printf "The brokers need one way to authenticate at the object store. Set either %[1]s.credentialsSecret or %[1]s.machineIdentity." $name) }}
 {{- end }}
 {{- if and .kmsKeyId (not (hasPrefix "aws:kms" (.encryption | default ""))) }}
-{{- fail "tiering.kmsKeyId has no effect without KMS encryption. Set tiering.encryption to aws:kms." }}
+{{- fail (printf "%[1]s.kmsKeyId has no effect without KMS encryption. Set %[1]s.encryption to aws:kms." $name) }}
 {{- end }}
 {{- if and .caSecret (hasPrefix "http://" .endpoint) }}
-{{- fail "tiering.caSecret is set, but http:// uses no TLS. Write https:// in tiering.endpoint." }}
+{{- fail (printf "%[1]s.caSecret is set, but http:// uses no TLS. Write https:// in %[1]s.endpoint." $name) }}
 {{- end }}
 {{- end }}
 
