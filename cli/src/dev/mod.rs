@@ -2,11 +2,13 @@
 
 mod isolation;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use common::config::remote_store::StoreConfig;
+use common::config::witness_store;
 use common::process::daemon::SHUTDOWN_DEADLINE;
+use common::process::properties_file;
 
 use crate::embedded::{Ports, Setup};
 use crate::failure::Failure;
@@ -29,6 +31,9 @@ pub struct DevCommand {
     /// A config for both the broker and the controller; may be repeated.
     #[arg(long = "override", value_name = "KEY=VALUE")]
     overrides: Vec<String>,
+    /// For automatic failover: take the keys witness.store.* from this file, and ignore its other keys.
+    #[arg(long, value_name = "FILE", conflicts_with = "from")]
+    witness: Option<PathBuf>,
     /// Serve a restore point from the bucket that this broker's file names, and change nothing there. May be repeated.
     #[arg(long, value_name = "FILE")]
     from: Vec<PathBuf>,
@@ -51,7 +56,9 @@ pub async fn run(command: DevCommand) -> Result<(), Failure> {
         }
     };
     let ports = Ports::beginning_at(command.port);
-    let mut setup = Setup::new(&directory, ports, &key_values(&command.overrides)?)?;
+    let mut settings = command.witness.as_deref().map(witness_keys).transpose()?.unwrap_or_default();
+    settings.extend(key_values(&command.overrides)?);
+    let mut setup = Setup::new(&directory, ports, &settings)?;
     if command.all_interfaces {
         setup.listen_on_all_interfaces();
         eprintln!(
@@ -82,6 +89,20 @@ pub async fn run(command: DevCommand) -> Result<(), Failure> {
         eprintln!("warning: the shutdown took longer than {SHUTDOWN_DEADLINE:?}, and was cut short");
     }
     ended
+}
+
+/// The keys come from a file, because `--override` takes no secret.
+fn witness_keys(path: &Path) -> Result<Vec<(String, String)>, Failure> {
+    let file = properties_file::load(path).map_err(|error| Failure::usage(format!("--witness: {error}")))?;
+    if file.get(witness_store::URL).is_none_or(|url| url.trim().is_empty()) {
+        return Err(Failure::usage(format!(
+            "--witness: {} does not set {}",
+            path.display(),
+            witness_store::URL
+        )));
+    }
+    let keys = file.iter().filter(|(key, _)| key.starts_with("witness.store."));
+    Ok(keys.map(|(key, value)| (key.to_owned(), value.to_owned())).collect())
 }
 
 /// Fills the directory from a restore point. Gives the store, which refuses all writes, and the point's id.

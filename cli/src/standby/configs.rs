@@ -2,7 +2,7 @@
 
 use common::config::{Properties, remote_store};
 
-use super::file::{Bucket, Standby};
+use super::file::{Bucket, Purpose, Standby};
 use super::folder::ADMIN;
 use super::nodes::{self, Node, Role};
 use crate::toml_file::config_text;
@@ -33,7 +33,7 @@ pub struct Places<'a> {
 
 pub const PACKAGE: Places<'static> = Places { config: "/etc/kagami", data: "/var/lib/kagami" };
 
-/// All keys but the bucket's credentials and CA.
+/// All keys but the buckets' credentials and CAs.
 pub fn of_node(standby: &Standby, nodes: &[Node], node: &Node, places: &Places<'_>) -> Properties {
     let mut keys = Properties::from_iter([
         ("node.id", node.id.to_string()),
@@ -58,8 +58,14 @@ pub fn of_node(standby: &Standby, nodes: &[Node], node: &Node, places: &Places<'
     keys.overlay(listeners(node));
     keys.overlay(membership(nodes, node.role));
     keys.overlay(replication(nodes, node.role));
-    if let Some(bucket) = &standby.bucket {
-        keys.overlay(tiering(bucket, node.role));
+    if standby.bucket.is_some() {
+        keys.set("remote.log.storage.system.enable", "true");
+        if node.role == Role::Controller {
+            keys.set("log.remote.storage.enable", "true");
+        }
+    }
+    for (purpose, bucket) in standby.buckets().filter(|_| node.role == Role::Broker) {
+        keys.overlay(store(purpose, bucket));
     }
     keys.overlay(chosen(standby, node.role));
     // Unless the brokers are super users, the mirror copies no ACLs: a copied DENY could lock them out.
@@ -165,18 +171,14 @@ fn replication(nodes: &[Node], role: Role) -> Properties {
     keys.into_iter().map(|(key, count)| (key, count.to_string())).collect()
 }
 
-fn tiering(bucket: &Bucket, role: Role) -> Properties {
-    let mut keys = vec![("remote.log.storage.system.enable", Some("true"))];
-    match role {
-        Role::Controller => keys.push(("log.remote.storage.enable", Some("true"))),
-        Role::Broker => keys.extend([
-            (remote_store::URL, Some(bucket.url.as_str())),
-            (remote_store::ENDPOINT, bucket.endpoint.as_deref()),
-            (remote_store::REGION, bucket.region.as_deref()),
-            (remote_store::MACHINE_IDENTITY, bucket.machine_identity.then_some("true")),
-        ]),
-    }
-    keys.into_iter().filter_map(|(key, value)| Some((key, value?))).collect()
+fn store(purpose: Purpose, bucket: &Bucket) -> Properties {
+    let keys = [
+        (remote_store::URL, Some(bucket.url.as_str())),
+        (remote_store::ENDPOINT, bucket.endpoint.as_deref()),
+        (remote_store::REGION, bucket.region.as_deref()),
+        (remote_store::MACHINE_IDENTITY, bucket.machine_identity.then_some("true")),
+    ];
+    keys.into_iter().filter_map(|(key, value)| Some((purpose.keys.spell(key), value?))).collect()
 }
 
 /// The file names no other file, so it works on any machine.

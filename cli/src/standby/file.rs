@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use common::config::HostPort;
+use common::config::mirror::synchronous;
+use common::config::{remote_store, witness_store};
 use serde::Deserialize;
 use toml::Value;
 
@@ -21,6 +23,7 @@ pub struct Standby {
     pub kubernetes: Option<Kubernetes>,
     pub source: Source,
     pub bucket: Option<Bucket>,
+    pub witness: Option<Bucket>,
     /// Further keys for the properties file of each broker.
     #[serde(default)]
     pub broker: BTreeMap<String, Value>,
@@ -83,7 +86,7 @@ pub enum Grant {
 }
 
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields, expecting = "the table [bucket]")]
+#[serde(deny_unknown_fields, expecting = "the table [bucket] or [witness]")]
 pub struct Bucket {
     pub url: String,
     pub endpoint: Option<String>,
@@ -96,12 +99,62 @@ pub struct Bucket {
     pub machine_identity: bool,
 }
 
+/// The names that differ between the two buckets of a standby.
+#[derive(Clone, Copy)]
+pub struct Purpose {
+    pub table: &'static str,
+    pub keys: remote_store::StoreKeys,
+    pub chart_value: &'static str,
+    pub chart_secret: &'static str,
+}
+
+pub const PURPOSES: [Purpose; 2] = [
+    Purpose {
+        table: "bucket",
+        keys: remote_store::STORE_KEYS,
+        chart_value: "tiering",
+        chart_secret: "store",
+    },
+    Purpose {
+        table: "witness",
+        keys: witness_store::STORE_KEYS,
+        chart_value: "witness",
+        chart_secret: "witness",
+    },
+];
+
 impl Standby {
+    pub fn buckets(&self) -> impl Iterator<Item = (Purpose, &Bucket)> {
+        let tables = PURPOSES.into_iter().zip([&self.bucket, &self.witness]);
+        tables.filter_map(|(purpose, bucket)| Some((purpose, bucket.as_ref()?)))
+    }
+
+    /// A trial must never take over production. Its mirrors also become asynchronous, because without a witness
+    /// production would wait for a trial that has stopped. Says whether a mirror has changed.
+    pub fn drop_witness(&mut self) -> bool {
+        self.witness = None;
+        let mut has_changed = false;
+        for entry in self.mirrors.values_mut() {
+            if entry
+                .config
+                .get(synchronous::AUTOMATIC_FAILOVER)
+                .is_some_and(|mode| mode.as_str() != Some("off"))
+            {
+                entry.config.retain(|key, _| !synchronous::KEYS.contains(&key.as_str()));
+                has_changed = true;
+            }
+        }
+        has_changed
+    }
+
     /// The paths of the result work from the current directory.
     pub fn read(path: &Path) -> Result<Standby, Failure> {
         let mut standby = toml_file::read(path, Standby::parse)?;
-        let of_bucket =
-            standby.bucket.iter_mut().flat_map(|bucket| [&mut bucket.ca, &mut bucket.credentials]);
+        let of_bucket = standby
+            .bucket
+            .iter_mut()
+            .chain(&mut standby.witness)
+            .flat_map(|bucket| [&mut bucket.ca, &mut bucket.credentials]);
         for named in of_bucket.flatten().chain([&mut standby.source.admin]) {
             *named = path.with_file_name(&*named);
         }

@@ -18,7 +18,7 @@ pub fn files(
     kubernetes: &Kubernetes,
     nodes: &[Node],
     keys: &mut Keys<'_>,
-    store: &StoreAccess,
+    stores: &[StoreAccess],
 ) -> Result<Files, Failure> {
     let cluster_id = keys.cluster_id.clone();
     let secret = |name: String, files: Value| {
@@ -29,7 +29,7 @@ pub fn files(
     let mut guard = secret(format!("{}-cluster-id", standby.name), json!({ "cluster.id": cluster_id }));
     guard["immutable"] = true.into();
     let mut items = vec![guard];
-    for (purpose, files) in secrets(nodes, keys, store)? {
+    for (purpose, files) in secrets(nodes, keys, stores)? {
         items.push(secret(secret_name(standby, &cluster_id, &purpose), files));
     }
     let list = json!({ "apiVersion": "v1", "kind": "List", "items": items });
@@ -46,7 +46,7 @@ fn secret_name(standby: &Standby, cluster_id: &str, purpose: &str) -> String {
 fn secrets(
     nodes: &[Node],
     keys: &mut Keys<'_>,
-    store: &StoreAccess,
+    stores: &[StoreAccess],
 ) -> Result<Vec<(String, Value)>, Failure> {
     let admin = keys.keystore(&Holder::client("admin"))?;
     let mut secrets = vec![
@@ -61,11 +61,15 @@ fn secrets(
         }
         secrets.push((format!("{}-tls", role.name()), files));
     }
-    if let Some(credentials) = &store.credentials {
-        let text = configs::text("The credentials for the bucket.", credentials);
-        secrets.push(("store".to_owned(), json!({ "store.properties": text })));
+    for store in stores {
+        let name = store.purpose.chart_secret;
+        if let Some(credentials) = &store.credentials {
+            let text =
+                configs::text(&format!("The credentials for the {}.", store.purpose.table), credentials);
+            secrets.push((name.to_owned(), Value::from_iter([(format!("{name}.properties"), text)])));
+        }
+        secrets.extend(store.ca.as_ref().map(|ca| (format!("{name}-ca"), json!({ "ca.pem": ca }))));
     }
-    secrets.extend(store.ca.as_ref().map(|ca| ("store-ca".to_owned(), json!({ "ca.pem": ca }))));
     Ok(secrets)
 }
 
@@ -95,16 +99,19 @@ fn values(standby: &Standby, kubernetes: &Kubernetes, cluster_id: &str) -> Value
     if let Some(size) = &kubernetes.storage {
         values["broker"]["storage"] = json!({ "size": size });
     }
-    if let Some(bucket) = &standby.bucket {
-        values["tiering"] = json!({
+    for (purpose, bucket) in standby.buckets() {
+        let name = purpose.chart_secret;
+        values[purpose.chart_value] = json!({
             "url": bucket.url,
             "endpoint": bucket.endpoint.as_deref().unwrap_or_default(),
             "region": bucket.region.as_deref().unwrap_or_default(),
-            "credentialsSecret": bucket.credentials.as_ref().map(|_| secret("store")).unwrap_or_default(),
-            "caSecret": bucket.ca.as_ref().map(|_| secret("store-ca")).unwrap_or_default(),
+            "credentialsSecret": bucket.credentials.as_ref().map(|_| secret(name)).unwrap_or_default(),
+            "caSecret": bucket.ca.as_ref().map(|_| secret(&format!("{name}-ca"))).unwrap_or_default(),
             "machineIdentity": bucket.machine_identity,
-            "newTopics": true,
         });
+    }
+    if standby.bucket.is_some() {
+        values["tiering"]["newTopics"] = true.into();
     }
     values
 }

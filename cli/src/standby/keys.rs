@@ -12,7 +12,7 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::pem::Pem;
 
 use super::changes::{self, Files, RECORD};
-use super::file::Bucket;
+use super::file::{Bucket, Purpose, Standby};
 use super::folder::ADMIN;
 use super::nodes::Node;
 use crate::failure::Failure;
@@ -153,35 +153,41 @@ fn days_left(keystore: &str, holder: &Holder) -> Option<i64> {
     holder.hosts.iter().chain(&holder.uri).all(has).then_some(days)
 }
 
-/// What the files that `[bucket]` names hold.
-#[derive(Default)]
+/// What the files that `[bucket]` or `[witness]` names hold.
 pub struct StoreAccess {
+    pub purpose: Purpose,
     pub credentials: Option<Properties>,
     pub ca: Option<String>,
 }
 
 impl StoreAccess {
-    pub fn read(bucket: &Bucket) -> Result<StoreAccess, Failure> {
-        let wrong = |key: &str, why: String| Failure::usage(format!("`{key}` in [bucket]: {why}"));
-        let credentials = bucket.credentials.as_deref().map(read_credentials).transpose();
+    pub fn read_all(standby: &Standby) -> Result<Vec<StoreAccess>, Failure> {
+        standby.buckets().map(|(purpose, bucket)| StoreAccess::read(purpose, bucket)).collect()
+    }
+
+    fn read(purpose: Purpose, bucket: &Bucket) -> Result<StoreAccess, Failure> {
+        let wrong = |key: &str, why: String| Failure::usage(format!("`{key}` in [{}]: {why}", purpose.table));
+        let credentials =
+            bucket.credentials.as_deref().map(|path| read_credentials(purpose, path)).transpose();
         let ca = bucket.ca.as_deref().map(|path| match properties_file::read_text(path) {
             Ok(text) if is_truststore(&text) => Ok(text),
             Ok(_) => Err(format!("{}: {NO_TRUSTSTORE}", path.display())),
             Err(error) => Err(format!("cannot read {}: {error}", path.display())),
         });
         Ok(StoreAccess {
+            purpose,
             credentials: credentials.map_err(|why| wrong("credentials", why))?,
             ca: ca.transpose().map_err(|why| wrong("ca", why))?,
         })
     }
 }
 
-fn read_credentials(path: &Path) -> Result<Properties, String> {
-    let [id, secret] = [remote_store::KEY_ID, remote_store::SECRET_KEY];
+fn read_credentials(purpose: Purpose, path: &Path) -> Result<Properties, String> {
+    let [id, secret] = [remote_store::KEY_ID, remote_store::SECRET_KEY].map(|key| purpose.keys.spell(key));
     let advice = format!("must have the lines {id}=KEY-ID and {secret}=SECRET");
     let found = properties_file::load(path).map_err(|error| format!("{error}. The file {advice}"))?;
     let pair = |key| Some((key, found.get(key).map(str::trim).filter(|value| !value.is_empty())?));
-    let credentials: Option<Properties> = [id, secret].into_iter().map(pair).collect();
+    let credentials: Option<Properties> = [id.as_str(), secret.as_str()].into_iter().map(pair).collect();
     let credentials = credentials.ok_or_else(|| format!("{} {advice}", path.display()))?;
     if let others @ 1.. = found.keys().count() - 2 {
         let others = words::count(others, "other key");

@@ -14,12 +14,12 @@ pub fn files(
     standby: &Standby,
     nodes: &[Node],
     keys: &mut Keys<'_>,
-    store: &StoreAccess,
+    stores: &[StoreAccess],
 ) -> Result<Files, Failure> {
     let (mut files, mut script) = (Files::new(), include_str!("install-all.sh").to_owned());
     for node in nodes {
         let (name, config) = (node.name(), configs::of_node(standby, nodes, node, &PACKAGE));
-        files.extend(node_files(&standby.name, node, config, keys, store)?);
+        files.extend(node_files(&standby.name, node, config, keys, stores)?);
         files.insert(format!("{name}/cluster.id"), format!("{}\n", keys.cluster_id));
         files.insert(format!("{name}/install.sh"), include_str!("install-node.sh").to_owned());
         let host = if is_loopback(&node.host) { "localhost" } else { &node.host };
@@ -35,7 +35,7 @@ pub fn node_files(
     node: &Node,
     mut config: Properties,
     keys: &mut Keys<'_>,
-    store: &StoreAccess,
+    stores: &[StoreAccess],
 ) -> Result<Files, Failure> {
     let (name, role) = (node.name(), node.role.name());
     let mut files = Files::from([
@@ -45,12 +45,13 @@ pub fn node_files(
     ]);
     if node.role == Role::Controller {
         files.insert(format!("{name}/users"), keys.first_users());
-    } else {
+    }
+    for store in stores.iter().filter(|_| node.role == Role::Broker) {
         config.overlay(store.credentials.clone().unwrap_or_default());
         // With the CA in it, the file opens the bucket on any machine, as `kagami dev --from` needs.
         if let Some(ca) = &store.ca {
-            config.set("remote.log.store.ssl.truststore.type", "PEM");
-            config.set("remote.log.store.ssl.truststore.certificates", ca);
+            config.set(store.purpose.keys.spell("remote.log.store.ssl.truststore.type"), "PEM");
+            config.set(store.purpose.keys.spell("remote.log.store.ssl.truststore.certificates"), ca);
         }
     }
     let heading =

@@ -10,7 +10,7 @@ use common::config::{
 use common::names::is_valid_topic_name;
 
 use super::configs::{self, MIN_IN_SYNC, OF_MACHINE, PACKAGE, REPLICAS, SHARED, SUPER_USERS, VOTERS};
-use super::file::{Bucket, Grant, Kubernetes, Machines, Standby};
+use super::file::{Bucket, Grant, Kubernetes, Machines, PURPOSES, Standby};
 use super::folder::TRIAL_SUFFIX;
 use super::nodes::{self, Node, Role};
 use crate::toml_file::{Mistake, config_text};
@@ -74,7 +74,9 @@ pub fn check(standby: &Standby) -> Result<(), Mistake> {
         }
     }
     check_source(standby).map_err(|mistake| mistake.within("source"))?;
-    standby.bucket.iter().try_for_each(check_bucket).map_err(|mistake| mistake.within("bucket"))?;
+    for (purpose, bucket) in standby.buckets() {
+        check_bucket(bucket).map_err(|mistake| mistake.within(purpose.table))?;
+    }
     check_mirrors(standby).map_err(|mistake| mistake.within("mirrors"))?;
     let nodes = nodes::of(standby);
     // The brokers come first, because the keys that all nodes share stand in their table.
@@ -202,6 +204,14 @@ fn check_bucket(bucket: &Bucket) -> Result<(), Mistake> {
     )
 }
 
+/// The table and the key of the standby's file that give this key of a broker.
+fn place_in_buckets(key: &str) -> Option<[&'static str; 2]> {
+    PURPOSES.into_iter().find_map(|purpose| {
+        let (_, name) = OF_BUCKET.into_iter().find(|(own, _)| purpose.keys.spell(own) == key)?;
+        Some([purpose.table, name])
+    })
+}
+
 fn check_mirrors(standby: &Standby) -> Result<(), Mistake> {
     require(!standby.mirrors.is_empty(), &[], "the file names no mirror. Add a table such as [mirrors.dr]")?;
     let source = &standby.source.name;
@@ -221,8 +231,8 @@ fn check_own_keys(standby: &Standby, role: Role) -> Result<(), Mistake> {
         let key = key.as_str();
         require(is_valid_topic_name(key), &[key], "a key has only letters, digits and . _ -")?;
         let line = format!("{key}={}", config_text(key, value)?);
-        let why = if let Some((_, other)) = OF_BUCKET.iter().find(|(own, _)| *own == key) {
-            format!("{key} comes from `{other}` in [bucket]")
+        let why = if let Some([table, other]) = place_in_buckets(key) {
+            format!("{key} comes from `{other}` in [{table}]")
         } else if split_argument(&line).is_err() {
             format!("this file must hold no secret. Put the key into {SECOND_FILE}")
         } else if DERIVED.contains(&key) {
@@ -247,15 +257,12 @@ fn check_own_keys(standby: &Standby, role: Role) -> Result<(), Mistake> {
 
 fn check_node(standby: &Standby, nodes: &[Node], node: &Node) -> Result<(), Mistake> {
     let (mut keys, table) = (configs::of_node(standby, nodes, node, &PACKAGE), node.role.name());
-    if node.role == Role::Broker && standby.bucket.is_some() {
+    for (purpose, _) in standby.buckets().filter(|_| node.role == Role::Broker) {
         // The credentials stand in another file, which only `render` and `up` read.
-        keys.set(remote_store::MACHINE_IDENTITY, "true");
+        keys.set(purpose.keys.spell(remote_store::MACHINE_IDENTITY), "true");
     }
     let warnings = as_daemon(&keys, node.role).map_err(|error| {
-        match OF_BUCKET.iter().find(|(key, _)| *key == error.key()) {
-            Some((_, key)) => Mistake::at(&["bucket", key], &error),
-            None => Mistake::at(&[table, error.key()], &error),
-        }
+        Mistake::at(&place_in_buckets(error.key()).unwrap_or([table, error.key()]), &error)
     })?;
     for warning in warnings {
         if let Warning::UnknownKey { key, nearest, .. } = warning {
@@ -333,6 +340,19 @@ mod tests {
             ("#", "num.partitions = 3", 16, "in quotes"),
             ("#", "'ssl.key.password' = 'hunter2'", 16, "no secret. Put the key into a second --config"),
             ("#", "'remote.log.store.url' = 's3://other'", 16, "[bucket]"),
+            ("#", "'witness.store.url' = 's3://other'", 16, "[witness]"),
+            (
+                "#",
+                "[witness]\nurl = 's3://w'\nendpoint = 'http://127.0.0.1:1'",
+                16,
+                "one way to authenticate",
+            ),
+            (
+                "#",
+                "[witness]\nurl = 'w'\nendpoint = 'http://127.0.0.1:1'\ncredentials = 'w'",
+                17,
+                "witness.store.url",
+            ),
             ("#", "'node.id' = 7", 16, "itself"),
             ("#", "'min.insync.replicas' = 4", 16, "acks=all"),
             ("#", "'sasl.enabled.mechanisms' = 'SCRAM-SHA-256'", 16, "keep SCRAM-SHA-512"),
@@ -342,6 +362,15 @@ mod tests {
             assert!(said.starts_with(&format!("line {line}: ")) && said.contains(says), "{new}: {said}");
             assert!(!said.contains("hunter2"), "{said}");
         }
+    }
+
+    #[test]
+    fn a_trial_can_neither_take_over_production_nor_make_it_wait() {
+        let own = "[witness]\nurl = 's3://w'\nendpoint = 'http://127.0.0.1:1'\ncredentials = 'w'\n\
+            [mirrors.dr.config]\n'mirror.sync.mode' = 'strict'\n'mirror.automatic.failover' = 'on'";
+        let mut standby = Standby::parse(&format!("name = 'berlin'\n{NODES}\n{REST}\n{own}")).unwrap();
+        assert!(standby.drop_witness());
+        assert!(standby.witness.is_none() && standby.mirrors["dr"].config.is_empty());
     }
 
     #[test]

@@ -67,6 +67,7 @@ pub async fn run(arguments: UpArguments) -> Result<(), Failure> {
 }
 
 fn for_trial(mut standby: Standby) -> Result<Standby, Failure> {
+    standby.drop_witness();
     for keys in [&mut standby.broker, &mut standby.controller] {
         keys.retain(|key, _| !OF_MACHINE.contains(&key.as_str()));
     }
@@ -105,7 +106,7 @@ fn prepare(
     require_same_quorum(folder, &nodes)?;
     nodes.iter().try_for_each(require_free_ports)?;
 
-    let store = standby.bucket.as_ref().map(StoreAccess::read).transpose()?.unwrap_or_default();
+    let stores = StoreAccess::read_all(standby)?;
     let mut keys = Keys::open(&folder.path, Renew::Expiring)?;
     let mut files = Files::from([(PORT_FILE.to_owned(), format!("{port}\n"))]);
     for node in &nodes {
@@ -119,7 +120,7 @@ fn prepare(
             configs::of_node(standby, &nodes, node, &Places { config: &path, data: &format!("{path}/data") });
         // All nodes stop together, which would never count as safe.
         config.remove(STOP_WAIT);
-        files.extend(machines::node_files(&folder.cluster, node, config, &mut keys, &store)?);
+        files.extend(machines::node_files(&folder.cluster, node, config, &mut keys, &stores)?);
     }
     // A new trial takes over the cluster file that an earlier trial has left.
     let overwrite = arguments.overwrite || !folder.path.join(RECORD).exists();

@@ -68,3 +68,28 @@ fn dev_ends_with_the_reason_if_its_broker_cannot_go_on() {
     let reason = errors.lines().find(|line| line.contains("the broker cannot go on"));
     assert!(reason.is_some_and(|line| line.contains("no log directory is left")), "{errors}");
 }
+
+#[test]
+fn dev_gives_its_broker_only_the_witness_of_a_file() {
+    let port = common::network::ports::unused_ports(4).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let endpoint = format!("endpoint=https://127.0.0.1:{}", port + 3);
+    let keys = [
+        "url=s3://w",
+        &endpoint,
+        "access.key.id=a",
+        "secret.access.key=b",
+        "ssl.truststore.location=gone.pem",
+    ];
+    let lines = keys.map(|key| format!("witness.store.{key}\n")).concat();
+    fs::write(directory.path().join("file"), format!("num.partitions=wrong\n{lines}")).unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_kagami"));
+    command.args(["dev", "--port", &port.to_string(), "--directory", "data", "--witness", "file"]);
+    let mut process =
+        command.current_dir(&directory).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    // This returns when the program ends, or when it serves although it should not.
+    BufReader::new(process.stdout.take().unwrap()).read_line(&mut String::new()).unwrap();
+    process.kill().unwrap();
+    let errors = String::from_utf8(process.wait_with_output().unwrap().stderr).unwrap();
+    assert!(errors.contains("witness.store.ssl.truststore.location"), "{errors}");
+}

@@ -100,3 +100,21 @@ async fn a_fresh_checkout_cannot_replace_the_secrets_of_a_release() -> Result<()
     assert_eq!(render_secrets(&station).await?, rotated);
     Ok(())
 }
+
+#[tokio::test]
+async fn only_the_brokers_get_the_witness_and_no_output_shows_its_secret() -> Result<()> {
+    let station = rendered().await?;
+    station.append(
+        "berlin.toml",
+        "[witness]\nurl = 's3://w'\nendpoint = 'http://127.0.0.1:1'\ncredentials = 'w'",
+    )?;
+    station.append("w", "witness.store.access.key.id=kagami")?;
+    station.expect(RENDER, 2, "`credentials` in [witness]").await?;
+    station.append("w", "witness.store.secret.access.key=canary")?;
+    let said = station.run(RENDER).await?;
+    assert!(said.contains("witness.store.url=s3://w") && !said.contains("canary"), "{said}");
+    let broker = station.read("berlin/broker-2/broker.properties")?;
+    assert!(broker.contains("witness.store.secret.access.key=canary") && !broker.contains("remote.log"));
+    assert!(!station.read("berlin/controller-101/controller.properties")?.contains("witness"));
+    Ok(())
+}

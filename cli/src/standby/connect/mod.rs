@@ -88,7 +88,12 @@ impl Task {
 }
 
 pub async fn run(arguments: ConnectArguments) -> Result<(), Failure> {
-    let standby = Standby::read(&arguments.file)?;
+    let mut standby = Standby::read(&arguments.file)?;
+    if arguments.trial && standby.drop_witness() {
+        eprintln!(
+            "note: a trial must not take over production, so it copies asynchronously and has no witness"
+        );
+    }
     if standby.mirrors.is_empty() {
         return Err(Failure::usage(format!(
             "{} names no mirror. Add a table such as [mirrors.dr]",
