@@ -29,6 +29,7 @@ use super::BrokerContext;
 use super::current_leader::{CurrentLeaders, leads_elsewhere};
 use super::error::ApiError;
 use super::moving::refusals::amend_produce;
+use super::moving::standing_back::StandingBack;
 use super::produce_limits::ProduceLimits;
 use super::topic_bytes::{TopicBytes, Traffic};
 use super::transaction::writes::{Verified, verify};
@@ -74,6 +75,7 @@ pub async fn handle(call: &Call, broker: &BrokerContext, frame: Frame) -> Answer
         replicas,
         call,
         image: &image,
+        standing_back: &broker.moving.standing_back,
         verified: verified.unwrap_or_default(),
         leaders: CurrentLeaders::default(),
         waiting: Vec::new(),
@@ -222,6 +224,7 @@ struct Produce<'a> {
     replicas: &'a Arc<ReplicaManager>,
     call: &'a Call,
     image: &'a MetadataImage,
+    standing_back: &'a StandingBack,
     verified: Verified,
     leaders: CurrentLeaders,
     waiting: Vec<Pending>,
@@ -251,7 +254,12 @@ impl Produce<'_> {
         refused: Option<ErrorCode>,
         body: &mut BytesMut,
     ) -> TopicProduceResponse {
-        let known = writable_topic(self.call, self.image, topic);
+        let known = match writable_topic(self.call, self.image, topic) {
+            Ok(id) if self.standing_back.refuses_writes(self.image, id) => {
+                Err(ErrorCode::NotLeaderOrFollower)
+            }
+            known => known,
+        };
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in &topic.partitions {
             let answered = match (refused, known) {

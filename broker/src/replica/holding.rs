@@ -8,7 +8,7 @@ use prometheus_client::metrics::histogram::Histogram;
 use protocol::mirror::synchronous::Confirmation;
 use tracing::debug;
 
-use super::error::{AppendFailure, PartitionError};
+use super::error::{AppendFailure, PartitionError, WaitFailure};
 use super::manager::ReplicaManager;
 use super::partition::{Inner, Partition};
 use super::state::{CopyReport, Hold, ReplicaEvent, ReplicaState};
@@ -61,6 +61,14 @@ impl ReplicaManager {
     /// The partitions of the hold that this broker leads, and for which the copy has confirmed nothing to this leader.
     pub fn unconfirmed_partitions(&self, hold: &SyncHold) -> Vec<TopicIdPartition> {
         self.partitions_under(hold, ReplicaState::unconfirmed_hold)
+    }
+
+    /// The producers that wait for the copy look for their leader again. Their records stay in the logs.
+    pub fn fail_waiting_produces(&self, hold: &SyncHold) {
+        let held = self.partitions_under(hold, ReplicaState::hold);
+        for partition in held.into_iter().filter_map(|id| self.partition(id)) {
+            partition.lock().waiters.fail_all(WaitFailure::NotLeader);
+        }
     }
 
     fn partitions_under(

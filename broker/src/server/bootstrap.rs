@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, error, info};
 
 use crate::api::BrokerContext;
-use crate::api::moving::ListenerPair;
+use crate::api::moving::{ListenerPair, standing_back};
 use crate::metadata::lifecycle::is_unfenced;
 use crate::mirror::report::report;
 
@@ -102,7 +102,8 @@ impl BootstrapDoor {
         let (mut images, mut told) = (self.dispatcher.0.metadata.watch(), None);
         let mut unfenced_at: Option<Instant> = None;
         loop {
-            let image = images.borrow_and_update().clone();
+            images.mark_unchanged();
+            let image = standing_back::review(&self.dispatcher.0);
             let epoch = self.current_epoch(&image);
             unfenced_at = unfenced_at.or_else(|| epoch.map(|_| Instant::now()));
             let left =
@@ -123,9 +124,10 @@ impl BootstrapDoor {
                 }
             }
             drop(image);
-            let changed = match state {
-                ListenerState::Waiting => timeout(left, images.changed()).await.unwrap_or(Ok(())),
-                _ => images.changed().await,
+            let changed = tokio::select! {
+                changed = images.changed() => changed,
+                () = self.pair.standing_changed.notified() => Ok(()),
+                () = sleep(left), if state == ListenerState::Waiting => Ok(()),
             };
             if changed.is_err() {
                 return;

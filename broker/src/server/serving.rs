@@ -14,7 +14,8 @@ use common::service::Logins;
 use super::bootstrap::BootstrapDoor;
 use super::opening::Bound;
 use super::{StartError, in_sync};
-use crate::api::mirror::{controller_questions, drill};
+use crate::api::mirror::{controller_questions, drill, lifting};
+use crate::api::moving::standing_back;
 use crate::api::{BrokerContext, old_metadata};
 use crate::metadata::lifecycle::is_unfenced;
 use crate::metadata::master_keys::MasterKeyCheck;
@@ -64,6 +65,7 @@ pub(super) fn serve_listeners(
                 images.wait_for(|image| is_unfenced(image, me, channel.broker_epoch())).await.is_ok()
             };
             if shutdown.run_until_cancelled(wait).await == Some(true) {
+                standing_back::review(&dispatcher.0);
                 network::serve(listener, entrance, dispatcher, limits, shutdown).await;
             }
         });
@@ -71,6 +73,12 @@ pub(super) fn serve_listeners(
     let (watching, shutdown) = (old_metadata::keep_watching(context.clone()), group.shutdown_token());
     group.spawn("left-behind", async move {
         shutdown.run_until_cancelled(watching).await;
+    });
+    let (broker, shutdown) = (context.clone(), group.shutdown_token());
+    group.spawn("standby-watch", async move {
+        let watching =
+            futures::future::join(standing_back::keep_reviewing(&broker), lifting::keep_contending(&broker));
+        shutdown.run_until_cancelled(Box::pin(watching)).await;
     });
     let (following, shutdown) = (drill::keep_following(context.clone()), group.shutdown_token());
     group.spawn("drills", async move {

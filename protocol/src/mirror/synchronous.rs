@@ -79,6 +79,8 @@ coded! {
         Unreachable = 2,
         /// The store answers, but lacks the anchor. It is another store, or it was emptied.
         NoAnchor = 3,
+        /// For this broker, the store ignores `If-None-Match`.
+        CreatesTwice = 4,
     }
 
     /// What a hold does about the topics that fit the mirror's patterns.

@@ -21,12 +21,14 @@ pub async fn handle(
     request: OffsetCommitRequest,
 ) -> OffsetCommitResponse {
     let by_id = call.version() >= FIRST_VERSION_WITH_TOPIC_IDS;
-    commit_known(call, request, by_id, |request| broker.groups.commit(request, call.version(), None)).await
+    commit_known(call, broker, request, by_id, |request| broker.groups.commit(request, call.version(), None))
+        .await
 }
 
 /// Hands the partitions that exist and that the client may read to `commit`, and refuses the other partitions.
 pub async fn commit_known<F: Future<Output = Result<OffsetCommitResponse, ErrorCode>>>(
     call: &Call,
+    broker: &BrokerContext,
     mut request: OffsetCommitRequest,
     by_id: bool,
     commit: impl FnOnce(Arc<OffsetCommitRequest>) -> F,
@@ -34,6 +36,9 @@ pub async fn commit_known<F: Future<Output = Result<OffsetCommitResponse, ErrorC
     let mut unknown = Vec::new();
     request.topics.retain_mut(|topic| {
         let (count, why) = match find(call, topic, by_id) {
+            Ok(_) if broker.moving.standing_back.refuses_writes(&call.image, TopicId(topic.topic_id)) => {
+                (0, ErrorCode::NotCoordinator)
+            }
             Ok(count) => (count, ErrorCode::UnknownTopicOrPartition),
             Err(why) => (0, why),
         };

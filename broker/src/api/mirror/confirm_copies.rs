@@ -19,6 +19,10 @@ pub async fn handle(
     broker: &BrokerContext,
     request: ConfirmCopiesRequest,
 ) -> ConfirmCopiesResponse {
+    if let Some(question) = &request.question {
+        // Boxed: each confirmation would allocate the size of a call to the store.
+        return Box::pin(super::standby_question::answer(call, broker, &request, question)).await;
+    }
     let copy_cluster_id: Arc<str> = request.copy_cluster_id.as_str().into();
     let mirror: Arc<str> = request.mirror_name.as_str().into();
     let confirm = |copied: &CopiedPartition| -> Result<Confirmed, ErrorCode> {

@@ -6,6 +6,7 @@ pub(super) mod consumers;
 mod pair;
 mod probes;
 pub(super) mod refusals;
+pub mod standing_back;
 
 use std::sync::Arc;
 
@@ -16,20 +17,25 @@ use common::metadata::fences::FenceStage;
 use common::service::Call;
 use common::service::api_versions::STATUS_SOFTWARE;
 use kagami_mirror::role::{findings, listener, lookup};
+use kagami_mirror::witness::holds::may_be_taken_over;
 use protocol::ApiKey;
 use protocol::api::CLIENT_SOFTWARE_NAME;
 use protocol::mirror::roles::{AlterSiteRoleRequest, DescribedSite, ListenerState, RoleAction, RoleAnswer};
 
 use self::changing::is_changing_sides;
 pub use self::pair::ListenerPair;
+use self::standing_back::StandingBack;
 
 /// Clients send these requests to any address that they know. An idempotent producer may ask for its id there.
 const BOOTSTRAP_APIS: [ApiKey; 4] =
     [ApiKey::Metadata, ApiKey::FindCoordinator, ApiKey::DescribeCluster, ApiKey::InitProducerId];
 
-/// Empty: the broker has no bootstrap listener.
 #[derive(Default)]
-pub struct Moving(Vec<Arc<ListenerPair>>);
+pub struct Moving {
+    /// Empty: the broker has no bootstrap listener.
+    pairs: Vec<Arc<ListenerPair>>,
+    pub standing_back: StandingBack,
+}
 
 /// What a client may no longer use here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,11 +43,15 @@ pub enum Departure {
     Everything,
     /// `switchover --move-clients`. There may be no such topic.
     MovedTopics,
+    /// The broker stands back, so the topics that its standby may have taken over count as moved too.
+    HeldTopics,
 }
 
 impl Departure {
     pub fn takes(self, image: &MetadataImage, topic: TopicId) -> bool {
-        self == Departure::Everything || image.fence_stage(topic) == Some(FenceStage::Moved)
+        self == Departure::Everything
+            || image.fence_stage(topic) == Some(FenceStage::Moved)
+            || (self == Departure::HeldTopics && may_be_taken_over(image, topic))
     }
 }
 
@@ -49,11 +59,12 @@ impl Moving {
     pub fn new(config: &BrokerConfig, cluster_id: &str) -> Moving {
         let both =
             config.bootstrap_listeners.iter().zip(listener::facts(&config.bootstrap_listeners, cluster_id));
-        Moving(both.map(|(config, facts)| Arc::new(ListenerPair::new(config.clone(), facts))).collect())
+        let pairs = both.map(|(config, facts)| Arc::new(ListenerPair::new(config.clone(), facts))).collect();
+        Moving { pairs, standing_back: StandingBack::default() }
     }
 
     pub fn described(&self, image: &MetadataImage) -> DescribedSite {
-        let listeners = self.0.iter().map(|pair| pair.described(image)).collect();
+        let listeners = self.pairs.iter().map(|pair| pair.described(image)).collect();
         DescribedSite {
             roles: findings::described(image),
             listeners,
@@ -69,23 +80,23 @@ impl Moving {
         asked: &AlterSiteRoleRequest,
         answer: &mut RoleAnswer,
     ) {
-        let facts = Vec::from_iter(self.0.iter().map(|pair| pair.facts()));
+        let facts = Vec::from_iter(self.pairs.iter().map(|pair| pair.facts()));
         answer.listener = listener::for_peer(image, &facts, &lookup::of_request(image, asked).role);
-        let own = self.0.iter().filter(|pair| *pair.config.mirror == *answer.mirror_name);
+        let own = self.pairs.iter().filter(|pair| *pair.config.mirror == *answer.mirror_name);
         own.filter(|_| asked.action == RoleAction::Confirm).for_each(|pair| pair.note_copy());
     }
 
     pub fn pairs(&self) -> &[Arc<ListenerPair>] {
-        &self.0
+        &self.pairs
     }
 
     pub fn with_bootstrap_listener(&self, name: &str) -> Option<&Arc<ListenerPair>> {
-        self.0.iter().find(|pair| pair.config.name == name)
+        self.pairs.iter().find(|pair| pair.config.name == name)
     }
 
     /// Of the ordinary listener that the client is connected to.
     fn pair_of(&self, call: &Call) -> Option<&Arc<ListenerPair>> {
-        self.0.iter().find(|pair| *pair.config.hands_out == *call.session.caller.listener)
+        self.pairs.iter().find(|pair| *pair.config.hands_out == *call.session.caller.listener)
     }
 
     /// Whether a bootstrap listener hands out the listener that the client is connected to.
@@ -108,8 +119,10 @@ impl Moving {
     /// `None`: the client is served as usual.
     pub(super) fn departure(&self, call: &Call, image: &MetadataImage) -> Option<Departure> {
         let departure =
-            if self.pair_of(call).is_some_and(|pair| pair.by_role(image) == ListenerState::SendsAway) {
+            if self.pair_of(call).is_some_and(|pair| pair.wanted_state(image) == ListenerState::SendsAway) {
                 Departure::Everything
+            } else if self.standing_back.is_refusing() {
+                Departure::HeldTopics
             } else if image.fences.is_empty() {
                 return None;
             } else {

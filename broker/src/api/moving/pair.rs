@@ -1,5 +1,6 @@
 //! A bootstrap listener, and the ordinary listener that it hands out. `kagami_mirror::role::listener` decides.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
@@ -12,6 +13,7 @@ use kagami_mirror::evidence::Observation;
 use kagami_mirror::role::{keeps_roles, listener};
 use parking_lot::{Mutex, RwLock};
 use protocol::mirror::roles::{DescribedListener, ListenerFacts, ListenerState};
+use tokio::sync::Notify;
 
 use super::probes::Probes;
 
@@ -25,6 +27,9 @@ pub struct ListenerPair {
     sessions: Mutex<Vec<Weak<Session>>>,
     began: Instant,
     probes: Mutex<Probes>,
+    stands_back: AtomicBool,
+    /// The broker has begun or ceased to stand back.
+    pub standing_changed: Notify,
 }
 
 struct Known {
@@ -45,6 +50,8 @@ impl ListenerPair {
             sessions: Mutex::default(),
             began: Instant::now(),
             probes: Mutex::default(),
+            stands_back: AtomicBool::new(false),
+            standing_changed: Notify::new(),
         }
     }
 
@@ -60,7 +67,18 @@ impl ListenerPair {
         }
     }
 
-    pub(super) fn by_role(&self, image: &MetadataImage) -> ListenerState {
+    pub(super) fn set_stands_back(&self, stands_back: bool) {
+        if self.stands_back.swap(stands_back, Ordering::Relaxed) != stands_back {
+            self.standing_changed.notify_one();
+        }
+    }
+
+    /// The state without the wait after a start.
+    pub(super) fn wanted_state(&self, image: &MetadataImage) -> ListenerState {
+        if self.stands_back.load(Ordering::Relaxed) { ListenerState::SendsAway } else { self.by_role(image) }
+    }
+
+    fn by_role(&self, image: &MetadataImage) -> ListenerState {
         let judged = self.known.read().by_role;
         if let Some((_, state)) = judged.filter(|(offset, _)| *offset == image.offset) {
             return state;
@@ -81,12 +99,12 @@ impl ListenerPair {
         epoch: Option<BrokerEpoch>,
         is_time_over: bool,
     ) -> ListenerState {
-        let by_role = self.by_role(image);
+        let wanted = self.wanted_state(image);
         let mut known = self.known.write();
         let state = match epoch {
             Some(epoch) => {
                 known.facts.has_waited = is_time_over || listener::is_wait_over(image, &known.facts, epoch);
-                listener::after_wait(by_role, known.facts.has_waited)
+                listener::after_wait(wanted, known.facts.has_waited)
             }
             None => ListenerState::Closed,
         };

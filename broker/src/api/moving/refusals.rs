@@ -14,7 +14,7 @@ use protocol::outcome::refuse;
 use protocol::{ErrorCode, Request, Response};
 use uuid::Uuid;
 
-use super::Departure;
+use super::{Departure, standing_back};
 use crate::api::current_leader::leads_elsewhere;
 use crate::api::{BrokerContext, handler};
 use crate::replica::error::{PartitionError, ReadFailure};
@@ -34,9 +34,9 @@ pub async fn answer(
 ) -> Option<Response> {
     let code = match departure {
         Departure::Everything => refusal(&request),
-        Departure::MovedTopics if names_moved_topic(call, &request) => refusal(&request),
-        Departure::MovedTopics => match member_of(&request) {
-            Some(group) if reads_moved_topic(call, broker, group).await => refusal(&request),
+        _ if names_moved_topic(call, &request, departure) => refusal(&request),
+        Departure::MovedTopics | Departure::HeldTopics => match member_of(&request) {
+            Some(group) if reads_moved_topic(call, broker, group, departure).await => refusal(&request),
             _ => None,
         },
     };
@@ -97,12 +97,12 @@ fn topic_id(image: &MetadataImage, name: Option<&TopicName>, id: Uuid) -> TopicI
     name.and_then(|name| image.topic(name.as_str())).map_or(TopicId(id), |topic| topic.id)
 }
 
-fn names_moved_topic(call: &Call, request: &Request) -> bool {
+fn names_moved_topic(call: &Call, request: &Request, departure: Departure) -> bool {
     let image = &*call.image;
     let has_moved = |name: Option<&TopicName>, id: Uuid| {
-        image.topic_by_id(topic_id(image, name, id)).is_some_and(|topic| {
-            Departure::MovedTopics.takes(image, topic.id) && call.sees(Resource::Topic(&topic.name))
-        })
+        image
+            .topic_by_id(topic_id(image, name, id))
+            .is_some_and(|topic| departure.takes(image, topic.id) && call.sees(Resource::Topic(&topic.name)))
     };
     match request {
         // A consumer with a pattern names no topic.
@@ -114,6 +114,9 @@ fn names_moved_topic(call: &Call, request: &Request) -> bool {
             request.topics.iter().any(|topic| has_moved(Some(&topic.name), topic.topic_id))
         }
         Request::ShareFetch(request) => request.topics.iter().any(|topic| has_moved(None, topic.topic_id)),
+        Request::ShareAcknowledge(request) if departure == Departure::HeldTopics => {
+            request.topics.iter().any(|topic| has_moved(None, topic.topic_id))
+        }
         Request::TxnOffsetCommit(request) => {
             request.topics.iter().any(|topic| has_moved(Some(&topic.name), Uuid::nil()))
         }
@@ -134,9 +137,19 @@ fn member_of(request: &Request) -> Option<&GroupId> {
     }
 }
 
-async fn reads_moved_topic(call: &Call, broker: &BrokerContext, group: &GroupId) -> bool {
+async fn reads_moved_topic(
+    call: &Call,
+    broker: &BrokerContext,
+    group: &GroupId,
+    departure: Departure,
+) -> bool {
     let image = &*call.image;
-    let moved = image.fences.keys().filter(|id| Departure::MovedTopics.takes(image, **id));
+    let holds = image.synchronous.holds.values().filter(|_| departure == Departure::HeldTopics);
+    let moved = image
+        .fences
+        .keys()
+        .chain(holds.flat_map(|hold| hold.topics.keys()))
+        .filter(|id| departure.takes(image, **id));
     let names: Vec<Arc<str>> = moved.filter_map(|id| Some(image.topic_by_id(*id)?.name.clone())).collect();
     !names.is_empty() && broker.groups.reads_any(group, names).await == Ok(true)
 }
@@ -181,6 +194,9 @@ pub fn amend_produce(call: &Call, broker: &BrokerContext, response: &mut Produce
             } else if is_read_only && broker.moving.asks_to_retry(call, &image, id) {
                 partition.error_code = ErrorCode::NotEnoughReplicas.code();
                 partition.error_message = Some("a change of sides is under way".into());
+            }
+            if broker.moving.standing_back.refuses_writes(&image, id) {
+                partition.error_message = Some(standing_back::REFUSAL.into());
             }
         }
     }

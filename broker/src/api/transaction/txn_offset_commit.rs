@@ -43,7 +43,8 @@ pub async fn handle(
         why => why,
     };
     let commit = |offsets| commit(call, broker, id, producer, offsets).map_err(understood);
-    let answer = commit_known(call, offsets, call.version() >= FIRST_VERSION_WITH_TOPIC_IDS, commit).await;
+    let answer =
+        commit_known(call, broker, offsets, call.version() >= FIRST_VERSION_WITH_TOPIC_IDS, commit).await;
     TxnOffsetCommitResponse { topics: answer.topics, ..Default::default() }
 }
 
