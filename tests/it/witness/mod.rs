@@ -2,3 +2,4 @@
 
 mod fixture;
 mod outage;
+mod store_check;

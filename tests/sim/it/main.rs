@@ -6,3 +6,4 @@ mod many_ranges;
 mod object_store;
 mod remote_reads;
 mod simulation;
+mod witness_store;

@@ -1,0 +1,30 @@
+//! `kagami-broker --check` tries the witness.
+
+use anyhow::{Result, ensure};
+use kagami_tests::s3::{Call, Fault, Habits, Rule, S3};
+use kagami_tests::store_check::StoreCheck;
+
+#[tokio::test]
+async fn the_check_names_what_is_wrong_with_the_witness() -> Result<()> {
+    let s3 = S3::start_with_tls()?;
+    let mut lines = s3.witness_properties();
+    lines.push(("witness.store.timeout.ms".to_owned(), "60000".to_owned()));
+    let check = StoreCheck::new(&lines).await?;
+    check.ends(&[], 0, &["the witness works", "witness.store.secret.access.key=[hidden]"]).await?;
+    ensure!(s3.requests(Call::Put, "checks/") == 2 && s3.requests(Call::Delete, "") == 0);
+
+    s3.ignore_if_none_match(true);
+    check.ends(&[], 2, &["ignores If-None-Match"]).await?;
+    s3.ignore_if_none_match(false);
+
+    for (call, permission) in [(Call::Put, "s3:PutObject"), (Call::Get, "s3:GetObject")] {
+        s3.inject(Rule::of(Fault::Deny).call(call));
+        check.ends(&[], 2, &[permission, "Grant it for witness.store.url"]).await?;
+        s3.heal();
+    }
+    s3.set_habits(Habits { hides_missing_keys: true, ..Habits::default() });
+    check.ends(&[], 2, &["s3:ListBucket"]).await?;
+
+    s3.inject(Rule::of(Fault::Fail(503, "SlowDown")));
+    check.ends(&[], 1, &["is unavailable", "witness.store.endpoint"]).await.map(drop)
+}
