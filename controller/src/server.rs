@@ -200,6 +200,7 @@ impl ControllerServer {
             },
             peers: Peers::new(meta.cluster_id, config.node_id.0, transport.clone()),
             transport: transport.clone(),
+            claiming_failovers: Default::default(),
             pulses: PulseWatch::new(settings.session_timeout_ms),
             founding,
             settings,

@@ -45,6 +45,7 @@ pub struct Action {
     minutes: u16,
     fence_source: bool,
     accept_fewer_replicas: bool,
+    accept_two_writers: bool,
 }
 
 pub async fn act(
@@ -96,7 +97,11 @@ async fn begin_failover(view: &Arc<View>, watched: &Watched, action: &Action) ->
         )));
     }
     let key = (action.cluster.clone(), action.mirror.clone());
-    let choices = Choices { fence_source: action.fence_source, fewer_replicas: action.accept_fewer_replicas };
+    let choices = Choices {
+        fence_source: action.fence_source,
+        fewer_replicas: action.accept_fewer_replicas,
+        two_writers: action.accept_two_writers,
+    };
     let joins = |run: &Run| run.end.is_none() && run.choices == choices;
     let mut failovers = view.failovers.lock().await;
     if !failovers.get(&key).is_some_and(|run| joins(&run.borrow())) {

@@ -146,6 +146,7 @@ async fn preview(watched: &Watched, wish: &Wish, token: Option<&str>) -> Page {
     };
     let outlook = asked.await.map_err(|why| why.to_string()).map(|(preview, is_from_controllers)| Outlook {
         is_from_controllers,
+        needs_witness: preview.claim.needs_witness,
         source: preview.source_lines(&source),
         headline: preview.headline(&source, &wish.cluster),
         rows: [preview.rows(&source), preview.client_rows(&source)].concat(),

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
+use common::metadata::witness::Held;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use protocol::mirror::DescribeMirrorsRequest;
@@ -52,6 +53,10 @@ pub struct UnsyncArguments {
     /// Go on although the copy has been failed over. Both clusters then accept writes.
     #[arg(long)]
     despite_failover: bool,
+    /// Go on although the witness does not answer. First set mirror.automatic.failover=off at the standby, or stop all
+    /// its nodes, and check that it has not failed over.
+    #[arg(long)]
+    standby_is_disarmed: bool,
     #[arg(long, help = dry_run::HELP)]
     dry_run: bool,
 }
@@ -65,6 +70,7 @@ pub async fn run(arguments: UnsyncArguments) -> Result<(), Failure> {
         force,
         delete,
         despite_failover,
+        standby_is_disarmed,
         dry_run,
     } = arguments;
     output::fields(json!({ "lifted": false, "deleted": false }));
@@ -85,6 +91,7 @@ pub async fn run(arguments: UnsyncArguments) -> Result<(), Failure> {
         command: Command::new("unsync").note(),
         // The first request only reads the hold.
         despite_failover: 1,
+        standby_is_disarmed,
     };
     let hold = send(&mut session, request.clone()).await?;
     output::fields(json!({
@@ -103,7 +110,11 @@ pub async fn run(arguments: UnsyncArguments) -> Result<(), Failure> {
     }
     if dry_run || !force {
         let chosen = unsync(&hold, &flags, copy_cluster_id.is_some());
-        let more = [(delete, " --delete"), (despite_failover, " --despite-failover")];
+        let more = [
+            (delete, " --delete"),
+            (despite_failover, " --despite-failover"),
+            (standby_is_disarmed, " --standby-is-disarmed"),
+        ];
         let more =
             String::from_iter(more.into_iter().filter_map(|(is_given, flag)| is_given.then_some(flag)));
         let command = output::next(format!("kagami {chosen} --force{more}"));
@@ -171,7 +182,7 @@ fn page(hold: &DescribedHold, here: &str, delete: bool) -> String {
         true => "a copy that returns after all makes the topics synchronous again",
         false => "when the copy has caught up, the topics wait for it again",
     };
-    let rows = [
+    let mut rows = vec![
         ("producers", format!("go on at once. {here} acknowledges what the copy does not have")),
         ("check first", "if the copy has taken over, BOTH clusters then take writes".to_owned()),
         (
@@ -181,8 +192,22 @@ fn page(hold: &DescribedHold, here: &str, delete: bool) -> String {
         ),
         ("later", later.to_owned()),
     ];
+    rows.extend(witness_text(hold).map(|text| ("witness", text.to_owned())));
     let (copy, mode) = (copy_name(hold), hold.mode.name());
     format!("This command ends the wait of {} for {copy} ({mode}).\n{}", held_topics(hold), lines(&rows))
+}
+
+fn witness_text(hold: &DescribedHold) -> Option<&'static str> {
+    let held = hold.witness.as_ref().map(Held::of_wire).filter(|held| held.agreement.is_on())?;
+    Some(match () {
+        () if hold.is_lift_granted => "has already let this cluster continue alone",
+        () if held.is_restored => {
+            "a restored cluster cannot claim it, so the command needs --standby-is-disarmed"
+        }
+        () => {
+            "--force claims it first, and a dry run does not. After a win the copy cannot fail over by itself"
+        }
+    })
 }
 
 async fn holds(session: &mut Session) -> Result<Vec<DescribedHold>, Failure> {

@@ -632,6 +632,7 @@ fn operation() -> super::operations::MirrorOperation {
             up_to: loss.clone(),
             carry_deletions_and_acls: true,
             fewer_replicas: true,
+            two_writers: true,
         },
         options: OperationOptions {
             force: 2,
@@ -673,6 +674,7 @@ fn operation() -> super::operations::MirrorOperation {
             sync: Some(protocol::mirror::synchronous::FailoverClaim {
                 nothing_lost: true,
                 sync_topics: vec!["t".into()],
+                needs_witness: true,
                 transactions: Some(settled_transactions()),
                 covers_patterns: true,
             }),
@@ -806,6 +808,7 @@ fn failover_report() -> protocol::mirror::failover_report::FailoverReport {
         claim: Some(FailoverClaim {
             nothing_lost: true,
             sync_topics: vec!["s".into()],
+            needs_witness: true,
             transactions: Some(settled_transactions()),
             covers_patterns: true,
         }),

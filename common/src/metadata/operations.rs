@@ -82,7 +82,7 @@ fields!(MirrorOperation {
     has_stopped_patterns
 });
 fields!(OperationTopic { name, topic_id });
-fields!(OperationConsent { delete_local_records, recopy, delete_older_records, no_salvage, up_to, @4 carry_deletions_and_acls, @4 fewer_replicas });
+fields!(OperationConsent { delete_local_records, recopy, delete_older_records, no_salvage, up_to, @4 carry_deletions_and_acls, @4 fewer_replicas, @5 two_writers });
 fields!(OperationOptions {
     force,
     fail_fast,
@@ -113,7 +113,7 @@ fields!(TopicCounts {
 fields!(PreviewReason { reason, may_pass });
 fields!(Inheritance { configs, warnings });
 fields!(MirrorConfig { name, value });
-fields!(FailoverClaim { nothing_lost, sync_topics, transactions, @4 covers_patterns });
+fields!(FailoverClaim { nothing_lost, sync_topics, transactions, @4 covers_patterns, @5 needs_witness });
 fields!(Coverage { patterns, late, refused });
 fields!(TopicFilter { include, exclude });
 fields!(KafkaPreview { topics, changes, notes, pause_ms, @4 carried });

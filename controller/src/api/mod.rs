@@ -27,6 +27,7 @@ pub mod rivals;
 pub mod safe_stop;
 pub mod service;
 pub mod subscribe;
+pub mod witness_claims;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -74,6 +75,7 @@ pub struct ApiContext {
     pub quorum_probe: quorum_probe::LastSurvey,
     pub reports: MirrorReports,
     pub questions: Questions,
+    pub claiming_failovers: witness_claims::ClaimingFailovers,
     pub pulses: PulseWatch,
     pub founding: founding::FoundingWatch,
     pub transport: Transport,

@@ -38,6 +38,12 @@ pub async fn propose_mirror(
     let orphans = orphans(&request)?.filter(|_| context.config.delete_topic_enable);
     let contention = request.witness.as_ref().map(witness_proposal).transpose()?;
     let proposals = proposals(request)?;
+    if proposals
+        .iter()
+        .any(|one| matches!(one, Proposal::SyncReport { report: SyncReport::Spent { .. }, .. }))
+    {
+        context.claiming_failovers.await_decided().await;
+    }
     if contention.is_some() && !proposals.is_empty() {
         return Err(Status::invalid_argument("a step of the witness comes alone"));
     }

@@ -5,6 +5,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use common::ids::{BrokerId, MetadataOffset};
 use common::words::duration;
+use kagami_mirror::witness::claims::Side;
+use kagami_mirror::witness::manual::{ClaimOrder, winner_in};
 use parking_lot::Mutex;
 use protocol::proto::controller::ForwardRequest;
 use protocol::proto::controller::forward_request::ToBroker;
@@ -45,32 +47,37 @@ impl Drop for Withdrawal<'_> {
     }
 }
 
+fn question_of(call: ForwardRequest, offset: MetadataOffset) -> Question {
+    Question { call: Some(call), metadata_offset: offset.0, ..Default::default() }
+}
+
 impl Questions {
     /// `None`: no answer has come in time.
     pub async fn ask(&self, broker: BrokerId, call: ForwardRequest, offset: MetadataOffset) -> Option<Bytes> {
-        Some(self.await_answer(broker, call, offset, ANSWER_PATIENCE).await?.body)
+        Some(self.await_answer(broker, question_of(call, offset), ANSWER_PATIENCE).await?.body)
     }
 
     /// For a call that has `to_broker`. The error says why there is no response.
     pub async fn pass_on(&self, call: ForwardRequest, offset: MetadataOffset) -> Result<Bytes, String> {
         let ToBroker { id, patience_ms } = call.to_broker.unwrap_or_default();
         let patience = Duration::from_millis(patience_ms);
-        let answer = self.await_answer(BrokerId(id), call, offset, patience).await;
+        let answer = self.await_answer(BrokerId(id), question_of(call, offset), patience).await;
         let answer =
             answer.ok_or_else(|| format!("broker {id} has not answered within {}", duration(patience)))?;
         answer.trouble.map_or(Ok(answer.body), |why| Err(format!("broker {id} cannot answer: {why}")))
     }
 
-    async fn await_answer(
-        &self,
-        broker: BrokerId,
-        call: ForwardRequest,
-        offset: MetadataOffset,
-        patience: Duration,
-    ) -> Option<Answer> {
+    /// Gives the winner. The broker treats the claim as a request, so a slow witness holds up no other question.
+    pub async fn claim(&self, broker: BrokerId, order: ClaimOrder, patience: Duration) -> Option<Side> {
+        let to_broker = Some(ToBroker { id: broker.0, patience_ms: patience.as_millis() as u64 });
+        let call = Some(ForwardRequest { to_broker, ..Default::default() });
+        let question = Question { call, claim: Some(order.to_wire()), ..Default::default() };
+        winner_in(&self.await_answer(broker, question, patience).await?.body)
+    }
+
+    async fn await_answer(&self, broker: BrokerId, question: Question, patience: Duration) -> Option<Answer> {
         // Random, because a broker may bring the answer to a question of the last active controller.
-        let question =
-            Question { id: Uuid::new_v4().as_u64_pair().1, call: Some(call), metadata_offset: offset.0 };
+        let question = Question { id: Uuid::new_v4().as_u64_pair().1, ..question };
         let (asker, answer) = oneshot::channel();
         let _withdrawal = Withdrawal { questions: self, id: question.id };
         self.open.lock().push(Open { broker, question, asker, is_taken: false });
@@ -151,7 +158,7 @@ mod tests {
     #[tokio::test]
     async fn a_question_without_an_answer_does_not_stay_in_memory() {
         let questions = Questions::default();
-        let answer = questions.await_answer(BrokerId(1), request(), MetadataOffset(0), Duration::ZERO).await;
+        let answer = questions.await_answer(BrokerId(1), Question::default(), Duration::ZERO).await;
         assert!(answer.is_none() && questions.open.lock().is_empty());
     }
 

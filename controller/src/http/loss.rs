@@ -39,6 +39,11 @@ pub struct Consent {
     #[serde(default, deserialize_with = "or_default")]
     #[schema(nullable)]
     fewer_replicas: bool,
+    /// `failover` with `mirror.automatic.failover=on`: go on even if the witness does not grant the failover. The source
+    /// may then continue alone, so both clusters can accept writes, and `nothing_lost` is false.
+    #[serde(default, deserialize_with = "or_default")]
+    #[schema(nullable)]
+    two_writers: bool,
     /// The `loss` of a dry run. The flags then allow no more than that.
     #[serde(default, deserialize_with = "not_null")]
     #[schema(nullable = false)]
@@ -93,6 +98,7 @@ impl From<Consent> for wire::OperationConsent {
             no_salvage,
             carry_deletions_and_acls,
             fewer_replicas,
+            two_writers,
             up_to,
         } = consent;
         let up_to = up_to.map(|losses| losses.into_iter().map(Into::into).collect());
@@ -104,6 +110,7 @@ impl From<Consent> for wire::OperationConsent {
             up_to,
             carry_deletions_and_acls,
             fewer_replicas,
+            two_writers,
         }
     }
 }

@@ -81,8 +81,14 @@ pub struct Unsync {
     #[serde(default, deserialize_with = "or_default")]
     #[schema(nullable)]
     despite_failover: bool,
+    /// Go on although the witness does not answer. First set `mirror.automatic.failover=off` at the standby, or stop all
+    /// its nodes, and check that it has not failed over.
+    #[serde(default, deserialize_with = "or_default")]
+    #[schema(nullable)]
+    standby_is_disarmed: bool,
     /// Needed only if several clusters have a synchronous mirror of this name.
     copy_cluster_id: Option<String>,
+    /// A dry run does not ask the witness, so the real request can still be refused.
     #[serde(default)]
     dry_run: bool,
 }
@@ -118,6 +124,7 @@ pub(super) async fn unsync(
         mirror_name: name.into(),
         validate_only: true,
         despite_failover: asked.despite_failover.into(),
+        standby_is_disarmed: asked.standby_is_disarmed,
         ..Default::default()
     };
     // Only the preview still lists the topics of a hold that is deleted.

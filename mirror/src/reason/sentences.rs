@@ -144,7 +144,10 @@ pub fn with_cluster_flags(refusal: &str, flags: &str) -> String {
 }
 
 pub fn with_http_fields(refusal: &str) -> String {
-    refusal.replace("add --despite-failover", "set `despite_failover` to true")
+    refusal
+        .replace("add --despite-failover", "set `despite_failover` to true")
+        .replace("add --standby-is-disarmed", "set `standby_is_disarmed` to true")
+        .replace("add --accept-two-writers", "set `consent.two_writers` to true")
 }
 
 #[cfg(test)]

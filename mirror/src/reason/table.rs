@@ -355,8 +355,8 @@ reason_codes! {
     StandsBack "stands_back" Fails Cluster "brokers send their clients away, because the standby may have taken over"
         so "They refuse all writes to the synchronous topics, and have closed their bootstrap listeners."
         runbook "witness",
-    WitnessNotWon "witness_not_won" Fails Failover "the witness has not granted this step"
-        so "The other site may accept writes too." runbook "witness",
+    WitnessNotWon "witness_not_won" Fails Failover "the witness has not granted the failover"
+        so "The source may continue alone, so both clusters could accept writes." runbook "witness",
 
     // Of the records.
     LogDamaged "log_damaged" Fails Records "a replica has lost records"

@@ -36,6 +36,7 @@ fn claim(mixed: Option<&[&'static str]>) -> Option<FailoverClaim> {
         sync_topics: vec!["orders".into()],
         transactions,
         covers_patterns: false,
+        needs_witness: false,
     })
 }
 

@@ -11,6 +11,8 @@ use common::metadata::start_points::ChosenStarts;
 use common::metadata::synchronous::SyncMode;
 use protocol::mirror::synchronous::FailoverClaim;
 
+use crate::witness::manual::needs_witness;
+
 /// `None`: the failover moves no synchronous topic. A claim that is true names only the proven topics, so it leaves out
 /// a topic that is still joining.
 pub fn failover_claim(
@@ -50,6 +52,7 @@ pub fn failover_claim(
         sync_topics,
         transactions,
         covers_patterns,
+        needs_witness: needs_witness(image, mirror, &moves),
     })
 }
 

@@ -163,6 +163,8 @@ structure! {
         80 => carry_deletions_and_acls: bool,
         /// `Failover`: where too few replicas are in sync, the topics go on with those that are (ADR 96).
         96 => fewer_replicas: bool,
+        /// `Failover`: it goes on even if the witness does not grant it (ADR 149).
+        149 => two_writers: bool,
     }
 
     pub struct OperationOptions {

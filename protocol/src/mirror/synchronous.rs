@@ -111,6 +111,8 @@ structure! {
     tagged {
         /// 1: lift although the copy has taken over. -1: the client is older than this field.
         89 => despite_failover: i8 = -1,
+        /// Lift although the witness gives no result, because the standby cannot fail over by itself (ADR 149).
+        149 => standby_is_disarmed: bool,
     }
 
     pub struct WantedHold {
@@ -292,5 +294,7 @@ structure! {
     tagged {
         /// `nothing_lost` also holds for the fitting topics that this cluster has never seen.
         0 => covers_patterns: bool,
+        /// The failover has not begun, and `nothing_lost` holds only if it wins at the witness.
+        1 => needs_witness: bool,
     }
 }

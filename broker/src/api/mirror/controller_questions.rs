@@ -1,5 +1,5 @@
-//! Answers what the active controller asks for its clients: the report on the mirrors (ADR 61), and the requests that
-//! the controller passes on (ADR 87).
+//! Answers what the active controller asks for its clients: the report on the mirrors (ADR 61), the requests that the
+//! controller passes on (ADR 87), and the claims of operators at the witness (ADR 149).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,6 +8,7 @@ use bytes::Bytes;
 use common::process::task::spawn_on;
 use common::security::acl::Resource;
 use common::service::{Call, forwarding, gate, repeats};
+use kagami_mirror::witness::manual::{ClaimOrder, answer_of};
 use protocol::messages::DescribeLogDirsRequest;
 use protocol::mirror::DescribeMirrorsResponse;
 use protocol::mirror::cluster_report::{BrokerReport, ClusterReport, DiskReport};
@@ -96,6 +97,11 @@ async fn serve(broker: Arc<BrokerContext>, question: Question, patience: Duratio
 }
 
 async fn respond(broker: &BrokerContext, mut question: Question) -> Result<Bytes, String> {
+    if let Some(claim) = &question.claim {
+        let order = ClaimOrder::of_wire(claim).ok_or("it cannot read the claim")?;
+        let winner = Box::pin(broker.mirroring.witness.claim(&order.agreement, order.side)).await;
+        return Ok(answer_of(winner.ok_or("the claim has no result")?));
+    }
     // Metadata names only the brokers that have the client's listener, and no broker has that of a controller.
     if let Some(envelope) = &mut question.call {
         envelope.listener = broker.config.current().inter_broker_listener_name.clone();

@@ -21,6 +21,7 @@ use kagami_mirror::reason::ReasonCode;
 use kagami_mirror::rebuilt;
 use kagami_mirror::synchronous::settling::obstacle;
 use kagami_mirror::synchronous::status::{described_holds, join_sync};
+use kagami_mirror::witness::manual::may_win;
 use protocol::ErrorCode;
 use protocol::messages::{BrokerId as WireBroker, TopicName};
 use protocol::mirror::describe_mirrors::{DescribedMirror, PartitionDetail, TopicPartitions};
@@ -79,6 +80,13 @@ pub async fn handle(
         let recorded = recorded.into_iter().map(|(key, record)| (key.id(), record)).collect();
         let mut described = describe(mirroring, &image, &name, &request, &recorded);
         described.sync = mirroring.sync_part(&image, &described, request.include_sync_progress, &sees_topic);
+        if let Some(claim) = described.sync.as_mut().and_then(|sync| sync.failover.as_mut())
+            && claim.needs_witness
+        {
+            let now_ms = mirroring.clock.steady_ms();
+            claim.nothing_lost &= may_win(&image, &name, |term| mirroring.witness.view(term), now_ms);
+            claim.covers_patterns &= claim.nothing_lost;
+        }
         if let Some(claim) = described.sync.as_mut().and_then(|sync| sync.failover.as_mut())
             && request.include_settling
             && claim.transactions.is_none()

@@ -17,6 +17,7 @@ const FROM_CONTROLLERS: &str = "No broker answers the console, so this preview c
 /// The preview, in the words of the command.
 pub struct Outlook {
     pub is_from_controllers: bool,
+    pub needs_witness: bool,
     /// How the source stands.
     pub source: Vec<String>,
     pub headline: String,
@@ -72,9 +73,16 @@ pub fn question(
     );
     let fewer = "Only if brokers of this cluster are down: finish the failover, and accept writes, with the replicas \
                  that are left. One more failure can then lose acknowledged records.";
+    let two_writers = format!(
+        "Only if the witness does not grant the failover: {source} may continue alone, so both clusters can accept \
+         writes. First make sure that it stays down, or that no client reaches it."
+    );
     let controls = html! {
         (choice("fence_source", &format!("Fence {source}"), &fence))
         (choice("accept_fewer_replicas", "Accept fewer replicas", fewer))
+        @if outlook.as_ref().is_ok_and(|outlook| outlook.needs_witness) {
+            (choice("accept_two_writers", "Accept two writers", &two_writers))
+        }
         label {
             span { "Type " strong { (wish.mirror) } " to go on" }
             input name="typed" data-expect=(wish.mirror) autocomplete="off" autocapitalize="off" required;

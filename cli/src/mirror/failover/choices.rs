@@ -1,4 +1,4 @@
-//! A failover of a whole mirror with the two flags that the console offers.
+//! A failover of a whole mirror with the flags that the console offers.
 
 use common::metadata::fence_orders::FENCE_ORDERS_LEVEL;
 use tokio::time::Instant;
@@ -15,6 +15,7 @@ use crate::session::Session;
 pub struct Choices {
     pub fence_source: bool,
     pub fewer_replicas: bool,
+    pub two_writers: bool,
 }
 
 impl Choices {
@@ -33,7 +34,8 @@ impl Choices {
         let fence_source = self.fence_source && has_level(session, FENCE_ORDERS_LEVEL).await?;
         let before = Preview::last(session, mirror, &Selection::all(), command).await?;
         let before = before.with_fewer_replicas(self.fewer_replicas).with_fence_source(fence_source);
-        submit(session, mirror, &before, command).await?;
+        let mut before = Preview { two_writers: self.two_writers, ..before };
+        submit(session, mirror, &mut before, command).await?;
         finish(session, mirror, before, command, began, progress).await
     }
 }

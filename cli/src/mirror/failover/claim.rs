@@ -26,6 +26,7 @@ pub struct Claim {
     /// False: not proven.
     pub nothing_lost: bool,
     pub covers_patterns: bool,
+    pub needs_witness: bool,
     pub topics: Vec<String>,
     pub transactions: Option<SettledTransactions>,
     pub(super) facts: SyncFacts,
@@ -43,6 +44,7 @@ impl Claim {
         Claim {
             nothing_lost: claim.nothing_lost,
             covers_patterns: claim.covers_patterns,
+            needs_witness: claim.needs_witness,
             topics,
             transactions: claim.transactions,
             facts,

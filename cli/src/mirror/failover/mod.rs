@@ -62,6 +62,7 @@ pub struct Preview {
     no_settle: bool,
     /// The operator has accepted that.
     fewer_replicas: bool,
+    two_writers: bool,
     fence_source: bool,
     detach: bool,
     /// Why the source could not be fenced. Only a dry run asks for that.
@@ -236,6 +237,7 @@ impl Preview {
             is_all,
             no_settle: false,
             fewer_replicas: false,
+            two_writers: false,
             fence_source: false,
             detach: false,
             fence_warnings: Vec::new(),
@@ -408,11 +410,16 @@ async fn preview_for(
 async fn submit(
     session: &mut Session,
     mirror: &str,
-    before: &Preview,
+    before: &mut Preview,
     command: &Command,
 ) -> Result<(), Failure> {
     fault::point("failover.request", mirror).await;
-    request::remove(session, mirror, before, command).await
+    request::remove(session, mirror, before, command).await?;
+    // With the consent, the acceptance does not show that the failover has won.
+    if before.two_writers && before.claim.needs_witness {
+        before.claim = before.claim.unproven(Moment::Before);
+    }
+    Ok(())
 }
 
 pub(super) async fn begin(
@@ -421,8 +428,8 @@ pub(super) async fn begin(
     selection: &Selection,
     command: &Command,
 ) -> Result<Preview, Failure> {
-    let before = Preview::last(session, mirror, selection, command).await?;
-    submit(session, mirror, &before, command).await?;
+    let mut before = Preview::last(session, mirror, selection, command).await?;
+    submit(session, mirror, &mut before, command).await?;
     Ok(before)
 }
 

@@ -280,7 +280,12 @@ impl Preview {
             return labelled("Clients", [text]);
         }
         let mut texts = Vec::new();
-        if self.look.sync.mode == SyncMode::Strict && !self.claim.topics.is_empty() {
+        if self.claim.needs_witness {
+            let topics = some_of(&self.claim.topics);
+            texts.push(format!(
+                "If the witness grants the failover, {source} REFUSES writes to {topics} until a failback or an undo."
+            ));
+        } else if self.look.sync.mode == SyncMode::Strict && !self.claim.topics.is_empty() {
             let wait = if self.claim.nothing_lost { "WAIT" } else { "MAY WAIT" };
             let topics = some_of(&self.claim.topics);
             texts.push(format!(

@@ -136,10 +136,13 @@ pub async fn remove(
         operation.request.options.fence_source = before.fence_source;
         operation.request.options.detach = before.detach;
         operation.request.consent.fewer_replicas = fewer_replicas;
+        operation.request.consent.two_writers = before.two_writers;
         match (Operation { is_all: all, ..operation }).start(session).await {
             // One topic that is stopped already refuses an older request. Another command, or this one's unanswered
-            // first try, may have stopped it: the rest is still to be done.
-            Err(Failure::Refused(why)) if !command.begins_drill() && !takes_writable => {
+            // first try, may have stopped it: the rest is still to be done. A cluster with a witness gets no older request.
+            Err(Failure::Refused(why))
+                if !command.begins_drill() && !takes_writable && !before.claim.needs_witness =>
+            {
                 left = fewer(session, mirror, left, why).await?
             }
             result => return result,

@@ -158,7 +158,13 @@ pub fn claim_rows(claim: Option<&FailoverClaim>, doubt: Doubt, source: &str, ten
             vec![format!("NOT PROVEN for {topics}, because a consumer group is in use in this cluster.")]
         }
     };
-    labelled("Synchronous", texts)
+    let witness = (claim.needs_witness && tense == Tense::Before).then(|| {
+        format!(
+            "not claimed by this preview. The failover claims it first. Without a win, {source} may have continued \
+             alone: records can be missing, and the failover needs --accept-two-writers."
+        )
+    });
+    [labelled("Synchronous", texts), labelled("Witness", witness)].concat()
 }
 
 fn record_rows(report: &FailoverReport, source: &str) -> Rows {

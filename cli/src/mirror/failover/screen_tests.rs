@@ -151,6 +151,7 @@ fn the_result_of_a_strict_mirror_names_the_topics_that_its_claim_does_not_cover(
         sync_topics: vec!["payments".into()],
         transactions,
         covers_patterns: false,
+        needs_witness: false,
     });
     let sync = SyncStatus { mode: SyncMode::Strict, failover, ..Default::default() };
     check("result-strict", &result_page(MirrorLook { sync, ..dead_source() }, None));

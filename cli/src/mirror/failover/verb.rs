@@ -48,6 +48,10 @@ pub struct FailoverArguments {
     /// this flag.
     #[arg(long, conflicts_with = "undo")]
     accept_fewer_replicas: bool,
+    /// With mirror.automatic.failover=on: fail over even if the witness does not grant it. The source may then continue
+    /// alone, so both clusters can accept writes, and acknowledged records can be missing.
+    #[arg(long, conflicts_with = "undo")]
+    accept_two_writers: bool,
     /// Make the old source refuse writes to these topics as soon as it answers, until an undo or a failback. The
     /// failover does not wait for that. You can also give this flag after a failover.
     #[arg(long, conflicts_with = "undo")]
@@ -79,6 +83,7 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
         all,
         no_settle,
         accept_fewer_replicas,
+        accept_two_writers,
         fence_source,
         detach,
         undo,
@@ -112,7 +117,7 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
     let fence_source = fence_source && Box::pin(request::can_fence_source(&mut session)).await?;
     let command = Command::new("failover");
     let with_flags = |seen: Preview| {
-        Preview { detach, ..seen }
+        Preview { detach, two_writers: accept_two_writers, ..seen }
             .with_no_settle(no_settle)
             .with_fewer_replicas(accept_fewer_replicas)
             .with_fence_source(fence_source)
@@ -160,7 +165,7 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
         Some(before) => before,
         None => Preview::last(&mut session, &mirror, &selection, &command).await.map(with_flags)?,
     };
-    submit(&mut session, &mirror, &before, &command).await?;
+    submit(&mut session, &mirror, &mut before, &command).await?;
     let missing = shown::sentence(&before.report());
     interrupt::last_line(format!(
         "The failover goes on. Missing: {missing}. To follow the failover, run: {status}"

@@ -2,22 +2,33 @@
 
 use common::security::acl::{Operation, Resource};
 use common::service::Call;
+use kagami_mirror::witness::claims::Side;
 use protocol::mirror::synchronous::HoldAction;
 use protocol::mirror::{AlterSyncHoldRequest, AlterSyncHoldResponse};
 
 use super::{commands, failure};
-use crate::api::ApiContext;
-use crate::control::mirror::synchronous::alter_hold;
+use crate::api::{ApiContext, witness_claims};
 use crate::control::mirror::synchronous::new_topics::tell_pattern_state;
+use crate::control::mirror::synchronous::{alter_claimed_hold, alter_hold, claim_of_request};
 use crate::quorum::WriteError;
+
+fn has_witness(context: &ApiContext, mirror: &str) -> bool {
+    let image = context.image();
+    let mut holds = image.synchronous.holds.values();
+    holds.any(|hold| *hold.mirror == *mirror && hold.agreement().is_some_and(|it| it.is_on()))
+}
 
 pub async fn handle(
     call: &Call,
     context: &ApiContext,
     mut request: AlterSyncHoldRequest,
 ) -> AlterSyncHoldResponse {
-    // The command of an older release asks the copy by itself, and cannot send its flag (ADR 54).
-    if request.despite_failover < 0 && call.header.client_id.as_deref() == Some("kagami") {
+    // The command of an older release asks the copy by itself, and cannot send its flag (ADR 54). It knows no witness,
+    // so it must not overrule one.
+    if request.despite_failover < 0
+        && call.header.client_id.as_deref() == Some("kagami")
+        && !has_witness(context, &request.mirror_name)
+    {
         request.despite_failover = 1;
     }
     let (asker, client) = (commands::noted_asker(call, &request.command), call.clone());
@@ -27,9 +38,13 @@ pub async fn handle(
         _ => client.may(operation, resource),
     };
     let answered = if request.action != HoldAction::Look {
-        let written = context
-            .controller
-            .write("AlterSyncHold", move |op| alter_hold(op.image, &request, &asker, op.wall_ms, &may));
+        let wanted = claim_of_request(&context.image(), &request, &asker, &|operation, resource| {
+            call.may_quietly(operation, resource)
+        });
+        let claimed = Box::pin(witness_claims::claim(context, wanted, Side::Source)).await;
+        let written = context.controller.write("AlterSyncHold", move |op| {
+            alter_claimed_hold(op.image, &request, &asker, op.wall_ms, &may, claimed)
+        });
         written.await.map(|committed| committed.response)
     } else if context.controller.is_active() {
         // Each copy looks once a second, and must not keep the writer busy.

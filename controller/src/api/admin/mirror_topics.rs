@@ -6,6 +6,7 @@ use common::security::acl::{Operation, Resource};
 use common::service::Call;
 use kagami_mirror::gate::{denied_addition, denied_removal};
 use kagami_mirror::loss::{LossKind, LossKinds, Losses};
+use kagami_mirror::witness::manual::Claimed;
 use protocol::StrBytes;
 use protocol::error_code::ErrorCode;
 use protocol::messages::TopicName;
@@ -18,15 +19,16 @@ use uuid::Uuid;
 
 use super::operations::deciding;
 use super::{commands, failure, refusal};
-use crate::api::ApiContext;
+use crate::api::{ApiContext, witness_claims};
 use crate::control::mirror::lookup::copied_or_pending;
 use crate::control::mirror::operation::changes::{self, Addition};
 use crate::control::mirror::state_topic::needed_state_topic;
+use crate::control::mirror::synchronous::operators::risk_of_failover;
 use crate::control::mirror::topics::add_checks::not_compared;
 use crate::control::mirror::topics::membership::{TopicResults, TopicState, remove_topics};
 use crate::control::mirror::topics::pause_and_drill::{after_removal, not_listed};
-use crate::control::result::ControllerResult;
-use crate::quorum::{Committed, WriteError};
+use crate::control::result::{ControlError, ControllerResult, refuse};
+use crate::quorum::{Committed, OperationContext, WriteError};
 
 pub async fn add(
     call: &Call,
@@ -88,7 +90,7 @@ pub async fn remove(
         return denied;
     }
     let mirror = request.mirror_name.to_string();
-    let may = commands::rights(call);
+    let client = call.clone();
     let (asker, all) = (commands::noted_asker(call, &request.command), request.all);
     let is_whole = all && may_mean_all(call, &mirror);
     let names: Vec<(Uuid, TopicName)> =
@@ -102,17 +104,33 @@ pub async fn remove(
             mirror: None,
         })
         .collect();
+    let decide = move |op: &OperationContext<'_>, claimed: Claimed| {
+        let mut topics = topics;
+        if all {
+            let late = not_listed(op.image, &mirror, &topics).into_iter();
+            topics.extend(
+                late.filter(|topic| client.may(Operation::AlterConfigs, Resource::Topic(&topic.name))),
+            );
+        }
+        let removed = remove_topics(op.image, &mirror, &topics)?;
+        let decided = after_removal(op.image, &asker, op.wall_ms, (&mirror, &topics, is_whole), removed)?;
+        let risk =
+            risk_of_failover(op.image, &mirror, topics.iter().map(|topic| topic.name.as_str()), claimed);
+        Ok::<_, ControlError>((risk.filter(|_| decided.response.iter().all(Result::is_ok)), decided))
+    };
+    let trial = decide.clone();
+    let claiming = witness_claims::for_failover(context, &request.mirror_name, move |op| {
+        trial(op, None).is_ok_and(|(risk, _)| risk.is_some())
+    });
+    let (claimed, _claiming) = Box::pin(claiming).await;
     let outcome = context
         .controller
-        .write("RemoveTopicsFromMirror", move |op| {
-            let mut topics = topics;
-            if all {
-                let late = not_listed(op.image, &mirror, &topics).into_iter();
-                topics
-                    .extend(late.filter(|topic| may(Operation::AlterConfigs, Resource::Topic(&topic.name))));
+        .write("RemoveTopicsFromMirror", move |op| match decide(op, claimed)? {
+            // This request has no field for the consent.
+            (Some(risk), _) => {
+                refuse(ErrorCode::InvalidRequest, format!("{risk} to `kagami mirror failover`"))
             }
-            let removed = remove_topics(op.image, &mirror, &topics)?;
-            after_removal(op.image, &asker, op.wall_ms, (&mirror, &topics, is_whole), removed)
+            (None, decided) => Ok(decided),
         })
         .await;
     let head = head(&outcome, &names);

@@ -27,8 +27,8 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use uuid::Uuid;
 
 use super::{commands, failure, text};
-use crate::api::ApiContext;
 use crate::api::cluster_report::first_behind;
+use crate::api::{ApiContext, witness_claims};
 use crate::control::ControllerResult;
 use crate::control::mirror::operation::{self, Decided, Deciding, find};
 use crate::quorum::{OperationContext, WriteError};
@@ -121,8 +121,22 @@ async fn started(
         request.id = Uuid::new_v4();
     }
     let (asked, may) = (operation::requested(request, commands::asker(call))?, commands::rights(call));
-    write(call, context, "StartMirrorOperation", move |deciding| operation::start(deciding, asked, &may))
-        .await
+    let (claimed, _claiming) = if asked.kind == Kind::Failover && !asked.validate_only {
+        let (mut trial, may) = (asked.clone(), commands::rights(call));
+        // A failover with the consent claims too, because a win stops the source.
+        trial.consent.two_writers = false;
+        let claiming = witness_claims::for_failover(context, &asked.mirror, move |op| {
+            let tried = operation::start(&mut deciding(op), trial, &may);
+            tried.is_err_and(|refusal| refusal.reason.code == ReasonCode::WitnessNotWon)
+        });
+        claiming.await
+    } else {
+        (None, None)
+    };
+    write(call, context, "StartMirrorOperation", move |deciding| {
+        operation::start_claimed(deciding, asked, &may, claimed)
+    })
+    .await
 }
 
 pub async fn cancel(

@@ -139,14 +139,13 @@ pub fn confirmed(
     Some(MetadataRecord::MirrorCommand { command })
 }
 
-/// Makes the entries of a failover tell that their principal has accepted fewer replicas.
-pub fn note_fewer_replicas(records: &mut [MetadataRecord]) {
-    const CONSENT: &str = "accepts fewer replicas";
+/// Makes the entries of a failover tell that their principal has given this consent.
+pub fn note_consent(records: &mut [MetadataRecord], consent: &str) {
     for record in records {
         let MetadataRecord::MirrorCommand { command } = record else { continue };
         command.detail = match command.effect {
-            Effect::Confirms => CONSENT.to_owned(),
-            _ => sentences::with_first_remark(&command.detail, CONSENT),
+            Effect::Confirms => consent.to_owned(),
+            _ => sentences::with_first_remark(&command.detail, consent),
         };
     }
 }

@@ -21,11 +21,12 @@ mod to_kafka;
 #[cfg(test)]
 mod to_kafka_tests;
 
-use common::metadata::operations::{MirrorOperation, STORED_OPERATIONS_LEVEL, State, Step};
+use common::metadata::operations::{Kind, MirrorOperation, STORED_OPERATIONS_LEVEL, State, Step};
 use common::metadata::{MetadataImage, MetadataRecord};
 use kagami_mirror::operation::settled;
 use kagami_mirror::reason::{Reason, ReasonCode, Refusal};
 use kagami_mirror::role;
+use kagami_mirror::witness::manual::Claimed;
 use protocol::ErrorCode;
 use protocol::mirror::operations::StepProposal;
 
@@ -39,10 +40,21 @@ use super::history;
 use super::lookup::known;
 use super::permissions::May;
 use super::sides::detachment;
+use super::synchronous::operators::admit_failover;
 use crate::control::result::{ControlError, ControllerResult, refuse};
 
 /// `operation` comes from [`requested`].
-pub fn start(deciding: &mut Deciding<'_>, mut operation: MirrorOperation, may: May<'_>) -> Decided {
+pub fn start(deciding: &mut Deciding<'_>, operation: MirrorOperation, may: May<'_>) -> Decided {
+    start_claimed(deciding, operation, may, None)
+}
+
+/// As [`start`], after a claim at the witness.
+pub fn start_claimed(
+    deciding: &mut Deciding<'_>,
+    mut operation: MirrorOperation,
+    may: May<'_>,
+    claimed: Claimed,
+) -> Decided {
     let (image, kind) = (deciding.image, procedure(operation.kind));
     let warning = kind.drop_unsupported(image, &mut operation);
     if let Some(earlier) = request::repeated(image, &operation)? {
@@ -62,7 +74,10 @@ pub fn start(deciding: &mut Deciding<'_>, mut operation: MirrorOperation, may: M
     require_fitting_mode(image, known(image, &operation.mirror)?, &operation)?;
     require_fitting_sync(image, &operation, may)?;
     replaced_by(image, &operation)?;
-    let changes = kind.start(deciding, &mut operation, may)?;
+    let mut changes = kind.start(deciding, &mut operation, may)?;
+    if operation.kind == Kind::Failover {
+        admit_failover(image, &mut operation, claimed, &mut changes)?;
+    }
     let room = require_level(image).and_then(|()| limits::require(image, &operation));
     if kind.must_be_stored() {
         room.clone()?;

@@ -74,6 +74,7 @@ pub fn requested(
             consent.fewer_replicas && kind != Kind::Failover,
             "only a failover takes the consent fewer_replicas",
         ),
+        (consent.two_writers && kind != Kind::Failover, "only a failover takes the consent two_writers"),
         (options.no_settle && kind != Kind::Failover, "only a failover takes no_settle"),
         (options.fence_source && kind != Kind::Failover, "only a failover takes fence_source"),
         (options.detach && kind != Kind::Failover, "only a failover takes detach"),

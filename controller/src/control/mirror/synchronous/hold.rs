@@ -9,17 +9,21 @@ use common::metadata::image::TopicImage;
 use common::metadata::synchronous::{
     HeldPatterns, HeldTopic, HoldCause, Lift, SYNCHRONOUS_LEVEL, SyncHold, SyncMode,
 };
+use common::metadata::witness::Agreement;
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::names::MIRROR_COMMITS_PREFIX;
 use common::security::acl::{Operation, Resource};
 use kagami_mirror::fitting::{COVERAGE_LEVEL, Holding};
 use kagami_mirror::role::exchange::refusal_to_unsync;
 use kagami_mirror::synchronous::status::described_hold;
+use kagami_mirror::witness::manual::Claimed;
+use kagami_mirror::witness::operators::claim_of_unsync;
 use protocol::ErrorCode;
 use protocol::mirror::alter_fence::LONGEST_NAME;
 use protocol::mirror::synchronous::{HoldAction, WantedHold};
 use protocol::mirror::{AlterSyncHoldRequest, AlterSyncHoldResponse};
 
+use super::operators::{admit_unsync, contested};
 use super::terms;
 use crate::control::limits::at_most;
 use crate::control::mirror::history::{self, Asker, is_retry};
@@ -42,6 +46,35 @@ pub fn alter_hold(
     wall_ms: i64,
     may: May<'_>,
 ) -> Decided {
+    alter_claimed_hold(image, request, asker, wall_ms, may, None)
+}
+
+/// What the brokers must claim before the controller decides on this request.
+pub fn claim_of_request(
+    image: &MetadataImage,
+    request: &AlterSyncHoldRequest,
+    asker: &Asker,
+    may: May<'_>,
+) -> Option<Agreement> {
+    let lifts = matches!(request.action, HoldAction::Lift | HoldAction::Delete);
+    if !lifts || request.validate_only || is_retry(image, asker) {
+        return None;
+    }
+    let call = HoldCall { image, request, may };
+    let hold = call.hold_of_operator().ok()?;
+    call.require_no_failover(hold).ok()?;
+    claim_of_unsync(&contested(hold)?)
+}
+
+/// As [`alter_hold`], after a claim at the witness.
+pub fn alter_claimed_hold(
+    image: &MetadataImage,
+    request: &AlterSyncHoldRequest,
+    asker: &Asker,
+    wall_ms: i64,
+    may: May<'_>,
+    claimed: Claimed,
+) -> Decided {
     validate_mirror_name(Some(request.mirror_name.as_str()))?;
     if image.metadata_level() < SYNCHRONOUS_LEVEL {
         let why = format!(
@@ -54,7 +87,7 @@ pub fn alter_hold(
     let mut decided = match request.action {
         HoldAction::Look => call.look(),
         HoldAction::Request => call.accept(asker),
-        HoldAction::Lift | HoldAction::Delete => call.lift_by_force(asker, wall_ms),
+        HoldAction::Lift | HoldAction::Delete => call.lift_by_force(asker, wall_ms, claimed),
     }?;
     if request.validate_only {
         decided.records.clear();
@@ -331,20 +364,26 @@ impl HoldCall<'_> {
         }
     }
 
+    fn require_no_failover(&self, hold: &SyncHold) -> Result<(), ControlError> {
+        if self.request.despite_failover != 1
+            && !hold.topics.is_empty()
+            && let Some(why) = refusal_to_unsync(self.image, &hold.copy_cluster_id, &hold.mirror)
+        {
+            return refuse(ErrorCode::PolicyViolation, why);
+        }
+        Ok(())
+    }
+
     /// Each lift gets a new id, so it also stops a request that names the lift before and is still on its way.
-    fn lift_by_force(&self, asker: &Asker, wall_ms: i64) -> Decided {
+    fn lift_by_force(&self, asker: &Asker, wall_ms: i64, claimed: Claimed) -> Decided {
         let (image, old) = (self.image, self.hold_of_operator()?);
         if is_retry(image, asker) {
             return Ok(ControllerResult::unchanged(self.answer(Some(old))));
         }
-        if self.request.despite_failover != 1
-            && !old.topics.is_empty()
-            && let Some(why) = refusal_to_unsync(image, &old.copy_cluster_id, &old.mirror)
-        {
-            return refuse(ErrorCode::PolicyViolation, why);
-        }
+        self.require_no_failover(old)?;
+        let is_granted = admit_unsync(old, self.request, claimed)?;
         let mut hold = SyncHold {
-            lift: Some(Lift { id: image.offset.next().0, is_forced: true, is_granted: false }),
+            lift: Some(Lift { id: image.offset.next().0, is_forced: true, is_granted }),
             ..old.clone()
         };
         let answer = self.answer(Some(&hold));

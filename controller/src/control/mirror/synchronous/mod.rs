@@ -4,6 +4,7 @@
 mod follow;
 mod hold;
 pub mod new_topics;
+pub mod operators;
 pub mod refusals;
 mod request;
 mod settle;
@@ -12,6 +13,6 @@ pub mod terms;
 mod tests;
 
 pub use follow::follow;
-pub use hold::{alter_hold, lift_after_timeout};
+pub use hold::{alter_claimed_hold, alter_hold, claim_of_request, lift_after_timeout};
 pub use request::report;
 pub use settle::{settle, skip_settling};

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use common::metadata::fence_orders::FENCE_ORDERS_LEVEL;
 use common::metadata::operations::MirrorOperation;
+use common::metadata::witness::WITNESS_LEVEL;
 use common::metadata::{MetadataImage, MetadataRecord};
 use kagami_mirror::reason::{Reason, ReasonCode, Refusal};
 use kagami_mirror::source_fence;
@@ -30,6 +31,8 @@ impl Procedure for Failover {
     }
 
     fn drop_unsupported(&self, image: &MetadataImage, operation: &mut MirrorOperation) -> Option<Reason> {
+        // Below this level no mirror has a witness, and the log cannot store the consent.
+        operation.consent.two_writers &= image.metadata_level() >= WITNESS_LEVEL;
         let why = match () {
             () if !operation.options.fence_source => return None,
             () if image.is_detached(&operation.mirror) => "the mirror is detached".to_owned(),
@@ -58,7 +61,7 @@ impl Procedure for Failover {
             if operation.validate_only {
                 operation.progress.plan = Some(fewer_replicas::preview(image, deciding.settings, operation));
             } else {
-                history::note_fewer_replicas(&mut changes);
+                history::note_consent(&mut changes, "accepts fewer replicas");
                 changes.extend(fewer_replicas::lower(image, deciding.settings, &[operation]));
             }
         }
