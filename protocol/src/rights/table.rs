@@ -197,7 +197,10 @@ pub(crate) const fn needs(api: Api) -> Option<&'static [Need]> {
             Handler("for a hold with topics: the rights of FetchCommits (whole)"),
             Handler("for an operator: ALTER on the mirror and ALTER_CONFIGS on the topic (whole)"),
         ],
-        Api::ConfirmCopies => &[Handler("READ and ALTER on the topic (item)")],
+        Api::ConfirmCopies => &[
+            Handler("READ and ALTER on the topic (item)"),
+            Handler("for the question of a standby: the rights of FetchCommits (whole)"),
+        ],
         Api::FetchCommits => &[Handler(
             "READ and ALTER on the topic name `__mirror_commits-` plus the copy's cluster id (whole)",
         )],

@@ -259,6 +259,11 @@ fn mirrors() -> Vec<Row> {
             &[(Read, topic), (Alter, topic)],
             |form| message!(ConfirmCopiesRequest { mirror_name: name(SPARE), partitions: [topic_id: form.topic_id] }),
         ),
+        row(&[(Read, COMMITS), (Alter, COMMITS)], |_| ConfirmCopiesRequest {
+            copy_cluster_id: name(SPARE),
+            question: Some(Default::default()),
+            ..Default::default()
+        }),
         row(&[(Read, COMMITS), (Alter, COMMITS)], |_| commits::FetchCommitsRequest {
             copy_cluster_id: name(SPARE),
             mirror_name: name(SPARE),
