@@ -422,7 +422,7 @@ impl Writer {
             }
             return;
         }
-        hooks::follow(draft.image(), &self.settings, self.clock.now_ms(), &mut records);
+        hooks::follow(draft.image(), &self.settings, self.clock.now_ms(), &mut random, &mut records);
         match secrets::seal(&mut records, &self.settings, new_salt) {
             Ok(0) => {}
             Ok(credentials) => tracing::warn!(

@@ -1,11 +1,14 @@
 //! PURE: an alter that asks the source to wait is refused if the source says that it cannot.
 
 use common::config::mirror::mirror_config_def;
-use common::config::mirror::synchronous::{MODE, SyncSettings, TOPICS};
+use common::config::mirror::synchronous::{
+    AUTOMATIC_FAILOVER, MODE, SyncSettings, TOPICS, automatic_failover_in,
+};
 use common::metadata::MetadataImage;
 use common::metadata::operations::MirrorOperation;
 use common::metadata::record::ConfigResourceType;
 use common::metadata::synchronous::SyncMode;
+use common::metadata::witness::Mode;
 
 use super::{Observed, Question, Stop};
 use crate::synchronous::step::trial;
@@ -24,6 +27,8 @@ pub(super) fn check(operation: &MirrorOperation, image: &MetadataImage, seen: &O
         };
         if before != *value {
             asks |= key == MODE || key == TOPICS;
+            // An operator turns it off while the source is unreachable, so that must not wait for an answer.
+            asks |= key == AUTOMATIC_FAILOVER && automatic_failover_in(&values) != Mode::Off;
             reconnects |= CONNECTION_KEYS.iter().any(|prefix| key.starts_with(prefix));
         }
     }

@@ -5,15 +5,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::config::mirror::synchronous::SyncSettings;
+use common::config::mirror::synchronous::{AUTOMATIC_FAILOVER, SyncSettings};
 use common::config::mirror::topics::has_active_patterns;
 use common::ids::TopicId;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::metadata::synchronous::{SyncMode, SyncRequest};
-use common::metadata::witness::{Agreement, Offer};
+use common::metadata::witness::{Agreement, Mode, Offer, WITNESS_LEVEL};
 use protocol::mirror::synchronous::{
-    DescribedHeldTopic, DescribedHold, PatternState, TopicProgress, WantedHold,
+    DescribedHeldTopic, DescribedHold, PatternState, TopicProgress, WantedHold, WitnessTerm,
 };
 use uuid::Uuid;
 
@@ -21,6 +21,7 @@ use super::copies;
 use super::report::SyncReport;
 use crate::fitting::{Fit, Fitting, patterns_of_request};
 use crate::reason::{Reason, ReasonCode};
+use crate::witness::terms::has_failed_over;
 
 /// What the source's controller has answered.
 #[derive(Clone, Debug, PartialEq)]
@@ -98,6 +99,15 @@ impl Coordinator {
         };
         let request_id = request.id;
         let own = hold.filter(|hold| hold.id == request_id && hold.mode == request.mode);
+        if own.is_some() && !request.is_accepted && term.is_none() && request.agreement().is_some() {
+            let detail = format!(
+                "its version knows no witness. Set {AUTOMATIC_FAILOVER}=off until you have upgraded the source"
+            );
+            return Next::Wait(Reason::new(ReasonCode::SyncRefused, detail));
+        }
+        // A restored source keeps the id of its hold, but not the term. An old source stores no term for `off`.
+        let offered = request.witness.map(|offer| offer.agreement.term);
+        let own = own.filter(|_| term == offered || (term.is_none() && request.agreement().is_none()));
         if own.is_none() && (request.is_accepted || hold_id >= Some(request_id)) {
             return lost;
         }
@@ -108,6 +118,14 @@ impl Coordinator {
             // After a restore the source can give a new lift the id of an old one.
             Some(_) if own.is_some() && request.mode != SyncMode::Off => return lost,
             _ => {}
+        }
+        // W1: the source accepts only a request that names its term. W5: after a failover, no request will.
+        let must_name = |term| match request.witness {
+            Some(offer) => !offer.follows(term),
+            None => image.metadata_level() >= WITNESS_LEVEL,
+        };
+        if term.is_some_and(must_name) && !has_failed_over(image, request) {
+            return lost;
         }
         let held = hold.map(by_id).unwrap_or_default();
         let unheld = || copies(image, &request.topics).filter(|topic| !held.contains_key(&topic.id));
@@ -308,7 +326,9 @@ pub fn wanted(image: &MetadataImage, mirror: &str, request: &SyncRequest) -> Wan
 /// For `validate_only`, which looks at no id.
 pub fn trial<'a>(settings: &SyncSettings, topics: impl Iterator<Item = (&'a str, TopicId)>) -> WantedHold {
     let topics = topics.filter(|(name, _)| settings.fits(name)).map(|(_, id)| id.0).collect();
-    WantedHold { id: 0, mode: settings.mode, timeout_ms: settings.timeout_ms, topics, ..Default::default() }
+    let (mode, timeout_ms) = (settings.automatic_failover, settings.timeout_ms);
+    let witness = (mode != Mode::Off).then(|| WitnessTerm { mode, timeout_ms, ..Default::default() });
+    WantedHold { id: 0, mode: settings.mode, timeout_ms, topics, witness, ..Default::default() }
 }
 
 fn by_id(hold: &DescribedHold) -> BTreeMap<TopicId, &DescribedHeldTopic> {

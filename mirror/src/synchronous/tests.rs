@@ -1,6 +1,7 @@
 mod settling;
 
 mod journal;
+mod terms;
 
 use std::sync::Arc;
 
@@ -68,7 +69,7 @@ fn copy(request: SyncRequest, proven: Option<i64>) -> MetadataImage {
     image.topics.by_id.insert(ORDERS, Arc::new(topic));
     if let Some(request_id) = proven {
         let in_sync =
-            InSync { request_id, mode: request.mode, topics: request.topics.clone(), covers_patterns: false };
+            InSync { request_id, mode: request.mode, topics: request.topics.clone(), ..Default::default() };
         image.synchronous.in_sync.insert("dr".into(), Arc::new(in_sync));
     }
     image.synchronous.requests.insert("dr".into(), Arc::new(request));

@@ -4,6 +4,7 @@
 //! value, and only durations travel between machines.
 
 pub mod claims;
+pub mod eligibility;
 pub mod manual;
 pub mod operators;
 pub mod proposal;

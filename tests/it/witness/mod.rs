@@ -3,3 +3,4 @@
 mod fixture;
 mod outage;
 mod store_check;
+mod terms;

@@ -7,10 +7,12 @@
 use std::collections::BTreeSet;
 
 use common::config::mirror::start::{EXEMPT_TOPICS, EXEMPT_TOPICS_LEVEL};
+use common::config::mirror::synchronous::{self, AUTOMATIC_FAILOVER, SyncSettings};
 use common::config::mirror::topics::{EXCLUDE, INCLUDE, expressions};
 use common::config::mirror::{KEYS_OF_LEVEL_4, beyond_level_2, own_retention, redirecting_key};
 use common::metadata::mirror_mode::MirrorMode;
 use common::metadata::record::ConfigResourceType;
+use common::metadata::witness::WITNESS_LEVEL;
 use common::metadata::writer_epochs::WRITER_EPOCHS_LEVEL;
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::security::acl::{Operation, Resource};
@@ -22,6 +24,7 @@ use super::history::require_level;
 use super::lookup::copied_or_pending;
 use super::permissions::{May, literal_start, may_add_all, may_read, names_in_acls};
 use super::synchronous::refusals::require_able_to_confirm;
+use super::synchronous::terms::require_eligible;
 use super::topics::{orphan_expiry, pause_and_drill};
 use crate::control::config::{AlterResource, AlterResults};
 use crate::control::result::{ControlError, ControllerResult, refuse};
@@ -51,10 +54,11 @@ pub fn check(
             format!("{key}: {what} needs `kagami quorum upgrade` first"),
         );
     }
-    let mut levels = KEYS_OF_LEVEL_4
-        .iter()
-        .map(|key| (*key, 4))
-        .chain([(EXEMPT_TOPICS, EXEMPT_TOPICS_LEVEL), (own_retention::TOPICS, own_retention::LEVEL)]);
+    let mut levels = KEYS_OF_LEVEL_4.iter().map(|key| (*key, 4)).chain([
+        (EXEMPT_TOPICS, EXEMPT_TOPICS_LEVEL),
+        (own_retention::TOPICS, own_retention::LEVEL),
+        (AUTOMATIC_FAILOVER, WITNESS_LEVEL),
+    ]);
     if let Some((key, _)) =
         levels.find(|(key, level)| image.metadata_level() < *level && after.contains_key(*key))
     {
@@ -62,6 +66,9 @@ pub fn check(
         return refuse(ErrorCode::UnsupportedVersion, why);
     }
     require_able_to_confirm(image, mirror, &before, &after)?;
+    if synchronous::KEYS.into_iter().any(|key| before.get(key) != after.get(key)) {
+        require_eligible(image, mirror, &SyncSettings::from_values(&after))?;
+    }
     credentials::check_configs(&before, &after, may)?;
     let changes = [INCLUDE, EXCLUDE].into_iter().any(|key| before.get(key) != after.get(key));
     let redirects = redirecting_key(&before, &after).filter(|_| image.mirrors.contains_key(mirror));

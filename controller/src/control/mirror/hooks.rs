@@ -15,6 +15,7 @@ use crate::control::fewer_replicas;
 use crate::control::rebuild::progress;
 use crate::control::settings::ControlSettings;
 use crate::control::tier::chain;
+use crate::control::topic::Randomness;
 
 /// Completes a batch with the records that must be committed together with it. `image` is the image before the batch,
 /// and each step sees the records of the steps before it.
@@ -22,12 +23,13 @@ pub fn follow(
     image: &MetadataImage,
     settings: &ControlSettings,
     wall_ms: i64,
+    random: &mut dyn Randomness,
     records: &mut Vec<MetadataRecord>,
 ) {
     records.extend(separation::follow(image, wall_ms, records));
     records.extend(topic_events::follow(image, settings, wall_ms, records));
     records.extend(role::follow(image, records));
-    records.extend(synchronous::follow(image, records));
+    records.extend(synchronous::follow(image, records, synchronous::terms::fresh(random)));
     records.extend(fewer_replicas::lower_for_new_topics(image, settings, records));
 }
 

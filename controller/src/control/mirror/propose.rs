@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
+use common::config::mirror::synchronous::SyncSettings;
 use common::ids::*;
 use common::metadata::access::AccessChanges;
 use common::metadata::record::CutKind;
@@ -15,7 +16,7 @@ use protocol::error_code::ErrorCode;
 
 use super::access::acls::{self, AclChanges};
 use super::access::quotas;
-use super::synchronous;
+use super::synchronous::{self, terms};
 use super::topics::cut::{CutRequest, RaiseRequest, cut, raise};
 use super::topics::from_source::{self, SourceTopic};
 use super::topics::record_deletions::{self, DeletionRequest};
@@ -197,7 +198,12 @@ pub fn propose(
                 Proposal::SkippedTopics { mirror, topics } => {
                     (Vec::from_iter(kagami_mirror::skipped::record(image, mirror, topics)), None)
                 }
-                Proposal::SyncReport { mirror, report } => (synchronous::report(image, mirror, *report), None),
+                Proposal::SyncReport { mirror, report } => {
+                    if matches!(report, SyncReport::Anchored { .. }) {
+                        terms::require_eligible(image, mirror, &SyncSettings::of(image, mirror))?;
+                    }
+                    (synchronous::report(image, mirror, *report, terms::fresh(random)), None)
+                }
                 Proposal::SyncLift { copy_cluster_id, mirror, hold_id } => {
                     (synchronous::lift_after_timeout(image, copy_cluster_id, mirror, *hold_id), None)
                 }

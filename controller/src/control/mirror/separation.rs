@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use common::config::mirror::synchronous::MODE;
+use common::config::mirror::synchronous::{AUTOMATIC_FAILOVER, MODE};
 use common::metadata::detachment::{DETACHMENT_LEVEL, Detachment, SEPARATE};
 use common::metadata::fences::FenceStage;
 use common::metadata::image::MirrorImage;
@@ -65,9 +65,12 @@ pub(super) fn forget_requests(image: &MetadataImage) -> Vec<MetadataRecord> {
 
 fn make_asynchronous(image: &MetadataImage, mirror: &Arc<str>) -> Vec<MetadataRecord> {
     let mut records = Vec::new();
-    if image.config(ConfigResourceType::Mirror, mirror).is_some_and(|configs| configs.contains_key(MODE)) {
+    let configs = image.config(ConfigResourceType::Mirror, mirror);
+    for key in
+        [MODE, AUTOMATIC_FAILOVER].into_iter().filter(|key| configs.is_some_and(|set| set.contains_key(*key)))
+    {
         let resource = ConfigResource { resource_type: ConfigResourceType::Mirror, name: mirror.clone() };
-        records.push(MetadataRecord::Config { resource, key: MODE.to_owned(), value: None });
+        records.push(MetadataRecord::Config { resource, key: key.to_owned(), value: None });
     }
     if image.synchronous.requests.contains_key(mirror) {
         records.push(MetadataRecord::SyncRequest { mirror: mirror.clone(), request: None });

@@ -18,7 +18,7 @@ use crate::control::mirror::operation::{Deciding, requested, start};
 use crate::control::testing::*;
 
 fn commit(image: &mut MetadataImage, mut records: Vec<MetadataRecord>) {
-    hooks::follow(image, &settings(), 5, &mut records);
+    hooks::follow(image, &settings(), 5, &mut Numbers::default(), &mut records);
     replay(image, records);
 }
 

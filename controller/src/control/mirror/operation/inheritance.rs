@@ -1,6 +1,7 @@
 //! The other cluster has told the keys that a reverse mirror inherits, and it is not trusted (ADR 86). So each key is
 //! checked as if the client that has started the operation had set it.
 
+use common::config::mirror::synchronous::AUTOMATIC_FAILOVER;
 use common::metadata::MetadataRecord;
 use common::metadata::operations::{Kind, MirrorOperation};
 use common::security::acl::{Operation, Resource};
@@ -11,7 +12,7 @@ use protocol::mirror::create_mirror::MirrorConfig;
 use super::changes;
 use super::context::Deciding;
 use crate::control::mirror::permissions::rights_of;
-use crate::control::result::refuse;
+use crate::control::result::{ControlError, refuse};
 
 const LONGEST_CAUSE: usize = 500;
 
@@ -31,11 +32,15 @@ pub(super) fn vet(deciding: &Deciding<'_>, operation: &mut MirrorOperation) -> V
         ..Default::default()
     };
     let (told, mut records) = (std::mem::take(&mut inheritance.configs), Vec::new());
+    let warning = |config: &MirrorConfig, error: &ControlError| {
+        let why = String::from_iter(error.message.chars().take(LONGEST_CAUSE));
+        kept(mirror, &config.name, config.value.as_deref(), &why)
+    };
     for family in FAMILIES {
         // An operator may have set a key since the driver has read them.
         let is_meant =
             |config: &&MirrorConfig| family.contains(&config.name.as_str()) && heir.takes(&config.name, &own);
-        let wanted = Vec::from_iter(told.iter().filter(is_meant).cloned());
+        let mut wanted = Vec::from_iter(told.iter().filter(is_meant).cloned());
         if wanted.is_empty() {
             continue;
         }
@@ -43,21 +48,25 @@ pub(super) fn vet(deciding: &Deciding<'_>, operation: &mut MirrorOperation) -> V
         tried
             .configs
             .extend(wanted.iter().map(|one| (one.name.to_string(), one.value.as_deref().map(str::to_owned))));
-        let checked = match may_set {
-            true => changes::alter(deciding, &tried, &may),
+        let check = |tried: &MirrorOperation| match may_set {
+            true => changes::alter(deciding, tried, &may),
             false => refuse(ErrorCode::MirrorAuthorizationFailed, "this needs ALTER_CONFIGS on the mirror"),
         };
+        let mut checked = check(&tried);
+        // A mirror that may not fail over automatically must still become strict.
+        if let Err(error) = &checked
+            && let Some(place) = wanted.iter().position(|one| one.name.as_str() == AUTOMATIC_FAILOVER)
+        {
+            inheritance.warnings.push(warning(&wanted.remove(place), error));
+            tried.configs.remove(AUTOMATIC_FAILOVER);
+            checked = check(&tried);
+        }
         match checked {
             Ok(all) => {
                 (alter, records) = (tried, all);
                 inheritance.configs.extend(wanted);
             }
-            Err(error) => {
-                let why = String::from_iter(error.message.chars().take(LONGEST_CAUSE));
-                inheritance
-                    .warnings
-                    .extend(wanted.iter().map(|one| kept(mirror, &one.name, one.value.as_deref(), &why)));
-            }
+            Err(error) => inheritance.warnings.extend(wanted.iter().map(|one| warning(one, &error))),
         }
     }
     records

@@ -9,6 +9,7 @@ use common::config::mirror::topics::{EXCLUDE, INCLUDE};
 use common::ids::TopicId;
 use common::metadata::record::{ConfigResource, ConfigResourceType, CutKind, LeaderRecoveryState};
 use common::metadata::synchronous::SyncMode;
+use common::metadata::witness::Term;
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::mirror_state::{MIRROR_NAME_CONFIG, MIRROR_STATE_TOPIC};
 use common::names::OFFSETS_TOPIC;
@@ -16,6 +17,7 @@ use kagami_mirror::fitting::{COVERAGE_LEVEL, patterns_of_request};
 
 use super::hold::pruned;
 use super::request::{Proof, renewed, wanted_topics};
+use super::terms::{NextTerm, restored};
 use crate::control::mirror::lookup::replayed;
 
 /// They have the journals, and the group offsets that a journal has given up.
@@ -40,22 +42,27 @@ struct Change<'a> {
 struct Touched<'a> {
     mirrors: BTreeMap<&'a str, Change<'a>>,
     held_topics: BTreeSet<TopicId>,
+    is_restored: bool,
 }
 
 /// The records that belong in one batch with `records`. `image` is the image before that batch.
-pub fn follow(image: &MetadataImage, records: &[MetadataRecord]) -> Vec<MetadataRecord> {
+/// `fresh` is random, for a request or a hold that needs a new term.
+pub fn follow(image: &MetadataImage, records: &[MetadataRecord], fresh: Term) -> Vec<MetadataRecord> {
     let mut touched = Touched::default();
     for record in records {
         touched.note(image, record);
     }
-    if touched.mirrors.is_empty() && touched.held_topics.is_empty() {
+    if touched.mirrors.is_empty() && touched.held_topics.is_empty() && !touched.is_restored {
         return Vec::new();
     }
     // The writer refuses records that do not fit.
     let Some(after) = replayed(image, records) else { return Vec::new() };
     let mut following = pruned(&after, &touched.held_topics);
+    if touched.is_restored {
+        following.extend(restored(&after, fresh));
+    }
     for (mirror, change) in &touched.mirrors {
-        following.extend(of_mirror(&after, mirror, change));
+        following.extend(of_mirror(&after, mirror, change, NextTerm::new(fresh)));
     }
     if following.iter().any(|record| matches!(record, MetadataRecord::SyncRequest { .. })) {
         following.extend(small_segments(&after));
@@ -120,6 +127,7 @@ impl<'a> Touched<'a> {
             }
             // The quorum was recovered or restored, or its log has become another cluster.
             R::ForgetWriterChains { .. } | R::Cluster { .. } => {
+                self.is_restored = true;
                 for mirror in requests.keys() {
                     self.of(mirror).ends_proof = true;
                 }
@@ -152,7 +160,12 @@ fn asked_for(image: &MetadataImage, id: TopicId) -> Option<(&str, &str)> {
     (request.topics.get(&id) == Some(&of.association)).then_some((&*of.mirror, &*topic.name))
 }
 
-fn of_mirror(after: &MetadataImage, mirror: &str, change: &Change<'_>) -> Vec<MetadataRecord> {
+fn of_mirror(
+    after: &MetadataImage,
+    mirror: &str,
+    change: &Change<'_>,
+    next_term: NextTerm,
+) -> Vec<MetadataRecord> {
     let Some(mirror) = after.mirrors.get(mirror).map(|known| &known.name) else { return Vec::new() };
     let settings = SyncSettings::of(after, mirror);
     let old = after.synchronous.requests.get(mirror).map(Arc::as_ref);
@@ -172,9 +185,10 @@ fn of_mirror(after: &MetadataImage, mirror: &str, change: &Change<'_>) -> Vec<Me
         wanted_topics(&mut request, mirror, &settings, changed.map(Arc::as_ref))
     };
     request.patterns = patterns_of_request(after, mirror, &request);
-    if old == Some(&request) && !change.ends_proof && !change.deletes_topic {
+    let keeps_term = next_term.offer(after, mirror, &request, false) == request.witness;
+    if old == Some(&request) && keeps_term && !change.ends_proof && !change.deletes_topic {
         return Vec::new();
     }
     let proof = if is_undone || change.ends_proof { Proof::Ends } else { Proof::Stays };
-    renewed(after, mirror, request, after.offset.0, proof)
+    renewed(after, mirror, request, after.offset.0, proof, next_term)
 }

@@ -6,10 +6,15 @@ use std::sync::Arc;
 use common::config::mirror::synchronous::SyncSettings;
 use common::metadata::image::TopicImage;
 use common::metadata::synchronous::{InSync, SYNCHRONOUS_LEVEL, SyncMode, SyncRequest};
+use common::metadata::witness::{Offer, Term};
 use common::metadata::{MetadataImage, MetadataRecord};
 use kagami_mirror::fitting::patterns_of_request;
 use kagami_mirror::synchronous::copies;
 use kagami_mirror::synchronous::report::SyncReport;
+use kagami_mirror::witness::takeover::standby_of;
+use kagami_mirror::witness::terms::needs_anchor;
+
+use super::terms::NextTerm;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Proof {
@@ -52,6 +57,7 @@ pub(super) fn renewed(
     request: SyncRequest,
     least_id: i64,
     proof: Proof,
+    next_term: NextTerm,
 ) -> Vec<MetadataRecord> {
     let id = least_id.max(request.id.saturating_add(1));
     let request = SyncRequest { id, is_accepted: false, ..request };
@@ -63,7 +69,11 @@ pub(super) fn renewed(
         kept.covers_patterns &= proof == Proof::Stays && asked_before == request.patterns.as_ref();
         (!kept.topics.is_empty()).then(|| Arc::new(kept))
     });
-    let mut records = vec![stored(mirror, request)];
+    let ends_proof = proof == Proof::Ends || (old.is_some() && kept.is_none());
+    let witness = next_term.offer(image, mirror, &request, ends_proof);
+    // W1: a proof and its term end together.
+    let kept = kept.filter(|kept| kept.witness == witness.map(|offer| offer.agreement));
+    let mut records = vec![stored(mirror, SyncRequest { witness, ..request })];
     if kept.as_ref() != old {
         records.push(MetadataRecord::InSync { mirror: mirror.clone(), in_sync: kept });
     }
@@ -75,10 +85,10 @@ fn stored(mirror: &Arc<str>, request: SyncRequest) -> MetadataRecord {
 }
 
 /// A report on an older request changes nothing, unless it tells of a newer lift.
-pub fn report(image: &MetadataImage, mirror: &str, report: SyncReport) -> Vec<MetadataRecord> {
+pub fn report(image: &MetadataImage, mirror: &str, report: SyncReport, fresh: Term) -> Vec<MetadataRecord> {
     let known = image.mirrors.get(mirror).filter(|_| image.metadata_level() >= SYNCHRONOUS_LEVEL);
     let Some(mirror) = known.map(|known| &known.name) else { return Vec::new() };
-    let next_id = image.offset.next().0;
+    let (next_id, next_term) = (image.offset.next().0, NextTerm::new(fresh));
     match (report, image.synchronous.requests.get(mirror).map(Arc::as_ref)) {
         (SyncReport::Accepted { request_id }, Some(newest)) if request_id == newest.id => {
             Vec::from_iter(accepted(mirror, newest))
@@ -88,14 +98,15 @@ pub fn report(image: &MetadataImage, mirror: &str, report: SyncReport) -> Vec<Me
         }
         (SyncReport::Lifted { request_id, lift }, Some(newest)) if is_new_lift(newest, request_id, lift) => {
             let request = SyncRequest { lift_seen: Some(lift), ..newest.clone() };
-            renewed(image, mirror, request, next_id, Proof::Ends)
+            renewed(image, mirror, request, next_id, Proof::Ends, next_term)
         }
-        (SyncReport::HoldLost { request_id, hold_id, .. }, newest)
+        (SyncReport::HoldLost { request_id, hold_id, term }, newest)
             if request_id == newest.map(|one| one.id) =>
         {
             // After a restore the source may know higher ids than this log does.
             let least_id = hold_id.map_or(next_id, |id| next_id.max(id.saturating_add(1)));
-            renewed(image, mirror, newest.cloned().unwrap_or_default(), least_id, Proof::Ends)
+            let next_term = NextTerm { held: term, ..next_term };
+            renewed(image, mirror, newest.cloned().unwrap_or_default(), least_id, Proof::Ends, next_term)
         }
         (SyncReport::Covered { request_id, is_covered }, Some(newest)) if request_id == newest.id => {
             let old = image.synchronous.in_sync.get(mirror).filter(|old| {
@@ -110,7 +121,18 @@ pub fn report(image: &MetadataImage, mirror: &str, report: SyncReport) -> Vec<Me
         (SyncReport::AskAgain { request_id }, Some(newest)) if request_id == newest.id => {
             let request =
                 SyncRequest { patterns: patterns_of_request(image, mirror, newest), ..newest.clone() };
-            renewed(image, mirror, request, next_id, Proof::Narrows)
+            renewed(image, mirror, request, next_id, Proof::Narrows, next_term)
+        }
+        (SyncReport::Anchored { request_id, folder }, Some(newest))
+            if request_id == newest.id && needs_anchor(image, mirror) =>
+        {
+            let next_term = NextTerm { folder: Some(folder), ..next_term };
+            renewed(image, mirror, newest.clone(), next_id, Proof::Ends, next_term)
+        }
+        (SyncReport::Spent { request_id }, Some(newest))
+            if request_id == newest.id && standby_of(image, mirror, newest).gives_up_spent_term() =>
+        {
+            renewed(image, mirror, newest.clone(), next_id, Proof::Ends, next_term)
         }
         _ => Vec::new(),
     }
@@ -123,7 +145,8 @@ fn is_new_lift(newest: &SyncRequest, request_id: i64, lift: i64) -> bool {
 }
 
 fn accepted(mirror: &Arc<str>, request: &SyncRequest) -> Option<MetadataRecord> {
-    let accepted = || SyncRequest { is_accepted: true, leaving: BTreeMap::new(), ..request.clone() };
+    let witness = request.witness.map(Offer::accepted);
+    let accepted = || SyncRequest { is_accepted: true, witness, leaving: BTreeMap::new(), ..request.clone() };
     (!request.is_accepted).then(|| stored(mirror, accepted()))
 }
 

@@ -1,4 +1,5 @@
 mod settling;
+mod witness_terms;
 
 use common::config::mirror::synchronous::{MODE, TIMEOUT_MS, TOPICS};
 use common::ids::*;
@@ -107,14 +108,18 @@ impl Cluster {
         source
     }
 
+    fn fresh(&self) -> common::metadata::witness::Term {
+        common::metadata::witness::Term(1_000 + self.0.offset.0 as u128)
+    }
+
     /// As the writer does.
     fn commit(&mut self, mut records: Vec<MetadataRecord>) {
-        records.extend(follow(&self.0, &records));
+        records.extend(follow(&self.0, &records, self.fresh()));
         replay(&mut self.0, records);
     }
 
     fn tell(&mut self, told: SyncReport) {
-        self.commit(report(&self.0, "m", told));
+        self.commit(report(&self.0, "m", told, self.fresh()));
     }
 
     fn prove(&mut self) {
@@ -227,7 +232,7 @@ fn a_cluster_without_the_mode_gets_no_record() {
     let recovery = writer_epochs::forgotten(&cluster.0).unwrap();
     for record in [named("a", "m"), unclean_election("a"), recovery, config(MODE, "off"), config(TOPICS, "a")]
     {
-        assert_eq!(follow(&cluster.0, &[record]), vec![]);
+        assert_eq!(follow(&cluster.0, &[record], cluster.fresh()), vec![]);
     }
 }
 
@@ -289,11 +294,11 @@ fn a_lift_or_a_lost_hold_makes_one_new_request() {
     copy.tell(lifted);
     assert_eq!((copy.request().lift_seen, copy.proven().as_str()), (Some(40), ""));
     copy.prove();
-    assert_eq!(report(&copy.0, "m", lifted), vec![]);
+    assert_eq!(report(&copy.0, "m", lifted, copy.fresh()), vec![]);
     let lost = SyncReport::HoldLost { request_id: Some(copy.request().id), hold_id: Some(9_000), term: None };
     copy.tell(lost);
     assert_eq!((copy.request().id, copy.proven().as_str()), (9_001, ""));
-    assert_eq!(report(&copy.0, "m", lost), vec![]);
+    assert_eq!(report(&copy.0, "m", lost, copy.fresh()), vec![]);
     copy.commit(vec![config(MODE, "off")]);
     assert_eq!(copy.request().id, 9_002);
 

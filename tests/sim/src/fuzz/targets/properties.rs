@@ -46,6 +46,7 @@ mirror.start.exempt.topics=schema-history.*
 mirror.start.skip.old.format=a,b.c
 mirror.sync.mode=strict
 mirror.sync.timeout.ms=1000
+mirror.automatic.failover=observe
 mirror.sync.topics=pay.*,x{1,2}
 mirror.topic.properties.exclude=min\\\\.insync.*,unclean[.]leader.*
 security.protocol=SASL_PLAINTEXT

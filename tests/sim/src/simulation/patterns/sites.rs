@@ -147,7 +147,7 @@ impl Site {
             self.forge(mutation, &mut records, &mut following);
         }
         records.extend(following);
-        records.extend(synchronous::follow(&self.image, &records));
+        records.extend(synchronous::follow(&self.image, &records, Default::default()));
         let (offset, predecessor_term) = (self.image.offset.next(), self.image.term);
         let batch = MetadataBatch { term: Term(1), offset, predecessor_term, timestamp_ms: 0, records };
         self.image.apply(&batch, &mut MetadataDelta::default()).expect("the records fit the image");

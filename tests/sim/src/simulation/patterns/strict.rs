@@ -196,7 +196,7 @@ impl Scene<'_> {
                 }
             }
             Next::Report(told) => {
-                let mut records = report(&self.sites.berlin.image, MIRROR, told);
+                let mut records = report(&self.sites.berlin.image, MIRROR, told, Default::default());
                 if matches!(told, SyncReport::AskAgain { .. }) && self.seed.is(Mutation::DeclinesUnderClaim) {
                     records.retain(|record| !matches!(record, MetadataRecord::InSync { .. }));
                 }

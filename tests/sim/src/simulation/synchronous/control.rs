@@ -91,7 +91,7 @@ impl World {
         if records.is_empty() {
             return;
         }
-        let mut following = follow(&image, &records);
+        let mut following = follow(&image, &records, Default::default());
         match records[records.len() - 1] {
             MetadataRecord::PartitionChange { topic_id, .. } if self.is(keeps_proof(topic_id)) => {
                 following.clear()
@@ -303,7 +303,7 @@ impl World {
     }
 
     pub fn report_arrived(&mut self, site: usize, told: SyncReport) {
-        let mut records = report(&self.committed(site), MIRROR, told);
+        let mut records = report(&self.committed(site), MIRROR, told, Default::default());
         if matches!(told, SyncReport::Lifted { .. }) && self.is(Mutation::LiftKeepsProof) {
             records.retain(|record| !is_end_of_proof(record));
         }
