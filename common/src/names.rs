@@ -59,6 +59,17 @@ pub fn is_client_id_of_a_broker(client_id: &str) -> bool {
     matches!(parts, Some((broker, "fetcher" | "coordinator")) if broker.parse::<u32>().is_ok())
 }
 
+/// Java's string hash, as Kafka's coordinators use it, so that every broker computes the same partition.
+pub fn partition_for(key: &str, partitions: i32) -> i32 {
+    // Kafka's Utils.abs: the sign bit is dropped, so that the lowest number has a place too.
+    (java_hash(key) & i32::MAX) % partitions.max(1)
+}
+
+/// `String.hashCode`, over UTF-16 units.
+pub fn java_hash(text: &str) -> i32 {
+    text.encode_utf16().fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

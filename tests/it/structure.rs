@@ -104,6 +104,7 @@ const INNER_LAYERS: &[(&str, &[&str], Layers)] = &[
             &["driver"],
             &["plan"],
             &["readiness", "to_kafka::configs"],
+            &["witness::takeover", "witness::setup", "witness::questions", "witness::arming"],
             &["synchronous", "report"],
             &["subsystem", "Mirroring"],
             &["manager", "MirrorManager", "MirrorManagerConfig"],

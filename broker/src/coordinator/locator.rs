@@ -3,6 +3,7 @@
 use common::ids::BrokerId;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
+pub use common::names::{java_hash, partition_for};
 
 /// Finds the coordinators that keep their state in one topic.
 #[derive(Clone, Copy, Debug)]
@@ -51,17 +52,6 @@ impl Locator {
 
 fn partition_in(topic: &TopicImage, key: &str) -> i32 {
     partition_for(key, i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX))
-}
-
-/// Java's string hash, as Kafka's coordinators use it, so that every broker computes the same partition.
-pub fn partition_for(key: &str, partitions: i32) -> i32 {
-    // Kafka's Utils.abs: the sign bit is dropped, so that the lowest number has a place too.
-    (java_hash(key) & i32::MAX) % partitions.max(1)
-}
-
-/// `String.hashCode`, over UTF-16 units.
-pub fn java_hash(text: &str) -> i32 {
-    text.encode_utf16().fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
 }
 
 #[cfg(test)]

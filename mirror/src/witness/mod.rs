@@ -5,12 +5,14 @@
 
 pub mod claims;
 pub mod eligibility;
+pub mod lookout;
 pub mod manual;
 pub mod operators;
 pub mod proposal;
 pub mod source;
 pub mod standby;
 mod status;
+pub mod takeover;
 pub mod terms;
 
 /// The history and the report of a failover show it in place of a user.

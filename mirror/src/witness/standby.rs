@@ -90,6 +90,13 @@ impl Silence {
         self.ticked_ms = now_ms;
     }
 
+    /// W4: another broker of the standby has had an answer so long ago.
+    pub fn shorten(&mut self, ago_ms: i64, now_ms: i64) {
+        self.tick(now_ms);
+        self.since_ms = self.since_ms.max(now_ms.saturating_sub(ago_ms));
+        self.observed_ms = self.observed_ms.min(ago_ms);
+    }
+
     /// Each question carries it.
     pub fn unanswered_ms(&self) -> i64 {
         (self.observed_ms - QUESTION_INTERVAL_MS).max(0)

@@ -48,6 +48,8 @@ structure! {
         120 => include_tier: bool,
         /// A broker answers with nothing but `tier.topics`, for the topics of these names.
         121 => tiered_topics: Option<Vec<StrBytes>>,
+        /// For a client with CLUSTER_ACTION, a broker answers with nothing but `source_answered_ms_ago` of this mirror.
+        149 => source_contact_of: Option<StrBytes>,
     }
 
     pub struct DescribeMirrorsResponse {
@@ -81,6 +83,8 @@ structure! {
         122 => not_tiered: Option<Box<super::failover_report::Names>>,
         /// What belongs to no single mirror. Null: no readiness was asked for, or the node is older or a controller.
         128 => evidence: Option<Vec<super::evidence::DescribedEvidence>>,
+        /// Since any broker of the source last answered this broker. -1: never, or not asked for.
+        149 => source_answered_ms_ago: i64 = -1,
     }
 
     pub struct DescribedMirror {

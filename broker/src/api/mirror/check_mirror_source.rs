@@ -45,7 +45,7 @@ use crate::mirror::source::reassignments::count_staying_replicas;
 use crate::mirror::source::{SourceClient, SourceMetadata, SourceSettings, policy, start_survey, survey};
 use crate::mirror::state::{FailureKind, SourceFailure};
 use crate::mirror::subsystem::Mirroring;
-use crate::mirror::synchronous::holder;
+use crate::mirror::witness::setup;
 
 /// For each step. It is long enough for the second bootstrap server, if the first bootstrap server hangs.
 pub(super) const PATIENCE: Duration = Duration::from_secs(12);
@@ -147,7 +147,8 @@ async fn check(
             new.filter_map(|topic| Some((topic.name.as_str(), listing.topics.get(topic.name.as_str())?.id?)));
         let hold = step::trial(&sync, ids);
         if is_given || !hold.topics.is_empty() {
-            let asking = async move { holder::refusal(&client, hold).await };
+            let own = mirroring.clone();
+            let asking = async move { setup::refusal(&own, &client, hold).await };
             if let Ok(Some(reason)) = spawn_on(&mirroring.runtime, "mirror-check", asking).await {
                 return Err((ErrorCode::InvalidConfig, reason.to_string()));
             }

@@ -48,6 +48,12 @@ pub async fn handle(
     if request.version_only && call.may_quietly(Operation::ClusterAction, Resource::Cluster) {
         return version(mirroring);
     }
+    if let Some(mirror) = &request.source_contact_of
+        && call.may_quietly(Operation::ClusterAction, Resource::Cluster)
+    {
+        let source_answered_ms_ago = mirroring.source_answered_ms_ago(mirror).unwrap_or(-1);
+        return DescribeMirrorsResponse { source_answered_ms_ago, ..Default::default() };
+    }
     if let Some(names) = &request.tiered_topics {
         return DescribeMirrorsResponse {
             tier: super::tier::of_topics(call, broker, names),

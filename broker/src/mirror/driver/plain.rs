@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use super::Driver;
 use super::steps::Turn;
 use crate::mirror::source::SourceMetadata;
-use crate::mirror::synchronous::holder;
+use crate::mirror::witness::setup;
 use crate::mirror::{Mirroring, plan};
 
 /// A broker that hangs must not hide the answers of the other brokers.
@@ -68,7 +68,7 @@ pub async fn ask(
         }
         Question::WouldHold(wanted) => {
             let client = mirroring.manager.mirrors().own_client(&operation.mirror, image);
-            seen.hold_refusal = Some(Box::pin(holder::refusal(&client, *wanted)).await);
+            seen.hold_refusal = Some(Box::pin(setup::refusal(mirroring, &client, *wanted)).await);
         }
     }
 }

@@ -5,9 +5,11 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::config::mirror::synchronous::automatic_failover_of;
 use common::ids::{BrokerId, MetadataOffset, TopicId};
 use common::metadata::MetadataImage;
 use common::metadata::synchronous::{SYNCHRONOUS_LEVEL, SyncRequest};
+use common::metadata::witness::Mode;
 use common::process::concurrent::join_all;
 use common::process::fault;
 use common::process::task::spawn_on;
@@ -18,6 +20,7 @@ use kagami_mirror::synchronous::status::state_of;
 use kagami_mirror::synchronous::step::{
     Coordinator, NewTopics, Next, Seen, Source, is_joining, needs_source,
 };
+use kagami_mirror::witness::terms::needs_anchor;
 use protocol::mirror::DescribeMirrorsRequest;
 use protocol::mirror::synchronous::{SyncState, TopicProgress};
 use protocol::{ApiKey, Response};
@@ -31,6 +34,7 @@ use crate::mirror::source::SourceClient;
 use crate::mirror::synchronous::findings::Finding;
 use crate::mirror::synchronous::holder::{self, Failure};
 use crate::mirror::synchronous::{commit_fetcher, settler, sweeper};
+use crate::mirror::witness::{questions, setup, takeover};
 
 /// The pause between two rounds grows from the first value to the second while nothing changes.
 const FIRST_PAUSE: Duration = Duration::from_millis(25);
@@ -49,6 +53,8 @@ type Task = AbortOnDropHandle<()>;
 pub struct Coordinators {
     controller: MirrorController,
     mirrors: HashMap<Arc<str>, Tasks>,
+    /// For each mirror with a witness, whichever broker coordinates it.
+    questions: HashMap<Arc<str>, Option<Task>>,
     sweeper: Option<Task>,
 }
 
@@ -57,6 +63,8 @@ struct Tasks {
     job: Option<Task>,
     settler: Option<Task>,
     commit_fetcher: Option<Task>,
+    witness_setup: Option<Task>,
+    takeover: Option<Task>,
 }
 
 /// Starts the task, or starts it again after a panic.
@@ -71,10 +79,24 @@ where
 
 impl Coordinators {
     pub fn new(controller: MirrorController) -> Coordinators {
-        Coordinators { controller, mirrors: HashMap::new(), sweeper: None }
+        Coordinators { controller, mirrors: HashMap::new(), questions: HashMap::new(), sweeper: None }
+    }
+
+    fn follow_witnesses(&mut self, mirroring: &Arc<Mirroring>, image: &MetadataImage) {
+        let mut before = std::mem::take(&mut self.questions);
+        for mirror in image.mirrors.keys().filter(|name| questions::watched(image, name).is_some()) {
+            let mut task = before.remove(mirror).flatten();
+            keep(&mut task, mirroring, "mirror-witness-questions", || {
+                questions::run(mirroring.clone(), mirror.clone())
+            });
+            self.questions.insert(mirror.clone(), task);
+        }
+        let mut lookouts = mirroring.sync_findings.lookouts.lock();
+        lookouts.retain(|mirror, _| automatic_failover_of(image, mirror) != Mode::Off);
     }
 
     pub fn follow(&mut self, mirroring: &Arc<Mirroring>, image: &MetadataImage) {
+        self.follow_witnesses(mirroring, image);
         let mut before = std::mem::take(&mut self.mirrors);
         let has_level = image.metadata_level() >= SYNCHRONOUS_LEVEL;
         for mirror in
@@ -103,6 +125,20 @@ impl Coordinators {
                 });
             } else {
                 tasks.commit_fetcher = None;
+            }
+            if needs_anchor(image, mirror) {
+                keep(&mut tasks.witness_setup, mirroring, "mirror-witness-setup", || {
+                    setup::run(mirroring.clone(), controller.clone(), mirror.clone())
+                });
+            } else {
+                tasks.witness_setup = None;
+            }
+            if self.questions.contains_key(mirror) {
+                keep(&mut tasks.takeover, mirroring, "mirror-witness-takeover", || {
+                    takeover::run(mirroring.clone(), controller.clone(), mirror.clone())
+                });
+            } else {
+                tasks.takeover = None;
             }
             self.mirrors.insert(mirror.clone(), tasks);
         }
@@ -250,7 +286,10 @@ impl Job {
             true => source_partitions(&client, image, request).await?,
             false => BTreeMap::new(),
         };
-        let leaders = if joins { self.ask_leaders(image, request).await } else { Vec::new() };
+        let arms = questions::watched(image, &self.mirror).is_some_and(|present| {
+            self.mirroring.lookout(&self.mirror, |it, _| it.awaits_leaders(image, &self.mirror, present.term))
+        });
+        let leaders = if joins || arms { self.ask_leaders(image, request).await } else { Vec::new() };
         // Last, so that no lift before the answers of the leaders stays unseen.
         let source = holder::look(&client).await?;
         let mut seen = Seen { leaders, source_partitions, ..self.seen(source, &client) };
@@ -264,14 +303,27 @@ impl Job {
             self.listed_at = Some(Instant::now());
             self.mirroring.manager.mirrors().hurry_refresh(&self.mirror);
         }
-        match self.step.next(image, &self.mirror, &seen) {
+        match self.next(image, request, &seen) {
             Next::Send(wanted) => {
                 fault::point("mirror.synchronous.send", &self.mirror).await;
                 seen.source = holder::request(&client, wanted).await?;
             }
             next => return Ok(next),
         }
-        Ok(self.step.next(image, &self.mirror, &seen))
+        Ok(self.next(image, request, &seen))
+    }
+
+    /// The source has just answered.
+    fn next(&mut self, image: &MetadataImage, request: &SyncRequest, seen: &Seen) -> Next {
+        let next = self.step.next(image, &self.mirror, seen);
+        let Some(present) = request.agreement() else { return next };
+        let view = self.mirroring.witness.view(&present);
+        let awaited = self.mirroring.manager.mirrors().awaited_checks(&self.mirror, image);
+        let is_surveyed = awaited.is_some_and(|all| all.iter().all(|it| it.code != ReasonCode::NotKnown));
+        self.mirroring.lookout(&self.mirror, |lookout, now_ms| {
+            lookout.note_answer(now_ms);
+            lookout.review(image, &self.mirror, seen, &view, is_surveyed, next)
+        })
     }
 
     fn seen(&self, source: Source, client: &SourceClient) -> Seen {
@@ -364,7 +416,12 @@ impl Job {
 fn doubt(report: SyncReport) -> Option<Reason> {
     let detail = match report {
         SyncReport::Accepted { .. } | SyncReport::InSync { .. } => return None,
-        SyncReport::Covered { .. } | SyncReport::AskAgain { .. } => return None,
+        SyncReport::Covered { .. } | SyncReport::AskAgain { .. } | SyncReport::Anchored { .. } => {
+            return None;
+        }
+        SyncReport::Spent { .. } => {
+            "a site has claimed the term at the witness, so the pair needs a new term"
+        }
         SyncReport::Lifted { .. } => "the source has gone on alone",
         SyncReport::HoldLost { .. } => "the source does not wait as this cluster has asked",
     };

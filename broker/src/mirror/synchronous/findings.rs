@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use kagami_mirror::reason::{Reason, ReasonCode};
+use kagami_mirror::witness::lookout::Lookout;
 use parking_lot::Mutex;
 
 use super::commit_lines::CommitLines;
@@ -16,6 +17,8 @@ pub struct Findings {
     /// What the newest round of each mirror has found.
     rounds: Mutex<HashMap<Arc<str>, Finding>>,
     commit_lines: Mutex<HashMap<Arc<str>, Arc<Mutex<CommitLines>>>>,
+    /// Each broker has one for each mirror with a witness, also if it is not the coordinator.
+    pub lookouts: Mutex<HashMap<Arc<str>, Lookout>>,
 }
 
 pub struct Finding {

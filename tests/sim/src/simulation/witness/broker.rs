@@ -2,7 +2,6 @@
 
 use common::metadata::witness::{Agreement, Mode, QUESTION_INTERVAL_MS, Term};
 use kagami_mirror::witness::claims::{Creation, Reading, Side, Step, WitnessView};
-use kagami_mirror::witness::standby::Silence;
 
 use super::controller::Proposal;
 use super::network::{Answer, Call, Target};
@@ -145,7 +144,7 @@ impl World {
                 Some(Answer::Alive(self[node].witness.anchored_folder()))
             }
             Call::SourceHasAnswered => {
-                self[node].silence = Silence::new(now_ms);
+                self[node].silence.shorten(0, now_ms);
                 None
             }
             Call::Fetch { request_id, end, last } => self.serve_fetch(node, request_id, end, last),

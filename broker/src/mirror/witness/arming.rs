@@ -1,0 +1,48 @@
+//! Whether the coordinator of a mirror would fail over by itself. The status and the claim use this one answer.
+
+use common::metadata::MetadataImage;
+use common::metadata::witness::Agreement;
+use kagami_mirror::reason::ReasonCode;
+use kagami_mirror::witness::lookout::Lookout;
+use kagami_mirror::witness::standby::{Finding, Unarmed};
+use kagami_mirror::witness::takeover::coordinator_of;
+use protocol::mirror::arming::ArmingState;
+
+use crate::mirror::Mirroring;
+
+impl Mirroring {
+    /// `work` also gets the time, which is read under the lock so that it never runs backwards.
+    pub fn lookout<T>(&self, mirror: &str, work: impl FnOnce(&mut Lookout, i64) -> T) -> T {
+        let mut lookouts = self.sync_findings.lookouts.lock();
+        let now_ms = self.clock.steady_ms();
+        work(lookouts.entry(mirror.into()).or_insert_with(|| Lookout::new(now_ms)), now_ms)
+    }
+
+    /// For the coordinator, when that gets no answer itself. `None`: the source has never answered this broker.
+    pub fn source_answered_ms_ago(&self, mirror: &str) -> Option<i64> {
+        self.sync_findings.lookouts.lock().get(mirror)?.answered_ms_ago(self.clock.steady_ms())
+    }
+
+    pub(super) fn armed(&self, image: &MetadataImage, mirror: &str) -> Result<Agreement, Unarmed> {
+        let present = image.synchronous.requests.get(mirror).and_then(|request| request.agreement());
+        let view = present.map(|present| self.witness.view(&present)).unwrap_or_default();
+        let of_access = self.manager.mirrors().access_reasons(mirror, image, false);
+        let lacks_users = of_access.iter().any(|reason| reason.code == ReasonCode::UsersMissing);
+        let (lookout, now_ms) = self.lookout(mirror, |lookout, now_ms| (lookout.clone(), now_ms));
+        lookout.armed(image, mirror, lacks_users.then_some(Finding::UsersMissing), &view, now_ms)
+    }
+
+    /// The state and its detail, for the status. `None`: this broker is not the coordinator.
+    pub fn arming(&self, image: &MetadataImage, mirror: &str) -> Option<(ArmingState, String)> {
+        coordinator_of(image, mirror).filter(|(coordinator, _)| *coordinator == self.broker)?;
+        let Err(cause) = self.armed(image, mirror) else { return Some((ArmingState::Armed, String::new())) };
+        let detail = self.lookout(mirror, |lookout, _| match cause {
+            Unarmed::Off => lookout.setup_error.clone(),
+            Unarmed::NotReady(Finding::MayLoseRecords) if lookout.has_group_in_use => {
+                "a group is in use in this cluster, and would lack the offsets of its transactions".to_owned()
+            }
+            _ => String::new(),
+        });
+        Some((cause.into(), detail))
+    }
+}
