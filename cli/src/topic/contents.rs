@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use common::client::QUICK;
-use common::config::mirror::synchronous::MODE;
+use common::config::mirror::synchronous::{AUTOMATIC_FAILOVER, MODE};
 use common::ids::TopicId;
 use common::process::concurrent::join_all;
 use common::security::acl::Operation;
@@ -114,11 +114,12 @@ async fn require_not_synchronous(session: &mut Session, mirror: &str, topic: &st
     let mirror_names = Some(vec![text(mirror)]);
     let request = DescribeMirrorsRequest { mirror_names, summary_only: true, ..Default::default() };
     let sync = session.call(request).await.ok().and_then(|mut answer| answer.mirrors.pop()?.sync);
-    if !sync.is_some_and(|sync| sync.topics.iter().any(|name| name.as_str() == topic)) {
+    let Some(sync) = sync.filter(|sync| sync.topics.iter().any(|name| name.as_str() == topic)) else {
         return Ok(());
-    }
+    };
+    let no_witness = sync.arming.map(|_| format!(" --config {AUTOMATIC_FAILOVER}=off")).unwrap_or_default();
     let (flags, mirror) = (session.site().flags(), words::flag("--mirror", mirror));
-    let off = output::next(format!("kagami mirror alter {flags} {mirror} --config {MODE}=off"));
+    let off = output::next(format!("kagami mirror alter {flags} {mirror} --config {MODE}=off{no_witness}"));
     Err(Failure::refused(format!(
         "topic {topic} is synchronous, so its deletion would stop the producers at the source. First: {off}"
     )))

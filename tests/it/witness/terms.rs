@@ -53,7 +53,9 @@ async fn a_mirror_leaves_strict_only_without_its_witness_and_returns_with_a_new_
     let pause = stage.sites.run("mirror pause --cluster berlin").await?;
     let advice = pause.errors.split('`').find_map(|part| part.strip_prefix("kagami "));
     let advice = advice.with_context(|| format!("{pause:?}"))?;
-    stage.sites.kagami(&format!("{advice} --cluster berlin")).await?;
+    let delete = stage.sites.run("topic delete --cluster berlin --topic orders --dry-run").await?;
+    ensure!(delete.errors.contains(advice.trim_start_matches("mirror alter")), "{delete:?}");
+    stage.sites.kagami(advice).await?;
     await_held(&stage, |held| !held.agreement.uses_witness()).await?;
 
     assert_ne!(patient(&stage).await?.agreement.settings.folder, before.agreement.settings.folder);

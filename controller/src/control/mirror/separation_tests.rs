@@ -131,3 +131,13 @@ fn detaching_is_refused_below_its_level_and_during_a_switchover() {
     run(&mut image, Kind::SwitchoverCopy, false).unwrap();
     assert_eq!(run(&mut image, Kind::Failover, true).unwrap_err().reason.code, ReasonCode::OperationConflict);
 }
+
+#[test]
+fn a_clone_drops_the_automatic_failover_with_its_synchronous_mode() {
+    let mut image = standby(5);
+    for (key, value) in [(super::MODE, "strict"), (super::AUTOMATIC_FAILOVER, "on")] {
+        set_config(&mut image, super::ConfigResourceType::Mirror, "m", key, Some(value));
+    }
+    set_id(&mut image, "clone");
+    assert!(kagami_mirror::reverse::keys_of(&image, "m").is_empty());
+}

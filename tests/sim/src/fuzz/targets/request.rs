@@ -12,6 +12,7 @@ use common::metadata::MetadataImage;
 use common::service::{Call, Caller, Node, Principal, Role, Session, api_versions};
 use protocol::frame::{decode_request_header, peek_request_header};
 use protocol::message::{empty, encode_request_body};
+use protocol::mirror::synchronous::{AlterSyncHoldRequest, ConfirmCopiesRequest, WantedHold};
 use protocol::record_batch::batches;
 use protocol::{
     ApiKey, ApiSpec, Request, RequestHeader, Response, decode_request, encode_request, encode_response_frame,
@@ -104,6 +105,18 @@ fn produced(body: &[u8], version: i16, trail: &mut Trail) {
     }
 }
 
+/// Random bodies hardly ever reach these tagged parts.
+fn witness_requests() -> impl Iterator<Item = Vec<u8>> {
+    let hold = Some(WantedHold { witness: Some(Default::default()), ..Default::default() });
+    let requests: [Request; 2] = [
+        AlterSyncHoldRequest { hold, ..Default::default() }.into(),
+        ConfirmCopiesRequest { question: Some(Default::default()), ..Default::default() }.into(),
+    ];
+    requests
+        .into_iter()
+        .filter_map(|request| Some(encode_request(&request, 0, 7, Some("client")).ok()?[4..].to_vec()))
+}
+
 impl Target for Requests {
     fn seeds(&self) -> Vec<Vec<u8>> {
         let mut random = Random::new(1);
@@ -123,6 +136,7 @@ impl Target for Requests {
         seeds.extend(produce_requests());
         seeds.extend(copied_offsets::requests());
         seeds.extend(fetch_tags::requests());
+        seeds.extend(witness_requests());
         seeds
     }
 
