@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use common::config::Properties;
-use common::config::remote_store::StoreConfig;
+use common::config::remote_store::{ENDPOINT, KEY_ID, SECRET_KEY, StoreConfig, URL};
 use common::config::tiering::{SYSTEM_ENABLE, TIER_NEW_TOPICS};
 use protocol::record_batch::batches;
 use protocol::restore::DescribeRestorePointsRequest;
@@ -40,7 +40,8 @@ type Original = (&'static str, Vec<BatchAt>);
 
 pub async fn demo(directory: &Path, settings: &[(String, String)], records: u64) -> Result<(), Failure> {
     let (mut report, started, bucket) = (Report::new(), Instant::now(), Bucket::open().await?);
-    let mut with_bucket = [settings.to_vec(), bucket.settings()].concat();
+    let mut with_bucket =
+        [settings.to_vec(), Bucket::settings([URL, ENDPOINT, KEY_ID, SECRET_KEY], bucket.address)].concat();
     with_bucket.extend(BACKUP_SETTINGS.map(|(key, value)| (key.to_owned(), value.to_owned())));
     let story = async {
         let lost = directory.join("lost");

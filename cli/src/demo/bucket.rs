@@ -1,4 +1,4 @@
-//! The bucket of `demo --backup`: as much of S3 as a broker needs, in memory and on loopback. It checks no signature.
+//! The bucket of the demos: as much of S3 as a broker needs, in memory and on loopback. It checks no signature.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -7,11 +7,10 @@ use std::time::SystemTime;
 
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, Query, State};
-use axum::http::header::{CONTENT_RANGE, ETAG, RANGE};
+use axum::http::header::{CONTENT_RANGE, ETAG, IF_NONE_MATCH, RANGE};
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use common::config::remote_store::{ENDPOINT, KEY_ID, SECRET_KEY, URL};
 use tokio::net::TcpListener;
 use tokio::sync::Mutex;
 
@@ -26,7 +25,7 @@ type Parameters = BTreeMap<String, String>;
 
 pub struct Bucket {
     listener: TcpListener,
-    address: SocketAddr,
+    pub address: SocketAddr,
 }
 
 impl Bucket {
@@ -36,11 +35,13 @@ impl Bucket {
         Ok(Bucket { address: listener.local_addr().map_err(failed)?, listener })
     }
 
-    /// The keys that tell a broker of this bucket.
-    pub fn settings(&self) -> Vec<(String, String)> {
-        let endpoint = format!("http://{}", self.address);
-        let keys =
-            [(URL, "s3://demo"), (ENDPOINT, endpoint.as_str()), (KEY_ID, "demo"), (SECRET_KEY, "demo")];
+    /// The keys that tell a broker of the bucket at this address.
+    pub fn settings(
+        [url, endpoint, key_id, secret]: [&str; 4],
+        address: SocketAddr,
+    ) -> Vec<(String, String)> {
+        let address = format!("http://{address}");
+        let keys = [(url, "s3://demo"), (endpoint, address.as_str()), (key_id, "demo"), (secret, "demo")];
         Vec::from(keys.map(|(key, value)| (key.to_owned(), value.to_owned())))
     }
 
@@ -71,6 +72,9 @@ async fn answer(
             Some((bytes, _)) => content(bytes, headers.get(RANGE).and_then(|range| range.to_str().ok())),
             None => refusal(StatusCode::NOT_FOUND, "NoSuchKey"),
         },
+        "PUT" if headers.contains_key(IF_NONE_MATCH) && objects.contains_key(key) => {
+            refusal(StatusCode::PRECONDITION_FAILED, "PreconditionFailed")
+        }
         "PUT" => {
             objects.insert(key.to_owned(), (body, SystemTime::now()));
             [(ETAG, "\"0\"")].into_response()

@@ -1,4 +1,4 @@
-//! The only way to the source of `demo --sync`. It fails for clients and mirror at once, and no node can say goodbye.
+//! A network link that a demo can cut. It fails for clients and mirror at once, and no node can say goodbye.
 
 use std::net::SocketAddr;
 
@@ -21,8 +21,14 @@ impl Line {
         Ok(Line { address: listener.local_addr().map_err(failed)?, listener })
     }
 
-    /// Carries connections to `target` while `work` runs, and then cuts them all.
-    pub async fn carry<T>(self, target: &str, work: impl Future<Output = T>) -> T {
+    /// The setting of a broker that lies behind this line.
+    pub fn advertised(&self) -> (String, String) {
+        ("advertised.listeners".to_owned(), format!("PLAINTEXT://{}", self.address))
+    }
+
+    /// Carries connections to `target` while `work` runs, and then cuts them all. New connections then get no answer,
+    /// and are refused once the line is dropped.
+    pub async fn carry<T>(&self, target: &str, work: impl Future<Output = T>) -> T {
         let (mut work, mut connections) = (Box::pin(work), FuturesUnordered::new());
         loop {
             tokio::select! {

@@ -11,6 +11,7 @@ mod data;
 mod line;
 mod report;
 mod synchronous;
+mod witness;
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -49,6 +50,9 @@ pub struct DemoCommand {
     /// Back the source up to a bucket in memory, lose both clusters, and rebuild a cluster from the bucket.
     #[arg(long, conflicts_with = "sync")]
     backup: bool,
+    /// Lose the network link and then the source, and let a witness in memory decide which cluster continues.
+    #[arg(long, conflicts_with_all = ["sync", "backup"])]
+    witness: bool,
 }
 
 pub async fn run(command: DemoCommand) -> Result<(), Failure> {
@@ -64,6 +68,9 @@ async fn demo(command: DemoCommand) -> Result<(), Failure> {
     let settings = [("mirror.metadata.refresh.interval.ms".to_owned(), "500".to_owned())];
     if command.sync {
         return Box::pin(synchronous::demo(directory.path(), &settings, command.records)).await;
+    }
+    if command.witness {
+        return Box::pin(witness::demo(directory.path(), &settings, command.records)).await;
     }
     if command.backup {
         return Box::pin(backup::demo(directory.path(), &settings, command.records)).await;

@@ -34,8 +34,7 @@ const PAUSE: Duration = Duration::from_millis(5);
 
 pub async fn demo(directory: &Path, settings: &[(String, String)], records: u64) -> Result<(), Failure> {
     let (mut report, started, line) = (Report::new(), Instant::now(), Line::open().await?);
-    let advertised = ("advertised.listeners".to_owned(), format!("PLAINTEXT://{}", line.address));
-    let behind_line = [settings, &[advertised]].concat();
+    let behind_line = [settings, &[line.advertised()]].concat();
     let source = Embedded::start(&directory.join("source"), Ports::free()?, &behind_line).await?;
     let copy = Embedded::start(&directory.join("destination"), Ports::free()?, settings).await?;
     report.step(
@@ -57,10 +56,32 @@ async fn lose_source(
     copy: &Embedded,
 ) -> Result<(), Failure> {
     let mut session = Site::parse(&copy.bootstrap, "the demo")?.session(LIMIT)?;
+    let address = line.address.to_string();
+    let prepare = async |report: &mut Report| turn_on(report, &address, copy, &mut session).await;
+    let acknowledged = Box::pin(lose_under_load(report, records, line, source, prepare)).await?;
+
+    let (all, command, mut ignore) = (Selection::all(), Command::new("failover"), |_: &Standing| {});
+    let over = Box::pin(failover::fail_over(&mut session, MIRROR, &all, &command, &mut ignore)).await?;
+    over.standing.check()?;
+    report.step("failover", "every partition takes writes", over.took);
+    let nothing_lost = over.before.claim.nothing_lost;
+    report.check("the cluster's claim", nothing_lost, &format!("nothing_lost: {nothing_lost}"));
+
+    count_at_copy(report, copy, acknowledged).await
+}
+
+/// After `prepare`, producers write until the line is cut for good. Gives the acknowledged batches.
+pub async fn lose_under_load(
+    report: &mut Report,
+    records: u64,
+    line: Line,
+    source: &Embedded,
+    prepare: impl AsyncFnOnce(&mut Report) -> Result<(), Failure>,
+) -> Result<Vec<BatchAt>, Failure> {
     let (address, count) = (line.address.to_string(), AtomicU64::new(0));
     let mut load = Box::pin(join_all((0..PRODUCERS).map(|producer| produce(&address, producer, &count))));
     let until_loss = async {
-        Box::pin(turn_on(report, &address, copy, &mut session)).await?;
+        Box::pin(prepare(report)).await?;
         let started = Instant::now();
         // A slow machine gets no more than the time of the load, but at least one record.
         let wanted = || if started.elapsed() < LIVE { records } else { 1 };
@@ -74,19 +95,22 @@ async fn lose_source(
         Ok(started.elapsed())
     };
     let took = line.carry(&source.bootstrap, until_loss).await?;
-    let acknowledged: BTreeSet<BatchAt> = load.await.into_iter().flat_map(|(batches, _)| batches).collect();
+    drop(line);
+    let acknowledged: Vec<BatchAt> = load.await.into_iter().flat_map(|(batches, _)| batches).collect();
     let expected = acknowledged.len() * RECORDS_PER_BATCH;
     let what =
         format!("all its connections cut, after {expected} records acknowledged to {PRODUCERS} producers");
     report.step("source lost under load", &what, took);
+    Ok(acknowledged)
+}
 
-    let (all, command, mut ignore) = (Selection::all(), Command::new("failover"), |_: &Standing| {});
-    let over = Box::pin(failover::fail_over(&mut session, MIRROR, &all, &command, &mut ignore)).await?;
-    over.standing.check()?;
-    report.step("failover", "every partition takes writes", over.took);
-    let nothing_lost = over.before.claim.nothing_lost;
-    report.check("the cluster's claim", nothing_lost, &format!("nothing_lost: {nothing_lost}"));
-
+pub async fn count_at_copy(
+    report: &mut Report,
+    copy: &Embedded,
+    acknowledged: Vec<BatchAt>,
+) -> Result<(), Failure> {
+    let expected = acknowledged.len() * RECORDS_PER_BATCH;
+    let acknowledged = BTreeSet::from_iter(acknowledged);
     let mut consumer = Consumer::join(&copy.bootstrap).await?;
     let mut found = 0;
     let count_acknowledged = |partition, batch: &BatchHeader| {
@@ -100,7 +124,7 @@ async fn lose_source(
     Ok(())
 }
 
-async fn turn_on(
+pub async fn turn_on(
     report: &mut Report,
     source: &str,
     copy: &Embedded,
@@ -136,7 +160,7 @@ async fn produce(source: &str, producer: usize, count: &AtomicU64) -> (Vec<Batch
     }
 }
 
-async fn write(client: &mut DemoClient, partition: usize, number: usize) -> Result<BatchAt, Failure> {
+pub async fn write(client: &mut DemoClient, partition: usize, number: usize) -> Result<BatchAt, Failure> {
     let batch = data::batch(number, CODECS[number % CODECS.len()], now_ms())?;
     let header = BatchHeader::parse(&batch).map_err(|error| Failure::refused(error.to_string()))?;
     Ok((partition, client.produce(TOPIC, partition as i32, batch).await?, header.crc))

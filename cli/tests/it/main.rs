@@ -136,3 +136,16 @@ fn the_backup_demo_finds_both_topics_and_the_group_in_the_rebuilt_cluster() {
         assert!(out.contains(line), "{line} in\n{out}");
     }
 }
+
+#[cfg(feature = "embedded")]
+#[test]
+fn the_witness_demo_survives_a_lost_link_and_a_lost_source_without_a_command() {
+    let output = kagami(&["demo", "--witness", "--records", "5000"]);
+    let out = text(&output.stdout);
+    assert!(output.status.success(), "{out}\n{}", text(&output.stderr));
+    for line in
+        ["continue alone", "armed again", "started by witness, nothing_lost: true", "each at its offset"]
+    {
+        assert!(out.contains(line), "{line} in\n{out}");
+    }
+}
