@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # cluster.sh up DIR PORT_BASE [BROKERS] [CONTROLLERS]     formats and starts a cluster, prints its bootstrap address
+# cluster.sh format DIR PORT_BASE [BROKERS] [CONTROLLERS] only formats it, so that you can edit its files before `up`
 # cluster.sh down DIR [--wipe]                            stops it (SIGTERM)
 # cluster.sh start|stop|kill DIR NODE                     one node: broker-1, controller-101
 #
@@ -13,7 +14,7 @@ set -euo pipefail
 here=$(cd -- "$(dirname -- "${BASH_SOURCE[0]}")" && pwd -P)
 bin=${KAGAMI_BIN:-$here/../target/release}
 die() { echo "cluster.sh: $*" >&2; exit 1; }
-[ $# -ge 2 ] || die "usage: cluster.sh up DIR PORT_BASE [BROKERS] [CONTROLLERS] | down DIR [--wipe] | start|stop|kill DIR NODE"
+[ $# -ge 2 ] || die "usage: cluster.sh up|format DIR PORT_BASE [BROKERS] [CONTROLLERS] | down DIR [--wipe] | start|stop|kill DIR NODE"
 verb=$1; mkdir -p "$2"; dir=$(cd -- "$2" && pwd -P)
 
 start_node() {
@@ -29,7 +30,7 @@ stop_node() { # SIGNAL NODE
   rm -f "$dir/$2/pid"
 }
 case $verb in
-up)
+up|format)
   base=$3; brokers=${4:-1}; controllers=${5:-1}
   if [ ! -f "$dir/nodes" ]; then
     id=$("$bin/kagami" storage random-uuid); voters=; bootstrap=
@@ -50,8 +51,9 @@ up)
       node controller-$((101 + i)) $((101 + i)) "listeners=CONTROLLER://127.0.0.1:$((base + 50 + i))"$'\n'"quorum.listener=127.0.0.1:$((base + 70 + i))"
     done
     for ((i = 0; i < brokers; i++)); do node broker-$((1 + i)) $((1 + i)) "listeners=PLAINTEXT://127.0.0.1:$((base + i))"; done
-    echo "$bootstrap" >"$dir/bootstrap"; echo "$brokers" >"$dir/n_brokers"
+    echo "$bootstrap" >"$dir/bootstrap"; echo "$brokers" >"$dir/n_brokers"; echo "$id" >"$dir/cluster_id"
   fi
+  [ "$verb" = up ] || exit 0
   while read -r n; do start_node "$n"; done <"$dir/nodes"
   bootstrap=$(cat "$dir/bootstrap")
   python3 "$here/kafka/kprobe.py" wait "${bootstrap%%,*}" --brokers "$(cat "$dir/n_brokers")" --timeout 120 >/dev/null || die "not ready; see $dir/*/server.log"

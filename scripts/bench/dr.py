@@ -20,12 +20,12 @@ def sites(stage: Stage, source_brokers: int, copy_brokers: int) -> Iterator[tupl
         yield paris, berlin
 
 
-class Java:
-    """One JVM for all runs: scripts/interop/Recovery.java. run.py ends it."""
+class Producers:
+    """One process for many runs: scripts/interop/Recovery.java, or another that takes its lines. run.py ends it."""
 
-    def __init__(self, stage: Stage) -> None:
-        self.log = stage.work / "Recovery.log"
-        self.process = subprocess.Popen([SCRIPTS / "interop/java.sh", "Recovery"], text=True,
+    def __init__(self, stage: Stage, runner: str = "java.sh", program: str = "Recovery") -> None:
+        self.log = stage.work / f"{program}.log"
+        self.process = subprocess.Popen([SCRIPTS / "interop" / runner, program], text=True,
                                         stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self.log.open("w"))
 
     def ask(self, *words: object) -> list[float]:
@@ -33,11 +33,11 @@ class Java:
         print(*words, file=self.process.stdin, flush=True)
         answer = self.process.stdout.readline() if self.process.stdout else ""
         if not answer.startswith("ok"):
-            raise RuntimeError(f"the Java producer, {words[0]}: {answer}{self.log.read_text()[-2000:]}")
+            raise RuntimeError(f"{self.log.stem}, {words[0]}: {answer}{self.log.read_text()[-2000:]}")
         return [int(word) / 1e6 for word in answer.split()[1:]]
 
 
-def fill(java: Java, site: Site, count: int, records: int = 1, size: int = 100) -> list[str]:
+def fill(java: Producers, site: Site, count: int, records: int = 1, size: int = 100) -> list[str]:
     """Returns the partitions as TOPIC:INDEX."""
     topics = {f"orders{first:05}": min(count - first, LARGEST_TOPIC) for first in range(0, count, LARGEST_TOPIC)}
     for topic, partitions in topics.items():
@@ -80,7 +80,7 @@ def idle(stage: Stage) -> None:
             record_idle(stage, cases, 30)
 
 
-def fail_over(stage: Stage, java: Java, paris: Site, berlin: Site, partitions: list[str]) -> None:
+def fail_over(stage: Stage, java: Producers, paris: Site, berlin: Site, partitions: list[str]) -> None:
     """The source is killed. The producer already tries to write to the first, the middle and the last partition."""
     berlin.await_isr(berlin.brokers)
     if berlin.brokers == 3:
@@ -110,7 +110,7 @@ def fail_over(stage: Stage, java: Java, paris: Site, berlin: Site, partitions: l
 
 
 def failover(stage: Stage) -> None:
-    java = Java(stage)
+    java = Producers(stage)
     for count in stage.sized([1, 1000], [1]):
         with sites(stage, 1, 3) as (paris, berlin):
             partitions = fill(java, paris, count)
@@ -119,7 +119,7 @@ def failover(stage: Stage) -> None:
 
 
 def many_partitions(stage: Stage, count: int, brokers: int, idle_seconds: int) -> None:
-    java, count = Java(stage), stage.sized(count, count // 500)
+    java, count = Producers(stage), stage.sized(count, count // 500)
     with sites(stage, 1, brokers) as (paris, berlin):
         partitions = fill(java, paris, count)
         os.sync()
@@ -130,7 +130,7 @@ def many_partitions(stage: Stage, count: int, brokers: int, idle_seconds: int) -
 
 def failback(stage: Stage) -> None:
     """Both sites have written since the failover, so each partition has a record to save and truncate."""
-    java, count, topic = Java(stage), stage.sized(LARGEST_TOPIC, 10), "orders00000"
+    java, count, topic = Producers(stage), stage.sized(LARGEST_TOPIC, 10), "orders00000"
     for _ in range(stage.runs):
         with sites(stage, 3, 3) as (paris, berlin):
             fill(java, paris, count, records=100, size=1000)
@@ -159,7 +159,7 @@ def failback(stage: Stage) -> None:
 
 def switchover(stage: Stage) -> None:
     """The pause lasts from the last acknowledgement at the old source to the first at the new one."""
-    java = Java(stage)
+    java = Producers(stage)
     with sites(stage, 3, 3) as (old, new):
         partitions = fill(java, old, 12)
         add(new)

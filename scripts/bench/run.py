@@ -32,6 +32,7 @@ import round_trip
 import scripted
 import synchronous
 import tiering
+import witness
 from stage import KAGAMI, OTHER_BUILD, SCRIPTS, Build, Stage
 
 PROGRAMS = ["kagami", "kagami-broker", "kagami-controller"]
@@ -71,6 +72,13 @@ GROUPS = {
     ],
     "factors": [outage_part(f"factor-{name}", 50, 1, f"As outage-10000, but with {difference}", shape)
                 for name, (difference, shape) in outage.FACTORS.items()],
+    "witness": [
+        Part("witness-killed", 180, 3, "A site of a pair with a witness is killed, with 1,000 partitions",
+             partial(witness.measure, fault=signal.SIGKILL),
+             "writes 7 s after the loss of production, and 3 s after that of the standby", "one"),
+        Part("witness-frozen", 100, 1, "The same with a frozen site, which refuses no connection",
+             partial(witness.measure, fault=signal.SIGSTOP), builds="one"),
+    ],
     "limits": [
         Part("copy-distant", 45, 3, "One partition over a distant link, beside a bare copy",
              partial(copying.copy, partitions=1, round_trip_ms=100), "0.8 of the bare copy", "in turn"),

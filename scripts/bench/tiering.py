@@ -258,7 +258,7 @@ def produce_while_hanging(stage: Stage) -> None:
 
 def failover_without_store(stage: Stage) -> None:
     """Two copies of one source, which check their retention equally often. The store hangs during both failovers."""
-    store, java, count = Minio(stage), dr.Java(stage), stage.sized(1000, 10)
+    store, java, count = Minio(stage), dr.Producers(stage), stage.sized(1000, 10)
     copies = {WITHOUT_TIERING: Site(stage, stage.build, "plain", 2),
               stage.build.name: tiered_site(stage, store.port, "log.remote.storage.enable=true", evicts=False)}
     with Site(stage, stage.build, "paris", 0) as paris, contextlib.ExitStack() as stack:

@@ -5,6 +5,7 @@ import java.time.Instant;
 import java.time.temporal.ChronoUnit;
 import java.util.ArrayList;
 import java.util.Arrays;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
@@ -26,7 +27,8 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
  * fill BOOTSTRAP TOPIC RECORDS BYTES   writes so many records to each partition
  * try BOOTSTRAP TOPIC:PARTITION...     writes to read-only partitions again and again; answers when each has refused
  * opened                               answers when each has taken a write, with the time of each acknowledgement
- * steady BOOTSTRAP TOPIC PER_SECOND    begins to write at that rate
+ * steady BOOTSTRAP TOPIC PER_SECOND    begins to write at that rate; further words are settings, as KEY=VALUE
+ * everywhere                           the producer of `steady` writes to each partition; answers with the time
  * stop                                 ends `steady`, and answers with the time of its last acknowledgement
  * </pre>
  */
@@ -35,6 +37,8 @@ public class Recovery {
     private final List<CompletableFuture<Long>> opened = new ArrayList<>();
     private final AtomicLong lastAcknowledged = new AtomicLong();
     private KafkaProducer<byte[], byte[]> trying;
+    private KafkaProducer<byte[], byte[]> steadyProducer;
+    private String steadyTopic;
     private Thread steady;
     private volatile boolean stopped;
 
@@ -53,7 +57,11 @@ public class Recovery {
 
     private String answer(String[] words) throws Exception {
         switch (words[0]) {
-            case "fill" -> fill(words[1], words[2], Integer.parseInt(words[3]), Integer.parseInt(words[4]));
+            case "fill" -> {
+                try (var producer = producer(words[1])) {
+                    fill(producer, words[2], Integer.parseInt(words[3]), Integer.parseInt(words[4]));
+                }
+            }
             case "try" -> keepTrying(words[1], Arrays.copyOfRange(words, 2, words.length));
             case "opened" -> {
                 var times = new ArrayList<String>();
@@ -64,8 +72,14 @@ public class Recovery {
             case "steady" -> {
                 stopped = false;
                 lastAcknowledged.set(0);
-                steady = new Thread(() -> writeSteadily(words[1], words[2], Integer.parseInt(words[3])));
+                steadyProducer = producer(words[1], Arrays.copyOfRange(words, 4, words.length));
+                steadyTopic = words[2];
+                steady = new Thread(() -> writeSteadily(steadyProducer, steadyTopic, Integer.parseInt(words[3])));
                 steady.start();
+            }
+            case "everywhere" -> {
+                fill(steadyProducer, steadyTopic, 1, 100);
+                return Long.toString(now());
             }
             case "stop" -> {
                 stopped = true;
@@ -78,8 +92,9 @@ public class Recovery {
     }
 
     /** With Kafka's defaults, which are acks=all and idempotence, but without the wait for more records. */
-    private static KafkaProducer<byte[], byte[]> producer(String bootstrap) {
-        Map<String, Object> settings = Map.of("bootstrap.servers", bootstrap, "linger.ms", 0);
+    private static KafkaProducer<byte[], byte[]> producer(String bootstrap, String... more) {
+        var settings = new HashMap<String, Object>(Map.of("bootstrap.servers", bootstrap, "linger.ms", 0));
+        for (String setting : more) settings.put(setting.split("=")[0], setting.split("=")[1]);
         return new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer());
     }
 
@@ -87,15 +102,14 @@ public class Recovery {
         return ChronoUnit.MICROS.between(Instant.EPOCH, Instant.now());
     }
 
-    private static void fill(String bootstrap, String topic, int records, int bytes) throws Exception {
-        try (var producer = producer(bootstrap)) {
-            var sent = new ArrayList<Future<?>>();
-            for (var partition : producer.partitionsFor(topic)) {
-                var record = new ProducerRecord<byte[], byte[]>(topic, partition.partition(), null, new byte[bytes]);
-                for (int count = 0; count < records; count++) sent.add(producer.send(record));
-            }
-            for (var answer : sent) answer.get();
+    private static void fill(KafkaProducer<byte[], byte[]> producer, String topic, int records, int bytes)
+            throws Exception {
+        var sent = new ArrayList<Future<?>>();
+        for (var partition : producer.partitionsFor(topic)) {
+            var record = new ProducerRecord<byte[], byte[]>(topic, partition.partition(), null, new byte[bytes]);
+            for (int count = 0; count < records; count++) sent.add(producer.send(record));
         }
+        for (var answer : sent) answer.get();
     }
 
     /** The client does not repeat a write to a read-only topic, so the application has to. */
@@ -125,8 +139,7 @@ public class Recovery {
         }
     }
 
-    private void writeSteadily(String bootstrap, String topic, int perSecond) {
-        var producer = producer(bootstrap);
+    private void writeSteadily(KafkaProducer<byte[], byte[]> producer, String topic, int perSecond) {
         int partitions = producer.partitionsFor(topic).size();
         long began = System.nanoTime();
         for (long count = 0; !stopped; count++) {
