@@ -18,6 +18,7 @@ mod start_point;
 mod status;
 mod synchronous;
 mod users;
+mod watchdog;
 
 use anyhow::{Context, Result, ensure};
 use kagami_tests::cluster::{Cluster, ClusterSpec};
