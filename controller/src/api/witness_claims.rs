@@ -25,6 +25,7 @@ pub struct ClaimingFailovers(RwLock<()>);
 impl ClaimingFailovers {
     /// W5: the coordinator can find an operator's claim, and its report must not end the term before that failover.
     pub async fn await_decided(&self) {
+        fault::point("witness.term.spent", "any").await;
         drop(self.0.write().await);
     }
 }

@@ -23,8 +23,8 @@ use super::status::steady_stage;
 use crate::support::{LIMIT, slots};
 
 const FORM: &str = "Content-Type: application/x-www-form-urlencoded";
-const PREVIEW: &str = "/failover?cluster=berlin&mirror=dr";
-const PROGRESS: &str = "/progress?cluster=berlin&mirror=dr";
+pub const PREVIEW: &str = "/failover?cluster=berlin&mirror=dr";
+pub const PROGRESS: &str = "/progress?cluster=berlin&mirror=dr";
 
 pub(super) fn between<'a>(text: &'a str, before: &str, after: &str) -> Result<&'a str> {
     let found = text.split_once(before).and_then(|(_, rest)| rest.split_once(after));
@@ -79,7 +79,7 @@ impl Visitor {
         Ok(between(&self.await_page(PREVIEW, field).await?, field, "\"")?.to_owned())
     }
 
-    async fn fail_over(&self, choices: &str) -> Result<()> {
+    pub async fn fail_over(&self, choices: &str) -> Result<()> {
         let form = format!("verb=failover&typed=dr&token={}&{choices}", self.token().await?);
         assert_eq!(self.post(&form).await?, 303);
         Ok(())

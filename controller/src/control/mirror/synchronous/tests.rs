@@ -1,3 +1,4 @@
+mod claims;
 mod settling;
 mod witness_terms;
 
