@@ -60,5 +60,5 @@ pub fn has_listener(image: &MetadataImage, hold: &SyncHold, listener: &ListenerF
 
 pub fn has_leader(image: &MetadataImage, hold: &SyncHold, broker: BrokerId) -> bool {
     let mut topics = hold.topics.keys().filter_map(|id| image.topic_by_id(*id));
-    topics.any(|topic| topic.partitions.iter().any(|partition| partition.leader == Some(broker)))
+    topics.any(|topic| topic.partitions.iter().any(|partition| partition.registration.leader == Some(broker)))
 }

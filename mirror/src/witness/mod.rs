@@ -4,6 +4,7 @@
 //! value, and only durations travel between machines.
 
 pub mod claims;
+pub mod holds;
 pub mod eligibility;
 pub mod lookout;
 pub mod manual;
