@@ -1,7 +1,9 @@
 //! Automatic failover. Berlin is the strict copy of paris, and a bucket is the witness of both.
 
 mod fixture;
+mod lifting;
 mod operators;
 mod outage;
+mod standing_back;
 mod store_check;
 mod terms;
