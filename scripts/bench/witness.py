@@ -1,4 +1,4 @@
-"""A strict pair with a witness loses a site, and nobody runs a command. Running producers tell when they write again."""
+"""A strict pair with a witness loses a site, and nobody runs a command. Producers tell when they write again."""
 import contextlib
 import os
 import signal
@@ -52,7 +52,8 @@ def write_everywhere(producers: list[dr.Producers]) -> list[float]:
 
 def measure_once(stage: Stage, witness: Minio, victim: str, fault: signal.Signals) -> None:
     nodes, partitions = stage.sized((3, 1000), (1, 10))
-    paris, berlin = (Site(stage, stage.build, name, slot, nodes, nodes) for slot, name in enumerate(["paris", "berlin"]))
+    paris = Site(stage, stage.build, "paris", 0, nodes, nodes)
+    berlin = Site(stage, stage.build, "berlin", 1, nodes, nodes)
     lost, left = (paris, berlin) if victim == "production" else (berlin, paris)
     bootstrap = ",".join(prepare(paris, paris, witness) + prepare(berlin, paris, witness))
     with paris, berlin, contextlib.ExitStack() as running:
