@@ -1,6 +1,7 @@
 mod settling;
 
 mod journal;
+mod lookout;
 mod terms;
 
 use std::sync::Arc;

@@ -7,4 +7,6 @@ mod operators;
 mod outage;
 mod standing_back;
 mod store_check;
+mod takeover;
 mod terms;
+mod turning_on;

@@ -72,7 +72,7 @@ async fn follow_brokers(mirroring: &Arc<Mirroring>, client: &Arc<SourceClient>) 
                 tasks.insert(address, task);
             }
         }
-        sleep(INTERVAL * 2).await;
+        sleep(INTERVAL).await;
     }
 }
 

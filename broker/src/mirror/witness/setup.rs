@@ -3,18 +3,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::config::mirror::synchronous::automatic_failover_of;
+use common::config::mirror::synchronous::{SyncSettings, automatic_failover_of};
 use common::config::witness_store::{ENDPOINT, URL};
 use common::metadata::witness::{Folder, Mode};
 use common::process::concurrent::join_all;
 use kagami_mirror::reason::{Reason, ReasonCode};
 use kagami_mirror::synchronous::report::SyncReport;
+use kagami_mirror::synchronous::step::trial;
+use kagami_mirror::witness::eligibility::refusal_of_mirror;
 use protocol::ErrorCode;
 use protocol::mirror::synchronous::{AnchorTrouble, ConfirmCopiesResponse, StandbyQuestion, WantedHold};
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 use uuid::Uuid;
 
+use super::error::WitnessError;
 use super::questions::Line;
 use crate::mirror::Mirroring;
 use crate::mirror::local::MirrorController;
@@ -31,8 +34,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 pub async fn run(mirroring: Arc<Mirroring>, controller: MirrorController, mirror: Arc<str>) {
     let (mut created, mut pause) = (None, FIRST_PAUSE);
     loop {
-        let client = mirroring.manager.mirrors().own_client(&mirror, &mirroring.cache.image());
-        let shared = Box::pin(share_anchor(&mirroring, &client, &mut created)).await;
+        let shared = Box::pin(attempt(&mirroring, &mirror, &mut created)).await;
         let why = match &shared {
             Ok(_) => "",
             Err(Failure::Silent(why) | Failure::Refused(_, why)) => why.as_str(),
@@ -50,6 +52,30 @@ pub async fn run(mirroring: Arc<Mirroring>, controller: MirrorController, mirror
         sleep(pause).await;
         pause = LONGEST_PAUSE.min(pause * 2);
     }
+}
+
+/// A new anchor ends the proof of being in sync. So it is made only if both sites would accept the witness.
+async fn attempt(
+    mirroring: &Mirroring,
+    mirror: &Arc<str>,
+    created: &mut Option<Folder>,
+) -> Result<Folder, Failure> {
+    let image = mirroring.cache.image();
+    let settings = SyncSettings::of(&image, mirror);
+    if let Some(why) = refusal_of_mirror(&image, mirror, &settings) {
+        return Err(refused(why));
+    }
+    let client = mirroring.manager.mirrors().own_client(mirror, &image);
+    // Without topics, because the status shows the refusal also to clients that may not see them.
+    let hold = trial(&settings, std::iter::empty());
+    match Box::pin(holder::refusal(&client, hold)).await {
+        Some(reason) => Err(refused(reason.to_string())),
+        None => share_anchor(mirroring, &client, created).await,
+    }
+}
+
+fn refused(why: String) -> Failure {
+    Failure::Refused(ErrorCode::InvalidConfig, why)
 }
 
 /// As `holder::refusal`, and it also tries a witness that the hold would turn on. One that is on already is left out,
@@ -75,7 +101,6 @@ async fn share_anchor(
     client: &SourceClient,
     created: &mut Option<Folder>,
 ) -> Result<Folder, Failure> {
-    let refused = |why| Failure::Refused(ErrorCode::InvalidConfig, why);
     let silent = || Failure::Silent("the source is unreachable".to_owned());
     let folder = match *created {
         Some(folder) => folder,
@@ -115,6 +140,7 @@ fn judge(response: &ConfirmCopiesResponse, folder: Uuid) -> Result<(), String> {
                 "uses another witness than this cluster. Check that {URL} and {ENDPOINT} name the same bucket at \
                  both sites"
             ),
+            AnchorTrouble::CreatesTwice => format!("reports that {}", WitnessError::CreatesTwice),
             AnchorTrouble::Unreachable | AnchorTrouble::None => {
                 "cannot use the witness. To see why, run `kagami-broker --check` with its config file"
                     .to_owned()

@@ -1,5 +1,6 @@
 mod claims;
 mod settling;
+mod witness_takeover;
 mod witness_terms;
 
 use common::config::mirror::synchronous::{MODE, TIMEOUT_MS, TOPICS};

@@ -1,0 +1,92 @@
+//! What a coordinator with a witness learns from its rounds.
+
+use common::metadata::witness::{Agreement, Folder, Mode, Offer, Settings, Term};
+use common::mirror_state::MIRROR_STATE_TOPIC;
+
+use super::*;
+use crate::witness::claims::{Reading, Side, Step, WitnessView};
+use crate::witness::lookout::Lookout;
+use crate::witness::standby::{Finding, Unarmed};
+
+const ON: Settings = Settings { mode: Mode::On, folder: Folder(9), timeout_ms: 2_000 };
+const PRESENT: Agreement = Agreement { term: Term(1), settings: ON };
+
+fn standby(coordinator_epoch: i32) -> MetadataImage {
+    let offer = Offer { agreement: PRESENT, ..Default::default() };
+    let mut image = copy(SyncRequest { witness: Some(offer), ..request(true) }, Some(ID));
+    Arc::make_mut(image.synchronous.in_sync.get_mut("dr").unwrap()).witness = Some(PRESENT);
+    let (id, name) = (TopicId(Uuid::from_u128(2)), Arc::<str>::from(MIRROR_STATE_TOPIC));
+    let mut states = TopicImage { id, name: name.clone(), mirror: None, ..orders(&mut image).clone() };
+    for partition in states.partitions.iter_mut() {
+        Arc::make_mut(partition).registration.leader_epoch = LeaderEpoch(coordinator_epoch);
+    }
+    image.topics.by_id.insert(id, Arc::new(states));
+    image.topics.by_name.insert(name, id);
+    image
+}
+
+fn view(owner: Option<Side>) -> WitnessView {
+    let mut view = WitnessView::default();
+    view.note(&PRESENT, Reading { term: PRESENT.term, began_ms: 0, owner, has_anchor: true });
+    view
+}
+
+fn round(term: u128, lift: i64, close_behind: &[i32]) -> Seen {
+    let witness = Some(Agreement { term: Term(term), ..PRESENT }.to_wire());
+    Seen {
+        leaders: vec![told(ID, close_behind, &[0, 1])],
+        ..seen(Some(DescribedHold { witness, lift, ..hold(ID) }))
+    }
+}
+
+#[test]
+fn a_coordinator_is_armed_only_by_what_it_has_seen_in_its_own_epoch() {
+    let (image, mut lookout) = (standby(0), Lookout::new(0));
+    lookout.note_shared_folder(ON.folder);
+    for (seen, is_surveyed, expected) in [
+        (round(1, -1, &[0]), true, Err(Unarmed::NewCoordinator)),
+        (round(1, -1, &[0, 1]), false, Err(Unarmed::NewCoordinator)),
+        (round(1, -1, &[0, 1]), true, Ok(PRESENT)),
+        (round(1, 40, &[0, 1]), true, Err(Unarmed::NewCoordinator)),
+        (round(1, -1, &[]), true, Ok(PRESENT)),
+    ] {
+        lookout.review(&image, "dr", &seen, &view(None), is_surveyed, next(&image, &seen));
+        assert_eq!(lookout.armed(&image, "dr", None, &view(None), 100), expected, "{seen:?}");
+    }
+    assert_eq!(lookout.armed(&standby(1), "dr", None, &view(None), 100), Err(Unarmed::NewCoordinator));
+    lookout.has_group_in_use = true;
+    assert_eq!(
+        lookout.armed(&image, "dr", None, &view(None), 100),
+        Err(Unarmed::NotReady(Finding::MayLoseRecords))
+    );
+}
+
+#[test]
+fn a_term_with_an_object_is_spent_unless_this_cluster_has_failed_over() {
+    let (seen, won) = (round(1, -1, &[]), view(Some(Side::Standby)));
+    let review = |image: MetadataImage| Lookout::new(0).review(&image, "dr", &seen, &won, true, Next::Rest);
+    assert_eq!(review(standby(0)), Next::Report(SyncReport::Spent { request_id: ID }));
+    assert_eq!(review(failed_over(standby(0))), Next::Rest);
+}
+
+#[test]
+fn only_a_second_lift_delays_the_request_by_a_minute() {
+    let (image, mut lookout) = (standby(0), Lookout::new(0));
+    for (term, now_ms, sends) in
+        [(5, 0, true), (5, 10, true), (6, 1_000, false), (6, 60_999, false), (6, 61_000, true)]
+    {
+        let seen = Seen { now_ms, ..round(term, 40, &[]) };
+        let next = lookout.review(&image, "dr", &seen, &view(None), true, Next::Send(Default::default()));
+        assert_eq!(matches!(next, Next::Send(_)), sends, "at {now_ms}");
+    }
+}
+
+#[test]
+fn only_a_newer_answer_to_another_broker_shortens_the_silence() {
+    let mut lookout = Lookout::new(0);
+    (1..=10).for_each(|tick| lookout.tick(&ON, tick * 500));
+    for (ago_ms, step) in [(i64::MAX, Step::Claim), (3_999, Step::Wait), (9_000, Step::Wait)] {
+        lookout.silence.shorten(ago_ms, 5_000);
+        assert_eq!(lookout.silence.step(&PRESENT, None), step);
+    }
+}

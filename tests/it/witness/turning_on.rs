@@ -1,0 +1,58 @@
+//! A witness that could not decide is refused when an operator turns it on.
+
+use anyhow::{Result, ensure};
+use kagami_tests::cluster::ClusterSpec;
+use kagami_tests::s3::S3;
+use kagami_tests::sites::BERLIN;
+use kagami_tests::witness::await_armed;
+
+use super::fixture::{ORDERS, alter_line, start};
+use crate::recovery::Stage;
+use crate::support::Side;
+
+const CREATE: &str = "mirror create --cluster berlin --mirror dr --source paris --topic orders \
+                      --config mirror.sync.mode=strict --config mirror.automatic.failover=on";
+
+async fn ensure_refused(stage: &Stage, line: &str, words: &str) -> Result<()> {
+    let outcome = stage.sites.run(line).await?;
+    let printed =
+        Vec::from_iter(outcome.output.split_whitespace().chain(outcome.errors.split_whitespace())).join(" ");
+    ensure!(outcome.code != 0 && printed.contains(words), "exit code {}: {printed}", outcome.code);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_mirror_is_created_only_with_a_store_that_creates_once() -> Result<()> {
+    let (mut stage, witness) = start(ClusterSpec::new(1, 1), ClusterSpec::new(1, 1)).await?;
+    stage.paris.client.create_topic(ORDERS, 1, 1, &[]).await?;
+    witness.store.ignore_if_none_match(true);
+    ensure_refused(&stage, CREATE, "ignores If-None-Match").await?;
+    witness.store.ignore_if_none_match(false);
+    stage.sites.kagami(CREATE).await?;
+    await_armed(&stage.sites, BERLIN).await.map(drop)
+}
+
+#[tokio::test]
+async fn both_sites_need_the_same_witness() -> Result<()> {
+    let mut stage = Stage::small().await?;
+    stage.mirror(&[(ORDERS, 1)]).await?;
+    let (turn_on, stores) = (alter_line("on", 10_000), [S3::start()?, S3::start()?]);
+    ensure_refused(&stage, &turn_on, "of this cluster: the broker has no witness").await?;
+    give(&mut stage.berlin, &stores[0]).await?;
+    ensure_refused(&stage, &turn_on, "of the source has no witness").await?;
+    give(&mut stage.paris, &stores[1]).await?;
+    ensure_refused(&stage, &turn_on, "of the source uses another witness").await?;
+    give(&mut stage.paris, &stores[0]).await?;
+    stage.sites.kagami(&turn_on).await?;
+    await_armed(&stage.sites, BERLIN).await.map(drop)
+}
+
+async fn give(side: &mut Side, store: &S3) -> Result<()> {
+    let broker = side.cluster.brokers()[0];
+    for (key, value) in store.witness_properties() {
+        side.cluster.set_properties(broker, &[(&key, &value)])?;
+    }
+    side.stop(broker)?;
+    side.restart(broker)?;
+    side.end(ORDERS, 0).await.map(drop)
+}
