@@ -20,6 +20,7 @@ mod serving;
 mod subscribers;
 mod tier_metrics;
 pub mod topic_settings;
+mod witness_metrics;
 
 use std::collections::BTreeMap;
 use std::io;

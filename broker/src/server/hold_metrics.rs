@@ -22,6 +22,6 @@ pub(super) fn write(page: &mut Page<'_>, transactions: &TransactionCoordinator, 
     holds().for_each(|hold| samples.add(&labels(hold), f64::from(hold.lift.is_some())));
 }
 
-fn labels(hold: &SyncHold) -> [(&str, &str); 2] {
+pub(super) fn labels(hold: &SyncHold) -> [(&str, &str); 2] {
     [("mirror", &hold.mirror), ("copy_cluster_id", &hold.copy_cluster_id)]
 }

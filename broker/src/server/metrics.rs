@@ -9,7 +9,7 @@ use common::metadata::MetadataImage;
 use common::names::OFFSETS_TOPIC;
 use common::process::telemetry::{Metrics, Page};
 
-use super::{coordinator_metrics, hold_metrics, mirror_metrics, tier_metrics};
+use super::{coordinator_metrics, hold_metrics, mirror_metrics, tier_metrics, witness_metrics};
 use crate::api::BrokerContext;
 use crate::api::describe_log_dirs::volume;
 use crate::api::mirror::tier::survey;
@@ -29,6 +29,7 @@ pub fn register(metrics: &Metrics, config: &BrokerConfig, broker: &Arc<BrokerCon
         mirror_metrics::write(page, &broker, &image, tier.as_ref().map_or(&[], |tier| &tier.reasons));
         mirror_metrics::write_site(page, &broker.moving.described(&image));
         hold_metrics::write(page, &broker.transactions, &image);
+        witness_metrics::write(page, &broker, &image);
         coordinator_metrics::write(page, &broker);
         tier_metrics::write(page, &broker, &image, tier.as_ref());
     });

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Args;
-use common::config::mirror::synchronous::{MODE, TOPICS};
+use common::config::mirror::synchronous::{AUTOMATIC_FAILOVER, MODE, TOPICS};
 use kagami_mirror::borrowing::lift_command;
 use protocol::mirror::{DeleteMirrorRequest, DescribeMirrorsRequest};
 use serde_json::json;
@@ -108,7 +108,7 @@ pub async fn alter(arguments: AlterArguments) -> Result<(), Failure> {
         false => exclusion::alter(&mut session, &mirror, &changes, arguments.consent, seen.as_ref()).await?,
     }
     if let Some(mode) = changes.get(MODE) {
-        tell_of_mode(&session, mode.as_deref());
+        tell_of_mode(&session, mode.as_deref(), changes.get(AUTOMATIC_FAILOVER).and_then(Option::as_ref));
     } else if changes.contains_key(TOPICS) {
         println!("In the modes strict and fallback, the source waits for this copy in each topic that fits.");
     }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use common::config::client_file::without_schemes;
-use common::config::mirror::synchronous::MODE;
+use common::config::mirror::synchronous::{AUTOMATIC_FAILOVER, MODE};
 use common::config::mirror::topics::INCLUDE;
 use kagami_mirror::reason::ReasonCode;
 use kagami_report::status::command::Access;
@@ -124,7 +124,7 @@ pub async fn run(arguments: CreateArguments) -> Result<(), Failure> {
     let names: Vec<&str> = checks.new_topics().into_iter().map(|topic| topic.name.as_str()).collect();
     let topics = words::count(names.len(), "topic");
     if let Some(mode) = wish.configs.get(MODE).filter(|_| stored.is_none()) {
-        tell_of_mode(&session, Some(mode));
+        tell_of_mode(&session, Some(mode), wish.configs.get(AUTOMATIC_FAILOVER));
     }
     let flags = session.site().flags();
     let tell_of_stop = || stopped.iter().for_each(|patterns| print_stop(&flags, mirror, patterns));

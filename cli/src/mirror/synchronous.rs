@@ -30,9 +30,13 @@ pub fn asks_source_to_wait(changes: &Stored) -> bool {
     }
 }
 
-pub fn tell_of_mode(session: &Session, value: Option<&str>) {
+/// `automatic_failover` is the value that the same command gives to that key.
+pub fn tell_of_mode(session: &Session, value: Option<&str>, automatic_failover: Option<&String>) {
     let wait = output::next(format!("{} --wait", session.site().status_command()));
     let without_copy = match mode_named(value) {
+        SyncMode::Strict if automatic_failover.is_some_and(|mode| mode.trim() == "on") => {
+            "If a site or the network link is lost, the witness lets one site go on alone after a time-out"
+        }
         SyncMode::Strict => "If this cluster or the network link is lost, PRODUCERS AT THE SOURCE WAIT",
         SyncMode::Fallback => {
             "If this cluster or the network link is lost, the source goes on alone after a time-out"

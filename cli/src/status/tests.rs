@@ -1,4 +1,5 @@
 mod screens;
+mod witness;
 
 use std::time::Duration;
 

@@ -21,7 +21,7 @@ pub fn mode_name(only_observes: bool) -> &'static str {
 }
 
 /// Then this cluster is no standby of the mirror, and nobody expects it to be armed.
-pub fn has_failed_over_whole(image: &MetadataImage, mirror: &str) -> bool {
+fn has_failed_over_whole(image: &MetadataImage, mirror: &str) -> bool {
     let own = || {
         image.topics.by_id.values().filter(|it| it.mirror.as_ref().is_some_and(|of| *of.mirror == *mirror))
     };
@@ -29,7 +29,7 @@ pub fn has_failed_over_whole(image: &MetadataImage, mirror: &str) -> bool {
 }
 
 /// What the metadata tell.
-pub(super) fn described_arming(image: &MetadataImage, mirror: &str) -> Option<DescribedArming> {
+pub fn described_arming(image: &MetadataImage, mirror: &str) -> Option<DescribedArming> {
     let mode = automatic_failover_of(image, mirror);
     (mode != Mode::Off).then(|| DescribedArming {
         only_observes: mode == Mode::Observe,

@@ -1,11 +1,12 @@
 //! Automatic failover. Berlin is the strict copy of paris, and a bucket is the witness of both.
 
 mod documented;
-mod fixture;
+pub mod fixture;
 mod lifting;
 mod operators;
 mod outage;
 mod standing_back;
+mod status;
 mod store_check;
 mod takeover;
 mod terms;

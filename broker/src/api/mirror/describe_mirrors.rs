@@ -37,7 +37,7 @@ use crate::mirror::lag::Silence;
 use crate::mirror::synchronous::settler;
 use crate::mirror::view::{Now, ViewEntry};
 
-use super::{bootstrap_of, evidence, probes, text};
+use super::{bootstrap_of, evidence, probes, text, witness_status};
 
 pub async fn handle(
     call: &Call,
@@ -77,6 +77,9 @@ pub async fn handle(
         response.holds = described_holds(&image, &sees_topic);
         for told in &mut response.holds {
             broker.transactions.describe_hold(&image, told, &sees_topic);
+            let hold = image.sync_hold(&told.copy_cluster_id, &told.mirror_name);
+            told.watch = hold
+                .and_then(|hold| witness_status::of_source(broker, &image, hold, sees(Resource::Cluster)));
         }
     }
     let shared = if request.include_readiness { evidence::of_broker(broker, &image) } else { Vec::new() };
@@ -86,6 +89,11 @@ pub async fn handle(
         let recorded = recorded.into_iter().map(|(key, record)| (key.id(), record)).collect();
         let mut described = describe(mirroring, &image, &name, &request, &recorded);
         described.sync = mirroring.sync_part(&image, &described, request.include_sync_progress, &sees_topic);
+        if let Some(arming) = described.sync.as_mut().and_then(|sync| sync.arming.as_mut())
+            && let Some(own) = witness_status::of_standby(mirroring, &image, &name, sees(Resource::Cluster))
+        {
+            *arming = own;
+        }
         if let Some(claim) = described.sync.as_mut().and_then(|sync| sync.failover.as_mut())
             && claim.needs_witness
         {

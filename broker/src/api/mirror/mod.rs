@@ -29,6 +29,7 @@ mod storage_evidence;
 pub mod tier;
 mod transactions;
 pub mod verify_mirror;
+pub mod witness_status;
 pub mod write_mirror_states;
 
 use std::time::Duration;

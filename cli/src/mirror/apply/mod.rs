@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use clap::Args;
-use common::config::mirror::synchronous::MODE;
+use common::config::mirror::synchronous::{AUTOMATIC_FAILOVER, MODE};
 use serde_json::{Value, json};
 
 pub use self::retired::is_retired;
@@ -332,7 +332,7 @@ async fn review(
         }
         let is_set = plan.changes.as_ref().is_none_or(|changes| changes.contains_key(MODE));
         if let Some(mode) = plan.wish.configs.get(MODE).filter(|_| is_set) {
-            tell_of_mode(session, Some(mode));
+            tell_of_mode(session, Some(mode), plan.wish.configs.get(AUTOMATIC_FAILOVER));
         }
         if let Some(copied) = &plan.newly_copied {
             copied.check(&plan.wish.mirror, overrides.consent)?;

@@ -18,6 +18,7 @@ use super::Stage;
 use super::status::run_next_commands;
 use crate::failover::t02_documented::{Entry, entries, words};
 use crate::support::{LIMIT, Side, batch, values};
+use crate::witness::fixture::{self, Witness};
 
 const PAGES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/runbooks");
 const TOPIC: &str = "orders";
@@ -32,12 +33,16 @@ struct Operator {
     expected_code: i32,
     /// The restore point that the operator has found.
     point: i64,
+    witness: Option<Witness>,
 }
 
 impl Operator {
     async fn start(berlin: ClusterSpec) -> Result<Operator> {
-        let stage = Stage::start(ClusterSpec::new(1, 1), berlin).await?;
-        Ok(Operator { stage, site: BERLIN, node: 1, expected_code: 0, point: -1 })
+        Ok(Operator::at(Stage::start(ClusterSpec::new(1, 1), berlin).await?))
+    }
+
+    fn at(stage: Stage) -> Operator {
+        Operator { stage, site: BERLIN, node: 1, expected_code: 0, point: -1, witness: None }
     }
 
     async fn with_mirror(berlin: ClusterSpec) -> Result<Operator> {
@@ -159,6 +164,12 @@ async fn case_40_runbooks_drill_source_lost_and_failback() -> Result<()> {
 #[tokio::test]
 async fn the_runbook_frees_a_source_whose_strict_copy_is_lost() -> Result<()> {
     Operator::with_mirror(ClusterSpec::new(1, 1)).await?.follow("copy-lost").await
+}
+
+#[tokio::test]
+async fn the_runbook_arms_a_pair_whose_witness_was_emptied() -> Result<()> {
+    let (stage, witness) = fixture::armed().await?;
+    Operator { witness: Some(witness), ..Operator::at(stage) }.follow("witness").await
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::{Duration, SystemTime};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use common::metadata::features::METADATA_FEATURE;
 use common::security::authority::{Authority, Holder};
 use common::security::node_name::NodeName;
@@ -66,6 +66,12 @@ impl Operator {
                 sites.set_link(Link::Refused);
                 let produced = paris.client.produce_with(TOPIC, 0, batch(&["waits"]), -1, 100).await?;
                 ensure!(produced.error_code == ErrorCode::RequestTimedOut.code(), "{produced:?}");
+            }
+            ["the", "witness", "is", "emptied"] => {
+                let store = &self.witness.as_ref().context("the pair has no witness")?.store;
+                for key in store.keys("") {
+                    store.delete(&key)?;
+                }
             }
             ["the", "line", "is", "back"] => sites.set_link(Link::Open),
             ["paris", "loses", "all", "disks"] => {

@@ -1,0 +1,58 @@
+//! This broker's part of automatic failover in the status and the metrics (ADR 149, W13).
+
+use common::metadata::MetadataImage;
+use common::metadata::synchronous::SyncHold;
+use common::metadata::witness::Agreement;
+use kagami_mirror::synchronous::arming::described_arming;
+use kagami_mirror::witness::holds::source_of;
+use protocol::mirror::arming::{ArmingState, DescribedArming, DescribedWatch, WitnessContact};
+
+use super::text;
+use crate::api::BrokerContext;
+use crate::mirror::Mirroring;
+
+/// An error of the store can name its address and its bucket.
+const HIDDEN: &str = "(the details need DESCRIBE on the cluster)";
+
+/// `None`: the mode is off, or the whole mirror has failed over. Then the metadata tell all.
+pub fn of_standby(
+    mirroring: &Mirroring,
+    image: &MetadataImage,
+    mirror: &str,
+    sees_cluster: bool,
+) -> Option<DescribedArming> {
+    let described = described_arming(image, mirror).filter(|it| it.state != ArmingState::FailedOver)?;
+    let (state, detail) = mirroring.arming(image, mirror).unwrap_or_default();
+    let agreement = image.synchronous.requests.get(mirror).and_then(|request| request.agreement());
+    Some(DescribedArming {
+        state,
+        detail: if sees_cluster || detail.is_empty() { text(detail) } else { text(HIDDEN) },
+        contact: agreement.map(|agreement| contact(mirroring, &agreement, sees_cluster)),
+        ..described
+    })
+}
+
+pub fn of_source(
+    broker: &BrokerContext,
+    image: &MetadataImage,
+    hold: &SyncHold,
+    sees_cluster: bool,
+) -> Option<DescribedWatch> {
+    let agreement = source_of(image, hold).and(hold.agreement())?;
+    Some(DescribedWatch {
+        only_observes: !agreement.is_on(),
+        stand_back: broker.moving.standing_back.cause(hold),
+        contact: contact(&broker.mirroring, &agreement, sees_cluster),
+    })
+}
+
+fn contact(mirroring: &Mirroring, agreement: &Agreement, sees_cluster: bool) -> WitnessContact {
+    let witness = &mirroring.witness;
+    let is_reachable = witness.view(agreement).is_reachable(agreement, mirroring.clock.steady_ms());
+    let trouble = (!is_reachable).then(|| match witness.last_error(agreement) {
+        Some(error) if sees_cluster => text(error.to_string()),
+        Some(_) => text(HIDDEN),
+        None => text("the store has not answered"),
+    });
+    WitnessContact { broker_id: mirroring.broker.0, trouble }
+}
