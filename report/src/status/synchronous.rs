@@ -1,6 +1,6 @@
 //! PURE: synchronous mirroring in sentences, at the copy and at the source. Each state says what producers see.
 
-use common::config::mirror::synchronous::MODE;
+use common::config::mirror::synchronous::{AUTOMATIC_FAILOVER, MODE};
 use common::words::{count, duration_ms, flag, quoted, some_of};
 use kagami_mirror::reason::{CLUSTER_FLAGS, ReasonCode};
 use kagami_mirror::synchronous::status::{HoldStatus, SyncStatus};
@@ -102,7 +102,10 @@ pub(super) fn of_copy(sync: &SyncStatus, mirror: &str, source: Option<&Access>) 
     let finding = Finding::from(sync.reason.as_ref()?).so(risk).of_topics(&sync.topics);
     let remedy = match sync.state {
         SyncState::Joining if finding.is(ReasonCode::SyncRefused) => {
-            let alter = Command::kagami("mirror alter").option("--mirror", mirror);
+            let mut alter = Command::kagami("mirror alter").option("--mirror", mirror);
+            if sync.arming.is_some() {
+                alter = alter.with(&format!("--config {AUTOMATIC_FAILOVER}=off"));
+            }
             vec![alter.with(&format!("--config {MODE}=off --dry-run")).to("if you cannot remove the cause")]
         }
         SyncState::Joining => {

@@ -59,8 +59,8 @@ fn cause_and_advice(state: ArmingState) -> Option<(&'static str, &'static str)> 
             "make all topics synchronous, and fix each finding about a topic that is not copied.",
         ),
         CannotFence => (
-            "the mirror's user may not fence the source",
-            "grant the permission that the finding about the fence names.",
+            "a failover could not fence the source",
+            "remove the cause that the preview of a failover names, such as a missing permission at the source.",
         ),
         UsersMissing => (
             "applications could not authenticate to this cluster",
@@ -138,8 +138,9 @@ impl MirrorStatus {
                 let alter = self.command("alter").option("--config", &format!("{TOPICS}=.*"));
                 Some(alter.with("--dry-run").to("checks that the source can wait for all topics"))
             }
-            MayLoseRecords | WindowEnded => {
-                Some(self.command("failover").with("--all --dry-run").to("shows what a failover would lose"))
+            MayLoseRecords | CannotFence | WindowEnded => {
+                let failover = self.command("failover").with("--all --fence-source --dry-run");
+                Some(failover.to("shows the preview of the failover"))
             }
             SourceLacksWitness => {
                 let look = self.source.as_ref().map(|source| Command::kagami_at("status", source));

@@ -14,7 +14,7 @@ use super::fixture::{ORDERS, TIMEOUT_MS, alter_line, armed, start};
 use crate::http_api::{self, Api};
 use crate::recovery::console::Visitor;
 use crate::recovery::status::{await_advice, next_commands};
-use crate::support::{LIMIT, Side};
+use crate::support::{LIMIT, Side, batch};
 use crate::synchronous::alter;
 
 const SOURCE_STATUS: &str = "status --cluster paris";
@@ -94,6 +94,19 @@ async fn the_advice_for_an_asynchronous_topic_arms_the_standby() -> Result<()> {
     sites.kagami(advice).await?;
     sites.kagami(&advice.replace(" --dry-run", "")).await?;
     await_armed(sites, BERLIN).await.map(drop)
+}
+
+#[tokio::test]
+async fn a_copy_with_a_start_point_is_not_armed_and_its_advice_runs() -> Result<()> {
+    let (mut stage, _witness) = start(ClusterSpec::new(1, 1), ClusterSpec::new(1, 1)).await?;
+    stage.paris.client.create_topic(ORDERS, 1, 1, &[]).await?;
+    stage.paris.write(ORDERS, 0, batch(&["old"])).await?;
+    let (sites, source) = (&stage.sites, stage.sites.far_address(PARIS));
+    let create = format!("mirror create --cluster berlin --mirror dr --source {source} --topic {ORDERS}");
+    sites.kagami(&format!("{create} --config mirror.start.offset=latest")).await?;
+    sites.kagami(&alter_line("on", 10_000)).await?;
+    await_status(sites, BERLIN, |status| arming(status)["cause"] == "may_lose_records").await?;
+    await_advice(sites, STATUS, "mirror failover").await
 }
 
 #[tokio::test]
