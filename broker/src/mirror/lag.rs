@@ -127,6 +127,8 @@ pub struct LagReading {
     pub is_stalled: bool,
     pub awaits_eviction: bool,
     pub complete_ms: Option<i64>,
+    /// An earlier `complete_ms` may come from a leader whose log had more records.
+    pub begun_ms: i64,
 }
 
 impl LagReading {
@@ -403,6 +405,7 @@ impl Lag {
             answered_ms: known.answered_ms(),
             quiet_since_ms: known.answered_ms().unwrap_or(known.told_ms),
             complete_ms: known.complete_ms(),
+            begun_ms: known.begun_ms,
         }
     }
 }

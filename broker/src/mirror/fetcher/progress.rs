@@ -93,7 +93,8 @@ fn standing(slot: &FetchSlot, request_id: i64, now_ms: i64) -> Option<Standing> 
 }
 
 fn is_close(reading: &LagReading, now_ms: i64) -> bool {
-    let was_complete = reading.complete_ms.is_some_and(|at_ms| now_ms - at_ms < CLOSE_MS);
+    let was_complete =
+        reading.complete_ms.is_some_and(|at_ms| at_ms >= reading.begun_ms && now_ms - at_ms < CLOSE_MS);
     reading.lag().is_some_and(|lag| lag == 0 || was_complete)
 }
 
@@ -131,6 +132,8 @@ mod tests {
         assert!(is_close(&reading(100, Some(0)), 5_000), "an idle fetch may wait for long");
         assert!(is_close(&reading(90, Some(3_001)), 5_000));
         assert!(!is_close(&reading(90, Some(3_000)), 5_000));
+        let restarted = LagReading { begun_ms: 4_001, ..reading(90, Some(4_000)) };
+        assert!(!is_close(&restarted, 5_000), "the log may have lost records since");
         assert!(!is_close(&reading(90, None), 5_000));
         assert!(!is_close(&LagReading { complete_ms: Some(5_000), ..unknown }, 5_000));
     }
