@@ -1,8 +1,31 @@
-//! `kagami-broker --check` tries the witness.
+//! `kagami-broker --check` tries the witness, and running brokers keep trying to write there.
 
 use anyhow::{Result, ensure};
 use kagami_tests::s3::{Call, Fault, Habits, Rule, S3};
+use kagami_tests::sites::{BERLIN, PARIS};
+use kagami_tests::status::await_status;
 use kagami_tests::store_check::StoreCheck;
+use kagami_tests::witness::await_armed;
+
+use super::fixture::armed;
+
+#[tokio::test]
+async fn a_witness_that_can_be_read_but_could_not_decide_a_claim_disarms_the_pair() -> Result<()> {
+    let (stage, witness) = armed().await?;
+    witness.store.inject(Rule::of(Fault::Deny).call(Call::Put));
+    witness.store.ignore_if_none_match(true);
+    for cause in ["s3:PutObject", "ignores If-None-Match"] {
+        await_status(&stage.sites, BERLIN, |status| {
+            status["mirrors"][0]["sync"]["automatic_failover"]["armed"] == false
+                && status.to_string().contains(cause)
+        })
+        .await?;
+        await_status(&stage.sites, PARIS, |status| status.to_string().contains(cause)).await?;
+        witness.store.heal();
+    }
+    witness.store.ignore_if_none_match(false);
+    await_armed(&stage.sites, BERLIN).await.map(drop)
+}
 
 #[tokio::test]
 async fn the_check_names_what_is_wrong_with_the_witness() -> Result<()> {

@@ -128,10 +128,11 @@ async fn a_store_that_creates_twice_fails_the_trial_of_each_site() -> Result<()>
 }
 
 #[tokio::test]
-async fn a_broker_learns_the_winner_while_an_earlier_probe_hangs() -> Result<()> {
+async fn a_broker_that_cannot_write_learns_the_winner_while_an_earlier_probe_hangs() -> Result<()> {
     let (s3, berlin, agreement) = anchored().await?;
     berlin.claim(&agreement, Side::Standby).await;
-    s3.inject(Rule::of(Fault::Hang).times(1));
+    s3.inject(Rule::of(Fault::Hang).call(Call::Get).times(1));
+    s3.inject(Rule::of(Fault::Deny).call(Call::Put));
 
     let (witness, mut image) = (Arc::new(broker_of(s3.properties())?), MetadataImage::default());
     let request =

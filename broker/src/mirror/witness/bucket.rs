@@ -47,8 +47,18 @@ impl Bucket {
     pub(super) async fn create_anchor(&self) -> Result<Folder, WitnessError> {
         let folder = Folder(Uuid::new_v4().as_u128());
         self.create(&anchor_key(folder), ANCHOR).await?;
+        self.create(&write_check_key(folder), FIRST_CHECK).await?;
         self.read_anchor(folder).await?;
         Ok(folder)
+    }
+
+    /// Usually one PUT, which the store refuses. It would deny a missing permission first.
+    pub(super) async fn check_writes(&self, folder: Folder) -> Result<(), WitnessError> {
+        let key = write_check_key(folder);
+        let first = self.create(&key, FIRST_CHECK).await?;
+        let refuses =
+            first == Creation::Refused || creates_only_once(first, self.create(&key, SECOND_CHECK).await?);
+        refuses.then_some(()).ok_or(WitnessError::CreatesTwice)
     }
 
     pub(super) async fn read_anchor(&self, folder: Folder) -> Result<(), WitnessError> {
@@ -105,6 +115,10 @@ impl Bucket {
 
 fn anchor_key(folder: Folder) -> String {
     format!("{folder}/anchor")
+}
+
+fn write_check_key(folder: Folder) -> String {
+    format!("{folder}/write-check")
 }
 
 fn claim_key(agreement: &Agreement) -> String {

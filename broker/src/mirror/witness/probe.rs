@@ -6,6 +6,7 @@ use std::time::Duration;
 use common::metadata::MetadataImage;
 use common::metadata::witness::Agreement;
 use futures::StreamExt;
+use futures::future::join;
 use futures::stream::FuturesUnordered;
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
@@ -15,6 +16,7 @@ use super::store::Witness;
 
 /// A probe that hangs must not delay the next ones, or one lost packet would look like a lost witness.
 const PROBES_AT_ONCE: usize = 8;
+const TIMEOUTS_BETWEEN_WRITES: u32 = 3;
 
 pub async fn run(
     witness: Arc<Witness>,
@@ -26,13 +28,13 @@ pub async fn run(
         witness.forget_all_but(&present);
         let mut loops = FuturesUnordered::new();
         for agreement in &present {
-            loops.push(keep_probing(&witness, agreement));
+            loops.push(join(keep_probing(&witness, agreement), keep_checking_writes(&witness, agreement)));
         }
         let has_changed = async { images.wait_for(|image| agreements(image) != present).await.is_ok() };
         tokio::select! {
             () = shutdown.cancelled() => return,
             true = has_changed => {}
-            Some(()) = loops.next() => {}
+            Some(_) = loops.next() => {}
         }
     }
 }
@@ -43,6 +45,15 @@ fn agreements(image: &MetadataImage) -> Vec<Agreement> {
     let holds = image.synchronous.holds.values().filter(|hold| !hold.topics.is_empty());
     let held = holds.filter_map(|hold| Some(hold.witness?.agreement));
     offered.chain(held).filter(Agreement::uses_witness).collect()
+}
+
+/// Otherwise a revoked permission would show only in an outage, when no site can claim.
+async fn keep_checking_writes(witness: &Witness, agreement: &Agreement) {
+    let timeout = Duration::from_millis(agreement.settings.timeout_ms.max(1).unsigned_abs());
+    loop {
+        let has_passed = witness.check_writes(agreement.settings.folder).await;
+        tokio::time::sleep(if has_passed { timeout * TIMEOUTS_BETWEEN_WRITES } else { timeout }).await;
+    }
 }
 
 async fn keep_probing(witness: &Witness, agreement: &Agreement) {

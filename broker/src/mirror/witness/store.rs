@@ -8,7 +8,6 @@ use common::metadata::witness::{Agreement, Folder, Term};
 use common::process::clock::Clock;
 use kagami_mirror::witness::claims::{Reading, Side, WitnessView};
 use parking_lot::Mutex;
-use tokio::sync::watch;
 use tracing::{info, warn};
 
 use super::bucket::Bucket;
@@ -22,7 +21,6 @@ pub struct Witness {
     known: Mutex<BTreeMap<Folder, Known>>,
     /// A trial that is repeated for this folder creates no further object.
     checked: Mutex<Option<Folder>>,
-    changes: watch::Sender<()>,
 }
 
 /// Probes overlap, so each counts for the time at which it began.
@@ -33,52 +31,44 @@ struct Known {
     /// Of the newest probe.
     error: Option<WitnessError>,
     winners: BTreeMap<Term, Side>,
+    /// Why this broker could not claim, even if its probes work.
+    write_error: Option<WitnessError>,
+    has_failed_to_write: bool,
 }
 
 impl Witness {
     /// The times of each view are the `steady_ms` of this clock.
     pub fn new(store: Option<Store>, clock: Arc<dyn Clock>) -> Witness {
-        Witness {
-            bucket: store.map(Bucket),
-            clock,
-            known: Mutex::default(),
-            checked: Mutex::default(),
-            changes: watch::Sender::new(()),
-        }
-    }
-
-    pub fn is_configured(&self) -> bool {
-        self.bucket.is_some()
+        Witness { bucket: store.map(Bucket), clock, known: Mutex::default(), checked: Mutex::default() }
     }
 
     pub fn view(&self, agreement: &Agreement) -> WitnessView {
         let (mut view, term) = (WitnessView::default(), agreement.term);
         if let Some(known) = self.known.lock().get(&agreement.settings.folder)
-            && let Some(began_ms) = known.anchor_read_ms
+            && let Some(read_ms) = known.anchor_read_ms
         {
+            // A witness at which the broker cannot claim counts as unreachable, but it can still tell of a loss.
+            let began_ms = read_ms - known.write_error.as_ref().map_or(0, |_| agreement.settings.timeout_ms);
             let owner = known.winners.get(&term).copied();
             view.note(agreement, Reading { term, began_ms, owner, has_anchor: true });
         }
         view
     }
 
-    /// Until a probe has ended, the broker does not know whether it reaches the witness.
-    pub fn has_probed(&self, agreement: &Agreement) -> bool {
-        self.known.lock().contains_key(&agreement.settings.folder)
-    }
-
     pub fn last_error(&self, agreement: &Agreement) -> Option<WitnessError> {
-        self.known.lock().get(&agreement.settings.folder)?.error.clone()
-    }
-
-    /// Changes at the end of each probe.
-    pub fn changes(&self) -> watch::Receiver<()> {
-        self.changes.subscribe()
+        self.known.lock().get(&agreement.settings.folder)?.last_error().cloned()
     }
 
     /// W2: sends one PUT, and gives the winner, whom only the probe after it can tell.
     pub async fn claim(&self, agreement: &Agreement, side: Side) -> Option<Side> {
+        // Such a store would let this claim replace that of the other site.
+        let creates_twice = self
+            .known
+            .lock()
+            .get(&agreement.settings.folder)
+            .is_some_and(|known| known.write_error == Some(WitnessError::CreatesTwice));
         if agreement.is_on()
+            && !creates_twice
             && let Some(bucket) = &self.bucket
             && let Err(error) = bucket.create_claim(agreement, side).await
             && self.last_error(agreement).is_none()
@@ -97,7 +87,6 @@ impl Witness {
             began_ms,
             outcome,
         );
-        self.changes.send_replace(());
         self.view(agreement).winner(agreement.term)
     }
 
@@ -124,6 +113,15 @@ impl Witness {
         Ok(true)
     }
 
+    /// Says whether the check has passed.
+    pub(super) async fn check_writes(&self, folder: Folder) -> bool {
+        let Some(bucket) = &self.bucket else { return false };
+        let error = bucket.check_writes(folder).await.err();
+        let has_passed = error.is_none();
+        self.known.lock().entry(folder).or_default().note_write(error);
+        has_passed
+    }
+
     pub(super) fn forget_all_but(&self, present: &[Agreement]) {
         self.known.lock().retain(|folder, known| {
             known.winners.retain(|term, _| present.iter().any(|agreement| agreement.term == *term));
@@ -147,14 +145,33 @@ impl Known {
         if Some(began_ms) < self.probed_ms {
             return;
         }
-        let error = outcome.err();
+        let before = self.last_error().cloned();
+        (self.probed_ms, self.error) = (Some(began_ms), outcome.err());
+        self.log_change(before.as_ref());
+    }
+
+    /// A passing error counts only if it repeats while the probes work. They report an outage, and see its end sooner.
+    fn note_write(&mut self, error: Option<WitnessError>) {
+        let before = self.last_error().cloned();
+        let fails_alone = error.is_some() && self.error.is_none();
+        let repeats = std::mem::replace(&mut self.has_failed_to_write, fails_alone) && fails_alone;
+        if !error.as_ref().is_some_and(WitnessError::is_passing) || (repeats && self.write_error.is_none()) {
+            self.write_error = error;
+        }
+        self.log_change(before.as_ref());
+    }
+
+    fn last_error(&self) -> Option<&WitnessError> {
+        self.error.as_ref().or(self.write_error.as_ref())
+    }
+
+    fn log_change(&self, before: Option<&WitnessError>) {
         let kind = |error: &WitnessError| (discriminant(error), error.is_passing());
-        if error.as_ref().map(kind) != self.error.as_ref().map(kind) {
-            match &error {
+        if self.last_error().map(kind) != before.map(kind) {
+            match self.last_error() {
                 Some(error) => warn!(%error, "this broker cannot use the witness"),
                 None => info!("this broker can use the witness again"),
             }
         }
-        (self.probed_ms, self.error) = (Some(began_ms), error);
     }
 }
