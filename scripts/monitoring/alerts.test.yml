@@ -136,7 +136,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, cluster: paris, mirror: dr}
             exp_annotations:
-              summary: A broker of paris cannot read the witness of mirror dr.
+              summary: A broker of paris cannot use the witness of mirror dr.
               next: kagami status --cluster paris
               runbook: witness
   - name: KagamiWitnessUnreachable is quiet in a short outage

@@ -76,7 +76,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: >-
-            A broker of {{ $labels.cluster }} cannot read the witness of mirror {{ $labels.mirror }}.
+            A broker of {{ $labels.cluster }} cannot use the witness of mirror {{ $labels.mirror }}.
           next: kagami status --cluster {{ $labels.cluster }}
           runbook: witness
 

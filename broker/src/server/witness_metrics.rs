@@ -27,7 +27,7 @@ pub(super) fn write(page: &mut Page<'_>, broker: &BrokerContext, image: &Metadat
         };
         samples.add(&[("mirror", mirror), ("mode", mode_name(arming.only_observes))], value);
     }
-    let help = "1 if this broker can read the witness, else 0. At the standby, copy_cluster_id is empty";
+    let help = "1 if this broker can use the witness, else 0. At the standby, copy_cluster_id is empty";
     let mut samples = page.gauge("mirror_witness_up", help);
     for (mirror, arming) in &standbys {
         let is_up = arming.contact.as_ref().map(|contact| f64::from(contact.trouble.is_none()));

@@ -349,7 +349,7 @@ reason_codes! {
     NotArmed "not_armed" Warns Failover "automatic failover is not armed"
         so "If the source is lost now, this cluster does not take over until an operator fails over."
         runbook "witness",
-    WitnessUnreachable "witness_unreachable" Warns Failover "a broker cannot read the witness"
+    WitnessUnreachable "witness_unreachable" Warns Failover "a broker cannot use the witness"
         so "Production goes on. But if the standby or the network link fails too, the source stops serving clients."
         fix "check the bucket, the network link to it, and witness.store.* of these brokers." runbook "witness",
     StandsBack "stands_back" Fails Cluster "brokers send their clients away, because the standby may have taken over"

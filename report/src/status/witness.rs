@@ -75,7 +75,7 @@ fn cause_and_advice(state: ArmingState) -> Option<(&'static str, &'static str)> 
             "check that the source's brokers reach the same witness.store.url as those of this cluster.",
         ),
         WitnessUnreachable => (
-            "the mirror's coordinator cannot read the witness",
+            "the mirror's coordinator cannot use the witness",
             "check the bucket, the network link to it, and witness.store.* of the brokers.",
         ),
         SourceHasWon => (
@@ -144,7 +144,7 @@ impl MirrorStatus {
             }
             SourceLacksWitness => {
                 let look = self.source.as_ref().map(|source| Command::kagami_at("status", source));
-                look.map(|command| command.to("names its brokers that cannot read the witness"))
+                look.map(|command| command.to("names its brokers that cannot use the witness"))
             }
             _ => None,
         });
