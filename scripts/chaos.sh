@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # chaos.sh [--minutes N | --faults N] [--seed S] [--no-full-disks] [--money]
 # chaos.sh --money --lost-sites N [--sync] [--old-site] [--seed S]
-# chaos.sh --money --witness [--faults N | --case NAME,...] [--jobs N] [--seed S]
+# chaos.sh --money --witness [--small] [--faults N | --case NAME,...] [--jobs N] [--seed S]
 # chaos.sh --dance --witness [--small] [--rounds N] [--seed S]
 # chaos.sh --dance [--small] [--sync | --kafka] [--old-site] [--rounds N | --minutes N] [--seed S]
 # chaos.sh --teams --dance [--rounds N] [--seed S]

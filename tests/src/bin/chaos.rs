@@ -23,13 +23,14 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Result;
-use clap::Parser;
+use clap::{ArgGroup, Parser};
 use kagami_tests::chaos::{self, Options, Until, mishaps};
 use kagami_tests::dance::{self, Choice, Mode};
 use tokio::signal::unix::{SignalKind, signal};
 
 #[derive(Parser)]
 #[command(about = "Breaks a Kagami cluster of real processes and checks its promises")]
+#[command(group(ArgGroup::new("with_sizes").args(["dance", "witness"]).multiple(true)))]
 struct Arguments {
     /// Ends after so many faults.
     #[arg(long, default_value_t = 60)]
@@ -68,8 +69,8 @@ struct Arguments {
     /// The mirrors are strict: no failover may lose an acknowledged record or transaction.
     #[arg(long, requires = "two_sites")]
     sync: bool,
-    /// Each Kagami cluster of the dance has one controller and one broker.
-    #[arg(long, requires = "dance")]
+    /// Each Kagami cluster of the dance, or of the money test with a witness, has one controller and one broker.
+    #[arg(long, requires = "with_sizes")]
     small: bool,
     /// One site of the dance, or the source of the mishap test, is a real Apache Kafka.
     #[arg(long, requires = "with_kafka", conflicts_with = "sync")]
@@ -153,7 +154,14 @@ fn main() -> Result<ExitCode> {
                 None if arguments.teams => dance::teams::run(options.seed, arguments.rounds).await,
                 None if arguments.dance => dance::run(options.seed, options.until, choice).await,
                 None if arguments.witness => {
-                    chaos::witnessed::run(options.seed, arguments.faults, &arguments.case, jobs).await
+                    chaos::witnessed::run(
+                        options.seed,
+                        arguments.faults,
+                        &arguments.case,
+                        jobs,
+                        arguments.small,
+                    )
+                    .await
                 }
                 None => Ok(chaos::run(&options).await?.line()),
             }

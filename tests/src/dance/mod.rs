@@ -337,7 +337,11 @@ impl Dance {
         if may_be_automatic {
             self.strike(disaster, round).await?;
         }
-        let failover = Verb::Failover { fences_source: round.fences_source };
+        // A copy whose only broker is killed loses its proof, so it cannot win. The source cannot reach the witness.
+        let accepts_two_writers = may_be_automatic
+            && self.floor.features.small
+            && trouble.is_some_and(|it| it.trouble == Trouble::KillBroker);
+        let failover = Verb::Failover { fences_source: round.fences_source, accepts_two_writers };
         self.floor.begin_outage(round);
         if may_be_automatic && trouble.is_none() {
             note("  the failover is left to the witness");
@@ -355,7 +359,12 @@ impl Dance {
         self.floor.repair()?;
         self.floor.await_superseded().await?;
         let is_strict = self.floor.features.mode == Mode::Strict;
-        if round.fences_source {
+        if self.floor.features.witness {
+            // A broker that stands back refuses a write before the fence or the hold can.
+            self.floor
+                .await_finding(source, if round.fences_source { "fenced_by_failover" } else { "stands_back" })
+                .await?;
+        } else if round.fences_source {
             // After a start of all its brokers, a cluster fences Kafka only on a repeated order.
             if self.floor.features.kafka.is_some()
                 && trouble.is_some_and(|it| it.trouble == Trouble::KillBroker)

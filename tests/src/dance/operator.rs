@@ -21,7 +21,7 @@ const PARIS: Site = 0;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verb {
     Create,
-    Failover { fences_source: bool },
+    Failover { fences_source: bool, accepts_two_writers: bool },
     Undo,
     Failback,
     Switchover { max_pause_s: u32 },
@@ -58,8 +58,11 @@ impl Operator {
                 let keys: String = keys.collect();
                 at_copy(&format!("create --source {}{topics}{keys}", self.far_addresses[source]))
             }
-            Verb::Failover { fences_source: false } => at_copy("failover --all"),
-            Verb::Failover { fences_source: true } => at_copy("failover --all --fence-source"),
+            Verb::Failover { fences_source, accepts_two_writers } => {
+                let fence = if fences_source { " --fence-source" } else { "" };
+                let consent = if accepts_two_writers { " --accept-two-writers" } else { "" };
+                at_copy(&format!("failover --all{fence}{consent}"))
+            }
             Verb::Undo => at_copy("failover --undo --all --yes"),
             Verb::Failback => format!("mirror failback --cluster {from} --mirror dr --from {copy} --yes"),
             Verb::Switchover { max_pause_s } => {
@@ -88,8 +91,12 @@ impl Operator {
         let operations = match verb {
             Verb::Drill | Verb::Pause => return None,
             Verb::Create => Vec::new(),
-            Verb::Failover { fences_source } => {
-                vec![(copy, json!({"kind": "failover", "fence_source": fences_source}))]
+            Verb::Failover { fences_source, accepts_two_writers } => {
+                let mut body = json!({"kind": "failover", "fence_source": fences_source});
+                if accepts_two_writers {
+                    body["consent"] = json!({"two_writers": true});
+                }
+                vec![(copy, body)]
             }
             Verb::Undo => vec![(copy, cutting("undo"))],
             Verb::Failback => vec![(source, cutting("failback"))],

@@ -173,6 +173,18 @@ impl Floor {
         await_sync(&self.sites, NAMES[1 - self.source], state).await.map(drop)
     }
 
+    pub async fn await_finding(&self, site: Site, code: &str) -> Result<()> {
+        eventually(&format!("{} reports {code}", NAMES[site]), LIMIT, || async {
+            let status = self.status(site).await?;
+            ensure!(
+                status["findings"].as_array().into_iter().flatten().any(|it| it["code"] == code),
+                "{status}"
+            );
+            Ok(Some(()))
+        })
+        .await
+    }
+
     pub async fn await_blocked(&self) -> Result<()> {
         await_hold(&self.sites, NAMES[self.source], "blocked").await.map(drop)
     }

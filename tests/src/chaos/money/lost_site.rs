@@ -8,7 +8,7 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use super::books::Booking;
-use super::{Bank, LEDGER, ORDERS, ordered_bookings, read_ledger};
+use super::{Bank, LEDGER, ORDERS, PAUSE, ordered_bookings, read_ledger};
 use crate::client::Client;
 use crate::cluster::{Cluster, ClusterSpec};
 use crate::dance::Mode;
@@ -105,7 +105,7 @@ impl Story {
             self.fail_over().await.with_context(place)?;
             self.compare_with_copy(&bank).await.with_context(place)?;
             note(&format!("{:.1?}: {lost} is lost", began.elapsed()));
-            bank = Bank::start(self.bootstrap(), seed.wrapping_add(loss as u64), &VERSIONS);
+            bank = Bank::start(self.bootstrap(), seed.wrapping_add(loss as u64), &VERSIONS, PAUSE);
         }
         bank.await_commits().await?;
         bank.stop_orders().await?;

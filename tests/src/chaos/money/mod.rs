@@ -41,6 +41,8 @@ const LIMIT: Duration = Duration::from_secs(70);
 #[derive(Default)]
 pub struct Shared {
     bootstrap: String,
+    /// Between two batches of orders, and between two looks for new records.
+    pause: Duration,
     takes_no_orders: AtomicBool,
     is_closed: AtomicBool,
     /// Transactions, by teller.
@@ -63,14 +65,14 @@ impl Bank {
         for topic in [ORDERS, LEDGER] {
             client.create_topic(topic, PARTITIONS, 3, &[]).await?;
         }
-        let mut bank = Bank::start(client.bootstrap(), seed, versions);
+        let mut bank = Bank::start(client.bootstrap(), seed, versions, PAUSE);
         bank.await_balance().await?;
         Ok(bank)
     }
 
     /// Goes on from what the cluster has. The tellers take the `versions` in turn.
-    fn start(bootstrap: String, seed: u64, versions: &[Version]) -> Bank {
-        let shared = Arc::new(Shared { bootstrap, ..Shared::default() });
+    fn start(bootstrap: String, seed: u64, versions: &[Version], pause: Duration) -> Bank {
+        let shared = Arc::new(Shared { bootstrap, pause, ..Shared::default() });
         let (mut customer, mut staff, mut seeds) = (JoinSet::new(), JoinSet::new(), Sequence::new(seed));
         for (number, &version) in (0..TELLERS).zip(versions.iter().cycle()) {
             let random = Sequence::new(seeds.number());
@@ -226,7 +228,7 @@ async fn place_orders(shared: Arc<Shared>, mut random: Sequence) {
             if !produced.is_ok_and(|produced| produced.error_code == 0) {
                 client.forget_leaders();
             }
-            sleep(PAUSE).await;
+            sleep(shared.pause).await;
         }
     }
 }
@@ -244,7 +246,7 @@ async fn audit(shared: Arc<Shared>) -> Result<()> {
             });
             entered?;
         }
-        sleep(PAUSE).await;
+        sleep(shared.pause).await;
     }
     Ok(())
 }

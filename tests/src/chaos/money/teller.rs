@@ -11,7 +11,7 @@ use protocol::ErrorCode;
 use tokio::time::sleep;
 
 use super::books::{Booking, VOID};
-use super::{LEDGER, ORDERS, PARTITIONS, PAUSE, Shared, TELLERS};
+use super::{LEDGER, ORDERS, PARTITIONS, Shared, TELLERS};
 use crate::raw::Sequence;
 use crate::transactional::{Producer, Refused, Version, read_committed};
 
@@ -72,7 +72,7 @@ impl Teller {
             }
         }
         if bookings.is_empty() {
-            sleep(PAUSE).await;
+            sleep(self.shared.pause).await;
             return Ok(false);
         }
         let commits = !self.random.number().is_multiple_of(8);

@@ -13,13 +13,13 @@ use futures::{StreamExt, TryStreamExt, stream};
 use self::story::Tally;
 
 /// Runs the named faults, or else draws `count` faults. `jobs` pairs run at once. Returns a line that sums up.
-pub async fn run(seed: u64, count: usize, names: &[String], jobs: usize) -> Result<String> {
+pub async fn run(seed: u64, count: usize, names: &[String], jobs: usize, is_small: bool) -> Result<String> {
     ensure!(count > 0, "--faults must be at least 1");
     let drawn = faults::draw(seed, if names.is_empty() { count } else { 0 });
     let running =
         faults::named(names)?.into_iter().chain(drawn).zip(1_u64..).map(|(series, number)| async move {
             let name = format!("pair {number}");
-            Box::pin(story::run(&name, seed.wrapping_add(number), &series))
+            Box::pin(story::run(&name, seed.wrapping_add(number), &series, is_small))
                 .await
                 .with_context(|| name.clone())
         });

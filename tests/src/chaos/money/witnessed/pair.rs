@@ -52,12 +52,12 @@ pub struct Pair {
 }
 
 impl Pair {
-    pub async fn start(has_defaults: bool) -> Result<Pair> {
+    pub async fn start(has_defaults: bool, is_small: bool) -> Result<Pair> {
         let spec = if has_defaults {
             ClusterSpec::new(3, 3).with_default_times().with("broker.session.timeout.ms", "9000")
         } else {
             // A coordinator that is elected during an outage starts no failover.
-            ClusterSpec::new(1, 3)
+            ClusterSpec::new(1, if is_small { 1 } else { 3 })
                 .with("auto.leader.rebalance.enable", "false")
                 .with("replica.lag.time.max.ms", "10000")
         };

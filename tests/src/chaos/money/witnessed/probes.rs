@@ -15,7 +15,7 @@ use crate::client::Client;
 use crate::transactional::{batch_of, read_committed};
 
 pub const PROBES: &str = "probes";
-const PAUSE: Duration = Duration::from_millis(100);
+const PAUSE: Duration = Duration::from_millis(200);
 
 /// A write with `acks=all` that a site has acknowledged.
 #[derive(Clone, Debug)]

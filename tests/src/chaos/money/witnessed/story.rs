@@ -24,13 +24,15 @@ use crate::witness::is_armed;
 
 /// A frozen site gets requests late, and version 1 is not safe then.
 const VERSIONS: [Version; 1] = [Version::Two];
+/// At full speed the tellers take all processors, and the short timeout then causes lifts without a fault.
+const BANK_PAUSE: Duration = Duration::from_millis(500);
 /// The tellers give up after a minute.
 const SERVES_WITHIN: Duration = Duration::from_secs(30);
-/// That includes a stable minute.
-const ARMED_WITHIN: Duration = Duration::from_secs(150);
+/// That includes a stable minute, and the time to copy its records on a busy machine.
+const ARMED_WITHIN: Duration = Duration::from_secs(300);
 /// Within this time, the standby has seen each earlier claim.
 const STEADY: Duration = Duration::from_secs(1);
-const POLL: Duration = Duration::from_millis(300);
+const POLL: Duration = Duration::from_millis(500);
 const ATTEMPTS: usize = 3;
 
 #[derive(Default)]
@@ -59,8 +61,8 @@ struct Story<'a> {
     tally: Tally,
 }
 
-pub async fn run(name: &str, seed: u64, series: &Series) -> Result<Tally> {
-    let mut pair = Box::pin(Pair::start(series.has_defaults)).await?;
+pub async fn run(name: &str, seed: u64, series: &Series, is_small: bool) -> Result<Tally> {
+    let mut pair = Box::pin(Pair::start(series.has_defaults, is_small)).await?;
     let outcome = Box::pin(async {
         let mut story =
             Story::begin(name, &mut pair, seed, series).await.context("before the first fault")?;
@@ -79,8 +81,11 @@ pub async fn run(name: &str, seed: u64, series: &Series) -> Result<Tally> {
 impl<'a> Story<'a> {
     async fn begin(name: &'a str, pair: &'a mut Pair, seed: u64, series: &Series) -> Result<Story<'a>> {
         let mut client = Client::new(&pair.clusters[0].bootstrap());
-        client.create_topic(PROBES, PARTITIONS, 3, &[]).await?;
-        let bank = Bank::open(&mut client, seed, &VERSIONS).await?;
+        for topic in [ORDERS, LEDGER, PROBES] {
+            client.create_topic(topic, PARTITIONS, -1, &[]).await?;
+        }
+        let mut bank = Bank::start(client.bootstrap(), seed, &VERSIONS, BANK_PAUSE);
+        bank.await_commits().await?;
         let mut create = format!(
             "mirror create --cluster berlin --mirror dr --source paris --topic {ORDERS} --topic {LEDGER} \
              --topic {PROBES} --config mirror.sync.mode=strict --config mirror.automatic.failover=on"
@@ -219,7 +224,7 @@ impl<'a> Story<'a> {
         let books = read_ledger(&self.bootstrap()).await?;
         books.ensure_nothing_twice()?;
         ensure!(books.unbalanced.is_empty(), "the failover has left half transfers: {:?}", books.unbalanced);
-        let bank = Bank::start(self.bootstrap(), self.random.number(), &VERSIONS);
+        let bank = Bank::start(self.bootstrap(), self.random.number(), &VERSIONS, BANK_PAUSE);
         self.left_behind = Some((std::mem::replace(&mut self.bank, bank), books));
         Ok(())
     }
