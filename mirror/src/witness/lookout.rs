@@ -132,7 +132,9 @@ impl Lookout {
         let of_groups = self.has_group_in_use.then_some(Finding::MayLoseRecords);
         let finding = finding_of(image, mirror, request).or(of_groups).or(of_users);
         let standby = standby_of(image, mirror, request);
-        self.arming_in(image, mirror).armed(&standby, finding, witness, &self.silence, now_ms)
+        let armed = self.arming_in(image, mirror).armed(&standby, finding, witness, &self.silence, now_ms)?;
+        // W11: without its replicas, the controller would refuse the claim.
+        if standby.has_replicas { Ok(armed) } else { Err(Unarmed::NotInSync) }
     }
 }
 

@@ -5,7 +5,7 @@ use common::metadata::witness::Agreement;
 use kagami_mirror::reason::ReasonCode;
 use kagami_mirror::witness::lookout::Lookout;
 use kagami_mirror::witness::standby::{Finding, Unarmed};
-use kagami_mirror::witness::takeover::coordinator_of;
+use kagami_mirror::witness::takeover::{coordinator_of, standby_of};
 use protocol::mirror::arming::ArmingState;
 
 use crate::mirror::Mirroring;
@@ -36,7 +36,12 @@ impl Mirroring {
     pub fn arming(&self, image: &MetadataImage, mirror: &str) -> Option<(ArmingState, String)> {
         coordinator_of(image, mirror).filter(|(coordinator, _)| *coordinator == self.broker)?;
         let Err(cause) = self.armed(image, mirror) else { return Some((ArmingState::Armed, String::new())) };
+        let request = image.synchronous.requests.get(mirror);
+        let lacks_replicas = request.is_some_and(|request| !standby_of(image, mirror, request).has_replicas);
         let detail = self.lookout(mirror, |lookout, _| match cause {
+            Unarmed::NotInSync if lacks_replicas => {
+                "this cluster has too few in-sync replicas to finish a failover".to_owned()
+            }
             Unarmed::Off => lookout.setup_error.clone(),
             Unarmed::NotReady(Finding::MayLoseRecords) if lookout.has_group_in_use => {
                 "a group is in use in this cluster, and would lack the offsets of its transactions".to_owned()

@@ -62,6 +62,18 @@ fn a_coordinator_is_armed_only_by_what_it_has_seen_in_its_own_epoch() {
 }
 
 #[test]
+fn a_standby_whose_replicas_cannot_finish_a_failover_is_not_armed() {
+    let (mut image, mut lookout) = (standby(0), Lookout::new(0));
+    lookout.note_shared_folder(ON.folder);
+    lookout.review(&image, "dr", &round(1, -1, &[0, 1]), &view(None), true, Next::Rest);
+    assert_eq!(lookout.armed(&image, "dr", None, &view(None), 100), Ok(PRESENT));
+    for partition in orders(&mut image).partitions.iter_mut() {
+        Arc::make_mut(partition).registration.leader = None;
+    }
+    assert_eq!(lookout.armed(&image, "dr", None, &view(None), 100), Err(Unarmed::NotInSync));
+}
+
+#[test]
 fn a_term_with_an_object_is_spent_unless_this_cluster_has_failed_over() {
     let (seen, won) = (round(1, -1, &[]), view(Some(Side::Standby)));
     let review = |image: MetadataImage| Lookout::new(0).review(&image, "dr", &seen, &won, true, Next::Rest);
