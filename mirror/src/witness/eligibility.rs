@@ -85,9 +85,15 @@ fn second_pair(cluster: &str, mirror: Option<&str>, hold: Option<&SyncHold>) -> 
         (None, Some(hold)) => format!("mirror '{}' of cluster {}", hold.mirror, hold.copy_cluster_id),
         (None, None) => return None,
     };
+    let if_lost = match mirror {
+        Some(_) => String::new(),
+        None => format!(
+            ". If its cluster is lost for good, run `kagami mirror unsync --force --delete` at {cluster}"
+        ),
+    };
     Some(format!(
         "{cluster} already takes part in the automatic failover of {other}. A second pair could choose another site \
-         in the same outage. First set {AUTOMATIC_FAILOVER}=off on that mirror"
+         in the same outage. First set {AUTOMATIC_FAILOVER}=off on that mirror{if_lost}"
     ))
 }
 

@@ -186,3 +186,19 @@ fn both_sites_refuse_a_second_pair_but_not_the_reverse_mirror() {
     copy.fail_over();
     assert_eq!(copy.ask(offered(10, 1, None)), ErrorCode::None);
 }
+
+#[test]
+fn a_new_standby_replaces_a_lost_one_whose_hold_is_deleted() {
+    let mut source = source();
+    let lift = Some(common::metadata::synchronous::Lift { id: 5, is_forced: false, is_granted: true });
+    source.commit(vec![hold::stored(SyncHold { lift, ..source.hold().clone() })]);
+    let of_new = AlterSyncHoldRequest {
+        copy_cluster_id: "third".into(),
+        validate_only: true,
+        ..asking(HoldAction::Request, Some(WantedHold { topics: Vec::new(), ..offered(0, 0, None) }))
+    };
+    let refused = alter_hold(&source.0, &of_new, &Asker::default(), 0, &|_, _| true);
+    assert!(refused.is_err_and(|error| error.message.contains("unsync --force --delete")));
+    assert_eq!(source.call(&asking(HoldAction::Delete, None), &|_, _| true), ErrorCode::None);
+    assert_eq!(source.call(&of_new, &|_, _| true), ErrorCode::None);
+}
