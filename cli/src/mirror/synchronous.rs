@@ -1,6 +1,6 @@
 //! What the verbs tell when they set the mode of a mirror, and their wait until the mirror is in sync.
 
-use common::config::mirror::synchronous::{MODE, TOPICS};
+use common::config::mirror::synchronous::{AUTOMATIC_FAILOVER, MODE, TOPICS};
 use kagami_report::json::Synchronous;
 use protocol::mirror::synchronous::{SyncMode, SyncState};
 use serde_json::json;
@@ -24,9 +24,10 @@ pub fn mode_named(value: Option<&str>) -> SyncMode {
 
 /// Then a broker first asks whether the source can wait. The mode off must need neither broker nor source.
 pub fn asks_source_to_wait(changes: &Stored) -> bool {
+    let wants_witness = matches!(changes.get(AUTOMATIC_FAILOVER), Some(Some(value)) if value.trim() != "off");
     match changes.get(MODE) {
         Some(value) => mode_named(value.as_deref()) != SyncMode::Off,
-        None => changes.contains_key(TOPICS),
+        None => wants_witness || changes.contains_key(TOPICS),
     }
 }
 

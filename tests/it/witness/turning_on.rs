@@ -36,14 +36,16 @@ async fn a_mirror_is_created_only_with_a_store_that_creates_once() -> Result<()>
 async fn both_sites_need_the_same_witness() -> Result<()> {
     let mut stage = Stage::small().await?;
     stage.mirror(&[(ORDERS, 1)]).await?;
-    let (turn_on, stores) = (alter_line("on", 10_000), [S3::start()?, S3::start()?]);
-    ensure_refused(&stage, &turn_on, "of this cluster: the broker has no witness").await?;
+    stage.sites.kagami(&alter_line("off", 10_000)).await?;
+    let turn_on = "mirror alter --cluster berlin --mirror dr --config mirror.automatic.failover=on";
+    let stores = [S3::start()?, S3::start()?];
+    ensure_refused(&stage, turn_on, "of this cluster: the broker has no witness").await?;
     give(&mut stage.berlin, &stores[0]).await?;
-    ensure_refused(&stage, &turn_on, "of the source has no witness").await?;
+    ensure_refused(&stage, turn_on, "of the source has no witness").await?;
     give(&mut stage.paris, &stores[1]).await?;
-    ensure_refused(&stage, &turn_on, "of the source uses another witness").await?;
+    ensure_refused(&stage, turn_on, "of the source uses another witness").await?;
     give(&mut stage.paris, &stores[0]).await?;
-    stage.sites.kagami(&turn_on).await?;
+    stage.sites.kagami(turn_on).await?;
     await_armed(&stage.sites, BERLIN).await.map(drop)
 }
 
