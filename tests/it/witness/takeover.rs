@@ -127,3 +127,18 @@ async fn an_observer_notes_an_outage_only_if_none_of_its_brokers_gets_an_answer(
     assert!(entries(&stage, "failover").await?.is_empty());
     Ok(())
 }
+
+#[tokio::test]
+async fn a_standby_without_its_quorum_does_not_report_that_it_is_armed() -> Result<()> {
+    let (mut stage, witness) = armed().await?;
+    keep_paris_from_claiming(&stage, &witness).await?;
+    let controller = stage.berlin.cluster.controllers()[0];
+    stage.berlin.kill(controller)?;
+    await_status(&stage.sites, BERLIN, |status| {
+        let arming = &status["mirrors"][0]["sync"]["automatic_failover"];
+        arming["mode"] == "on" && arming["armed"].is_null()
+    })
+    .await?;
+    stage.berlin.restart(controller)?;
+    await_armed(&stage.sites, BERLIN).await.map(drop)
+}

@@ -1,5 +1,7 @@
 //! Whether the coordinator of a mirror would fail over by itself. The status and the claim use this one answer.
 
+use std::time::Duration;
+
 use common::metadata::MetadataImage;
 use common::metadata::witness::Agreement;
 use kagami_mirror::reason::ReasonCode;
@@ -9,6 +11,9 @@ use kagami_mirror::witness::takeover::{coordinator_of, standby_of};
 use protocol::mirror::arming::ArmingState;
 
 use crate::mirror::Mirroring;
+
+/// Longer than an ordinary election.
+const CONTROLLER_SILENCE: Duration = Duration::from_secs(5);
 
 impl Mirroring {
     /// `work` also gets the time, which is read under the lock so that it never runs backwards.
@@ -35,6 +40,11 @@ impl Mirroring {
     /// The state and its detail, for the status. `None`: this broker is not the coordinator.
     pub fn arming(&self, image: &MetadataImage, mirror: &str) -> Option<(ArmingState, String)> {
         coordinator_of(image, mirror).filter(|(coordinator, _)| *coordinator == self.broker)?;
+        // Either the quorum is down and nothing can fail over, or another broker may be the coordinator by now.
+        if self.channel.pulses.silence() >= CONTROLLER_SILENCE {
+            let detail = "the coordinator reaches no active controller, and a failover needs one";
+            return Some((ArmingState::NotKnown, detail.to_owned()));
+        }
         let Err(cause) = self.armed(image, mirror) else { return Some((ArmingState::Armed, String::new())) };
         let request = image.synchronous.requests.get(mirror);
         let lacks_replicas = request.is_some_and(|request| !standby_of(image, mirror, request).has_replicas);
