@@ -4,8 +4,8 @@
 //! value, and only durations travel between machines.
 
 pub mod claims;
-pub mod holds;
 pub mod eligibility;
+pub mod holds;
 pub mod lookout;
 pub mod manual;
 pub mod operators;
