@@ -34,7 +34,8 @@ fields!(FailoverReport {
     torn,
     more_torn,
     made_drill_final,
-    fewer_replicas
+    fewer_replicas,
+    @5 is_automatic
 });
 fields!(Names { named, more });
 fields!(CopiedRecords { topics, partitions, complete_ms, undated_partitions, missing, uncounted_partitions });

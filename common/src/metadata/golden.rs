@@ -872,6 +872,7 @@ fn failover_report() -> protocol::mirror::failover_report::FailoverReport {
         more_torn: 43,
         made_drill_final: true,
         fewer_replicas: names("few", 44),
+        is_automatic: true,
     }
 }
 

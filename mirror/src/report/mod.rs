@@ -81,6 +81,7 @@ pub fn compose(facts: &Facts) -> FailoverReport {
         torn,
         more_torn,
         made_drill_final: facts.made_drill_final,
+        is_automatic: false,
         fewer_replicas: names(facts.fewer_replicas.iter().map(String::as_str)),
     }
 }

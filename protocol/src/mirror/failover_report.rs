@@ -56,6 +56,8 @@ structure! {
     tagged {
         /// The topics that accepted writes below their `min.insync.replicas` at the end, with those of coordinators.
         96 => fewer_replicas: Names,
+        /// No operator has started the failover. The witness has granted it.
+        149 => is_automatic: bool,
     }
 
     pub struct Names {

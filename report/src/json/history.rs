@@ -59,6 +59,8 @@ shapes! {
         absent_topics: Names = Names::of(&report.absent_topics),
         /// What the drill's tests wrote is now part of production, and groups skip what the tests have read.
         made_drill_final: bool = report.made_drill_final,
+        /// No operator has started the failover. The witness has granted it.
+        automatic: bool = report.is_automatic,
         /// The topics that accepted writes below their min.insync.replicas when the failover ended, as an operator had
         /// allowed. Includes the topics of coordinators.
         fewer_replicas: Names = Names::of(&report.fewer_replicas),

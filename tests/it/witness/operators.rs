@@ -66,6 +66,7 @@ async fn only_a_real_failover_claims_and_the_coordinator_does_not_take_its_win_a
     };
     let (told, ()) = tokio::try_join!(done(&stage, FAILOVER), overtaking)?;
     ensure!(told["nothing_lost"] == true && claims(&witness) == 1, "{told:#}");
+    assert_eq!(told["report"]["automatic"], false);
     Ok(())
 }
 

@@ -49,6 +49,7 @@ async fn the_standby_replaces_a_frozen_source_and_fences_it_when_it_wakes() -> R
     })
     .await?;
     assert_eq!(failover["principal"], "witness");
+    assert_eq!(failover["failover_report"]["automatic"], true);
     assert_eq!(failover["failover_report"]["nothing_lost"], true, "{failover:#}");
     assert_eq!(entries(&stage, "claim").await?.len(), 1);
     assert_eq!(consumed(&mut stage.berlin, ORDERS, 0).await?, values("before", 3));

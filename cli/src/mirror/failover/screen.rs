@@ -81,7 +81,9 @@ pub fn so_far(report: &FailoverReport, source: &str) -> String {
 
 pub fn rows(report: &FailoverReport, source: &str, tense: Tense) -> Rows {
     let claim = claim_rows(report.claim.as_ref(), report.doubt, source, tense);
+    let actor = report.is_automatic.then(|| format!("the witness, because {source} was unreachable."));
     [
+        labelled("Started by", actor),
         claim,
         record_rows(report, source),
         group_rows(report),

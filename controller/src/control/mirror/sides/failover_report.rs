@@ -17,6 +17,7 @@ use kagami_mirror::report::compose;
 use kagami_mirror::report::facts::{Facts, PartitionFacts, copied_metadata};
 use kagami_mirror::skipped;
 use kagami_mirror::synchronous::claim::failover_claim;
+use kagami_mirror::witness::ACTOR;
 use protocol::mirror::describe_mirrors::DescribedMirror;
 use protocol::mirror::failover_report::{FailoverReport, SyncsAtFailover};
 
@@ -155,7 +156,8 @@ impl Due {
     /// On the draft. If an earlier try was committed after all, its report stays.
     pub fn store(&self, facts: &Facts) -> impl FnOnce(&MetadataImage) -> Vec<MetadataRecord> + Send + use<> {
         let entries = self.entries.iter().map(|entry| entry.number).collect();
-        let report = Arc::new(FailoverReport { entries, ..compose(facts) });
+        let is_automatic = self.entries[0].principal == ACTOR;
+        let report = Arc::new(FailoverReport { entries, is_automatic, ..compose(facts) });
         move |draft: &MetadataImage| {
             let awaits =
                 |entry: &MirrorCommand| entry.awaits_report && report.entries.contains(&entry.number);
