@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use common::ids::{BrokerId, TopicIdPartition};
 use common::metadata::image::TopicImage;
 use common::metadata::{MetadataImage, MetadataRecord};
+use kagami_mirror::witness::takeover::pinned_coordinators;
 use protocol::error_code::ErrorCode;
 
 use super::ControlError;
@@ -163,6 +164,13 @@ pub fn elect_preferred(image: &MetadataImage, settings: &ControlSettings) -> Vec
         let moves = registration.leader.is_some() && registration.leader != Some(*first);
         let is_fit = may_lead(*first) && !image.impairments.contains_key(first);
         (moves && registration.isr.contains(first) && is_fit).then(|| builder.prefer_first())
+    });
+    let pinned = pinned_coordinators(image);
+    records.retain(|record| match record {
+        MetadataRecord::PartitionChange { topic_id, partition, .. } => {
+            !pinned.contains(&TopicIdPartition::new(*topic_id, *partition))
+        }
+        _ => true,
     });
     records.truncate(MAX_MOVES_PER_ROUND);
     records

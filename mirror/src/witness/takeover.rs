@@ -19,11 +19,20 @@ use crate::synchronous::copies;
 use crate::synchronous::step::is_joining;
 use crate::{hindrance, source_fence};
 
+fn coordinator_partition(image: &MetadataImage, mirror: &str) -> Option<TopicIdPartition> {
+    let topic = image.topic(MIRROR_STATE_TOPIC)?;
+    Some(TopicIdPartition::new(topic.id, partition_for(mirror, i32::try_from(topic.partitions.len()).ok()?)))
+}
+
+/// W7: a coordinator that is elected during an outage starts no failover. So no rebalance may move these partitions.
+pub fn pinned_coordinators(image: &MetadataImage) -> Vec<TopicIdPartition> {
+    let watching = image.synchronous.requests.iter().filter(|(_, request)| request.agreement().is_some());
+    watching.filter_map(|(mirror, _)| coordinator_partition(image, mirror)).collect()
+}
+
 /// The broker that coordinates the mirror, and the epoch under which it does.
 pub fn coordinator_of(image: &MetadataImage, mirror: &str) -> Option<(BrokerId, LeaderEpoch)> {
-    let topic = image.topic(MIRROR_STATE_TOPIC)?;
-    let index = partition_for(mirror, i32::try_from(topic.partitions.len()).ok()?);
-    let registration = &image.partition(TopicIdPartition::new(topic.id, index))?.registration;
+    let registration = &image.partition(coordinator_partition(image, mirror)?)?.registration;
     Some((registration.leader?, registration.leader_epoch))
 }
 

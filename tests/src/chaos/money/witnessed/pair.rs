@@ -56,10 +56,7 @@ impl Pair {
         let spec = if has_defaults {
             ClusterSpec::new(3, 3).with_default_times().with("broker.session.timeout.ms", "9000")
         } else {
-            // A coordinator that is elected during an outage starts no failover.
-            ClusterSpec::new(1, if is_small { 1 } else { 3 })
-                .with("auto.leader.rebalance.enable", "false")
-                .with("replica.lag.time.max.ms", "10000")
+            ClusterSpec::new(1, if is_small { 1 } else { 3 }).with("replica.lag.time.max.ms", "10000")
         };
         let spec = spec.with("log.retention.ms", "-1").with("mirror.state.topic.num.partitions", "1");
         let witness = RealStore::start(Product::Minio).await?;

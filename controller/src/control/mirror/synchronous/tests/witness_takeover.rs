@@ -8,6 +8,7 @@ use kagami_mirror::witness::proposal::WitnessProposal;
 use kagami_mirror::witness::takeover::coordinator_of;
 
 use super::*;
+use crate::control::election::elect_preferred;
 use crate::control::mirror::witness;
 
 /// Broker 1 is the coordinator. Only `a` and `b` can be synchronous.
@@ -72,4 +73,18 @@ fn only_the_present_coordinator_of_an_armed_mirror_claims_and_fails_over() {
             assert!(!accepts(&mut copy, sender, &proposal), "{step:?} of broker {sender} with {mode}");
         }
     }
+}
+
+#[test]
+fn a_leader_rebalance_moves_all_partitions_but_that_of_a_coordinator_with_a_witness() {
+    let mut image = with_brokers(&[1, 2]);
+    add_topic(&mut image, MIRROR_STATE_TOPIC, topic_id(9), vec![registration(&[1, 2], &[1, 2], Some(2)); 3]);
+    image.synchronous = Cluster::in_sync("strict").0.synchronous.clone();
+    assert_eq!(elect_preferred(&image, &settings()).len(), 3);
+
+    image.synchronous = standby("on", Step::Act).0.0.synchronous.clone();
+    let (coordinator, moves) = (coordinator_of(&image, "m"), elect_preferred(&image, &settings()));
+    assert_eq!(moves.len(), 2);
+    replay(&mut image, moves);
+    assert_eq!(coordinator_of(&image, "m"), coordinator);
 }
