@@ -4,7 +4,7 @@ use common::metadata::MetadataImage;
 use common::metadata::pairs::PAIRS_LEVEL;
 use common::metadata::roles::{Cause, FirstSource, PeerKind, PeerListener, ROLES_LEVEL, Role, SiteRole};
 use common::words::flag;
-use protocol::mirror::roles::{DescribedPair, DescribedRole, ListenerFacts, ListenerState};
+use protocol::mirror::roles::{DescribedPair, DescribedRole, ListenerFacts, ListenerState, Successor};
 
 use super::asking::{notifies, present_answer, rival};
 use super::{
@@ -66,6 +66,11 @@ pub fn described(image: &MetadataImage) -> Vec<DescribedRole> {
     all
 }
 
+/// The third cluster that has taken over from the mirror's source.
+pub fn other_successor<'a>(image: &'a MetadataImage, mirror: &str) -> Option<&'a Successor> {
+    heard_by(image, mirror)?.successor.as_ref().filter(|one| *one.cluster_id != *own_id(image))
+}
+
 /// Another cluster has told the address, so it must pass neither for a flag nor for shell code.
 pub fn source_superseded(mirror: &str, successor: &str, address: &str) -> Reason {
     let from = flag("--from", if address.is_empty() { "NAME" } else { address });
@@ -109,8 +114,7 @@ pub fn reasons(image: &MetadataImage, mirror: &str, listeners: &[ListenerFacts])
     if is_copy {
         reasons.extend(forgotten_failover(image, mirror));
         reasons.extend(rebuilt::dropped_sync_mode(image, mirror));
-        let successor = heard_by(image, mirror).and_then(|heard| heard.successor.as_ref());
-        reasons.extend(successor.filter(|one| *one.cluster_id != *own_id(image)).map(|successor| {
+        reasons.extend(other_successor(image, mirror).map(|successor| {
             let detail =
                 format!("cluster {} at {}", successor.cluster_id.as_str(), successor.address.as_str());
             source_superseded(mirror, &detail, &successor.address)

@@ -116,12 +116,12 @@ impl Lookout {
         if is_spent { Next::Report(SyncReport::Spent { request_id: request.id }) } else { next }
     }
 
-    /// `of_users` is the finding that only the broker's survey of the source has.
+    /// `of_access` is the finding that only the broker's survey of the source has.
     pub fn armed(
         &self,
         image: &MetadataImage,
         mirror: &str,
-        of_users: Option<Finding>,
+        of_access: Option<Finding>,
         witness: &WitnessView,
         now_ms: i64,
     ) -> Result<Agreement, Unarmed> {
@@ -130,7 +130,7 @@ impl Lookout {
             return Err(Unarmed::Off);
         }
         let of_groups = self.has_group_in_use.then_some(Finding::MayLoseRecords);
-        let finding = finding_of(image, mirror, request).or(of_groups).or(of_users);
+        let finding = finding_of(image, mirror, request).or(of_groups).or(of_access);
         let standby = standby_of(image, mirror, request);
         let armed = self.arming_in(image, mirror).armed(&standby, finding, witness, &self.silence, now_ms)?;
         // W11: without its replicas, the controller would refuse the claim.

@@ -3,6 +3,7 @@
 use common::metadata::witness::{Agreement, Folder, Mode, QUESTION_INTERVAL_MS, Settings, Term};
 
 use super::claims::{Side, Step, WitnessView, contend};
+use crate::reason::ReasonCode;
 
 pub const WINDOW_MS: i64 = 60_000;
 const FLAPPING_MS: i64 = 600_000;
@@ -14,9 +15,19 @@ pub enum Finding {
     MayLoseRecords,
     PatternsNotCovered,
     CannotFence,
-    UsersMissing,
+    /// The readiness check reports it, and has the advice.
+    Reported(ReasonCode),
     /// The silence of the source, or of one broker, explains it. A site dies node by node, so it never disarms.
     ExplainedBySilence,
+}
+
+impl Finding {
+    /// W11: a failover that locks applications out, or opens topics to everybody, needs a person's decision.
+    pub fn of_access(code: ReasonCode) -> Option<Finding> {
+        use ReasonCode::{AclsNotCopied, NoAuthorizer, NotKnown, ResourceOpen, StandbyDenies, UsersMissing};
+        matches!(code, UsersMissing | AclsNotCopied | NoAuthorizer | ResourceOpen | StandbyDenies | NotKnown)
+            .then_some(Finding::Reported(code))
+    }
 }
 
 /// W13: why the standby would not take over.

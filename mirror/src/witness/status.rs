@@ -16,7 +16,7 @@ impl From<Unarmed> for ArmingState {
             Unarmed::NotReady(Finding::MayLoseRecords) => ArmingState::MayLoseRecords,
             Unarmed::NotReady(Finding::PatternsNotCovered) => ArmingState::PatternsNotCovered,
             Unarmed::NotReady(Finding::CannotFence) => ArmingState::CannotFence,
-            Unarmed::NotReady(Finding::UsersMissing) => ArmingState::UsersMissing,
+            Unarmed::NotReady(Finding::Reported(_)) => ArmingState::NotReady,
             Unarmed::NotReady(Finding::ExplainedBySilence) => ArmingState::NotKnown,
             Unarmed::NewCoordinator => ArmingState::NewCoordinator,
             Unarmed::SourceLacksWitness => ArmingState::SourceLacksWitness,

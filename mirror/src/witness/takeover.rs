@@ -13,7 +13,8 @@ use protocol::mirror::operations::OperationOptions;
 use super::ACTOR;
 use super::standby::{Finding, Standby};
 use super::terms::has_failed_over;
-use crate::reason::ReasonCode::{LeaderImpaired, NoLeader, TooFewReplicas};
+use crate::reason::ReasonCode::{LeaderImpaired, NoLeader, SourceSuperseded, TooFewReplicas};
+use crate::role::findings::other_successor;
 use crate::synchronous::claim::failover_claim;
 use crate::synchronous::copies;
 use crate::synchronous::step::is_joining;
@@ -72,6 +73,7 @@ pub fn finding_of(image: &MetadataImage, mirror: &str, request: &SyncRequest) ->
         || image.pending_mirror_topics.values().any(|of| **of == *mirror)
         || !source_fence::order::warnings(image, &failover_of(mirror), &|_, _| true).is_empty();
     let findings = [
+        (other_successor(image, mirror).is_some(), Finding::Reported(SourceSuperseded)),
         (copied.any(|topic| !request.topics.contains_key(&topic.id)), Finding::AsynchronousTopic),
         (!claim.nothing_lost, Finding::MayLoseRecords),
         (has_active_patterns(image, mirror) && !claim.covers_patterns, Finding::PatternsNotCovered),

@@ -22,7 +22,8 @@ named! {
         MayLoseRecords = 7 "may_lose_records",
         PatternsNotCovered = 8 "patterns_not_covered",
         CannotFence = 9 "cannot_fence",
-        UsersMissing = 10 "users_missing",
+        /// The detail names the finding of the readiness check.
+        NotReady = 10 "not_ready",
         NewCoordinator = 11 "new_coordinator",
         SourceLacksWitness = 12 "source_lacks_witness",
         WitnessUnreachable = 13 "witness_unreachable",

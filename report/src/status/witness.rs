@@ -62,9 +62,9 @@ fn cause_and_advice(state: ArmingState) -> Option<(&'static str, &'static str)> 
             "a failover could not fence the source",
             "remove the cause that the preview of a failover names, such as a missing permission at the source.",
         ),
-        UsersMissing => (
-            "applications could not authenticate to this cluster",
-            "add the users that the finding about SCRAM names.",
+        NotReady => (
+            "another finding makes a failover unsafe without an operator",
+            "follow the advice of that finding.",
         ),
         NewCoordinator => (
             "the mirror's coordinator has not yet seen for itself that the copy is complete",

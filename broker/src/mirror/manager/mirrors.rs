@@ -112,6 +112,10 @@ struct SyncHandle {
 }
 
 impl SyncHandle {
+    fn checks_acls(&self) -> bool {
+        self.acls_job.is_some() || self.acls_watch.is_some()
+    }
+
     /// While the settings change, the job is missing only under the lock of `running`.
     fn acls(&self, now_ms: i64) -> AclReport {
         AclReport { is_off: self.acls_job.is_none(), ..self.acls_report.lock().described(now_ms) }
@@ -329,6 +333,7 @@ impl Mirrors {
                 mirror.sync.as_mut().filter(|sync| sync.acls_job.is_none() && sync.acls_watch.is_none())
             {
                 // What an earlier job has announced does not hold under other settings.
+                let last_answered = sync.acls_report.lock().last_answered.take();
                 sync.acls_report = Arc::default();
                 match acls::planner(image, &mirror.client, self.config.own_rights.as_deref()) {
                     Ok(planner) => sync.acls_job = Some(self.start_acls(name, image, planner, sync)),
@@ -336,6 +341,11 @@ impl Mirrors {
                         sync.acls_report.lock().obstacle = Some(why);
                         sync.acls_watch = self.start_acl_watch(name, image, sync);
                     }
+                }
+                // The source may be lost before the new job's first round, and that must not disarm the standby.
+                let mut report = sync.acls_report.lock();
+                if sync.checks_acls() && report.last_answered.is_none() {
+                    report.last_answered = last_answered;
                 }
             }
         }

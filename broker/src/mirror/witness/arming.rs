@@ -31,10 +31,14 @@ impl Mirroring {
     pub(super) fn armed(&self, image: &MetadataImage, mirror: &str) -> Result<Agreement, Unarmed> {
         let present = image.synchronous.requests.get(mirror).and_then(|request| request.agreement());
         let view = present.map(|present| self.witness.view(&present)).unwrap_or_default();
-        let of_access = self.manager.mirrors().access_reasons(mirror, image, false);
-        let lacks_users = of_access.iter().any(|reason| reason.code == ReasonCode::UsersMissing);
+        let of_access = self.manager.mirrors().lasting_access_findings(mirror, image);
         let (lookout, now_ms) = self.lookout(mirror, |lookout, now_ms| (lookout.clone(), now_ms));
-        lookout.armed(image, mirror, lacks_users.then_some(Finding::UsersMissing), &view, now_ms)
+        match lookout.armed(image, mirror, of_access.into_iter().find_map(Finding::of_access), &view, now_ms)
+        {
+            // This coordinator has yet to compare the ACLs.
+            Err(Unarmed::NotReady(Finding::Reported(ReasonCode::NotKnown))) => Err(Unarmed::NewCoordinator),
+            armed => armed,
+        }
     }
 
     /// The state and its detail, for the status. `None`: this broker is not the coordinator.
@@ -56,6 +60,7 @@ impl Mirroring {
             Unarmed::NotReady(Finding::MayLoseRecords) if lookout.has_group_in_use => {
                 "a group is in use in this cluster, and would lack the offsets of its transactions".to_owned()
             }
+            Unarmed::NotReady(Finding::Reported(code)) => format!("{} ({})", code.text(), code.name()),
             _ => String::new(),
         });
         Some((cause.into(), detail))

@@ -19,6 +19,7 @@ use tokio_util::sync::DropGuard;
 
 use super::{Mirrors, SyncHandle};
 use crate::mirror::metadata_sync::access::{AccessSync, REFRESHES_IN_A_PAUSE, Report};
+use crate::mirror::metadata_sync::acls::uncopied::all_clients_refused;
 use crate::mirror::metadata_sync::checked::Checked;
 use crate::mirror::metadata_sync::runner::Runner;
 use crate::mirror::metadata_sync::topics::mirrored;
@@ -139,6 +140,19 @@ impl Mirrors {
             false => Reason::new(reason.code, "the details need DESCRIBE on the cluster"),
         };
         found.into_iter().map(shown).collect()
+    }
+
+    /// The findings about users and ACLs that an unreachable source does not explain.
+    pub fn lasting_access_findings(&self, name: &str, image: &MetadataImage) -> Vec<ReasonCode> {
+        let refused = all_clients_refused(image, name, self.config.own_rights.as_deref());
+        let reasons = self.access_reasons(name, image, false).into_iter().chain(refused);
+        let mut codes = Vec::from_iter(reasons.map(|reason| reason.code));
+        if let Some(sync) = self.running.lock().get(name).and_then(|one| one.sync.as_ref())
+            && sync.checks_acls()
+        {
+            codes.extend(sync.acls_report.lock().last_answered.as_deref().unwrap_or(&[ReasonCode::NotKnown]));
+        }
+        codes
     }
 
     /// A user or a quota that the source has got since the last survey counts for a switchover too.

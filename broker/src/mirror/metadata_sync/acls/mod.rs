@@ -66,6 +66,8 @@ pub struct Report {
     pub refusal: Option<Reason>,
     /// The single ACLs that differ.
     pub differences: Vec<Reason>,
+    /// The findings of the newest round in which the source has answered. No outage changes them.
+    pub last_answered: Option<Vec<ReasonCode>>,
     /// The topics of the newest round that has ended.
     pub tried: Checked,
     /// The newest round has left out a listing, because the source is in a drill.
@@ -73,6 +75,12 @@ pub struct Report {
 }
 
 impl Report {
+    /// For a round in which the source has answered.
+    fn keep_findings(&mut self) {
+        self.last_answered =
+            Some(self.failure.iter().chain(&self.differences).map(|reason| reason.code).collect());
+    }
+
     pub fn described(&self, now_ms: i64) -> AclReport {
         let round =
             self.round.clone().map(|(round, ended_ms)| AclRound { ended_ms_ago: now_ms - ended_ms, ..round });
@@ -150,6 +158,9 @@ impl SyncJob for AclSync {
         let is_refused = listing
             .as_ref()
             .is_ok_and(|told| told.error_code == ErrorCode::ClusterAuthorizationFailed.code());
+        let has_answered = has_no_authorizer
+            || is_refused
+            || listing.as_ref().is_ok_and(|told| told.error_code == ErrorCode::None.code());
         let refusal = is_refused.then(|| sight::hidden_cluster(&self.client.settings()));
         let awaits_undo = listing
             .as_ref()
@@ -172,6 +183,9 @@ impl SyncJob for AclSync {
             report.compared = LastSuccess::now();
         }
         report.failure = failure.map(|why| Reason::new(ReasonCode::AclsNotCopied, why));
+        if has_answered {
+            report.keep_findings();
+        }
         (report.refusal, report.awaits_undo) = (refusal, awaits_undo);
         (report.tried_ms, report.tried) = (Some(began_ms), tried);
         match round {

@@ -99,6 +99,7 @@ impl SyncJob for AclWatch {
             let mut report = self.report.lock();
             report.compared = LastSuccess::now();
             report.failure = has_acls.then(|| self.obstacle.clone());
+            report.keep_findings();
             *has_answered = true;
         }
         Ok(())

@@ -321,13 +321,13 @@ impl World {
     }
 
     fn standby_is_not_ready(&mut self) -> Checked {
-        use Finding::{AsynchronousTopic, CannotFence, MayLoseRecords, PatternsNotCovered, UsersMissing};
+        use Finding::{AsynchronousTopic, CannotFence, MayLoseRecords, PatternsNotCovered, Reported};
         self.finding = self.random.pick(&[
             AsynchronousTopic,
             CannotFence,
             MayLoseRecords,
             PatternsNotCovered,
-            UsersMissing,
+            Reported(kagami_mirror::reason::ReasonCode::UsersMissing),
         ]);
         self.lose_site(self.source);
         self.expect_no_failover()?;
