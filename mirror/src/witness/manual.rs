@@ -28,16 +28,8 @@ pub fn claimable(image: &MetadataImage, mirror: &str) -> Option<Agreement> {
 }
 
 /// For a preview. While the link is down, only the witness can tell that the source has continued alone.
-pub fn may_win(
-    image: &MetadataImage,
-    mirror: &str,
-    view_of: impl FnOnce(&Agreement) -> WitnessView,
-    now_ms: i64,
-) -> bool {
-    claimable(image, mirror).is_some_and(|proof| {
-        let view = view_of(&proof);
-        view.winner(proof.term).map_or(view.is_reachable(&proof, now_ms), |winner| winner == Side::Standby)
-    })
+pub fn may_win(proof: &Agreement, view: &WitnessView, now_ms: i64) -> bool {
+    view.winner(proof.term).map_or(view.is_reachable(proof, now_ms), |winner| winner == Side::Standby)
 }
 
 /// It has the whole agreement, so that a broker with old metadata can claim too.

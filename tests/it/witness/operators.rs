@@ -78,8 +78,11 @@ async fn after_a_won_unsync_each_failover_needs_the_consent_and_proves_nothing()
     done(&stage, UNSYNC).await?;
     stage.paris.write(ORDERS, 0, batch(&["alone"])).await?;
 
-    let consenting = advised(&stage, FAILOVER, "the source has claimed it first").await?;
+    // The next periodic probe is up to 30 s away.
+    let tried = berlin.operate(OPERATIONS, json!({"kind": "failover", "dry_run": true}), "done").await?;
+    assert_eq!(tried["nothing_lost"], false, "{tried}");
     assert_eq!(preview(&stage).await?["nothing_lost"], false);
+    let consenting = advised(&stage, FAILOVER, "the source has claimed it first").await?;
     assert_eq!(stage.berlin.try_remove("dr", ORDERS).await?, ErrorCode::InvalidRequest);
     let refused = berlin.expect(409, OPERATIONS, json!({"kind": "failover"})).await?;
     let names_field = refused["message"].to_string().contains("`consent.two_writers`");
@@ -97,6 +100,7 @@ async fn without_the_witness_unsync_needs_a_disarmed_standby() -> Result<()> {
     let (paris, berlin) = (Api::of(&stage.paris.cluster, 101), Api::of(&stage.berlin.cluster, 101));
     stage.sites.set_link(Link::Refused);
     witness.links.set_both(Link::Silent);
+    assert_eq!(preview(&stage).await?["nothing_lost"], false);
     let refused = paris.expect(409, UNSYNC_OVER_HTTP, json!({"force": true})).await?;
     ensure!(refused["message"].to_string().contains("`standby_is_disarmed`"), "{refused}");
     witness.links.set_both(Link::Refused);

@@ -21,7 +21,6 @@ use kagami_mirror::reason::ReasonCode;
 use kagami_mirror::rebuilt;
 use kagami_mirror::synchronous::settling::obstacle;
 use kagami_mirror::synchronous::status::{described_holds, join_sync};
-use kagami_mirror::witness::manual::may_win;
 use protocol::ErrorCode;
 use protocol::messages::{BrokerId as WireBroker, TopicName};
 use protocol::mirror::describe_mirrors::{DescribedMirror, PartitionDetail, TopicPartitions};
@@ -97,8 +96,9 @@ pub async fn handle(
         if let Some(claim) = described.sync.as_mut().and_then(|sync| sync.failover.as_mut())
             && claim.needs_witness
         {
-            let now_ms = mirroring.clock.steady_ms();
-            claim.nothing_lost &= may_win(&image, &name, |term| mirroring.witness.view(term), now_ms);
+            let is_preview = request.include_settling && sees(Resource::Mirror(&name));
+            claim.nothing_lost &=
+                Box::pin(witness_status::could_win(mirroring, &image, &name, is_preview)).await;
             claim.covers_patterns &= claim.nothing_lost;
         }
         if let Some(claim) = described.sync.as_mut().and_then(|sync| sync.failover.as_mut())

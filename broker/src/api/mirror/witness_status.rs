@@ -1,11 +1,15 @@
 //! This broker's part of automatic failover in the status and the metrics (ADR 149, W13).
 
+use std::time::Duration;
+
 use common::metadata::MetadataImage;
 use common::metadata::synchronous::SyncHold;
 use common::metadata::witness::Agreement;
 use kagami_mirror::synchronous::arming::described_arming;
 use kagami_mirror::witness::holds::source_of;
+use kagami_mirror::witness::manual::{claimable, may_win};
 use protocol::mirror::arming::{ArmingState, DescribedArming, DescribedWatch, WitnessContact};
+use tokio::time::timeout;
 
 use super::text;
 use crate::api::BrokerContext;
@@ -13,6 +17,8 @@ use crate::mirror::Mirroring;
 
 /// An error of the store can name its address and its bucket.
 const HIDDEN: &str = "(the details need DESCRIBE on the cluster)";
+/// The preview comes before each failover, so a witness that hangs may delay it only briefly.
+const PREVIEW_PATIENCE: Duration = Duration::from_secs(1);
 
 /// `None`: the mode is off, or the whole mirror has failed over. Then the metadata tell all.
 pub fn of_standby(
@@ -30,6 +36,18 @@ pub fn of_standby(
         contact: agreement.map(|agreement| contact(mirroring, &agreement, sees_cluster)),
         ..described
     })
+}
+
+/// Whether a manual failover could win its claim. A preview reads the witness again, because the source may have won
+/// since the last probe.
+pub async fn could_win(mirroring: &Mirroring, image: &MetadataImage, mirror: &str, is_preview: bool) -> bool {
+    let (witness, Some(proof)) = (&mirroring.witness, claimable(image, mirror)) else { return false };
+    let is_open = || may_win(&proof, &witness.view(&proof), mirroring.clock.steady_ms());
+    if is_preview && is_open() && witness.view(&proof).winner(proof.term).is_none() {
+        let has_ended = timeout(PREVIEW_PATIENCE, witness.probe(&proof)).await.is_ok();
+        return has_ended && witness.last_error(&proof).is_none() && is_open();
+    }
+    is_open()
 }
 
 pub fn of_source(

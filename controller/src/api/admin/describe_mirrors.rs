@@ -73,6 +73,10 @@ fn sync_part(image: &MetadataImage, name: &str, sees: &dyn Fn(&str) -> bool) -> 
         sync.reason =
             Some(Reason::new(ReasonCode::SyncUnknown, "only the brokers hear the source").described());
     }
+    // Only a broker can read whether the source has won.
+    if let Some(claim) = sync.failover.as_mut().filter(|claim| claim.needs_witness) {
+        (claim.nothing_lost, claim.covers_patterns) = (false, false);
+    }
     Some(sync)
 }
 
