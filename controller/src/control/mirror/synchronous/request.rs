@@ -12,7 +12,7 @@ use kagami_mirror::fitting::patterns_of_request;
 use kagami_mirror::synchronous::copies;
 use kagami_mirror::synchronous::report::SyncReport;
 use kagami_mirror::witness::takeover::standby_of;
-use kagami_mirror::witness::terms::needs_anchor;
+use kagami_mirror::witness::terms::{has_failed_over, needs_anchor};
 
 use super::terms::NextTerm;
 
@@ -62,17 +62,23 @@ pub(super) fn renewed(
     let id = least_id.max(request.id.saturating_add(1));
     let request = SyncRequest { id, is_accepted: false, ..request };
     let old = image.synchronous.in_sync.get(mirror);
-    let kept = old.filter(|old| proof != Proof::Ends && old.mode == request.mode).and_then(|old| {
-        let mut kept = InSync::clone(old);
-        kept.topics.retain(|id, association| request.topics.get(id) == Some(&*association));
-        let asked_before = image.synchronous.requests.get(mirror).and_then(|before| before.patterns.as_ref());
-        kept.covers_patterns &= proof == Proof::Stays && asked_before == request.patterns.as_ref();
-        (!kept.topics.is_empty()).then(|| Arc::new(kept))
-    });
+    // W8: a failover without a win has left this proof for its settling.
+    let is_weakened = old.is_some_and(|old| old.mode == SyncMode::Fallback)
+        && request.witness.is_some_and(|offer| offer.source_may_lift())
+        && has_failed_over(image, &request);
+    let kept =
+        old.filter(|old| proof != Proof::Ends && (old.mode == request.mode || is_weakened)).and_then(|old| {
+            let mut kept = InSync::clone(old);
+            kept.topics.retain(|id, association| request.topics.get(id) == Some(&*association));
+            let asked_before =
+                image.synchronous.requests.get(mirror).and_then(|before| before.patterns.as_ref());
+            kept.covers_patterns &= proof == Proof::Stays && asked_before == request.patterns.as_ref();
+            (!kept.topics.is_empty()).then(|| Arc::new(kept))
+        });
     let ends_proof = proof == Proof::Ends || (old.is_some() && kept.is_none());
     let witness = next_term.offer(image, mirror, &request, ends_proof);
     // W1: a proof and its term end together.
-    let kept = kept.filter(|kept| kept.witness == witness.map(|offer| offer.agreement));
+    let kept = kept.filter(|kept| is_weakened || kept.witness == witness.map(|offer| offer.agreement));
     let mut records = vec![stored(mirror, SyncRequest { witness, ..request })];
     if kept.as_ref() != old {
         records.push(MetadataRecord::InSync { mirror: mirror.clone(), in_sync: kept });
@@ -162,6 +168,8 @@ fn proven(image: &MetadataImage, mirror: &Arc<str>, request: &SyncRequest) -> Op
     if topics.is_empty() {
         return None;
     }
+    // A proof that a failover has weakened must not become strict again.
+    let old = old.filter(|old| old.mode == request.mode);
     topics.extend(old.iter().flat_map(|old| old.topics.clone()));
     let covers_patterns = old.is_some_and(|old| old.covers_patterns);
     let witness = request.witness.map(|offer| offer.agreement);

@@ -5,10 +5,11 @@ use common::metadata::witness::Folder;
 use common::mirror_state::MIRROR_STATE_TOPIC;
 use kagami_mirror::witness::claims::{Side, Step};
 use kagami_mirror::witness::proposal::WitnessProposal;
-use kagami_mirror::witness::takeover::coordinator_of;
+use kagami_mirror::witness::takeover::{coordinator_of, failover_of};
 
 use super::*;
 use crate::control::election::elect_preferred;
+use crate::control::mirror::operation::start_claimed;
 use crate::control::mirror::witness;
 
 /// Broker 1 is the coordinator. Only `a` and `b` can be synchronous.
@@ -87,4 +88,21 @@ fn a_leader_rebalance_moves_all_partitions_but_that_of_a_coordinator_with_a_witn
     assert_eq!(moves.len(), 2);
     replay(&mut image, moves);
     assert_eq!(coordinator_of(&image, "m"), coordinator);
+}
+
+#[test]
+fn a_new_request_neither_ends_nor_strengthens_the_proof_of_a_failover_without_a_win() {
+    let (mut copy, _) = standby("on", Step::Act);
+    let mut asked = MirrorOperation { id: topic_id(77).0, ..failover_of("m") };
+    asked.consent.two_writers = true;
+    let mut deciding =
+        Deciding { image: &copy.0, settings: &settings(), random: &mut Numbers::default(), wall_ms: 0 };
+    let started = start_claimed(&mut deciding, asked, &|_, _| true, None).unwrap();
+    copy.commit(started.records);
+
+    copy.tell(SyncReport::AskAgain { request_id: copy.request().id });
+    assert_eq!((copy.claim().0, copy.proven().as_str()), (false, "ab"));
+    copy.commit(vec![config(TOPICS, ".*"), named("c", "m")]);
+    copy.prove();
+    assert_eq!(copy.proven(), "c");
 }
