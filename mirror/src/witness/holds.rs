@@ -4,7 +4,7 @@ use common::ids::{BrokerId, TopicId};
 use common::metadata::MetadataImage;
 use common::metadata::operations::MirrorOperation;
 use common::metadata::roles::{Cause, Role, SiteRole};
-use common::metadata::synchronous::SyncHold;
+use common::metadata::synchronous::{HoldCause, SyncHold};
 use protocol::mirror::roles::ListenerFacts;
 
 use super::source::Source;
@@ -37,7 +37,10 @@ fn role_of<'a>(image: &'a MetadataImage, hold: &SyncHold) -> Option<&'a SiteRole
 /// A topic that the standby never copied keeps its hold through a failback. The lost term of that hold must not send
 /// the clients away when this site takes over again.
 fn is_left_over(hold: &SyncHold, role: &SiteRole) -> bool {
+    // Production can take over single topics later, while its standby keeps copying the others.
+    let is_copied = role.has_failed_back && hold.topics.values().any(|topic| topic.cause == HoldCause::Named);
     matches!(role.cause, Cause::Copy | Cause::TakeOver)
+        && !is_copied
         && hold.topics.values().all(|topic| topic.since < role.since)
 }
 

@@ -119,7 +119,21 @@ mod tests {
     #[test]
     fn each_intent_is_a_commit_and_a_win_lifts_the_hold_once() {
         let took_over_earlier = role(Role::Production, Cause::TakeOver, MetadataOffset(1));
-        for harmless in [took_over_earlier, operation("orders", true), operation("other", false)] {
+        let took_over_again = SiteRole {
+            name: "dr".into(),
+            peer_cluster_id: "berlin".into(),
+            role: Role::Production,
+            cause: Cause::TakeOver,
+            since: HELD_SINCE.next(),
+            has_failed_back: true,
+            ..SiteRole::default()
+        };
+        for harmless in [
+            took_over_earlier,
+            took_over_again.record(),
+            operation("orders", true),
+            operation("other", false),
+        ] {
             let image = &mut source_after(&harmless);
             let lift = |image: &MetadataImage| image.sync_hold("berlin", "dr").unwrap().lift;
             assert!(commits(image, Step::Claim) && commits(image, Step::Claim), "{harmless:?}");
