@@ -1,7 +1,7 @@
 //! PURE: a mirror follows another cluster that has the same topics, and keeps what both logs share (ADR 92). The
 //! counting, the consent and the cuts are those of an addition.
 
-use common::config::mirror::synchronous::{MODE, mode_of};
+use common::config::mirror::synchronous::{configs_for_off, mode_of};
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::metadata::mirror_mode::refusal_in_pause;
@@ -70,8 +70,9 @@ pub fn require_possible(operation: &MirrorOperation, image: &MetadataImage) -> R
     } else if !is_due(operation, image) {
         return Ok(());
     } else if mode_of(image, name) != SyncMode::Off {
+        let off = configs_for_off(image, name, " and ");
         let why = format!(
-            "the new source would have to wait for this copy. First set {MODE}=off. The old source need not accept \
+            "the new source would have to wait for this copy. First set {off}. The old source need not accept \
              that. You can set the mode again afterwards"
         );
         Reason::new(ReasonCode::TopicIsSynchronous, why)

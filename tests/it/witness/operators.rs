@@ -49,7 +49,8 @@ async fn only_a_real_failover_claims_and_the_coordinator_does_not_take_its_win_a
     ensure!(page.contains("not claimed by this preview"), "{page}");
     let tried = berlin.operate(OPERATIONS, json!({"kind": "failover", "dry_run": true}), "done").await?;
     assert_eq!(tried["warnings"][0]["code"], "witness_not_won", "{tried}");
-    berlin.expect(409, OPERATIONS, json!({"kind": "failover", "detach": true})).await?;
+    let refused = berlin.expect(409, OPERATIONS, json!({"kind": "failover", "detach": true})).await?;
+    ensure!(refused["message"].to_string().contains("and mirror.automatic.failover=off"), "{refused}");
     let page = stage.sites.kagami(&format!("{UNSYNC} --dry-run")).await?;
     ensure!(page.contains("claims it first"), "{page}");
     assert_eq!(claims(&witness), 0);

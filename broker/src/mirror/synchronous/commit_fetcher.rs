@@ -199,8 +199,8 @@ fn of_store(error: &CoordinatorError) -> Reason {
 
 fn of_receipt(receipt: &Receipt) -> Option<Reason> {
     if !receipt.is_complete {
-        let why = "a record of the journal here cannot be read. Set mirror.sync.mode=off, wait for the state off, and \
-                   set the mode again";
+        let why = "a record of the journal here cannot be read. Set mirror.sync.mode=off, and with a witness also \
+                   mirror.automatic.failover=off. Wait for the state off, and set the old values again";
         return Some(Reason::new(ReasonCode::SyncRefused, why));
     }
     let left_out =

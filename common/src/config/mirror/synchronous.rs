@@ -55,6 +55,14 @@ pub fn automatic_failover_of(image: &MetadataImage, mirror: &str) -> Mode {
     image.config(ConfigResourceType::Mirror, mirror).map_or(Mode::Off, |values| automatic_failover_in(values))
 }
 
+/// For advice: the configs that make the mirror asynchronous, with `separator` between them.
+pub fn configs_for_off(image: &MetadataImage, mirror: &str, separator: &str) -> String {
+    match automatic_failover_of(image, mirror) {
+        Mode::Off => format!("{MODE}=off"),
+        Mode::Observe | Mode::On => format!("{MODE}=off{separator}{AUTOMATIC_FAILOVER}=off"),
+    }
+}
+
 pub fn mode_in(values: &ConfigMap) -> SyncMode {
     match values.get(MODE).map(|value| value.trim()) {
         Some("strict") => SyncMode::Strict,

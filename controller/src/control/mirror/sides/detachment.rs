@@ -1,6 +1,6 @@
 //! `failover --detach`, and what a detached mirror refuses (ADR 123).
 
-use common::config::mirror::synchronous::{MODE, mode_of};
+use common::config::mirror::synchronous::{configs_for_off, mode_of};
 use common::metadata::detachment::{DETACHMENT_LEVEL, Detachment};
 use common::metadata::fences::FenceStage;
 use common::metadata::mirror_mode::MirrorMode;
@@ -50,8 +50,9 @@ pub fn require_level(image: &MetadataImage) -> Result<(), ControlError> {
 fn require_nothing_at_source(image: &MetadataImage, mirror: &str) -> Result<(), Refusal> {
     let request = image.synchronous.requests.get(mirror);
     if mode_of(image, mirror) != SyncMode::Off || request.is_some_and(|request| !request.leaving.is_empty()) {
+        let off = configs_for_off(image, mirror, " and ");
         let why = format!(
-            "the producers at the source would keep waiting for this cluster. Set {MODE}=off on the mirror, wait \
+            "the producers at the source would keep waiting for this cluster. Set {off} on the mirror, wait \
              until the source has accepted that, and then detach"
         );
         return Err(Reason::new(ReasonCode::TopicIsSynchronous, why).into());

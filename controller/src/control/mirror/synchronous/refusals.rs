@@ -3,12 +3,11 @@
 
 use std::collections::HashSet;
 
-use common::config::mirror::synchronous::{AUTOMATIC_FAILOVER, MODE, TOPICS, automatic_failover_of, mode_in};
+use common::config::mirror::synchronous::{MODE, TOPICS, configs_for_off, mode_in};
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::metadata::record::ConfigMap;
 use common::metadata::synchronous::SyncMode;
-use common::metadata::witness::Mode;
 use kagami_mirror::synchronous::copies;
 use protocol::ErrorCode;
 
@@ -34,10 +33,7 @@ pub fn require_not_waited_for<'a>(
         return Ok(());
     }
     let Some(mirror) = topics.into_iter().find_map(|topic| waited_for(image, topic)) else { return Ok(()) };
-    let off = match automatic_failover_of(image, mirror) {
-        Mode::Off => format!("{MODE}=off"),
-        Mode::Observe | Mode::On => format!("{MODE}=off --config {AUTOMATIC_FAILOVER}=off"),
-    };
+    let off = configs_for_off(image, mirror, " --config ");
     invalid(format!(
         "{what} would stop the producers at the source, because it waits for the synchronous topics of mirror \
          '{mirror}'. First run `kagami mirror alter --mirror {mirror} --config {off}`, and wait until the source \
