@@ -1,5 +1,6 @@
 //! Automatic failover. Berlin is the strict copy of paris, and a bucket is the witness of both.
 
+mod disarming;
 mod documented;
 pub mod fixture;
 mod lifting;

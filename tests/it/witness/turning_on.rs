@@ -3,10 +3,12 @@
 use anyhow::{Result, ensure};
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::s3::S3;
-use kagami_tests::sites::BERLIN;
+use kagami_tests::sites::{BERLIN, PARIS};
 use kagami_tests::witness::await_armed;
+use serde_json::json;
 
-use super::fixture::{ORDERS, alter_line, start};
+use super::fixture::{LONG_TIMEOUT_MS, ORDERS, alter_line, is_unarmed_with, start};
+use crate::http_api::{Api, spec};
 use crate::recovery::Stage;
 use crate::support::Side;
 
@@ -47,6 +49,37 @@ async fn both_sites_need_the_same_witness() -> Result<()> {
     give(&mut stage.paris, &stores[0]).await?;
     stage.sites.kagami(turn_on).await?;
     await_armed(&stage.sites, BERLIN).await.map(drop)
+}
+
+#[tokio::test]
+async fn the_http_api_says_why_a_witness_could_not_decide() -> Result<()> {
+    const PUT: &str = "PUT /v1/mirrors/dr";
+    let other_store = S3::start()?;
+    let mut paris = ClusterSpec::new(1, 1);
+    paris.properties.extend(other_store.witness_properties());
+    let (mut stage, witness) = start(paris, spec(1)).await?;
+    stage.paris.client.create_topic(ORDERS, 1, 1, &[]).await?;
+    let berlin = Api::of(&stage.berlin.cluster, 101);
+
+    // The PUT that creates a mirror does not try the witness, so the status must name the cause.
+    let configs = json!({
+        "bootstrap.servers": stage.sites.far_address(PARIS),
+        "mirror.topics.include": ORDERS,
+        "mirror.sync.mode": "strict",
+        "mirror.sync.timeout.ms": LONG_TIMEOUT_MS.to_string(),
+        "mirror.automatic.failover": "on",
+    });
+    berlin.expect(201, PUT, json!({"configs": configs})).await?;
+    berlin.get_until("/v1/status", |status| is_unarmed_with(status, "uses another witness")).await?;
+
+    let mode = |value: &str| json!({"configs": {"mirror.automatic.failover": value}});
+    berlin.expect(200, PUT, mode("off")).await?;
+    for (creates_twice, words) in [(false, "uses another witness"), (true, "ignores If-None-Match")] {
+        witness.store.ignore_if_none_match(creates_twice);
+        let refused = berlin.expect(409, PUT, mode("on")).await?;
+        ensure!(refused["message"].to_string().contains(words), "{refused}");
+    }
+    Ok(())
 }
 
 async fn give(side: &mut Side, store: &S3) -> Result<()> {

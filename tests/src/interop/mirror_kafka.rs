@@ -101,9 +101,12 @@ async fn synchronous_mode_is_refused(here: &str) -> Result<()> {
     let strict = "mirror.sync.mode=strict";
     let alter =
         ["mirror", "alter", "--bootstrap-server", here, "--mirror", MIRROR, "--config", strict, "--dry-run"];
-    eventually("the refusal of the mode strict", ANSWER_LIMIT, || async {
-        let told = kagami(&alter).await;
-        ensure!(told.as_ref().is_err_and(|error| error.to_string().contains("Apache Kafka")), "{told:?}");
+    let with_witness = [&alter[..], &["--config", "mirror.automatic.failover=on"][..]].concat();
+    eventually("the refusal of the mode strict and of automatic failover", ANSWER_LIMIT, || async {
+        for line in [&alter[..], &with_witness[..]] {
+            let told = kagami(line).await;
+            ensure!(told.as_ref().is_err_and(|error| error.to_string().contains("Apache Kafka")), "{told:?}");
+        }
         Ok(Some(()))
     })
     .await
