@@ -147,6 +147,7 @@ pub fn with_http_fields(refusal: &str) -> String {
     refusal
         .replace("add --despite-failover", "set `despite_failover` to true")
         .replace("add --standby-is-disarmed", "set `standby_is_disarmed` to true")
+        .replace("with --fence-source, and", "with `fence_source`, and")
         .replace("add --accept-two-writers", "set `consent.two_writers` to true")
 }
 

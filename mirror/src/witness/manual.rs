@@ -3,11 +3,13 @@
 use bytes::Bytes;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
+use common::metadata::synchronous::{SyncMode, SyncRequest};
 use common::metadata::witness::{Agreement, Folder, Mode, Settings, Term};
 use protocol::proto::controller::report_mirror_response as wire;
 
 use super::claims::{Side, WitnessView};
 use super::operators::claim_of_failover;
+use super::terms::has_failed_over;
 use crate::synchronous::copies;
 
 /// The term that was claimed, and its winner. `None`: there was no claim, or it had no result.
@@ -25,6 +27,20 @@ pub fn needs_witness(image: &MetadataImage, mirror: &str, moves: impl Fn(&TopicI
 /// What a manual failover of this mirror would claim.
 pub fn claimable(image: &MetadataImage, mirror: &str) -> Option<Agreement> {
     claim_of_failover(image.synchronous.in_sync.get(mirror)?.witness)
+}
+
+/// A failover without a win has weakened the proof. It is as good as in the mode `fallback`.
+pub fn has_weakened_proof(image: &MetadataImage, mirror: &str, request: &SyncRequest) -> bool {
+    image.synchronous.in_sync.get(mirror).is_some_and(|proof| proof.mode == SyncMode::Fallback)
+        && request.witness.is_some_and(|offer| offer.source_may_lift())
+        && has_failed_over(image, request)
+}
+
+/// After such a failover the brokers keep claiming, or the source would win when the witness returns, and reopen.
+pub fn is_claim_outstanding(image: &MetadataImage, agreement: &Agreement) -> bool {
+    image.synchronous.requests.iter().any(|(mirror, request)| {
+        request.agreement() == Some(*agreement) && has_weakened_proof(image, mirror, request)
+    })
 }
 
 /// For a preview. While the link is down, only the witness can tell that the source has continued alone.

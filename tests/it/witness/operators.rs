@@ -1,8 +1,10 @@
 //! A manual failover and `unsync --force` claim the witness too.
 
 use anyhow::{Context, Result, ensure};
+use kagami_tests::eventually::eventually;
 use kagami_tests::proxy::Link;
-use kagami_tests::sites::BERLIN;
+use kagami_tests::sites::{BERLIN, PARIS};
+use kagami_tests::status::await_status;
 use kagami_tests::witness::await_armed;
 use protocol::ErrorCode;
 use serde_json::json;
@@ -11,7 +13,7 @@ use super::fixture::{ORDERS, Witness, alter_line, start};
 use crate::http_api::{Api, spec};
 use crate::recovery::Stage;
 use crate::recovery::console::{PREVIEW, PROGRESS, Visitor};
-use crate::support::batch;
+use crate::support::{LIMIT, batch};
 use crate::synchronous::{alter, done, ensure_waits, lose, preview};
 
 const FAILOVER: &str = "mirror failover --cluster berlin --all";
@@ -116,6 +118,28 @@ async fn without_the_witness_unsync_needs_a_disarmed_standby() -> Result<()> {
     let consenting = json!({"kind": "failover", "consent": {"two_writers": true}});
     assert_eq!(berlin.operate(OPERATIONS, consenting, "done").await?["nothing_lost"], false);
     Ok(())
+}
+
+#[tokio::test]
+async fn a_failover_without_the_witness_claims_it_later_so_that_the_source_stays_closed() -> Result<()> {
+    let (mut stage, witness) = start(spec(1), spec(1)).await?;
+    stage.mirror(&[(ORDERS, 1)]).await?;
+    stage.sites.kagami(&alter_line("on", 10_000)).await?;
+    await_armed(&stage.sites, BERLIN).await?;
+    witness.links.set_both(Link::Refused);
+    stage.sites.set_link(Link::Refused);
+    let consenting = advised(&stage, FAILOVER, "with --fence-source").await?;
+    let page = stage.sites.kagami(&format!("{consenting} --fence-source")).await?;
+    ensure!(page.contains("CAN ACCEPT WRITES ALONE"), "{page}");
+
+    witness.links.set(BERLIN, Link::Open);
+    eventually("the claim", LIMIT, || async { Ok((claims(&witness) > 0).then_some(())) }).await?;
+    witness.links.set(PARIS, Link::Open);
+    await_status(&stage.sites, PARIS, |status| {
+        status["holds"][0]["automatic_failover"]["stands_back"] == "standby_has_won"
+    })
+    .await
+    .map(drop)
 }
 
 #[tokio::test]

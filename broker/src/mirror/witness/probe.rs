@@ -8,6 +8,8 @@ use common::metadata::witness::Agreement;
 use futures::StreamExt;
 use futures::future::join;
 use futures::stream::FuturesUnordered;
+use kagami_mirror::witness::claims::Side;
+use kagami_mirror::witness::manual::is_claim_outstanding;
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
@@ -23,12 +25,16 @@ pub async fn run(
     mut images: watch::Receiver<Arc<MetadataImage>>,
     shutdown: CancellationToken,
 ) {
+    let newest = images.clone();
     loop {
         let present = agreements(&images.borrow_and_update());
         witness.forget_all_but(&present);
         let mut loops = FuturesUnordered::new();
         for agreement in &present {
-            loops.push(join(keep_probing(&witness, agreement), keep_checking_writes(&witness, agreement)));
+            loops.push(join(
+                keep_probing(&witness, agreement, &newest),
+                keep_checking_writes(&witness, agreement),
+            ));
         }
         let has_changed = async { images.wait_for(|image| agreements(image) != present).await.is_ok() };
         tokio::select! {
@@ -56,15 +62,29 @@ async fn keep_checking_writes(witness: &Witness, agreement: &Agreement) {
     }
 }
 
-async fn keep_probing(witness: &Witness, agreement: &Agreement) {
+async fn keep_probing(
+    witness: &Witness,
+    agreement: &Agreement,
+    images: &watch::Receiver<Arc<MetadataImage>>,
+) {
     let interval_ms = agreement.settings.probe_interval_ms().max(1).unsigned_abs();
     let mut ticks = tokio::time::interval(Duration::from_millis(interval_ms));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut probes = FuturesUnordered::new();
     loop {
         tokio::select! {
-            _ = ticks.tick(), if probes.len() < PROBES_AT_ONCE => probes.push(witness.probe(agreement)),
+            _ = ticks.tick(), if probes.len() < PROBES_AT_ONCE => probes.push(probe(witness, agreement, images)),
             Some(_) = probes.next() => {}
         }
+    }
+}
+
+async fn probe(witness: &Witness, agreement: &Agreement, images: &watch::Receiver<Arc<MetadataImage>>) {
+    let is_open = witness.view(agreement).winner(agreement.term).is_none();
+    let must_claim = is_open && is_claim_outstanding(&images.borrow(), agreement);
+    if must_claim {
+        witness.claim(agreement, Side::Standby).await;
+    } else {
+        witness.probe(agreement).await;
     }
 }

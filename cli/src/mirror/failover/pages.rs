@@ -285,6 +285,11 @@ impl Preview {
             texts.push(format!(
                 "If the witness grants the failover, {source} REFUSES writes to {topics} until a failback or an undo."
             ));
+            texts.extend(
+                self.two_writers.then(|| {
+                    format!("Otherwise {source} CAN ACCEPT WRITES ALONE, so keep its clients away.")
+                }),
+            );
         } else if self.look.sync.mode == SyncMode::Strict && !self.claim.topics.is_empty() {
             let wait = if self.claim.nothing_lost { "WAIT" } else { "MAY WAIT" };
             let topics = some_of(&self.claim.topics);

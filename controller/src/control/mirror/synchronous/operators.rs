@@ -45,8 +45,8 @@ pub fn risk_of_failover<'a>(
     };
     let detail = format!(
         "{cause}. The source may continue alone, so both clusters could accept writes, and acknowledged records may be \
-         missing in this cluster. Make sure that the source stays down, or that no client reaches it. Then repeat the \
-         failover, and add --accept-two-writers"
+         missing in this cluster. Make sure that the source stays down, or that no client reaches it: one that only \
+         stands back can reopen by itself. Then repeat the failover with --fence-source, and add --accept-two-writers"
     );
     Some(Reason::new(ReasonCode::WitnessNotWon, detail))
 }

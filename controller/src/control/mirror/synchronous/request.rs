@@ -11,8 +11,9 @@ use common::metadata::{MetadataImage, MetadataRecord};
 use kagami_mirror::fitting::patterns_of_request;
 use kagami_mirror::synchronous::copies;
 use kagami_mirror::synchronous::report::SyncReport;
+use kagami_mirror::witness::manual::has_weakened_proof;
 use kagami_mirror::witness::takeover::standby_of;
-use kagami_mirror::witness::terms::{has_failed_over, needs_anchor};
+use kagami_mirror::witness::terms::needs_anchor;
 
 use super::terms::NextTerm;
 
@@ -63,9 +64,7 @@ pub(super) fn renewed(
     let request = SyncRequest { id, is_accepted: false, ..request };
     let old = image.synchronous.in_sync.get(mirror);
     // W8: a failover without a win has left this proof for its settling.
-    let is_weakened = old.is_some_and(|old| old.mode == SyncMode::Fallback)
-        && request.witness.is_some_and(|offer| offer.source_may_lift())
-        && has_failed_over(image, &request);
+    let is_weakened = has_weakened_proof(image, mirror, &request);
     let kept =
         old.filter(|old| proof != Proof::Ends && (old.mode == request.mode || is_weakened)).and_then(|old| {
             let mut kept = InSync::clone(old);
