@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use common::ids::TopicId;
 use common::metadata::roles::{Cause, Notice, PeerKind, ROLES_LEVEL, Role, RoleAnswer, SiteRole};
+use common::metadata::synchronous::SyncHold;
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::names::is_valid_topic_name;
 use common::security::acl::{Operation, Resource};
@@ -277,6 +278,25 @@ fn overruled(
     let cause = if old.cause == Cause::TakeOver { Cause::TakeOver } else { Cause::Return };
     let new = changed(old, Role::Production, cause, next_generation(image, old), image.offset.next());
     Ok(Some(affirmed(image, new)))
+}
+
+/// An operator keeps production here, although the standby may have taken over unnoticed. The role gets the generation
+/// that the notice and its overruling would have given it, so a standby that returns can neither supersede nor fence it.
+pub fn overruled_in_advance(image: &MetadataImage, hold: &SyncHold) -> Option<MetadataRecord> {
+    let unstored = || {
+        let topics = hold.topics.keys().filter_map(|id| image.topic_by_id(*id)).take(MOST_SAMPLES);
+        let notice = AlterSiteRoleRequest {
+            mirror_name: text(&hold.mirror),
+            peer_cluster_id: text(&hold.copy_cluster_id),
+            sample_topics: topics.map(|topic| text(&topic.name)).collect(),
+            ..Default::default()
+        };
+        with_copy(lookup::of_request(image, &notice).role, &notice)
+    };
+    let old = image.roles.of_remote(&hold.copy_cluster_id, &hold.mirror).cloned().unwrap_or_else(unstored);
+    let noticed = SiteRole { generation: next_generation(image, &old), ..old };
+    let new = SiteRole { generation: next_generation(image, &noticed), ..noticed };
+    (new.role == Role::Production).then(|| new.record())
 }
 
 /// For a third site, which may know the topics under another name of the mirror.

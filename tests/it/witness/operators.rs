@@ -4,7 +4,7 @@ use anyhow::{Context, Result, ensure};
 use kagami_tests::eventually::eventually;
 use kagami_tests::proxy::Link;
 use kagami_tests::sites::{BERLIN, PARIS};
-use kagami_tests::status::await_status;
+use kagami_tests::status::{await_status, roles};
 use kagami_tests::witness::await_armed;
 use protocol::ErrorCode;
 use serde_json::json;
@@ -14,7 +14,7 @@ use crate::http_api::{Api, spec};
 use crate::recovery::Stage;
 use crate::recovery::console::{PREVIEW, PROGRESS, Visitor};
 use crate::support::{LIMIT, batch};
-use crate::synchronous::{alter, done, ensure_waits, lose, preview};
+use crate::synchronous::{alter, consumed, done, ensure_waits, lose, preview};
 
 const FAILOVER: &str = "mirror failover --cluster berlin --all";
 const UNSYNC: &str = "mirror unsync --cluster paris --mirror dr --force";
@@ -151,6 +151,28 @@ async fn an_operator_overrules_a_standby_that_has_won_and_died() -> Result<()> {
     let assuring = format!("{UNSYNC} --standby-is-disarmed");
     done(&stage, &advised(&stage, &assuring, "the witness has granted cluster").await?).await?;
     stage.paris.write(ORDERS, 0, batch(&["alone"])).await.map(drop)
+}
+
+#[tokio::test]
+async fn a_standby_that_was_overruled_while_it_was_lost_neither_supersedes_nor_fences_production()
+-> Result<()> {
+    let (mut stage, _witness) = patient_pair().await?;
+    stage.sites.set_link(Link::Refused);
+    done(&stage, &format!("{FAILOVER} --fence-source")).await?;
+    done(&stage, &advised(&stage, UNSYNC, "until you have undone its failover").await?).await?;
+    stage.paris.write(ORDERS, 0, batch(&["alone"])).await?;
+
+    stage.sites.set_link(Link::Open);
+    for (site, code) in [(BERLIN, "source_not_fenced"), (PARIS, "two_production_sites")] {
+        let (_, status) =
+            await_status(&stage.sites, site, |status| status["findings"].to_string().contains(code)).await?;
+        assert_eq!(roles(&status), ["production"], "{status:#}");
+    }
+    stage.paris.write(ORDERS, 0, batch(&["still production"])).await?;
+    stage.sites.kagami(&format!("{FAILOVER} --undo --yes")).await?;
+    await_armed(&stage.sites, BERLIN).await?;
+    assert_eq!(consumed(&mut stage.berlin, ORDERS, 0).await?, ["alone", "still production"]);
+    Ok(())
 }
 
 #[tokio::test]

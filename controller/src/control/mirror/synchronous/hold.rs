@@ -14,7 +14,7 @@ use common::metadata::{MetadataImage, MetadataRecord};
 use common::names::MIRROR_COMMITS_PREFIX;
 use common::security::acl::{Operation, Resource};
 use kagami_mirror::fitting::{COVERAGE_LEVEL, Holding};
-use kagami_mirror::role::exchange::refusal_to_unsync;
+use kagami_mirror::role::exchange::{overruled_in_advance, refusal_to_unsync};
 use kagami_mirror::synchronous::status::described_hold;
 use kagami_mirror::witness::manual::Claimed;
 use kagami_mirror::witness::operators::claim_of_unsync;
@@ -394,7 +394,10 @@ impl HoldCall<'_> {
             detail.push_str(", deletes the hold");
         }
         let entry = history::done(image, asker, wall_ms, &hold.mirror, UNSYNC, detail);
-        Ok(ControllerResult::new([stored(hold)].into_iter().chain(entry).collect(), answer))
+        let may_be_replaced = !is_granted && contested(old).is_some_and(|held| held.agreement.is_on());
+        let overrules = may_be_replaced && self.request.despite_failover == 1;
+        let role = overrules.then(|| overruled_in_advance(image, old)).flatten();
+        Ok(ControllerResult::new([stored(hold)].into_iter().chain(entry).chain(role).collect(), answer))
     }
 }
 

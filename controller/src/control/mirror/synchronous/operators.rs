@@ -122,7 +122,8 @@ pub fn admit_unsync(
         format!(
             "the witness has granted cluster {copy} the failover of mirror '{mirror}', so both clusters could accept \
              writes. If that cluster runs, move the clients there, and fail back. If it is lost, or production must \
-             stay at this cluster, add --despite-failover"
+             stay at this cluster, keep the clients away from it until you have undone its failover, and \
+             add --despite-failover"
         )
     } else {
         let cause = if held.is_restored { "a restored cluster cannot claim the witness" } else { NO_RESULT };

@@ -63,6 +63,21 @@ fn unsync_claims_nothing_without_the_permission_or_at_a_restored_source() {
 }
 
 #[test]
+fn only_an_unsync_that_overrules_a_possible_failover_outranks_its_notice() {
+    for (winner, generation) in [(Some(Side::Standby), Some(2)), (None, Some(2)), (Some(Side::Source), None)]
+    {
+        let mut source = source(false);
+        let request = AlterSyncHoldRequest { despite_failover: 1, ..asking(HoldAction::Lift, None) };
+        let claimed = winner.map(|side| (ON.term, side));
+        let decided =
+            alter_claimed_hold(&source.0, &request, &Asker::default(), 0, &|_, _| true, claimed).unwrap();
+        replay(&mut source.0, decided.records);
+        let role = source.0.roles.of_remote("peer", "dr");
+        assert_eq!(role.map(|role| role.generation), generation, "{winner:?}");
+    }
+}
+
+#[test]
 fn a_win_of_an_older_term_grants_no_lift() {
     let (source, request) = (source(false), asking(HoldAction::Lift, None));
     let granted = |term| admit_unsync(source.hold(), &request, Some((term, Side::Source))).ok();
