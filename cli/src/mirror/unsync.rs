@@ -4,10 +4,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
+use common::metadata::synchronous::SyncMode;
 use common::metadata::witness::Held;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use protocol::mirror::DescribeMirrorsRequest;
+use protocol::mirror::alter_fence::ListedFence;
 use protocol::mirror::cut_detail::NO_CUTS;
 use protocol::mirror::synchronous::{AlterSyncHoldRequest, DescribedHold, HoldAction};
 use serde_json::json;
@@ -212,6 +214,23 @@ fn witness_text(hold: &DescribedHold) -> Option<&'static str> {
 
 async fn holds(session: &mut Session) -> Result<Vec<DescribedHold>, Failure> {
     Ok(session.call(DescribeMirrorsRequest { summary_only: true, ..Default::default() }).await?.holds)
+}
+
+/// An unfence lifts no hold, so a strict source still waits for the lost clusters that have set these fences.
+pub(super) async fn commands_after_unfence(session: &mut Session, fences: &[&ListedFence]) -> Vec<String> {
+    let mut waiting = holds(session).await.unwrap_or_default();
+    waiting.retain(|hold| {
+        let held = BTreeSet::from_iter(topic_names(hold));
+        let of_copy = fences.iter().filter(|listed| listed.fence.peer_cluster_id == hold.copy_cluster_id);
+        let was_fenced =
+            of_copy.flat_map(|listed| &listed.topics).any(|topic| held.contains(topic.name.as_str()));
+        was_fenced && hold.mode == SyncMode::Strict && hold.lift < 0
+    });
+    let flags = session.site().flags();
+    waiting
+        .iter()
+        .map(|hold| format!("kagami {} --force --despite-failover", unsync(hold, &flags, true)))
+        .collect()
 }
 
 fn the_only(all: &[DescribedHold], copy_cluster_id: Option<&str>, here: &str) -> Result<String, Failure> {

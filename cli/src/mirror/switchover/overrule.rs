@@ -23,7 +23,7 @@ pub struct Overruling<'a> {
     pub consent: &'a Consent,
 }
 
-async fn roles(session: &mut Session) -> Result<Vec<DescribedRole>, Failure> {
+pub(super) async fn roles(session: &mut Session) -> Result<Vec<DescribedRole>, Failure> {
     let ask_brokers = session.site().addresses().are_controllers;
     let request = DescribeMirrorsRequest { summary_only: true, ask_brokers, ..Default::default() };
     let told = Box::pin(session.call(request)).await?;

@@ -9,20 +9,23 @@ use common::metadata::operations::{Kind, MirrorOperation, State};
 use common::process::concurrent::join_all;
 use kagami_mirror::direction::Force;
 use kagami_mirror::operation::switchover::{Answers, AtCopy, Half, Memory, Next};
+use kagami_mirror::role::naming::Naming;
 use protocol::StrBytes;
 use protocol::messages::MetadataRequest;
 use protocol::mirror::alter_fence::{DescribedFence, FenceAction, FenceStage, ListedFence, TopicStanding};
 use protocol::mirror::describe_drain::SwitchoverView;
+use protocol::mirror::roles::DescribedRole;
 use protocol::mirror::{AlterFenceRequest, AlterFenceResponse};
 use serde_json::json;
 
-use super::overrule::Overruling;
+use super::overrule::{Overruling, roles};
 use crate::admin::history::Command;
 use crate::admin::metadata::listing;
 use crate::admin::text;
 use crate::failure::Failure;
 use crate::mirror::choice::NameArgument;
 use crate::mirror::pair::{PEER_PATIENCE, and};
+use crate::mirror::unsync::commands_after_unfence;
 use crate::session::Session;
 use crate::site::Site;
 use crate::stakes::{AtStake, Stakes};
@@ -326,14 +329,25 @@ async fn lift(session: &mut Session, listed: &ListedFence, is_cancelled: bool) -
 
 /// The command that makes a silent cluster the copy again. A cluster that lacks a topic may be production.
 /// The mirror can have topics outside the fence, and an undo must not cut those.
-fn undo_command(ListedFence { fence, topics }: &ListedFence, peer: &Peer) -> Option<String> {
+fn undo_command(
+    ListedFence { fence, topics }: &ListedFence,
+    peer: &Peer,
+    roles: &[DescribedRole],
+) -> Option<String> {
     if fence.stage != FenceStage::Permanent || !matches!(peer, Peer::NotKnown(_)) {
         return None;
     }
     let name = fence.peer_name.as_str();
     let flags =
         site_of(name).map_or_else(|| format!("--cluster {}", words::quoted(name)), |site| site.flags());
-    let mirror = words::quoted(&fence.mirror_name);
+    // The fence of a failover has the name of the pair, which may not be that of the other cluster's mirror.
+    let naming = Naming::described(roles);
+    let role = roles.iter().find(|role| {
+        fence.ticket == FAILOVER_TICKET
+            && naming.owns_fence((*role).into(), &fence.peer_cluster_id, &fence.mirror_name)
+    });
+    let remote = role.and_then(|role| role.pair.as_ref()?.remote_mirror.as_ref());
+    let mirror = words::quoted(remote.unwrap_or(&fence.mirror_name));
     let topics = words::topic_flag(topics.iter().map(|topic| topic.name.as_str()));
     Some(format!("kagami mirror failover {flags} --mirror {mirror} --undo {topics} --dry-run"))
 }
@@ -441,22 +455,35 @@ pub async fn unfence(arguments: UnfenceArguments) -> Result<(), Failure> {
         }
     }
     session.renew();
+    // Only the advice needs them.
+    let roles = Box::pin(roles(&mut session)).await.unwrap_or_default();
+    session.renew();
     for (listed, peer) in &peers {
         let is_cancelled = cancelled.contains(&listed.fence.version);
         Box::pin(lift(&mut session, listed, is_cancelled)).await?;
-        if !is_cancelled && let Some(undo) = undo_command(listed, peer) {
+        if !is_cancelled && let Some(undo) = undo_command(listed, peer, &roles) {
             let (name, undo) = (listed.fence.peer_name.as_str(), output::next(undo));
             println!(
                 "Keep the clients away from {name}. If {name} comes back writable, make it the copy again: {undo}"
             );
         }
     }
-    println!("{here} takes writes to {} again.", words::count(names.len(), "topic"));
+    let lost = peers.iter().filter(|(_, peer)| matches!(peer, Peer::NotKnown(_))).map(|(listed, _)| listed);
+    let unsyncs = Box::pin(commands_after_unfence(&mut session, &Vec::from_iter(lost))).await;
+    if unsyncs.is_empty() {
+        println!("{here} takes writes to {} again.", words::count(names.len(), "topic"));
+    }
     // Otherwise the other cluster would set its fence again if it returned.
     for (listed, _) in peers.iter().filter(|(listed, _)| listed.fence.ticket == FAILOVER_TICKET) {
         let mirror = Some(listed.fence.mirror_name.as_str());
         let overruling = Overruling { mirror, standing: &[], force, despite_failover, consent: &consent };
         Box::pin(overruling.run(&mut session)).await?;
+    }
+    for unsync in unsyncs {
+        println!(
+            "The fence is lifted, but producers STILL WAIT for the strict copy. To go on without it: {}",
+            output::next(unsync)
+        );
     }
     Ok(())
 }
@@ -527,11 +554,11 @@ mod tests {
         let name = protocol::messages::TopicName(text("orders"));
         listed.topics.push(protocol::mirror::alter_fence::TopicToFence { name, ..Default::default() });
         let silent = Peer::NotKnown("No answer".to_owned());
-        let undo = undo_command(&listed, &silent).unwrap();
+        let undo = undo_command(&listed, &silent, &[]).unwrap();
         assert!(undo.ends_with("--mirror dr --undo --topic orders --dry-run"), "{undo}");
-        assert_eq!(undo_command(&listed, &lacking()), None);
+        assert_eq!(undo_command(&listed, &lacking(), &[]), None);
         listed.fence.stage = FenceStage::Closed;
-        assert_eq!(undo_command(&listed, &silent), None);
+        assert_eq!(undo_command(&listed, &silent, &[]), None);
     }
 
     fn lacking() -> Peer {
