@@ -14,7 +14,7 @@ use crate::http_api::{Api, spec};
 use crate::recovery::Stage;
 use crate::recovery::console::{PREVIEW, PROGRESS, Visitor};
 use crate::support::{LIMIT, batch};
-use crate::synchronous::{alter, consumed, done, ensure_waits, lose, preview};
+use crate::synchronous::{alter, consumed, done, ensure_waits, lose, preview, revive};
 
 const FAILOVER: &str = "mirror failover --cluster berlin --all";
 const UNSYNC: &str = "mirror unsync --cluster paris --mirror dr --force";
@@ -172,6 +172,41 @@ async fn a_standby_that_was_overruled_while_it_was_lost_neither_supersedes_nor_f
     stage.sites.kagami(&format!("{FAILOVER} --undo --yes")).await?;
     await_armed(&stage.sites, BERLIN).await?;
     assert_eq!(consumed(&mut stage.berlin, ORDERS, 0).await?, ["alone", "still production"]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_advice_of_a_forced_unfence_brings_production_and_its_standby_back() -> Result<()> {
+    const STATUS: &str = "status --cluster berlin";
+    let (mut stage, _witness) = patient_pair().await?;
+    done(&stage, "mirror switchover --cluster berlin --from paris --yes --max-pause 80s").await?;
+    await_armed(&stage.sites, PARIS).await?;
+    done(&stage, "mirror failover --cluster paris --all --fence-source").await?;
+    stage.paris.write(ORDERS, 0, batch(&["at paris"])).await?;
+    stage
+        .sites
+        .run_until(STATUS, |told| {
+            told.output.contains("has fenced this cluster") && told.output.contains("TAKEN OVER")
+        })
+        .await?;
+    lose(&mut stage.paris)?;
+
+    let page = stage.sites.kagami("mirror unfence --cluster berlin --force --yes").await?;
+    let advice = |words: &str| {
+        let line =
+            page.lines().find(|line| line.contains(words)).and_then(|line| line.split_once(": kagami "));
+        line.map(|(_, command)| command).with_context(|| page.clone())
+    };
+    stage.sites.kagami(advice("STILL WAIT")?).await?;
+    stage.berlin.write(ORDERS, 0, batch(&["at berlin"])).await?;
+    let status = stage.sites.run(STATUS).await?;
+    ensure!(!status.output.contains("TAKEN OVER"), "{status:?}");
+
+    revive(&mut stage.paris)?;
+    stage.sites.run_until(advice("--undo")?, |told| told.code == 0).await?;
+    stage.sites.kagami(&advice("--undo")?.replace("--dry-run", "--yes")).await?;
+    await_armed(&stage.sites, PARIS).await?;
+    assert_eq!(consumed(&mut stage.paris, ORDERS, 0).await?, ["at berlin"]);
     Ok(())
 }
 

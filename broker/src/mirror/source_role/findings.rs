@@ -129,6 +129,15 @@ fn is_confirmed_as_production(image: &MetadataImage, mirror: &str) -> bool {
         })
 }
 
+/// An operator has kept production here after the other site's last takeover.
+fn has_overruled(image: &MetadataImage, mirror: &str) -> bool {
+    let Some((role, heard)) = role_of(image, mirror).zip(heard_by(image, mirror)) else { return false };
+    let has_yielded = heard.answer.role == Role::Superseded && heard.highest_generation == role.generation;
+    role.role == Role::Production
+        && heard.answer.is_stored
+        && (has_yielded || role.generation > heard.highest_generation)
+}
+
 /// The source is still production, although some topics may have failed over.
 fn is_standby(image: &MetadataImage, mirror: &str) -> bool {
     role_of(image, mirror).is_none_or(|role| role.role == Role::Standby)
@@ -174,10 +183,11 @@ impl Findings {
             Some(reason.clone().of_topic(topic.name.clone()))
         });
         // One topic with new records shows that production runs there, for all topics that it has taken over.
-        let is_production_there = self
-            .beyond_release
-            .iter()
-            .any(|(of, beyond)| self.taken_back.contains(&of.0) && beyond.total() > 0);
+        let is_production_there = !has_overruled(image, mirror)
+            && self
+                .beyond_release
+                .iter()
+                .any(|(of, beyond)| self.taken_back.contains(&of.0) && beyond.total() > 0);
         // The failback has truncated what an earlier answer showed. The next answer tells if it has left a topic out.
         let is_outdated = !self.is_after_failback && has_failed_back(image, mirror);
         // A repair or a detaching fails topics over without claiming production, so a failback would be the wrong way.
