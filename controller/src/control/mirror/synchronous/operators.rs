@@ -45,8 +45,9 @@ pub fn risk_of_failover<'a>(
     };
     let detail = format!(
         "{cause}. The source may continue alone, so both clusters could accept writes, and acknowledged records may be \
-         missing in this cluster. Make sure that the source stays down, or that no client reaches it: one that only \
-         stands back can reopen by itself. Then repeat the failover with --fence-source, and add --accept-two-writers"
+         missing in this cluster. Make sure that the source stays down, or that no client reaches it. A source that \
+         only stands back can reopen by itself. Then repeat the failover with --fence-source, and \
+         add --accept-two-writers"
     );
     Some(Reason::new(ReasonCode::WitnessNotWon, detail))
 }
@@ -122,8 +123,8 @@ pub fn admit_unsync(
         format!(
             "the witness has granted cluster {copy} the failover of mirror '{mirror}', so both clusters could accept \
              writes. If that cluster runs, move the clients there, and fail back. If it is lost, or production must \
-             stay at this cluster, keep the clients away from it until you have undone its failover, and \
-             add --despite-failover"
+             stay at this cluster, keep the clients away from cluster {copy} until you have undone its failover, \
+             and add --despite-failover"
         )
     } else {
         let cause = if held.is_restored { "a restored cluster cannot claim the witness" } else { NO_RESULT };
