@@ -217,8 +217,14 @@ async fn holds(session: &mut Session) -> Result<Vec<DescribedHold>, Failure> {
 }
 
 /// An unfence lifts no hold, so a strict source still waits for the lost clusters that have set these fences.
-pub(super) async fn commands_after_unfence(session: &mut Session, fences: &[&ListedFence]) -> Vec<String> {
-    let mut waiting = holds(session).await.unwrap_or_default();
+pub(super) async fn commands_after_unfence(
+    session: &mut Session,
+    fences: &[&ListedFence],
+) -> Result<Vec<String>, Failure> {
+    if fences.is_empty() {
+        return Ok(Vec::new());
+    }
+    let mut waiting = holds(session).await?;
     waiting.retain(|hold| {
         let held = BTreeSet::from_iter(topic_names(hold));
         let of_copy = fences.iter().filter(|listed| listed.fence.peer_cluster_id == hold.copy_cluster_id);
@@ -227,10 +233,10 @@ pub(super) async fn commands_after_unfence(session: &mut Session, fences: &[&Lis
         was_fenced && hold.mode == SyncMode::Strict && hold.lift < 0
     });
     let flags = session.site().flags();
-    waiting
+    Ok(waiting
         .iter()
         .map(|hold| format!("kagami {} --force --despite-failover", unsync(hold, &flags, true)))
-        .collect()
+        .collect())
 }
 
 fn the_only(all: &[DescribedHold], copy_cluster_id: Option<&str>, here: &str) -> Result<String, Failure> {

@@ -470,8 +470,16 @@ pub async fn unfence(arguments: UnfenceArguments) -> Result<(), Failure> {
     }
     let lost = peers.iter().filter(|(_, peer)| matches!(peer, Peer::NotKnown(_))).map(|(listed, _)| listed);
     let unsyncs = Box::pin(commands_after_unfence(&mut session, &Vec::from_iter(lost))).await;
-    if unsyncs.is_empty() {
-        println!("{here} takes writes to {} again.", words::count(names.len(), "topic"));
+    match &unsyncs {
+        Ok(none) if none.is_empty() => {
+            println!("{here} takes writes to {} again.", words::count(names.len(), "topic"))
+        }
+        Ok(_) => {}
+        Err(failure) => println!(
+            "The fence is lifted, but it is not known whether producers wait for a strict copy ({failure}). To check, \
+             run: {}",
+            output::next(session.site().status_command())
+        ),
     }
     // Otherwise the other cluster would set its fence again if it returned.
     for (listed, _) in peers.iter().filter(|(listed, _)| listed.fence.ticket == FAILOVER_TICKET) {
@@ -479,7 +487,7 @@ pub async fn unfence(arguments: UnfenceArguments) -> Result<(), Failure> {
         let overruling = Overruling { mirror, standing: &[], force, despite_failover, consent: &consent };
         Box::pin(overruling.run(&mut session)).await?;
     }
-    for unsync in unsyncs {
+    for unsync in unsyncs.into_iter().flatten() {
         println!(
             "The fence is lifted, but producers STILL WAIT for the strict copy. To go on without it: {}",
             output::next(unsync)
