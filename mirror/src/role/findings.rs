@@ -31,7 +31,7 @@ pub fn described(image: &MetadataImage) -> Vec<DescribedRole> {
             peer_cluster_id: text(&role.peer_cluster_id),
             peer_address: text(role.notice.as_ref().map_or("", |notice| &*notice.address)),
             rival_cluster_id: text(role.rival.as_deref().or_else(heard).unwrap_or_default()),
-            has_failed_back: role.role == Role::Production && role.has_failed_back,
+            has_failed_back: role.role == Role::Production && has_standby(image, role),
             is_first_source: role.role == Role::Production && !role.has_taken_over(),
             is_unaffirmed: rebuilt::awaits_unfence(image, role),
             pair: role.pair.as_ref().map(|pair| DescribedPair {
@@ -64,6 +64,12 @@ pub fn described(image: &MetadataImage) -> Vec<DescribedRole> {
     let detached = Vec::from_iter(image.mirrors.keys().filter(|mirror| image.is_detached(mirror)));
     all.retain(|role| is_contested(role) || !detached.iter().any(|mirror| role.has_local(mirror)));
     all
+}
+
+/// A site that is production again, as after the other site's undo, stores no failback. So that site's answer decides.
+fn has_standby(image: &MetadataImage, role: &SiteRole) -> bool {
+    let mut answers = mirrors_of(image, role).filter_map(|mirror| present_answer(image, mirror));
+    role.has_failed_back || (role.has_taken_over() && answers.any(|answer| answer.role == Role::Standby))
 }
 
 /// The third cluster that has taken over from the mirror's source.
