@@ -17,6 +17,7 @@ use crate::support::{LIMIT, batch};
 use crate::synchronous::{alter, consumed, done, ensure_waits, lose, preview, revive};
 
 const FAILOVER: &str = "mirror failover --cluster berlin --all";
+const STATUS: &str = "status --cluster berlin";
 const UNSYNC: &str = "mirror unsync --cluster paris --mirror dr --force";
 const OPERATIONS: &str = "POST /v1/mirrors/dr/operations";
 const UNSYNC_OVER_HTTP: &str = "POST /v1/holds/dr/unsync";
@@ -85,6 +86,9 @@ async fn after_a_won_unsync_each_failover_needs_the_consent_and_proves_nothing()
     let tried = berlin.operate(OPERATIONS, json!({"kind": "failover", "dry_run": true}), "done").await?;
     assert_eq!(tried["nothing_lost"], false, "{tried}");
     assert_eq!(preview(&stage).await?["nothing_lost"], false);
+    let controllers = stage.berlin.cluster.bootstrap_controller();
+    let line = format!("mirror failover --bootstrap-controller {controllers} --mirror dr --all --dry-run");
+    assert_eq!(done(&stage, &line).await?["nothing_lost"], false);
     let consenting = advised(&stage, FAILOVER, "the source has claimed it first").await?;
     assert_eq!(stage.berlin.try_remove("dr", ORDERS).await?, ErrorCode::InvalidRequest);
     let refused = berlin.expect(409, OPERATIONS, json!({"kind": "failover"})).await?;
@@ -175,10 +179,9 @@ async fn a_standby_that_was_overruled_while_it_was_lost_neither_supersedes_nor_f
     Ok(())
 }
 
-#[tokio::test]
-async fn the_advice_of_a_forced_unfence_brings_production_and_its_standby_back() -> Result<()> {
-    const STATUS: &str = "status --cluster berlin";
-    let (mut stage, _witness) = patient_pair().await?;
+/// Berlin was production. Paris has taken over from it, has fenced it, and is lost.
+async fn fenced_by_lost_site() -> Result<(Stage, Witness)> {
+    let (mut stage, witness) = patient_pair().await?;
     done(&stage, "mirror switchover --cluster berlin --from paris --yes --max-pause 80s").await?;
     await_armed(&stage.sites, PARIS).await?;
     done(&stage, "mirror failover --cluster paris --all --fence-source").await?;
@@ -190,7 +193,12 @@ async fn the_advice_of_a_forced_unfence_brings_production_and_its_standby_back()
         })
         .await?;
     lose(&mut stage.paris)?;
+    Ok((stage, witness))
+}
 
+#[tokio::test]
+async fn the_advice_of_a_forced_unfence_brings_production_and_its_standby_back() -> Result<()> {
+    let (mut stage, _witness) = fenced_by_lost_site().await?;
     let page = stage.sites.kagami("mirror unfence --cluster berlin --force --yes").await?;
     let advice = |words: &str| {
         let line =
@@ -207,7 +215,21 @@ async fn the_advice_of_a_forced_unfence_brings_production_and_its_standby_back()
     stage.sites.kagami(&advice("--undo")?.replace("--dry-run", "--yes")).await?;
     await_armed(&stage.sites, PARIS).await?;
     assert_eq!(consumed(&mut stage.paris, ORDERS, 0).await?, ["at berlin"]);
-    Ok(())
+    stage.sites.run_until(STATUS, |told| told.output.contains("The standby is now paris")).await.map(drop)
+}
+
+#[tokio::test]
+async fn an_unfence_over_http_names_the_request_that_ends_the_wait_for_the_lost_copy() -> Result<()> {
+    let (mut stage, _witness) = fenced_by_lost_site().await?;
+    let berlin = Api::of(&stage.berlin.cluster, 101);
+    let lifted = berlin.operate(OPERATIONS, json!({"kind": "unfence", "force": true}), "done").await?;
+    assert_eq!(lifted["reason"]["code"], "sync_blocked", "{lifted}");
+    berlin.expect(200, "POST /v1/roles/dr/unfence", json!({"force": true})).await?;
+
+    let advice = lifted["reason"]["text"].as_str().and_then(|text| text.rsplit_once(" in "));
+    let (_, route) = advice.with_context(|| lifted.to_string())?;
+    berlin.expect(200, route, json!({"force": true, "despite_failover": true})).await?;
+    stage.berlin.write(ORDERS, 0, batch(&["at berlin"])).await.map(drop)
 }
 
 #[tokio::test]

@@ -1,7 +1,9 @@
 //! PURE: the source takes the writes back from a switchover that cannot end.
 
+use common::ids::TopicId;
 use common::metadata::commands::UNFENCE;
 use common::metadata::operations::{State, Step};
+use common::metadata::synchronous::{SyncHold, SyncMode};
 use protocol::mirror::alter_fence::{FenceAction, FenceStage};
 
 use super::{Answers, Half, Next, SETTLES_MS, Turn};
@@ -17,7 +19,11 @@ impl Half<'_> {
         let taken_over = || Ok(self.end(State::Failed, Reason::new(ReasonCode::TakenOver, "")));
         let Some(held) = self.held() else {
             let is_copy = self.topics.iter().any(|topic| topic.copied_from.is_some());
-            return if is_copy { taken_over() } else { Ok(self.done()) };
+            return if is_copy {
+                taken_over()
+            } else {
+                Ok(self.end(State::Done, self.wait_for_lost_copy(answers)?))
+            };
         };
         let is_dry = self.operation.validate_only;
         let doubt = match self.peer(answers).and_then(|copy| self.fates(held.fence, copy)) {
@@ -46,5 +52,28 @@ impl Half<'_> {
         }
         // The next turn finds the next fence, or ends.
         Ok(if is_dry { self.done() } else { self.go_to(Step::Checking, Some(lift)) })
+    }
+
+    /// An unfence lifts no hold, so producers still wait for a strict copy that is lost.
+    fn wait_for_lost_copy(&self, answers: &Answers) -> Turn<Option<Reason>> {
+        let blocks = |hold: &SyncHold| {
+            *hold.copy_cluster_id == *self.peer_id
+                && hold.mode == SyncMode::Strict
+                && hold.lift.is_none()
+                && self.topics.iter().any(|topic| hold.topics.contains_key(&TopicId(topic.topic_id)))
+        };
+        let hold = self.image.and_then(|image| image.synchronous.holds.values().find(|hold| blocks(hold)));
+        let Some(hold) = hold else { return Ok(None) };
+        match self.peer(answers) {
+            Ok(_) => Ok(None),
+            Err(Next::Wait(_)) => {
+                let advice = format!(
+                    "to continue without it, set `force` and `despite_failover` in POST /v1/holds/{}/unsync",
+                    hold.mirror
+                );
+                Ok(Some(Reason::new(ReasonCode::SyncBlocked, advice)))
+            }
+            Err(question) => Err(question),
+        }
     }
 }
