@@ -23,7 +23,7 @@ use crate::synchronous::{alter, lose};
 const LET_SHOP_READ: &str = "acl add --cluster paris --principal User:shop --topic orders --operation read";
 
 fn quick_site() -> ClusterSpec {
-    ClusterSpec::new(1, 1).with("mirror.metadata.refresh.interval.ms", "300")
+    spec(1).with("mirror.metadata.refresh.interval.ms", "300")
 }
 
 fn site_with_authorizer() -> ClusterSpec {
@@ -62,6 +62,9 @@ async fn missing_acls_disarm_but_an_acl_sync_that_fails_in_the_outage_does_not()
     let before = failed_syncs();
     lose(&mut stage.paris)?;
     eventually("a failed ACL sync", LIMIT, || async { Ok((failed_syncs() > before).then_some(())) }).await?;
+    // New settings start another sync, which never hears paris.
+    let settings = json!({"configs": {"mirror.acl.include": "TOPIC;orders"}});
+    Api::of(berlin, 101).expect(200, "PUT /v1/mirrors/dr", settings).await?;
     berlin.faults(1).release(CLAIMED)?;
     await_status(&stage.sites, BERLIN, |status| roles(status) == ["production"]).await?;
     stage.berlin.await_partitions(DR, ORDERS, 1, Wanted::Writable).await?;
@@ -120,5 +123,15 @@ async fn a_failover_of_a_third_cluster_disarms_until_it_is_undone() -> Result<()
     at_rome.operate(OPERATIONS, json!({"kind": "failover"}), "done").await?;
     await_disarmed(&stage, "not_ready", "source_superseded").await?;
     at_rome.operate(OPERATIONS, json!({"kind": "undo"}), "done").await?;
-    await_armed(&stage.sites, BERLIN).await.map(drop)
+    await_armed(&stage.sites, BERLIN).await?;
+
+    // The other way out is to follow the third cluster, and the refusal must name each config that prevents it.
+    at_rome.operate(OPERATIONS, json!({"kind": "failover"}), "done").await?;
+    let follow = format!("mirror change-source --cluster berlin --from {} --yes", rome.bootstrap());
+    let refused = stage.sites.run(&follow).await?;
+    let words = refused.errors.split_whitespace().map(|word| word.trim_end_matches('.'));
+    let configs = Vec::from_iter(words.filter(|word| word.ends_with("=off")));
+    ensure!(refused.code == 1 && !configs.is_empty(), "{refused:?}");
+    alter(&stage, &format!("--config {}", configs.join(" --config "))).await?;
+    stage.sites.kagami(&follow).await.map(drop)
 }
