@@ -38,6 +38,7 @@ impl World {
             return;
         }
         self.follow_metadata(node);
+        self.repeat_outstanding_claim(node);
         if let Some(&present) = self[node].image.agreement().filter(|it| it.settings.mode != Mode::Off) {
             self.ask_and_probe(node, present);
         }
@@ -59,6 +60,17 @@ impl World {
             broker.duty = Duty::default();
         }
         broker.image = image;
+    }
+
+    fn repeat_outstanding_claim(&mut self, node: Node) {
+        let (offered, now_ms) = (self[node].image.request.offer.agreement, self[node].clock_ms);
+        if self[node].image.is_claim_outstanding
+            && offered.uses_witness()
+            && !self.is(Mutation::ConsentEndsClaim)
+            && self[node].repeated_claim.fires(offered.settings.probe_interval_ms(), now_ms)
+        {
+            self.claim(node, offered, Side::Standby);
+        }
     }
 
     fn ask_and_probe(&mut self, node: Node, present: Agreement) {

@@ -228,6 +228,7 @@ impl World {
         self.commit(self.standby(), |image| {
             (image.role, image.generation) = (Role::Production, generation);
             (image.partition, image.orders_fence) = (Partition::Stopping, orders_fence);
+            image.is_claim_outstanding = takeover == Takeover::Consented && image.proof.is_some();
         });
     }
 }

@@ -65,6 +65,8 @@ mutations! {
     OldCoordinatorFailsOver,
     /// W8: a manual failover needs a win or a consent
     ManualFailoverNeedsNoWin,
+    /// W8: after a failover without a win, the standby keeps claiming
+    ConsentEndsClaim,
     /// W8: only a win of the proof's term counts
     UnprovenWinCounts,
     /// W8: a lost claim stops `unsync --force`

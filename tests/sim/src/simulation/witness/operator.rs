@@ -180,7 +180,7 @@ impl World {
         self.commit(site, |image| {
             (image.role, image.generation, image.partition) =
                 (Role::Standby, generation, Partition::Mirroring);
-            (image.is_fenced, image.orders_fence) = (false, false);
+            (image.is_fenced, image.orders_fence, image.is_claim_outstanding) = (false, false, false);
             image.hold = image.hold.map(|hold| Hold { has_topics: false, ..hold });
         });
         self.renew(site, Renewal { settings, ..self.end_of_proof(site) });

@@ -41,6 +41,7 @@ const SCENES: &[Scene] = &[
     ("the witness only observes", World::witness_observes),
     ("the store is unfit", World::store_is_unfit),
     ("a rehearsal", World::rehearsal),
+    ("a failover without the witness", World::failover_without_witness),
     ("an unsync without the witness", World::unsync_without_witness),
     ("a proposal arrives in a later term", World::proposal_is_late),
     ("a quorum is restored", World::quorum_is_restored),
@@ -383,6 +384,19 @@ impl World {
         self.expect_service(self.standby(), ACTING_MS, OPERATOR_DECIDES)?;
         self.elect_uncleanly();
         self.pass(self.failover_ms())
+    }
+
+    fn failover_without_witness(&mut self) -> Checked {
+        self.cut_link();
+        self.stop_witness();
+        self.fail_over(true)?;
+        self.expect_service(self.standby(), ACTING_MS, OPERATOR_DECIDES)?;
+        self.reconnect_witness(self.standby());
+        self.pass(self.lift_ms())?;
+        self.reconnect_witness(self.source);
+        self.throughout(self.lift_ms(), CLIENTS_LEAVE, |world| {
+            !world.source_admits_clients() && !world.is_lifted()
+        })
     }
 
     fn unsync_without_witness(&mut self) -> Checked {

@@ -71,6 +71,8 @@ pub struct Image {
     pub partition: Partition,
     pub is_fenced: bool,
     pub orders_fence: bool,
+    /// A manual failover had a proof, but no win.
+    pub is_claim_outstanding: bool,
     /// This broker leads the partition, and coordinates the mirror.
     pub leader: usize,
     pub epoch: u32,
@@ -156,6 +158,7 @@ pub struct Broker {
     pub silence: Silence,
     pub question: Timer,
     pub probe: Timer,
+    pub repeated_claim: Timer,
     pub duty: Duty,
 }
 
@@ -173,6 +176,7 @@ impl Broker {
             silence: Silence::new(clock_ms),
             question: Timer::default(),
             probe: Timer::default(),
+            repeated_claim: Timer::default(),
             duty: Duty::default(),
         }
     }
