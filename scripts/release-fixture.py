@@ -1,12 +1,15 @@
 #!/usr/bin/env python3
 """Writes tests/releases/COMMIT: a release's data directories, bucket, interface and chart values. Needs kcat and curl.
 
-The cluster berlin copies the cluster paris. tests/it/releases opens their directories with today's programs.
+The cluster berlin copies the cluster paris. From metadata level 5 on, the folder `armed` has a second pair with a
+witness, and `standby.tar.gz` has what `kagami standby render` wrote. tests/it/releases opens all this with today's
+programs.
 """
 
 import argparse
 import io
 import json
+import os
 import re
 import shutil
 import socket
@@ -87,6 +90,29 @@ LEVEL_4_COMMANDS = [
     "quota delete --user shop",
     "mirror failover --mirror late --all --fence-source --dry-run",
 ]
+# From level 5 on, these run before those of level 4.
+LEVEL_5_COMMANDS = [
+    "status --wait",
+    "remote points --topic prices",
+    "topic restore --topic prices --as prices-returned --dry-run",
+    "mirror failover --mirror late --all --detach --dry-run",
+]
+LEVEL_5_PAGES = ["/v1/mirrors/dr/drill"]
+STANDBY_FILE = """name = "berlin"
+
+[nodes]
+controllers = ["{host}"]
+brokers = ["{host}"]
+
+[source]
+name = "paris"
+admin = "kafka-admin.properties"
+allow = ["copy", "fence"]
+
+[mirrors.dr]
+source = "paris"
+topics = ["orders.*"]
+"""
 LEVEL_4_PAGES = ["/v1/remote/points", "/v1/history", "/v1/mirrors/dr/reports", "/v1/mirrors/dr/partitions"]
 PAGES = ["/v1/status", "/v1/mirrors", "/v1/mirrors/dr", f"/v1/operations/{OPERATION}"]
 
@@ -131,13 +157,18 @@ class Bucket:
     def __init__(self, folder: Path, host: str) -> None:
         self.folder, self.address = folder, f"{host}:9000"
 
+    def store(self, prefix: str) -> list[str]:
+        return [
+            f"{prefix}.store.url=s3://tier/kagami/",
+            f"{prefix}.store.endpoint=http://{self.address}",
+            f"{prefix}.store.access.key.id={self.USER}",
+            f"{prefix}.store.secret.access.key={self.SECRET}",
+        ]
+
     def properties(self) -> list[str]:
         return [
             "remote.log.storage.system.enable=true",
-            "remote.log.store.url=s3://tier/kagami/",
-            f"remote.log.store.endpoint=http://{self.address}",
-            f"remote.log.store.access.key.id={self.USER}",
-            f"remote.log.store.secret.access.key={self.SECRET}",
+            *self.store("remote.log"),
             "remote.log.restore.interval.ms=3000",
             "log.remote.upload.deadline.ms=500",
             "log.retention.check.interval.ms=500",
@@ -182,7 +213,8 @@ class Cluster:
         self.bootstrap = f"{host}:9092"
         self.nodes = [*range(101, 101 + controllers), 1]
         voters = ",".join(f"{101 + index}@{host}:{9290 + index}" for index in range(controllers))
-        cluster_id = run(programs / "kagami", "storage", "random-uuid").strip()
+        self.cluster_id = cluster_id = run(programs / "kagami", "storage", "random-uuid").strip()
+        self.processes: dict[int, subprocess.Popen[bytes]] = {}
         for node in self.nodes:
             (folder / str(node)).mkdir(parents=True)
             lines = [
@@ -221,19 +253,32 @@ class Cluster:
 
     @contextmanager
     def running(self) -> Iterator[None]:
-        processes = []
         try:
             for node in self.nodes:
                 program = self.programs / ("kagami-broker" if node == 1 else "kagami-controller")
                 command = [str(program), "--config", str(self.folder / f"{node}.properties")]
-                processes.append(subprocess.Popen(command, env={"RUST_LOG": "error"}))
+                self.processes[node] = subprocess.Popen(command, env={"RUST_LOG": "error"})
             for node in self.nodes:
                 self.page(node, "/readyz")
             yield
         finally:
-            for process in reversed(processes):
+            for process in reversed(self.processes.values()):
                 process.terminate()
                 process.wait()
+
+    def save(self, folder: Path) -> None:
+        with tarfile.open(folder / f"{self.folder.name}.tar.gz", "w:gz") as archive:
+            for node in self.nodes:
+                archive.add(self.folder / str(node), str(node))
+
+    def add_bootstrap_listener(self, first: "Cluster") -> None:
+        """As tests/src/bootstrap_listeners.rs does. The later line of a key counts."""
+        apps, boot = f"APPS://{self.host}:9901", f"BOOT://{self.host}:9921"
+        with (self.folder / "1.properties").open("a") as config:
+            print(f"listeners=PLAINTEXT://{self.bootstrap},{apps},{boot}", file=config)
+            print("listener.security.protocol.map=PLAINTEXT:PLAINTEXT,APPS:PLAINTEXT,BOOT:PLAINTEXT", file=config)
+            print("mirror.bootstrap.listeners=BOOT:APPS:dr", file=config)
+            print(f"mirror.bootstrap.first.cluster.id={first.cluster_id}", file=config)
 
     def kagami(self, line: str) -> str:
         return run(self.programs / "kagami", *line.split(), "--bootstrap-server", self.bootstrap)
@@ -343,6 +388,65 @@ def fill_level_4(paris: Cluster, berlin: Cluster) -> None:
     berlin.kagami("quota set --user shop --config producer_byte_rate=1048576")
 
 
+def fill_level_5(paris: Cluster, berlin: Cluster) -> None:
+    """A compacted topic and a compacted copy, whose chains are in a restore point."""
+    for cluster, topic in [(berlin, "prices"), (paris, "schemas")]:
+        cluster.create(topic, "--config cleanup.policy=compact")
+        cluster.produce(topic, "a", "b")
+    berlin.kagami(f"mirror create --mirror compacted --source {paris.bootstrap} --topic schemas")
+
+    def is_backed_up(topic: str) -> bool:
+        points = json.loads(berlin.kagami(f"remote points --topic {topic} --json"))["points"]
+        return any((point.get("topic") or {}).get("offsets") == 2 for point in points)
+
+    until("a restore point has the compacted topics", lambda: all(map(is_backed_up, ["prices", "schemas"])))
+
+
+def save_armed_pair(programs: Path, scratch: Path, network: str, level: int, target: Path) -> dict[str, str]:
+    """The source has won one term at the witness, and the standby is armed again for the next."""
+    witness = Bucket(scratch / "witness", f"{network}.6")
+    paris = Cluster(programs, scratch / "armed/paris", f"{network}.4", 1, level, witness.store("witness"))
+    berlin = Cluster(programs, scratch / "armed/berlin", f"{network}.5", 1, level, witness.store("witness"))
+    for cluster in [paris, berlin]:
+        cluster.add_bootstrap_listener(first=paris)
+
+    def is_armed() -> bool:
+        return bool(berlin.api("/v1/status")["mirrors"][0]["sync"]["automatic_failover"]["armed"])
+
+    target.mkdir(exist_ok=True)
+    with witness.running(), paris.running():
+        with berlin.running():
+            paris.create("orders")
+            paris.produce("orders", "a", "b")
+            keys = ["mirror.sync.mode=strict", "mirror.sync.timeout.ms=4000", "mirror.automatic.failover=on"]
+            source = f"--source {paris.bootstrap} --topic orders"
+            berlin.kagami(f"mirror create --mirror dr {source} --config {' --config '.join(keys)}")
+            until("the standby is armed", is_armed)
+        # This write waits until paris has won the term.
+        paris.produce("orders", "alone")
+        with berlin.running():
+            berlin.kagami("status --wait --timeout 110")
+            until("the standby is armed again", is_armed)
+            paris.produce("orders", "armed")
+            # Both sites end at once, so that neither has time to ask the witness.
+            for process in [*paris.processes.values(), *berlin.processes.values()]:
+                process.kill()
+        witness.save(target / "bucket.tar.gz")
+    for cluster in [paris, berlin]:
+        cluster.save(target)
+    return {"paris": paris.host, "berlin": berlin.host, "first_cluster_id": paris.cluster_id}
+
+
+def save_standby_folder(programs: Path, folder: Path, host: str, file: Path) -> None:
+    """An operator's directory after `kagami standby render`. Its keys are only for this fixture."""
+    folder.mkdir()
+    (folder / "berlin.toml").write_text(STANDBY_FILE.format(host=host))
+    command = [str(programs / "kagami"), "standby", "render", "berlin.toml"]
+    subprocess.run(command, cwd=folder, env=os.environ | {"KAGAMI_CLUSTERS": "clusters"}, check=True, timeout=120)
+    with tarfile.open(file, "w:gz") as archive:
+        archive.add(folder, ".")
+
+
 def fill(paris: Cluster, berlin: Cluster, level: int) -> None:
     def fail_over(topic: str) -> None:
         berlin.kagami(f"mirror add --mirror dr --topic {topic} --wait")
@@ -367,8 +471,13 @@ def fill(paris: Cluster, berlin: Cluster, level: int) -> None:
     fail_over("payments")
     if level >= 3:
         fill_level_3(paris, berlin)
+    # The last point with the deleted topic of level 4 must have the compacted topics too.
+    if level >= 5:
+        fill_level_5(paris, berlin)
     if level >= 4:
         fill_level_4(paris, berlin)
+    if level >= 5:
+        berlin.kagami("topic delete --topic prices")
     berlin.set_config(TOPIC_RESOURCE, "local", "flush.ms", ["8000", "9000"] * (SNAPSHOT_ENTRIES // 2))
     fail_over("refunds")
 
@@ -399,7 +508,8 @@ def fields(value: object, path: str) -> Iterator[str]:
 def interface(programs: Path, paris: Cluster, berlin: Cluster, level: int) -> dict[str, object]:
     known = {verb: names for line in PROGRAMS + HIDDEN_VERBS for verb, names in flags(programs, line.split())}
     commands, point = [], None
-    for line in (LEVEL_4_COMMANDS if level >= 4 else []) + COMMANDS + (LEVEL_3_COMMANDS if level >= 3 else []):
+    first = (LEVEL_5_COMMANDS if level >= 5 else []) + (LEVEL_4_COMMANDS if level >= 4 else [])
+    for line in first + COMMANDS + (LEVEL_3_COMMANDS if level >= 3 else []):
         if level >= 3 or f"kagami {line.partition(' --')[0]}" in known:
             full = line.format(paris=paris.bootstrap, point=point) + " --json"
             output = json.loads(berlin.kagami(full))
@@ -412,7 +522,7 @@ def interface(programs: Path, paris: Cluster, berlin: Cluster, level: int) -> di
     if level >= 3:
         paths = berlin.api("/v1/openapi.json")["paths"]
         found["routes"] = sorted(f"{method} {path}" for path, methods in paths.items() for method in methods)
-        asked = PAGES + (LEVEL_4_PAGES if level >= 4 else [])
+        asked = PAGES + (LEVEL_4_PAGES if level >= 4 else []) + (LEVEL_5_PAGES if level >= 5 else [])
         found["pages"] = [{"line": path, "fields": sorted(set(fields(berlin.api(path), "")))} for path in asked]
     return found
 
@@ -447,6 +557,8 @@ def main() -> None:
         if level >= 4:
             servers.enter_context(bucket.running())
             tiering = bucket.properties()
+        if level >= 5:
+            tiering.append("remote.log.backup.compacted.enable=true")
         paris = Cluster(programs, Path(scratch, "paris"), f"{network}.1", controllers=3, level=level, keys=[])
         berlin = Cluster(programs, Path(scratch, "berlin"), f"{network}.2", controllers=1, level=level, keys=tiering)
         with paris.running(), berlin.running():
@@ -454,9 +566,7 @@ def main() -> None:
         if not any((berlin.folder / "101").rglob("*.snapshot")):
             raise RuntimeError("the controller of berlin has made no snapshot")
         for cluster in [paris, berlin]:
-            with tarfile.open(target / f"{cluster.folder.name}.tar.gz", "w:gz") as archive:
-                for node in cluster.nodes:
-                    archive.add(cluster.folder / str(node), str(node))
+            cluster.save(target)
         if level >= 4:
             bucket.save(target / "bucket.tar.gz")
             save_chart_values(arguments.commit, target / "chart")
@@ -467,6 +577,9 @@ def main() -> None:
         if level >= 4:
             reference = released_file(arguments.commit, "docs/reference/keys.md")
             recorded["keys"] = sorted(set(re.findall(r"(?m)^\| `([^`]+)` \|", reference)))
+        if level >= 5:
+            recorded["armed"] = save_armed_pair(programs, Path(scratch), network, level, target / "armed")
+            save_standby_folder(programs, Path(scratch, "standby"), f"{network}.7", target / "standby.tar.gz")
         (target / "interface.json").write_text(json.dumps(recorded, indent=1) + "\n")
 
 

@@ -12,8 +12,16 @@ const GENERATED: &str = "<!-- The rest is made from the code";
 const MOVED: &str = "This page is now ";
 /// The pages and sections that released programs, alerts, units, sample files and the chart name. None may go.
 const PRINTED_BY_RELEASES: &[&str] = &[
+    "reference/protocol.md",
+    "reference/witness-bucket.md",
+    "run/backup/backup-kafka.md",
+    "run/backup/bucket.md",
+    "run/backup/restore.md",
+    "run/backup/tiering.md",
     "run/brokers.md",
+    "run/containers.md",
     "run/disks.md#when-bytes-are-damaged",
+    "run/failover/moving-clients.md",
     "run/install.md",
     "run/kubernetes.md",
     "run/monitor.md",
@@ -21,9 +29,11 @@ const PRINTED_BY_RELEASES: &[&str] = &[
     "run/quorum-tls.md",
     "run/restore.md#give-the-cluster-a-new-owner",
     "run/secure.md",
+    "run/security/secure.md",
     "run/tiering.md",
     "run/tls.md",
     "run/users.md",
+    "runbooks/cluster-lost.md",
     "tutorial.md",
 ];
 

@@ -1,5 +1,6 @@
 //! What a release has stored in its bucket: the objects of a topic and of a copy, and restore points.
 
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
@@ -13,13 +14,19 @@ use super::fixture::{file, kagami, values};
 use crate::support::{Side, batch};
 
 pub const LEVEL: i16 = 4;
+/// From this level on, the points have the compacted topic `prices` and the compacted copy `schemas`.
+pub const CHAINS_LEVEL: i16 = 5;
 /// A hundred years, because the stored points grow older with each day.
 const RESTORE_WINDOW_MS: &str = "3153600000000";
 
 pub fn unpack(commit: &str) -> Result<S3> {
+    unpack_file(&file(commit, "bucket.tar.gz"))
+}
+
+pub fn unpack_file(archive: &Path) -> Result<S3> {
     let (s3, folder) = (S3::start()?, TempDir::new()?);
     let mut tar = Command::new("tar");
-    let listed = tar.arg("-xzvf").arg(file(commit, "bucket.tar.gz")).arg("-C").arg(folder.path()).output()?;
+    let listed = tar.arg("-xzvf").arg(archive).arg("-C").arg(folder.path()).output()?;
     ensure!(listed.status.success(), "{listed:?}");
     for key in String::from_utf8(listed.stdout)?.lines() {
         s3.put(key, std::fs::read(folder.path().join(key))?);
@@ -29,6 +36,13 @@ pub fn unpack(commit: &str) -> Result<S3> {
 
 pub fn with_tiering(spec: ClusterSpec, s3: &S3) -> ClusterSpec {
     s3.tiering(spec).with("remote.log.restore.window.ms", RESTORE_WINDOW_MS)
+}
+
+/// The release has deleted this compacted topic, so only its points lead to the chain.
+pub async fn ensure_a_chain_restores(berlin: &mut Side) -> Result<()> {
+    kagami(berlin, "topic restore --topic prices --as prices-restored --yes").await?;
+    assert_eq!(values(berlin, "prices-restored").await?, ["a", "b"]);
+    Ok(())
 }
 
 /// Writes the last value to each topic. The release has evicted "a" and "b" from berlin's disk.

@@ -27,7 +27,8 @@ async fn the_directories_of_each_release_open_whole_and_can_be_upgraded() -> Res
 }
 
 async fn open_and_upgrade(commit: &str) -> Result<()> {
-    let has_mirror_state = Interface::of(commit)?.level >= Some(mirror_state::LEVEL);
+    let level = Interface::of(commit)?.level;
+    let has_mirror_state = level >= Some(mirror_state::LEVEL);
     let mut fixture = Fixture::unpack(commit).await?;
     let Fixture { paris, berlin, bucket, .. } = &mut fixture;
     start(paris).await?;
@@ -53,6 +54,9 @@ async fn open_and_upgrade(commit: &str) -> Result<()> {
         for (line, stored) in [("user list", "shop"), ("quota list --json", "1048576")] {
             ensure!(kagami(berlin, line).await?.contains(stored), "{line} lacks {stored}");
         }
+    }
+    if level >= Some(bucket::CHAINS_LEVEL) {
+        Box::pin(bucket::ensure_a_chain_restores(berlin)).await?;
     }
     for side in [&*berlin, &*paris] {
         await_equal_metadata(side).await?;

@@ -45,6 +45,15 @@ pub struct Interface {
     /// The answers of the HTTP API to GET.
     #[serde(default)]
     pub pages: Vec<Recorded>,
+    /// The pair with a witness, from metadata level 5 on.
+    pub armed: Option<Hosts>,
+}
+
+#[derive(Deserialize)]
+pub struct Hosts {
+    pub paris: String,
+    pub berlin: String,
+    pub first_cluster_id: String,
 }
 
 #[derive(Deserialize)]
@@ -65,21 +74,21 @@ pub struct Fixture {
     /// Of berlin, from metadata level 4 on.
     pub bucket: Option<S3>,
     _room: OwnedSemaphorePermit,
-    /// The directories name their addresses, so only one test on this machine can run them at a time.
     _addresses: File,
 }
 
 impl Fixture {
     /// No node runs.
     pub async fn unpack(commit: &str) -> Result<Fixture> {
-        let lock = File::create(std::env::temp_dir().join(format!("kagami-release-{commit}.lock")))?;
-        let _addresses = tokio::task::spawn_blocking(move || lock.lock().map(|()| lock)).await??;
+        let _addresses = lock_addresses(commit).await?;
         let hosts = Interface::of(commit)?;
         let (paris, berlin) =
             (ClusterSpec::new(3, 1).at(&hosts.paris), ClusterSpec::new(1, 1).at(&hosts.berlin));
         let berlin = berlin.with("admin.listener", &format!("{}:8{{id}}", hosts.berlin));
         let bucket = (hosts.level >= Some(bucket::LEVEL)).then(|| bucket::unpack(commit)).transpose()?;
         let berlin = bucket.iter().fold(berlin, bucket::with_tiering);
+        let has_chains = hosts.level >= Some(bucket::CHAINS_LEVEL);
+        let berlin = berlin.with("remote.log.backup.compacted.enable", &has_chains.to_string());
         let _room = slots::take(&[&paris, &berlin]).await?;
         Ok(Fixture {
             paris: unpack(commit, "paris", paris)?,
@@ -98,7 +107,13 @@ impl Fixture {
     }
 }
 
-fn unpack(commit: &str, name: &str, spec: ClusterSpec) -> Result<Side> {
+/// Stored directories name their addresses, so only one test on this machine can run them at a time.
+pub async fn lock_addresses(name: &str) -> Result<File> {
+    let lock = File::create(std::env::temp_dir().join(format!("kagami-release-{name}.lock")))?;
+    Ok(tokio::task::spawn_blocking(move || lock.lock().map(|()| lock)).await??)
+}
+
+pub fn unpack(commit: &str, name: &str, spec: ClusterSpec) -> Result<Side> {
     // The stored offsets grow older with each day.
     let spec = spec.with("offsets.retention.minutes", &i32::MAX.to_string());
     let side = Side::of(Cluster::format(spec.with("broker.session.timeout.ms", "9000"))?);

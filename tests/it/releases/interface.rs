@@ -1,6 +1,6 @@
 //! Scripts and dashboards that were written against a release keep working.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 use std::time::Duration;
 
@@ -14,26 +14,30 @@ use super::fixture::{Fixture, Interface, Recorded, api_address, commits, kagami}
 
 #[test]
 fn the_flags_of_each_release_are_still_taken() -> Result<()> {
+    // Each page of the help takes a process, so the releases share it.
+    let mut released: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for commit in commits() {
         for (verb, flags) in Interface::of(commit)?.flags {
-            let words: Vec<&str> = verb.split(' ').collect();
-            let program = binary(words[0])?;
-            let help = |flag: Option<&str>| {
-                Command::new(&program).args(&words[1..]).args(flag).arg("--help").output()
-            };
-            let page = help(None)?;
-            ensure!(page.status.success(), "{verb} of {commit} is gone");
-            let page = String::from_utf8(page.stdout)?;
-            let options = page.lines().filter(|line| line.starts_with("  -") || line.starts_with("      --"));
-            let shown: BTreeSet<&str> = options
-                .flat_map(|line| line.split_whitespace().take(2))
-                .map(|flag| flag.trim_end_matches(','))
-                .collect();
-            // The help may hide an old flag.
-            for flag in flags.split_whitespace().filter(|flag| !shown.contains(flag)) {
-                let errors = String::from_utf8(help(Some(flag))?.stderr)?;
-                ensure!(!errors.contains("unexpected argument"), "{verb} {flag} of {commit}: {errors}");
-            }
+            released.entry(verb).or_default().extend(flags.split_whitespace().map(str::to_owned));
+        }
+    }
+    for (verb, flags) in released {
+        let words: Vec<&str> = verb.split(' ').collect();
+        let program = binary(words[0])?;
+        let help =
+            |flag: Option<&str>| Command::new(&program).args(&words[1..]).args(flag).arg("--help").output();
+        let page = help(None)?;
+        ensure!(page.status.success(), "{verb} is gone");
+        let page = String::from_utf8(page.stdout)?;
+        let options = page.lines().filter(|line| line.starts_with("  -") || line.starts_with("      --"));
+        let shown: BTreeSet<&str> = options
+            .flat_map(|line| line.split_whitespace().take(2))
+            .map(|flag| flag.trim_end_matches(','))
+            .collect();
+        // The help may hide an old flag.
+        for flag in flags.iter().filter(|flag| !shown.contains(flag.as_str())) {
+            let errors = String::from_utf8(help(Some(flag))?.stderr)?;
+            ensure!(!errors.contains("unexpected argument"), "{verb} {flag}: {errors}");
         }
     }
     Ok(())

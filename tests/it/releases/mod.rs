@@ -1,8 +1,9 @@
 //! What a release stored or promised still holds.
 
+mod armed;
 mod bucket;
 mod data;
-mod fixture;
+pub mod fixture;
 mod interface;
 mod migration;
 mod mirror_state;

@@ -6,8 +6,8 @@ use kagami_tests::group_offset::GroupOffset;
 use kagami_tests::rebuild::machines;
 use serde_json::Value;
 
-use super::bucket::{unpack, with_tiering};
-use super::fixture::{commits, file, values};
+use super::bucket::{CHAINS_LEVEL, unpack, with_tiering};
+use super::fixture::{Interface, commits, file, values};
 use crate::support::{batch, slots};
 use crate::tier::rebuilding::rebuild;
 
@@ -26,7 +26,8 @@ async fn a_restore_point_of_a_release_gives_back_its_topics_copies_and_groups() 
         let point = point.with_context(|| told.to_string())?["point"].to_string();
 
         let mut side = rebuild(spec, &["--point", &point]).await?;
-        for topic in ["archive", "erased", "history"] {
+        let compacted = (Interface::of(commit)?.level >= Some(CHAINS_LEVEL)).then_some(["prices", "schemas"]);
+        for topic in ["archive", "erased", "history"].into_iter().chain(compacted.into_iter().flatten()) {
             assert_eq!(values(&mut side, topic).await?, ["a", "b"], "{topic} of {commit}");
         }
         assert_eq!(GroupOffset { group: "audit", topic: "erased" }.read(side.client.another()).await?.0, 1);

@@ -152,3 +152,8 @@ async fn each_verb_keeps_its_json_at_level_3() -> Result<()> {
 async fn each_verb_keeps_its_json_at_level_4() -> Result<()> {
     fields_stay(4).await
 }
+
+#[tokio::test]
+async fn each_verb_keeps_its_json_at_level_5() -> Result<()> {
+    fields_stay(5).await
+}

@@ -2,24 +2,31 @@
 
 use anyhow::Result;
 use kagami_tests::ports;
+use tokio::process::Child;
 
 use super::{RENDER, Workstation};
 
-const INSTALL: &str = "sh berlin/install.sh";
-const MACHINE: &str = r#"mkdir -p bin etc/kagami var/lib/kagami/salvage
+pub const INSTALL: &str = "sh berlin/install.sh";
+pub const MACHINE: &str = r#"mkdir -p bin etc/kagami var/lib/kagami/salvage
     program() { printf '#!/bin/sh\n%s\n' "$2" >bin/$1; chmod +x bin/$1; }
     program ssh "echo \$1 >>$PWD/hosts; exec sh -c \"\$2\""
     program sudo '[ "$1" != -n ] || shift; exec "$@"'
     program runuser 'shift 3; exec "$@"'
     program systemctl "echo \$* >>$PWD/units"
-    echo '# The example of the package.' >etc/kagami/broker.properties
-    sed -i -E "s#/(etc|var/lib)/kagami#$PWD&#; s/^user=.*/user=$(id -u)/" berlin/*/install.sh berlin/*/*.properties"#;
+    echo '# The example of the package.' >etc/kagami/broker.properties"#;
+/// Points the rendered files to the temporary directory.
+pub const PATHS: &str = r#"sed -i -E "s#/(etc|var/lib)/kagami#$PWD&#; s/^user=.*/user=$(id -u)/" berlin/*/install.sh berlin/*/*.properties"#;
 
 async fn machine(host: &str) -> Result<Workstation> {
     let station = Workstation::new(&[host], &[host])?;
     station.expect(RENDER, 0, INSTALL).await?;
-    station.run(MACHINE).await?;
+    station.run(&format!("{MACHINE}; {PATHS}")).await?;
     Ok(station)
+}
+
+pub(super) fn start_daemons(station: &Workstation) -> Result<Vec<Child>> {
+    let line = |role| format!("exec kagami-{role} --config etc/kagami/{role}.properties >{role}.log 2>&1");
+    ["controller", "broker"].into_iter().map(|role| Ok(station.shell(&line(role))?.spawn()?)).collect()
 }
 
 #[tokio::test]
@@ -29,11 +36,7 @@ async fn one_command_installs_a_secured_cluster_on_one_machine() -> Result<()> {
     let units = "enable --now --no-block kagami-controller\nenable --now --no-block kagami-broker\n";
     assert_eq!(station.read("units")?, units);
     station.run("! grep -r -f berlin/keys/admin.password etc var").await?;
-    let mut daemons = Vec::new();
-    for role in ["controller", "broker"] {
-        let line = format!("exec kagami-{role} --config etc/kagami/{role}.properties >{role}.log 2>&1");
-        daemons.push(station.shell(&line)?.spawn()?);
-    }
+    let _daemons = start_daemons(&station)?;
     station.expect("kagami status --cluster berlin --wait --timeout 100", 0, "2 of 2 nodes").await?;
 
     station.expect(INSTALL, 0, "Nothing to change.").await?;
@@ -81,7 +84,9 @@ async fn a_new_master_key_needs_a_restart_of_both_nodes_of_a_machine() -> Result
 #[tokio::test]
 async fn a_fresh_checkout_cannot_replace_the_keys_of_a_machine() -> Result<()> {
     let station = machine("backup.invalid").await?;
-    station.run(&format!("{INSTALL} --files-only; rm -r berlin clusters; {RENDER}; {MACHINE}")).await?;
+    station
+        .run(&format!("{INSTALL} --files-only; rm -r berlin clusters; {RENDER}; {MACHINE}; {PATHS}"))
+        .await?;
     let (before, overwrite) = (station.checksums("etc").await?, format!("{INSTALL} --overwrite"));
     station.expect(&overwrite, 1, "this machine has the keys of the cluster").await?;
     assert_eq!(station.checksums("etc").await?, before);

@@ -1,6 +1,7 @@
 //! `kagami standby render` and `up`, and the scripts that `render` writes.
 
 mod install;
+mod released;
 mod render;
 mod trial;
 
