@@ -364,6 +364,7 @@ const OF_CONTROLLER: [&str; 13] = [
 ];
 
 #[tokio::test]
+#[ignore = "slow: a restart for each damage, and the proof of the store damages the same files"]
 async fn a_controller_with_a_damaged_file_has_everything_or_does_not_start() -> Result<()> {
     let mut damaged = BTreeSet::new();
     for controllers in [1, 3] {

@@ -7,8 +7,8 @@ use anyhow::Result;
 use kagami_tests::cluster::ClusterSpec;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Four tests with one controller and one broker at each of two sites. They mostly wait.
-const PROCESSES: u32 = 16;
+/// Six tests with one controller and one broker at each of two sites. They mostly wait.
+const PROCESSES: u32 = 24;
 
 static FREE: LazyLock<Arc<Semaphore>> = LazyLock::new(|| Arc::new(Semaphore::new(PROCESSES as usize)));
 

@@ -60,6 +60,7 @@ async fn a_commit_that_fits_no_batch_waits_alone_and_the_status_names_the_config
 }
 
 #[tokio::test]
+#[ignore = "slow: a sweep runs every 30 s, and unit tests check its rule"]
 async fn the_journal_is_compacted_and_swept_and_goes_with_the_mode() -> Result<()> {
     const COMMITS: usize = 40;
     let mut stage = bank(small(), berlin(), PATIENT).await?;
