@@ -1,4 +1,4 @@
-//! `interop [NAME-REGEX] [--slow | --for OCCASION] [--jobs N] [--list]`: runs the scenarios of
+//! `interop [NAME-REGEX] [--slow | --for OCCASION] [--jobs N] [--passed DIR] [--list]`: runs the scenarios of
 //! `kagami_tests::interop` against the daemons beside this program. Exit 1 where any failed.
 
 // Tests start tasks as they like: the names and owners of clippy.toml are for the daemons.
@@ -8,6 +8,8 @@
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
@@ -34,6 +36,9 @@ struct Arguments {
     /// Scenarios that run at a time. A scenario that needs the whole machine always runs alone.
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..))]
     jobs: u8,
+    /// Skip each scenario that has a file in this folder, and create the file of each scenario that passes.
+    #[arg(long, value_name = "DIR")]
+    passed: Option<PathBuf>,
     /// Name the scenarios and end.
     #[arg(long)]
     list: bool,
@@ -57,20 +62,26 @@ fn main() -> Result<ExitCode> {
         }
         return Ok(ExitCode::SUCCESS);
     }
+    if let Some(folder) = &arguments.passed {
+        fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
+        for scenario in chosen.extract_if(.., |scenario| folder.join(scenario.name).exists()) {
+            println!("passed before: {}", scenario.name);
+        }
+    }
     // A scenario blocks a thread while it starts or kills a process, and so does each of its cases.
     let threads = 4 * usize::from(arguments.jobs);
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(threads).enable_all().build()?;
-    runtime.block_on(run(chosen, arguments.jobs))
+    runtime.block_on(run(chosen, arguments.jobs, arguments.passed.as_deref()))
 }
 
-async fn run(chosen: Vec<Scenario>, jobs: u8) -> Result<ExitCode> {
+async fn run(chosen: Vec<Scenario>, jobs: u8, passed: Option<&Path>) -> Result<ExitCode> {
     foreign::prepare().await?;
     let count = chosen.len();
     let (shared, alone) = chosen.into_iter().partition(|scenario| scenario.machine == Machine::Shared);
     let mut failed = Vec::new();
     for (scenarios, jobs) in [(shared, jobs), (alone, 1)] {
         let queue = RefCell::new(scenarios);
-        for outcome in join_all((0..jobs).map(|_| run_queued(&queue, jobs))).await {
+        for outcome in join_all((0..jobs).map(|_| run_queued(&queue, jobs, passed))).await {
             failed.extend(outcome?);
         }
     }
@@ -80,14 +91,23 @@ async fn run(chosen: Vec<Scenario>, jobs: u8) -> Result<ExitCode> {
 }
 
 /// One of `jobs` that share the queue and the processors. Returns the names of the scenarios that failed.
-async fn run_queued(queue: &RefCell<VecDeque<Scenario>>, jobs: u8) -> Result<Vec<&'static str>> {
+async fn run_queued(
+    queue: &RefCell<VecDeque<Scenario>>,
+    jobs: u8,
+    passed: Option<&Path>,
+) -> Result<Vec<&'static str>> {
     let mut failed = Vec::new();
     for scenario in std::iter::from_fn(|| queue.borrow_mut().pop_front()) {
         eprintln!("-- {}: {}", scenario.name, scenario.about);
         let begin = Instant::now();
         let outcome = run_one(&scenario, scenario.limit * u32::from(jobs)).await;
         match outcome.inspect_err(|_| queue.borrow_mut().clear())? {
-            Ok(()) => println!("ok {} ({:.1} s)", scenario.name, begin.elapsed().as_secs_f64()),
+            Ok(()) => {
+                println!("ok {} ({:.1} s)", scenario.name, begin.elapsed().as_secs_f64());
+                if let Some(file) = passed.map(|folder| folder.join(scenario.name)) {
+                    fs::write(&file, "").with_context(|| format!("cannot write {}", file.display()))?;
+                }
+            }
             Err(error) => {
                 failed.push(scenario.name);
                 println!("FAIL {}: {}", scenario.name, format!("{error:#}").replace('\n', " "));

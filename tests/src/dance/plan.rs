@@ -312,7 +312,7 @@ mod tests {
 
     #[test]
     fn the_seeds_of_ci_draw_all_that_a_seed_can_draw() {
-        let scripts = ["../.ci/run", "../.ci/release"]
+        let scripts = ["../.ci/run", "../.ci/rotation.txt", "../.ci/release"]
             .map(|name| std::fs::read_to_string(crate::foreign::script(name)).unwrap())
             .concat();
         let mut covered = BTreeSet::new();

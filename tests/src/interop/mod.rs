@@ -78,7 +78,7 @@ impl Scenario {
 /// Each scenario has one occasion, and a script runs each occasion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Occasion {
-    /// In .ci/run.
+    /// In .ci/rotation.txt, one by one.
     Change,
     /// In .ci/release.
     Release,
@@ -86,6 +86,8 @@ pub enum Occasion {
     RoundTrips,
     /// In scripts/upgrade.sh, which .ci/release calls.
     Upgrade,
+    /// In .ci/release, with the programs of version 0.4.0.
+    OlderUpgrade,
     /// In .ci/slow.
     Slow,
 }
@@ -97,6 +99,7 @@ impl Occasion {
             Occasion::Release => release_scenarios(),
             Occasion::RoundTrips => round_trip_scenarios(),
             Occasion::Upgrade => upgrade_scenarios(),
+            Occasion::OlderUpgrade => older_upgrade_scenarios(),
             Occasion::Slow => slow_scenarios(),
         }
     }
@@ -114,7 +117,7 @@ macro_rules! scenarios {
     };
 }
 
-/// The scenarios for every change. Each guards records or group offsets.
+/// The scenarios that take turns in .ci/run. Each guards records or group offsets.
 fn change_scenarios() -> Vec<Scenario> {
     scenarios! {
         "mirror-kafka-4.4", 420, Whole, mirror_kafka::kafka_4_4, "a topic of Kafka 4.4 mirrored, through kills, to a failover";
@@ -212,8 +215,14 @@ fn upgrade_scenarios() -> Vec<Scenario> {
     scenarios! {
         "rolling-upgrade", 900, Whole, upgrade::case_39_two_clusters_are_upgraded_under_load, "two clusters that mirror each other leave the previous version";
         "released-verbs", 600, Shared, released_verbs::each_verb_of_the_last_release_works, "the previous version's command and metadata level with these daemons";
-        "released-merged-pairs", 400, Shared, merged_pairs::the_status_parts_pairs_that_the_last_release_has_merged, "two pairs of mirrors that the previous version has merged are parted as the status advises";
-        "released-way-home", 300, Shared, round_trip::salvaging::a_copy_that_the_last_release_has_left_waiting_goes_on, "a copy that the previous version has left without room after a switchover to Kafka 4.4 goes on";
+    }
+}
+
+/// The states that only a fault of version 0.4.0 can leave behind.
+fn older_upgrade_scenarios() -> Vec<Scenario> {
+    scenarios! {
+        "released-merged-pairs", 400, Shared, merged_pairs::the_status_parts_pairs_that_the_last_release_has_merged, "two pairs of mirrors that version 0.4.0 has merged are parted as the status advises";
+        "released-way-home", 300, Shared, round_trip::salvaging::a_copy_that_the_last_release_has_left_waiting_goes_on, "a copy that version 0.4.0 has left without room after a switchover to Kafka 4.4 goes on";
     }
 }
 
@@ -266,11 +275,21 @@ mod tests {
 
     #[test]
     fn a_script_runs_each_occasion() {
-        let scripts = ["../.ci/run", "../.ci/release", "../.ci/slow", "upgrade.sh"];
+        let scripts = ["../.ci/release", "../.ci/slow", "upgrade.sh"];
         let text = scripts.map(|name| std::fs::read_to_string(script(name)).unwrap()).concat();
-        for occasion in Occasion::value_variants() {
-            let call = format!("interop\" --for {}", occasion.to_possible_value().unwrap().get_name());
-            assert!(text.contains(&call), "no script has {call}");
+        for occasion in Occasion::value_variants().iter().filter(|occasion| **occasion != Occasion::Change) {
+            let name = occasion.to_possible_value().unwrap().get_name().to_owned();
+            let call =
+                regex::Regex::new(&format!(r#"(?m)(interop" --for|scenarios "[^"]+") {name}'?$"#)).unwrap();
+            assert!(call.is_match(&text), "no script runs the occasion {name}");
+        }
+    }
+
+    #[test]
+    fn the_rotation_has_each_scenario_for_a_change() {
+        let table = std::fs::read_to_string(script("../.ci/rotation.txt")).unwrap();
+        for Scenario { name, .. } in Occasion::Change.scenarios() {
+            assert!(table.contains(&format!("/interop '^{name}$'\n")), ".ci/rotation.txt lacks {name}");
         }
     }
 }

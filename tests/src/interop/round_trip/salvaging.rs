@@ -198,7 +198,7 @@ async fn a_copy_that_waits_for_room_goes_on_by_the_advice(kafka: Kafka) -> Resul
     await_copy(&trip, topic).await
 }
 
-/// The last release saves all that it has pushed, and its command does not take its own advice.
+/// Version 0.4.0 saves all that it has pushed, and its command does not take its own advice.
 pub async fn a_copy_that_the_last_release_has_left_waiting_goes_on() -> Result<()> {
     let (_running, kafka) = shared_kafka(NEWEST).await?;
     let mut trip =
