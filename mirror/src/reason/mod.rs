@@ -29,7 +29,7 @@ pub enum Severity {
 pub const SEPARATOR: &str = "; ";
 
 impl ReasonCode {
-    pub const OF_THE_TIER: [ReasonCode; 11] = [
+    pub const OF_THE_TIER: [ReasonCode; 13] = [
         ReasonCode::Rebuilding,
         ReasonCode::Loading,
         ReasonCode::RemoteUnreachable,
@@ -40,6 +40,8 @@ impl ReasonCode {
         ReasonCode::RestorePointUnreadable,
         ReasonCode::RestoreWindowTooLong,
         ReasonCode::RecordsForgotten,
+        ReasonCode::EarlierBackup,
+        ReasonCode::RecordsWiped,
         ReasonCode::SweepStopped,
     ];
 

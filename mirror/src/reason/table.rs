@@ -722,6 +722,14 @@ reason_codes! {
             and keeps them for now."
         fix "if a readable point has them, restore them as a new topic before you adopt their owner. To give up the \
             others, adopt the owner with --accept-loss.",
+    EarlierBackup "earlier_backup" Warns Backup "the bucket has an earlier backup that this cluster does not continue"
+        so "That backup may have the only copy of records that the source has deleted since."
+        fix "get these records back as the runbook describes. To give them up, adopt their owner with --accept-loss."
+        runbook "backup-lost",
+    RecordsWiped "records_wiped" Warns Backup "topics have lost most of their records"
+        so "The bucket keeps these records only until the restore point named above expires."
+        fix "if that was a mistake, restore the records before then. If it was on purpose, this warning ends with \
+            that point." runbook "records-deleted",
     Rebuilding "rebuilding" Fails Cluster "the rebuild from a restore point has not finished"
         so "Consumer groups cannot work yet, and the cluster writes no restore point."
         fix "wait, or remove the cause named above. If you cannot, repeat the rebuild in new directories, with \

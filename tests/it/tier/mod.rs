@@ -1,17 +1,21 @@
 //! Tiered logs, with the store of the test process.
 
 mod aws_identity;
+mod backup_machine;
 mod buckets;
+mod choosing_backups;
 mod compacted;
 mod configs;
 mod confirming;
 mod cuts;
+mod deleted_at_source;
 mod draining;
 mod elections;
 mod evidence;
 mod forgotten;
 mod full_disks;
 mod log_starts;
+mod lost_backup_machine;
 mod mending;
 mod moments;
 mod ownership;
@@ -20,9 +24,11 @@ pub mod rebuilding;
 mod refused_reads;
 mod restores;
 mod restoring;
+mod source_facts;
 mod status;
 mod upload_lag;
 mod uploading;
+mod wipes;
 mod wrong_clocks;
 
 use anyhow::{Context, Result, ensure};

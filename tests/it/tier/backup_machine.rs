@@ -1,0 +1,1 @@
+//! The status of a single machine that only backs up its source.

@@ -1,0 +1,1 @@
+//! Which backup a rebuild takes from a bucket that has several.

@@ -1,0 +1,1 @@
+//! The advice for a topic that was deleted at the source keeps its records.

@@ -1,0 +1,1 @@
+//! A backup machine loses its disk, and is set up again with the same bucket.

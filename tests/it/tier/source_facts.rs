@@ -1,0 +1,1 @@
+//! What a restore point stores about the topics of the source.

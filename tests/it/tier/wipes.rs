@@ -1,0 +1,1 @@
+//! An accident at the source removes most records of a topic.
