@@ -139,3 +139,31 @@ async fn a_full_disk_keeps_its_records_until_the_store_gives_their_objects_out()
     ensure!(committed_from(&mut side, TOPIC, 0).await? == written);
     Ok(())
 }
+
+#[tokio::test]
+async fn an_error_with_the_status_200_is_neither_an_empty_listing_nor_a_damaged_object() -> Result<()> {
+    let s3 = S3::start()?;
+    let mut side = Side::start(spec(&s3, 1).with("remote.log.store.timeout.ms", "500")).await?;
+    side.client.create_topic(TOPIC, 1, 1, EVICTING).await?;
+    let written = fill_and_evict(&mut side, TOPIC, "old", 20).await?;
+    // A broker that starts knows no object yet.
+    side.stop(1)?;
+    s3.inject(Rule::of(Fault::Fail(200, "InternalError")).call(Call::List).keys_with("/logs/"));
+    super::restoring::start(&mut side, &[1]).await?;
+    let listings = s3.requests(Call::List, "/logs/") + 3;
+    eventually("fetches that need a listing", LIMIT, || async {
+        let fetched = side.client.another().fetch(TOPIC, 0, 0, false).await?;
+        assert_ne!(error_name(fetched.error_code), "CORRUPT_MESSAGE");
+        Ok((fetched.error_code == 0 && s3.requests(Call::List, "/logs/") >= listings).then_some(()))
+    })
+    .await?;
+    s3.heal();
+    ensure!(committed_from(&mut side, TOPIC, 0).await? == written);
+
+    s3.inject(Rule::of(Fault::Fail(200, "InternalError")).call(Call::Get).keys_with("/owner"));
+    await_reason(&side, ReasonCode::RemoteUnreachable, Some("InternalError")).await?;
+    for words in ["the bucket lacks records", "is damaged"] {
+        ensure!(side.lines(1, &[words]).is_empty(), "a failure of the store is no loss");
+    }
+    Ok(())
+}

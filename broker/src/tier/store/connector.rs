@@ -12,7 +12,7 @@ use bytes::Bytes;
 use common::security::endpoint::Url;
 use common::security::tls::TlsContext;
 use hyper::header::{HOST, HeaderValue, IF_NONE_MATCH, USER_AGENT};
-use hyper::{Method, Response};
+use hyper::{Method, Response, StatusCode};
 use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody,
@@ -116,13 +116,14 @@ fn call_of(request: &HttpRequest) -> Call {
 
 fn refusal_in(answer: &Response<Bytes>, call: Call, path: &str) -> Option<StoreError> {
     let is_success = answer.status().is_success();
-    if is_success && call != Call::Delete {
+    // A range of an object can begin with any bytes, and has a checksum.
+    if call == Call::Get && answer.status() == StatusCode::PARTIAL_CONTENT {
         return None;
     }
     let text = String::from_utf8_lossy(answer.body());
     let region = answer.headers().get("x-amz-bucket-region").and_then(|region| region.to_str().ok());
     let refusal = Refusal { call, path, status: answer.status().as_u16(), region, body: &text };
-    if is_success { StoreError::of_deletions(&refusal) } else { Some(StoreError::of(&refusal)) }
+    if is_success { StoreError::of_success(&refusal) } else { Some(StoreError::of(&refusal)) }
 }
 
 #[async_trait]

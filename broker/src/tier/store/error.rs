@@ -182,8 +182,40 @@ impl StoreError {
         self
     }
 
+    /// S3 can fail after it has sent the status 200, and a proxy can answer with a page of its own. The library takes
+    /// any document for an empty listing or for an object, so each must be of the kind that its call expects.
+    pub fn of_success(answer: &Refusal<'_>) -> Option<StoreError> {
+        let not_understood =
+            |what: &str| Some(StoreError::Unexpected(format!("{what}, with HTTP status {}", answer.status)));
+        match (answer.call, root_of(answer.body)) {
+            (_, Some("Error")) => match StoreError::of(answer) {
+                // An answer that contradicts itself proves no loss.
+                StoreError::Missing(_) | StoreError::TooShort(_) if answer.call == Call::Get => {
+                    not_understood("an error in place of the object")
+                }
+                error => Some(error),
+            },
+            // Stores differ in the rest of this name.
+            (Call::List, Some(root)) if root.starts_with("List") && !answer.body.contains("<Error>") => {
+                let is_cut_off = element(answer.body, "IsTruncated").trim() == "true"
+                    && element(answer.body, "NextContinuationToken").is_empty();
+                if is_cut_off {
+                    not_understood("a part of a listing without a token for the rest")
+                } else {
+                    None
+                }
+            }
+            (Call::List, _) => not_understood("no listing"),
+            (Call::Delete, Some("DeleteResult")) => StoreError::of_deletions(answer),
+            // No object that is read as a whole is markup.
+            (Call::Get | Call::Delete, Some(_)) => not_understood("a document of another kind"),
+            // The library demands the header ETag of a PUT.
+            (Call::Put, _) | (Call::Get | Call::Delete, None) => None,
+        }
+    }
+
     /// A bulk deletion succeeds as a whole, and names each key that has failed. `Missing`: nothing else has failed.
-    pub fn of_deletions(answer: &Refusal<'_>) -> Option<StoreError> {
+    fn of_deletions(answer: &Refusal<'_>) -> Option<StoreError> {
         let failures = answer.body.split("<Error>").skip(1);
         let errors = failures.map(|body| StoreError::of(&Refusal { body, ..*answer }));
         errors.min_by_key(|error| matches!(error, StoreError::Missing(_)))
@@ -262,6 +294,19 @@ impl StoreError {
     }
 }
 
+/// The name of the first element, without a namespace. `None`: the text is no markup.
+fn root_of(mut text: &str) -> Option<&str> {
+    loop {
+        text = text.trim_start_matches('\u{feff}').trim_start().strip_prefix('<')?;
+        if !text.starts_with(['?', '!']) {
+            let name =
+                text.split(|letter: char| letter.is_whitespace() || matches!(letter, '>' | '/')).next()?;
+            return name.rsplit(':').next();
+        }
+        text = text.split_once('>')?.1;
+    }
+}
+
 fn element(xml: &str, name: &str) -> String {
     let text = xml.split_once(&format!("<{name}>")).and_then(|(_, rest)| rest.split('<').next());
     let text = quote(text.unwrap_or_default());
@@ -302,6 +347,30 @@ mod tests {
     }
 
     #[test]
+    fn an_answer_of_another_kind_is_no_success() {
+        let of = |call, body: &str| {
+            StoreError::of_success(&Refusal { call, path: "/tier/a", status: 200, region: None, body })
+        };
+        let is_unexpected = |call, body: &str| matches!(of(call, body), Some(StoreError::Unexpected(_)));
+        for call in Call::ALL {
+            let failure =
+                "<?xml version=\"1.0\"?>\n \n<Error xmlns=\"s3\"><Code>InternalError</Code></Error>";
+            assert!(of(call, failure).is_some_and(|error| error.is_passing()), "{call:?}");
+            assert_eq!(is_unexpected(call, "<!DOCTYPE html><html>Sign in</html>"), call != Call::Put);
+            assert_eq!(is_unexpected(call, ""), call == Call::List);
+        }
+        assert!(is_unexpected(Call::Get, "<Error><Code>NoSuchKey</Code></Error>"));
+        let listing = |content: &str| format!("<ListBucketResult xmlns=\"s3\">{content}</ListBucketResult>");
+        for content in ["<IsTruncated>true</IsTruncated>", "<Error><Code>InternalError</Code></Error>"] {
+            assert!(is_unexpected(Call::List, &listing(content)), "{content}");
+        }
+        for content in ["", "<IsTruncated>true</IsTruncated><NextContinuationToken>a</NextContinuationToken>"]
+        {
+            assert_eq!(of(Call::List, &listing(content)), None);
+        }
+    }
+
+    #[test]
     fn a_missing_key_hides_no_other_failure_of_a_bulk_deletion() {
         let of = |codes: &[&str]| {
             let errors = codes.iter().map(|code| format!("<Error><Code>{code}</Code><Key>a</Key></Error>"));
@@ -309,7 +378,7 @@ mod tests {
                 format!("<DeleteResult><Deleted><Key>b</Key></Deleted>{}", Vec::from_iter(errors).concat());
             let answer =
                 Refusal { call: Call::Delete, path: "/tier", status: 200, region: None, body: &body };
-            StoreError::of_deletions(&answer)
+            StoreError::of_success(&answer)
         };
         assert_eq!(of(&[]), None);
         assert!(matches!(of(&["NoSuchKey", "NoSuchKey"]), Some(StoreError::Missing(_))));

@@ -117,9 +117,9 @@ impl Target for Texts {
         }
         let refusal = Refusal { call: Call::Get, path: "/tier/a", status: 403, region: None, body: &text };
         assert!(!StoreError::of(&refusal).to_string().contains(char::is_control), "a message is one line");
-        trail.note(
-            StoreError::of_deletions(&Refusal { call: Call::Delete, status: 200, ..refusal }).is_some(),
-        );
+        for call in Call::ALL {
+            trail.note(StoreError::of_success(&Refusal { call, status: 200, ..refusal }).is_some());
+        }
         trail
     }
 }
