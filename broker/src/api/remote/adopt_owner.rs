@@ -125,8 +125,8 @@ pub(super) fn unaccepted(loss: &AdoptionLoss, request: &AdoptOwnerRequest) -> Op
     let sentences = loss_sentences(loss);
     (!sentences.is_empty() && !request.accepts_loss).then(|| {
         format!(
-            "the sweep would delete records that the cluster once had, and that none of its logs has in the bucket \
-             now: {}. `kagami status` tells how to get them back. To give them up, \
+            "the sweep would delete records that none of this cluster's logs has in the bucket: \
+             {}. `kagami status` tells how to get them back. To give them up, \
              add --accept-loss, or accept_loss over HTTP. With --dry-run, that lists them",
             some_of(sentences)
         )

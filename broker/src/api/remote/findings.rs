@@ -17,7 +17,7 @@ use crate::tier::ownership::OwnerProblem;
 use crate::tier::points::audit::{self, Audit};
 use crate::tier::points::catalog::Catalog;
 use crate::tier::points::folders::{catalog, is_adopted};
-use crate::tier::points::rehearsals::{is_known, without_rehearsals};
+use crate::tier::points::rehearsals::{earlier_backups, is_known, without_rehearsals};
 
 /// Of one folder.
 const MOST_TOPICS: usize = 100;
@@ -91,20 +91,32 @@ pub(super) async fn audit(broker: &BrokerContext) -> Result<Vec<Reason>, Refusal
     let (image, mut reasons) = (broker.metadata.image(), Vec::new());
     if catalog.foreign(&image).next().is_some() {
         let found = audit::of_folder(&objects, &image, &catalog, &present).await?;
-        reasons.extend(of_records(&found, &catalog, &image, present.id));
+        reasons.extend(of_records(&found, &catalog, &image, present.id, ReasonCode::RecordsForgotten));
     }
     let changes = expired_term_changes(store, &image, &catalog, &present).await?;
     let found = audit::of_term_changes(&objects, &image, &present, &changes).await?;
-    reasons.extend(of_records(&found, &catalog, &image, present.id));
-    let own = without_rehearsals(store, &image, &catalog).await?;
+    reasons.extend(of_records(&found, &catalog, &image, present.id, ReasonCode::RecordsForgotten));
+    let earlier_backups = earlier_backups(store, &image, &catalog).await?;
+    let own = without_rehearsals(store, &image, &catalog, &earlier_backups).await?;
     for owner in own.0.keys() {
         let id = owner.id;
         if *owner == present || is_adopted(store, &image, &catalog, owner).await? {
             continue;
         }
         let found = audit::of_folder(&objects, &image, &own, owner).await?;
-        for mut reason in of_records(&found, &catalog, &image, id) {
-            if !is_known(&image, owner) {
+        let is_earlier_backup = earlier_backups.contains(owner);
+        let code = if is_earlier_backup { ReasonCode::EarlierBackup } else { ReasonCode::RecordsForgotten };
+        if is_earlier_backup && found.is_clean() {
+            let detail = format!(
+                "this cluster has all records of the earlier backup of owner {id}. Until you adopt that owner, its \
+                 objects stay, and a rebuild needs --owner"
+            );
+            reasons.push(
+                Reason::new(ReasonCode::SweepStopped, detail).mended_by(adopt_command(id, "--dry-run")),
+            );
+        }
+        for mut reason in of_records(&found, &catalog, &image, id, code) {
+            if !is_known(&image, owner) && !is_earlier_backup {
                 reason.detail +=
                     &format!(". If owner {id} was only a rehearsal, adopt it with --accept-loss");
             }
@@ -125,10 +137,21 @@ pub(super) async fn audit(broker: &BrokerContext) -> Result<Vec<Reason>, Refusal
 }
 
 /// One reason for each topic and point, with the command that restores them.
-fn of_records(found: &Audit, catalog: &Catalog, image: &MetadataImage, folder: OwnerId) -> Vec<Reason> {
+fn of_records(
+    found: &Audit,
+    catalog: &Catalog,
+    image: &MetadataImage,
+    folder: OwnerId,
+    code: ReasonCode,
+) -> Vec<Reason> {
     let reason = |records: String| {
-        let detail = format!("the cluster has forgotten {records}. None of its logs has them in the bucket");
-        Reason::new(ReasonCode::RecordsForgotten, detail)
+        let detail = match code {
+            ReasonCode::EarlierBackup => {
+                format!("the backup of owner {folder} has {records}. This cluster's own backup lacks them")
+            }
+            _ => format!("the cluster has forgotten {records}. None of its logs has them in the bucket"),
+        };
+        Reason::new(code, detail)
     };
     // The present owner's sweep stays stopped while the bucket has a point of another history.
     let is_stopped = image.tiers.owner.as_ref().is_some_and(|it| it.id == folder)
@@ -162,7 +185,7 @@ fn of_records(found: &Audit, catalog: &Catalog, image: &MetadataImage, folder: O
              from it",
             name.key()
         );
-        reasons.push(giving_up(Reason::new(ReasonCode::RecordsForgotten, detail)));
+        reasons.push(giving_up(Reason::new(code, detail)));
     }
     reasons
 }

@@ -229,7 +229,8 @@ async fn confirmed(
 async fn confirm(objects: &Objects, now: &MetadataImage, claim: &Claim) -> Result<Vec<Claim>, StoreError> {
     // Two chains of one log differ wherever a cleaner has been, so only the last batch is compared.
     let last = claim.range.end.plus(-1);
-    let in_chain = claim.home.as_ref().and_then(|home| now.chain(home.id)?.tier.range_at(last));
+    let home = claim.home.as_ref().filter(|home| !home.has_older_records(now));
+    let in_chain = home.and_then(|home| now.chain(home.id)?.tier.range_at(last));
     if let Some(own) = in_chain
         && has_equal_batch(objects, [&claim.range.run, &own.run], last).await?
     {

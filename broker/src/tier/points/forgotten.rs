@@ -21,6 +21,52 @@ pub struct Home {
     pub id: TopicIdPartition,
     /// The cluster's own history had the partition at this offset, so it knows each later deletion.
     known_at: Option<MetadataOffset>,
+    /// The cluster's log may never have had the offsets from here on, even if its start has passed them.
+    had_below: Offset,
+    /// The log start in the other history.
+    start: Offset,
+}
+
+impl Home {
+    fn of(snapshot: &MetadataImage, id: TopicIdPartition, now: &MetadataImage) -> Option<Home> {
+        Some(Home {
+            topic: snapshot.topic_by_id(id.topic_id)?.name.clone(),
+            id,
+            known_at: None,
+            had_below: had_below(snapshot, id, now),
+            start: log_start(snapshot, id),
+        })
+    }
+
+    /// Whether the other history had offsets below the cluster's log start that the cluster may never have had.
+    pub fn has_older_records(&self, now: &MetadataImage) -> bool {
+        self.start.max(self.had_below) < log_start(now, self.id)
+    }
+}
+
+fn log_start(image: &MetadataImage, id: TopicIdPartition) -> Offset {
+    image.saved(id).map_or(Offset::ZERO, |tier| tier.log_start)
+}
+
+/// A copy begins at its source's log start, and jumps there after an outage. So its log start proves a deletion only
+/// of the offsets that it has inherited from the history of `other`.
+fn had_below(other: &MetadataImage, id: TopicIdPartition, now: &MetadataImage) -> Offset {
+    let topics = other.topic_by_id(id.topic_id).zip(now.topic_by_id(id.topic_id));
+    let Some((theirs, ours)) = topics.filter(|_| !is_ancestor(other, now)) else { return NO_END };
+    if theirs.created_at != ours.created_at {
+        return Offset::ZERO;
+    }
+    let rebuilt_at = |image: &MetadataImage| image.rebuilt.as_ref().map(|rebuilt| rebuilt.point_offset);
+    if ours.mirror.is_some() && rebuilt_at(now) > rebuilt_at(other) {
+        return restored_end(now, id);
+    }
+    NO_END
+}
+
+/// Where a rebuild or a restore has ended the partition. 0 if it was created later.
+pub(super) fn restored_end(image: &MetadataImage, id: TopicIdPartition) -> Offset {
+    let ends = image.tiers.restored.get(&id.topic_id);
+    ends.and_then(|ends| ends.get(id.partition as usize)).map_or(Offset::ZERO, |end| end.offset)
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,13 +94,17 @@ impl Claim {
         let Some(partition) = now.partition(home.id) else {
             return Vec::from_iter(home.known_at.is_none().then(|| self.clone()));
         };
-        let log_start = now.saved(home.id).map_or(Offset::ZERO, |tier| tier.log_start);
+        let log_start = log_start(now, home.id);
         let cuts = partition.mirror.cuts.iter().filter(|cut| {
             cut.kind != CutKind::Loss && home.known_at.is_some_and(|known_at| cut.id.0 > known_at.0)
         });
         let cuts = cuts.map(|cut| cut.offset..cut.log_end.unwrap_or(NO_END));
-        let deleted = cuts.chain(Some(Offset::ZERO..log_start));
-        outside(self.offsets(), deleted).into_iter().map(|offsets| self.within(offsets)).collect()
+        let deleted = cuts.chain(Some(Offset::ZERO..log_start.min(home.had_below)));
+        // Only the offsets from the log start on can be compared with the log.
+        let sides =
+            |part: Range<Offset>| [part.start..part.end.min(log_start), part.start.max(log_start)..part.end];
+        let parts = outside(self.offsets(), deleted).into_iter().flat_map(sides);
+        parts.filter(|part| !part.is_empty()).map(|offsets| self.within(offsets)).collect()
     }
 }
 
@@ -71,11 +121,13 @@ pub struct Claims<'a> {
     between_points: BTreeSet<Run>,
 }
 
-fn partitions(
-    snapshot: &MetadataImage,
-) -> impl Iterator<Item = (Arc<str>, TopicIdPartition, &PartitionTier)> {
+/// No home has `known_at` yet.
+fn partitions<'a>(
+    snapshot: &'a MetadataImage,
+    now: &'a MetadataImage,
+) -> impl Iterator<Item = (Home, &'a PartitionTier)> {
     let tiers = snapshot.tiers.partitions.iter();
-    tiers.filter_map(|(id, tier)| Some((snapshot.topic_by_id(id.topic_id)?.name.clone(), *id, &**tier)))
+    tiers.filter_map(move |(id, tier)| Some((Home::of(snapshot, *id, now)?, &**tier)))
 }
 
 impl<'a> Claims<'a> {
@@ -91,9 +143,9 @@ impl<'a> Claims<'a> {
     /// The newest point of one history of any owner: what that history still had.
     pub fn add_tip(&mut self, name: &PointName, snapshot: &MetadataImage) {
         let is_forgotten = !is_ancestor(snapshot, self.now);
-        for (topic, id, tier) in partitions(snapshot).filter(|_| is_forgotten) {
+        for (home, tier) in partitions(snapshot, self.now).filter(|_| is_forgotten) {
             for range in tier.ranges.iter().filter(|range| range.run.owner == *self.folder) {
-                let home = Some(Home { topic: topic.clone(), id, known_at: None });
+                let home = Some(home.clone());
                 self.claims.push(Claim { range: range.clone(), home, point: Some(name.clone()) });
             }
         }
@@ -101,11 +153,7 @@ impl<'a> Claims<'a> {
         for id in snapshot.tiers.chains.keys().copied().filter(|_| is_forgotten) {
             let last = snapshot.chain(id).and_then(|chain| chain.tier.ranges.last());
             let Some(range) = last.filter(|range| range.run.owner == *self.folder) else { continue };
-            let home = snapshot.topic_by_id(id.topic_id).map(|it| Home {
-                topic: it.name.clone(),
-                id,
-                known_at: None,
-            });
+            let home = Home::of(snapshot, id, self.now);
             self.claims.push(Claim { range: range.clone(), home, point: Some(name.clone()) });
         }
         if name.owner == *self.folder {
@@ -129,21 +177,21 @@ impl<'a> Claims<'a> {
 
     fn claim_later_uploads(&mut self, snapshot: &MetadataImage) {
         let known_at = is_ancestor(snapshot, self.now).then_some(snapshot.offset);
-        for (topic, id, tier) in partitions(snapshot) {
-            let epoch = snapshot.partition(id).map(|partition| partition.registration.leader_epoch);
+        for (home, tier) in partitions(snapshot, self.now) {
+            let epoch = snapshot.partition(home.id).map(|partition| partition.registration.leader_epoch);
             let Some(run) = epoch.and_then(|epoch| tier.run_of(epoch)) else { continue };
             let range = RemoteRange { run: run.clone(), from: tier.remote_end, end: NO_END };
-            self.claims.push(Claim { range, home: Some(Home { topic, id, known_at }), point: None });
+            self.claims.push(Claim { range, home: Some(Home { known_at, ..home }), point: None });
         }
     }
 
     fn note_homes(&mut self, snapshot: &MetadataImage) {
         let is_shared = is_ancestor(snapshot, self.now);
-        for (topic, id, tier) in partitions(snapshot) {
+        for (home, tier) in partitions(snapshot, self.now) {
             let open = tier.open_run.iter().chain(&tier.mend_run).map(|open| &open.run);
             for run in tier.ranges.iter().map(|range| &range.run).chain(open) {
                 let known_at = is_shared.then_some(MetadataOffset(run.number.0));
-                self.homes.entry(run.clone()).or_insert_with(|| Home { topic: topic.clone(), id, known_at });
+                self.homes.entry(run.clone()).or_insert_with(|| Home { known_at, ..home.clone() });
             }
         }
     }

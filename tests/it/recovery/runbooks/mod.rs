@@ -2,6 +2,7 @@
 //! package's paths. Each line below a command must be in its output; `...` stands for any text. The comments
 //! `<!-- step: ... -->` cause the trouble, and check what no command shows.
 
+mod lost_backup;
 mod steps;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -33,7 +34,10 @@ struct Operator {
     expected_code: i32,
     /// The restore point that the operator has found.
     point: i64,
+    /// The owner that the status has named.
+    owner: String,
     witness: Option<Witness>,
+    bucket: Option<S3>,
 }
 
 impl Operator {
@@ -42,7 +46,16 @@ impl Operator {
     }
 
     fn at(stage: Stage) -> Operator {
-        Operator { stage, site: BERLIN, node: 1, expected_code: 0, point: -1, witness: None }
+        Operator {
+            stage,
+            site: BERLIN,
+            node: 1,
+            expected_code: 0,
+            point: -1,
+            owner: String::new(),
+            witness: None,
+            bucket: None,
+        }
     }
 
     async fn with_mirror(berlin: ClusterSpec) -> Result<Operator> {
@@ -95,12 +108,13 @@ impl Operator {
 
     fn localized(&mut self, line: &str) -> String {
         let (site, node, own) = (self.site, self.node, self.stage.sites.directory().to_owned());
-        let line = line.replace("POINT_ID", &self.point.to_string());
+        let line = line.replace("POINT_ID", &self.point.to_string()).replace("EARLIER_OWNER", &self.owner);
         let cluster = &self.side(site).cluster;
         let line = line.replace("--for 15m", "--for 1s").replace("berlin-1.example.org", cluster.host());
         let paths = [
             ("/etc/kagami/controller.properties", cluster.properties(node).to_owned()),
             ("/etc/kagami/broker.properties", cluster.properties(node).to_owned()),
+            ("/var/lib/kagami/controller", cluster.data_directory(node)),
             ("/var/lib/kagami/broker", cluster.data_directory(node)),
             ("/var/lib/kagami/salvage", salvage_directory(cluster, node)),
             ("/etc/kagami", own.clone()),
@@ -210,6 +224,16 @@ async fn the_runbook_rebuilds_a_cluster_from_its_bucket_with_and_without_the_sou
     let s3 = S3::start()?;
     let berlin = s3.tiering(ClusterSpec::new(1, 1)).with("log.remote.storage.enable", "true");
     Operator::with_mirror(berlin).await?.follow("cluster-lost").await
+}
+
+#[tokio::test]
+async fn the_runbook_continues_the_earlier_backup_of_a_machine_that_was_set_up_again() -> Result<()> {
+    let s3 = S3::start()?;
+    let paris = ClusterSpec::new(1, 1).with("log.retention.check.interval.ms", "200");
+    let berlin = s3.tiering(ClusterSpec::new(1, 1)).with("log.remote.storage.enable", "true");
+    Operator { bucket: Some(s3), ..Operator::at(Stage::start(paris, berlin).await?) }
+        .follow("backup-lost")
+        .await
 }
 
 #[tokio::test]

@@ -19,7 +19,7 @@ use protocol::messages::update_features_request::FeatureUpdateKey;
 use protocol::outcome::first_error;
 use serde_json::Value;
 
-use super::{Operator, TOPIC};
+use super::{Operator, TOPIC, lost_backup};
 use crate::recovery::restore::{copy_snapshot, lose_controller};
 use crate::recovery::status::await_advice;
 use crate::recovery::{DR, Stage};
@@ -88,6 +88,13 @@ impl Operator {
                     berlin.cluster.kill(node)?;
                     fs::remove_dir_all(berlin.cluster.data_directory(node))?;
                 }
+            }
+            ["berlin", "is", "set", "up", "again", ..] => {
+                self.owner = Box::pin(lost_backup::set_up_again(&mut self.stage)).await?;
+            }
+            ["berlin", "has", "caught", "up", "and", "adopts", ..] => {
+                let bucket = self.bucket.as_ref().context("berlin has no bucket")?;
+                Box::pin(lost_backup::adopt_as_advised(&mut self.stage, bucket)).await?;
             }
             ["berlin", "is", "rebuilt"] => {
                 let [controller, broker] =
