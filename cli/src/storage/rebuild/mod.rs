@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use broker::tier::points::rebuild::losses::{Losses, leave_out_lost};
-use broker::tier::points::rebuild::{FoundPoint, defaults, find};
+use broker::tier::points::rebuild::{FoundPoint, defaults, find, whole_point};
 use broker::tier::store::Store;
 use clap::Args;
 use common::config::remote_store::StoreConfig;
@@ -151,6 +151,11 @@ impl Plan {
             ));
         });
         let checked = Box::pin(checking).await.map_err(|error| refused(format!("{url}: {error}")))?;
+        let mut whole = None;
+        if !checked.losses.is_empty() {
+            progress.show("Looking for an older point that lacks no object.");
+            whole = Box::pin(whole_point::before(store, &found, &checked.losses)).await;
+        }
 
         let unlimited = defaults::set_on_topics(&mut found.snapshot);
         let (name, time_ms) = (found.name.clone(), found.summary.written_ms);
@@ -188,7 +193,7 @@ impl Plan {
             time_ms,
             backs_up_compacted: config.backs_up_compacted,
             tiers_new_topics: config.tier_new_topics,
-            preview: Preview::new(found, &checked, dropped_secrets, unlimited, wall_ms),
+            preview: Preview::new(found, &checked, whole, dropped_secrets, unlimited, wall_ms),
         })
     }
 

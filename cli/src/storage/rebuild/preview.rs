@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use broker::tier::points::rebuild::FoundPoint;
 use broker::tier::points::rebuild::defaults::has_expired;
 use broker::tier::points::rebuild::losses::{Checked, Losses};
+use broker::tier::points::rebuild::whole_point::WholePoint;
 use common::config::tiering::{
     BACKUP_COMPACTED, REMOTE_COPY_DISABLE, REMOTE_STORAGE_ENABLE, SYSTEM_ENABLE, TIER_NEW_TOPICS,
 };
@@ -26,6 +27,9 @@ pub(super) struct Preview {
     /// Each topic with what it lacks.
     short: Vec<(String, String)>,
     unchecked_offsets: i64,
+    lacks_objects: bool,
+    /// Only if the point lacks objects.
+    whole_point: Option<WholePoint>,
     /// The point does not tell their retention.
     unlimited: BTreeSet<String>,
     /// The point is older than their retention.
@@ -76,6 +80,7 @@ impl Preview {
     pub(super) fn new(
         found: FoundPoint,
         checked: &Checked,
+        whole_point: Option<WholePoint>,
         dropped_secrets: Vec<String>,
         unlimited: BTreeSet<String>,
         wall_ms: i64,
@@ -104,6 +109,8 @@ impl Preview {
             empty,
             short,
             unchecked_offsets: checked.unchecked_offsets,
+            lacks_objects: !checked.losses.is_empty(),
+            whole_point,
             unlimited,
             expired,
             dropped_secrets,
@@ -160,6 +167,18 @@ impl Preview {
             ("Empty topics", format!("{topic}: none of its records come back from this point"))
         }));
         rows.extend(self.short.iter().map(|(topic, lacks)| ("Short topics", format!("{topic}: {lacks}"))));
+        if self.lacks_objects {
+            let text = match self.whole_point {
+                Some(WholePoint { id, time_ms }) => {
+                    format!(
+                        "The newest point that lacks no object is of {}. To take it, add --point {id}.",
+                        rfc3339(time_ms)
+                    )
+                }
+                None => "No older point was found that lacks no object.".to_owned(),
+            };
+            rows.push(("Whole point", text));
+        }
         rows.extend(
             self.missing()
                 .iter()
@@ -269,15 +288,27 @@ impl Plan {
             ));
         }
         if !found.other_owners.is_empty() {
-            let others = some_of(found.other_owners.iter().map(|owner| owner.id));
+            let others = some_of(found.other_owners.iter().map(|owner| {
+                let mark = if found.rehearsals.contains(owner) { " (a rehearsal)" } else { "" };
+                format!("{}{mark}", owner.id)
+            }));
             rows.push(("Owner", format!("{}. The bucket also has points of {others}.", found.name.owner.id)));
         }
         rows
     }
 
     pub(super) fn value(&self) -> Value {
-        let Preview { found, topics, empty, short, unchecked_offsets, unlimited, expired, dropped_secrets } =
-            &self.preview;
+        let Preview {
+            found,
+            topics,
+            empty,
+            short,
+            unchecked_offsets,
+            unlimited,
+            expired,
+            dropped_secrets,
+            ..
+        } = &self.preview;
         let skipped = found.skipped.iter().map(|(id, why)| json!({ "point": id, "detail": why }));
         let short = short.iter().map(|(topic, lacks)| json!({ "topic": topic, "detail": lacks }));
         json!({
@@ -288,6 +319,7 @@ impl Plan {
             "topics": topics,
             "empty_topics": empty,
             "short_topics": Vec::from_iter(short),
+            "whole_point": self.preview.whole_point.map(|point| point.id),
             "missing_topics": self.preview.missing(),
             "unchecked_offsets": unchecked_offsets,
             "unlimited_topics": unlimited,

@@ -4,18 +4,20 @@ pub mod choice;
 pub mod defaults;
 pub mod groups;
 pub mod losses;
+pub mod whole_point;
 
 use common::ids::TopicId;
 use common::metadata::MetadataImage;
 use common::metadata::tier::Owner;
 use thiserror::Error;
 
-use self::choice::{Beginnings, NoChoice, candidates};
-use super::folders::{whole_catalog, written_ms};
+use self::choice::{Backup, Content, NoChoice, candidates, needs_backups};
+use super::audit::if_readable;
+use super::catalog::Catalog;
+use super::folders::{release_of, whole_catalog};
 use super::format::{PointName, SavedGroup, Section, Summary};
 use super::reading::{ReadError, StoredPoint};
 use crate::tier::moment::{Moment, is_saved};
-use crate::tier::paths::owner_key;
 use crate::tier::store::{Store, StoreError};
 
 #[derive(Debug, Error)]
@@ -43,6 +45,10 @@ pub struct FoundPoint {
     pub skipped: Vec<(i64, String)>,
     /// These have points too.
     pub other_owners: Vec<Owner>,
+    /// Those of them that the choice has left out as rehearsals.
+    pub rehearsals: Vec<Owner>,
+    /// The owner's older points with their ids, the newest first.
+    pub older: Vec<(i64, PointName)>,
 }
 
 impl FoundPoint {
@@ -60,17 +66,30 @@ pub async fn find(store: &Store, owner: Option<&str>, point: Option<i64>) -> Res
         other => other?,
     };
     let (ids, mut skipped) = (catalog.derived_ids(None), Vec::new());
-    let mut beginnings = Beginnings::new();
-    for known in catalog.0.keys() {
-        let began_ms = written_ms(store, &owner_key(known)).await?;
-        beginnings.extend(began_ms.map(|ms| (known.clone(), ms)));
-    }
-    for name in candidates(&catalog, &beginnings, owner, point)? {
-        let id = ids.get(&name).copied().unwrap_or(name.offset.0);
+    let id_of = |name: &PointName| ids.get(name).copied().unwrap_or(name.offset.0);
+    let backups =
+        if needs_backups(&catalog, owner, point) { backups(store, &catalog).await? } else { Vec::new() };
+    for name in candidates(&catalog, &backups, owner, point)? {
+        let id = id_of(&name);
         match read_whole(store, &name).await {
             Ok((summary, snapshot, groups)) => {
                 let other_owners = catalog.0.keys().filter(|other| **other != name.owner).cloned().collect();
-                return Ok(FoundPoint { id, name, summary, snapshot, groups, skipped, other_owners });
+                let rehearsals =
+                    backups.iter().filter(|it| *it.owner() != name.owner && it.is_rehearsal(&backups));
+                let rehearsals = rehearsals.map(|it| it.owner().clone()).collect();
+                let older = catalog.of(&name.owner).rev().filter(|other| **other < name);
+                let older = older.map(|other| (id_of(other), other.clone())).collect();
+                return Ok(FoundPoint {
+                    id,
+                    name,
+                    summary,
+                    snapshot,
+                    groups,
+                    skipped,
+                    other_owners,
+                    rehearsals,
+                    older,
+                });
             }
             Err(ReadError::Unreadable { why, .. }) => skipped.push((id, why)),
             Err(ReadError::Store(error)) => return Err(error.into()),
@@ -78,6 +97,25 @@ pub async fn find(store: &Store, owner: Option<&str>, point: Option<i64>) -> Res
     }
     let (id, why) = skipped.into_iter().next().ok_or(NoChoice::NoPoints)?;
     Err(if point.is_some() { FindError::Unreadable(id, why) } else { FindError::NoneReadable(id, why) })
+}
+
+async fn backups(store: &Store, catalog: &Catalog) -> Result<Vec<Backup>, StoreError> {
+    let mut backups = Vec::new();
+    for owner in catalog.0.keys() {
+        let Some(last) = catalog.of(owner).next_back() else { continue };
+        let adopter = release_of(store, catalog, owner).await?.map(|release| release.adopter);
+        let mut backup = Backup { newest: last.clone(), adopter, content: Content::default() };
+        // A rebuild skips the same points.
+        for name in Vec::from_iter(catalog.of(owner).rev()) {
+            if let Some((summary, snapshot, _)) = if_readable(read_whole(store, name).await)? {
+                backup.content = Content::of(&snapshot, summary.written_ms, catalog);
+                backup.newest = name.clone();
+                break;
+            }
+        }
+        backups.push(backup);
+    }
+    Ok(backups)
 }
 
 /// The new cluster lists the point, so its sweep and its coordinators need the other sections later.

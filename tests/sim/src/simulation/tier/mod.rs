@@ -236,8 +236,8 @@ mutations! {
 
     /// rules.md#rebuild-choice: an owner that ran beside another is not the default
     RebuildTakesLatestOwner,
-    /// rules.md#rebuild-choice: the metadata offsets must agree with the store's times
-    RebuildTrustsStoreTimes,
+    /// rules.md#rebuild-choice: an owner with records of its own is no rehearsal
+    RebuildOverlooksOwnRecords,
     /// rules.md#rebuild-groups: no coordinator answers before the saved offsets are committed
     CoordinatorAnswersBeforeRebuild,
     /// rules.md#rebuild-groups: a saved offset is lowered to the rebuilt end

@@ -1,11 +1,11 @@
 //! A cluster comes back from the bucket. The choice of the owner, the lowering of offsets and the controller's records
 //! are real. The coordinators are models, each with its own late metadata.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use broker::tier::points::catalog::Catalog;
 use broker::tier::points::format::{PointName, SavedOffset};
-use broker::tier::points::rebuild::choice::{Beginnings, candidates};
+use broker::tier::points::rebuild::choice::{Backup, Content, default_of};
 use broker::tier::points::rebuild::groups::SavedAt;
 use common::ids::*;
 use common::metadata::rebuilt::{PendingGroups, Rebuilt};
@@ -31,43 +31,83 @@ fn owner(number: usize) -> Owner {
     Owner { cluster_id: "here".into(), id: OwnerId(Uuid::from_u128(number as u128)) }
 }
 
-/// Production is rebuilt several times. Either rehearsals run beside it, or the bucket is copied folder by folder.
+/// An owner, and the records in each of its points.
+struct Writer {
+    backup: Backup,
+    points: Vec<(PointName, BTreeSet<i64>)>,
+}
+
+impl Writer {
+    fn begin(number: usize, content: Content, records: BTreeSet<i64>, offset: i64) -> Writer {
+        let newest = PointName { owner: owner(number), offset: MetadataOffset(offset), term: Term(1) };
+        Writer { points: vec![(newest.clone(), records)], backup: Backup { newest, adopter: None, content } }
+    }
+
+    fn rebuilt(&self, number: usize, from: usize, offset: i64, play: &Play) -> Writer {
+        let ((point, records), mut content) = (self.points[from].clone(), self.backup.content.clone());
+        content.ancestors.push(point.owner.clone());
+        content.idle_since = Some(point.offset);
+        let inherited =
+            if play.has(RebuildTakesLatestOwner) { MetadataOffset(i64::MAX) } else { point.offset };
+        content.inherited.push(PointName { offset: inherited, ..point });
+        Writer::begin(number, content, records, offset)
+    }
+
+    fn records(&self) -> &BTreeSet<i64> {
+        &self.points[self.points.len() - 1].1
+    }
+
+    fn write(&mut self, offset: i64, play: &Play) {
+        let records = self.records().iter().copied().chain([offset]).collect();
+        self.backup.newest.offset = MetadataOffset(offset);
+        self.backup.content.idle_since.take_if(|_| !play.has(RebuildOverlooksOwnRecords));
+        self.points.push((self.backup.newest.clone(), records));
+    }
+}
+
+/// Production writes records, is rehearsed, rebuilt, or set up again. The store's times are no input of the choice.
 fn choose_owner(play: &mut Play) -> Checked {
-    let is_copy = play.random.chance(500);
-    let (mut writers, mut production) = (vec![0], 0);
-    for new in 1..=play.random.below(4) {
-        if is_copy || play.random.chance(500) {
-            production = new;
-            writers.push(new);
-        } else {
-            writers.extend([new, production, new]);
+    let (mut writers, mut production) = (vec![Writer::begin(0, Content::default(), BTreeSet::new(), 0)], 0);
+    let mut is_plain = true;
+    for turn in 1..=play.random.below(10) as i64 {
+        let (event, new, offset) = (play.random.below(10), writers.len(), 2 * turn);
+        let points = writers[production].points.len();
+        let from = play.random.below(points);
+        play.note(|| format!("event {event} at owner {production}, with point {from} of {points}"));
+        match event {
+            0..4 => writers[production].write(offset, play),
+            // A rehearsal stays idle, gets records, or gets them after it has detached its mirror.
+            4..7 => {
+                let mut rehearsal = writers[production].rebuilt(new, from, offset, play);
+                if event > 4 {
+                    rehearsal.write(offset + 1, play);
+                    rehearsal.backup.content.detached_mirrors.extend((event == 6).then(|| "dr".into()));
+                    is_plain = false;
+                }
+                writers.push(rehearsal);
+            }
+            7..9 => {
+                writers.push(writers[production].rebuilt(new, from, offset, play));
+                (production, is_plain) = (new, is_plain && from + 1 == points);
+            }
+            _ => {
+                writers.push(Writer::begin(new, Content::default(), BTreeSet::from([offset]), offset));
+                (production, is_plain) = (new, false);
+            }
         }
+        let backups = Vec::from_iter(writers.iter().map(|writer| writer.backup.clone()));
+        let chosen = default_of(&backups)
+            .and_then(|it| writers.iter().find(|writer| writer.backup.owner() == it.owner()));
+        require(chosen.is_some() || !is_plain, "a successor or an idle rehearsal needs no --owner", || {
+            format!("{backups:?}")
+        })?;
+        require(
+            chosen.is_none_or(|chosen| chosen.records().is_superset(writers[production].records())),
+            "the default of a rebuild has all records of production",
+            || format!("{backups:?}"),
+        )?;
     }
-    play.note(|| format!("the owners {writers:?} write points, and {production} is production"));
-    let (mut catalog, mut beginnings) = (Catalog::default(), Beginnings::new());
-    for (turn, writer) in (1..).zip(&writers) {
-        let modified_ms = if is_copy { play.random.below(1_000) as i64 } else { turn };
-        let offset = if play.has(RebuildTrustsStoreTimes) { modified_ms } else { turn };
-        let began_ms = beginnings.entry(owner(*writer)).or_insert(modified_ms);
-        if play.has(RebuildTakesLatestOwner) {
-            *began_ms = modified_ms;
-        }
-        // The sweep has deleted the earlier points.
-        let name = PointName { owner: owner(*writer), offset: MetadataOffset(offset), term: Term(1) };
-        catalog.0.insert(owner(*writer), vec![(name, modified_ms)]);
-    }
-    match candidates(&catalog, &beginnings, None, None) {
-        Ok(points) => require(
-            points[0].owner == owner(production),
-            "a rebuild takes only production by default",
-            || format!("{:?}", points[0]),
-        ),
-        Err(why) => {
-            require(is_copy || writers.last() != Some(&production), "a successor needs no --owner", || {
-                why.to_string()
-            })
-        }
-    }
+    Ok(())
 }
 
 fn rebuilt_image(end: i64) -> MetadataImage {
