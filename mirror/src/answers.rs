@@ -124,8 +124,10 @@ impl Answer {
                 .iter()
                 .find_map(doubt)
                 .or_else(|| {
-                    let cause =
-                        self.codes.iter().find(|code| casts_doubt_on(**code) == Some(self.question))?;
+                    let cause = self.codes.iter().find(|code| {
+                        casts_doubt_on(**code) == Some(self.question)
+                            || (self.question == Question::Backup && concerns_copying(**code))
+                    })?;
                     Some(cause.name().to_owned())
                 })
                 .unwrap_or_else(|| "a broker has not reported its evidence".to_owned()),
@@ -175,6 +177,32 @@ fn casts_doubt_on(code: ReasonCode) -> Option<Question> {
     }
 }
 
+fn concerns_copying(code: ReasonCode) -> bool {
+    matches!(code.question(), Some(Question::Coverage | Question::Current))
+}
+
+/// The bucket gets only what the mirror has copied. So `backup` also rests on the way from the source to the copy.
+/// `copying` has the answers about that way, and they report its faults themselves.
+fn add_way_from_source(backup: &mut Answer, copying: &[Answer], codes: &[(ReasonCode, bool)]) {
+    let of_records =
+        |kind: &EvidenceKind| matches!(kind, EvidenceKind::TopicListing | EvidenceKind::SourceFetch);
+    let evidence = copying.iter().flat_map(|answer| &answer.evidence).filter(|(kind, _)| of_records(kind));
+    let evidence = BTreeMap::from_iter(evidence.map(|(kind, observation)| (*kind, *observation)));
+    if backup.evidence.is_empty() || evidence.is_empty() {
+        return;
+    }
+    let faults = codes
+        .iter()
+        .filter(|(code, fails)| concerns_copying(*code) && (*fails || casts_doubt_on(*code).is_some()));
+    let codes = BTreeSet::from_iter(faults.map(|(code, _)| *code));
+    let is_recent = |it: &Observation| matches!(it, Observation::Seen { .. }) && !it.is_overdue();
+    let outcome =
+        if codes.is_empty() && evidence.values().all(is_recent) { Outcome::Yes } else { Outcome::Unknown };
+    if backup.outcome != Outcome::No {
+        backup.join(Answer { question: Question::Backup, outcome, codes, evidence, missing: Vec::new() });
+    }
+}
+
 /// One answer for each of the seven questions, in their order.
 pub fn answers(reasons: &[DescribedReason], evidence: &[Evidence], reporters: Reporters) -> Vec<Answer> {
     let names = BTreeSet::from_iter(reasons.iter().map(|reason| (reason.code.as_str(), reason.fails)));
@@ -219,7 +247,10 @@ pub fn answers(reasons: &[DescribedReason], evidence: &[Evidence], reporters: Re
         }
         answer
     };
-    Question::ALL.map(answer).into()
+    let mut all = Question::ALL.map(answer);
+    let [others @ .., backup] = &mut all;
+    add_way_from_source(backup, others, &codes);
+    all.into()
 }
 
 /// Production could move here: neither the health of the cluster nor any question but `backup` fails.
@@ -315,6 +346,32 @@ mod tests {
                 NotUsed
             );
         }
+    }
+
+    #[test]
+    fn the_backup_is_no_better_than_the_copy_that_feeds_it() {
+        let backup = |fetch: Observation, point: Observation, codes: &[ReasonCode]| {
+            // Apache Kafka does not report a role.
+            let evidence = [
+                EvidenceKind::SourceRole.with(Observation::Unavailable),
+                EvidenceKind::SourceFetch.with(fetch),
+                EvidenceKind::RestorePointRead.with(point),
+            ];
+            let reasons = Vec::from_iter(codes.iter().map(|code| Reason::new(*code, "").described()));
+            answers(&reasons, &evidence, Reporters::OneBroker).remove(Question::Backup as usize)
+        };
+        let slow = backup(Observation::Seen { age_ms: 50, limit_ms: 60 }, FRESH, &[]);
+        assert_eq!((slow.outcome, slow.age_ms()), (Yes, Some(50)));
+        let silent = backup(OLD, FRESH, &[]);
+        assert_eq!((silent.outcome, silent.missing), (Unknown, Vec::new()));
+        for code in
+            [ReasonCode::Behind, ReasonCode::Paused, ReasonCode::TopicSkipped, ReasonCode::PatternTooWide]
+        {
+            let answer = backup(FRESH, FRESH, &[code]);
+            assert_eq!((answer.outcome, answer.grounds()), (Unknown, code.name().into()));
+            assert_eq!(backup(FRESH, Observation::NotUsed, &[code]).outcome, NotUsed);
+        }
+        assert_eq!(backup(Observation::NotUsed, FRESH, &[ReasonCode::Paused]).outcome, Yes);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
+use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::eventually::eventually;
 use kagami_tests::s3::{Call, Fault, Rule, S3};
 use serde_json::Value;
@@ -11,7 +12,7 @@ use super::mending::{await_requests, objects};
 use super::restoring::await_point;
 use super::{EVICTING, TOPIC, configure, fill, fill_and_evict};
 use crate::http_api::{self, Api};
-use crate::support::{LIMIT, Side, now_ms};
+use crate::support::{LIMIT, Pair, Side, now_ms};
 
 /// The pass of the scrub never ends, so only the test reads can find anything.
 const STALLED_SCRUB: (&str, &str) = ("log.scrub.bytes.per.second", "1");
@@ -265,4 +266,29 @@ async fn await_wait_of_record(side: &Side, least_ms: impl Fn() -> i64) -> Result
         Ok(Some(()))
     })
     .await
+}
+
+#[tokio::test]
+async fn the_backup_is_not_confirmed_while_the_records_of_the_source_do_not_reach_the_copy() -> Result<()> {
+    let s3 = S3::start()?;
+    let backup = s3.tiering(http_api::spec(1)).with("log.remote.storage.enable", "true");
+    let mut pair = Pair::start(ClusterSpec::new(1, 1), backup).await?;
+    pair.source.client.create_topic(TOPIC, 1, 1, &[]).await?;
+    fill(&mut pair.source, TOPIC, "a", 1).await?;
+    pair.mirror(TOPIC, 1).await?;
+    await_point(&pair.here, TOPIC, |point| point["topic"]["offsets"] == 10).await?;
+    await_answer(&pair.here, "backup", "yes", true, "").await?;
+
+    let verb = |verb| ["mirror", verb, "--mirror", "m1", "--bootstrap-server"];
+    let address = pair.here.bootstrap();
+    pair.here.kagami(&[&verb("pause")[..], &[&address]].concat()).await?;
+    fill(&mut pair.source, TOPIC, "b", 1).await?;
+    let answer = await_answer(&pair.here, "backup", "unknown", false, "").await?;
+    ensure!(answer["reasons"].to_string().contains("paused"), "{answer}");
+    pair.here.kagami(&[&verb("resume")[..], &[&address]].concat()).await?;
+    let answer = await_answer(&pair.here, "backup", "yes", true, "").await?;
+    ensure!(entry(&answer["evidence"], "kind", "source_fetch")["state"] == "seen", "{answer}");
+
+    pair.source.kill(1)?;
+    await_answer(&pair.here, "backup", "unknown", false, "").await.map(drop)
 }
