@@ -81,7 +81,11 @@ fn choose_owner(play: &mut Play) -> Checked {
                 let mut rehearsal = writers[production].rebuilt(new, from, offset, play);
                 if event > 4 {
                     rehearsal.write(offset + 1, play);
-                    rehearsal.backup.content.detached_mirrors.extend((event == 6).then(|| "dr".into()));
+                    rehearsal
+                        .backup
+                        .content
+                        .detached_mirrors
+                        .extend((event == 6).then(|| Arc::<str>::from("dr")));
                     is_plain = false;
                 }
                 writers.push(rehearsal);
