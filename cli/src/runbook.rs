@@ -55,7 +55,7 @@ pub fn text(name: &str) -> Option<String> {
         } else if let Some(heading) = line.strip_prefix("## ") {
             text += &format!("\n{}\n", heading.to_uppercase());
         } else {
-            text += &format!("{}\n", line.trim_start_matches("# "));
+            text += &format!("{}\n", line.trim_start_matches("### ").trim_start_matches("# "));
         }
     }
     Some(text)
