@@ -48,7 +48,7 @@ pub struct Rebuild {
     #[arg(long, value_name = "ID,...", value_delimiter = ',', conflicts_with_all = OTHER_WAYS)]
     brokers: Vec<i32>,
     /// With --rebuild-from: the replication factor of all topics, including the internal ones. By default each topic
-    /// keeps its own.
+    /// keeps its own, and a copy gets that of its source as far as the brokers allow.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..), conflicts_with_all = OTHER_WAYS)]
     replication_factor: Option<i16>,
 }
