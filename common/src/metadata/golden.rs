@@ -324,6 +324,14 @@ fn samples() -> Vec<MetadataRecord> {
         R::AccessGaps { mirror: mirror.clone(), gaps: Arc::new(access_gaps()) },
         R::CopiedQuota { entity: entity(), quota: Quota::FetchedBytes, mirror: mirror.clone() },
         R::OrphanAge { topic_id, age_ms: 90 },
+        R::UncopiedSettings {
+            topic_id,
+            settings: Arc::new(super::uncopied::UncopiedSettings {
+                replication_factor: 3,
+                own: [("min.insync.replicas".into(), "2".into())].into(),
+                inherited: [("message.timestamp.type".into(), "CreateTime".into())].into(),
+            }),
+        },
         site_role().record(),
         fence_order().record("m1"),
         R::HeardRole { mirror: mirror.clone(), heard: Some(Arc::new(heard_role())) },

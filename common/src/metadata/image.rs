@@ -35,6 +35,7 @@ use super::settlements::Settlements;
 use super::synchronous::Synchronous;
 use super::tier::Tiers;
 pub use super::topics::{PartitionImage, TopicImage, TopicsImage};
+use super::uncopied::AllUncopiedSettings;
 use super::writer_epochs::WriterChains;
 
 /// Everything the metadata log says up to `offset`.
@@ -71,6 +72,7 @@ pub struct MetadataImage {
     pub pushes: Pushes,
     pub deleted_here: DeletedHere,
     pub orphan_ages: OrphanAges,
+    pub uncopied: AllUncopiedSettings,
     pub synchronous: Synchronous,
     pub settlements: Settlements,
     pub commands: Commands,

@@ -49,6 +49,7 @@ pub mod start_points;
 pub mod synchronous;
 pub mod tier;
 mod topics;
+pub mod uncopied;
 pub mod witness;
 pub mod writer_epochs;
 

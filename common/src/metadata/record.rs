@@ -43,6 +43,7 @@ use super::tier::{
     ChainCommit, ChainState, Mark, OpenRun, Owner, PartitionTier, RemoteStore, RestorePoint, RestoredEnd,
 };
 pub use super::topics::{LeaderRecoveryState, PartitionChange, PartitionRegistration};
+use super::uncopied::UncopiedSettings;
 use super::writer_epochs::WriterChain;
 
 /// The records of one request, in one atomic step of the log.
@@ -400,6 +401,9 @@ records! {
 
     /// An upload continues the partition's chain, or replaces it.
     172 @5 ChainEnd { topic_id: TopicId, partition: i32, commit: ChainCommit },
+
+    /// The replication factor of the source's topic, and its configs that the copy does not take.
+    180 @6 UncopiedSettings { topic_id: TopicId, settings: Arc<UncopiedSettings> },
 
     // From here on: records of snapshots. They restate what the image holds, and decide nothing.
 

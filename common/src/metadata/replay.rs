@@ -144,6 +144,7 @@ impl MetadataImage {
             R::Acl { acl, origin } => self.acls.set(acl.clone(), origin.clone()),
             R::RemoveAcl { acl } => self.acls.remove(acl),
             R::OrphanAge { topic_id, age_ms } => self.orphan_ages.set(*topic_id, *age_ms),
+            R::UncopiedSettings { topic_id, settings } => self.set_uncopied(*topic_id, settings)?,
             R::DeletedAcl { mirror, acl } => self.deleted_here.add_acl(mirror, acl),
             R::DeletedOffsets { topic_id, group } => self.deleted_here.add_group(*topic_id, group),
             R::ScramUser { user, hash, credential } => self.scram.set(*hash, user, credential.clone()),

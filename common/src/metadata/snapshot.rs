@@ -151,6 +151,7 @@ fn restate(image: &MetadataImage, take: impl FnMut(MetadataRecord)) {
         pushes,
         deleted_here,
         orphan_ages,
+        uncopied,
         synchronous,
         settlements,
         commands,
@@ -187,6 +188,7 @@ fn restate(image: &MetadataImage, take: impl FnMut(MetadataRecord)) {
     pushes::restate(pushes, &mut out);
     deleted_here.restate(&mut out);
     orphan_ages.restate(&mut out);
+    super::uncopied::restate(uncopied, &mut out);
     synchronous.restate(&mut out);
     settlements.restate(&mut out);
     producer_ids::restate(*next_producer_id, &mut out);

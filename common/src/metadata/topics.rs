@@ -224,6 +224,7 @@ impl MetadataImage {
         self.pushes.remove(&id);
         self.deleted_here.forget_topic(id);
         self.orphan_ages.forget(id);
+        self.uncopied.remove(&id);
         self.settlements.topics.remove(&id);
         self.writer_chains.set(id, Vec::new());
         self.remove_configs(ConfigResourceType::Topic, &topic.name, delta);

@@ -6,6 +6,7 @@ use common::metadata::record::{CutKind, OffsetRange};
 use common::metadata::settlements::Settlement;
 use common::metadata::start_points::{FirstListing, StartChoice, StartFrom, StartPoint};
 use common::metadata::tier::Mark;
+use common::metadata::uncopied::UncopiedSettings;
 use common::mirror_state::SourceGone;
 use common::security::acl::Acl;
 use kagami_mirror::direction::chain_of;
@@ -25,6 +26,7 @@ use crate::control::mirror::topics::orphan_expiry::{Orphan, aged};
 use crate::control::mirror::topics::record_deletions::DeletionRequest;
 use crate::control::mirror::topics::release::ReleaseRequest;
 use crate::control::mirror::topics::start_points::StartRequest;
+use crate::control::mirror::topics::uncopied;
 use crate::control::mirror::witness;
 
 pub async fn propose_mirror(
@@ -35,6 +37,7 @@ pub async fn propose_mirror(
     // The cuts stand first among the proposals.
     let waits: Vec<bool> = request.cuts.iter().map(|cut| cut.has_open_transaction).collect();
     let chains = source_chains(&request)?;
+    let settings = uncopied_settings(&request)?;
     let orphans = orphans(&request)?.filter(|_| context.config.delete_topic_enable);
     let contention = request.witness.as_ref().map(witness_proposal).transpose()?;
     let proposals = proposals(request)?;
@@ -68,6 +71,7 @@ pub async fn propose_mirror(
             let proposals: Vec<Proposal> = timed.collect();
             let mut decided = propose(op.image, op.settings, sender, &proposals, op.random)?;
             decided.records.extend(adopted(op.image, &decided.records, chains));
+            decided.records.extend(uncopied::records(op.image, settings));
             if let Some((mirror, told)) = orphans {
                 decided.records.extend(aged(op.image, op.wall_ms, &mirror, &told));
             }
@@ -248,6 +252,16 @@ fn source_chains(request: &wire::ProposeMirrorRequest) -> Result<SourceChains, S
         chains.insert((topic_id(&told.topic_id)?, Association(told.association)), chain_of(epochs));
     }
     Ok(chains)
+}
+
+fn uncopied_settings(request: &wire::ProposeMirrorRequest) -> Result<uncopied::Told, Status> {
+    let mut all = uncopied::Told::new();
+    for told in &request.uncopied {
+        let settings = UncopiedSettings::from_bytes(&told.settings)
+            .ok_or_else(|| Status::invalid_argument("unreadable settings of a source"))?;
+        all.insert((topic_id(&told.topic_id)?, Association(told.association)), settings);
+    }
+    Ok(all)
 }
 
 fn acls(proposed: &[wire::propose_mirror_request::Acl]) -> Result<Vec<Acl>, Status> {

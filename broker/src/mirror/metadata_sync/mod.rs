@@ -23,6 +23,7 @@ mod remarks;
 pub mod runner;
 pub mod topics;
 pub mod turns;
+mod uncopied;
 pub mod waiting;
 pub mod writer_epochs;
 

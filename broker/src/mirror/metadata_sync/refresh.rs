@@ -43,7 +43,7 @@ use super::remarks::Remarks;
 use super::runner::SyncJob;
 use super::topics::{self, Gone, MissingTopics, TopicPlan};
 use super::waiting::WaitingTopics;
-use super::{configs, coverage, first_listing, gained_ids};
+use super::{configs, coverage, first_listing, gained_ids, uncopied};
 
 /// Topics in one DescribeConfigs.
 const CHUNK: usize = 100;
@@ -163,7 +163,7 @@ impl SyncJob for Refresh {
         plan.present.extend(created.map(|(name, ..)| name.clone()));
         plan.present.sort();
         fault::point("mirror.configs.compare", &self.mirror).await;
-        let has_compared = self.sync_configs(&plan.present, &defaults, memory).await;
+        let has_compared = self.sync_configs(&plan.present, &listing, &defaults, memory).await;
         let hidden = Box::pin(self.hidden_topics(&image, &listing)).await;
         let of_configs = memory.compared.values().flat_map(|compared| &compared.reasons).cloned();
         let of_topics = coverage::reasons(&image, &self.mirror, &listing, &plan);
@@ -427,7 +427,13 @@ impl Refresh {
 
     /// Compares the topics that are new in the mirror, and those whose turn it is. `present` is sorted.
     /// `false`: the source has not answered.
-    async fn sync_configs(&self, present: &[Arc<str>], defaults: &[ConfigMap], memory: &mut Memory) -> bool {
+    async fn sync_configs(
+        &self,
+        present: &[Arc<str>],
+        listing: &SourceMetadata,
+        defaults: &[ConfigMap],
+        memory: &mut Memory,
+    ) -> bool {
         let image = self.metadata.image();
         memory.compared.retain(|name, _| present.binary_search(name).is_ok());
         let turn = memory.next_chunk..memory.next_chunk + CHUNKS_IN_A_CYCLE;
@@ -460,7 +466,7 @@ impl Refresh {
                 let settled_for = association(&image, name).filter(|_| is_answered);
                 memory.compared.insert(name.clone(), Compared { settled_for, reasons, at: Instant::now() });
             }
-            self.copy_configs(&configs, defaults, memory).await;
+            self.copy_configs(&configs, listing, defaults, memory).await;
         }
         memory.next_chunk = turn.end;
         if turn.end * CHUNK >= present.len() {
@@ -470,7 +476,13 @@ impl Refresh {
         is_answered
     }
 
-    async fn copy_configs(&self, found: &Configs, defaults: &[ConfigMap], memory: &mut Memory) {
+    async fn copy_configs(
+        &self,
+        found: &Configs,
+        listing: &SourceMetadata,
+        defaults: &[ConfigMap],
+        memory: &mut Memory,
+    ) {
         let (image, settings) = (self.metadata.image(), self.client.settings());
         let (mut planned, mut deleting, mut keeping_less) = (Vec::new(), Vec::new(), Vec::new());
         for (name, source) in found {
@@ -517,13 +529,16 @@ impl Refresh {
             let mut reasons = configs::reasons(name, source, here, &plan, keeps_older, &tools);
             reasons.extend(fenced_by_another(&self.mirror, name, source));
             memory.compared.insert(name.clone(), Compared { settled_for, reasons, at: Instant::now() });
+            let replicas = listing.topics.get(name).map_or(0, |there| there.replication_factor());
+            let left_out = uncopied::settings(source, replicas, &plan, is_excluded);
+            request.uncopied.extend(uncopied::proposal(&image, topic, &left_out));
             if !plan.changes.is_empty() {
                 request.configs.push(self.proposal(topic, &plan));
                 changed.push(name.clone());
                 plans.push(plan);
             }
         }
-        if changed.is_empty() {
+        if changed.is_empty() && request.uncopied.is_empty() {
             return;
         }
         self.propose("configs", &changed, request, &mut memory.remarks).await;

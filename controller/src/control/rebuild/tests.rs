@@ -153,3 +153,50 @@ fn a_dropped_user_of_a_mirrored_topic_is_missing_until_it_is_created_again() {
     image.scram.set(ScramHash::Sha256, &"shop".into(), Some(credential));
     assert!(found(&image).is_empty());
 }
+
+#[test]
+fn a_copy_gets_the_factor_and_the_harmless_configs_of_its_source_until_it_fails_over() {
+    let configs = |pairs: &[(&str, &str)]| {
+        pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+    };
+    let settings = Arc::new(common::metadata::uncopied::UncopiedSettings {
+        replication_factor: 5,
+        own: configs(&[
+            ("min.insync.replicas", "5"),
+            ("retention.ms", "1"),
+            ("segment.ms", "7"),
+            ("only.in.kafka", "x"),
+        ]),
+        inherited: configs(&[
+            ("message.timestamp.type", "LogAppendTime"),
+            ("unclean.leader.election.enable", "false"),
+        ]),
+    });
+    let of_source = [("message.timestamp.type", "LogAppendTime"), ("min.insync.replicas", "4")];
+    for (names, factors, gained) in
+        [(&["m"][..], [4, 3], &of_source[..]), (&["m", "m.removed"][..], [1, 1], &[][..])]
+    {
+        let mut snapshot = with_brokers(&[1]);
+        snapshot.cluster_id = Some("here".into());
+        for (number, name) in [(1, "t"), (2, OFFSETS_TOPIC)] {
+            add_topic(&mut snapshot, name, topic_id(number), vec![registration(&[1], &[1], Some(1))]);
+        }
+        let level = MetadataRecord::FeatureLevel { name: METADATA_FEATURE.into(), level: 6 };
+        replay(
+            &mut snapshot,
+            vec![
+                level,
+                MetadataRecord::UncopiedSettings { topic_id: topic_id(1), settings: settings.clone() },
+            ],
+        );
+        set_config(&mut snapshot, ConfigResourceType::Topic, "t", "segment.ms", Some("9"));
+        for name in names {
+            set_config(&mut snapshot, ConfigResourceType::Topic, "t", "mirror.name", Some(name));
+        }
+        let mut expected = (**snapshot.config(ConfigResourceType::Topic, "t").unwrap()).clone();
+        expected.extend(gained.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())));
+        let image = rebuilt_from(snapshot, &[1, 2, 3, 4], None).unwrap();
+        assert_eq!(Vec::from_iter(image.unplaced().unwrap().replication_factors.values().copied()), factors);
+        assert_eq!(**image.config(ConfigResourceType::Topic, "t").unwrap(), expected);
+    }
+}

@@ -13,3 +13,4 @@ pub mod record_deletions;
 pub mod release;
 pub mod stale_requests;
 pub mod start_points;
+pub mod uncopied;

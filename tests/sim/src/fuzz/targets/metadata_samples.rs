@@ -289,6 +289,14 @@ pub fn batches() -> Vec<MetadataBatch> {
             mirror: "m1".into(),
         }],
         vec![MetadataRecord::OrphanAge { topic_id: COPIES, age_ms: 60_000 }],
+        vec![MetadataRecord::UncopiedSettings {
+            topic_id: COPIES,
+            settings: std::sync::Arc::new(common::metadata::uncopied::UncopiedSettings {
+                replication_factor: 3,
+                own: [("min.insync.replicas".into(), "2".into())].into(),
+                inherited: [("retention.ms".into(), "2000".into())].into(),
+            }),
+        }],
         vec![
             common::metadata::roles::SiteRole {
                 name: "m1".into(),

@@ -1,0 +1,67 @@
+//! PURE: what a copy does not take from its source's topic. It is stored for the restore points, and changes nothing
+//! in the copy.
+
+use std::sync::Arc;
+
+use super::fields::{Field, Reader, Writer, fields};
+use super::image::{ConfigMap, MetadataImage};
+use super::record::MetadataRecord;
+use crate::ids::TopicId;
+
+pub const UNCOPIED_LEVEL: i16 = 6;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct UncopiedSettings {
+    pub replication_factor: i16,
+    /// Set on the source's topic itself.
+    pub own: ConfigMap,
+    /// The defaults of the source's brokers for the other keys that delete or refuse records.
+    pub inherited: ConfigMap,
+}
+
+fields!(UncopiedSettings { replication_factor, own, inherited });
+
+impl UncopiedSettings {
+    /// `None`: the copy has the source's value.
+    pub fn value(&self, key: &str) -> Option<&String> {
+        self.own.get(key).or_else(|| self.inherited.get(key))
+    }
+
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let mut out = Writer::new(UNCOPIED_LEVEL);
+        self.put(&mut out);
+        out.into_bytes()
+    }
+
+    pub fn from_bytes(bytes: &[u8]) -> Option<UncopiedSettings> {
+        let mut input = Reader::new(bytes);
+        UncopiedSettings::take(&mut input).ok().filter(|_| input.is_empty())
+    }
+}
+
+pub type AllUncopiedSettings = imbl::OrdMap<TopicId, Arc<UncopiedSettings>>;
+
+impl MetadataImage {
+    /// `None` also after a failover, because applications then rely on the topic as it is in this cluster.
+    pub fn settings_at_source(&self, id: TopicId) -> Option<&UncopiedSettings> {
+        self.topic_by_id(id)?.mirror.as_ref().filter(|of| !of.removed)?;
+        self.uncopied.get(&id).map(|settings| &**settings)
+    }
+
+    pub(super) fn set_uncopied(
+        &mut self,
+        id: TopicId,
+        settings: &Arc<UncopiedSettings>,
+    ) -> Result<(), String> {
+        self.topic_by_id(id).ok_or_else(|| format!("no topic {id}"))?;
+        self.uncopied.insert(id, settings.clone());
+        Ok(())
+    }
+}
+
+pub(super) fn restate(all: &AllUncopiedSettings, out: &mut impl Extend<MetadataRecord>) {
+    out.extend(all.iter().map(|(id, settings)| MetadataRecord::UncopiedSettings {
+        topic_id: *id,
+        settings: settings.clone(),
+    }));
+}
