@@ -46,8 +46,11 @@ impl GroupShard {
         if copy.removed {
             let is_renewed = topic.is_writable(partition) && !self.awaits_failover(topic, partition);
             is_renewed.then_some(at.now_ms)
-        } else if copy.source_gone.is_some() || copies_no_groups(at.image, &copy.mirror) {
+        } else if copies_no_groups(at.image, &copy.mirror) {
             Some(at.now_ms)
+        } else if copy.source_gone.is_some() {
+            // The source has deleted the offsets with their topic, so they stay for as long as its copy does.
+            None
         } else {
             rounds.0.get(&*copy.mirror).copied().filter(|_| !is_used_here)
         }

@@ -101,6 +101,8 @@ impl GroupShard {
             let (Some(topic), Some(offsets)) = (image.topic(&told.name), group.topics.get(&told.name)) else {
                 continue;
             };
+            // An offset that has vanished with its topic must return with it, even if a round has missed it first.
+            let is_orphan = topic.mirror.as_ref().is_some_and(|of| of.source_gone.is_some());
             for told in told.partitions.iter_mut().filter(|told| told.committed_offset >= 0) {
                 let Some(committed) = offsets.get(told.partition_index) else { continue };
                 let stamp = match wanted {
@@ -108,7 +110,7 @@ impl GroupShard {
                     WantedStamps::Copied => committed.stamp_at_source(topic),
                 };
                 told.unknown_tagged_fields = stamp.map(|stamp| stamp.tagged_fields()).unwrap_or_default();
-                if wanted == WantedStamps::Copied && committed.mirrored().is_gone_at_source {
+                if wanted == WantedStamps::Copied && committed.mirrored().is_gone_at_source && !is_orphan {
                     told.unknown_tagged_fields.extend(GoneAtSource::tagged_fields());
                 }
             }

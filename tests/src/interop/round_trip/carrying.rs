@@ -32,6 +32,7 @@ pub(super) fn cases() -> Vec<Case> {
         deleted_records_and_groups_and_changed_configs_come_home,
         without_the_flag_kafka_loses_nothing_and_the_printed_commands_work,
         no_record_that_only_kafka_has_is_deleted,
+        a_deleted_topic_returns_with_the_offsets_of_its_groups,
         only_acls_of_the_mirrors_topics_and_groups_come_home,
     ]
 }
@@ -201,6 +202,37 @@ async fn without_the_flag_kafka_loses_nothing_and_the_printed_commands_work(kafk
     ensure!(told.to_string().contains("the source had deleted"), "{told:#}");
     lost.becomes(&trip.paris, 3).await?;
     ensure!(group.read(&trip.paris).await?.0 == -1 && group.read(&trip.berlin).await?.0 == 4);
+    Ok(())
+}
+
+async fn a_deleted_topic_returns_with_the_offsets_of_its_groups(kafka: Kafka) -> Result<()> {
+    let trip = Trip::start(&kafka).await?;
+    let (topic, other) = (trip.topic("orders", 1, &[]).await?, trip.topic("other", 1, &[]).await?);
+    let (billing, ended) = (
+        GroupOffset { group: trip.name("billing"), topic },
+        GroupOffset { group: trip.name("ended"), topic: other },
+    );
+    for group in [billing, ended] {
+        trip.paris.write(group.topic, 0, "record", 5).await?;
+        group.commit(&trip.paris, 3, -1).await?;
+    }
+    trip.mirror().await?;
+    for group in [billing, ended] {
+        group.becomes(&trip.berlin, 3).await?;
+    }
+    trip.paris.delete_topic(topic).await?;
+    billing.becomes(&trip.paris, -1).await?;
+    // The search that finds this group has also missed the offsets of the deleted topic.
+    delete_group(&trip.paris, ended).await?;
+    let noticed = format!("an offset of group {}", ended.group);
+    trip.sites.run_until("status --cluster berlin -o json", |told| told.output.contains(&noticed)).await?;
+
+    trip.fail_over().await?;
+    trip.fail_back("").await?;
+    billing.becomes(&trip.paris, 3).await?;
+    trip.go_home().await?;
+    billing.becomes(&trip.berlin, 3).await?;
+    ensure!(billing.read(&trip.paris).await?.0 == 3 && ended.read(&trip.paris).await?.0 == -1);
     Ok(())
 }
 

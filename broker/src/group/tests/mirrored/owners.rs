@@ -218,3 +218,20 @@ fn only_a_copied_offset_can_be_gone_at_the_source_and_each_commit_ends_that() {
     assert_eq!(copying.commit(15, -1), TAKEN);
     assert_eq!(copying.offset_to_push(), (15, false));
 }
+
+#[test]
+fn an_offset_that_has_vanished_with_its_topic_does_not_expire_and_returns_with_it() {
+    let mut copying = Copying::writable_at_level(4);
+    copying.become_copy();
+    assert_eq!(copying.copy(10, copying.mark()), TAKEN);
+    copying.tell_gone();
+    let (association, gone) =
+        (Association(copying.mark().association), common::mirror_state::SourceGone::Deleted);
+    copying.apply(MetadataRecord::MirrorSourceGone { topic_id: topic_id(1), association, gone });
+    copying.0.leader.wait_ms(2 * RETENTION_MS);
+    assert_eq!(copying.expire(0), 10);
+    copying.stop(15);
+    copying.release();
+    copying.change_coordinator();
+    assert_eq!(copying.offset_to_push(), (10, false));
+}

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use common::config::mirror::MirrorGroups;
-use common::ids::{Offset, TopicIdPartition};
+use common::ids::{Offset, TopicId, TopicIdPartition};
 use common::names::OFFSETS_TOPIC;
 use futures::future::try_join_all;
 use futures::stream::{self, StreamExt};
@@ -18,6 +18,7 @@ use super::node::Node;
 use super::plan::{Group, Position, Positions};
 use super::report::Cause;
 use crate::mirror::metadata_sync::findings::{MOST_NAMED, printable, shell_word};
+use crate::mirror::source::SourceClient;
 
 /// Each group with its partitions.
 pub type Leftovers = BTreeSet<(Group, Vec<TopicIdPartition>)>;
@@ -27,8 +28,13 @@ pub fn of(source: &Positions, here: &Positions) -> Vec<TopicIdPartition> {
 }
 
 /// The rounds have compared the groups with offsets at the source, so this search reads only the other groups.
-/// `None`: a coordinator here has not answered.
-pub async fn find(here: Here<'_>, config: &MirrorGroups, ledger: &Ledger) -> Option<Leftovers> {
+/// `None`: a coordinator here, or the source, has not answered.
+pub async fn find(
+    here: Here<'_>,
+    client: &SourceClient,
+    config: &MirrorGroups,
+    ledger: &Ledger,
+) -> Option<Leftovers> {
     let Some(offsets_topic) = here.image.topic(OFFSETS_TOPIC) else { return Some(Leftovers::new()) };
     let mut coordinators: Vec<_> =
         offsets_topic.partitions.iter().map(|one| one.registration.leader).collect::<Option<_>>()?;
@@ -48,7 +54,29 @@ pub async fn find(here: Here<'_>, config: &MirrorGroups, ledger: &Ledger) -> Opt
     for (group, positions) in read.into_iter().flatten() {
         all.push((group, of(&Positions::new(), &positions.ok()?)));
     }
+    let living = living_topics(here, client, &all).await?;
+    all.iter_mut().for_each(|(_, ids)| ids.retain(|id| living.contains(&id.topic_id)));
     Some(all.into_iter().filter(|(_, ids)| !ids.is_empty()).collect())
+}
+
+/// A source deletes the offsets of a topic with that topic, and the mirror confirms the deletion only later. Such
+/// offsets are no leftovers, because they must return with their topic.
+async fn living_topics(
+    here: Here<'_>,
+    client: &SourceClient,
+    found: &[(Group, Vec<TopicIdPartition>)],
+) -> Option<BTreeSet<TopicId>> {
+    let mut ids = BTreeSet::from_iter(found.iter().flat_map(|(_, ids)| ids).map(|id| id.topic_id));
+    let name = |id: &TopicId| Some(here.topics.by_id.get(id)?.name.clone());
+    let names = Vec::from_iter(ids.iter().filter_map(name));
+    if !names.is_empty() {
+        let told = client.metadata(Some(&names)).await.ok()?;
+        ids.retain(|id| {
+            let there = name(id).and_then(|name| told.topics.get(&name));
+            there.is_some_and(|there| there.error.is_none() && there.check_id(*id).is_ok())
+        });
+    }
+    Some(ids)
 }
 
 /// Tells the coordinators what `told` lacks, so that no failback brings a deleted group back to Kafka (ADR 79).

@@ -324,7 +324,7 @@ impl OffsetSync {
         if Some(began_ms) < memory.next_search_ms {
             return;
         }
-        let search = leftovers::find(here, &self.config, &memory.ledger);
+        let search = Box::pin(leftovers::find(here, &self.client, &self.config, &memory.ledger));
         if let Ok(Some(found)) = tokio::time::timeout(SEARCH_PATIENCE, search).await {
             if here.image.metadata_level() >= TRUE_OFFSETS_LEVEL {
                 let telling =
