@@ -42,6 +42,8 @@ fn point_value(point: &DescribedPoint) -> Value {
             "topic_id": TopicId(topic.topic_id).to_string(), "offsets": topic.offsets,
             "deleted_afterwards": known(topic.deleted_afterwards), "suggested": topic.is_suggested,
             "partitions": topic.partitions.as_deref().map(spans_value),
+            "tombstones_afterwards": known(topic.tombstones_afterwards), "last_whole": topic.is_last_whole,
+            "deleted_at_source": topic.is_deleted_at_source,
         })
     });
     let is_read = point.trouble.is_none();

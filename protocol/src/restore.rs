@@ -75,10 +75,19 @@ structure! {
         offsets: i64,
         /// So many of them are gone in the next point, or now. -1: nothing newer is known.
         deleted_afterwards: i64 = -1,
-        /// The last point before the largest deletion.
+        /// The point to restore: the last whole one before the newest wipe, or else the last one before the largest
+        /// deletion.
         is_suggested: bool,
         /// Null in a long answer, except for the suggested point.
         partitions: Option<Vec<Span>>,
+    }
+    tagged {
+        /// The next point, or the cluster now, has so many new tombstones. -1: not counted.
+        0 => tombstones_afterwards: i64 = -1,
+        /// The topic has lost most of its records after this point.
+        1 => is_last_whole: bool,
+        /// The source has deleted the topic, and this point is the newest one of its copy.
+        2 => is_deleted_at_source: bool,
     }
 
     /// Offsets of one partition. `end` is exclusive.

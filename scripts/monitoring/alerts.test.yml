@@ -870,6 +870,35 @@ tests:
         alertname: KagamiRecordsForgotten
         exp_alerts: []
 
+  - name: KagamiRecordsWiped fires if one broker reports it
+    interval: 1m
+    input_series:
+      - series: kagami_remote_finding{cluster="berlin",code="records_wiped",instance="a"}
+        values: 0 1x4
+      - series: kagami_remote_finding{cluster="berlin",code="records_wiped",instance="b"}
+        values: 0x5
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: KagamiRecordsWiped
+        exp_alerts:
+          - exp_labels: {severity: page, cluster: berlin}
+            exp_annotations:
+              summary: >-
+                A topic of berlin has lost most of its records. Restore them before their point expires.
+              next: kagami status --cluster berlin
+              runbook: records-deleted
+  - name: KagamiRecordsWiped is quiet when the point has expired, and for other findings
+    interval: 1m
+    input_series:
+      - series: kagami_remote_finding{cluster="berlin",code="records_wiped",instance="a"}
+        values: 1 1 0x3
+      - series: kagami_remote_finding{cluster="berlin",code="sweep_stopped",instance="a"}
+        values: 1x5
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: KagamiRecordsWiped
+        exp_alerts: []
+
   - name: KagamiSweepStopped fires if one broker reports it
     interval: 1m
     input_series:

@@ -420,6 +420,17 @@ groups:
           next: kagami status --cluster {{ $labels.cluster }}
           runbook: not-ready
 
+      # The bucket keeps the records only for the restore window, which a weekend can use up.
+      - alert: KagamiRecordsWiped
+        expr: max by (namespace, cluster) (kagami_remote_finding{code="records_wiped"}) == 1
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: >-
+            A topic of {{ $labels.cluster }} has lost most of its records. Restore them before their point expires.
+          next: kagami status --cluster {{ $labels.cluster }}
+          runbook: records-deleted
+
       # After a restore, `kagami remote adopt` is refused for an hour.
       - alert: KagamiSweepStopped
         expr: max by (namespace, cluster) (kagami_remote_finding{code="sweep_stopped"}) == 1

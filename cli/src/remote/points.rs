@@ -5,6 +5,7 @@ use common::ids::OwnerId;
 use common::restore::points_value;
 use protocol::restore::{
     DescribeRestorePointsRequest, DescribeRestorePointsResponse, DescribedMoment, DescribedPoint,
+    TopicInPoint,
 };
 
 use super::{partitions, restore_command, silent, time, timeout_ms};
@@ -111,7 +112,9 @@ fn row(point: &DescribedPoint, has_topic: bool, with_owner: bool) -> Vec<String>
                 if topic.deleted_afterwards < 0 { none() } else { number(topic.deleted_afterwards) },
                 spans.filter(|spans| spans.len() <= PARTITIONS_IN_A_ROW).map_or_else(none, partitions),
             ]);
-            notes.extend(topic.is_suggested.then(|| "<- before the largest deletion".to_owned()));
+            notes.extend(mark(topic).map(str::to_owned));
+            let tombstones = topic.tombstones_afterwards;
+            notes.extend((tombstones > 0).then(|| format!("{} afterwards", count(tombstones, "tombstone"))));
         }
         None if has_topic => cells.extend([none(), none(), none()]),
         None => cells.push(if point.trouble.is_some() { none() } else { number(point.tiered_topics) }),
@@ -121,6 +124,33 @@ fn row(point: &DescribedPoint, has_topic: bool, with_owner: bool) -> Vec<String>
     notes.extend(point.moment.as_deref().and_then(lacking));
     cells.push(notes.join("; "));
     cells
+}
+
+fn mark(topic: &TopicInPoint) -> Option<&'static str> {
+    match topic {
+        TopicInPoint { is_last_whole: true, .. } => Some("<- last whole point"),
+        TopicInPoint { is_deleted_at_source: true, .. } => Some("<- deleted at the source"),
+        TopicInPoint { is_suggested: true, .. } => Some("<- before the largest deletion"),
+        _ => None,
+    }
+}
+
+/// Why a point is worth restoring.
+fn finding(name: &str, point: &DescribedPoint, topic: &TopicInPoint) -> String {
+    let point = format!("point {} of {}", point.id, time(point.time_ms));
+    if topic.is_last_whole {
+        format!("Most records of {name} were deleted after {point}, which is the last whole point.")
+    } else if topic.is_deleted_at_source {
+        format!("The source has deleted {name}. The newest point with its records is {point}.")
+    } else if topic.tombstones_afterwards > topic.deleted_afterwards {
+        format!(
+            "The largest deletion came after {point}. It wrote {}.",
+            count(topic.tombstones_afterwards, "tombstone")
+        )
+    } else {
+        let (removed, all) = (number(topic.deleted_afterwards), count(topic.offsets, "offset"));
+        format!("The largest deletion came after {point}. It removed {removed} of that point's {all}.")
+    }
 }
 
 /// A late partition usually lacks results too, so a row has room only for the worse of the two.
@@ -159,16 +189,17 @@ fn advise(told: &DescribeRestorePointsResponse, name: &str, session: Option<&Ses
             "No point has the topic {name}. Only a topic with remote.storage.enable=true is in the points."
         );
     } else if !with_topic.iter().any(|(_, topic)| topic.is_suggested) {
-        println!("No point has records that {name} has lost since.");
+        println!("The points show no deletion in {name}.");
+    }
+    if with_topic.iter().any(|(_, topic)| topic.deleted_afterwards >= 0 && topic.tombstones_afterwards < 0) {
+        println!("Some points do not count tombstones. If {name} is compacted, choose a point by its time.");
+    }
+    for (point, topic) in with_topic.iter().filter(|(_, topic)| !topic.is_suggested && mark(topic).is_some())
+    {
+        println!("{}", finding(name, point, topic));
     }
     for (point, topic) in with_topic.into_iter().filter(|(_, topic)| topic.is_suggested) {
-        println!(
-            "The largest deletion came after point {} of {}. It removed {} of that point's {}.",
-            point.id,
-            time(point.time_ms),
-            number(topic.deleted_afterwards),
-            count(topic.offsets, "offset")
-        );
+        println!("{}", finding(name, point, topic));
         println!(
             "The point has these offsets, by partition: {}.",
             partitions(topic.partitions.as_deref().unwrap_or_default())

@@ -274,6 +274,7 @@ fn samples() -> Vec<MetadataRecord> {
                 mark: Some(MARK),
                 bytes: 7_000,
                 objects: 2,
+                counts: Some(COUNTS),
             },
         },
         R::LastRun { number: RunId(71) },
@@ -898,6 +899,9 @@ fn owner() -> Owner {
 const CHAIN_BASE: ChainBase =
     ChainBase { compacted_end: Offset(300), lowest_end: Offset(310), stale_below: Some(Offset(150)) };
 
+const COUNTS: super::tier::RecordCounts =
+    super::tier::RecordCounts { records: 300, values: 280, tombstones: 40 };
+
 fn chain_state() -> ChainState {
     let chain = Chain {
         tier: partition_tier(),
@@ -906,6 +910,7 @@ fn chain_state() -> ChainState {
         later_bytes: 900,
         later_objects: 3,
         cut_to: Some(Offset(400)),
+        counts: Some(COUNTS),
     };
     let lost = chain.tier.ranges.last().cloned();
     ChainState { open_run: partition_tier().open_run, lost, ..ChainState::restored(chain) }

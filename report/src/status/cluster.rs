@@ -153,7 +153,7 @@ fn of_node(node: &Node, now_ms: i64) -> Vec<Finding> {
     }));
     found.extend(node.refused_commits.as_ref().and_then(|told| refused_commits(told, now_ms)));
     found.extend(node.log_damage.iter().map(|damage| Finding::from(damage).with_runbook()));
-    found.extend(node.tier.iter().flat_map(|tier| &tier.reasons).map(Finding::from));
+    found.extend(node.tier.iter().flat_map(|tier| &tier.reasons).map(|it| Finding::from(it).with_runbook()));
     found.extend(node.disks.iter().filter_map(|disk| of_disk(node, disk)));
     if let Some(ends_ms) = node.program.certificate_ends_ms.filter(|at| *at < now_ms + CERTIFICATE_WARNING_MS)
     {

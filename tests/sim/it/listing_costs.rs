@@ -130,6 +130,7 @@ impl Site {
             silent: Vec::new(),
             topics: Vec::new(),
             moment: None,
+            watch: None,
         };
         let (key, needs) = (point.key(), needs_of(&image));
         let mut parts =

@@ -70,6 +70,7 @@ async fn write_point(
         silent: Vec::new(),
         topics,
         moment: None,
+        watch: None,
     };
     let mut parts = writing::encode(store, name.clone(), image, needs, summary, groups).await?;
     parts.push(encode_footer(INTERVAL_SECONDS as u64 * 1_000));

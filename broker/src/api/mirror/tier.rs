@@ -19,6 +19,7 @@ use protocol::mirror::failover_report::Names;
 use protocol::mirror::tier::{DescribedTier, TieredPartition, TieredTopic};
 
 use crate::api::BrokerContext;
+use crate::api::remote::keeper::wipes;
 use crate::api::remote::{PointFacts, findings};
 use crate::api::topic_names::is_internal;
 use crate::metadata::topic_config_sources;
@@ -74,6 +75,8 @@ pub fn survey(broker: &BrokerContext, image: &MetadataImage) -> Option<(Tiered, 
     }
     if let Some(facts) = broker.points.facts() {
         add_points_and_sweep(broker, &facts, &mut summary.reasons);
+        let window_ms = broker.config.current().tiering.restore_window_ms;
+        summary.reasons.extend(wipes::reasons(image, &facts.wipes, window_ms));
     }
     findings::add(broker, image, &mut summary.reasons);
     summary.reasons.extend(due_for_adoption(image).into_iter().map(|owner| {

@@ -2,6 +2,7 @@
 //! harm comes of it.
 
 mod moment;
+pub mod wipes;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use common::ids::{BrokerId, MetadataOffset, RunId};
 use common::metadata::MetadataImage;
-use common::metadata::tier::{EarlierOwner, NewPoint, TierProposal};
+use common::metadata::tier::{EarlierOwner, NewPoint, TierProposal, WIPES_LEVEL};
 use common::names::OFFSETS_TOPIC;
 use common::process::clock::{Clock, SystemClock};
 use common::process::concurrent::{join_all, spawn_blocking};
@@ -21,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
 use self::moment::Moments;
+use self::wipes::Watched;
 use super::assist_restore::ask;
 use super::findings;
 use super::read_back::keep_reading_back;
@@ -34,6 +36,7 @@ use crate::tier::points::format::{self, MOST_SECTION_BYTES, PointName, Summary, 
 use crate::tier::points::rebuild::defaults;
 use crate::tier::points::release::MISSED_POINTS;
 use crate::tier::points::sweeping::{Deleted, MOST_REQUESTS, SweepError, Sweeper};
+use crate::tier::points::wipes::Loss;
 use crate::tier::points::{needs_of, writing};
 use crate::tier::store::StoreError;
 
@@ -68,6 +71,8 @@ pub struct PointFacts {
     pub sweep_error: Option<StoreError>,
     /// What the last look for forgotten records and for adoptions that do not count has found.
     pub audited: Vec<Reason>,
+    /// Those of the newest point.
+    pub wipes: Vec<Loss>,
     /// Since this broker has taken the job.
     pub swept_objects: u64,
     pub swept_bytes: u64,
@@ -167,10 +172,11 @@ pub(super) fn tell(known: &mut Option<String>, trouble: Option<String>, what: &s
 async fn keep_writing(broker: &BrokerContext) {
     let interval = Duration::from_millis(broker.config.current().tiering.restore_interval_ms);
     let mut pause = FIRST_POINT_PAUSE.min(interval);
-    let (mut moments, mut files) = (Moments::new(broker), KnownFiles::new());
+    let (mut moments, mut files, mut previous) = (Moments::new(broker), KnownFiles::new(), None);
     loop {
         let began = Instant::now();
-        let trouble = match timeout(POINT_PATIENCE, write_point(broker, &mut moments, &mut files)).await {
+        let writing = write_point(broker, &mut moments, &mut files, &mut previous);
+        let trouble = match timeout(POINT_PATIENCE, writing).await {
             Ok(written) => written.err().map(|refusal| refusal.why),
             Err(_) => Some("the object store is too slow".to_owned()),
         };
@@ -272,6 +278,7 @@ async fn write_point(
     broker: &BrokerContext,
     moments: &mut Moments<'_>,
     files: &mut KnownFiles,
+    previous: &mut Option<Watched>,
 ) -> Result<(), Refusal> {
     let before = broker.metadata.image();
     let ownership = broker.replicas.tiering().ownership.check(&before);
@@ -292,7 +299,7 @@ async fn write_point(
     let image = broker.metadata.image();
     let point = NewPoint::of(&image, broker.config.current().tiering.restore_window_ms);
     let owner = image.tiers.owner.clone().filter(|owner| before.tiers.owner.as_ref() == Some(owner));
-    let (point, owner) = point.zip(owner).ok_or_else(|| outdated("the cluster has a new owner"))?;
+    let (mut point, owner) = point.zip(owner).ok_or_else(|| outdated("the cluster has a new owner"))?;
     let name = PointName { owner, offset: image.offset, term: image.term };
     let (key, groups_read_at, mut snapshot) = (name.key(), before.offset, MetadataImage::clone(&image));
     if image.metadata_level() >= MOMENT_LEVEL {
@@ -302,7 +309,16 @@ async fn write_point(
     let (moment_ms, moment) = seen.map(|seen| moments.conclude(seen, &before, &mut snapshot)).unzip();
     let written_ms = moment_ms.unwrap_or_else(|| SystemClock::new().now_ms());
     let topics = TieredTopic::all(&snapshot, moment.as_ref());
-    let summary = Summary { written_ms, groups_read_at, silent, topics, moment };
+    let mut summary = Summary { written_ms, groups_read_at, silent, topics, moment, watch: None };
+    if summary.moment.is_some() && image.metadata_level() >= WIPES_LEVEL {
+        let watching = wipes::watch(broker, &objects, previous, (&mut summary, &snapshot), &topic_defaults);
+        point.wiped = Box::pin(watching).await;
+    }
+    let watched = summary.watch.is_some().then(|| Watched {
+        name: name.clone(),
+        summary: summary.clone(),
+        snapshot: Some(snapshot.clone()),
+    });
     // The logs also need the objects beyond the moment.
     let needs = spawn_blocking(move || needs_of(&image)).await;
     let needs = needs.map_err(|error| Refusal::new(ErrorCode::UnknownServerError, error))?;
@@ -313,7 +329,12 @@ async fn write_point(
     broker.points.note(|job| job.facts.point_error = stored.clone().err());
     stored?;
     ownership?;
-    propose(broker, TierProposal::ListPoint { point }).await
+    propose(broker, TierProposal::ListPoint { point }).await?;
+    if let Some(watched) = watched {
+        broker.points.note(|job| job.facts.wipes = watched.wipes());
+        *previous = Some(watched);
+    }
+    Ok(())
 }
 
 struct Gathered {

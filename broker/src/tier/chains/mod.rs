@@ -1,5 +1,6 @@
 //! The backups of compacted logs (rules.md#tier-chains, ADR 137). They consist of the tier's runs and objects.
 
+pub mod counting;
 pub mod rules;
 pub mod turns;
 pub mod verdict;

@@ -46,6 +46,8 @@ pub enum Cause {
     /// An object is lost, damaged or archived.
     UnreadableObject,
     Outgrown,
+    /// It began before chains counted their records.
+    Uncounted,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,7 +66,7 @@ pub enum Next {
 impl Next {
     /// Whether the chain is an earlier state of this log, so that a restore point may count on it.
     pub fn is_chain_current(self) -> bool {
-        matches!(self, Next::Rest | Next::Continue { .. } | Next::Begin(Cause::Outgrown))
+        matches!(self, Next::Rest | Next::Continue { .. } | Next::Begin(Cause::Outgrown | Cause::Uncounted))
     }
 }
 
@@ -166,6 +168,7 @@ mod tests {
                 later_bytes,
                 later_objects,
                 cut_to: None,
+                counts: None,
             };
             assert_eq!(log.next(Some(&chain), &run.owner), expected, "{chain:?}");
         }

@@ -13,12 +13,13 @@ use crc_fast::{CrcAlgorithm, Digest, crc32_iscsi};
 use thiserror::Error;
 use uuid::Uuid;
 
+use super::wipes::Watch;
 use crate::tier::moment::Moment;
 use crate::tier::paths::point_key;
 
 const MAGIC: [u8; 4] = *b"KGMP";
 pub(super) const FIRST_VERSION: u16 = 1;
-/// Its sections are compressed, its needs are packed, and its summary can end with a moment.
+/// Its sections are compressed, its needs are packed, and its summary can end with a moment and a watch.
 pub(super) const COMPRESSED_VERSION: u16 = 2;
 const SECTIONS: usize = 5;
 /// Each version begins with so many bytes: first the magic and the version, and last the CRC of the others.
@@ -124,6 +125,8 @@ pub struct Summary {
     pub topics: Vec<TieredTopic>,
     /// `None`: each partition ends with its last upload, as below metadata level 5.
     pub moment: Option<Moment>,
+    /// From metadata level 6 on, and only with a moment.
+    pub watch: Option<Watch>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -185,6 +188,9 @@ impl Summary {
                 out.put_i64(complete_ms.unwrap_or(-1));
             });
             put_list(&mut out, &Vec::from_iter(moment.lack_results.iter().copied()), put_partition);
+            if let Some(watch) = &self.watch {
+                watch.put(&mut out);
+            }
         }
         out
     }
@@ -350,12 +356,12 @@ pub fn assemble(
     Ok(std::iter::once(Bytes::from(header)).chain(parts).collect())
 }
 
-fn put_list<T>(out: &mut Vec<u8>, items: &[T], put: impl Fn(&mut Vec<u8>, &T)) {
+pub(super) fn put_list<T>(out: &mut Vec<u8>, items: &[T], put: impl Fn(&mut Vec<u8>, &T)) {
     out.put_u32(items.len() as u32);
     items.iter().for_each(|item| put(out, item));
 }
 
-fn put_text(out: &mut Vec<u8>, text: &str) {
+pub(super) fn put_text(out: &mut Vec<u8>, text: &str) {
     out.put_u32(text.len() as u32);
     out.put_slice(text.as_bytes());
 }
@@ -380,10 +386,10 @@ fn whole<'a, T>(bytes: &'a [u8], read: impl FnOnce(&mut Input<'a>) -> Option<T>)
     read(&mut input).filter(|_| input.0.is_empty()).ok_or(MALFORMED)
 }
 
-struct Input<'a>(&'a [u8]);
+pub(super) struct Input<'a>(&'a [u8]);
 
 impl<'a> Input<'a> {
-    fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
+    pub(super) fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
         let (first, rest) = self.0.split_first_chunk::<N>()?;
         self.0 = rest;
         Some(*first)
@@ -397,7 +403,7 @@ impl<'a> Input<'a> {
         self.array().map(u32::from_be_bytes)
     }
 
-    fn i64(&mut self) -> Option<i64> {
+    pub(super) fn i64(&mut self) -> Option<i64> {
         self.array().map(i64::from_be_bytes)
     }
 
@@ -405,11 +411,11 @@ impl<'a> Input<'a> {
         self.array().map(u64::from_be_bytes).map(Term)
     }
 
-    fn uuid(&mut self) -> Option<Uuid> {
+    pub(super) fn uuid(&mut self) -> Option<Uuid> {
         self.array().map(Uuid::from_bytes)
     }
 
-    fn text(&mut self) -> Option<&'a str> {
+    pub(super) fn text(&mut self) -> Option<&'a str> {
         let length = self.u32()? as usize;
         let (text, rest) = self.0.split_at_checked(length)?;
         self.0 = rest;
@@ -417,7 +423,7 @@ impl<'a> Input<'a> {
     }
 
     /// The list grows only with the items that are really there.
-    fn list<T>(&mut self, item: impl Fn(&mut Input<'a>) -> Option<T>) -> Option<Vec<T>> {
+    pub(super) fn list<T>(&mut self, item: impl Fn(&mut Input<'a>) -> Option<T>) -> Option<Vec<T>> {
         let count = self.u32()?;
         (0..count).map(|_| item(self)).collect()
     }
@@ -441,13 +447,19 @@ impl<'a> Input<'a> {
     }
 
     fn summary(&mut self) -> Option<Summary> {
-        Some(Summary {
+        let summary = Summary {
             written_ms: self.i64()?,
             groups_read_at: MetadataOffset(self.i64()?),
             silent: self.list(|input| Some((input.i32()?, BrokerId(input.i32()?))))?,
             topics: self.list(Input::topic)?,
             moment: if self.0.is_empty() { None } else { Some(self.moment()?) },
-        })
+            watch: if self.0.is_empty() { None } else { Some(Watch::take(self)?) },
+        };
+        summary
+            .watch
+            .as_ref()
+            .is_none_or(|watch| watch.topics.len() == summary.topics.len())
+            .then_some(summary)
     }
 
     fn moment(&mut self) -> Option<Moment> {

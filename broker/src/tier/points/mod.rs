@@ -7,6 +7,7 @@
 //! - `forgotten` and `audit`: the records that only unused objects still have. `release`: the note of an adoption.
 //! - `rehearsals`: the owners whose records the cluster does not miss. `unlisted`: the losses that a sweep notices.
 //! - `rebuild`: the point from which a whole cluster comes back.
+//! - `wipes`: the topics that have lost most of their records since an earlier point.
 
 pub mod anchor;
 pub mod audit;
@@ -27,6 +28,7 @@ mod sweep;
 mod sweep_position;
 pub mod sweeping;
 mod unlisted;
+pub mod wipes;
 pub mod writing;
 
 pub use sweep::{Needed, due_for_adoption, needs_of};

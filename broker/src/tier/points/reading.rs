@@ -250,7 +250,7 @@ pub async fn all_needs(
     Ok(bases)
 }
 
-async fn summary(store: &Store, name: &PointName) -> Result<Summary, ReadError> {
+pub async fn summary(store: &Store, name: &PointName) -> Result<Summary, ReadError> {
     let point = StoredPoint::open(store, name).await?;
     point.summary().await
 }

@@ -45,7 +45,14 @@ fn summary(topic: Option<(TopicId, i64, i64)>) -> Summary {
         partitions: Vec::from_iter(Some(Offset(start)..Offset(end))),
     });
     let (groups_read_at, silent) = (MetadataOffset(8), vec![(4, BrokerId(2))]);
-    Summary { written_ms: 1_000, groups_read_at, silent, topics: Vec::from_iter(topics), moment: None }
+    Summary {
+        written_ms: 1_000,
+        groups_read_at,
+        silent,
+        topics: Vec::from_iter(topics),
+        moment: None,
+        watch: None,
+    }
 }
 
 fn group(offset: i64) -> SavedGroup {

@@ -13,6 +13,29 @@ use super::{Mark, OpenRun, PartitionTier, RemoteRange, Run, Tiers};
 
 /// The first level of `kagami.metadata.version` that has chains.
 pub const CHAIN_LEVEL: i16 = 5;
+/// From this level on, chains count their records, and restore points notice wipes (ADR 152).
+pub const WIPES_LEVEL: i16 = 6;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RecordCounts {
+    /// In the chain or the upload.
+    pub records: u64,
+    /// These two count each record once, and go on when a new chain replaces the old one.
+    pub values: u64,
+    pub tombstones: u64,
+}
+
+fields!(RecordCounts { records, values, tombstones });
+
+impl RecordCounts {
+    pub fn plus(self, other: RecordCounts) -> RecordCounts {
+        RecordCounts {
+            records: self.records.saturating_add(other.records),
+            values: self.values.saturating_add(other.values),
+            tombstones: self.tombstones.saturating_add(other.tombstones),
+        }
+    }
+}
 
 /// What the log was like at a chain's first upload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,9 +60,11 @@ pub struct Chain {
     pub later_objects: u32,
     /// The log was truncated below the chain's end. The chain stays the backup until a new one is complete.
     pub cut_to: Option<Offset>,
+    /// `None`: the chain began below `WIPES_LEVEL`.
+    pub counts: Option<RecordCounts>,
 }
 
-fields!(Chain { tier, base, first_bytes, later_bytes, later_objects, cut_to });
+fields!(Chain { tier, base, first_bytes, later_bytes, later_objects, cut_to, @6 counts });
 
 /// The open run has got the offsets `from..end`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,9 +79,10 @@ pub struct ChainCommit {
     pub mark: Option<Mark>,
     pub bytes: u64,
     pub objects: u32,
+    pub counts: Option<RecordCounts>,
 }
 
-fields!(ChainCommit { run, base, log_start, from, end, mark, bytes, objects });
+fields!(ChainCommit { run, base, log_start, from, end, mark, bytes, objects, @6 counts });
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ChainState {
@@ -117,6 +143,7 @@ impl ChainState {
             later_bytes: 0,
             later_objects: 0,
             cut_to: None,
+            counts: None,
         };
         ChainState { complete: Some(empty), awaits_load: true, ..ChainState::without(chain) }
     }
@@ -134,7 +161,7 @@ impl ChainState {
 
     /// After an error nothing has changed.
     pub fn commit(&mut self, commit: &ChainCommit) -> Result<(), String> {
-        let ChainCommit { run, base, log_start, from, end, mark, bytes, objects } = *commit;
+        let ChainCommit { run, base, log_start, from, end, mark, bytes, objects, counts } = *commit;
         let open = self.open_run.as_ref().filter(|open| open.run.number == run);
         let run = &open.ok_or_else(|| format!("run {run} is not the open run of the chain"))?.run;
         let fits_mark = mark.map_or(from == end, |mark| from < end && mark.lies_below(end));
@@ -146,17 +173,22 @@ impl ChainState {
             (Some(_), Some(old)) if old.tier.ranges.last().is_some_and(|last| last.run == *run) => {
                 return Err("a new chain needs a new run".to_owned());
             }
-            (Some(base), _) => Chain {
+            (Some(base), old) => Chain {
                 tier: PartitionTier::empty(from),
                 base,
                 first_bytes: bytes,
                 later_bytes: 0,
                 later_objects: 0,
                 cut_to: None,
+                counts: counts.map(|new| {
+                    let earlier = old.as_ref().and_then(|old| old.counts).unwrap_or_default();
+                    new.plus(RecordCounts { records: 0, ..earlier })
+                }),
             },
             (None, Some(old)) if old.end() == from && old.cut_to.is_none() => Chain {
                 later_bytes: old.later_bytes.saturating_add(bytes),
                 later_objects: old.later_objects.saturating_add(objects),
+                counts: old.counts.zip(counts).map(|(old, new)| old.plus(new)),
                 ..old.clone()
             },
             (None, _) => return Err(format!("no chain of this log ends at offset {from}")),

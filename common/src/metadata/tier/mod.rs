@@ -15,7 +15,7 @@ use super::delta::MetadataDelta;
 use super::image::{MetadataImage, TopicImage};
 use super::record::{CutKind, MetadataRecord};
 
-pub use chain::{CHAIN_LEVEL, Chain, ChainBase, ChainCommit, ChainState};
+pub use chain::{CHAIN_LEVEL, Chain, ChainBase, ChainCommit, ChainState, RecordCounts, WIPES_LEVEL};
 pub use owners::{EarlierOwner, MOST_POINTS, Owner, QUIET_BEFORE_ADOPTION_MS, RemoteStore, RestorePoint};
 pub use packed::PACKED_LEVEL;
 pub use partition::{Mark, OpenRun, PartitionTier, RemoteRange, Run};

@@ -137,9 +137,11 @@ pub struct NewPoint {
     pub previous: Option<MetadataOffset>,
     /// `remote.log.restore.window.ms`
     pub window_ms: i64,
+    /// The topics whose wipes this point is the first to show.
+    pub wiped: Vec<TopicId>,
 }
 
-fields!(NewPoint { owner, offset, term, previous, window_ms });
+fields!(NewPoint { owner, offset, term, previous, window_ms, @6 wiped });
 
 impl NewPoint {
     /// For a point with this snapshot. `None`: the cluster has no confirmed owner.
@@ -150,6 +152,7 @@ impl NewPoint {
             term: snapshot.term,
             previous: snapshot.tiers.points.back().map(|point| point.offset),
             window_ms,
+            wiped: Vec::new(),
         })
     }
 }

@@ -1,7 +1,7 @@
 //! PURE: the entries of the history. An entry stands in the same batch as its change, so it needs no commit of its
 //! own, and no change is without its entry (ADR 38).
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use common::config::mirror::topics::{has_active_patterns, stopped_patterns};
 use common::ids::TopicId;
@@ -100,6 +100,26 @@ pub fn of_expiry(image: &MetadataImage, at_ms: i64, mirror: &str, topics: &[&str
         ..entry(image, &timer, at_ms, mirror, "expire")?
     };
     Some(MetadataRecord::MirrorCommand { command })
+}
+
+/// One entry for each mirror whose topics have lost most of their records. Topics without a mirror share an entry.
+pub fn of_wipes(image: &MetadataImage, at_ms: i64, wiped: &[TopicId]) -> Vec<MetadataRecord> {
+    let mut by_mirror = BTreeMap::<&str, BTreeSet<&str>>::new();
+    for topic in wiped.iter().filter_map(|id| image.topic_by_id(*id)) {
+        by_mirror.entry(topic.mirror.as_ref().map_or("", |of| &*of.mirror)).or_default().insert(&topic.name);
+    }
+    let backup = Asker { principal: "(backup)".to_owned(), ..Asker::default() };
+    let mut records = Vec::from_iter(by_mirror.into_iter().filter_map(|(mirror, topics)| {
+        let command = MirrorCommand {
+            detail: format!("most records of {} are gone", common::words::count(topics.len(), "topic")),
+            topics: topics.into_iter().take(NAMED_TOPICS).map(line).collect(),
+            result: CommandResult::Done,
+            ..entry(image, &backup, at_ms, mirror, "wipe")?
+        };
+        Some(MetadataRecord::MirrorCommand { command })
+    }));
+    renumber(image, &mut records);
+    records
 }
 
 /// The entry of a pause, or of its end. A repeated pause leaves an entry too, which stops a late resume.

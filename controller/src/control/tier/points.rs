@@ -5,13 +5,14 @@ use common::metadata::{History, MetadataImage, MetadataRecord};
 use protocol::error_code::ErrorCode;
 
 use super::{Decided, outdated, owners};
+use crate::control::mirror::history;
 use crate::control::result::refuse;
 
 /// So a wrong clock cannot drop all points at once.
 const MOST_DROPPED: usize = 2;
 
 pub fn list(image: &MetadataImage, new: &NewPoint, wall_ms: i64) -> Decided {
-    let NewPoint { owner, offset, term, previous, window_ms } = *new;
+    let NewPoint { owner, offset, term, previous, window_ms, ref wiped } = *new;
     let (owner, points) = (owners::present(image, owner)?, &image.tiers.points);
     if points.back().is_some_and(|newest| (newest.offset, newest.term) == (offset, term)) {
         return Ok(Vec::new());
@@ -34,5 +35,6 @@ pub fn list(image: &MetadataImage, new: &NewPoint, wall_ms: i64) -> Decided {
         return refuse(ErrorCode::PolicyViolation, why);
     }
     let point = RestorePoint { owner: owner.clone(), offset, term, listed_ms: wall_ms };
-    Ok(vec![MetadataRecord::RestorePoint { point, dropped: dropped as u8 }])
+    let listed = MetadataRecord::RestorePoint { point, dropped: dropped as u8 };
+    Ok([vec![listed], history::of_wipes(image, wall_ms, wiped)].concat())
 }

@@ -697,8 +697,17 @@ fn a_chain_needs_the_key_and_its_own_leader_and_only_the_loader_stays_in_sync() 
         let base = ChainBase { compacted_end: Offset(50), lowest_end: Offset(50), stale_below: None };
         let (base, mark, from, end) =
             ((from == 0).then_some(base), Some(mark(end)), Offset(from), Offset(end));
-        let commit =
-            ChainCommit { run, base, log_start: Offset::ZERO, from, end, mark, bytes: 1, objects: 1 };
+        let commit = ChainCommit {
+            run,
+            base,
+            log_start: Offset::ZERO,
+            from,
+            end,
+            mark,
+            bytes: 1,
+            objects: 1,
+            counts: None,
+        };
         send(site, ChainChange::Commit { commit })
     };
     let mut site = Site::tiered();

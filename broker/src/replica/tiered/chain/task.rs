@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use common::ids::{LeaderEpoch, Offset};
-use common::metadata::tier::{ChainChange, Run, TierChange};
+use common::metadata::tier::{ChainChange, Run, TierChange, WIPES_LEVEL};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
@@ -134,6 +134,8 @@ impl ChainTask {
         let missed = inner.missed_cleaning(log);
         let is_unreadable =
             chain.is_some_and(|chain| inner.tiered.chain.progress.verdict.rejects(&chain.tier));
+        let is_uncounted =
+            image.metadata_level() >= WIPES_LEVEL && chain.is_some_and(|chain| chain.counts.is_none());
         let seen = LeaderLog {
             log_start: log.log_start_offset(),
             high_watermark: inner.state.high_watermark().clamp(log.log_start_offset(), end),
@@ -148,7 +150,10 @@ impl ChainTask {
             is_copy: inner.mirroring,
             has_marked_batch: matches!(standing, Some(Standing::Holds | Standing::Cleaned)),
             has_begun_chain: self.has_begun_chain,
-            flaw: self.flaw.or(is_unreadable.then_some(Cause::UnreadableObject)),
+            flaw: self
+                .flaw
+                .or(is_unreadable.then_some(Cause::UnreadableObject))
+                .or(is_uncounted.then_some(Cause::Uncounted)),
         };
         Ok((seen.next(chain, owner), seen))
     }

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use common::metadata::tier::{ChainChange, ChainCommit, Run};
+use common::ids::Offset;
+use common::metadata::tier::{ChainChange, ChainCommit, RecordCounts, Run, WIPES_LEVEL};
 use common::process::fault;
 use tokio::time::sleep;
 use tracing::info;
@@ -14,8 +15,8 @@ use crate::log::{PinnedBatches, ProducerState, SharedLog};
 use crate::replica::partition::Inner;
 use crate::replica::tiered::facts::Stall;
 use crate::replica::tiered::object::{Failure, on_disk};
-use crate::tier::chains::CHAIN_EPOCH;
 use crate::tier::chains::rules::{Cause, Next};
+use crate::tier::chains::{CHAIN_EPOCH, counting};
 use crate::tier::format::{BuiltObject, ObjectBuilder};
 use crate::tier::marks::mark_of;
 
@@ -26,6 +27,8 @@ struct Pinned {
     log: Arc<SharedLog>,
     batches: PinnedBatches,
     may_have_gaps: bool,
+    /// Where the records begin that no earlier chain had.
+    new_from: Offset,
     /// Of the objects that the bucket has so far.
     commit: ChainCommit,
 }
@@ -103,6 +106,9 @@ impl ChainTask {
             // The high watermark lies in a gap of the cleaner, so a commit would change nothing.
             return Err(Stall::Unreplicated(seen.high_watermark).into());
         }
+        let image = self.partition.context.image.load();
+        let new_from =
+            image.chain(self.partition.id).map_or(seen.high_watermark, |old| old.cut_to.unwrap_or(old.end()));
         let commit = ChainCommit {
             run: run.number,
             base: begins.then_some(seen.base()),
@@ -112,8 +118,9 @@ impl ChainTask {
             mark: None,
             bytes: 0,
             objects: 0,
+            counts: (image.metadata_level() >= WIPES_LEVEL).then(RecordCounts::default),
         };
-        Ok(Pinned { log: inner.log.clone(), batches, may_have_gaps, commit })
+        Ok(Pinned { log: inner.log.clone(), batches, may_have_gaps, new_from, commit })
     }
 
     /// `None`: a cleaner has removed records that the chain needs.
@@ -180,6 +187,7 @@ impl Pinned {
             return Ok(None);
         }
         commit.bytes += batches.len() as u64;
+        commit.counts = commit.counts.map(|counts| counts.plus(counting::count(&batches, self.new_from)));
         let mut builder = ObjectBuilder::new(commit.end, ProducerState::at(commit.end));
         builder.push(batches)?;
         let built = builder.finish(CHAIN_EPOCH, &[])?;

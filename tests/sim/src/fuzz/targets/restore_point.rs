@@ -4,9 +4,10 @@ use broker::tier::moment::Moment;
 use broker::tier::points::compression::{compress, decompress};
 use broker::tier::points::format::*;
 use broker::tier::points::release::Release;
+use broker::tier::points::wipes::{Cause, Loss, Retention, Watch, WatchedTopic};
 use bytes::Bytes;
 use common::ids::{BrokerId, MetadataOffset, Offset, OwnerId, RunId, Term, TopicId, TopicIdPartition};
-use common::metadata::tier::{Owner, RemoteRange, Run};
+use common::metadata::tier::{Owner, RecordCounts, RemoteRange, Run};
 
 use crate::fuzz::{Target, Trail, bound};
 use crate::simulation::random::Random;
@@ -30,6 +31,26 @@ impl Target for RestorePoints {
                 complete_ms: 990,
                 late: [(id, Some(700))].into(),
                 lack_results: [id].into(),
+            }),
+            watch: Some(Watch {
+                topics: vec![WatchedTopic {
+                    retention: Retention { ms: 1, bytes: 1_000 },
+                    former: Some((Retention::UNLIMITED, 400)),
+                    counts: Some(RecordCounts { records: 400, values: 300, tombstones: 100 }),
+                    has_caught_up: true,
+                    is_deleted_at_source: false,
+                }],
+                losses: vec![Loss {
+                    topic: "orders".to_owned(),
+                    topic_id: TopicId::ZERO,
+                    cause: Cause::Tombstones,
+                    whole_point: MetadataOffset(6),
+                    whole_point_ms: 500,
+                    size: 300,
+                    balance: 100,
+                    risen_ms: 1_000,
+                    is_wipe: false,
+                }],
             }),
         };
         let lists =

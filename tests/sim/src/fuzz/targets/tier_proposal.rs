@@ -57,6 +57,7 @@ fn chain_commit(from: i64, end: i64) -> ChainCommit {
         mark,
         bytes: 900,
         objects: 1,
+        counts: Some(common::metadata::tier::RecordCounts { records: 10, values: 6, tombstones: 4 }),
     }
 }
 
@@ -158,7 +159,12 @@ impl Target for TierProposals {
             TierProposal::GroupsRebuilt { partitions: vec![0, 2] },
             TierProposal::ConfirmOwner { owner: adopter, url: "s3://tier".into() },
             TierProposal::Adopt { adoption, validate_only: false },
-            TierProposal::ListPoint { point: NewPoint::of(&self.image, 1000).expect("a confirmed owner") },
+            TierProposal::ListPoint {
+                point: NewPoint {
+                    wiped: vec![ORDERS],
+                    ..NewPoint::of(&self.image, 1000).expect("a confirmed owner")
+                },
+            },
             TierProposal::RestoreTopic {
                 restore: TopicRestore { point: POINT, ..restore },
                 validate_only: false,

@@ -382,6 +382,7 @@ impl World {
             mark,
             bytes: 0,
             objects: 0,
+            counts: None,
         };
         Some(Upload { run, commit, next, may_have_gaps, pinned, truth: self.truth.clone() })
     }

@@ -1,0 +1,145 @@
+//! The writer of the restore points compares each new point with the previous one, and reports the wipes.
+
+use common::ids::{MetadataOffset, TopicId};
+use common::metadata::MetadataImage;
+use common::metadata::image::ConfigMap;
+use common::process::clock::{Clock, SystemClock};
+use common::words::{count, flag, rfc3339};
+use kagami_mirror::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
+use tracing::{debug, warn};
+
+use crate::api::BrokerContext;
+use crate::tier::objects::Objects;
+use crate::tier::points::catalog::is_listed;
+use crate::tier::points::format::{PointName, Summary};
+use crate::tier::points::reading::{self, ReadError, StoredPoint};
+use crate::tier::points::wipes::early::Survey;
+use crate::tier::points::wipes::{Cause, Comparison, Loss, Watch};
+use crate::tier::store::Store;
+
+/// The search for a point with a watch passes over so many that are unreadable or have none.
+const MOST_PASSED: usize = 100;
+/// As many as a finding lists in its JSON.
+const MOST_NAMED: usize = 100;
+
+/// A point with a watch.
+pub(super) struct Watched {
+    pub name: PointName,
+    pub summary: Summary,
+    /// `None`: it has not been read yet.
+    pub snapshot: Option<MetadataImage>,
+}
+
+impl Watched {
+    pub fn wipes(&self) -> Vec<Loss> {
+        self.summary.watch.iter().flat_map(Watch::wipes).cloned().collect()
+    }
+}
+
+/// Gives the new point its watch, and returns the topics whose wipes are new. If the store does not give the previous
+/// point, the new one gets no watch, and the next point is compared with the previous one too.
+pub(super) async fn watch(
+    broker: &BrokerContext,
+    objects: &Objects,
+    previous: &mut Option<Watched>,
+    (summary, snapshot): (&mut Summary, &MetadataImage),
+    defaults: &[ConfigMap],
+) -> Vec<TopicId> {
+    summary.watch = Some(Watch::of(snapshot, summary, defaults));
+    let (watch, new) = match compare(broker, objects, previous, summary).await {
+        Ok(Some(concluded)) => concluded,
+        Ok(None) => return Vec::new(),
+        Err(error) => {
+            debug!(%error, "cannot compare the new restore point with the previous one");
+            summary.watch = None;
+            return Vec::new();
+        }
+    };
+    summary.watch = Some(watch);
+    for wipe in &new {
+        warn!(topic = wipe.topic, whole_point = wipe.whole_point.0, "the topic has lost most of its records");
+    }
+    new.iter().map(|wipe| wipe.topic_id).collect()
+}
+
+async fn compare(
+    broker: &BrokerContext,
+    objects: &Objects,
+    previous: &mut Option<Watched>,
+    next: &Summary,
+) -> Result<Option<(Watch, Vec<Loss>)>, ReadError> {
+    recall(broker, objects.store(), previous).await?;
+    let (Some(previous), image) = (previous, broker.metadata.image()) else { return Ok(None) };
+    let comparison = Comparison { previous_point: previous.name.offset, previous: &previous.summary, next };
+    let (removals, mut early) = (comparison.removals(), Default::default());
+    if !removals.is_empty() {
+        let snapshot = match previous.snapshot.take() {
+            Some(snapshot) => snapshot,
+            None => match StoredPoint::open(objects.store(), &previous.name).await?.snapshot().await {
+                Err(ReadError::Unreadable { .. }) => MetadataImage::default(),
+                other => other?,
+            },
+        };
+        let now_ms = SystemClock::new().now_ms();
+        let survey = Survey { objects, comparison, previous: &snapshot, present: &image, now_ms };
+        early = survey.early_offsets(&removals).await;
+        previous.snapshot = Some(snapshot);
+    }
+    let oldest = image.tiers.points.front().map_or(MetadataOffset(i64::MAX), |point| point.offset);
+    Ok(Some(comparison.conclude(&early, |point| point >= oldest)))
+}
+
+/// Another broker or another run of this one may have written the newest points.
+async fn recall(broker: &BrokerContext, store: &Store, known: &mut Option<Watched>) -> Result<(), ReadError> {
+    let image = broker.metadata.image();
+    known.take_if(|known| !is_listed(&image, &known.name));
+    let names = Vec::from_iter(image.tiers.points.iter().rev().take(MOST_PASSED).map(PointName::from));
+    for name in names {
+        if known.as_ref().is_some_and(|known| known.name == name) {
+            break;
+        }
+        match reading::summary(store, &name).await {
+            Ok(summary) if summary.watch.is_some() => {
+                let found = Watched { name, summary, snapshot: None };
+                broker.points.note(|job| job.facts.wipes = found.wipes());
+                *known = Some(found);
+                break;
+            }
+            Ok(_) | Err(ReadError::Unreadable { .. }) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
+/// One reason for each wipe whose last whole point is still listed.
+pub fn reasons(image: &MetadataImage, wipes: &[Loss], window_ms: i64) -> Vec<Reason> {
+    let mut reasons = Vec::from_iter(wipes.iter().take(MOST_NAMED).filter_map(|wipe| {
+        let (point, topic) = (image.tiers.point(wipe.whole_point)?, &wipe.topic);
+        let what = match wipe.cause {
+            Cause::RemovedEarly => "a changed config or DeleteRecords has removed them early",
+            Cause::Tombstones => "tombstones have deleted them",
+        };
+        let detail = format!(
+            "{what}. The last whole restore point is {} of {}. It expires at {}",
+            point.offset,
+            rfc3339(wipe.whole_point_ms),
+            rfc3339(point.listed_ms.saturating_add(window_ms))
+        );
+        let usual = Some(format!("{topic}-restored")).filter(|name| image.topic(name).is_none());
+        let new_name = flag("--as", &usual.unwrap_or_else(|| format!("{topic}-{}", point.offset)));
+        let command = format!(
+            "kagami topic restore {CLUSTER_FLAGS} {} {new_name} --point {}",
+            flag("--topic", topic),
+            point.offset
+        );
+        Some(Reason::new(ReasonCode::RecordsWiped, detail).of_topic(topic.as_str()).mended_by(command))
+    }));
+    if wipes.len() > MOST_NAMED {
+        let more = count(wipes.len() - MOST_NAMED, "further wipe");
+        let detail =
+            format!("{more}. `kagami remote points --topic` names the last whole point of any topic");
+        reasons.push(Reason::new(ReasonCode::RecordsWiped, detail));
+    }
+    reasons
+}
