@@ -855,7 +855,7 @@ tests:
           - exp_labels: {severity: ticket, cluster: berlin}
             exp_annotations:
               summary: >-
-                berlin went back to an older state. Only its bucket has the newer records.
+                berlin went back to an older state, or was set up again. Only its bucket has some records.
               next: kagami status --cluster berlin
               runbook: not-ready
   - name: KagamiRecordsForgotten is quiet while the finding is new, and for other findings

@@ -411,12 +411,12 @@ groups:
           runbook: not-ready
 
       - alert: KagamiRecordsForgotten
-        expr: max by (namespace, cluster) (kagami_remote_finding{code="records_forgotten"}) == 1
+        expr: max by (namespace, cluster) (kagami_remote_finding{code=~"records_forgotten|earlier_backup"}) == 1
         for: 10m
         labels: {severity: ticket}
         annotations:
           summary: >-
-            {{ $labels.cluster }} went back to an older state. Only its bucket has the newer records.
+            {{ $labels.cluster }} went back to an older state, or was set up again. Only its bucket has some records.
           next: kagami status --cluster {{ $labels.cluster }}
           runbook: not-ready
 
