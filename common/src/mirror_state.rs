@@ -32,12 +32,14 @@ impl SourceGone {
     /// What an operator should know of such a topic after its failover.
     pub fn reason(self, mirror: &str, topic: &str) -> String {
         match self {
-            SourceGone::Deleted => "the source deleted this topic; its records are kept here".to_owned(),
+            SourceGone::Deleted => {
+                "the source deleted this topic; after a failover, its retention applies".to_owned()
+            }
             SourceGone::MadeAnew => format!(
                 "the source deleted this topic and made a new one with the same name; the records here are those of \
-                 the old topic, and are kept. To mirror the new topic instead: `kagami topic delete --topic {topic}` \
-                 deletes the records here, then `kagami mirror add --mirror {mirror} --topic {topic}` copies the \
-                 new ones"
+                 the old topic, and their retention applies after a failover. To mirror the new topic, first restore or \
+                 read the old records. `kagami topic delete --topic {topic}` deletes them, and then `kagami mirror add \
+                 --mirror {mirror} --topic {topic}` copies the new ones"
             ),
         }
     }

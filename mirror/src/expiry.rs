@@ -7,14 +7,16 @@ use common::config::mirror::deleted_topics::retention_ms;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::mirror_state::SourceGone;
-use common::words::duration_ms;
+use common::words::{duration_ms, flag};
 use protocol::mirror::describe_mirrors::PartitionDetail;
 
-use super::reason::{Reason, ReasonCode, SEPARATOR};
+use super::reason::{CLUSTER_FLAGS, Reason, ReasonCode, SEPARATOR};
 
 const STEPS: i64 = 20;
 const SHORTEST_STEP_MS: i64 = 1_000;
 const LONGEST_STEP_MS: i64 = 3_600_000;
+/// Of a topic's name, so that the suffix of a restored topic still fits.
+const LONGEST_STEM: usize = 230;
 
 /// The rule of one mirror that has the key.
 pub struct Expiry<'a> {
@@ -70,7 +72,8 @@ impl<'a> Expiry<'a> {
                 duration_ms(left_ms.saturating_add(self.step_ms()))
             ),
         };
-        Some(Reason::new(ReasonCode::CopyExpires, detail).of_topic(topic.name.clone()))
+        let reason = Reason::new(ReasonCode::CopyExpires, detail).of_topic(topic.name.clone());
+        Some(Reason { command: restore_command(self.image, topic), ..reason })
     }
 
     /// Marks the partitions of an orphan that only warns. Summaries and the readiness check then pass over them.
@@ -83,6 +86,22 @@ impl<'a> Expiry<'a> {
             partition.reason_codes = Some(Vec::from_iter(codes.iter().map(|code| code.name().into())));
         }
     }
+}
+
+/// The way to keep the records of an orphan that changes nothing about its mirror. `None`: no restore point has them.
+pub fn restore_command(image: &MetadataImage, topic: &TopicImage) -> Option<String> {
+    let is_orphan = topic.mirror.as_ref().is_some_and(|of| topic.is_orphan_in(&of.mirror));
+    if !is_orphan || !image.is_saved(topic.id) {
+        return None;
+    }
+    let stem = topic.name.get(..LONGEST_STEM).unwrap_or(&topic.name);
+    let mut names = (1..=u16::MAX).map(|number| match number {
+        1 => format!("{stem}-restored"),
+        _ => format!("{stem}-restored-{number}"),
+    });
+    let (old, new) =
+        (flag("--topic", &topic.name), flag("--as", &names.find(|name| image.topic(name).is_none())?));
+    Some(format!("kagami topic restore {CLUSTER_FLAGS} {old} {new} --dry-run"))
 }
 
 /// If the source has a new topic of the same name, nothing copies that topic. That stays a fault.

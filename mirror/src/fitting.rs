@@ -127,7 +127,9 @@ pub fn unmoved<'a>(image: &'a MetadataImage, mirror: &str) -> Vec<&'a TopicImage
     let known = image.mirrors.get(mirror).filter(|known| known.mode.has_rejoined);
     let patterns = known.and_then(|_| StandingPatterns::active(image, mirror));
     let mut topics = patterns.map(|patterns| fitting_at_source(image, &patterns)).unwrap_or_default();
-    topics.retain(|topic| !is_restored_at_standby(image, mirror, topic.id));
+    // Production has deleted such a topic, so it was not left behind.
+    let is_deleted = |topic: &TopicImage| topic.mirror.as_ref().is_some_and(|of| of.source_gone.is_some());
+    topics.retain(|topic| !is_restored_at_standby(image, mirror, topic.id) && !is_deleted(topic));
     topics
 }
 

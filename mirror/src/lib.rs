@@ -17,6 +17,7 @@ pub mod loss;
 pub mod operation;
 pub mod pairs;
 pub mod partitions;
+pub mod past_retention;
 pub mod pause;
 pub mod preview;
 pub mod readiness;

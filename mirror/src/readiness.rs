@@ -19,7 +19,7 @@ use common::security::acl::Include;
 use protocol::mirror::describe_mirrors::{DescribedMirror, GroupOffsets, PartitionDetail};
 use protocol::mirror::reason::DescribedReason;
 
-use super::expiry::Expiry;
+use super::expiry::{Expiry, restore_command};
 use super::reason::{CLUSTER_FLAGS, Reason, ReasonCode, codes_of};
 use super::role::findings::grant;
 use super::third_site::{is_truncation, source_follows_another};
@@ -70,6 +70,9 @@ pub fn judge(facts: Facts<'_>) -> Vec<DescribedReason> {
             let mut reason = Reason::new(code, detail).of_topic(topic.topic_name.as_str());
             if code == ReasonCode::SourceDenies {
                 reason = reason.with_argument(grant("read", "--topic", &topic.topic_name));
+            } else if matches!(code, ReasonCode::SourceDeleted | ReasonCode::SourceReplaced) {
+                let copy = facts.image.topic(topic.topic_name.as_str());
+                reason.command = copy.and_then(|copy| restore_command(facts.image, copy));
             }
             reasons.push(DescribedReason { more, ..reason.reported() });
         }

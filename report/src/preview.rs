@@ -104,8 +104,8 @@ fn explained(kind: Kind, mirror: &str, found: Finding) -> Finding {
             .so("This cluster has copied the topic of the old source, and the new source has created its own. Kagami \
                  never merges two topics.")
             .fix("keep the topics at the new source, because they have the records of production. In this cluster, \
-                  fail them over to keep the old records. Or delete them in this cluster, so that the mirror can copy \
-                  those of production. Then repeat the change of source.")
+                  fail them over to keep the old records until their retention ends. Or delete them in this cluster, so \
+                  that the mirror can copy those of production. Then repeat the change of source.")
             .run(of_mirror("failover", mirror).with(&topic_flag(&topics)).with("--dry-run")),
         Some(TopicIdMismatch) if matches!(kind, Kind::Add | Kind::Failback | Kind::Undo) => {
             Finding { problem: SAME_NAME.to_owned(), ..plain }
@@ -116,8 +116,8 @@ fn explained(kind: Kind, mirror: &str, found: Finding) -> Finding {
         }
         Some(TopicNotFound) if changes_source => plain
             .so("A mirror has one source for all its topics, and the new source has no copy of these topics.")
-            .fix("to keep their records, fail these topics over in this cluster. Otherwise delete them here. Then \
-                  repeat the change of source.")
+            .fix("to keep their records until their retention ends, fail these topics over in this cluster. Otherwise \
+                  delete them here. Then repeat the change of source.")
             .run(of_mirror("failover", mirror).with(&topic_flag(&topics)).with("--dry-run")),
         Some(ReadOnlySource) if kind == Kind::Drill => plain,
         _ if kind == Kind::Drill => plain

@@ -41,6 +41,7 @@ impl Schemas {
             .with::<shapes::HistoryEntry>("mirror-history.json", Form::List)
             .with::<shapes::VerifiedRow>("mirror-verify.json", Form::List)
             .with::<shapes::Names>("names.json", Form::One)
+            .with::<shapes::PastRetention>("past-retention.json", Form::OneOrNull)
             .with::<shapes::Plan>("plan.json", Form::OneOrNull)
             .with::<shapes::TornCommit>("possibly-torn.json", Form::ListOrNull)
             .with::<shapes::Readiness>("readiness.json", Form::OneOrNull)

@@ -61,6 +61,34 @@ impl SharedLog {
         patiently_blocking(&|| false, || self.count_retained(below, end, now_ms))
     }
 
+    /// About so many offsets the retention would delete now. Of evicted records it reads only listings and trailers.
+    pub fn offsets_past_retention(&self, now_ms: i64) -> Result<i64, ReadError> {
+        let log = self.read();
+        let (retention, start, end) =
+            (Retention::of(&log.config), log.log_start_offset(), log.log_end_offset());
+        if !log.is_tiered() {
+            let newest = log.deletable(now_ms, end.0)?.checked_sub(1);
+            return Ok(newest.map_or(0, |newest| log.segment_end(newest) - start.0).max(0));
+        }
+        let mut by_size = 0;
+        if let Some(limit) = retention.bytes {
+            let size = log.bytes_from(start)?.max(1);
+            by_size = ((end.0 - start.0) as f64 * size.saturating_sub(limit) as f64 / size as f64) as i64;
+        }
+        let Some(oldest_ms) = retention.ms.map(|ms| now_ms.saturating_sub(ms).max(0)) else {
+            return Ok(by_size);
+        };
+        let mut first_kept = match log.evicted_from(start) {
+            Some(evicted) => log.remote()?.first_reaching(oldest_ms, evicted)?,
+            None => None,
+        };
+        drop(log);
+        if first_kept.is_none() {
+            first_kept = TimeSearch::at_or_after(oldest_ms).finish(|| self.read())?.map(|kept| kept.offset);
+        }
+        Ok(by_size.max(first_kept.unwrap_or(end).min(end).0 - start.0))
+    }
+
     pub(super) fn count_retained(&self, below: Offset, end: Offset, now_ms: i64) -> Result<i64, ReadError> {
         let log = self.read();
         let (retention, log_start) = (Retention::of(&log.config), log.log_start_offset());

@@ -138,7 +138,7 @@ impl Inner {
 
 impl Partition {
     /// Whether this replica deletes by time and size (rules.md#one-log-start).
-    pub(super) fn runs_retention(&self) -> bool {
+    pub fn runs_retention(&self) -> bool {
         let inner = self.lock();
         let keeps_older = || inner.repair.end_of_own_records(inner.log.read().log_start_offset()).is_some();
         inner.state.is_serving() && (!inner.mirroring || inner.repair.has_own_retention() || keeps_older())

@@ -8,6 +8,7 @@
 //! - `proposer` and `ownership`: what a broker asks the controller, and whether the bucket is this cluster's.
 //! - `chains`: the backups of compacted logs.
 //! - `points`: restore points, and the sweep. `moment`: where a point ends each log.
+//! - `past_retention`: the records of a point that a rebuilt cluster would delete at once.
 
 pub mod base_note;
 mod batch_search;
@@ -24,6 +25,7 @@ pub mod moment;
 pub mod objects;
 pub mod owner_object;
 pub mod ownership;
+pub mod past_retention;
 pub mod paths;
 pub mod points;
 pub mod proposer;

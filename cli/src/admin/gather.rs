@@ -11,6 +11,7 @@ use common::client::QUICK;
 use common::process::clock::{Clock, SystemClock};
 use kagami_mirror::partitions::{Answerer, Merged, hidden_topics};
 pub use kagami_mirror::partitions::{DescribedPartition, not_negative};
+use kagami_mirror::past_retention::PastRetention;
 use kagami_mirror::report::claim::with_settling;
 use kagami_mirror::synchronous::status::{SyncStatus, join_sync};
 use kagami_report::status::mirror::listing_error;
@@ -61,6 +62,8 @@ pub struct MirrorLook {
     /// Only `look_with_verdict` asks for it.
     pub verdict: Verdict,
     pub sync: SyncStatus,
+    /// Only the preview of a failover asks for it.
+    pub past_retention: Option<PastRetention>,
 }
 
 impl MirrorLook {
@@ -83,6 +86,7 @@ pub async fn look_with_verdict(session: &mut Session, mirror: &str, cuts: i8) ->
         include_cuts: cuts,
         include_readiness: true,
         include_settling: cuts == FAILOVER_PREVIEW,
+        include_past_retention: cuts == FAILOVER_PREVIEW,
         ..request(Some(mirror))
     };
     whole(look(session, mirror, request).await?)
@@ -125,7 +129,7 @@ async fn look(
     mirror: &str,
     request: DescribeMirrorsRequest,
 ) -> Result<(MirrorLook, Option<String>), Failure> {
-    let at_ms = SystemClock::new().now_ms();
+    let (at_ms, is_estimated) = (SystemClock::new().now_ms(), request.include_past_retention);
     let mut gathered = Box::pin(gather_answers(session, request)).await?;
     let head = gathered.head.take().ok_or_else(|| Failure::not_told(&format!("mirror {mirror}")));
     // Only one broker tells of the group offsets and the ACLs.
@@ -137,7 +141,10 @@ async fn look(
     verdict.conclude();
     verdict.address_commands(&session.site().access());
     let sync = gathered.sync_of(mirror);
-    Ok((MirrorLook { partitions: gathered.partitions()?, head: head?, at_ms, verdict, sync }, hidden))
+    gathered.past_retention.is_partial |= gathered.lacks_broker;
+    let past_retention = is_estimated.then(|| std::mem::take(&mut gathered.past_retention));
+    let partitions = gathered.partitions()?;
+    Ok((MirrorLook { partitions, head: head?, at_ms, verdict, sync, past_retention }, hidden))
 }
 
 pub async fn describe_sync(session: &mut Session, mirror: &str) -> Result<SyncStatus, Failure> {
@@ -218,6 +225,7 @@ struct Gathered {
     verdict: Verdict,
     /// By mirror: the part of each node, the newest metadata first.
     sync: BTreeMap<String, Vec<Option<DescribedSync>>>,
+    past_retention: PastRetention,
     lacks_broker: bool,
 }
 
@@ -248,6 +256,7 @@ impl Gathered {
             self.known.insert(name.clone());
             self.verdict.add(mirror.readiness.take());
             self.verdict.add_evidence(mirror.evidence.take().as_deref());
+            self.past_retention.add_answer(mirror.past_retention.take().as_deref());
             self.sync.entry(name.clone()).or_default().push(mirror.sync.clone());
             let topics = std::mem::take(&mut mirror.topics);
             self.head.get_or_insert_with(|| mirror.clone());

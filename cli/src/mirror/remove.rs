@@ -51,6 +51,7 @@ pub async fn remove(arguments: RemoveArguments) -> Result<(), Failure> {
     let topics = words::count(before.topics.len(), "topic");
     let value = json!({ "removed": before.topics, "missing": before.missing.as_value() });
     if arguments.dry_run {
+        output::fields(json!({ "past_retention": before.past_retention_value() }));
         println!("{}", cuts::lines(&before.rows(&before.source())));
         return output::done(
             &format!("Would remove {topics} from mirror {mirror}. Nothing was changed."),

@@ -146,9 +146,9 @@ impl Resumption {
         } else if self.older.exceeds(OlderConsent::default()) {
             let topics = words::topic_flag(self.older.topics());
             format!(
-                "  To keep the records, first fail their topics over. Both clusters then accept writes to these topics. \
-                 Keep the clients at the source. Do not fail back, because a failback truncates what the clients \
-                 write there.\n    kagami mirror failover {of_mirror} {topics} --dry-run"
+                "  To keep the records, first fail their topics over. The dry run shows what their retention would then \
+                 delete. Both clusters then accept writes to these topics. Keep the clients at the source. Do not fail \
+                 back, because a failback truncates what the clients write there.\n    kagami mirror failover {of_mirror} {topics} --dry-run"
             )
         } else {
             "  Remove that cause, and repeat the command.".to_owned()

@@ -32,8 +32,8 @@ pub struct Arguments {
     /// The name of the new topic. It may be the old name if that topic is deleted.
     #[arg(long = "as", value_name = "NAME")]
     new_name: String,
-    /// The restore point, from `kagami remote points`. For a deleted topic, the default is the newest point that has
-    /// the topic.
+    /// The restore point, from `kagami remote points`. For a topic that was deleted here or at its source, the default is
+    /// the newest point that has the topic.
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(i64).range(0..))]
     point: Option<i64>,
     /// End each partition before its first batch that reaches this time, such as 2026-01-31T09:00:00Z.
@@ -149,6 +149,11 @@ fn show(request: &RestoreTopicRequest, told: &RestoreTopicResponse, cluster: &st
     };
     println!("  Transactions   {transactions}");
     println!("  Retention      unlimited, until you set retention.ms or delete the topic");
+    if told.loads {
+        println!(
+            "  Compaction     goes on, so only the last value of each key stays, and none of a deleted key"
+        );
+    }
     show_acls(told);
     let lacks_no_older = request.before_ms < 0 || told.older.as_ref().is_some_and(Vec::is_empty);
     if !is_checked {

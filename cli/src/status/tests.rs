@@ -295,17 +295,21 @@ fn a_topic_that_the_source_has_deleted_needs_attention_until_its_failover() {
     let gone = |reason: &str| PartitionDetail { next_retry_ms: -1, ..failed(reason.to_owned()) };
     let deleted = || gone("source topic was deleted; all records here are kept");
     let made_anew = gone("source topic was deleted: the source made a new one with the same name");
-    for (details, words) in [
-        (vec![copying(), deleted()], "NOT COPIED: paris has deleted a topic. Its copy stays read-only"),
-        (vec![deleted()], "NOT COPIED"),
-        (vec![gone("source log is shorter"), deleted()], "2 partitions FAILED"),
-        (vec![copying(), made_anew], "mirror add --cluster berlin --mirror dr --topic orders"),
+    for (details, words, offers_failover) in [
+        (vec![copying(), deleted()], "NOT COPIED: paris has deleted a topic. Its copy stays read-only", true),
+        (vec![deleted()], "NOT COPIED", true),
+        (vec![gone("source log is shorter"), deleted()], "2 partitions FAILED", true),
+        (vec![copying(), made_anew], "mirror add --cluster berlin --mirror dr --topic orders", false),
     ] {
         let status = status(details, |_| {});
         let page = page::text(&status);
         assert!(!status.is_healthy() && page.contains(words), "{page}");
-        for way_out in ["mirror failover --cluster berlin --mirror dr", "topic delete --cluster berlin"] {
-            assert!(page.contains(&format!("{way_out} --topic orders --dry-run")), "{page}");
+        assert!(page.contains("topic delete --cluster berlin --topic orders --dry-run"), "{page}");
+        for step in [
+            "topic alter --cluster berlin --topic orders --config retention.ms=-1",
+            "mirror failover --cluster berlin --mirror dr --topic orders --dry-run",
+        ] {
+            assert_eq!(page.contains(step), offers_failover, "{page}");
         }
         // The time is that of the deleted topic.
         assert_eq!(status.mirrors[0].complete_ms(), Some(NOW_MS - 501_000));

@@ -80,6 +80,7 @@ async fn gather(
         summary_only: true,
         include_readiness: true,
         include_settling: request.include_settling,
+        include_past_retention: request.include_past_retention,
         ..Default::default()
     };
     let question = encode_request_body(&question.into(), 0)

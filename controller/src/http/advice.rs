@@ -19,7 +19,8 @@ fn advice(code: ReasonCode) -> Option<&'static str> {
              write one there"
         }
         SourceDeleted | SourceReplaced | ContinuityUnproven => {
-            "this cluster keeps its records, which stay read-only until a `failover` of the topic"
+            "this cluster keeps its records, which stay read-only. A `failover` of the topic starts its retention, so \
+             first restore the topic under another name, or raise that retention"
         }
         GapBeforeSource => {
             "this cluster keeps its older records. To save and delete them, start a `failover` of the topic, and then \

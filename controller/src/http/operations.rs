@@ -6,13 +6,15 @@ use axum::Json;
 use axum::extract::{Extension, Path, Query};
 use axum::http::StatusCode;
 use kagami_mirror::direction::Force;
+use kagami_mirror::past_retention;
 use kagami_mirror::reason::ReasonCode;
 use kagami_mirror::report::claim::{Moment, SyncFacts, conclude, with_settling};
 use kagami_report::drill::DrillDetails;
-use kagami_report::json::{FailoverReport, Plan, Reason};
+use kagami_report::json::{FailoverReport, PastRetention, Plan, Reason};
 use kagami_report::status::command::Access;
 use protocol::ErrorCode;
 use protocol::mirror::DescribeMirrorsRequest;
+use protocol::mirror::cluster_report::BrokerReport;
 use protocol::mirror::create_mirror::MirrorConfig;
 use protocol::mirror::operations as wire;
 use protocol::mirror::reason::DescribedReason;
@@ -150,6 +152,8 @@ pub struct Operation {
     /// The dry run of a `failover` or a `drill`: how the whole mirror stands now, and what its copy lacks.
     /// The response that starts a `drill` has it too, from just before the drill.
     copy: Option<MirrorStatus>,
+    /// The dry run of a `failover` or a `drill`. To keep these records, raise the retention of their topics first.
+    past_retention: Option<PastRetention>,
     /// The dry run of an `undo` during a drill: that drill, with the groups that the undo would remove.
     /// An `undo` that is done has its drill too, and a warning if the test client has failed by then.
     drill: Option<DrillDetails>,
@@ -207,6 +211,7 @@ impl From<wire::DescribedOperation> for Operation {
             topics: operation.topics.iter().map(|topic| topic.name.to_string()).collect(),
             loss: operation.progress.loss.map(|losses| losses.into_iter().map(Into::into).collect()),
             copy: None,
+            past_retention: None,
             drill: None,
             at_kafka: operation.progress.preview.map(Into::into),
             nothing_lost: claim.nothing_lost,
@@ -342,7 +347,12 @@ async fn completed(client: &Client, told: Option<wire::DescribedOperation>) -> R
     }
     let mirror_names = Some(vec![operation.mirror.clone().into()]);
     let include_settling = !operation.sync_topics.is_empty() && operation.transactions.is_none();
-    let question = DescribeMirrorsRequest { mirror_names, include_settling, ..Default::default() };
+    let question = DescribeMirrorsRequest {
+        mirror_names,
+        include_settling,
+        include_past_retention: true,
+        ..Default::default()
+    };
     let brokers = match ask_brokers(client, question).await {
         Err(error) if error.is(ErrorCode::UnknownMirror) => return Ok(operation),
         report => report?.brokers,
@@ -365,8 +375,21 @@ async fn completed(client: &Client, told: Option<wire::DescribedOperation>) -> R
         (operation.nothing_lost, operation.covers_patterns) = (claim.nothing_lost, claim.covers_patterns);
         operation.transactions = claim.transactions.as_ref().map(Into::into);
     }
+    operation.past_retention = Some(past_retention_of(&operation.topics, &brokers));
     operation.copy = Some(super::status::of_mirror(&operation.mirror, brokers, &[], &[])?);
     Ok(operation)
+}
+
+/// A fenced broker leads nothing.
+fn past_retention_of(topics: &[String], brokers: &[BrokerReport]) -> PastRetention {
+    let mut estimate = past_retention::PastRetention::default();
+    estimate.is_partial = brokers.iter().all(|broker| broker.is_fenced);
+    for broker in brokers.iter().filter(|broker| !broker.is_fenced) {
+        estimate.add_answer(broker.mirrors.first().and_then(|mirror| mirror.past_retention.as_deref()));
+    }
+    let topics = BTreeSet::from_iter(topics.iter().map(String::as_str));
+    estimate.retain(|topic| topics.contains(topic));
+    PastRetention::of(&estimate)
 }
 
 pub(super) async fn start(

@@ -25,6 +25,8 @@ pub struct DescribedPartition {
     pub reason_codes: Vec<ReasonCode>,
     pub writable: bool,
     pub failover_accepted: bool,
+    /// The source has deleted the topic, before or after its failover.
+    pub is_source_gone: bool,
     /// Where the log ended at the failover. `None`: not failed over, or not known.
     pub last_mirrored_offset: Option<i64>,
     /// When the state began, by the leader's clock.
@@ -176,6 +178,7 @@ fn described(
         reason_codes,
         writable: detail.writable,
         failover_accepted: detail.failover_accepted,
+        is_source_gone: detail.is_source_gone,
         last_mirrored_offset: not_negative(detail.last_mirrored_offset),
         since_ms: not_negative(detail.since_ms),
         attempt: detail.attempt,

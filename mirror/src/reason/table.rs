@@ -70,8 +70,10 @@ macro_rules! reason_codes {
 const NOT_COPYING: &str =
     "These partitions keep their records and copy nothing, so a failover would lose newer records.";
 const KEPT_READ_ONLY: &str = "The copy keeps its records and stays read-only. Nothing new is copied into it.";
-const KEEP_OR_DELETE: &str =
-    "to keep the records, fail the topic over. If nobody needs them, delete the topic in this cluster.";
+const KEEP_OR_DELETE: &str = "to keep the records, fail the topic over. That starts its retention, so first look at \
+    what the dry run says of it. If nobody needs the records, delete the topic in this cluster.";
+const RESTORE_OR_DELETE: &str = "to keep the records, restore them under another name if the bucket has them. A \
+    failover keeps them only if you lift the topic's retention first. If nobody needs them, delete the copy.";
 const NOTHING_ARRIVES: &str =
     "No records, group offsets or ACLs are copied, so a failover would lose all newer ones.";
 const PUSH_STOPPED: &str =
@@ -110,9 +112,11 @@ reason_codes! {
     SourceReplaced "source_replaced" Fails Coverage
         "source topic was deleted: the source made a new one with the same name"
         problem "the source has deleted a topic, and has created a new one with the same name"
-        so "The copy keeps the old records and stays read-only. The new topic is not copied." fix KEEP_OR_DELETE,
+        so "The copy keeps the old records and stays read-only. The new topic is not copied."
+        fix "restore the old records under another name, or let a consumer read them. Only then delete the copy, and \
+            add the topic again." runbook "partition-failed",
     SourceDeleted "source_deleted" Fails Coverage "source topic was deleted"
-        problem "the source has deleted a topic" so KEPT_READ_ONLY fix KEEP_OR_DELETE,
+        problem "the source has deleted a topic" so KEPT_READ_ONLY fix RESTORE_OR_DELETE runbook "partition-failed",
     /// The source tells no topic ids, and its log does not show that it continues the copy.
     ContinuityUnproven "continuity_unproven" Fails Coverage "source topic has no id, and may have been made anew"
         problem "the source may have deleted a topic and created it again" so KEPT_READ_ONLY fix KEEP_OR_DELETE,
@@ -560,7 +564,7 @@ reason_codes! {
     CopyExpires "copy_expires" Warns Coverage "the copy of a deleted topic will be deleted too"
         problem "the source has deleted a topic"
         so "Its copy stays read-only until mirror.deleted.topics.retention.ms has passed, and is then deleted."
-        fix "if you need the records, fail the topic over before that.",
+        fix RESTORE_OR_DELETE,
     RemovedAtSource "removed_at_source" Warns Applications
         "this cluster has ACLs or group offsets that the source does not have"
         so "They stay in force after a change of sides. Clients of this cluster may need them."

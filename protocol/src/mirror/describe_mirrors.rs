@@ -50,6 +50,8 @@ structure! {
         121 => tiered_topics: Option<Vec<StrBytes>>,
         /// For a client with CLUSTER_ACTION, a broker answers with nothing but `source_answered_ms_ago` of this mirror.
         149 => source_contact_of: Option<StrBytes>,
+        /// Each mirror has `past_retention`.
+        153 => include_past_retention: bool,
     }
 
     pub struct DescribeMirrorsResponse {
@@ -146,6 +148,16 @@ structure! {
         129 => source_error_parts: Option<Box<super::reason::SourceErrorParts>>,
         /// Null: the mirror does not stem from a restore point.
         134 => rebuilt: Option<Box<RebuiltMirror>>,
+        /// The copies whose retention a failover would start. Null: not asked for, or the node is older or a controller.
+        153 => past_retention: Option<Vec<TopicPastRetention>>,
+    }
+
+    /// Sums over the partitions that this broker leads.
+    pub struct TopicPastRetention {
+        name: StrBytes,
+        /// What the retention would delete now. -1: a partition has no leader, or its log could not be read in time.
+        offsets: i64,
+        all_offsets: i64,
     }
 
     pub struct RebuiltMirror {
@@ -302,5 +314,7 @@ structure! {
         38 => possibly_torn: Option<Vec<super::transactions::CopiedCommit>>,
         /// Null: the partition has no push to Apache Kafka.
         60 => push: Option<super::push_state::DescribedPush>,
+        /// The source has deleted the topic. Unlike `reason_codes`, this stays after a failover.
+        153 => is_source_gone: bool,
     }
 }

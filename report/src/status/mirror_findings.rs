@@ -133,10 +133,7 @@ impl MirrorStatus {
             }
             Some(ReasonCode::TooFewReplicas | ReasonCode::LeaderImpaired) => return found.with_runbook(),
             Some(ReasonCode::FailoverForgotten) => Some(self.repeated_failover()),
-            Some(ReasonCode::CopyExpires) => found.topics.first().map(|topic| {
-                let failover = self.command("failover").option("--topic", topic);
-                failover.with("--dry-run").to("shows the failover that keeps the records")
-            }),
+            Some(code @ ReasonCode::CopyExpires) => return self.with_ways_out_of_deletion(found, code),
             _ => None,
         };
         step.into_iter().fold(found, Finding::run)
@@ -365,13 +362,15 @@ impl MirrorStatus {
                     .so("A failover would lack their newer records."),
             };
             let finding = match group.kind {
-                // One topic stands for all: the next status names the next topic.
-                Kind::Failed if group.is_deleted() => {
-                    match group.topics.first().filter(|_| has_example.insert(cause)) {
-                        Some(topic) => self.ways_out_of_deletion(failed(""), topic, group.is_replaced()),
-                        None => failed(""),
-                    }
+                Kind::Failed if group.is_deleted() && has_example.insert(cause) => {
+                    let code = if group.is_replaced() {
+                        ReasonCode::SourceReplaced
+                    } else {
+                        ReasonCode::SourceDeleted
+                    };
+                    self.with_ways_out_of_deletion(failed("").of_topics(group.topics.clone()), code)
                 }
+                Kind::Failed if group.is_deleted() => failed(""),
                 Kind::Failed if cause == Some(ReasonCode::GapBeforeSource) => {
                     let first_step = group.topics.first().map(|topic| {
                         let failover = self.command("failover").option("--topic", topic).with("--dry-run");
@@ -446,22 +445,6 @@ impl MirrorStatus {
         let detail =
             format!("{}, for example of {}", count(partitions, "partition"), some_of(&finding.topics));
         Some(finding.detail(detail).run(self.describe()))
-    }
-
-    fn ways_out_of_deletion(&self, finding: Finding, topic: &str, is_replaced: bool) -> Finding {
-        let keep = self.command("failover").option("--topic", topic).with("--dry-run");
-        let delete = Command::kagami("topic delete").option("--topic", topic).with("--dry-run");
-        let finding = finding
-            .run(keep.to("shows the failover that keeps the records"))
-            .run(delete.to("shows what a deletion of the copy would remove"));
-        match is_replaced {
-            true => finding.run(
-                self.command("add")
-                    .option("--topic", topic)
-                    .to("after a real deletion: copies the new topic"),
-            ),
-            false => finding,
-        }
     }
 
     fn of_patterns(&self, replaced: &BTreeSet<String>) -> Vec<Finding> {

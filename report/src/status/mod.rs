@@ -3,6 +3,7 @@
 
 mod cluster;
 pub mod command;
+mod deleted_topics;
 pub mod fences;
 pub mod finding;
 pub mod mirror;

@@ -36,7 +36,7 @@ use crate::mirror::lag::Silence;
 use crate::mirror::synchronous::settler;
 use crate::mirror::view::{Now, ViewEntry};
 
-use super::{bootstrap_of, evidence, probes, text, witness_status};
+use super::{bootstrap_of, evidence, past_retention, probes, text, witness_status};
 
 pub async fn handle(
     call: &Call,
@@ -116,6 +116,10 @@ pub async fn handle(
             let mut reasons = mirroring.readiness(&image, &described, &sees);
             reasons.extend(probes::faults_of_mirror(broker, &image, &name, &observed));
             described.readiness = Some(reasons);
+        }
+        if request.include_past_retention && sees(Resource::Mirror(&name)) {
+            described.past_retention =
+                Box::pin(past_retention::described(call, mirroring, &image, &name)).await;
         }
         if request.include_consumers && call.may_quietly(Operation::ClusterAction, Resource::Cluster) {
             described.consumers = Box::pin(consumers::described(call, broker, &name)).await;
@@ -290,6 +294,7 @@ fn describe(
         }
         for detail in &mut partitions {
             detail.failover_accepted = topic.is_failover_accepted();
+            detail.is_source_gone = topic.mirror.as_ref().is_some_and(|of| of.source_gone.is_some());
             if let Some(partition) = image.partition(TopicIdPartition::new(topic.id, detail.partition_index))
             {
                 hindrances.explain(topic, &partition.registration, detail);

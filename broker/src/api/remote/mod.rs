@@ -12,6 +12,7 @@ pub mod rebuilding;
 mod restore_chains;
 mod restore_ends;
 mod restore_groups;
+mod restore_orphans;
 mod restore_topic;
 mod restore_warnings;
 

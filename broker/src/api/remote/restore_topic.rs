@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use tracing::info;
 
 use super::restore_ends::{older_behind, survey_all, wanted_ends};
+use super::restore_orphans::require_all_records;
 use super::restore_warnings::of_late_partitions;
 use super::{Refusal, find_point, objects, propose, restore_chains, time_limit};
 use crate::api::BrokerContext;
@@ -49,8 +50,10 @@ pub(super) async fn handle(
             format!("the topic {new_name} exists. A restore creates a new topic, so choose another name");
         return Err(Refusal::new(ErrorCode::TopicAlreadyExists, why));
     }
+    let orphan =
+        image.topic(topic).filter(|it| it.mirror.as_ref().is_some_and(|of| it.is_orphan_in(&of.mirror)));
     let find_point::Found { id, name } = match request.point {
-        -1 if is_deleted => find_point::newest_with(broker, topic).await?,
+        -1 if is_deleted || orphan.is_some() => find_point::newest_with(broker, topic).await?,
         -1 => {
             let why = format!(
                 "{topic} still exists, so its newest restore point may lack the deleted records too. Name a point from \
@@ -70,7 +73,11 @@ pub(super) async fn handle(
     restore.configs.extend(SavedDefaults::of(&snapshot).inherited(&restore.configs));
     restore.acls = acls(broker, &snapshot, saved, new_name)?;
     let late = moment.and_then(|moment| of_late_partitions(&moment, saved.id, &restore.partitions));
+    let saved_id = saved.id;
     drop(snapshot);
+    if let Some(copy) = orphan.filter(|_| request.point == -1) {
+        require_all_records(broker, copy, id, (saved_id, &restore.partitions)).await?;
+    }
     restore.replication_factor = restore
         .replication_factor
         .min(i16::try_from(image.undrained_brokers().count().max(1)).unwrap_or(i16::MAX));

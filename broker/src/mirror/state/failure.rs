@@ -13,9 +13,9 @@ use crate::mirror::record::StateRecord;
 const OPERATOR_DECIDES: &str = "all records here are kept; nothing is copied before the topic is removed from the \
                                 mirror and added again";
 /// Ends the reason of `SourceDeleted`. It has no topic's name, so that a summary can join many topics.
-const AFTER_DELETION: &str = "all records here are kept, and stay read-only. `kagami mirror failover --topic` makes \
-                              the topic writable. Or `kagami topic delete` removes it, and `kagami mirror add` then \
-                              copies what the source has under this name";
+const AFTER_DELETION: &str = "all records here are kept, and stay read-only. A failover would start their \
+                              retention, and `kagami status` shows how to keep them. `kagami topic delete` removes \
+                              them, and `kagami mirror add` then copies what the source has under this name";
 /// Ends the reason of `OldMessageFormat`.
 const AFTER_OLD_FORMAT: &str = "no mirror can copy them. If the topic is not compacted and the source now writes \
                                 format 2, the topic's name in mirror.start.skip.old.format starts a new copy behind \

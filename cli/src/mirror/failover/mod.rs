@@ -25,6 +25,7 @@ use kagami_mirror::reason::{ReasonCode, sentences};
 use kagami_mirror::report::claim::Moment;
 use kagami_mirror::report::compose;
 use kagami_mirror::report::facts::{Facts, PartitionFacts, copied_metadata};
+use kagami_report::json::PastRetention;
 use kagami_report::status::production::Production;
 use protocol::messages::BrokerId;
 use protocol::mirror::cut_detail::{FAILOVER_CUTS, FAILOVER_PREVIEW, NO_CUTS};
@@ -71,6 +72,8 @@ pub struct Preview {
     source: Heard,
     /// Known only if nothing is left to fail over, because the question must not delay a real failover.
     production: Production,
+    /// How a suggested command reaches this cluster.
+    cluster_flags: String,
     /// Holds only the chosen topics.
     look: MirrorLook,
 }
@@ -204,6 +207,7 @@ impl Preview {
             }));
         }
         let mut seen = Preview::of(look, chosen, selection.is_all(), cuts == FAILOVER_PREVIEW);
+        seen.cluster_flags = session.site().flags();
         if seen.is_done() {
             seen.production = Box::pin(production::ask(session, &seen.look)).await;
         }
@@ -214,6 +218,9 @@ impl Preview {
         let stops_patterns = look.head.patterns_active && (is_all || takes_the_rest(&look, &chosen));
         let source = Heard::of(&look);
         look.partitions.retain(|partition| chosen.contains(&partition.topic));
+        if let Some(estimate) = &mut look.past_retention {
+            estimate.retain(|topic| chosen.contains(topic));
+        }
         if !is_all {
             look.verdict = look.verdict.of_topics(|topic| chosen.contains(topic));
         }
@@ -243,6 +250,7 @@ impl Preview {
             fence_warnings: Vec::new(),
             source,
             production: Production::Unknown,
+            cluster_flags: String::new(),
             look,
         };
         seen.leave_open_transactions_to_settling();
@@ -373,6 +381,10 @@ impl Preview {
     pub fn group_offsets_value(&self) -> Value {
         let told = self.look.head.group_offsets.as_ref().filter(|_| !self.is_done());
         group_offsets::failover_value(told, self.look.at_ms)
+    }
+
+    pub fn past_retention_value(&self) -> Value {
+        json!(self.look.past_retention.as_ref().map(PastRetention::of))
     }
 
     pub fn missing_value(&self) -> Value {

@@ -112,7 +112,31 @@ impl Preview {
             true => screen::claim_rows(report.claim.as_ref(), report.doubt, source, Tense::After),
             false => screen::rows(&report, source, Tense::Before),
         };
-        [loss, self.remarks(source)].concat()
+        [loss, self.retention_rows(source), self.remarks(source)].concat()
+    }
+
+    fn retention_rows(&self, source: &str) -> Rows {
+        let Some(estimate) = self.look.past_retention.as_ref().filter(|_| !self.is_done()) else {
+            return Rows::new();
+        };
+        let Some(command) = estimate.keeping_command(&self.cluster_flags) else {
+            let text = match estimate.is_partial {
+                true => {
+                    "applies once the topics are writable. Not all brokers have counted what it would delete."
+                }
+                false => "applies once the topics are writable, and would delete nothing more now.",
+            };
+            return vec![("Retention", text.to_owned())];
+        };
+        let head = "DELETES the records that are past it, as soon as their topics are writable:".to_owned();
+        let advice = [
+            format!("To keep them, first run: {command}"),
+            format!(
+                "If the mirror still copies a topic, it would undo that. Then raise the retention at {source}."
+            ),
+        ];
+        let lines = estimate.lines().into_iter().map(|line| format!("  {line}"));
+        labelled("Retention", [head].into_iter().chain(lines).chain(advice))
     }
 
     /// What the report does not tell.
@@ -235,9 +259,16 @@ impl Preview {
         let found = Finding::of_reasons(&reasons).into_iter().filter(|found| !found.is(SourceSilent));
         let mut rows = Rows::new();
         for found in found {
-            let consequence = match found.is(CopyExpires) {
-                true => "After the failover, this cluster no longer deletes the copy.".to_owned(),
-                false => found.consequence.clone(),
+            let consequence = match ReasonCode::from_name(&found.code) {
+                Some(CopyExpires) => {
+                    "After the failover, this cluster no longer deletes the copy, but its retention applies."
+                        .to_owned()
+                }
+                Some(
+                    SourceDeleted | SourceReplaced | ContinuityUnproven | TopicIdMismatch | FewerPartitions,
+                ) => "This may be the only copy of its records. After the failover, their retention applies."
+                    .to_owned(),
+                _ => found.consequence.clone(),
             };
             let texts = [format!("{}.", printable(&found.sentence())), consequence];
             rows.extend(labelled("Warning", texts.into_iter().filter(|text| !text.is_empty())));

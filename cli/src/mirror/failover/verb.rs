@@ -138,6 +138,7 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
         }
         println!("{}", pages::preview(&seen, &places(&session, &seen, &topic)));
         note(&seen, seen.writable);
+        output::fields(json!({ "past_retention": seen.past_retention_value() }));
         drill_seen = number_in_drill(&seen);
         if consent.dry_run {
             output::fields(

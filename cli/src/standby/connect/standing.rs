@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use protocol::mirror::DescribeMirrorsRequest;
 use protocol::mirror::operations::{Kind, State};
 
-use crate::admin::gather::describe_all;
+use crate::admin::gather::{DescribedPartition, describe_all};
 use crate::admin::operation;
 use crate::failure::Failure;
 use crate::mirror::apply::is_retired;
@@ -28,6 +28,11 @@ pub struct Standing {
     pub has_writable_topic: bool,
 }
 
+/// The failover of a topic that the source has deleted only keeps its records, and moves no application.
+fn serves_applications(partition: &DescribedPartition) -> bool {
+    partition.writable && !partition.is_source_gone
+}
+
 impl Standing {
     pub async fn ask(session: &mut Session, standby: &Standby) -> Result<Standing, Failure> {
         let mut standing = Standing::default();
@@ -48,7 +53,7 @@ impl Standing {
             if has_moved && standby.mirrors.contains_key(&name) {
                 standing.moved.insert(name.clone());
             }
-            standing.has_writable_topic |= partitions.iter().any(|partition| partition.writable);
+            standing.has_writable_topic |= partitions.iter().any(serves_applications);
             let topics = partitions.into_iter().map(|partition| partition.topic).collect();
             let source_id = mirror.source_cluster_id.map(|id| id.to_string());
             standing.mirrors.insert(name, ExistingMirror { source_id, topics });
@@ -64,5 +69,18 @@ impl Standing {
     /// The operator has deleted the mirror after this cluster took over.
     pub fn is_retired(&self, mirror: &str) -> bool {
         self.moved.contains(mirror) && !self.mirrors.contains_key(mirror)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_failover_of_a_deleted_topic_leaves_the_cluster_a_standby() {
+        let serves = |writable, is_source_gone| {
+            serves_applications(&DescribedPartition { writable, is_source_gone, ..Default::default() })
+        };
+        assert_eq!([serves(true, false), serves(true, true), serves(false, false)], [true, false, false]);
     }
 }

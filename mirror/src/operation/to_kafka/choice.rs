@@ -1,13 +1,16 @@
 //! PURE: which topics go home, if the operator names none.
 
 use common::config::mirror::topics::StandingPatterns;
+use common::ids::MetadataOffset;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::metadata::operations::{Kind, MirrorOperation, OperationOptions, OperationTopic};
 use common::metadata::pushes::TopicPush;
+use common::metadata::roles::Role;
 
 use super::is_sealed;
 use crate::direction::Force;
+use crate::role::role_of;
 
 pub struct Choice<'a> {
     image: &'a MetadataImage,
@@ -15,6 +18,12 @@ pub struct Choice<'a> {
     patterns: Option<StandingPatterns>,
     /// The newest running push that takes new topics. They get its options.
     model: Option<&'a TopicPush>,
+    /// When production moved to this cluster, with topics that Kafka still had.
+    moved_at: Option<MetadataOffset>,
+}
+
+fn released_at(topic: &TopicImage) -> Option<MetadataOffset> {
+    Some(topic.partitions.front()?.mirror.release.as_ref()?.released_at)
 }
 
 impl<'a> Choice<'a> {
@@ -22,7 +31,15 @@ impl<'a> Choice<'a> {
         let pushes = image.pushes_of(mirror).map(|(_, push)| &**push);
         let model =
             pushes.filter(|push| push.is_running() && push.takes_new_topics).max_by_key(|push| push.id);
-        Choice { image, mirror, patterns: StandingPatterns::configured(image, mirror), model }
+        let since =
+            role_of(image, mirror).filter(|role| role.role == Role::Production).map(|role| role.since);
+        let has_moved = |topic: &TopicImage| {
+            let is_living =
+                topic.mirror.as_ref().is_some_and(|of| *of.mirror == *mirror && of.source_gone.is_none());
+            is_living && released_at(topic) >= since
+        };
+        let moved_at = since.filter(|_| image.topics.by_id.values().any(|topic| has_moved(topic)));
+        Choice { image, mirror, patterns: StandingPatterns::configured(image, mirror), model, moved_at }
     }
 
     /// Also if the push has stopped.
@@ -32,6 +49,12 @@ impl<'a> Choice<'a> {
 
     fn is_released(&self, topic: &TopicImage) -> bool {
         topic.mirror.as_ref().is_some_and(|of| of.removed && *of.mirror == *self.mirror)
+    }
+
+    /// Kafka had deleted the topic, and an operator had failed it over to keep its records, before production moved.
+    fn is_only_kept(&self, topic: &TopicImage) -> bool {
+        topic.mirror.as_ref().is_some_and(|of| of.source_gone.is_some())
+            && released_at(topic).zip(self.moved_at).is_some_and(|(released, moved)| released < moved)
     }
 
     /// Another mirror of the same Kafka, which has the fence and the filters of the topic.
@@ -50,7 +73,7 @@ impl<'a> Choice<'a> {
     }
 
     pub fn fails_back(&self, topic: &TopicImage) -> bool {
-        self.is_pushed(topic) || self.is_released(topic) || self.is_new(topic)
+        self.is_pushed(topic) || (self.is_released(topic) && !self.is_only_kept(topic)) || self.is_new(topic)
     }
 
     /// A running push takes this topic without a command.

@@ -6,8 +6,10 @@ use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::image::{ConfigMap, PartitionImage, TopicImage};
 use common::metadata::operations::{Kind, MirrorOperation, OperationTopic, Step};
-use common::metadata::record::{LeaderRecoveryState, PartitionRegistration};
+use common::metadata::record::{LeaderRecoveryState, PartitionRegistration, Release, TopicMirror};
+use common::metadata::roles::{Role, SiteRole};
 use common::metadata::{MetadataBatch, MetadataDelta, MetadataRecord};
+use common::mirror_state::SourceGone;
 use protocol::mirror::operations::{KafkaPreview, PushStart};
 use protocol::mirror::plan_mirror::{PlannedPartition, PlannedTopic};
 use protocol::mirror::push_plan::PlannedPush;
@@ -16,7 +18,8 @@ use uuid::Uuid;
 
 use super::preview::Preview;
 use super::{
-    Answers, GroupHere, Groups, Homeward, KafkaTopic, Memory, Next, PushStanding, Rules, Stop, passing,
+    Answers, Choice, GroupHere, Groups, Homeward, KafkaTopic, Memory, Next, PushStanding, Rules, Stop,
+    passing,
 };
 use crate::reason::{Reason, ReasonCode};
 
@@ -72,6 +75,37 @@ impl Site {
         let topic =
             TopicImage { id, name: name.into(), created_at: MetadataOffset(1), partitions, mirror: None };
         self.image.topics.by_id.insert(id, Arc::new(topic));
+    }
+
+    fn add_released(&mut self, number: u128, source_gone: Option<SourceGone>, at: i64) {
+        let (id, association) = (TopicId(Uuid::from_u128(number)), Association(1));
+        self.add_topic(&format!("t{number}"), id);
+        let topic = Arc::make_mut(self.image.topics.by_id.get_mut(&id).unwrap());
+        topic.mirror = Some(Arc::new(TopicMirror {
+            mirror: "dr".into(),
+            removed: true,
+            association,
+            recopy: false,
+            delete_local: false,
+            source_gone,
+            undo: false,
+            no_salvage: false,
+            was_detached: false,
+            refused_partition_count: 0,
+        }));
+        Arc::make_mut(&mut topic.partitions[0]).mirror.release = Some(Release {
+            association,
+            offset: None,
+            source_cluster_id: "paris".into(),
+            checked_cut_id: -1,
+            released_at: MetadataOffset(at),
+            preparing_cut: None,
+        });
+    }
+
+    fn failed_back(&self) -> Vec<&str> {
+        let (choice, topics) = (Choice::of(&self.image, "dr"), self.image.topics.by_id.values());
+        topics.filter(|topic| choice.fails_back(topic)).map(|topic| &*topic.name).collect()
     }
 
     fn homeward(&self) -> Homeward<'_> {
@@ -150,6 +184,25 @@ fn only_a_forced_switchover_goes_on_without_knowing_the_consumers() {
     assert_eq!(site.notes_of_consumers(&answers), None);
     site.operation.options.force = 1;
     assert_eq!(site.notes_of_consumers(&answers), Some(vec![ReasonCode::NotChecked]));
+}
+
+#[test]
+fn a_failback_leaves_out_a_deleted_topic_that_was_failed_over_before_production_moved() {
+    let mut site = Site::new();
+    site.add_released(1, Some(SourceGone::Deleted), 10);
+    assert_eq!(site.failed_back(), ["t1"], "nothing else could be meant");
+
+    let role = SiteRole {
+        name: "dr".into(),
+        role: Role::Production,
+        since: MetadataOffset(20),
+        ..Default::default()
+    };
+    site.image.roles.own.insert("dr".into(), Arc::new(role));
+    site.add_released(2, None, 21);
+    // The deletion may have been the reason for the failover.
+    site.add_released(3, Some(SourceGone::Deleted), 21);
+    assert_eq!(site.failed_back(), ["t2", "t3"]);
 }
 
 #[test]
