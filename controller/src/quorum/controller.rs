@@ -363,6 +363,7 @@ impl Writer {
             ));
             records
         }));
+        self.run_hooks(hooks::on_activation);
         if is_separated {
             // Fences the original's brokers at once: clients must not be sent to them.
             self.tick();

@@ -305,7 +305,9 @@ reason_codes! {
         "the source has accepted an invalid test batch, which Apache Kafka always rejects",
     ProbingStopped "probing_stopped" Fails Failover
         "this mirror sends no test batches, because its source has once accepted one",
-    KafkaNotChanged "kafka_not_changed" Fails Failover "the mirror has not been able to change a topic config at Kafka"
+    /// An operation also waits with this code while nothing is wrong. The status has it only after an error.
+    KafkaNotChanged "kafka_not_changed" Fails Failover "waiting for Kafka to confirm the change of a topic config"
+        problem "the mirror has not been able to change a topic config at Kafka"
         so "The fence or the push that needs this config is not in force, or is not lifted yet." fix RETRIES,
     WorkMayRepeat "work_may_repeat" Warns Applications "records arrived after the last offset sync"
         so "Applications can process these records again.",

@@ -36,10 +36,14 @@ pub(super) fn left_out(broker: &BrokerContext, image: &MetadataImage) -> Vec<Rea
     };
     let reason = |topic: &TopicImage| {
         if waits_behind_compacted_records(broker, image, topic) {
+            let key = match is_on {
+                true => String::new(),
+                false => format!(". The backup then needs {BACKUP_COMPACTED}=true at the controllers{level}"),
+            };
             let why = format!(
                 "it was compacted, so it uploads nothing until its retention has deleted the records of that time. If it \
                  may lose the older values of its keys, give it {REMOTE_STORAGE_ENABLE}=false and \
-                 cleanup.policy=compact. The backup then needs {BACKUP_COMPACTED}=true at the controllers{level}"
+                 cleanup.policy=compact{key}"
             );
             return Some(Reason::new(ReasonCode::NotInBackup, why).of_topic(topic.name.clone()));
         }

@@ -138,7 +138,8 @@ impl GroupShard {
     }
 
     /// For a request that sets offsets, with the name and the tagged fields of each of its topics. A client's request
-    /// passes, and counts as a use of the group.
+    /// passes, and counts as a use of the group unless it only names restored topics. `kagami group restore` sets
+    /// their offsets without any consumer, and no mirror writes those offsets.
     pub(in crate::group) fn admit_offsets<'a>(
         &self,
         soft: &mut AllMembers,
@@ -147,13 +148,17 @@ impl GroupShard {
         topics: impl IntoIterator<Item = (&'a str, &'a BTreeMap<i32, Bytes>)>,
         is_transactional: bool,
     ) -> Result<(), ErrorCode> {
-        let (mut marks, mut is_source_ahead) = (Vec::new(), false);
+        let (mut marks, mut is_source_ahead, mut are_all_restored) = (Vec::new(), false, None);
         for (topic, tagged_fields) in topics {
+            are_all_restored = Some(are_all_restored.unwrap_or(true) && is_restored(at.image, topic));
             if let Some(mark) = CopiedOffsets::find(tagged_fields).map_err(|_| ErrorCode::InvalidRequest)? {
                 check_topic(at.image, topic, &mark)?;
                 marks.push((topic, mark));
                 is_source_ahead |= SourceIsAhead::is_in(tagged_fields);
             }
+        }
+        if marks.is_empty() && are_all_restored == Some(true) {
+            return Ok(());
         }
         if marks.is_empty() {
             self.note_use(soft, group, at);
@@ -205,6 +210,13 @@ impl GroupShard {
         }
         Ok(())
     }
+}
+
+/// A rebuild restores copies too, and those belong to their mirror.
+fn is_restored(image: &MetadataImage, topic: &str) -> bool {
+    image
+        .topic(topic)
+        .is_some_and(|topic| topic.mirror.is_none() && image.tiers.restored.contains_key(&topic.id))
 }
 
 /// The topic is still copied under the sender's association, and no log was cut since the sender looked at the logs.

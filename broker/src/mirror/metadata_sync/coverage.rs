@@ -17,6 +17,7 @@ use kagami_mirror::reason::{BOOTSTRAP, CLUSTER_FLAGS, Reason, ReasonCode};
 use super::findings::bounded;
 use super::topics::TopicPlan;
 use crate::mirror::source::SourceMetadata;
+use crate::tier::moment::is_saved;
 
 /// So many expressions are tried alone against all names of the source. Plain names have no limit.
 const MOST_EXPRESSIONS: usize = 100;
@@ -37,7 +38,11 @@ pub fn reasons(
         Reason::new(ReasonCode::ConfigsUnreadable, "the source does not list the topic")
             .of_topic(name.clone())
     }));
-    reasons.extend(plan.present.iter().filter_map(|name| fewer_replicas(image, listing, name)));
+    // A backup machine is meant to be one broker. Its bucket protects the records, and a rebuild chooses the replicas.
+    let is_one_machine = image.undrained_brokers().count() == 1;
+    let is_backed_up = |name: &str| image.topic(name).is_some_and(|topic| is_saved(image, topic.id));
+    let needs_replicas = plan.present.iter().filter(|name| !(is_one_machine && is_backed_up(name)));
+    reasons.extend(needs_replicas.filter_map(|name| fewer_replicas(image, listing, name)));
     let configs = image.config(ConfigResourceType::Mirror, mirror);
     if let Some(configs) = configs.filter(|_| has_active_patterns(image, mirror)) {
         reasons.extend(of_patterns(image, mirror, configs, listing));

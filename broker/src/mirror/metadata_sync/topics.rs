@@ -115,12 +115,21 @@ pub fn plan(image: &MetadataImage, mirror: &str, listing: &SourceMetadata) -> To
 
 fn add_by_patterns(image: &MetadataImage, mirror: &str, listing: &SourceMetadata, plan: &mut TopicPlan) {
     let Some(patterns) = StandingPatterns::in_force(image, mirror) else { return };
+    // A push creates its topic at Kafka under another id, and that topic gets all its records from this cluster.
+    let is_pushed = |name: &str| {
+        let push = image.topic(name).and_then(|here| image.pushes.get(&here.id));
+        push.is_some_and(|push| {
+            listing.topics.get(name).and_then(|there| there.id) == Some(TopicId(push.kafka_topic_id))
+        })
+    };
     for topic in listing.topics.values().filter(|topic| topic.error.is_none() && !topic.internal) {
         let Ok(partitions @ 1..) = i32::try_from(topic.partitions.len()) else { continue };
         let (name, id) = (&topic.name, id_here(image, listing, topic));
         if let Some(id) = id.filter(|id| patterns.takes(image, name, *id)) {
             plan.creates.push((name.clone(), id, partitions));
-        } else if let Some(why) = why_skipped(image, name, id).filter(|_| patterns.fits(name)) {
+        } else if let Some(why) =
+            why_skipped(image, name, id).filter(|_| patterns.fits(name) && !is_pushed(name))
+        {
             plan.complaints.push(format!("{name} fits a pattern, but is not copied: {why}"));
             plan.skips.push((name.clone(), why));
         }
@@ -355,6 +364,35 @@ mod tests {
             let why = why_skipped(&image, &there.name, there.id);
             assert_eq!(why.map(|why| why.contains(words.unwrap_or_default())), words.map(|_| true));
         }
+    }
+
+    #[test]
+    fn a_topic_that_a_push_has_created_at_kafka_is_not_skipped() {
+        use common::metadata::pushes::{PushStage, TopicPush};
+        use common::metadata::record::{ConfigResource, ConfigResourceType};
+        use common::metadata::{MetadataBatch, MetadataDelta, MetadataRecord};
+
+        let mut image = image(3, true);
+        let (term, offset) = (image.term, image.offset.next());
+        let records = vec![MetadataRecord::Mirror { name: "m".into() }];
+        let batch = MetadataBatch { term, offset, predecessor_term: term, timestamp_ms: 0, records };
+        image.apply(&batch, &mut MetadataDelta::default()).unwrap();
+        let mirror = ConfigResource { resource_type: ConfigResourceType::Mirror, name: "m".into() };
+        image.configs.insert(mirror, Arc::new([("mirror.topics.include".into(), ".*".into())].into()));
+        let push = TopicPush {
+            mirror: "m".into(),
+            id: 1,
+            producer_id: 1,
+            kafka_topic_id: id(9).0,
+            padding: true,
+            force: false,
+            takes_new_topics: false,
+            stage: PushStage::Pushing,
+            starts: Vec::new(),
+        };
+        image.pushes.insert(id(1), Arc::new(push));
+        let skips = |there| plan(&image, "m", &listing(vec![topic("t", Some(id(there)), 3)])).skips.len();
+        assert_eq!([skips(9), skips(8)], [0, 1]);
     }
 
     #[test]

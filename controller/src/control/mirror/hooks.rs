@@ -49,6 +49,11 @@ pub fn after_change(image: &MetadataImage) -> Vec<Hook> {
     vec![ADVANCE_SWITCHOVERS_FROM_KAFKA, END_FENCE_ORDERS, RETURN_BORROWED_CONFIGS, END_OPERATIONS]
 }
 
+/// These must not wait for the first tick, because a broker would meanwhile ask for a key that is set.
+pub fn on_activation(_: &MetadataImage) -> Vec<Hook> {
+    vec![PUBLISH_COMPACTED_BACKUP]
+}
+
 /// These run as time passes.
 pub fn on_tick(image: &MetadataImage) -> Vec<Hook> {
     let mut hooks = vec![PLACE_REBUILT, LIFT_EXPIRED_FENCES];

@@ -70,6 +70,9 @@ fn kafka_is_fenced_once_and_not_after_a_cold_start_or_a_recovery() {
     replay(&mut image, taken);
     assert!(image.borrowed.is_fenced("m", "t"));
     assert_eq!(unsettled(&image, "m", ["t"]).map(|reason| reason.code), Some(ReasonCode::KafkaNotChanged));
+    // An operation shows this while it waits, also if it then succeeds.
+    let wait = unsettled(&image, "m", ["t"]).map(|reason| reason.to_string());
+    assert_eq!(wait.as_deref(), Some("waiting for Kafka to confirm the change of a topic config"));
     assert_eq!(borrowing(&image, OLD_BROKER), vec![]);
     assert!(is_withheld(&image, "m", "t", NEW_BROKER) && !is_withheld(&image, "m", "t", OLD_BROKER));
 }
