@@ -73,6 +73,9 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
         }
     }
     warn_of_copies(&mut session, &altered, &changes).await;
+    if arguments.dry_run && !altered.is_empty() {
+        Box::pin(super::new_retention::show(&mut session, &altered, &changes)).await;
+    }
     let rows = refused.iter().map(|(topic, failure)| json!({ "topic": topic, "error": failure.to_string() }));
     output::fields(json!({
         "topics": altered, "keys": Vec::from_iter(changes.keys()), "refused": Vec::from_iter(rows),

@@ -28,7 +28,7 @@ use crate::session::Session;
 use crate::stakes::{AtStake, Stakes};
 use crate::{output, words};
 
-const EARLIEST: i64 = -2;
+pub const EARLIEST: i64 = -2;
 /// A leader refuses the question if its epoch has just changed.
 const SETTLES_WITHIN: Duration = Duration::from_secs(1);
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
@@ -57,7 +57,7 @@ impl Contents {
         } else {
             let until = Instant::now() + SETTLES_WITHIN;
             loop {
-                let (id, logs) = count(session, topic, is_dry_run).await?;
+                let (id, logs) = count(session, topic, is_dry_run, EARLIEST).await?;
                 if logs.values().all(Option::is_some) || Instant::now() >= until {
                     break (id, Some(logs));
                 }
@@ -130,7 +130,18 @@ fn sizes(logs: &Logs) -> impl Iterator<Item = Option<i64>> {
     logs.values().map(|offsets| offsets.as_ref().map(|offsets| offsets.end.saturating_sub(offsets.start)))
 }
 
-async fn count(session: &mut Session, topic: &str, is_dry_run: bool) -> Result<(Uuid, Logs), Failure> {
+/// The offsets from the first record that reaches this time. `None`: a leader has not answered.
+pub async fn offsets_since(session: &mut Session, topic: &str, timestamp: i64) -> Option<i64> {
+    let (_, logs) = count(session, topic, false, timestamp).await.ok()?;
+    words::total_if_known(sizes(&logs))
+}
+
+async fn count(
+    session: &mut Session,
+    topic: &str,
+    is_dry_run: bool,
+    since: i64,
+) -> Result<(Uuid, Logs), Failure> {
     let what = format!("topic {topic}");
     let request = MetadataRequest::default()
         .with_topics(Some(vec![MetadataRequestTopic::default().with_name(Some(topic_name(topic)))]))
@@ -149,9 +160,11 @@ async fn count(session: &mut Session, topic: &str, is_dry_run: bool) -> Result<(
         let led = found.partitions.iter().filter(|partition| partition.leader_id == broker.node_id);
         let led: Vec<&MetadataResponsePartition> = led.collect();
         let address = format!("{}:{}", broker.host, broker.port);
-        let starts = log_starts(session, &address, topic, &led).await?;
+        let starts = log_starts(session, &address, topic, &led, since).await?;
         let ends = log_ends(session, &address, topic, &led).await?;
-        Some(Vec::from_iter(ends.iter().filter_map(|(index, end)| Some((*index, *starts.get(index)?..*end)))))
+        Some(Vec::from_iter(
+            ends.iter().filter_map(|(index, end)| Some((*index, *starts.get(index)?.min(end)..*end))),
+        ))
     });
     let mut told: BTreeMap<i32, Range<i64>> =
         join_all(questions).await.into_iter().flatten().flatten().collect();
@@ -164,15 +177,17 @@ async fn log_starts(
     address: &str,
     topic: &str,
     led: &[&MetadataResponsePartition],
+    since: i64,
 ) -> Option<BTreeMap<i32, i64>> {
-    let earliest = ListOffsetsPartition::default().with_timestamp(EARLIEST);
+    let earliest = ListOffsetsPartition::default().with_timestamp(since);
     let partitions = led.iter().map(|one| earliest.clone().with_partition_index(one.partition_index));
     let asked =
         ListOffsetsTopic::default().with_name(topic_name(topic)).with_partitions(partitions.collect());
     let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![asked]);
     let told = session.call_at(address, request, QUICK).await.ok()?.topics.pop()?.partitions;
-    let known = told.into_iter().filter(|partition| partition.error_code == 0 && partition.offset >= 0);
-    Some(known.map(|partition| (partition.partition_index, partition.offset)).collect())
+    let known = told.into_iter().filter(|one| one.error_code == 0 && (one.offset >= 0 || since != EARLIEST));
+    // The offset -1 says that no record reaches the time.
+    Some(known.map(|one| (one.partition_index, if one.offset < 0 { i64::MAX } else { one.offset })).collect())
 }
 
 /// A log ends where its leader's epoch ends. ListOffsets tells only the high watermark, and acknowledged records of

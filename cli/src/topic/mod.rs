@@ -6,6 +6,7 @@ mod contents;
 #[cfg(feature = "embedded")]
 mod dump;
 mod earlier_try;
+mod new_retention;
 mod tier;
 
 use clap::Subcommand;

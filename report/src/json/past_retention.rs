@@ -1,11 +1,11 @@
-//! The records that retention deletes because of a failover or a rebuild.
+//! The records that retention deletes because of a failover, a rebuild or a new config.
 
 use kagami_mirror::past_retention::{self, Share};
 
 use super::shape::shapes;
 
 shapes! {
-    /// An estimate of the records that are past their retention, and that are deleted once their topics are writable.
+    /// An estimate of the records that are past their retention, and that the planned step would therefore delete.
     PastRetention(estimate: &past_retention::PastRetention) {
         /// Of all topics. Null: not known for some partition.
         offsets: Option<i64> = estimate.offsets(),

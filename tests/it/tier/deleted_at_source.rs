@@ -11,6 +11,7 @@ use kagami_tests::status::{STATUS, await_status};
 use protocol::record_batch::BatchBuilder;
 use serde_json::{Value, json};
 
+use super::restoring::kagami;
 use super::{TOPIC, await_eviction, committed_from, configure};
 use crate::http_api::{self, Api};
 use crate::mirror::await_config;
@@ -195,6 +196,21 @@ async fn the_command_in_the_preview_of_a_failover_keeps_the_records_that_it_name
     stage.sites.kagami("mirror failover --cluster berlin --all").await?;
     await_retention(&mut stage.berlin).await?;
     assert_eq!(committed_from(&mut stage.berlin, TOPIC, 0).await?, written);
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_dry_run_of_a_shorter_retention_counts_the_records_that_it_would_delete() -> Result<()> {
+    let mut side = Side::start(ClusterSpec::new(1, 1)).await?;
+    side.client.create_topic(TOPIC, 1, 1, &[]).await?;
+    let alter = "topic alter --topic orders --config retention.ms=3600000 --dry-run";
+    write_old(&mut side, TOPIC, 137).await?;
+    assert_eq!(kagami(&side, alter).await?.1["past_retention"], of_orders(Some(137), 137));
+    side.write(TOPIC, 0, batch(&values("recent", 13))).await?;
+    assert_eq!(kagami(&side, alter).await?.1["past_retention"], of_orders(Some(137), 150));
+
+    let (_, told) = kagami(&side, &format!("{alter} --config cleanup.policy=compact")).await?;
+    assert_eq!(told["past_retention"], json!({"offsets": 0, "topics": []}));
     Ok(())
 }
 
