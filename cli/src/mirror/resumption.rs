@@ -148,7 +148,8 @@ impl Resumption {
             format!(
                 "  To keep the records, first fail their topics over. The dry run shows what their retention would then \
                  delete. Both clusters then accept writes to these topics. Keep the clients at the source. Do not fail \
-                 back, because a failback truncates what the clients write there.\n    kagami mirror failover {of_mirror} {topics} --dry-run"
+                 back, because a failback truncates what the clients write there.\n    kagami mirror failover \
+                 {of_mirror} {topics} --dry-run"
             )
         } else {
             "  Remove that cause, and repeat the command.".to_owned()
