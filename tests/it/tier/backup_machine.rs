@@ -41,7 +41,7 @@ fn topics_with<'a>(status: &'a Value, code: &str) -> Vec<&'a str> {
 async fn one_machine_warns_of_fewer_replicas_only_for_a_topic_that_its_backup_leaves_out() -> Result<()> {
     let s3 = S3::start()?;
     let mut stage = Stage::start(ClusterSpec::new(1, 2), backup_machine(&s3)).await?;
-    for (topic, configs) in [(TOPIC, &[][..]), ("customers", &[COMPACT]), ("left-out", &[COMPACT])] {
+    for (topic, configs) in [(TOPIC, &[][..]), ("customers", &[COMPACT][..]), ("left-out", &[COMPACT][..])] {
         stage.paris.client.create_topic(topic, 1, 2, configs).await?;
     }
     copy_all(&stage).await?;

@@ -76,7 +76,7 @@ pub(super) async fn handle(
     let saved_id = saved.id;
     drop(snapshot);
     if let Some(copy) = orphan.filter(|_| request.point == -1) {
-        require_all_records(broker, copy, id, (saved_id, &restore.partitions)).await?;
+        require_all_records(broker, copy, id, (saved_id, &restore.partitions[..])).await?;
     }
     restore.replication_factor = restore
         .replication_factor
