@@ -53,6 +53,15 @@ impl Case {
             !(case.needs(Need::Strict) && case.needs(Need::Asynchronous)),
             "the mishaps of {name} need different synchronous modes"
         );
+        ensure!(
+            !(case.needs(Need::Tiered) && case.needs(Need::NoBucket)),
+            "only one of the mishaps of {name} can happen with a bucket"
+        );
+        let can_be_left = |it: &&Mishap| it.undo.is_none() || it.needs.contains(&Need::Backup);
+        ensure!(
+            !case.needs(Need::Backup) || case.mishaps.iter().all(can_be_left),
+            "nobody undoes a mishap of {name}, because the operator of a backup only follows its advice"
+        );
         Ok(case)
     }
 
@@ -83,8 +92,9 @@ impl Case {
             Features::draw(own_seed, Choice { strict: self.needs(Need::Strict), kafka, ..Choice::default() });
         Setup {
             strict: drawn.mode == Mode::Strict && !self.needs(Need::Asynchronous),
-            tiered: drawn.tiered || self.needs(Need::Tiered),
-            listeners: drawn.bootstrap_listeners || self.needs(Need::Listeners),
+            tiered: (drawn.tiered && !self.needs(Need::NoBucket)) || self.needs(Need::Tiered),
+            listeners: (drawn.bootstrap_listeners && !self.needs(Need::Backup))
+                || self.needs(Need::Listeners),
             replicated: self.needs(Need::Replicated),
             small_disks: self.needs(Need::SmallDisks),
         }
@@ -119,6 +129,10 @@ mod tests {
         for (name, kafka) in [("link-down+", false), ("unsynced", true), ("unsynced+pause-forgotten", false)]
         {
             assert!(Case::parse(name, kafka).is_err(), "{name}");
+        }
+        assert!(Case::parse("backup-machine-lost+standby-killed", true).is_ok());
+        for name in ["backup-machine-lost+link-down", "topic-deleted+store-down"] {
+            assert!(Case::parse(name, false).is_err(), "{name}");
         }
     }
 }

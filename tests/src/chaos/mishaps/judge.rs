@@ -1,4 +1,4 @@
-//! The three rules. The judge knows no mishap: it reads the status of each site, and does what an operator would do.
+//! The first three rules. The judge knows no mishap: it reads the status of each site, and does what an operator would do.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use tokio::time::{Instant, sleep};
 
+use super::backup;
 use super::case::Case;
 use super::catalogue::{Need, USUAL_NOTICE};
 use super::operator::{Finding, Remedy, Status};
@@ -15,11 +16,11 @@ use super::scene::Scene;
 use super::source::Source;
 use crate::sites::{BERLIN, PARIS};
 
-const POLL: Duration = Duration::from_millis(700);
+pub const POLL: Duration = Duration::from_millis(700);
 /// The operator believes a status that has not changed for so long.
-const STEADY: Duration = Duration::from_secs(2);
+pub const STEADY: Duration = Duration::from_secs(2);
 /// The manual says of several findings that they end within a minute.
-const RECOVERY: Duration = Duration::from_secs(75);
+pub const RECOVERY: Duration = Duration::from_secs(75);
 /// Their advice is to wait, or they follow each restart. The operator acts on them only after `PATIENCE`.
 const PASSING: [&str; 7] = [
     "not_known",
@@ -31,12 +32,15 @@ const PASSING: [&str; 7] = [
     "no_leader",
 ];
 const PATIENCE: Duration = Duration::from_secs(15);
+/// They leave the exit code at 0, but raise an alert. So after a harmless event they are false alarms.
+const WARNINGS_OF_LOSS: [&str; 2] = ["records_wiped", "earlier_backup"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rule {
     HealthyIsTrue,
     AdviceWorks,
     NoFalseAlarm,
+    BucketKeepsRecords,
 }
 
 impl fmt::Display for Rule {
@@ -45,17 +49,17 @@ impl fmt::Display for Rule {
             Rule::HealthyIsTrue => "rule 1, the status was healthy and that was false",
             Rule::AdviceWorks => "rule 2, the advice did not work",
             Rule::NoFalseAlarm => "rule 3, the status gave a false alarm",
+            Rule::BucketKeepsRecords => "rule 4, the bucket has lost records",
         })
     }
 }
 
 /// Returns what the status has said, and what the operator has done.
 pub async fn judge(scene: &mut Scene, case: &Case) -> Result<String> {
-    for mishap in &case.mishaps {
-        (mishap.apply)(scene).await.with_context(|| format!("cannot apply {}", mishap.name))?;
+    if case.needs(Need::Backup) {
+        return Box::pin(backup::judge(scene, case)).await;
     }
-    let notice = case.mishaps.iter().map(|mishap| mishap.notice).max().unwrap_or_default();
-    let believed_from = Instant::now() + notice;
+    let believed_from = apply(scene, case).await?;
     let has_writes = !case.needs(Need::IdleSource);
     let mut story = Vec::new();
     if case.is_harmless() {
@@ -75,6 +79,14 @@ pub async fn judge(scene: &mut Scene, case: &Case) -> Result<String> {
     let proven = Box::pin(proof::fail_over(scene)).await;
     proven.with_context(|| format!("after [{story}]")).context(Rule::HealthyIsTrue)?;
     Ok(story)
+}
+
+/// Returns the time from which the status must know of the mishaps.
+pub async fn apply(scene: &mut Scene, case: &Case) -> Result<Instant> {
+    for mishap in &case.mishaps {
+        (mishap.apply)(scene).await.with_context(|| format!("cannot apply {}", mishap.name))?;
+    }
+    Ok(Instant::now() + case.mishaps.iter().map(|mishap| mishap.notice).max().unwrap_or_default())
 }
 
 /// The status of each Kagami site.
@@ -107,7 +119,9 @@ impl Look {
     }
 
     fn complaints(&self) -> Vec<String> {
-        let texts = self.alarms().map(|found| format!("{}: {}", found.code, found.text));
+        let findings = self.statuses.iter().flat_map(|status| &status.findings);
+        let losses = findings.filter(|found| WARNINGS_OF_LOSS.contains(&found.code.as_str()));
+        let texts = self.alarms().chain(losses).map(|found| format!("{}: {}", found.code, found.text));
         let lag = (!self.is_current).then(|| "the copy is older than the last write".to_owned());
         let doubts = self.statuses.iter().flat_map(|status| status.doubts(self.is_source_kafka));
         texts.chain(lag).chain(doubts).collect()
@@ -161,8 +175,11 @@ async fn follow_advice(
             continue;
         }
         let mut acts = run_remedies(scene, &look).await?;
-        // A command that promises a repair gets no help from a person.
-        let repairs = |found: &Finding| found.remedy.iter().any(|it| Effect::of(it) == Effect::Repairs);
+        // A command that promises a repair gets no help from a person, unless it only prepares a dry run.
+        let repairs = |found: &Finding| {
+            found.remedy.iter().any(|it| Effect::of(it) == Effect::Repairs)
+                && !found.remedy.iter().any(|it| it.purpose.starts_with("then shows"))
+        };
         let is_for_person = look.alarms().any(|found| !repairs(found))
             && (since.elapsed() > PATIENCE || !look.alarms().any(repairs));
         if let Some((name, undo)) = to_undo.pop_if(|_| acts.is_empty() && is_for_person) {

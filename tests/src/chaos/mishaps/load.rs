@@ -19,6 +19,8 @@ pub const MAILS: &str = "shop-mails";
 /// Compacted. Only the mishaps that need it create it.
 pub const PRICES: &str = "shop-prices";
 pub const BILLING: GroupOffset<'static> = GroupOffset { group: "shop-billing", topic: ORDERS };
+/// ListOffsets' timestamp of the log start.
+pub const EARLIEST: i64 = -2;
 const BATCH_RECORDS: i64 = 5;
 /// A mishap may block the writes, for example those at a strict source.
 const PATIENCE: Duration = Duration::from_millis(1500);

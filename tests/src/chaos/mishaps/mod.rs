@@ -1,6 +1,7 @@
 //! The mishap test applies ordinary mishaps to a ready standby, and then holds `kagami status` to its word. `catalogue`
-//! says what can happen, and `judge` has the three rules (docs/development/testing.md).
+//! says what can happen, `judge` has three rules, and `backup` has the fourth (docs/development/testing.md).
 
+mod backup;
 pub mod calm;
 mod case;
 mod catalogue;
@@ -19,6 +20,7 @@ use futures::future::try_join_all;
 use tokio::time::Instant;
 
 use self::case::Case;
+use self::catalogue::Need;
 use self::judge::Rule;
 use self::scene::Scene;
 use crate::interop::note;
@@ -30,7 +32,7 @@ pub struct Options {
     pub cases: Vec<String>,
     pub kafka: bool,
     pub jobs: usize,
-    /// The status ignores the reasons with this code. Each case must then break the first rule.
+    /// The status ignores the reasons with this code. Each case must then break the first or the fourth rule.
     pub without: Option<String>,
 }
 
@@ -82,13 +84,19 @@ async fn run_job<'a>(
 }
 
 async fn try_case(options: &Options, case: &Case, kafka: Option<Rc<SecuredKafka>>) -> Result<Option<String>> {
-    let started = Box::pin(Scene::start(case.setup(options.seed, options.kafka), kafka, &[])).await;
+    let properties = if case.needs(Need::Backup) { backup::PROPERTIES } else { &[] };
+    let started = Box::pin(Scene::start(case.setup(options.seed, options.kafka), kafka, properties)).await;
     let Some(mut scene) = started.context("before the mishap")? else { return Ok(None) };
     let Some(code) = &options.without else { return judge::judge(&mut scene, case).await.map(Some) };
     let place = format!("status.ignore@{code}");
     scene.sites.faults().hold(&place)?;
     match judge::judge(&mut scene, case).await {
-        Err(error) if error.downcast_ref() == Some(&Rule::HealthyIsTrue) => {
+        Err(error)
+            if matches!(
+                error.downcast_ref::<Rule>(),
+                Some(Rule::HealthyIsTrue | Rule::BucketKeepsRecords)
+            ) =>
+        {
             ensure!(scene.sites.faults().is_reached(&place), "the status never had {code}: {error:#}");
             Ok(Some(format!("caught without {code}: {error:#}")))
         }

@@ -149,7 +149,7 @@ impl Scene {
         self.load.work().await
     }
 
-    async fn begin_mirroring(&mut self) -> Result<()> {
+    pub async fn begin_mirroring(&mut self) -> Result<()> {
         let mut flags = "--topic 'shop-.*' --config mirror.groups.sync.interval.ms=300".to_owned();
         if self.paris.is_kafka() {
             self.set_password(BERLIN, "create", "shop", &password("shop")).await?;

@@ -25,6 +25,7 @@ fn spec(plaintext_port: u16) -> SecuredSpec {
         .with_authorizer()
         .with("advertised.listeners", &advertised)
         .with("auto.create.topics.enable", "false")
+        .with("log.retention.check.interval.ms", "500")
 }
 
 pub async fn start_kafka() -> Result<SecuredKafka> {

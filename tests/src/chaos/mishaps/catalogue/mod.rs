@@ -8,6 +8,7 @@ macro_rules! step {
 }
 
 mod access;
+mod backup;
 mod bucket;
 mod mirrors;
 mod nodes;
@@ -31,6 +32,9 @@ pub enum Need {
     Strict,
     Asynchronous,
     Tiered,
+    NoBucket,
+    /// The standby is a backup machine, and the fourth rule judges the case.
+    Backup,
     Listeners,
     Replicated,
     SmallDisks,
@@ -68,7 +72,7 @@ impl Mishap {
 }
 
 pub fn all() -> impl Iterator<Item = &'static Mishap> {
-    [access::MISHAPS, topics::MISHAPS, mirrors::MISHAPS, nodes::MISHAPS, bucket::MISHAPS]
+    [access::MISHAPS, topics::MISHAPS, mirrors::MISHAPS, nodes::MISHAPS, bucket::MISHAPS, backup::MISHAPS]
         .into_iter()
         .flatten()
 }

@@ -7,7 +7,7 @@ use protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use protocol::messages::{AlterConfigsRequest, CreatePartitionsRequest};
 use protocol::outcome::first_error;
 
-use super::Need::{Asynchronous, IdleSource, Tiered};
+use super::Need::{Asynchronous, IdleSource, NoBucket, Tiered};
 use super::{Mishap, harmful, harmless};
 use crate::chaos::mishaps::load::{BILLING, MAILS, ORDERS};
 use crate::chaos::mishaps::scene::Scene;
@@ -15,7 +15,7 @@ use crate::client::{text, topic_name};
 use crate::sites::{BERLIN, PARIS};
 use crate::transactional::{Producer, Version};
 
-const TOPIC_RESOURCE: i8 = 2;
+pub const TOPIC_RESOURCE: i8 = 2;
 
 pub const MISHAPS: &[Mishap] = &[
     harmless("idle-source", step!(|_scene| Ok(()))).needs(&[IdleSource]),
@@ -45,20 +45,19 @@ pub const MISHAPS: &[Mishap] = &[
         }),
         step!(|scene| scene.kagami(BERLIN, "topic delete --topic shop-stock --yes").await),
     ),
+    // With a bucket the advice is a restore, so `backup.rs` has these two mishaps again.
     harmful(
         "topic-deleted",
-        step!(|scene| delete_mails(scene).await),
+        step!(|scene| delete_topic(scene, MAILS).await),
         step!(|scene| scene.confirm("mirror failover").await),
-    ),
+    )
+    .needs(&[NoBucket]),
     harmful(
         "topic-recreated",
-        step!(|scene| {
-            delete_mails(scene).await?;
-            scene.load.records.retain(|(topic, _), _| *topic != MAILS);
-            scene.create_topic(MAILS, 1).await
-        }),
+        step!(|scene| recreate_mails(scene).await),
         step!(|scene| scene.confirm("topic delete").await),
-    ),
+    )
+    .needs(&[NoBucket]),
     harmful(
         "group-used-at-standby",
         step!(|scene| BILLING.commit(scene.client(BERLIN)?, 1, -1).await),
@@ -80,9 +79,15 @@ pub const MISHAPS: &[Mishap] = &[
     .needs(&[Asynchronous]),
 ];
 
-async fn delete_mails(scene: &mut Scene) -> Result<()> {
-    scene.load.partitions.retain(|(topic, _)| *topic != MAILS);
-    scene.kagami(PARIS, &format!("topic delete --topic {MAILS} --yes")).await
+pub async fn delete_topic(scene: &mut Scene, topic: &str) -> Result<()> {
+    scene.load.partitions.retain(|(name, _)| *name != topic);
+    scene.kagami(PARIS, &format!("topic delete --topic {topic} --yes")).await
+}
+
+pub async fn recreate_mails(scene: &mut Scene) -> Result<()> {
+    delete_topic(scene, MAILS).await?;
+    scene.load.records.retain(|(topic, _), _| *topic != MAILS);
+    scene.create_topic(MAILS, 1).await
 }
 
 async fn add_partition(scene: &mut Scene) -> Result<()> {
@@ -104,7 +109,7 @@ async fn rewrite_configs(scene: &Scene, site: &str) -> Result<()> {
     ask(scene, site, AlterConfigsRequest::default().with_resources(vec![topic]).into()).await
 }
 
-async fn ask(scene: &Scene, site: &str, request: Request) -> Result<()> {
+pub async fn ask(scene: &Scene, site: &str, request: Request) -> Result<()> {
     let answer = scene.client(site)?.call_any(request, 1).await?;
     ensure!(first_error(&answer).is_none(), "{answer:?}");
     Ok(())
