@@ -1,8 +1,10 @@
 //! Tiered topics: both sites share one bucket and one prefix, and evict a record a few seconds after its write. Without
 //! that feature, the waits and the outages here do nothing.
 
+use std::collections::HashSet;
+
 use anyhow::{Context, Result, ensure};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::LIMIT;
 use super::census::BERLIN;
@@ -64,6 +66,21 @@ impl Floor {
         for place in [0, TRANSACTIONAL].into_iter().filter(|_| self.features.tiered) {
             let Partition { topic, index, .. } = self.partitions[place];
             self.client(site).await_offset(topic, index, EARLIEST_LOCAL, offsets[place] + 1, LIMIT).await?;
+        }
+        Ok(())
+    }
+
+    /// No cut, rebuild or change of sides may look like a wipe, or like the backup of another machine.
+    pub async fn ensure_no_false_loss(&self, trimmed_topics: &HashSet<&'static str>) -> Result<()> {
+        for name in self.kagamis().filter(|_| self.features.tiered).map(|(site, _)| NAMES[site]) {
+            let (_, status) = self.sites.json(&format!("status --cluster {name}")).await?;
+            for found in status["findings"].as_array().into_iter().flatten() {
+                let mut topics = found["topics"].as_array().into_iter().flatten().filter_map(Value::as_str);
+                let is_false = found["code"] == "earlier_backup"
+                    || (found["code"] == "records_wiped"
+                        && topics.any(|topic| !trimmed_topics.contains(topic)));
+                ensure!(!is_false, "{name} reports a loss without a cause: {found}");
+            }
         }
         Ok(())
     }

@@ -63,6 +63,7 @@ impl Dance {
         let below = oldest[0].offset + RECORDS_PER_BATCH as i64;
         self.side(production).delete_records(partition.topic, partition.index, below).await?;
         self.deleted.extend(oldest.iter().map(|record| record.number));
+        self.trimmed_topics.insert(partition.topic);
         self.floor.partitions[place].shared_from = below.max(partition.shared_from);
         Ok(oldest.to_vec())
     }
@@ -103,6 +104,7 @@ impl Dance {
         for partition in &mut self.floor.partitions {
             let Partition { topic, index, old_end, .. } = *partition;
             if index == 0 {
+                self.trimmed_topics.insert(topic);
                 side.set_configs(topic, &[("retention.ms", Some(&retention_ms))]).await?;
             }
             partition.shared_from = partition.shared_from.max(old_end);

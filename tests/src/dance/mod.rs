@@ -63,6 +63,8 @@ struct Dance {
     read_only_since: Moment,
     /// The numbers of the records that DeleteRecords has taken.
     deleted: HashSet<u64>,
+    /// The topics in which DeleteRecords or a shorter retention has removed records.
+    trimmed_topics: HashSet<&'static str>,
     /// The numbers of the records that Kafka had behind the offsets of a failover, when the push began.
     tails: HashSet<u64>,
     /// Keeps the writers away from Kafka.
@@ -86,6 +88,7 @@ pub async fn run(seed: u64, until: Until, choice: Choice) -> Result<String> {
         journal: Journal::default(),
         read_only_since: Moment::ZERO,
         deleted: HashSet::new(),
+        trimmed_topics: HashSet::new(),
         tails: HashSet::new(),
         hold: None,
         late_topic: None,
@@ -438,6 +441,7 @@ impl Dance {
             acknowledged.retain(|write| !uncommitted.contains(&write.record.number));
         }
         self.floor.settle().await?;
+        self.floor.ensure_no_false_loss(&self.trimmed_topics).await?;
         let (production, partitions) = (self.floor.source, &self.floor.partitions);
         let (source, standby) = (self.floor.client(production), self.floor.client(1 - production));
         let mut groups = Vec::new();
