@@ -4,6 +4,7 @@ use anyhow::{Context, Result, ensure};
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::eventually::eventually;
 use kagami_tests::group_offset::GroupOffset;
+use kagami_tests::rebuild::{machines, report};
 use kagami_tests::s3::S3;
 use kagami_tests::sites::PARIS;
 use protocol::record_batch::BatchBuilder;
@@ -126,6 +127,9 @@ async fn a_shorter_retention_raises_an_alarm_that_outlives_a_restart_and_whose_c
     let last_whole =
         Vec::from_iter(points.filter(|it| it["topic"]["last_whole"] == true).map(|it| &it["point"]));
     assert_eq!(last_whole, [&whole["point"]]);
+    let preview = report(&machines(s3.tiering(ClusterSpec::new(1, 1)))?, &["--dry-run"])?;
+    let wiped = json!([{"topic": TOPIC, "last_whole_point": whole["point"]}]);
+    assert_eq!(preview["rebuilt"]["wiped_topics"], wiped, "{preview}");
 
     start(&mut stage.berlin, &[1]).await?;
     await_fresh_point(&s3, "/points/").await?;

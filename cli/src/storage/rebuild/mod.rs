@@ -5,6 +5,7 @@ mod preview;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use broker::tier::past_retention;
 use broker::tier::points::rebuild::losses::{Losses, leave_out_lost};
 use broker::tier::points::rebuild::{FoundPoint, defaults, find, whole_point};
 use broker::tier::store::Store;
@@ -96,7 +97,11 @@ impl Rebuild {
         let brokers = brokers.into_iter().map(BrokerId).collect();
         let wanted = Wanted { owner, point, brokers, replication_factor, may_drop_secrets: false, users };
         let store = Store::open(&store_in(&rebuild_from, "--rebuild-from")?).map_err(refused)?;
-        let plan = Plan::read(&store, config, &wanted).await?;
+        let mut plan = Plan::read(&store, config, &wanted).await?;
+        // `kagami dev --from` lifts the retention, so only a rebuild needs this estimate.
+        let (snapshot, now_ms) = (&plan.preview.found.snapshot, SystemClock::new().now_ms());
+        let estimate = Box::pin(past_retention::in_point(&store, snapshot, now_ms)).await;
+        plan.preview.past_retention = estimate;
         let begun = begin_with(config, &plan.image, quorum.keep, quorum.at_next_start, dry_run).await;
         // A dry run on a machine of the living cluster still shows what the backup has.
         if dry_run || begun.is_ok() {

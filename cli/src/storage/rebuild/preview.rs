@@ -15,12 +15,13 @@ use common::metadata::record::ConfigResourceType;
 use common::words::{count, rfc3339, some_of, total};
 use controller::control::mirror::lookup::INTERNAL_TOPICS;
 use controller::control::settings::MIN_INSYNC_REPLICAS_CONFIG;
+use kagami_mirror::past_retention::PastRetention;
 use serde_json::{Value, json};
 
 use super::Plan;
 
 pub(super) struct Preview {
-    found: FoundPoint,
+    pub(super) found: FoundPoint,
     topics: usize,
     /// They may have had records, and the point has none.
     empty: Vec<String>,
@@ -34,6 +35,7 @@ pub(super) struct Preview {
     unlimited: BTreeSet<String>,
     /// The point is older than their retention.
     expired: Vec<String>,
+    pub(super) past_retention: PastRetention,
     dropped_secrets: Vec<String>,
 }
 
@@ -113,6 +115,7 @@ impl Preview {
             whole_point,
             unlimited,
             expired,
+            past_retention: PastRetention::default(),
             dropped_secrets,
         }
     }
@@ -121,6 +124,16 @@ impl Preview {
     fn missing(&self) -> Vec<String> {
         let snapshot = &self.found.snapshot;
         snapshot.mirrors.keys().flat_map(|mirror| kagami_mirror::skipped::stored(snapshot, mirror)).collect()
+    }
+
+    /// The topic of each, with the id and the time of its last whole point, if the bucket still has that point.
+    fn wipes(&self) -> Vec<(&str, i64, i64)> {
+        let wipes = self.found.summary.watch.iter().flat_map(|watch| watch.wipes());
+        let named = wipes.filter_map(|wipe| {
+            let (id, _) = self.found.older.iter().find(|(_, name)| name.offset == wipe.whole_point)?;
+            Some((wipe.topic.as_str(), *id, wipe.whole_point_ms))
+        });
+        named.collect()
     }
 
     fn retention(&self) -> Vec<String> {
@@ -139,6 +152,15 @@ impl Preview {
                     .to_owned(),
             );
             lines.extend(self.expired.iter().map(|topic| format!("  {topic}")));
+        }
+        let mut others = self.past_retention.clone();
+        others.retain(|topic| !self.expired.iter().any(|expired| expired == topic));
+        let others = others.lines();
+        if !others.is_empty() {
+            lines.push("The records that are past their retention will expire:".to_owned());
+            lines.extend(others.iter().map(|line| format!("  {line}")));
+        }
+        if !self.expired.is_empty() || !others.is_empty() {
             lines.push(
                 "To keep them, raise retention.ms with `kagami topic alter` before the last broker starts."
                     .to_owned(),
@@ -179,6 +201,13 @@ impl Preview {
             };
             rows.push(("Whole point", text));
         }
+        rows.extend(self.wipes().into_iter().map(|(topic, point, time_ms)| {
+            let time = rfc3339(time_ms);
+            (
+                "Wiped topics",
+                format!("{topic}: it has lost most of its records since point {point} of {time}"),
+            )
+        }));
         rows.extend(
             self.missing()
                 .iter()
@@ -311,6 +340,8 @@ impl Plan {
         } = &self.preview;
         let skipped = found.skipped.iter().map(|(id, why)| json!({ "point": id, "detail": why }));
         let short = short.iter().map(|(topic, lacks)| json!({ "topic": topic, "detail": lacks }));
+        let wipes = self.preview.wipes().into_iter();
+        let wipes = wipes.map(|(topic, point, _)| json!({ "topic": topic, "last_whole_point": point }));
         json!({
             "point": self.point_id,
             "owner": found.name.owner.id.to_string(),
@@ -320,10 +351,12 @@ impl Plan {
             "empty_topics": empty,
             "short_topics": Vec::from_iter(short),
             "whole_point": self.preview.whole_point.map(|point| point.id),
+            "wiped_topics": Vec::from_iter(wipes),
             "missing_topics": self.preview.missing(),
             "unchecked_offsets": unchecked_offsets,
             "unlimited_topics": unlimited,
             "expired_topics": expired,
+            "past_retention": kagami_report::json::PastRetention::of(&self.preview.past_retention),
             "groups": found.groups,
             "has_all_groups": found.summary.silent.is_empty(),
             "dropped_secrets": dropped_secrets,
