@@ -6,7 +6,7 @@ use common::words::duration_ms;
 use protocol::mirror::reason::DescribedReason;
 
 use crate::evidence::{Evidence, EvidenceKind, Observation, Question};
-use crate::reason::{Reason, ReasonCode};
+use crate::reason::{Reason, ReasonCode, Severity};
 
 /// The worst is the greatest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -171,8 +171,8 @@ fn casts_doubt_on(code: ReasonCode) -> Option<Question> {
     match code {
         // A readable restore point says nothing about the objects that it names.
         ReasonCode::RemoteUnreachable | ReasonCode::LogDamaged => Some(Question::Backup),
-        // The source's listing may leave topics out.
-        ReasonCode::PatternTooWide => Some(Question::Coverage),
+        // Below its level, a fault does not fail the check. It is a fault all the same.
+        _ if code.row().doubts || (code.has_level() && code.severity().fails()) => code.question(),
         _ => None,
     }
 }
@@ -206,8 +206,9 @@ fn add_way_from_source(backup: &mut Answer, copying: &[Answer], codes: &[(Reason
 /// One answer for each of the seven questions, in their order.
 pub fn answers(reasons: &[DescribedReason], evidence: &[Evidence], reporters: Reporters) -> Vec<Answer> {
     let names = BTreeSet::from_iter(reasons.iter().map(|reason| (reason.code.as_str(), reason.fails)));
-    let codes =
+    let mut codes =
         Vec::from_iter(names.iter().filter_map(|(name, fails)| Some((ReasonCode::from_name(name)?, *fails))));
+    codes.retain(|(code, _)| code.severity() != Severity::Notes);
     let failing =
         BTreeSet::from_iter(codes.iter().filter(|(_, fails)| *fails).map(|(code, _)| code.question()));
     let answer = |question: Question| {

@@ -23,6 +23,14 @@ pub enum Severity {
     Lags,
     /// The operator has chosen the difference, or the difference loses no data.
     Warns,
+    /// Nothing is wrong. Only the status shows it, and it changes no answer.
+    Notes,
+}
+
+impl Severity {
+    pub const fn fails(self) -> bool {
+        matches!(self, Severity::Fails | Severity::Lags)
+    }
 }
 
 /// Stands between the parts of a partition's sentence.
@@ -66,6 +74,11 @@ impl ReasonCode {
     /// `None`: a newer node has told a code that this program does not know.
     pub fn from_name(name: &str) -> Option<ReasonCode> {
         ReasonCode::ALL.iter().copied().find(|code| code.name() == name)
+    }
+
+    /// The reason came with a later release, and must not stop what worked before: an upgrade, or a witness.
+    pub const fn has_level(self) -> bool {
+        self.row().level > 0
     }
 
     /// The mirror's address leads to a wrong cluster. Then the name of that address is not the name of the source.
@@ -150,11 +163,17 @@ impl Reason {
         DescribedReason { arguments: Some(Box::new(arguments)), ..self.described() }
     }
 
+    /// For the status of a cluster at this metadata level.
+    pub fn reported_at(&self, level: i16) -> DescribedReason {
+        let reported = self.reported();
+        DescribedReason { fails: reported.fails && level >= self.code.row().level, ..reported }
+    }
+
     /// As records store it.
     pub fn described(&self) -> DescribedReason {
         DescribedReason {
             code: self.code.name().into(),
-            fails: self.code.severity() != Severity::Warns,
+            fails: self.code.severity().fails(),
             topic: self.topic.as_deref().map(|topic| topic.to_owned().into()),
             text: self.to_string().into(),
             command: self.command.clone().map(Into::into),
@@ -166,6 +185,10 @@ impl Reason {
     pub fn mended_by(self, command: impl Into<String>) -> Reason {
         Reason { command: Some(command.into()), ..self }
     }
+}
+
+pub fn is_note(reason: &DescribedReason) -> bool {
+    ReasonCode::from_name(&reason.code).is_some_and(|code| code.severity() == Severity::Notes)
 }
 
 /// Why a change is not made, with the error that a request gets for it.

@@ -3,8 +3,8 @@
 use super::Severity;
 use crate::evidence::Question;
 
-/// The last three fields can be empty. The reasons with which an operation waits or ends explain themselves in their
-/// details.
+/// `so`, `fix` and `runbook` can be empty. The reasons with which an operation waits or ends explain themselves in
+/// their details.
 #[derive(Clone, Copy, Debug)]
 pub struct Row {
     pub(super) name: &'static str,
@@ -19,6 +19,10 @@ pub struct Row {
     pub fix: &'static str,
     /// The name of a page in docs/runbooks.
     pub runbook: &'static str,
+    /// While this warning holds, the answer to its question is `unknown` at best. The exit code stays 0.
+    pub doubts: bool,
+    /// Below this metadata level the reason only warns, because a rolling upgrade waits for a healthy status.
+    pub level: i16,
 }
 
 impl Row {
@@ -28,7 +32,18 @@ impl Row {
         question: Option<Question>,
         text: &'static str,
     ) -> Row {
-        Row { name, severity, question, text, problem: text, so: "", fix: "", runbook: "" }
+        Row {
+            name,
+            severity,
+            question,
+            text,
+            problem: text,
+            so: "",
+            fix: "",
+            runbook: "",
+            doubts: false,
+            level: 0,
+        }
     }
 }
 
@@ -537,6 +552,7 @@ reason_codes! {
         fix "check the list, and that the mirror's user may describe the topics. To correct it, give the whole list in \
             place of LIST, and leave out --dry-run.",
     PatternTooWide "pattern_too_wide" Warns Coverage "a pattern is wider than what the mirror's user may see"
+        doubts true
         so "The source hides such topics without an error, so the mirror would neither copy nor report them."
         fix "at the source, grant READ and DESCRIBE_CONFIGS on all names that the pattern matches. Or narrow the \
             pattern.",

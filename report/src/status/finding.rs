@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::words::{number, some_of};
 use kagami_mirror::reason::sentences::detail_of;
-use kagami_mirror::reason::{Reason, ReasonCode};
+use kagami_mirror::reason::{Reason, ReasonCode, is_note};
 use protocol::mirror::reason::DescribedReason;
 
 use super::command::{Access, Command};
@@ -149,9 +149,10 @@ impl Finding {
         self.code == code.name()
     }
 
-    /// One merged finding for each cause among `reasons`.
+    /// One merged finding for each cause among `reasons`. Notes are left out, because only the status shows them.
     pub fn of_reasons<'a>(reasons: impl IntoIterator<Item = &'a DescribedReason>) -> Vec<Finding> {
-        let mut all = Vec::from_iter(reasons.into_iter().map(Finding::from));
+        let mut all =
+            Vec::from_iter(reasons.into_iter().filter(|reason| !is_note(reason)).map(Finding::from));
         // For these topics, the advice to move the producers to this cluster would be the wrong way round.
         let taken_back = all.iter().filter(|found| found.is(ReasonCode::TakenBack));
         let taken_back = BTreeSet::from_iter(taken_back.map(|found| found.topics.clone()));
@@ -231,7 +232,11 @@ impl Finding {
 impl From<&DescribedReason> for Finding {
     /// A code of a newer release keeps the words that its node has sent.
     fn from(reason: &DescribedReason) -> Finding {
-        let severity = if reason.fails { Severity::NotReady } else { Severity::Warning };
+        let severity = match reason.fails {
+            true => Severity::NotReady,
+            false if is_note(reason) => Severity::Note,
+            false => Severity::Warning,
+        };
         let text = reason.text.as_str();
         let (finding, detail) = match ReasonCode::from_name(&reason.code) {
             Some(code) => {

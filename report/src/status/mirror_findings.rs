@@ -69,7 +69,8 @@ impl MirrorStatus {
         if !is_sync_told {
             others.extend(synchronous::of_copy(&self.sync, &self.name, self.source.as_ref()));
         }
-        let mut differences = self.differences().only(|reason| !is_of_replaced(reason)).findings();
+        let untold = self.differences().only(|reason| !is_of_replaced(reason));
+        let mut differences = [untold.findings(), untold.notes()].concat();
         differences.retain(|found| {
             !(is_cut_off && (found.is(ReasonCode::NotKnown) || found.is(ReasonCode::FirstContact)))
         });

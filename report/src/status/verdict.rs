@@ -9,7 +9,7 @@ use kagami_mirror::answers::{Answer, MissingEvidence, Reporters, answers, is_rea
 use kagami_mirror::evidence::Evidence;
 use kagami_mirror::readiness::shortened;
 use kagami_mirror::reason::sentences::argument_of;
-use kagami_mirror::reason::{Reason, ReasonArgument, ReasonCode};
+use kagami_mirror::reason::{Reason, ReasonArgument, ReasonCode, is_note};
 use kagami_mirror::role::findings::source_superseded;
 use kagami_mirror::summary::NAMED;
 use protocol::mirror::evidence::DescribedEvidence;
@@ -129,7 +129,12 @@ impl Verdict {
         self.with_code(ReasonCode::PartitionsMissing).next().is_some()
     }
 
-    /// One for each cause.
+    /// Not merged.
+    pub(super) fn notes(&self) -> Vec<Finding> {
+        self.reasons.iter().filter(|reason| is_note(reason)).map(Finding::from).collect()
+    }
+
+    /// One for each cause, without the notes.
     pub fn findings(&self) -> Vec<Finding> {
         let unchecked = self.is_partial.then(|| {
             Finding::new(

@@ -4,7 +4,7 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use kagami_mirror::evidence::Question;
-use kagami_mirror::reason::{ReasonCode, Severity};
+use kagami_mirror::reason::{ReasonCode, Row, Severity};
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/reasons.md");
 const MARK: &str = "<!-- The rest is made from the code: KAGAMI_REWRITE_DOCS=1 cargo test --test it readiness::reference -->\n";
@@ -14,14 +14,18 @@ fn line(code: ReasonCode) -> String {
     let effect = match code.severity() {
         Severity::Fails => "fails",
         Severity::Lags => "lags",
+        Severity::Warns if row.doubts => "doubts",
         Severity::Warns => "warns",
+        Severity::Notes => "notes",
     };
+    let level = if code.has_level() { format!(" from level {}", row.level) } else { String::new() };
     let words = if row.problem == code.text() { String::new() } else { format!(" (\"{}\")", code.text()) };
     let runbook = match row.runbook {
         "" => String::new(),
         name => format!(" Runbook: [{name}](../runbooks/{name}.md)."),
     };
-    format!("| `{}` | {effect} | {}{words} | {} | {}{runbook} |\n", code.name(), row.problem, row.so, row.fix)
+    let Row { problem, so, fix, .. } = row;
+    format!("| `{}` | {effect}{level} | {problem}{words} | {so} | {fix}{runbook} |\n", code.name())
 }
 
 fn section(question: Option<Question>) -> String {

@@ -334,6 +334,10 @@ impl Findings {
             mirror_of.extend(mirror.topics.iter().map(|topic| (topic.topic_name.as_str(), mirror)));
             for reason in mirror.readiness.iter().flatten().filter(|reason| reason.fails) {
                 let code = ReasonCode::from_name(&reason.code).unwrap_or(ReasonCode::NotKnown);
+                // This cluster can be below that level, and makes such checks for itself.
+                if code.has_level() {
+                    continue;
+                }
                 failures
                     .entry((mirror.mirror_name.as_str(), reason.topic.as_deref()))
                     .or_default()
