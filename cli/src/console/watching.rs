@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::client::QUICK;
+use kagami_mirror::reason::ReasonCode;
 use kagami_report::status::Status;
 use kagami_report::status::finding::{Finding, Severity};
 use kagami_report::status::mirror::MirrorStatus;
@@ -70,9 +71,9 @@ impl Watched {
     /// Forgets all that the cluster has reported, because it refuses the visitor.
     pub fn shut_out(&self) {
         let problem = format!("{} refuses your user or password", self.site.name());
-        let finding = Finding::new("unreachable", Severity::Attention, problem)
-            .so("Nothing is known of its nodes, partitions and mirrors.")
-            .fix("sign in again, with credentials that this cluster accepts.");
+        let finding =
+            Finding { severity: Severity::Attention, problem, ..Finding::of(ReasonCode::ClusterUnreachable) }
+                .fix("sign in again, with credentials that this cluster accepts.");
         let unknown = Status::unreachable(self.site.access(), self.seen().status.at_ms, "");
         let seen = Seen::new(Status { of_cluster: vec![finding], ..unknown });
         self.seen.send_replace(Arc::new(Seen { contact: Contact::Refused, ..seen }));

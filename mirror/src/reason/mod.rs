@@ -21,6 +21,8 @@ pub enum Severity {
     Fails,
     /// As `Fails`, but the copy catches up when the writes stop. So a switchover may begin.
     Lags,
+    /// The cluster is not healthy, but production could move to it.
+    Alerts,
     /// The operator has chosen the difference, or the difference loses no data.
     Warns,
     /// Nothing is wrong. Only the status shows it, and it changes no answer.
@@ -79,6 +81,16 @@ impl ReasonCode {
     /// The reason came with a later release, and must not stop what worked before: an upgrade, or a witness.
     pub const fn has_level(self) -> bool {
         self.row().level > 0
+    }
+
+    /// Whether `effect` only follows from this reason. `is_specific`: the effect names a topic or has a command.
+    pub fn explains(self, effect: ReasonCode, is_specific: bool) -> bool {
+        self.row().explains.contains(&effect) && !(is_specific && effect.row().stands_if_specific)
+    }
+
+    /// The mirror cannot ask its source while this reason holds.
+    pub fn cuts_off_source(self) -> bool {
+        self.row().explains == table::NEED_SOURCE
     }
 
     /// The mirror's address leads to a wrong cluster. Then the name of that address is not the name of the source.

@@ -23,6 +23,10 @@ pub struct Row {
     pub doubts: bool,
     /// Below this metadata level the reason only warns, because a rolling upgrade waits for a healthy status.
     pub level: i16,
+    /// The reasons that only follow from this one. The status leaves them out while this one holds.
+    pub explains: &'static [ReasonCode],
+    /// No other reason explains this one if it names a topic or has a command, because the source has answered for it.
+    pub stands_if_specific: bool,
 }
 
 impl Row {
@@ -43,6 +47,8 @@ impl Row {
             runbook: "",
             doubts: false,
             level: 0,
+            explains: &[],
+            stands_if_specific: false,
         }
     }
 }
@@ -108,6 +114,33 @@ const KEEP_PRODUCTION: &str = "keep the topic in this cluster, because it has th
     site copies the topic of production. To keep both topics without a copy, name them in mirror.topics.exclude.";
 const RETRIES: &str = "remove the cause named above. The mirror retries by itself.";
 
+/// What fails whenever the source cannot be asked.
+pub(super) const NEED_SOURCE: &[ReasonCode] = {
+    use ReasonCode::*;
+    &[
+        ListingFails,
+        ConfigsUnreadable,
+        AclsNotCopied,
+        PasswordsNotCopied,
+        GroupOffsetsOld,
+        GroupOffsetsAwaited,
+        Preparing,
+        CatchingUp,
+        Behind,
+    ]
+};
+const NEED_SOURCE_CLUSTER: &[ReasonCode] = {
+    use ReasonCode::*;
+    &[AclsNotCopied, GroupOffsetsOld, GroupOffsetsAwaited, SyncJoining, SourceAccessHidden]
+};
+const NEED_COPYING: &[ReasonCode] =
+    &[ReasonCode::GroupOffsetsOld, ReasonCode::GroupOffsetsAwaited, ReasonCode::Behind];
+const FIRST_SYNCS: &[ReasonCode] = &[ReasonCode::SyncJoining, ReasonCode::GroupOffsetsAwaited];
+const FIRST_OFFSETS: &[ReasonCode] = &[ReasonCode::GroupOffsetsAwaited];
+const OTHER_OFFSETS: &[ReasonCode] = &[ReasonCode::GroupOffsetsDiffer];
+const LAG: &[ReasonCode] = &[ReasonCode::Behind, ReasonCode::CatchingUp];
+const LATE_UPLOADS: &[ReasonCode] = &[ReasonCode::UploadBehind, ReasonCode::RestorePointOld];
+
 reason_codes! {
     // Of a partition's state. State records and older nodes have only the words, so these words never change.
     SourceShorter "source_shorter" Fails Current "source log is shorter"
@@ -138,10 +171,12 @@ reason_codes! {
     SourceLacksRequest "source_lacks_request" Fails Current "source lacks requests that a mirror needs"
         problem "the source does not support a request that the mirror needs" so NOT_COPYING fix "upgrade the source.",
     OtherSourceCluster "other_source_cluster" Fails Current "source is another cluster"
+        explains NEED_SOURCE
         problem "the mirror's address leads to another cluster than its source" so NOTHING_ARRIVES
         fix "correct bootstrap.servers of the mirror, or the DNS name that it uses. If that cluster has taken over \
             from the source, follow it with `kagami mirror change-source`.",
     OwnCluster "own_cluster" Fails Current "source is this cluster"
+        explains NEED_SOURCE
         problem "the mirror's address leads to this cluster itself" so NOTHING_ARRIVES
         fix "correct bootstrap.servers of the mirror, or the DNS name that it uses.",
     TopicIdMismatch "topic_id_mismatch" Fails Coverage "source topic has another id"
@@ -189,14 +224,17 @@ reason_codes! {
         problem "the controller has not recorded the source's cluster id" so "Copying cannot begin until it has."
         fix "check that this cluster has an active controller.",
     Authentication "authentication" Fails Current "authentication failed"
+        explains NEED_SOURCE
         problem "the mirror cannot authenticate to the source" so NOTHING_ARRIVES
         fix "correct the credentials or certificates of the mirror, with the flag --mirror-config of \
             `kagami mirror alter`. It retries by itself.",
     ForbiddenAddress "forbidden_address" Fails Current "source address is not allowed"
+        explains NEED_SOURCE
         problem "the brokers may not connect to an address of the source" so NOTHING_ARRIVES
         fix "correct the address, or allow it in the configuration of the brokers.",
     /// A secret does not open, or a key or a certificate cannot be read.
     Configuration "configuration" Fails Current "mirror configuration cannot be used"
+        explains NEED_SOURCE
         problem "the brokers cannot use the mirror's configuration" so NOTHING_ARRIVES
         fix "correct the key or file that is named above. The mirror retries by itself.",
     NoWritableSide "no_writable_side" Fails Current "the clusters copy each other, and none takes writes"
@@ -215,6 +253,7 @@ reason_codes! {
             all that production has accepted since then."
         fix "end the drill at the source. The copy then goes on by itself.",
     Paused "paused" Fails Current "the mirror is paused"
+        explains NEED_COPYING
         so NOTHING_ARRIVES fix "resume the mirror.",
     SyncModeDropped "sync_mode_dropped" Fails Current "a rebuild has turned synchronous mirroring off"
         so "This cluster confirms no records, so producers at a strict source may be blocked. A failover can lose \
@@ -226,6 +265,7 @@ reason_codes! {
         so "Its topics are writable in this cluster and are not copied, so a real failover would lack newer records."
         fix "end the drill with an undo, which truncates the test records." runbook "drill",
     SourceSilent "source_silent" Fails Current "the source does not answer"
+        explains NEED_SOURCE
         problem "the source is unreachable"
         so "Nothing is copied. A failover would lose whatever the source has accepted since its last answer."
         fix "if the source still runs, restore the network link. If it is lost, fail over." runbook "source-lost",
@@ -235,6 +275,7 @@ reason_codes! {
         fix "ask the source's administrator to give the mirror's user READ on these topics, and to remove any DENY \
             that covers it.",
     Preparing "preparing" Fails Current "copying has not begun"
+        explains FIRST_OFFSETS
         so "A failover now would lack the records of these topics."
         fix "wait. If this lasts, remove the obstacle named above.",
     FailingOver "failing_over" Fails Failover "a failover has not ended"
@@ -244,6 +285,7 @@ reason_codes! {
         problem "part of the state is not known" so "Something may be missing that this check cannot see."
         fix "this is normal for some seconds after a change or a restart. If it lasts, remove the cause named above.",
     CatchingUp "catching_up" Lags Current "the copy has not caught up yet"
+        explains FIRST_OFFSETS
         problem "the copy has not caught up with the source yet"
         so "A failover now would lose the records that are still to be copied."
         fix "wait. This is normal for a new topic, and for a moment after a leader has changed.",
@@ -252,10 +294,12 @@ reason_codes! {
         so "A failover now would lose the records of that time."
         fix "check the network link, throttles and quotas, and look for a long transaction at the source.",
     Stalled "stalled" Fails Current "the copy makes no progress"
+        explains LAG
         problem "the source has more records, but none has arrived for 30 seconds"
         so "The copy falls behind, and a failover would lose the newer records."
         fix "check the source's brokers, and its remote storage if it uses tiered storage.",
     AwaitsEviction "awaits_eviction" Lags Current "the copy waits for room on a disk"
+        explains LAG
         problem "the mirror has paused partitions, because a replica's disk is at least 85 % full"
         so "The copy falls behind until the broker has uploaded tiered records and removed them from its disk."
         fix "if this lasts for more than a few minutes, check the object store, and what else fills the disk.",
@@ -379,6 +423,72 @@ reason_codes! {
     WitnessNotWon "witness_not_won" Fails Failover "the witness has not granted the failover"
         so "The source may continue alone, so both clusters could accept writes." runbook "witness",
 
+    // Of the status itself. No broker sends these, and the status often words the problem with names.
+    ClusterUnreachable "unreachable" Fails Cluster
+        "no node of the cluster answers, or authentication or the TLS handshake has failed"
+        so "Nothing is known of its nodes, partitions and mirrors."
+        fix "check the address, your credentials and the network link, and whether the nodes run.",
+    NoQuorum "no_quorum" Fails Cluster "the controller quorum does not answer"
+        so "Without an active controller, no partition can elect a leader, and a failover cannot run."
+        fix "bring back a majority of the controllers." runbook "quorum-lost",
+    NodeDown "node_down" Alerts Cluster "a broker or a controller does not answer"
+        so "Other replicas lead its partitions where possible, so the cluster has less redundancy."
+        fix "start the node, or restore the network link to it." runbook "node-down",
+    UnderReplicated "under_replicated" Alerts Cluster "some replicas are not in sync"
+        so "These partitions survive fewer broker failures, and can refuse writes with acks=all."
+        fix "wait if a broker has just started. Otherwise check the disks and the network of the followers.",
+    UnregisteredBroker "unregistered_broker" Alerts Cluster "a broker is unregistered, but still has replicas"
+        so "These replicas cannot catch up, so their partitions survive fewer broker failures."
+        fix "move the replicas to other brokers, or start the broker again. If it has a node certificate, first give \
+            it one with a new key, because the cluster has barred the old key.",
+    PartitionsMoving "partitions_moving" Notes Cluster "partitions are moving to other brokers"
+        so "Their new replicas join the ISR when they have copied the records.",
+    DiskOffline "disk_offline" Alerts Cluster "a log directory is offline"
+        so "The broker serves no replica from it, so their partitions depend on other brokers."
+        fix "repair or replace the disk, and restart the broker.",
+    DiskFilling "disk_filling" Warns Cluster "a disk is filling up"
+        so "When it is full, the broker refuses writes and mirrors stop copying to it."
+        fix "add disk space, or shorten the retention of large topics." runbook "disk-full",
+    CoordinatorFails "coordinator_fails" Fails Cluster "a broker cannot load a partition of an internal topic"
+        so "The groups, transactions or mirrors whose state is stored there do not work."
+        fix "read the broker's log, which names the cause." runbook "disk-full",
+    LoginsFail "logins_fail" Fails Cluster "clients cannot authenticate at a broker"
+        so "The broker refuses new connections on that listener."
+        fix "remove the cause named above. The broker's log has the details.",
+    CertificateExpires "certificate_expires" Alerts Cluster "a certificate expires within 14 days"
+        so "After that time, clients refuse to connect to this node."
+        fix "renew the certificate." runbook "certificate-expired",
+    /// For a failure that has no code of its own.
+    PartitionsFailed "failed" Fails Current "some partitions have stopped copying"
+        so "A failover would lack their newer records." runbook "partition-failed",
+    GroupOffsetsWait "group_offsets_wait" Warns Applications "the newest group offsets are not copied yet"
+        so "After a failover, consumers would read more records again.",
+    /// It only warns, because no command ends it. Flink only logs such a refusal.
+    CommitsRefused "refused_commits" Warns Cluster
+        "this cluster has refused commits of transactions that began before a change of sides"
+        so "Each of these transactions may be complete, partly written or missing."
+        fix "check the output of these applications. A Flink job may need an earlier checkpoint.",
+    /// It only warns, because an application may mix topics on purpose.
+    MixedTransactions "mixed_transactions" Warns Cluster
+        "transactions of synchronous topics have also used other topics"
+        so "A failover can lose that part of a transaction." fix "make these topics synchronous in that mirror.",
+    /// A copy that has taken over confirms nothing to a source that returns. Until a write has timed out, that looks
+    /// like an ordinary restart, so this only warns.
+    SyncUnconfirmed "sync_unconfirmed" Warns Cluster "the synchronous copy has not reported to some leaders yet"
+        so "Until it does, no write with acks=all to these partitions is acknowledged."
+        fix "this is normal for some seconds after a restart. If it lasts, look at the copy's status. If the copy has \
+            taken over, keep the producers there and fail back." runbook "copy-lost",
+    SyncHolding "sync_holding" Notes Cluster "each write to some topics waits for a synchronous copy",
+    UnsafeConnection "unsafe_connection" Warns Cluster "the connection to the source is not safe",
+    NotTiered "not_tiered" Notes Backup "some topics are not tiered"
+        so "The bucket has none of their records, so you cannot restore them. The list leaves out compacted topics, \
+            which cannot be tiered."
+        fix "tier them. To keep a topic out of the bucket and of this note, set remote.storage.enable=false.",
+    TopicsMoved "moved" Notes Cluster "topics have moved to another cluster in a switchover"
+        so "For a while, their clients are told to move there.",
+    UpgradePossible "upgrade_possible" Notes Cluster "all nodes can work at a higher metadata level"
+        so "The features of that level stay off until you raise it.",
+
     // Of the records.
     LogDamaged "log_damaged" Fails Records "a replica has lost records"
         so "Consumers cannot read these records from this replica."
@@ -483,6 +593,7 @@ reason_codes! {
         fix "change the source of this mirror to that cluster. If the command shows an address, first make sure that \
             it is yours. A cluster that needs credentials needs its name there.",
     FailoverForgotten "failover_forgotten" Fails Failover "the controllers have forgotten a failover to this cluster"
+        explains FIRST_SYNCS
         so "They were restored or recovered to an earlier state, so the topics are read-only again. Waiting does not \
             change that."
         fix "repeat the failover, which keeps the records of this cluster. If production should run at the source, as \
@@ -528,6 +639,7 @@ reason_codes! {
 
     // Of topics and their configs.
     ListingFails "listing_fails" Fails Coverage "the mirror cannot list the topics of the source"
+        stands_if_specific true
         so "New topics and partitions are not copied, so a failover would lack them."
         fix "check the network link, and the DESCRIBE permission of the mirror's user at the source.",
     PatternsStopped "patterns_stopped" Fails Coverage "a failover has stopped the patterns of mirror.topics.include"
@@ -604,6 +716,7 @@ reason_codes! {
     /// Older brokers tell only the words, so these words never change.
     WaitsForRecords "waits_for_records" Lags Applications "newer offsets wait for the records of",
     GroupHeldBack "group_held_back" Fails Applications "the offsets of some groups are not being copied"
+        explains OTHER_OFFSETS
         so "These groups have their own, older offsets in this cluster. After a failover they would read records \
             again."
         fix "stop these consumers in this cluster, or give them their own group ids. If they have stopped already, \
@@ -617,10 +730,12 @@ reason_codes! {
         so "After a failover, every client could read and write every topic."
         fix "turn the authorizer on, or set mirror.acl.include=NONE on the mirror.",
     AclsNotCopied "acls_not_copied" Fails Applications "ACLs of the source are not being copied"
+        stands_if_specific true
         so "After a failover, clients could be refused, or keep a permission that the source has revoked."
         fix "remove the cause named above. If the source does not answer, check that it runs, and the network link.",
     SourceClusterHidden "source_cluster_hidden" Fails Applications
         "the mirror's user may not describe the source cluster"
+        explains NEED_SOURCE_CLUSTER
         so "No offset sync is complete, no ACLs can be copied, and a synchronous mirror cannot get in sync."
         fix "give that user DESCRIBE on the cluster at the source, and remove any DENY that covers it. The mirror \
             notices it at its next refresh.",
@@ -635,6 +750,7 @@ reason_codes! {
         so "After a change of sides, clients can have other permissions than before."
         fix "check that each client has the permissions that it needs in both clusters.",
     PasswordsNotCopied "passwords_not_copied" Fails Applications "SCRAM credentials of the source are not being copied"
+        stands_if_specific true
         so "After a failover, clients could be refused, or authenticate with a password that the source has changed."
         fix "remove the cause named above, or take these users out of mirror.users.include.",
     PasswordsDiffer "passwords_differ" Warns Applications "SCRAM credentials can differ from the source"
@@ -703,13 +819,14 @@ reason_codes! {
     MinIsrLowered "min_isr_lowered" Warns Cluster "topics accept writes with fewer replicas than min.insync.replicas"
         so "An operator has accepted that in a failover. If one more broker fails, acknowledged records can be lost."
         fix "bring back the missing brokers. The configured minimum holds again as soon as they are in sync.",
-    BelowMinIsr "below_min_isr" Warns Cluster "production topics refuse writes, because too few replicas are in sync"
+    BelowMinIsr "below_min_isr" Alerts Cluster "production topics refuse writes, because too few replicas are in sync"
         so "Producers with acks=all cannot write to them. If an internal topic is named, commits fail too."
         fix "bring back the brokers named above. If you cannot, repeat the failover with --accept-fewer-replicas. For \
             a topic outside the mirror, lower its min.insync.replicas instead." runbook "failover-waits",
 
     // Of tiered logs.
     RemoteUnreachable "remote_unreachable" Fails Records "a broker cannot use the object store"
+        explains LATE_UPLOADS
         so "Producers and failovers go on while the disks have room. But consumers may not get the records that only \
             the bucket has, and the disks or the bucket can grow."
         fix "remove the cause named above. `kagami-broker --config FILE --check` tries a broker's settings.",

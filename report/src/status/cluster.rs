@@ -102,15 +102,10 @@ pub fn findings(report: &ClusterReport, here: &Access, now_ms: i64) -> Vec<Findi
     if let Some(level) =
         known_to_all.filter(|level| Some(*level) > report.level() && report.quorum_error.is_none())
     {
-        found.push(
-            Finding::new(
-                "upgrade_possible",
-                Severity::Note,
-                format!("all nodes can work at metadata level {level}"),
-            )
-            .so("The features of that level stay off until you raise it.")
-            .run(Command::kagami("quorum upgrade").with("--dry-run").to("shows what the new level means")),
-        );
+        let preview =
+            Command::kagami("quorum upgrade").with("--dry-run").to("shows what the new level means");
+        let problem = format!("all nodes can work at metadata level {level}");
+        found.push(Finding::of(ReasonCode::UpgradePossible).saying(problem).run(preview));
     }
     merged(found)
 }
@@ -122,34 +117,23 @@ fn of_quorum(QuorumError { why, code }: &QuorumError) -> Finding {
             .detail(why)
             .fix("give your user DESCRIBE on the cluster.");
     }
-    Finding::new("no_quorum", Severity::NotReady, "the controller quorum does not answer")
+    Finding::of(ReasonCode::NoQuorum)
         .detail(why)
-        .so("Without an active controller, no partition can elect a leader, and a failover cannot run.")
-        .fix("bring back a majority of the controllers.")
         .run(Command::kagami("quorum describe").to("asks the controllers for longer"))
-        .run(Command::runbook("quorum-lost"))
+        .with_runbook()
 }
 
 fn of_node(node: &Node, now_ms: i64) -> Vec<Finding> {
     let name = node.name();
     let mut found = Vec::from_iter(node.trouble.as_deref().map(|why| down(node, why)));
     if let Some(failing) = node.failing_coordinator_partitions.as_ref().filter(|list| !list.is_empty()) {
-        found.push(
-            Finding::new(
-                "coordinator_fails",
-                Severity::NotReady,
-                format!("{name} cannot load {}", some_of(failing)),
-            )
-            .so("The groups, transactions or mirrors whose state is stored there do not work.")
-            .fix("read the broker's log, which names the cause.")
-            .run(Command::runbook("disk-full")),
-        );
+        let problem = format!("{name} cannot load {}", some_of(failing));
+        found.push(Finding::of(ReasonCode::CoordinatorFails).saying(problem).with_runbook());
     }
     found.extend(node.login_trouble.iter().map(|why| {
-        Finding::new("logins_fail", Severity::NotReady, format!("clients cannot authenticate at {name}"))
+        Finding::of(ReasonCode::LoginsFail)
+            .saying(format!("clients cannot authenticate at {name}"))
             .detail(why)
-            .so("The broker refuses new connections on that listener.")
-            .fix("remove the cause named above. The broker's log has the details.")
     }));
     found.extend(node.refused_commits.as_ref().and_then(|told| refused_commits(told, now_ms)));
     found.extend(node.log_damage.iter().map(|damage| Finding::from(damage).with_runbook()));
@@ -157,13 +141,8 @@ fn of_node(node: &Node, now_ms: i64) -> Vec<Finding> {
     found.extend(node.disks.iter().filter_map(|disk| of_disk(node, disk)));
     if let Some(ends_ms) = node.program.certificate_ends_ms.filter(|at| *at < now_ms + CERTIFICATE_WARNING_MS)
     {
-        found.push(
-            Finding::new("certificate_expires", Severity::Attention, "a certificate expires within 14 days")
-                .detail(format!("{name}: valid until {}", clock(ends_ms, now_ms)))
-                .so("After that time, clients refuse to connect to this node.")
-                .fix("renew the certificate.")
-                .run(Command::runbook("certificate-expired")),
-        );
+        let detail = format!("{name}: valid until {}", clock(ends_ms, now_ms));
+        found.push(Finding::of(ReasonCode::CertificateExpires).detail(detail).with_runbook());
     }
     if node.role == Role::Broker && node.trouble.is_none() {
         if node.disks.is_empty() {
@@ -184,41 +163,27 @@ fn of_node(node: &Node, now_ms: i64) -> Vec<Finding> {
 }
 
 fn down(node: &Node, why: &str) -> Finding {
-    let (severity, consequence) = match node.role {
-        Role::Broker if node.is_fenced => (
-            Severity::Attention,
-            "Other replicas lead its partitions where possible, so the cluster has less redundancy.",
-        ),
-        Role::Broker => (
-            Severity::NotReady,
-            "Nothing is known of the partitions that it leads, and clients may not reach them.",
-        ),
-        _ => (Severity::Attention, "The quorum works only while a majority of the controllers runs."),
-    };
-    Finding::new("node_down", severity, format!("{} does not answer", node.name()))
-        .detail(why)
-        .so(consequence)
-        .fix("start the node, or restore the network link to it.")
-        .run(Command::runbook("node-down"))
+    let problem = format!("{} does not answer", node.name());
+    let finding = Finding::of(ReasonCode::NodeDown).saying(problem).detail(why).with_runbook();
+    match node.role {
+        Role::Broker if node.is_fenced => finding,
+        Role::Broker => Finding { severity: Severity::NotReady, ..finding }
+            .so("Nothing is known of the partitions that it leads, and clients may not reach them."),
+        _ => finding.so("The quorum works only while a majority of the controllers runs."),
+    }
 }
 
 fn of_disk(node: &Node, disk: &Disk) -> Option<Finding> {
     if !disk.is_online {
-        let offline = Finding::new("disk_offline", Severity::Attention, "a log directory is offline")
-            .detail(format!("{} on {}", disk.path, node.name()))
-            .so("The broker serves no replica from it, so their partitions depend on other brokers.")
-            .fix("repair or replace the disk, and restart the broker.");
-        return Some(offline);
+        let detail = format!("{} on {}", disk.path, node.name());
+        return Some(Finding::of(ReasonCode::DiskOffline).detail(detail));
     }
     let finding = match full(node, disk) {
         Some(reason) => Finding::from(&reason),
-        None => Finding::new("disk_filling", Severity::Warning, "a disk is filling up")
-            .detail(usage(node, disk, FILLING_PERCENT)?)
-            .so("When it is full, the broker refuses writes and mirrors stop copying to it.")
-            .fix("add disk space, or shorten the retention of large topics."),
+        None => Finding::of(ReasonCode::DiskFilling).detail(usage(node, disk, FILLING_PERCENT)?),
     };
     let finding = if node.role == Role::Broker { finding } else { at_controller(finding) };
-    Some(finding.run(Command::runbook(ReasonCode::DiskFull.row().runbook)))
+    Some(finding.with_runbook())
 }
 
 /// The problem has its own words, so that the finding is not merged with that of a broker's disk.
@@ -229,7 +194,6 @@ fn at_controller(finding: Finding) -> Finding {
         .fix("add disk space, or remove other programs' files from that disk. Remove none of the controller's files.")
 }
 
-/// Only a warning, because no command ends it. Flink only logs such a refusal.
 fn refused_commits(told: &RefusedCommits, now_ms: i64) -> Option<Finding> {
     let named = told.named.iter().map(|commit| {
         let (id, at) = (quoted(&commit.transactional_id), clock(commit.at_ms, now_ms));
@@ -237,22 +201,13 @@ fn refused_commits(told: &RefusedCommits, now_ms: i64) -> Option<Finding> {
     });
     let more = (told.more > 0).then(|| format!("{} not named", number(told.more)));
     let all = Vec::from_iter(named.chain(more));
-    (!all.is_empty()).then(|| {
-        let problem = "this cluster has refused commits of transactions that began before a change of sides";
-        Finding::new("refused_commits", Severity::Warning, problem)
-            .detail(all.join(", "))
-            .so("Each of these transactions may be complete, partly written or missing.")
-            .fix("check the output of these applications. A Flink job may need an earlier checkpoint.")
-    })
+    (!all.is_empty()).then(|| Finding::of(ReasonCode::CommitsRefused).detail(all.join(", ")))
 }
 
 fn unregistered(id: i32) -> Finding {
-    let problem = format!("broker {id} is unregistered, but still has replicas");
-    Finding::new("unregistered_broker", Severity::Attention, problem)
+    Finding::of(ReasonCode::UnregisteredBroker)
+        .saying(format!("broker {id} is unregistered, but still has replicas"))
         .of_nodes([id])
-        .so("These replicas cannot catch up, so their partitions survive fewer broker failures.")
-        .fix("move the replicas to other brokers, or start the broker again. If it has a node certificate, first \
-             give it one with a new key, because the cluster has barred the old key.")
         .run(Command::kagami("broker drain").option("--node-id", &id.to_string()).to("moves the replicas"))
 }
 
@@ -272,11 +227,7 @@ fn of_partitions(report: &ClusterReport, found: &mut Vec<Finding>) {
         }),
     );
     if partitions.moving > 0 {
-        found.push(
-            Finding::new("partitions_moving", Severity::Note, "partitions are moving to other brokers")
-                .detail(count(partitions.moving, "partition"))
-                .so("Their new replicas join the ISR when they have copied the records."),
-        );
+        found.push(Finding::of(ReasonCode::PartitionsMoving).detail(count(partitions.moving, "partition")));
     }
     // An older Apache Kafka, which has no metadata level, does not list its stopped brokers either.
     if report.level().is_some() {
@@ -291,22 +242,17 @@ fn of_partitions(report: &ClusterReport, found: &mut Vec<Finding>) {
     let detail = format!("{} under-replicated: {}", count(names.len(), "partition"), some_of(names));
     let down = report.nodes.iter().find(|node| node.role == Role::Broker && node.trouble.is_some());
     let is_cause = |finding: &Finding| {
-        finding.code == "unregistered_broker"
-            || (finding.code == "node_down" && down.is_some_and(|node| finding.nodes.contains(&node.id)))
+        finding.is(ReasonCode::UnregisteredBroker)
+            || (finding.is(ReasonCode::NodeDown) && down.is_some_and(|node| finding.nodes.contains(&node.id)))
     };
-    let fix = if found.iter().any(|finding| finding.is(ReasonCode::RemoteUnreachable)) {
-        "first let the brokers use the object store again. A follower of a tiered topic may need it to catch up."
-    } else {
-        "wait if a broker has just started. Otherwise check the disks and the network of the followers."
-    };
+    let mut own = Finding::of(ReasonCode::UnderReplicated);
+    if found.iter().any(|finding| finding.is(ReasonCode::RemoteUnreachable)) {
+        own = own.fix(
+            "first let the brokers use the object store again. A follower of a tiered topic may need it to catch up.",
+        );
+    }
     match found.iter().position(is_cause) {
         Some(place) => found[place] = found[place].clone().detail(detail).of_topics(topics(names)),
-        None => found.push(
-            Finding::new("under_replicated", Severity::Attention, "some replicas are not in sync")
-                .detail(detail)
-                .of_topics(topics(names))
-                .so("These partitions survive fewer broker failures, and can refuse writes with acks=all.")
-                .fix(fix),
-        ),
+        None => found.push(own.detail(detail).of_topics(topics(names))),
     }
 }

@@ -95,7 +95,8 @@ pub fn finding(
             .so(format!("Since {since}, both clusters may refuse writes to {topics}."))
             .fix("if this lasts, run the switchover again.")
             .run(again(Command::kagami("mirror switchover").option("--from", peer))),
-        FenceStage::Moved => Finding::new("moved", Severity::Note, format!("{topics} moved to {peer}"))
+        FenceStage::Moved => Finding::of(ReasonCode::TopicsMoved)
+            .saying(format!("{topics} moved to {peer}"))
             .so(format!("Until {until}, their clients are told to move to {peer}.")),
     };
     finding.of_topics(listed.topics.iter().map(|topic| topic.name.as_str()))

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::words::{number, some_of};
 use kagami_mirror::reason::sentences::detail_of;
-use kagami_mirror::reason::{Reason, ReasonCode, is_note};
+use kagami_mirror::reason::{self, Reason, ReasonCode, is_note};
 use protocol::mirror::reason::DescribedReason;
 
 use super::command::{Access, Command};
@@ -50,6 +50,17 @@ impl Severity {
     }
 }
 
+impl From<reason::Severity> for Severity {
+    fn from(severity: reason::Severity) -> Severity {
+        match severity {
+            reason::Severity::Fails | reason::Severity::Lags => Severity::NotReady,
+            reason::Severity::Alerts => Severity::Attention,
+            reason::Severity::Warns => Severity::Warning,
+            reason::Severity::Notes => Severity::Note,
+        }
+    }
+}
+
 /// What a node has reported, once for all topics for which it is the same.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Detail {
@@ -69,7 +80,7 @@ impl Detail {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// For programs: the name of a [`ReasonCode`], or a code that only findings have.
+    /// For programs: the name of a [`ReasonCode`], or a code of a newer release.
     pub code: String,
     pub severity: Severity,
     pub mirror: Option<String>,
@@ -103,6 +114,16 @@ impl Finding {
             advice: String::new(),
             remedy: Vec::new(),
         }
+    }
+
+    /// As the table of reasons has it.
+    pub fn of(code: ReasonCode) -> Finding {
+        let row = code.row();
+        Finding::new(code.name(), code.severity().into(), row.problem).so(row.so).fix(row.fix)
+    }
+
+    pub fn saying(self, problem: impl Into<String>) -> Finding {
+        Finding { problem: problem.into(), ..self }
     }
 
     pub fn so(self, consequence: impl Into<String>) -> Finding {
@@ -176,34 +197,9 @@ impl Finding {
         }
     }
 
-    /// Whether this finding is a mere effect of `cause`. What names a topic or has a command of its own was found
-    /// while the source answered, so it stays.
     pub(super) fn follows_from(&self, cause: ReasonCode) -> bool {
-        use ReasonCode::*;
-        let is_general = self.topics.is_empty() && self.remedy.is_empty();
-        match (cause, ReasonCode::from_name(&self.code)) {
-            (
-                SourceSilent | Authentication | ForbiddenAddress | Configuration | OtherSourceCluster
-                | OwnCluster,
-                Some(code),
-            ) => match code {
-                ListingFails | PasswordsNotCopied | AclsNotCopied => is_general,
-                ConfigsUnreadable | GroupOffsetsOld | GroupOffsetsAwaited | Preparing | CatchingUp
-                | Behind => true,
-                _ => false,
-            },
-            (SourceClusterHidden, Some(AclsNotCopied)) => is_general,
-            (SourceClusterHidden, Some(code)) => {
-                matches!(code, GroupOffsetsOld | GroupOffsetsAwaited | SyncJoining | SourceAccessHidden)
-            }
-            (FailoverForgotten, Some(code)) => matches!(code, SyncJoining | GroupOffsetsAwaited),
-            (Paused, Some(code)) => matches!(code, GroupOffsetsOld | GroupOffsetsAwaited | Behind),
-            (Preparing | CatchingUp, Some(code)) => code == GroupOffsetsAwaited,
-            (GroupHeldBack, Some(code)) => code == GroupOffsetsDiffer,
-            (RemoteUnreachable, Some(code)) => matches!(code, UploadBehind | RestorePointOld),
-            (Stalled | AwaitsEviction, Some(code)) => matches!(code, Behind | CatchingUp),
-            _ => false,
-        }
+        let is_specific = !self.topics.is_empty() || !self.remedy.is_empty();
+        ReasonCode::from_name(&self.code).is_some_and(|code| cause.explains(code, is_specific))
     }
 
     fn absorb(&mut self, other: Finding) {
@@ -232,19 +228,15 @@ impl Finding {
 impl From<&DescribedReason> for Finding {
     /// A code of a newer release keeps the words that its node has sent.
     fn from(reason: &DescribedReason) -> Finding {
-        let severity = match reason.fails {
-            true => Severity::NotReady,
-            false if is_note(reason) => Severity::Note,
-            false => Severity::Warning,
-        };
-        let text = reason.text.as_str();
         let (finding, detail) = match ReasonCode::from_name(&reason.code) {
-            Some(code) => {
-                let row = code.row();
-                let detail = detail_of(reason, code);
-                (Finding::new(code.name(), severity, row.problem).so(row.so).fix(row.fix), detail)
-            }
-            None => (Finding::new(&reason.code, severity, text), ""),
+            Some(code) => (Finding::of(code), detail_of(reason, code)),
+            None => (Finding::new(&reason.code, Severity::Warning, reason.text.as_str()), ""),
+        };
+        // The node decides whether its reason fails.
+        let severity = match finding.severity {
+            _ if reason.fails => Severity::NotReady,
+            Severity::NotReady => Severity::Warning,
+            milder => milder,
         };
         // Without a detail, the topic joins the list of the other topics, and the number follows that list.
         let (text, rest) = match (detail, reason.more) {
@@ -260,6 +252,7 @@ impl From<&DescribedReason> for Finding {
             details: own.into_iter().chain(rest).collect(),
             remedy: Vec::from_iter(Command::of_reason(reason)),
             topics,
+            severity,
             ..finding
         }
     }

@@ -32,7 +32,7 @@ pub fn start_patterns(mirror: &str, patterns: &str) -> Vec<Command> {
 }
 
 fn explained(code: ReasonCode) -> Finding {
-    Finding { severity: Severity::NotReady, ..Finding::from(&Reason::new(code, "")) }
+    Finding { severity: Severity::NotReady, ..Finding::of(code) }
 }
 
 impl MirrorStatus {
@@ -83,10 +83,8 @@ impl MirrorStatus {
         }
         self.add_group_offsets(&mut all);
         all.extend(self.of_witness());
-        all.extend(self.described.warning.as_deref().map(|warning| {
-            Finding::new("unsafe_connection", Severity::Warning, "the connection to the source is not safe")
-                .detail(warning)
-        }));
+        let unsafe_connection = self.described.warning.as_deref();
+        all.extend(unsafe_connection.map(|why| Finding::of(ReasonCode::UnsafeConnection).detail(why)));
         merged(all.into_iter().map(|found| Finding { mirror: Some(self.name.clone()), ..found }).collect())
     }
 
@@ -128,11 +126,9 @@ impl MirrorStatus {
                 let failback = Command::kagami_at("mirror failback", source).option("--from", &here.name);
                 failback.with("--dry-run").to("shows what a failback would do with these records")
             }),
-            // The reason only warns, because production has moved already and the copy lacks nothing.
-            Some(ReasonCode::BelowMinIsr) => {
-                return Finding { severity: Severity::Attention, ..found }.with_runbook();
+            Some(ReasonCode::BelowMinIsr | ReasonCode::TooFewReplicas | ReasonCode::LeaderImpaired) => {
+                return found.with_runbook();
             }
-            Some(ReasonCode::TooFewReplicas | ReasonCode::LeaderImpaired) => return found.with_runbook(),
             Some(ReasonCode::FailoverForgotten) => Some(self.repeated_failover()),
             Some(code @ ReasonCode::CopyExpires) => return self.with_ways_out_of_deletion(found, code),
             _ => None,
@@ -359,8 +355,7 @@ impl MirrorStatus {
             let cause = group.codes.iter().copied().find(|code| *code != ReasonCode::Paused);
             let failed = |problem: &str| match cause {
                 Some(code) => explained(code).of_topics(self.verdict.topics_with(code)),
-                None => Finding::new("failed", Severity::NotReady, problem)
-                    .so("A failover would lack their newer records."),
+                None => Finding::of(ReasonCode::PartitionsFailed).saying(problem),
             };
             let finding = match group.kind {
                 Kind::Failed if group.is_deleted() && has_example.insert(cause) => {
@@ -393,7 +388,7 @@ impl MirrorStatus {
                     });
                     keep.into_iter().fold(failed("").run(self.describe()), Finding::run).with_runbook()
                 }
-                Kind::Failed => failed("some partitions have stopped copying")
+                Kind::Failed => failed(ReasonCode::PartitionsFailed.text())
                     .run(self.describe())
                     .run(Command::runbook("partition-failed")),
                 Kind::PushFailed => {
@@ -490,15 +485,7 @@ impl MirrorStatus {
         };
         match all.iter().position(is_late) {
             Some(place) => all[place].details.extend(details),
-            None => all.push(Finding {
-                details,
-                ..Finding::new(
-                    "group_offsets_wait",
-                    Severity::Warning,
-                    "the newest group offsets are not copied yet",
-                )
-                .so("After a failover, consumers would read more records again.")
-            }),
+            None => all.push(Finding { details, ..Finding::of(ReasonCode::GroupOffsetsWait) }),
         }
     }
 }

@@ -24,7 +24,7 @@ use protocol::mirror::describe_mirrors::DescribedMirror;
 use protocol::mirror::roles::DescribedRole;
 
 use self::command::{Access, Command};
-use self::finding::{Finding, Severity};
+use self::finding::Finding;
 use self::mirror::MirrorStatus;
 use self::report::ClusterReport;
 
@@ -79,11 +79,8 @@ impl Status {
     }
 
     pub fn unreachable(access: Access, at_ms: i64, why: &str) -> Status {
-        let finding =
-            Finding::new("unreachable", Severity::NotReady, format!("{} does not answer", access.name))
-                .detail(why)
-                .so("Nothing is known of its nodes, partitions and mirrors.")
-                .fix("check the address, your credentials and the network link, and whether the nodes run.");
+        let problem = format!("{} does not answer", access.name);
+        let finding = Finding::of(ReasonCode::ClusterUnreachable).saying(problem).detail(why);
         Status {
             access,
             at_ms,
@@ -101,11 +98,11 @@ impl Status {
             Handshake::Authentication => ("authentication", "the user name, the password and sasl.mechanism"),
         };
         let file = access.client_file.as_ref().map(|path| format!(" in {path}")).unwrap_or_default();
-        let finding =
-            Finding::new("unreachable", Severity::NotReady, format!("{what} with {} failed", access.name))
-                .detail(why)
-                .so("The cluster may be healthy, but nothing is known of its nodes, partitions and mirrors.")
-                .fix(format!("check {settings}{file}."));
+        let finding = Finding::of(ReasonCode::ClusterUnreachable)
+            .saying(format!("{what} with {} failed", access.name))
+            .detail(why)
+            .so("The cluster may be healthy, but nothing is known of its nodes, partitions and mirrors.")
+            .fix(format!("check {settings}{file}."));
         let failed_handshake = Some(failed);
         Status {
             access,

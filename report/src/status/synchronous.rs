@@ -178,31 +178,25 @@ fn blocked_topics(HoldStatus { hold, state, .. }: &HoldStatus) -> Option<Vec<&st
         .then(|| hold.blocked_topics.iter().map(|name| name.as_str()).collect())
 }
 
-/// A copy that has taken over confirms nothing to a source that returns. Until a write has timed out, that looks like an
-/// ordinary restart, so this only warns.
 fn unconfirmed(HoldStatus { hold, state, .. }: &HoldStatus) -> Option<Finding> {
     let is_strict = *state == Some(HoldState::Holding) && hold.mode == SyncMode::Strict;
     (is_strict && hold.unconfirmed_partitions > 0).then(|| {
         let (copy, partitions) = (copy_name(hold), count(hold.unconfirmed_partitions, "partition"));
-        Finding::new("sync_unconfirmed", Severity::Warning, "the synchronous copy has not reported to some leaders yet")
+        Finding::of(ReasonCode::SyncUnconfirmed)
             .detail(format!("{copy} has confirmed nothing to the present leaders of {partitions}"))
             .of_topics(topic_names(hold))
-            .so("Until it does, no write with acks=all to these partitions is acknowledged.")
-            .fix("this is normal for some seconds after a restart. If it lasts, look at the copy's status. If the copy \
-                 has taken over, keep the producers there and fail back.")
-            .run(Command::runbook(RUNBOOK))
+            .with_runbook()
     })
 }
 
-/// An application may mix topics on purpose, so this only warns.
 fn mixed(hold: &DescribedHold) -> Option<Finding> {
     let names = || hold.mixed_topics.iter().map(|name| name.as_str());
     (!hold.mixed_topics.is_empty()).then(|| {
         let problem = format!("transactions of synchronous topics have also used {}", some_of(names()));
-        Finding::new("mixed_transactions", Severity::Warning, problem)
+        Finding::of(ReasonCode::MixedTransactions)
+            .saying(problem)
             .of_topics(names())
             .so(format!("A failover to {} can lose that part of a transaction.", copy_name(hold)))
-            .fix("make these topics synchronous in that mirror.")
     })
 }
 
@@ -215,7 +209,7 @@ fn of_hold(status: &HoldStatus, here: &str, unsync: Command) -> Finding {
     let finding = match state {
         Some(HoldState::Holding) => {
             let problem = format!("each write to {topics} waits for {copy} ({mode})");
-            let note = Finding::new("sync_holding", Severity::Note, problem);
+            let note = Finding::of(ReasonCode::SyncHolding).saying(problem);
             return match has_witness {
                 true => note.so(format!(
                     "Automatic failover is on: if the copy is lost, {here} asks the witness to let it go on alone. The \

@@ -2,18 +2,17 @@
 
 use common::config::tiering::REMOTE_STORAGE_ENABLE;
 use common::words::{bytes, clock, count, duration_ms, number, total_if_known};
+use kagami_mirror::reason::ReasonCode;
 use protocol::mirror::failover_report::Names;
 use protocol::mirror::tier::{DescribedTier, TierFigures};
 
 use super::command::Command;
-use super::finding::{Finding, Severity};
+use super::finding::Finding;
 use super::report::{ClusterReport, Role};
 
 const NOT_KNOWN: &str = "not known";
 /// So many names are in the text and in the command of the note on topics that are not tiered.
 const SHOWN_TOPICS: usize = 10;
-const NOT_IN_BUCKET: &str = "The bucket has none of their records, so you cannot restore them. The list leaves out \
-                             compacted topics, which cannot be tiered.";
 
 /// `None`: not known.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -140,11 +139,10 @@ impl ClusterReport {
         let command =
             shown.iter().fold(Command::kagami("topic alter"), |it, name| it.option("--topic", name));
         let problem = format!("{} {} not tiered", count(all, "topic"), if all == 1 { "is" } else { "are" });
-        let note = Finding::new("not_tiered", Severity::Note, problem)
+        let note = Finding::of(ReasonCode::NotTiered)
+            .saying(problem)
             .of_topics(names())
             .detail(shown.join(", ") + &rest)
-            .so(NOT_IN_BUCKET)
-            .fix("tier them. To keep a topic out of the bucket and of this note, set remote.storage.enable=false.")
             .run(command.option("--config", &format!("{REMOTE_STORAGE_ENABLE}=true")).to(purpose));
         Some(note)
     }

@@ -4,17 +4,13 @@
 
 use common::config::mirror::synchronous::TOPICS;
 use common::words::some_of;
-use kagami_mirror::reason::{Reason, ReasonCode};
+use kagami_mirror::reason::ReasonCode;
 use kagami_mirror::synchronous::arming::{ArmingStatus, WatchStatus, WithoutWitness};
 use protocol::mirror::arming::{ArmingState, StandBack};
 
 use super::command::Command;
 use super::finding::{Finding, Severity};
 use super::mirror::MirrorStatus;
-
-fn explained(code: ReasonCode) -> Finding {
-    Finding::from(&Reason::new(code, ""))
-}
 
 /// A finding tells of each other state.
 pub(super) fn armed_sentence(arming: &ArmingStatus, source: &str) -> Option<String> {
@@ -96,7 +92,7 @@ fn with_brokers(finding: Finding, brokers: &WithoutWitness) -> Finding {
 
 fn of_lost_witness(brokers: &WithoutWitness) -> Option<Finding> {
     (!brokers.is_empty())
-        .then(|| with_brokers(explained(ReasonCode::WitnessUnreachable), brokers).with_runbook())
+        .then(|| with_brokers(Finding::of(ReasonCode::WitnessUnreachable), brokers).with_runbook())
 }
 
 impl MirrorStatus {
@@ -120,7 +116,7 @@ impl MirrorStatus {
     fn of_unarmed(&self, arming: &ArmingStatus) -> Option<Finding> {
         use ArmingState::*;
         let (cause, advice) = cause_and_advice(arming.state)?;
-        let mut finding = explained(ReasonCode::NotArmed).detail(cause).fix(advice);
+        let mut finding = Finding::of(ReasonCode::NotArmed).detail(cause).fix(advice);
         if !arming.detail.is_empty() && arming.without_witness.values().all(|why| *why != arming.detail) {
             finding = finding.detail(&arming.detail);
         }
@@ -180,7 +176,7 @@ pub(super) fn of_watch(watch: &WatchStatus) -> Option<Finding> {
 /// It takes the place of the hold's own finding.
 pub(super) fn of_standing_back(watch: &WatchStatus, copy: &str, unsync: Command) -> Option<Finding> {
     let unsync = unsync.with("--dry-run").to("only if the standby has not taken over");
-    let finding = explained(ReasonCode::StandsBack);
+    let finding = Finding::of(ReasonCode::StandsBack);
     let finding = match watch.stand_back {
         StandBack::No => return None,
         StandBack::Isolated => finding

@@ -14,6 +14,7 @@ fn line(code: ReasonCode) -> String {
     let effect = match code.severity() {
         Severity::Fails => "fails",
         Severity::Lags => "lags",
+        Severity::Alerts => "needs attention",
         Severity::Warns if row.doubts => "doubts",
         Severity::Warns => "warns",
         Severity::Notes => "notes",
@@ -24,8 +25,11 @@ fn line(code: ReasonCode) -> String {
         "" => String::new(),
         name => format!(" Runbook: [{name}](../runbooks/{name}.md)."),
     };
+    let effects = Vec::from_iter(row.explains.iter().map(|effect| format!("`{}`", effect.name())));
+    let explains =
+        if effects.is_empty() { String::new() } else { format!(" Explains {}.", effects.join(", ")) };
     let Row { problem, so, fix, .. } = row;
-    format!("| `{}` | {effect}{level} | {problem}{words} | {so} | {fix}{runbook} |\n", code.name())
+    format!("| `{}` | {effect}{level} | {problem}{words} | {so}{explains} | {fix}{runbook} |\n", code.name())
 }
 
 fn section(question: Option<Question>) -> String {
