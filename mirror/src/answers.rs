@@ -1,11 +1,14 @@
 //! PURE: turns reasons and evidence into the answers to the seven questions (ADR 128).
 
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::words::duration_ms;
+use protocol::mirror::describe_mirrors::DescribedMirror;
 use protocol::mirror::reason::DescribedReason;
 
 use crate::evidence::{Evidence, EvidenceKind, Observation, Question};
+use crate::reason::sentences::source_error_code;
 use crate::reason::{Reason, ReasonCode, Severity};
 
 /// The worst is the greatest.
@@ -87,13 +90,32 @@ pub struct Answer {
     pub outcome: Outcome,
     /// Of all reasons of this question, including those that only warn or cast doubt on its evidence.
     pub codes: BTreeSet<ReasonCode>,
+    /// The reasons that make the outcome `no` or `unknown`.
+    pub causes: BTreeSet<ReasonCode>,
     /// The weakest report of each kind that is in use.
     pub evidence: BTreeMap<EvidenceKind, Observation>,
     /// Empty if a failing reason explains why the evidence is missing.
     pub missing: Vec<MissingEvidence>,
+    /// A reason of this question fails, or evidence is missing. The cluster is then not healthy.
+    pub needs_attention: bool,
+    /// The source cannot be asked, so the evidence shows only the last result.
+    pub is_cut_off: bool,
 }
 
 impl Answer {
+    fn new(question: Question, outcome: Outcome) -> Answer {
+        Answer {
+            question,
+            outcome,
+            codes: BTreeSet::new(),
+            causes: BTreeSet::new(),
+            evidence: BTreeMap::new(),
+            missing: Vec::new(),
+            needs_attention: false,
+            is_cut_off: false,
+        }
+    }
+
     /// Of the oldest evidence. `None`: there is none, or some of it has never been seen.
     pub fn age_ms(&self) -> Option<i64> {
         let ages = self.evidence.values().map(|observation| match observation {
@@ -103,35 +125,60 @@ impl Answer {
         ages.collect::<Option<Vec<_>>>()?.into_iter().max()
     }
 
+    /// Only while the source cannot be asked: the age of the last result, in which no check had found a fault.
+    pub fn last_check_age_ms(&self) -> Option<i64> {
+        let of_source = self.evidence.iter().filter(|(kind, _)| kind.needs_source());
+        let ages = of_source.filter_map(|(_, observation)| match observation {
+            Observation::Seen { age_ms, .. } => Some(Some(*age_ms)),
+            Observation::Awaited { .. } => Some(None),
+            Observation::Unavailable | Observation::NotUsed => None,
+        });
+        let oldest = ages.collect::<Option<Vec<_>>>()?.into_iter().max();
+        oldest.filter(|_| self.is_cut_off && self.outcome == Outcome::Unknown)
+    }
+
     /// What the answer rests on, for a person. It may be empty.
     pub fn grounds(&self) -> String {
-        let doubt = |(kind, observation): (&EvidenceKind, &Observation)| match observation {
+        match self.outcome {
+            Outcome::NotUsed => String::new(),
+            Outcome::Yes => {
+                self.age_ms().map(|age| format!("checked {} ago", duration_ms(age))).unwrap_or_default()
+            }
+            Outcome::Unknown if self.is_cut_off => {
+                let last = match (self.last_check_age_ms().map(duration_ms), self.doubt()) {
+                    (Some(age), None) => format!("; the last check, {age} ago, found no fault"),
+                    (Some(age), Some(doubt)) => {
+                        format!("; the last check, {age} ago, found no fault, but {doubt}")
+                    }
+                    (None, doubt) => doubt.map(|doubt| format!("; {doubt}")).unwrap_or_default(),
+                };
+                format!("the source cannot be asked{last}")
+            }
+            Outcome::No | Outcome::Unknown => {
+                self.doubt().unwrap_or_else(|| "a broker has not reported its evidence".to_owned())
+            }
+        }
+    }
+
+    /// The causes, without those that only follow from another one. If there is none, the first gap in the evidence.
+    fn doubt(&self) -> Option<String> {
+        let is_effect = |code: &ReasonCode| self.causes.iter().any(|cause| cause.explains(*code, false));
+        let mut problems =
+            Vec::from_iter(self.causes.iter().filter(|code| !is_effect(code)).map(|code| code.row().problem));
+        problems.dedup();
+        if !problems.is_empty() {
+            return Some(problems.join("; "));
+        }
+        self.evidence.iter().find_map(|(kind, observation)| match observation {
+            // All evidence of a lost source grows old.
+            Observation::Seen { .. } if self.is_cut_off && kind.needs_source() => None,
             _ if observation.is_overdue() => {
                 Some(MissingEvidence { kind: *kind, overdue: Some(*observation) }.detail())
             }
             Observation::Awaited { .. } => Some(format!("no {} yet", kind.text())),
             Observation::Unavailable => Some(format!("no {} is available", kind.text())),
             Observation::Seen { .. } | Observation::NotUsed => None,
-        };
-        match self.outcome {
-            Outcome::NotUsed => String::new(),
-            Outcome::Yes => {
-                self.age_ms().map(|age| format!("checked {} ago", duration_ms(age))).unwrap_or_default()
-            }
-            Outcome::No => Vec::from_iter(self.codes.iter().map(|code| code.name())).join(", "),
-            Outcome::Unknown => self
-                .evidence
-                .iter()
-                .find_map(doubt)
-                .or_else(|| {
-                    let cause = self.codes.iter().find(|code| {
-                        casts_doubt_on(**code) == Some(self.question)
-                            || (self.question == Question::Backup && concerns_copying(**code))
-                    })?;
-                    Some(cause.name().to_owned())
-                })
-                .unwrap_or_else(|| "a broker has not reported its evidence".to_owned()),
-        }
+        })
     }
 
     /// `Can all records be read? yes (checked 4 s ago)`.
@@ -145,7 +192,13 @@ impl Answer {
 
     /// Makes this the answer for both parts of a cluster.
     pub fn join(&mut self, other: Answer) {
-        self.outcome = self.outcome.max(other.outcome);
+        match other.outcome.cmp(&self.outcome) {
+            Ordering::Greater => (self.outcome, self.causes) = (other.outcome, other.causes),
+            Ordering::Equal => self.causes.extend(other.causes),
+            Ordering::Less => {}
+        }
+        self.needs_attention |= other.needs_attention;
+        self.is_cut_off |= other.is_cut_off;
         self.codes.extend(other.codes);
         self.missing.extend(other.missing);
         for (kind, observation) in other.evidence {
@@ -166,6 +219,27 @@ pub fn weakness(observation: &Observation) -> (bool, u8, i64) {
     (observation.is_overdue(), rank, age_ms)
 }
 
+/// What the answers need of a reason.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Held {
+    code: ReasonCode,
+    fails: bool,
+    /// It names a topic or has a command.
+    is_specific: bool,
+}
+
+impl Held {
+    /// `None`: a note, or a code of a newer release.
+    fn of(reason: &DescribedReason) -> Option<Held> {
+        let code = ReasonCode::from_name(&reason.code).filter(|code| code.severity() != Severity::Notes)?;
+        Some(Held {
+            code,
+            fails: reason.fails,
+            is_specific: reason.topic.is_some() || reason.command.is_some(),
+        })
+    }
+}
+
 /// The question whose evidence proves too little while this reason holds.
 fn casts_doubt_on(code: ReasonCode) -> Option<Question> {
     match code {
@@ -183,7 +257,7 @@ fn concerns_copying(code: ReasonCode) -> bool {
 
 /// The bucket gets only what the mirror has copied. So `backup` also rests on the way from the source to the copy.
 /// `copying` has the answers about that way, and they report its faults themselves.
-fn add_way_from_source(backup: &mut Answer, copying: &[Answer], codes: &[(ReasonCode, bool)]) {
+fn add_way_from_source(backup: &mut Answer, copying: &[Answer], held: &BTreeSet<Held>) {
     let of_records =
         |kind: &EvidenceKind| matches!(kind, EvidenceKind::TopicListing | EvidenceKind::SourceFetch);
     let evidence = copying.iter().flat_map(|answer| &answer.evidence).filter(|(kind, _)| of_records(kind));
@@ -191,40 +265,75 @@ fn add_way_from_source(backup: &mut Answer, copying: &[Answer], codes: &[(Reason
     if backup.evidence.is_empty() || evidence.is_empty() {
         return;
     }
-    let faults = codes
-        .iter()
-        .filter(|(code, fails)| concerns_copying(*code) && (*fails || casts_doubt_on(*code).is_some()));
-    let codes = BTreeSet::from_iter(faults.map(|(code, _)| *code));
+    let faults =
+        held.iter().filter(|it| concerns_copying(it.code) && (it.fails || casts_doubt_on(it.code).is_some()));
+    let codes = BTreeSet::from_iter(faults.map(|it| it.code));
     let is_recent = |it: &Observation| matches!(it, Observation::Seen { .. }) && !it.is_overdue();
     let outcome =
         if codes.is_empty() && evidence.values().all(is_recent) { Outcome::Yes } else { Outcome::Unknown };
     if backup.outcome != Outcome::No {
-        backup.join(Answer { question: Question::Backup, outcome, codes, evidence, missing: Vec::new() });
+        backup.join(Answer {
+            causes: codes.clone(),
+            codes,
+            evidence,
+            ..Answer::new(Question::Backup, outcome)
+        });
+    }
+}
+
+/// The jobs of the coordinator fail at once, but the leaders wait some seconds before they call a source silent. Any
+/// other broker can keep an old error.
+pub fn cannot_ask_source(told: &DescribedMirror) -> bool {
+    let is_coordinator = told.group_offsets.is_some() || told.listing_fails;
+    is_coordinator
+        && told.source_error.is_some()
+        && source_error_code(told).is_none_or(ReasonCode::cuts_off_source)
+}
+
+/// Without the source, nobody knows the answer to a question that rests on it. So only a fault that the loss of the
+/// source does not explain makes that answer `no`. Whether the copy is current is known all the same: it is not.
+fn add_faults(answer: &mut Answer, held: &BTreeSet<Held>, source_fails: bool) {
+    let question = answer.question;
+    let lost = held.iter().find(|it| it.fails && it.code.cuts_off_source()).map(|it| it.code);
+    let is_lost = question != Question::Current && (source_fails || lost.is_some());
+    let failing = held.iter().copied().filter(|it| it.fails && it.code.question() == Some(question));
+    let (effects, faults): (Vec<Held>, Vec<Held>) =
+        failing.partition(|it| is_lost && ReasonCode::SourceSilent.explains(it.code, it.is_specific));
+    let rests_on_source = answer.evidence.keys().any(|kind| kind.needs_source());
+    if !faults.is_empty() {
+        answer.outcome = Outcome::No;
+        answer.causes.extend(faults.iter().map(|it| it.code));
+    } else if !effects.is_empty() || (is_lost && lost.is_some() && rests_on_source) {
+        (answer.outcome, answer.is_cut_off) = (Outcome::Unknown, true);
+        answer.codes.extend(lost);
+        // These may be older than the loss of the source.
+        answer.causes.extend(effects.iter().filter(|it| it.is_specific).map(|it| it.code));
     }
 }
 
 /// One answer for each of the seven questions, in their order.
 pub fn answers(reasons: &[DescribedReason], evidence: &[Evidence], reporters: Reporters) -> Vec<Answer> {
-    let names = BTreeSet::from_iter(reasons.iter().map(|reason| (reason.code.as_str(), reason.fails)));
-    let mut codes =
-        Vec::from_iter(names.iter().filter_map(|(name, fails)| Some((ReasonCode::from_name(name)?, *fails))));
-    codes.retain(|(code, _)| code.severity() != Severity::Notes);
-    let failing =
-        BTreeSet::from_iter(codes.iter().filter(|(_, fails)| *fails).map(|(code, _)| code.question()));
+    answers_of_mirror(reasons, evidence, reporters, false)
+}
+
+/// `source_fails` comes from [`cannot_ask_source`].
+pub fn answers_of_mirror(
+    reasons: &[DescribedReason],
+    evidence: &[Evidence],
+    reporters: Reporters,
+    source_fails: bool,
+) -> Vec<Answer> {
+    let held = BTreeSet::from_iter(reasons.iter().filter_map(Held::of));
+    let failing = BTreeSet::from_iter(held.iter().filter(|it| it.fails).map(|it| it.code.question()));
+    let codes = || held.iter().map(|it| it.code);
     let answer = |question: Question| {
-        let is_no = failing.contains(&Some(question));
-        let own = codes.iter().map(|(code, _)| *code).filter(|code| code.question() == Some(question));
-        let mut answer = Answer {
-            question,
-            outcome: if is_no { Outcome::No } else { Outcome::NotUsed },
-            codes: own.collect(),
-            evidence: BTreeMap::new(),
-            missing: Vec::new(),
-        };
+        let fails = failing.contains(&Some(question));
+        let mut answer = Answer::new(question, Outcome::NotUsed);
+        answer.codes.extend(codes().filter(|code| code.question() == Some(question)));
         for &kind in EvidenceKind::ALL.iter().filter(|kind| kind.question() == question) {
             let reports = evidence.iter().filter(|report| report.kind == kind);
             let weakest = reports.map(|report| report.observation).max_by_key(weakness);
-            let is_explained = is_no || kind.needs_source() && failing.contains(&Some(Question::Current));
+            let is_explained = fails || kind.needs_source() && failing.contains(&Some(Question::Current));
             let (outcome, is_missing) = match weakest {
                 Some(observation) if observation.is_overdue() => (Outcome::Unknown, !is_explained),
                 _ if reporters == Reporters::Incomplete => (Outcome::Unknown, false),
@@ -240,17 +349,20 @@ pub fn answers(reasons: &[DescribedReason], evidence: &[Evidence], reporters: Re
                 answer.missing.push(MissingEvidence { kind, overdue: weakest });
             }
         }
+        answer.needs_attention = fails || !answer.missing.is_empty();
+        add_faults(&mut answer, &held, source_fails);
         if matches!(answer.outcome, Outcome::Yes | Outcome::Unknown) {
-            for (code, _) in codes.iter().filter(|(code, _)| casts_doubt_on(*code) == Some(question)) {
+            for code in codes().filter(|code| casts_doubt_on(*code) == Some(question)) {
                 answer.outcome = Outcome::Unknown;
-                answer.codes.insert(*code);
+                answer.codes.insert(code);
+                answer.causes.insert(code);
             }
         }
         answer
     };
     let mut all = Question::ALL.map(answer);
     let [others @ .., backup] = &mut all;
-    add_way_from_source(backup, others, &codes);
+    add_way_from_source(backup, others, &held);
     all.into()
 }
 
@@ -262,6 +374,14 @@ pub fn is_ready<'a>(
     let question = |reason: &DescribedReason| ReasonCode::from_name(&reason.code)?.question();
     !reasons.iter().any(|reason| reason.fails && question(reason) != Some(Question::Backup))
         && !missing.into_iter().any(MissingEvidence::affects_readiness)
+}
+
+/// The reason makes the cluster unhealthy, but no answer shows that. A code of a newer release has no known question.
+pub fn harms_cluster(reason: &DescribedReason) -> bool {
+    match ReasonCode::from_name(&reason.code) {
+        Some(code) => code.severity() == Severity::Alerts || (reason.fails && code.question().is_none()),
+        None => reason.fails,
+    }
 }
 
 #[cfg(test)]
@@ -340,7 +460,7 @@ mod tests {
             let (answer, is_ready) = checked(kind, &[FRESH], &[code], Reporters::AllBrokers);
             assert_eq!(
                 (answer.outcome, answer.grounds(), is_ready),
-                (Unknown, code.name().into(), stays_ready)
+                (Unknown, code.row().problem.to_owned(), stays_ready)
             );
             assert_eq!(
                 checked(kind, &[Observation::NotUsed], &[code], Reporters::AllBrokers).0.outcome,
@@ -369,7 +489,7 @@ mod tests {
             [ReasonCode::Behind, ReasonCode::Paused, ReasonCode::TopicSkipped, ReasonCode::PatternTooWide]
         {
             let answer = backup(FRESH, FRESH, &[code]);
-            assert_eq!((answer.outcome, answer.grounds()), (Unknown, code.name().into()));
+            assert_eq!((answer.outcome, answer.grounds()), (Unknown, code.row().problem.to_owned()));
             assert_eq!(backup(FRESH, Observation::NotUsed, &[code]).outcome, NotUsed);
         }
         assert_eq!(backup(Observation::NotUsed, FRESH, &[ReasonCode::Paused]).outcome, Yes);
@@ -388,6 +508,79 @@ mod tests {
         for (kind, missing) in [(EvidenceKind::AclSync, 0), (EvidenceKind::Coordinators, 1)] {
             let (answer, _) = checked(kind, &[OLD], &[ReasonCode::SourceSilent], Reporters::AllBrokers);
             assert_eq!((answer.outcome, answer.missing.len()), (Unknown, missing));
+        }
+    }
+
+    #[test]
+    fn without_its_source_an_answer_is_unknown_and_shows_the_last_result() {
+        use ReasonCode::{AclsNotCopied, Authentication, SourceSilent};
+        let old = Observation::Seen { age_ms: 500_000, limit_ms: 60_000 };
+        let never = Observation::Awaited { age_ms: 1, limit_ms: 2 };
+        for (acls, codes, last) in [
+            (FRESH, &[SourceSilent][..], "the last check, 10 ms ago, found no fault"),
+            (old, &[SourceSilent, AclsNotCopied], "the last check, 8 min 20 s ago, found no fault"),
+            (never, &[Authentication, AclsNotCopied], "no sync of the ACLs yet"),
+            (
+                Observation::Unavailable,
+                &[SourceSilent],
+                "the last check, 10 ms ago, found no fault, but no sync of the ACLs is available",
+            ),
+        ] {
+            let (answer, is_ready) = checked(EvidenceKind::AclSync, &[acls], codes, Reporters::AllBrokers);
+            assert_eq!(
+                (answer.outcome, answer.grounds(), is_ready),
+                (Unknown, format!("the source cannot be asked; {last}"), false)
+            );
+        }
+    }
+
+    #[test]
+    fn a_fault_that_the_lost_source_does_not_explain_keeps_the_answer_no() {
+        use ReasonCode::{AclsNotCopied, Behind, GroupOffsetsOld, SourceSilent, UsersMissing};
+        let one_acl = Reason::new(AclsNotCopied, "").mended_by("kagami acl add");
+        for fault in [Reason::new(UsersMissing, ""), one_acl] {
+            let outage = [SourceSilent, Behind, GroupOffsetsOld].map(|code| Reason::new(code, ""));
+            let reasons = Vec::from_iter(outage.iter().chain([&fault]).map(Reason::described));
+            let all = answers(&reasons, &[], Reporters::OneBroker);
+            for (question, code) in [(Question::Current, SourceSilent), (Question::Applications, fault.code)]
+            {
+                let answer = &all[question as usize];
+                assert_eq!((answer.outcome, answer.grounds()), (No, code.row().problem.to_owned()));
+            }
+        }
+    }
+
+    #[test]
+    fn a_warning_that_predicts_a_dead_application_leaves_the_answer_unknown() {
+        for code in [ReasonCode::StreamsGroups, ReasonCode::DelegationTokens, ReasonCode::MechanismMissing] {
+            let (answer, is_ready) = checked(EvidenceKind::AclSync, &[FRESH], &[code], Reporters::AllBrokers);
+            assert_eq!(
+                (answer.outcome, answer.grounds(), answer.needs_attention, is_ready),
+                (Unknown, code.row().problem.to_owned(), false, true)
+            );
+        }
+    }
+
+    #[test]
+    fn a_note_changes_no_answer() {
+        let with = |codes: &[ReasonCode]| {
+            checked(EvidenceKind::RestorePointRead, &[FRESH], codes, Reporters::AllBrokers)
+        };
+        assert_eq!(with(&[ReasonCode::NotTiered]), with(&[]));
+    }
+
+    #[test]
+    fn below_its_level_a_reason_fails_nothing_and_allows_no_yes() {
+        let evidence = Vec::from_iter(EvidenceKind::ALL.iter().map(|kind| kind.with(FRESH)));
+        for &code in ReasonCode::ALL.iter().filter(|code| code.severity().fails()) {
+            let (reason, level) = (Reason::new(code, ""), code.row().level);
+            assert!(reason.reported_at(level).fails, "{code:?}");
+            if code.has_level() {
+                let below = [reason.reported_at(level - 1)];
+                let all = answers(&below, &evidence, Reporters::AllBrokers);
+                assert!(!harms_cluster(&below[0]) && all.iter().all(|it| !it.needs_attention), "{code:?}");
+                assert!(code.question().is_none_or(|it| all[it as usize].outcome == Unknown), "{code:?}");
+            }
         }
     }
 }

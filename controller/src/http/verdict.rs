@@ -99,7 +99,7 @@ impl MirrorStatus {
             name: status.name.clone(),
             verdict: Verdict::of(&status.verdict),
             healthy: status.is_healthy(),
-            answers: status.verdict.answers().iter().map(Answer::from).collect(),
+            answers: status.answers().iter().map(Answer::from).collect(),
             findings: Finding::all(&status.findings(access), access),
             missing_records: status.current_missing_records(),
             partitions: status.is_known.then(|| partitions.collect()),

@@ -778,13 +778,16 @@ reason_codes! {
             mirror falls out of sync." fix "at the source, give the mirror's user a quota that it never reaches.",
     MechanismMissing "mechanism_missing" Warns Applications
         "the source offers a SASL mechanism that this cluster does not"
+        doubts true
         so "After a failover, clients that use this mechanism could not authenticate."
         fix "add it to sasl.enabled.mechanisms of this cluster, or move these clients to another mechanism.",
     StreamsGroups "streams_groups" Warns Applications "the source has streams groups, which Kagami does not serve"
+        doubts true
         so "After a failover, these Kafka Streams applications could not join their groups."
         fix "run them with group.protocol=classic.",
     DelegationTokens "delegation_tokens" Warns Applications
         "the source issues delegation tokens, which Kagami does not accept"
+        doubts true
         so "After a failover, clients that use such a token could not authenticate."
         fix "give these clients credentials of their own.",
     SourceAccessHidden "source_access_hidden" Warns Applications "the mirror cannot check all that applications need"

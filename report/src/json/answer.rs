@@ -14,6 +14,8 @@ pub struct Answer {
     answer: &'static str,
     /// The age of the oldest evidence. Null: there is none, or some of it has never been seen.
     age_ms: Option<i64>,
+    /// Only while the source cannot be asked: the age of the last check, which found no fault.
+    last_check_age_ms: Option<i64>,
     /// The codes of this question's reasons, including those that only warn.
     reasons: Vec<&'static str>,
     evidence: Vec<Evidence>,
@@ -45,6 +47,7 @@ impl From<&answers::Answer> for Answer {
             id: answer.question.id(),
             answer: answer.outcome.name(),
             age_ms: answer.age_ms(),
+            last_check_age_ms: answer.last_check_age_ms(),
             reasons: answer.codes.iter().map(|code| code.name()).collect(),
             evidence: evidence.collect(),
         }

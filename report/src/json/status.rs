@@ -68,7 +68,7 @@ shapes! {
         mirror: String = mirror.name.clone(),
         source_bootstrap: Option<String> = text(&mirror.described.source_bootstrap),
         condition: Condition = Condition(mirror.condition().name().into()),
-        answers: Vec<Answer> = mirror.verdict.answers().iter().map(Answer::from).collect(),
+        answers: Vec<Answer> = mirror.answers().iter().map(Answer::from).collect(),
         partitions: CountsByKind = CountsByKind(Kind::ALL.map(|kind| (kind.words().0, mirror.count(kind))).into()),
         /// The age of `complete_at`.
         behind_ms: Option<i64> = mirror.behind_ms(),

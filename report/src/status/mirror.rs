@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use common::mirror_state::MirrorState;
 use common::words::{clock, count, duration_ms, number};
+use kagami_mirror::answers::cannot_ask_source;
 use kagami_mirror::partitions::not_negative;
 use kagami_mirror::readiness::{BEHIND_MS, of_partition};
 use kagami_mirror::reason::sentences::{copies_no_groups, source_error_cause, source_error_code};
@@ -336,6 +337,7 @@ impl MirrorStatus {
         for told in all {
             verdict.add(told.mirror.readiness.clone());
             verdict.add_evidence(told.mirror.evidence.as_deref());
+            verdict.source_fails |= cannot_ask_source(&told.mirror);
         }
         missing.into_iter().for_each(|what| verdict.add_unknown(what));
         let unreached = unreached

@@ -36,10 +36,6 @@ fn explained(code: ReasonCode) -> Finding {
 }
 
 impl MirrorStatus {
-    pub fn is_healthy(&self) -> bool {
-        are_calm(&self.findings(&Access::default()))
-    }
-
     /// `here` is the cluster of the mirror.
     pub fn findings(&self, here: &Access) -> Vec<Finding> {
         [self.of_role.clone(), self.own_findings(here)].concat()
@@ -351,6 +347,7 @@ impl MirrorStatus {
         let has_own_reason = self.verdict.topics_with(ReasonCode::TopicNotFound);
         let is_denied = self.verdict.with_code(ReasonCode::SourceDenies).next().is_some();
         let is_superseded = self.verdict.with_code(ReasonCode::SourceSuperseded).next().is_some();
+        let is_forgotten = self.verdict.with_code(ReasonCode::FailoverForgotten).next().is_some();
         for group in self.joined_groups() {
             let cause = group.codes.iter().copied().find(|code| *code != ReasonCode::Paused);
             let failed = |problem: &str| match cause {
@@ -407,7 +404,7 @@ impl MirrorStatus {
                 Kind::Unknown if cause == Some(ReasonCode::SourceDenies) && is_denied => continue,
                 Kind::Unknown => explained(cause.unwrap_or(ReasonCode::NotKnown)).run(self.describe()),
                 // The readiness check has this reason too, with all its topics.
-                Kind::Stopping if cause == Some(ReasonCode::FailoverForgotten) => continue,
+                Kind::Stopping if cause == Some(ReasonCode::FailoverForgotten) && is_forgotten => continue,
                 Kind::Stopping => explained(ReasonCode::FailingOver).run(self.describe()),
                 Kind::Preparing if group.is_within(&has_own_reason) => continue,
                 Kind::Preparing => explained(ReasonCode::Preparing).run(self.describe()),

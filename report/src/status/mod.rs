@@ -12,13 +12,13 @@ mod missing_evidence;
 pub mod production;
 mod rebuilt;
 pub mod report;
+mod result;
 pub mod roles;
 pub mod synchronous;
 pub mod tier;
 pub mod verdict;
 mod witness;
 
-use kagami_mirror::answers::{Answer, Reporters, answers};
 use kagami_mirror::reason::ReasonCode;
 use protocol::mirror::describe_mirrors::DescribedMirror;
 use protocol::mirror::roles::DescribedRole;
@@ -138,27 +138,6 @@ impl Status {
             }
         }
         all
-    }
-
-    /// For each question, the worst answer of the cluster and of its mirrors.
-    pub fn answers(&self) -> Vec<Answer> {
-        let Some(report) = &self.report else { return answers(&[], &[], Reporters::Incomplete) };
-        let mut all = report.verdict().answers();
-        for mirror in &self.mirrors {
-            all.iter_mut().zip(mirror.verdict.answers()).for_each(|(joined, answer)| joined.join(answer));
-        }
-        all
-    }
-
-    /// The command ends with exit code 0.
-    pub fn is_healthy(&self) -> bool {
-        finding::are_calm(&self.of_cluster) && self.mirrors.iter().all(MirrorStatus::is_healthy)
-    }
-
-    /// Production could move to this cluster now. That also holds if only redundancy is lost.
-    pub fn is_ready(&self) -> bool {
-        self.report.as_ref().is_some_and(|report| !report.verdict().fails())
-            && self.mirrors.iter().all(|mirror| mirror.verdict.is_ready() == Some(true))
     }
 
     /// The next steps of all findings, each once. The commands of the brokers' reasons, which have no purpose, are not

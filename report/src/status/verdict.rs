@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 
 use common::config::mirror::GROUPS_WAIT_EXCLUDE;
 use common::words::{number, quoted};
-use kagami_mirror::answers::{Answer, MissingEvidence, Reporters, answers, is_ready};
+use kagami_mirror::answers::{
+    Answer, MissingEvidence, Reporters, answers_of_mirror, harms_cluster, is_ready,
+};
 use kagami_mirror::evidence::Evidence;
 use kagami_mirror::readiness::shortened;
 use kagami_mirror::reason::sentences::argument_of;
@@ -27,6 +29,8 @@ pub struct Verdict {
     is_partial: bool,
     evidence: Vec<Evidence>,
     reporters: Reporters,
+    /// The mirror's coordinator cannot ask the source.
+    pub(super) source_fails: bool,
     /// As `conclude` has found it, because a selection of the reasons may lack the one that explains missing evidence.
     missing: Vec<MissingEvidence>,
 }
@@ -67,7 +71,11 @@ impl Verdict {
     }
 
     pub fn answers(&self) -> Vec<Answer> {
-        answers(&self.reasons, &self.evidence, self.reporters)
+        answers_of_mirror(&self.reasons, &self.evidence, self.reporters, self.source_fails)
+    }
+
+    pub(super) fn harms_cluster(&self) -> bool {
+        self.reasons.iter().any(harms_cluster)
     }
 
     pub(super) fn missing_evidence(&self) -> impl Iterator<Item = Finding> {

@@ -55,7 +55,9 @@ async fn the_answers_follow_a_copy_through_a_pause_the_loss_of_its_source_and_a_
 
     source.stop(1)?;
     api.get_until("/v1/mirrors/dr", |dr| dr["answers"][1]["reasons"] == json!(["source_silent"])).await?;
-    assert_eq!(api.get("/v1/status").await?["answers"][1]["answer"], "no");
+    await_answers(&here, "dr", "unknown no yes unknown yes not_used not_used", false).await?;
+    let applications = &api.get("/v1/status").await?["answers"][3];
+    ensure!(applications["last_check_age_ms"].is_u64(), "{applications}");
     api.operate(OPERATIONS, json!({"kind": "failover"}), "done").await?;
     await_answers(&here, "dr", NO_COPY, true).await.map(drop)
 }

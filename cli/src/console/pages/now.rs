@@ -97,7 +97,7 @@ fn block(all: &[Arc<Seen>], seen: &Seen, mirror: &MirrorStatus, span: Span, toke
                 }
             }
             (operations(seen, mirror))
-            (answers::shown(&format!("{} at {}", mirror.name, here.name), &mirror.verdict.answers(), no))
+            (answers::shown(&format!("{} at {}", mirror.name, here.name), &mirror.answers(), no))
             (lag(seen, mirror, span))
             (partitions(mirror, here))
             @if mirror.count(Kind::Writable) > 0 {

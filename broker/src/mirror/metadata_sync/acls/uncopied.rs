@@ -97,7 +97,9 @@ impl SyncJob for AclWatch {
         *has_answered = false;
         if let Ok(has_acls) = source_has_acls(&self.client).await {
             let mut report = self.report.lock();
-            report.compared = LastSuccess::now();
+            if !has_acls {
+                report.compared = LastSuccess::now();
+            }
             report.failure = has_acls.then(|| self.obstacle.clone());
             report.keep_findings();
             *has_answered = true;

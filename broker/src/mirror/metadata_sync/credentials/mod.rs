@@ -187,10 +187,12 @@ impl SyncJob for CredentialSync {
         }
         let failure = |why: String| vec![Reason::new(ReasonCode::PasswordsNotCopied, printable(&why))];
         let began_ms = self.deps.clock.steady_ms();
-        let round = self.round(missing).await.inspect(|_| self.report.lock().compared = LastSuccess::now());
-        let findings = round.unwrap_or_else(failure);
+        let findings = self.round(missing).await.unwrap_or_else(failure);
         let earlier = {
             let mut report = self.report.lock();
+            if findings.iter().all(|finding| finding.code != ReasonCode::PasswordsNotCopied) {
+                report.compared = LastSuccess::now();
+            }
             report.tried_ms = Some(began_ms);
             std::mem::replace(&mut report.findings, findings.clone())
         };
