@@ -17,7 +17,7 @@ one_of!(Grade: "ok, warn, unknown, failed");
 shapes! {
     /// One cause: what is wrong, what follows from it, and what to do. Each list has at most 100 items.
     Finding(found: &finding::Finding, access: &Access) {
-        /// For programs. status.md and reasons.md list the codes.
+        /// For programs. reasons.md lists the codes.
         code: String = found.code.clone(),
         severity: Severity = Severity(found.severity.name().into()),
         /// The severity is `attention` or `not_ready`.
