@@ -1,3 +1,4 @@
+mod result;
 mod screens;
 mod witness;
 
@@ -113,7 +114,10 @@ fn report(told: &[Told]) -> ClusterReport {
 }
 
 fn judged(report: ClusterReport) -> Status {
-    Status::of(report, names("berlin"), NOW_MS, &|_| Some(names("paris")))
+    let status = Status::of(report, names("berlin"), NOW_MS, &|_| Some(names("paris")));
+    let has_cause = status.findings().iter().any(|found| found.severity.needs_attention());
+    assert_ne!(status.is_healthy(), has_cause, "the findings must explain the result: {status:?}");
+    status
 }
 
 fn mirror(told: &[Told]) -> MirrorStatus {

@@ -12,7 +12,7 @@ use common::metadata::image::{PartitionImage, TopicImage};
 use common::mirror_state::MirrorState;
 use common::security::acl::{Operation, Resource};
 use common::service::Call;
-use kagami_mirror::answers::{Answer, Reporters, answers, is_ready};
+use kagami_mirror::answers::{Answer, Reporters, answers_of_mirror, cannot_ask_source, is_ready};
 use kagami_mirror::evidence::Evidence;
 use kagami_mirror::expiry::Expiry;
 use kagami_mirror::gate::shown;
@@ -187,8 +187,8 @@ pub fn faults_outside_mirrors(broker: &BrokerContext, image: &MetadataImage) -> 
     let topics = image.topics.by_id.values();
     let ordinary =
         topics.filter(|topic| topic.mirror.as_ref().is_none_or(|of| !image.mirrors.contains_key(&of.mirror)));
-    let damage =
-        ordinary.flat_map(|topic| broker.mirroring.log_damage(topic)).map(|reason| reason.reported());
+    let damage = ordinary.flat_map(|topic| broker.mirroring.log_damage(topic));
+    let damage = damage.map(|reason| reason.reported_at(image.metadata_level()));
     // The check of a mirror names the listeners that follow it.
     let of_listeners = probes::faults_of_listeners(broker, |pair| {
         !image.mirrors.keys().any(|name| pair.follows_mirror(image, name))
@@ -211,7 +211,7 @@ pub fn standing(broker: &BrokerContext, image: &MetadataImage, name: &str, share
     let observed = evidence::of_mirror(broker, image, &described, shared);
     let mut reasons = mirroring.readiness(image, &described, &|_| true);
     reasons.extend(probes::faults_of_mirror(broker, image, name, &observed));
-    let answers = answers(&reasons, &observed, Reporters::OneBroker);
+    let answers = answers_of_mirror(&reasons, &observed, Reporters::OneBroker, cannot_ask_source(&described));
     let is_ready = is_ready(&reasons, answers.iter().flat_map(|answer| &answer.missing));
     Standing { is_ready, answers, sync: join_sync(&[described.sync.as_ref()], true).state }
 }

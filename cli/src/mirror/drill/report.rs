@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kagami_mirror::reason::ReasonCode;
+use kagami_mirror::reason::{ReasonCode, is_note};
 use kagami_report::drill::{DrillDetails, client_text, names_text};
 use kagami_report::json::Answer;
 use protocol::mirror::describe_drill::{ClientResult, DescribedDrill};
@@ -144,7 +144,8 @@ impl Report {
             let codes = words::some_of(BTreeSet::from_iter(failed));
             Some(if verdict.is_ready()? { "yes".to_owned() } else { format!("NO: {codes}") })
         });
-        let warnings = self.readiness.iter().flat_map(Verdict::reasons).filter(|reason| !reason.fails);
+        let warnings =
+            self.readiness.iter().flat_map(Verdict::reasons).filter(|it| !it.fails && !is_note(it));
         // The status does not show this one, because groups come and go at a running source.
         let warnings = warnings.filter(|reason| code(reason) != Some(ReasonCode::RemovedAtSource));
         let warnings =

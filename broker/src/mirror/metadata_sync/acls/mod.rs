@@ -179,7 +179,8 @@ impl SyncJob for AclSync {
             Err(why) => Some(printable(why)),
         };
         let mut report = self.report.lock();
-        if round.is_ok() || has_no_authorizer {
+        // While the source is lost, the status shows this time as that of the last check without a fault.
+        if failure.is_none() && report.differences.iter().all(|it| it.code != ReasonCode::AclsNotCopied) {
             report.compared = LastSuccess::now();
         }
         report.failure = failure.map(|why| Reason::new(ReasonCode::AclsNotCopied, why));
