@@ -1,5 +1,6 @@
 //! The table of APIs: key, versions, who serves it. The one place that knows which number is what.
 
+use crate::removed_versions;
 use crate::rights::{self, Need};
 
 /// No version of the API is flexible.
@@ -101,10 +102,16 @@ impl ApiSpec {
         (self.min_version..=self.max_version).contains(&version)
     }
 
+    /// Includes the version below `min_version` that a node converts for older clients.
+    pub fn lowest_served_version(&self) -> i16 {
+        removed_versions::find(self.key, self.min_version - 1)
+            .map_or(self.min_version, |removed| removed.version)
+    }
+
     /// The lowest version that ApiVersions shows. As Kafka since 4.0, we announce Produce 0 to 2 and refuse it:
     /// librdkafka compresses only where it sees Produce 0 (KIP-896).
     pub fn advertised_min_version(&self) -> i16 {
-        if self.key == ApiKey::Produce { 0 } else { self.min_version }
+        if self.key == ApiKey::Produce { 0 } else { self.lowest_served_version() }
     }
 
     /// The highest version that ApiVersions shows to a client of this software name.
@@ -336,13 +343,12 @@ mod tests {
                 (false, _) => "-",
             };
             let controller = if spec.controller { "answered" } else { "-" };
+            let (lowest, highest) = (spec.lowest_served_version(), spec.max_version);
             let versions = match spec.key {
-                ApiKey::CreateTopics => format!("{}-7, and 8 of ours", spec.min_version),
-                ApiKey::Produce => {
-                    format!("{}-{}", spec.min_version, spec.max_version) + "; 0-2 only announced"
-                }
-                _ if spec.min_version == spec.max_version => spec.min_version.to_string(),
-                _ => format!("{}-{}", spec.min_version, spec.max_version),
+                ApiKey::CreateTopics => format!("{lowest}-7, and 8 of ours"),
+                ApiKey::Produce => format!("{lowest}-{highest}; 0-2 only announced"),
+                _ if lowest == highest => lowest.to_string(),
+                _ => format!("{lowest}-{highest}"),
             };
             out += &format!("| {key} | {name} | {versions} | {broker} | {controller} |\n");
         }

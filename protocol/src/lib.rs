@@ -19,6 +19,7 @@ pub mod outcome;
 pub mod produce;
 pub mod quorum;
 pub mod record_batch;
+pub mod removed_versions;
 pub mod replica;
 pub mod restore;
 pub mod rights;

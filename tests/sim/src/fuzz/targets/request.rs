@@ -16,7 +16,7 @@ use protocol::mirror::synchronous::{AlterSyncHoldRequest, ConfirmCopiesRequest, 
 use protocol::record_batch::batches;
 use protocol::{
     ApiKey, ApiSpec, Request, RequestHeader, Response, decode_request, encode_request, encode_response_frame,
-    produce,
+    produce, removed_versions,
 };
 
 use super::batch_samples;
@@ -117,6 +117,21 @@ fn witness_requests() -> impl Iterator<Item = Vec<u8>> {
         .filter_map(|request| Some(encode_request(&request, 0, 7, Some("client")).ok()?[4..].to_vec()))
 }
 
+/// No encoder writes these versions. A body of zeros has empty strings and arrays.
+fn removed_requests(random: &mut Random) -> Vec<Vec<u8>> {
+    let mut seeds = Vec::new();
+    for removed in removed_versions::ALL {
+        let header = [removed.key.code(), removed.version, 0, 7, -1].map(i16::to_be_bytes).concat();
+        let is_read = |body: Bytes| {
+            let raised = removed.raise_request(&body);
+            raised.is_ok_and(|body| decode_request(removed.key, removed.raised(), body.freeze()).is_ok())
+        };
+        let samples = bodies(is_read, random).into_iter().chain([Bytes::from_static(&[0; 16])]);
+        seeds.extend(samples.map(|body| [&header[..], &body[..]].concat()));
+    }
+    seeds
+}
+
 impl Target for Requests {
     fn seeds(&self) -> Vec<Vec<u8>> {
         let mut random = Random::new(1);
@@ -137,6 +152,7 @@ impl Target for Requests {
         seeds.extend(copied_offsets::requests());
         seeds.extend(fetch_tags::requests());
         seeds.extend(witness_requests());
+        seeds.extend(removed_requests(&mut random));
         seeds
     }
 
@@ -159,7 +175,8 @@ impl Target for Requests {
             _ => self.keys[random.below(self.keys.len())],
         };
         let version = i16::from_be_bytes([*version_high, *version_low]);
-        let version = if versions(key).contains(&version) && !random.chance(50) {
+        let is_served = versions(key).contains(&version) || removed_versions::find(key, version).is_some();
+        let version = if is_served && !random.chance(50) {
             version
         } else {
             random.between((*versions(key).start()).into(), (*versions(key).end()).into()) as i16
@@ -179,11 +196,16 @@ impl Target for Requests {
         let peeked = peek_request_header(input);
         let taken = decode_request_header(&mut body);
         assert_eq!(peeked.as_ref().map(|(header, _)| header), taken.as_ref(), "two readers of one header");
-        let Some((header, length)) = trail.result(peeked) else { return trail };
+        let Some((mut header, length)) = trail.result(peeked) else { return trail };
         assert_eq!(&input[length..], &body[..], "two ends of one header");
         let Some(spec) = header.spec() else { return trail };
         trail.note(header.api_key);
         trail.note(header.api_version);
+        let removed = removed_versions::find(spec.key, header.api_version);
+        if let Some(removed) = removed {
+            let Some(raised) = trail.result(removed.raise_request(&body)) else { return trail };
+            (header.api_version, body) = (removed.raised(), raised.freeze());
+        }
         if !spec.supports(header.api_version) {
             return trail;
         }
@@ -198,8 +220,11 @@ impl Target for Requests {
         trail.size(input.len());
         // As a broker sends it on.
         trail.result(encode_request_body(&request, version));
-        if let Some(answer) = self.answer(&request, &self.call(&header, spec)) {
-            trail.result(encode_response_frame(&answer, version, header.correlation_id));
+        if let Some(answer) = self.answer(&request, &self.call(&header, spec))
+            && let Some(frame) = trail.result(encode_response_frame(&answer, version, header.correlation_id))
+            && let Some(removed) = removed
+        {
+            removed.lower_response(&frame).unwrap_or_else(|error| panic!("our own response: {error}"));
         }
         trail
     }
