@@ -9,6 +9,13 @@
 //!   the bytes left + 1. A count that was lowered runs out of bytes, since an element takes at least
 //!   one, so the second pass, with the true numbers, only happens where all counts are true.
 //! - Counts are bounded by a number of values, since one byte may become a structure of a hundred.
+//!
+//! They also refuse a string that is not UTF-8, where Kafka reads U+FFFD. They ask the buffer for the content of a
+//! string just as for opaque bytes, which must not change. But they ask from another place in their code. So after
+//! such a refusal the message is read again, and whatever that same place asks for gets its replacements.
+
+use std::panic::Location;
+use std::str::Utf8Error;
 
 use bytes::{Buf, Bytes, TryGetError};
 use kafka_protocol::protocol::Decodable;
@@ -16,7 +23,7 @@ use kafka_protocol::protocol::buf::{ByteBuf, NotEnoughBytesError};
 
 use crate::error::DecodeError;
 use crate::message::Decoded;
-use crate::wire::MAX_TAGS;
+use crate::wire::{MAX_TAGS, with_replacements};
 
 /// Numbers, strings and counts that one message may hold. A fetch of 100,000 partitions has 800,000.
 pub(crate) const MAX_VALUES: u32 = 1 << 20;
@@ -43,12 +50,21 @@ pub(crate) fn decode_within<T: Decodable>(
 }
 
 fn pass<T: Decodable>(mut guard: Guard, version: i16) -> Decoded<T> {
-    let decoded = T::decode(&mut guard, version);
-    if let Some(refusal) = guard.refusal {
-        return Err(refusal);
+    let whole = guard.bytes.clone();
+    loop {
+        let decoded = T::decode(&mut guard, version);
+        if let Some(refusal) = guard.refusal.take() {
+            return Err(refusal);
+        }
+        match (decoded, guard.last_reader, guard.string_reader) {
+            (Ok(message), ..) => return Ok((message, guard.bytes.len())),
+            (Err(error), Some(reader), None) if error.is::<Utf8Error>() => {
+                guard = Guard::new(whole.clone(), guard.lower_int32, guard.limit);
+                guard.string_reader = Some(reader);
+            }
+            (Err(error), ..) => return Err(DecodeError::Malformed(error.to_string())),
+        }
     }
-    let message = decoded.map_err(|error| DecodeError::Malformed(error.to_string()))?;
-    Ok((message, guard.bytes.len()))
 }
 
 struct Guard {
@@ -65,6 +81,10 @@ struct Guard {
     /// Unknown tagged fields read one after the other.
     unknown_tags: u32,
     varints_since_value: u32,
+    /// The place in the decoder that has last asked for bytes.
+    last_reader: Option<&'static Location<'static>>,
+    /// The place that asks for strings, once it has refused one.
+    string_reader: Option<&'static Location<'static>>,
     refusal: Option<DecodeError>,
 }
 
@@ -80,6 +100,8 @@ impl Guard {
             last_varint: None,
             unknown_tags: 0,
             varints_since_value: 0,
+            last_reader: None,
+            string_reader: None,
             refusal: None,
         }
     }
@@ -150,6 +172,16 @@ impl Guard {
         self.unknown_tags = run;
         Ok(())
     }
+
+    fn take_bytes(&mut self, size: usize) -> Result<Bytes, DecodeError> {
+        self.bytes_follow(size)?;
+        let bytes = self.bytes.split_to(size);
+        if self.string_reader == self.last_reader {
+            with_replacements(&bytes).map(Bytes::from)
+        } else {
+            Ok(bytes)
+        }
+    }
 }
 
 macro_rules! guarded {
@@ -214,15 +246,16 @@ impl ByteBuf for Guard {
         self.bytes.split_to(size)
     }
 
+    #[track_caller]
     fn try_get_bytes(&mut self, size: usize) -> Result<Bytes, NotEnoughBytesError> {
         if self.bytes.len() < size {
             return Err(NotEnoughBytesError);
         }
-        if let Err(refusal) = self.bytes_follow(size) {
+        self.last_reader = Some(Location::caller());
+        self.take_bytes(size).map_err(|refusal| {
             self.refuse(refusal);
-            return Err(NotEnoughBytesError);
-        }
-        Ok(self.bytes.split_to(size))
+            NotEnoughBytesError
+        })
     }
 }
 

@@ -5,10 +5,12 @@
 
 mod field;
 mod reader;
+mod text;
 mod writer;
 
 pub(crate) use field::{Field, Structure};
 pub(crate) use reader::Reader;
+pub(crate) use text::with_replacements;
 pub(crate) use writer::Writer;
 
 /// Tagged fields that one structure may carry, known and unknown ones together.

@@ -171,6 +171,47 @@ fn varints_of_more_than_32_bits_are_refused() {
     }
 }
 
+/// The request as a client sends it if it writes each `~` as the letter é of Latin-1.
+fn in_latin_1(request: &Request, version: i16) -> Request {
+    let body = encode_request_body(request, version).unwrap();
+    let body = Bytes::from_iter(body.iter().map(|&byte| if byte == b'~' { 0xe9 } else { byte }));
+    decode_request(request.key(), version, body).unwrap_or_else(|error| panic!("version {version}: {error}"))
+}
+
+#[test]
+fn strings_that_are_not_utf_8_get_replacements_and_opaque_bytes_stay() {
+    use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
+    use kafka_protocol::messages::{GroupId, JoinGroupRequest};
+
+    let join = |name: &'static str, metadata: &'static [u8]| {
+        let protocol =
+            JoinGroupRequestProtocol::default().with_name(name.into()).with_metadata(metadata.into());
+        JoinGroupRequest::default().with_group_id(GroupId(name.into())).with_protocols(vec![protocol; 2])
+    };
+    for version in 0..=9 {
+        let read = in_latin_1(&join("caf~", b"caf~").into(), version);
+        assert_eq!(read, Request::from(join("caf\u{fffd}", b"caf\xe9")), "version {version}");
+    }
+}
+
+#[test]
+fn the_metadata_of_an_offset_need_not_be_utf_8_in_any_version() {
+    use kafka_protocol::messages::OffsetCommitRequest;
+    use kafka_protocol::messages::offset_commit_request::{
+        OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+    };
+
+    let commit = |metadata: &'static str| {
+        let partition =
+            OffsetCommitRequestPartition::default().with_committed_metadata(Some(metadata.into()));
+        let topic = OffsetCommitRequestTopic::default().with_partitions(vec![partition; 3]);
+        Request::from(OffsetCommitRequest::default().with_topics(vec![topic]))
+    };
+    for version in 2..=10 {
+        assert_eq!(in_latin_1(&commit("~1"), version), commit("\u{fffd}1"), "version {version}");
+    }
+}
+
 /// Ours beside `kafka-protocol`'s, in the versions that both know.
 #[test]
 fn our_create_topics_is_kafkas() {

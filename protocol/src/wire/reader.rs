@@ -6,7 +6,7 @@ use bytes::Bytes;
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use super::MAX_TAGS;
+use super::{MAX_TAGS, with_replacements};
 use crate::error::DecodeError;
 use crate::guard::MAX_VALUES;
 
@@ -126,10 +126,9 @@ impl<'a> Reader<'a> {
     }
 
     pub fn nullable_string(&mut self) -> Result<Option<StrBytes>, DecodeError> {
-        let range = self.string_range()?;
-        range
-            .map(|range| StrBytes::from_utf8(self.bytes_of(range)).map_err(|_| DecodeError::Utf8))
-            .transpose()
+        let Some(range) = self.string_range()? else { return Ok(None) };
+        let text = StrBytes::from_utf8(self.bytes_of(range.clone()));
+        text.or_else(|_| with_replacements(&self.data[range])).map(Some)
     }
 
     pub fn string(&mut self) -> Result<StrBytes, DecodeError> {
