@@ -7,6 +7,7 @@ use common::ids::{MetadataOffset, Offset, TopicIdPartition};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use super::cleaner::CleanerBound;
+use super::cleaner::failure::CleaningFailure;
 use super::error::LogError;
 use super::log::Log;
 use super::manager::directory::LogDirectory;
@@ -25,6 +26,8 @@ pub struct SharedLog {
     touched: AtomicBool,
     /// No other lock is taken under this one.
     cleaner_bound: Mutex<Option<CleanerBound>>,
+    /// No other lock is taken under this one either.
+    pub(super) cleaning_failure: Mutex<Option<CleaningFailure>>,
 }
 
 impl SharedLog {
@@ -54,6 +57,7 @@ impl SharedLog {
             written: AtomicBool::new(false),
             touched: AtomicBool::new(false),
             cleaner_bound: Mutex::new(None),
+            cleaning_failure: Mutex::new(None),
         }
     }
 

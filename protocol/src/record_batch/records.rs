@@ -47,11 +47,11 @@ impl<'a> Varints<'a> {
         Some(taken)
     }
 
-    /// Bytes after their length, -1 for null.
+    /// Bytes after their length. Kafka takes each negative length for null.
     fn nullable_bytes(&mut self) -> Option<Option<&'a [u8]>> {
-        match self.varint()? {
-            -1 => Some(None),
-            length => self.take(usize::try_from(length).ok()?).map(Some),
+        match usize::try_from(self.varint()?) {
+            Ok(length) => self.take(length).map(Some),
+            Err(_) => Some(None),
         }
     }
 }

@@ -1,6 +1,9 @@
 //! Decompression of batch bodies as a stream under a budget, and compression for the cleaner. What a
 //! batch claims about its size is never believed: memory follows the bytes that really come out, and those
 //! are counted.
+//!
+//! Kafka stores a batch as it came if its own decoders can read the records, and they overlook more than the libraries
+//! here do. So each decoder below overlooks the same (ADR 156).
 
 use std::borrow::Cow;
 use std::io::{self, Read, Write as _};
@@ -16,6 +19,8 @@ const FIRST_ROOM_BYTES: usize = 4096;
 /// snappy-java's stream header: magic, version, compatible version.
 const XERIAL_MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
 const XERIAL_HEADER_BYTES: usize = 16;
+const LZ4_MAGIC: [u8; 4] = [0x04, 0x22, 0x4d, 0x18];
+const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 /// Snappy's densest element copies 64 bytes for 3, so no honest block claims more.
 const SNAPPY_MAX_RATIO: usize = 24;
 /// Windows of up to 128 MiB, what zstd's own highest level writes. Memory is touched only as it fills.
@@ -29,14 +34,11 @@ const SNAPPY_BLOCK_BYTES: usize = 32 * 1024;
 pub(crate) fn decompressor<'a>(compression: Compression, body: &'a [u8]) -> io::Result<Box<dyn Read + 'a>> {
     Ok(match compression {
         Compression::None => Box::new(body),
-        Compression::Gzip => Box::new(flate2::bufread::MultiGzDecoder::new(body)),
+        Compression::Gzip => Box::new(GzipReader::new(body)?),
         Compression::Snappy => Box::new(SnappyReader::new(body)),
-        Compression::Lz4 => {
-            check_lz4_frame(body)?;
-            Box::new(lz4_flex::frame::FrameDecoder::new(body))
-        }
+        Compression::Lz4 => Box::new(lz4_flex::frame::FrameDecoder::new(lz4_blocks(body)?)),
         Compression::Zstd => {
-            let mut decoder = zstd::stream::read::Decoder::with_buffer(body)?;
+            let mut decoder = zstd::stream::read::Decoder::with_buffer(zstd_frames(body))?;
             decoder.window_log_max(ZSTD_MAX_WINDOW_LOG)?;
             Box::new(decoder)
         }
@@ -88,14 +90,17 @@ pub(crate) fn extend_within(bytes: &mut Vec<u8>, more: &[u8], most_bytes: usize)
     Ok(())
 }
 
-/// The decoder takes the end of the bytes for the end of the frame. Consumers do not, and would fail on a
-/// batch whose frame has no end mark, so it must not get in.
-fn check_lz4_frame(body: &[u8]) -> io::Result<()> {
+/// The frame without its end mark, so that the decoder compares neither the size nor the checksum of the content.
+/// Kafka compares neither, and ignores what follows the frame. But its consumers would fail without an end mark.
+fn lz4_blocks(body: &[u8]) -> io::Result<&[u8]> {
     const BLOCK_CHECKSUM: u8 = 0x10;
     const CONTENT_SIZE: u8 = 0x08;
     const CONTENT_CHECKSUM: u8 = 0x04;
     const DICTIONARY_ID: u8 = 0x01;
     let cut_off = || io::Error::new(io::ErrorKind::UnexpectedEof, "lz4 frame without an end");
+    if !body.starts_with(&LZ4_MAGIC) {
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "no lz4 frame"));
+    }
     let flags = *body.get(4).ok_or_else(cut_off)?;
     let has = |flag: u8, bytes: usize| if flags & flag != 0 { bytes } else { 0 };
     // Magic, flags, block descriptor, optional fields, header checksum.
@@ -104,13 +109,64 @@ fn check_lz4_frame(body: &[u8]) -> io::Result<()> {
         let size = body.get(position..).and_then(|rest| rest.first_chunk::<4>()).ok_or_else(cut_off)?;
         // The top bit tells that the block is not compressed.
         let size = (u32::from_le_bytes(*size) & 0x7fff_ffff) as usize;
-        position += 4;
         if size == 0 {
-            let end = position + has(CONTENT_CHECKSUM, 4);
-            return if end == body.len() { Ok(()) } else { Err(cut_off()) };
+            let end = position + 4 + has(CONTENT_CHECKSUM, 4);
+            return if end <= body.len() { Ok(&body[..position]) } else { Err(cut_off()) };
         }
-        position = position.checked_add(size + has(BLOCK_CHECKSUM, 4)).ok_or_else(cut_off)?;
+        position = position.checked_add(4 + size + has(BLOCK_CHECKSUM, 4)).ok_or_else(cut_off)?;
     }
+}
+
+/// Leaves out a frame that begins after whole frames, but does not end.
+fn zstd_frames(body: &[u8]) -> &[u8] {
+    let mut end = 0;
+    while let Ok(size @ 1..) = zstd::zstd_safe::find_frame_compressed_size(&body[end..]) {
+        end += size;
+    }
+    let begins_a_frame = body[end..].iter().zip(ZSTD_MAGIC).all(|(byte, magic)| *byte == magic);
+    if end > 0 && begins_a_frame { &body[..end] } else { body }
+}
+
+type GzipMember<'a> = flate2::bufread::GzDecoder<io::Chain<io::Cursor<[u8; 4]>, &'a [u8]>>;
+
+/// One member after the other. The first bytes that begin no member end the stream.
+struct GzipReader<'a>(GzipMember<'a>);
+
+impl<'a> GzipReader<'a> {
+    fn new(body: &'a [u8]) -> io::Result<GzipReader<'a>> {
+        gzip_member(body)
+            .map(GzipReader)
+            .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "no gzip stream"))
+    }
+}
+
+fn gzip_member(bytes: &[u8]) -> Option<GzipMember<'_>> {
+    // A header, an empty block and a trailer.
+    const LEAST_BYTES: usize = 20;
+    // Java ignores these flags, and the library refuses them.
+    const RESERVED_FLAGS: u8 = 0xe0;
+    let (start, rest) = bytes.split_first_chunk::<4>().filter(|_| bytes.len() >= LEAST_BYTES)?;
+    let start = [start[0], start[1], start[2], start[3] & !RESERVED_FLAGS];
+    let member = flate2::bufread::GzDecoder::new(io::Cursor::new(start).chain(rest));
+    member.header().is_some().then_some(member)
+}
+
+impl Read for GzipReader<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        loop {
+            let count = self.0.read(buffer)?;
+            if count > 0 || buffer.is_empty() {
+                return Ok(count);
+            }
+            let (_, &rest) = self.0.get_ref().get_ref();
+            let Some(next) = gzip_member(rest) else { return Ok(0) };
+            self.0 = next;
+        }
+    }
+}
+
+fn after_xerial_header(bytes: &[u8]) -> Option<&[u8]> {
+    bytes.get(XERIAL_HEADER_BYTES..).filter(|_| bytes.starts_with(&XERIAL_MAGIC))
 }
 
 /// Snappy as producers write it: snappy-java's chunks, or one bare block.
@@ -123,22 +179,25 @@ struct SnappyReader<'a> {
 
 impl<'a> SnappyReader<'a> {
     fn new(body: &'a [u8]) -> SnappyReader<'a> {
-        let framed = body.starts_with(&XERIAL_MAGIC) && body.len() >= XERIAL_HEADER_BYTES;
-        let rest = if framed { &body[XERIAL_HEADER_BYTES..] } else { body };
-        SnappyReader { rest, framed, block: Vec::new(), read: 0 }
+        SnappyReader { rest: body, framed: after_xerial_header(body).is_some(), block: Vec::new(), read: 0 }
     }
 
-    fn next_block(&mut self) -> io::Result<()> {
+    /// False at the end.
+    fn next_block(&mut self) -> io::Result<bool> {
         let block = if self.framed {
-            let Some((length, rest)) = self.rest.split_first_chunk::<4>() else {
-                return Err(io::Error::new(io::ErrorKind::InvalidData, "cut-off snappy chunk length"));
-            };
+            // snappy-java reads streams that follow each other, and ignores bytes that are too few for a length.
+            while let Some(rest) = after_xerial_header(self.rest) {
+                self.rest = rest;
+            }
+            let Some((length, rest)) = self.rest.split_first_chunk::<4>() else { return Ok(false) };
             let length = u32::from_be_bytes(*length) as usize;
             let Some((block, rest)) = rest.split_at_checked(length) else {
                 return Err(io::Error::new(io::ErrorKind::InvalidData, "cut-off snappy chunk"));
             };
             self.rest = rest;
             block
+        } else if self.rest.is_empty() {
+            return Ok(false);
         } else {
             std::mem::take(&mut self.rest)
         };
@@ -153,17 +212,16 @@ impl<'a> SnappyReader<'a> {
         self.block.resize(length, 0);
         self.read = 0;
         snap::raw::Decoder::new().decompress(block, &mut self.block).map_err(invalid)?;
-        Ok(())
+        Ok(true)
     }
 }
 
 impl Read for SnappyReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.read == self.block.len() {
-            if self.rest.is_empty() {
+            if !self.next_block()? {
                 return Ok(0);
             }
-            self.next_block()?;
         }
         let waiting = &self.block[self.read..];
         let count = waiting.len().min(buffer.len());

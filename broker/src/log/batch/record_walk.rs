@@ -99,10 +99,8 @@ fn walk_record<S: ByteSource>(source: &mut S, index: i32) -> Result<RecordPlace,
     let offset_delta = source.varint(index)?;
     let key_length = source.varint(index)?;
     let key_start = source.position();
-    let key_bytes = match key_length {
-        -1 => None,
-        length => Some(usize::try_from(length).map_err(|_| malformed("negative key length"))?),
-    };
+    // Kafka takes each negative length for null.
+    let key_bytes = usize::try_from(key_length).ok();
     if let Some(bytes) = key_bytes {
         if !within(source, bytes) {
             return Err(malformed("key ends past the record"));
@@ -110,8 +108,7 @@ fn walk_record<S: ByteSource>(source: &mut S, index: i32) -> Result<RecordPlace,
         source.skip(bytes, index)?;
     }
     let value_length = source.varint(index)?;
-    if value_length != -1 {
-        let bytes = usize::try_from(value_length).map_err(|_| malformed("negative value length"))?;
+    if let Ok(bytes) = usize::try_from(value_length) {
         if !within(source, bytes) {
             return Err(malformed("value ends past the record"));
         }
@@ -130,9 +127,7 @@ fn walk_record<S: ByteSource>(source: &mut S, index: i32) -> Result<RecordPlace,
             return Err(malformed("header key ends past the record"));
         }
         source.skip(key, index)?;
-        let value = source.varint(index)?;
-        if value != -1 {
-            let value = usize::try_from(value).map_err(|_| malformed("negative header value length"))?;
+        if let Ok(value) = usize::try_from(source.varint(index)?) {
             if !within(source, value) {
                 return Err(malformed("header value ends past the record"));
             }
@@ -142,7 +137,7 @@ fn walk_record<S: ByteSource>(source: &mut S, index: i32) -> Result<RecordPlace,
     if source.position() != end {
         return Err(malformed("length does not match the content"));
     }
-    let value_is_null = value_length == -1;
+    let value_is_null = value_length < 0;
     Ok(RecordPlace {
         index,
         offset_delta,
@@ -162,7 +157,7 @@ trait ByteSource {
     fn position(&self) -> usize;
     fn at_end(&mut self) -> Result<bool, WalkError>;
 
-    /// Zigzag, at most five bytes.
+    /// Zigzag, at most five bytes. As in Kafka, the bits above the 32nd do not count.
     #[inline(always)]
     fn varint(&mut self, index: i32) -> Result<i32, WalkError> {
         let first = self.byte(index)?;
@@ -174,13 +169,10 @@ trait ByteSource {
             let byte = self.byte(index)?;
             value |= u32::from(byte & 0x7f) << shift;
             if byte < 0x80 {
-                if shift == 28 && byte > 0x0f {
-                    break;
-                }
                 return Ok((value >> 1) as i32 ^ -((value & 1) as i32));
             }
         }
-        Err(WalkError::Malformed { index, reason: "number of more than 32 bits" })
+        Err(WalkError::Malformed { index, reason: "number of more than five bytes" })
     }
 
     /// Zigzag, at most ten bytes.
@@ -191,13 +183,10 @@ trait ByteSource {
             let byte = self.byte(index)?;
             value |= u64::from(byte & 0x7f) << shift;
             if byte < 0x80 {
-                if shift == 63 && byte > 1 {
-                    break;
-                }
                 return Ok((value >> 1) as i64 ^ -((value & 1) as i64));
             }
         }
-        Err(WalkError::Malformed { index, reason: "number of more than 64 bits" })
+        Err(WalkError::Malformed { index, reason: "number of more than ten bytes" })
     }
 }
 

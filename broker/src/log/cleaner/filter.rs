@@ -105,27 +105,20 @@ fn uncompressed<'a>(batch: &Batch<'a>, buffer: &'a mut Vec<u8>) -> Result<&'a [u
     Ok(buffer)
 }
 
-/// Calls `visit` for each record of a body that is not compressed. If a record's offset lies outside of its batch, the
-/// call fails: such a record would make the cleaner decide about unrelated records.
+/// Calls `visit` for each record of a body that is not compressed.
 pub(crate) fn each_record(
     header: &BatchHeader,
     body: &[u8],
-    mut visit: impl FnMut(&RecordPlace) -> ControlFlow<()>,
+    visit: impl FnMut(&RecordPlace) -> ControlFlow<()>,
 ) -> Result<(), BadBatch> {
-    let mut outside = None;
-    let within_batch = |record: &RecordPlace| {
-        if !(0..=header.last_offset_delta).contains(&record.offset_delta) {
-            outside = Some(record.index);
-            return ControlFlow::Break(());
-        }
-        visit(record)
-    };
-    walk_records(Compression::None, body, header.records_count, usize::MAX, within_batch)
-        .map_err(|error| BadBatch(error.to_string()))?;
-    match outside {
-        None => Ok(()),
-        Some(index) => Err(BadBatch(format!("record {index} lies outside of its batch"))),
-    }
+    walk_records(Compression::None, body, header.records_count, usize::MAX, visit)
+        .map_err(|error| BadBatch(error.to_string()))
+}
+
+/// Kafka stores an uncompressed batch however its producer has numbered the records. A record that claims an offset
+/// outside of its batch counts as the batch's first or last one. Otherwise it could outlive a newer value of its key.
+fn offset_of(header: &BatchHeader, record: &RecordPlace) -> i64 {
+    header.base_offset + i64::from(record.offset_delta.min(header.last_offset_delta).max(0))
 }
 
 pub(crate) fn key_of<'a>(body: &'a [u8], record: &RecordPlace) -> Option<&'a [u8]> {
@@ -166,8 +159,13 @@ pub(crate) fn filter_batch(
     let body = if discard_records { &[] } else { uncompressed(batch, body)? };
     let mut holds_tombstone = false;
     if !discard_records {
+        let mut highest = -1;
         each_record(header, body, |record| {
-            let keep = header.is_control() || is_retained(header, body, record, map, !horizon_passed);
+            // If the offsets do not ascend, an older value can stay before its tombstone. Then the tombstone stays too.
+            let offset = offset_of(header, record);
+            let tombstones_stay = !horizon_passed || offset <= highest;
+            highest = highest.max(offset);
+            let keep = header.is_control() || is_retained(offset, body, record, map, tombstones_stay);
             if keep {
                 retained.insert(record);
                 // Markers have a value always; what a horizon is for are records without one.
@@ -214,13 +212,12 @@ fn is_last_of_producer(header: &BatchHeader, rules: &CleaningRules) -> bool {
 }
 
 fn is_retained(
-    header: &BatchHeader,
+    offset: i64,
     body: &[u8],
     record: &RecordPlace,
     map: &OffsetMap,
     tombstones_stay: bool,
 ) -> bool {
-    let offset = header.base_offset + i64::from(record.offset_delta);
     if offset > map.latest_offset() {
         return true;
     }
@@ -357,7 +354,7 @@ pub(crate) fn map_batch(
     if is_data && header.records_count > 0 {
         let body = scratch.records(batch)?;
         each_record(header, body, |record| {
-            let offset = header.base_offset + i64::from(record.offset_delta);
+            let offset = offset_of(header, record);
             if offset >= from
                 && let Some(key) = key_of(body, record)
             {

@@ -1,7 +1,7 @@
 //! Which log is cleaned next. Logs that were written since the last look are looked at; of those the
 //! dirtiest is cleaned. A log that nobody writes costs nothing.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -9,6 +9,7 @@ use common::ids::TopicIdPartition;
 use parking_lot::{Mutex, RwLock};
 
 use super::CleanerSettings;
+use super::failure::{CleaningFailure, Removals};
 use super::metrics::CleanerMetrics;
 use super::pass::{Pass, PassError, PassReport};
 use super::plan::Cleanable;
@@ -30,8 +31,6 @@ struct State {
     /// Compacted, with something closed that is not clean.
     candidates: BTreeSet<TopicIdPartition>,
     cleaning: BTreeSet<TopicIdPartition>,
-    /// With the number of cuts the log had seen: after another one it may be whole again.
-    uncleanable: BTreeMap<TopicIdPartition, u64>,
 }
 
 struct Chosen {
@@ -83,10 +82,10 @@ impl LogCleaner {
             discard: &|files: Vec<PathBuf>| self.logs.delete_later(files, &log, now_ms),
             is_moving: &|| self.logs.future(log.id()).is_some(),
         };
-        let truncations = log.read().truncations();
+        let removals = Removals::of(&log.read());
         let result = pass.run(&plan, now_ms);
         let cleaned = result.is_ok();
-        self.finish(&log, result, truncations, now_ms);
+        self.finish(&log, result, removals, now_ms);
         self.state.lock().cleaning.remove(&log.id());
         cleaned
     }
@@ -96,25 +95,23 @@ impl LogCleaner {
         let mut state = self.state.lock();
         state.candidates.extend(touched);
         let mut chosen: Option<Chosen> = None;
+        let mut uncleanable = 0;
         let candidates: Vec<TopicIdPartition> =
             state.candidates.difference(&state.cleaning).copied().collect();
         for id in candidates {
             let Some(log) = self.logs.log(id).filter(|log| log.directory().is_online()) else {
                 state.candidates.remove(&id);
-                state.uncleanable.remove(&id);
                 continue;
             };
+            if log.why_uncleanable().is_some() {
+                uncleanable += 1;
+                continue;
+            }
             // It stays a candidate for the time after its move.
             if self.logs.future(id).is_some() {
                 continue;
             }
             let mut guard = log.maintain();
-            if let Some(truncations) = state.uncleanable.get(&id) {
-                if *truncations == guard.truncations() {
-                    continue;
-                }
-                state.uncleanable.remove(&id);
-            }
             let config = guard.config().clone();
             let plan =
                 if config.compact { guard.cleanable(log.cleanable_end(now_ms), now_ms) } else { Ok(None) };
@@ -141,11 +138,17 @@ impl LogCleaner {
         if let Some(chosen) = &chosen {
             state.cleaning.insert(chosen.log.id());
         }
-        self.metrics.uncleanable.set(state.uncleanable.len() as i64);
+        self.metrics.uncleanable.set(uncleanable);
         chosen
     }
 
-    fn finish(&self, log: &SharedLog, result: Result<PassReport, PassError>, truncations: u64, now_ms: i64) {
+    fn finish(
+        &self,
+        log: &SharedLog,
+        result: Result<PassReport, PassError>,
+        removals: Removals,
+        now_ms: i64,
+    ) {
         let (topic, partition) = (log.topic(), log.id().partition);
         // It was deleted, or has moved: its files are elsewhere, and nothing is wrong with the disk.
         let result = result.or_else(|error| match error {
@@ -180,7 +183,7 @@ impl LogCleaner {
                 // A disk that fails takes its directory offline; damage is this log's alone.
                 let _ = log.reporting(Err::<(), _>(error.clone()));
                 tracing::error!(%topic, partition, %error, "the partition cannot be cleaned any more");
-                self.state.lock().uncleanable.insert(log.id(), truncations);
+                *log.cleaning_failure.lock() = Some(CleaningFailure { removals, why: error.to_string() });
             }
         }
     }

@@ -8,6 +8,7 @@
 
 mod bound;
 mod cleaned_segment;
+pub(super) mod failure;
 mod filter;
 mod manager;
 mod metrics;

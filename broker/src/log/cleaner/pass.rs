@@ -199,7 +199,8 @@ impl Pass<'_> {
             let mut written = 0;
             let read = reader.next_chunk(|batch| {
                 visit(batch, &mut out).map_err(|BadBatch(reason)| {
-                    LogError::corrupt(&path, format!("at byte {}: {reason}", batch.position))
+                    let (position, offset) = (batch.position, batch.header.base_offset);
+                    LogError::corrupt(&path, format!("at byte {position}, offset {offset}: {reason}"))
                 })?;
                 // A rewritten batch can be far larger than the batch that was read.
                 if out.len() > self.settings.chunk_bytes() {

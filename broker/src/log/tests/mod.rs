@@ -29,6 +29,7 @@ mod restarting;
 mod retaining;
 mod salvaging;
 mod scrubbing;
+mod sloppy_batches;
 mod support;
 mod taking_back;
 mod tiering;

@@ -165,5 +165,5 @@ fn a_record_outside_of_its_batch_is_nobodys() {
     test.log.append_as_follower(&batch, NOW).unwrap();
     assert_eq!(first_since(&test.log, NOW).unwrap().offset, Offset(i64::MAX - 2));
     assert_eq!(first_since(&test.log, NOW + 1), None);
-    assert!(proof::clean(&batch, NOW).unwrap_err().contains("record 1 lies outside"));
+    assert_eq!(proof::clean(&batch, NOW).unwrap(), batch);
 }

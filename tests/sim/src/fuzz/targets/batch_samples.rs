@@ -64,7 +64,16 @@ pub fn produced() -> Vec<Vec<u8>> {
     all.push(records(BatchBuilder::new().producer(42, 1, 5), 2).build().to_vec());
     all.push(BatchBuilder::new().record(NOW_MS, None, Some(b"no key")).build().to_vec());
     all.push(large_windows(&plain));
+    all.extend(CODECS[1..].iter().map(|codec| with_spare_bytes(&plain, *codec)));
     all
+}
+
+/// Another stream begins after the records, and does not go on. Kafka accepts that with each codec.
+fn with_spare_bytes(plain: &[u8], compression: Compression) -> Vec<u8> {
+    let mut batch = recompressed(plain, compression);
+    batch.extend_from_within(HEADER_BYTES..HEADER_BYTES + 3);
+    seal(&mut batch);
+    batch
 }
 
 /// zstd with a window as large as its content says, and a content size in the frame.
