@@ -20,6 +20,7 @@ mod mirror;
 mod mirror_operations;
 mod moving_producers;
 mod numbers;
+mod older_clients;
 mod operation;
 mod parity;
 mod quorum;

@@ -155,6 +155,10 @@ pub struct ConnectSettings {
 pub trait SourceConnection: Send + Sync {
     /// The highest version both sides know; `None`: the source lacks the API.
     fn version_of(&self, key: ApiKey) -> Option<i16>;
+    /// Each API key that the node has announced, with its lowest version.
+    fn lowest_versions(&self) -> Vec<(i16, i16)> {
+        Vec::new()
+    }
     /// From a request to the first byte of its answer, at best.
     fn round_trip(&self) -> Duration;
     /// What the listener has offered in its handshake.

@@ -270,6 +270,10 @@ impl SourceConnection for Connection {
         Connection::version_of(self, key)
     }
 
+    fn lowest_versions(&self) -> Vec<(i16, i16)> {
+        ApiKey::ALL.iter().filter_map(|&key| Some((key.code(), self.served_versions(key)?.0))).collect()
+    }
+
     fn received_bytes(&self) -> Arc<AtomicUsize> {
         Connection::received_bytes(self)
     }

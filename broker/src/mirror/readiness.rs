@@ -22,6 +22,7 @@ use protocol::mirror::reason::DescribedReason;
 use super::Mirroring;
 use super::metadata_sync::coverage::of_synchronous_topics;
 use super::metadata_sync::findings::{SomeGroups, bounded};
+use super::metadata_sync::topics::mirrored;
 use super::state::StartFacts;
 use crate::coordinator::locator::Locator;
 use crate::replica::tiered::without_details;
@@ -50,6 +51,9 @@ impl Mirroring {
         found.extend(source_fence::order::missing_permissions(image, name));
         if let Some(own) = image.brokers.get(&broker).filter(|_| coordinator == Some(broker)) {
             found.extend(bounded(source_fence::reasons(image, name, own.broker_epoch)));
+        }
+        if coordinator == Some(broker) && mirrored(image, name).next().is_some() {
+            found.extend(self.manager.source(name, image).and_then(|client| client.older_requests()));
         }
         found.extend(self.manager.pushers().reasons(name));
         found.extend(hindrance::of_mirror(image, name));
@@ -168,7 +172,7 @@ impl Mirroring {
         })
     }
 
-    /// Of this broker's replicas of any topic.
+    /// What is wrong with the logs of this broker's replicas of any topic.
     pub fn log_damage<'a>(&'a self, topic: &'a TopicImage) -> impl Iterator<Item = Reason> + 'a {
         let broker = self.broker;
         // A new partition is in the newest image before its log is made.
@@ -185,7 +189,16 @@ impl Mirroring {
             let detail = format!("{}-{index} at broker {broker} {detail}", topic.name);
             Some(Reason::new(ReasonCode::LogDamaged, detail).of_topic(topic.name.clone()))
         });
-        damage.chain(self.replicas.violations().of_topic(broker, topic))
+        damage.chain(self.replicas.violations().of_topic(broker, topic)).chain(self.uncleanable_logs(topic))
+    }
+
+    fn uncleanable_logs<'a>(&'a self, topic: &'a TopicImage) -> impl Iterator<Item = Reason> + 'a {
+        (0..).take(topic.partitions.len()).filter_map(move |index| {
+            let why =
+                self.replicas.log_manager().log(TopicIdPartition::new(topic.id, index))?.why_uncleanable()?;
+            let detail = format!("partition {index} at broker {}, {why}", self.broker);
+            Some(Reason::new(ReasonCode::CleaningFailed, detail).of_topic(topic.name.clone()))
+        })
     }
 }
 

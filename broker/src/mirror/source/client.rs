@@ -14,7 +14,9 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use common::ids::*;
+use kagami_mirror::older_clients;
 use kagami_mirror::operation::from_kafka::AcceptedProbe;
+use kagami_mirror::reason::Reason;
 use parking_lot::Mutex;
 use protocol::api::ApiKey;
 use protocol::{Request, Response};
@@ -90,6 +92,8 @@ pub struct SourceClient {
     created: Instant,
     /// How long the newest connection took to open.
     last_opening: Mutex<Duration>,
+    /// From the versions that the newest connection has announced.
+    older_requests: Mutex<Option<Reason>>,
     /// Why the controller did not take this source at first contact; told once, then tried again.
     refusal: Mutex<Option<FailureReason>>,
     trouble: Mutex<Option<Trouble>>,
@@ -138,6 +142,7 @@ impl SourceClient {
             gained_ids: Mutex::default(),
             created: Instant::now(),
             last_opening: Mutex::default(),
+            older_requests: Mutex::default(),
             refusal: Mutex::new(None),
             trouble: Mutex::new(None),
             verifying: tokio::sync::Mutex::default(),
@@ -225,6 +230,7 @@ impl SourceClient {
         self.check_unchanged(&settings)?;
         self.note_nodes(&metadata);
         *self.last_opening.lock() = began.elapsed();
+        *self.older_requests.lock() = older_clients::reason(connection.lowest_versions());
         let cluster_id = metadata.cluster_id.unwrap_or_default();
         Ok(Checked { connection, cluster_id })
     }
@@ -360,6 +366,11 @@ impl SourceClient {
     /// What the source has offered on the connections that are open.
     pub fn sasl_mechanisms(&self) -> Vec<String> {
         self.idle.lock().values().flat_map(|connection| connection.sasl_mechanisms().to_vec()).collect()
+    }
+
+    /// `None`: this cluster serves all versions that the source accepts, or the source has not answered yet.
+    pub fn older_requests(&self) -> Option<Reason> {
+        self.older_requests.lock().clone()
     }
 
     fn idle_serves(&self, key: ApiKey) -> Option<bool> {
