@@ -12,3 +12,4 @@ for version in 2.1.1 3.9.1; do KAFKA_VERSION=$version "$here/../kafka/fetch.sh" 
 "$here/remote-storage.sh" >/dev/null
 "$here/go.sh" secured.go
 "$here/go.sh" applications.go none none none </dev/null
+"$here/go.sh" sarama.go >/dev/null

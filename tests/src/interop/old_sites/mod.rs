@@ -1,6 +1,7 @@
 //! Sources without topic ids: Kafka 2.1, and Kafka 3.9 with ZooKeeper and an old protocol between its brokers.
 
 mod recreation;
+mod sarama;
 mod site;
 mod verbs;
 
@@ -47,7 +48,8 @@ pub async fn kafka_3_9_gains_ids() -> Result<()> {
     let mut site = Site::start("3.9.1", &properties).await?;
     Box::pin(verbs::each_verb_works(&mut site)).await?;
     Box::pin(recreation::only_a_topic_that_is_made_anew_fails(&mut site)).await?;
-    Box::pin(the_mirror_goes_on_and_uses_the_new_ids(&mut site)).await
+    Box::pin(the_mirror_goes_on_and_uses_the_new_ids(&mut site)).await?;
+    Box::pin(sarama::goes_on_after_a_failover(&mut site)).await
 }
 
 async fn the_mirror_goes_on_and_uses_the_new_ids(site: &mut Site) -> Result<()> {
