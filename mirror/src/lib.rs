@@ -14,6 +14,7 @@ pub mod group_survey;
 pub mod hindrance;
 pub mod kafka_tools;
 pub mod loss;
+pub mod older_clients;
 pub mod operation;
 pub mod pairs;
 pub mod partitions;

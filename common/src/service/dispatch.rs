@@ -3,6 +3,8 @@
 //! What cannot be answered closes the connection, as in Kafka: an API that this node does not serve, a version that it
 //! does not know, bytes that are no request. Only ApiVersions has an answer to a version that the node does not know.
 
+mod lowering;
+
 use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
@@ -111,7 +113,7 @@ async fn dispatch<S: Service>(service: Arc<S>, session: Arc<Session>, mut frame:
     let started = Instant::now();
     let client = session.caller.address;
     let node = service.node();
-    let (header, header_bytes) = match peek_request_header(&frame.body) {
+    let (mut header, header_bytes) = match peek_request_header(&frame.body) {
         Ok(peeked) => peeked,
         Err(reason) => {
             info!(%client, %reason, "not a request, connection closed");
@@ -122,6 +124,10 @@ async fn dispatch<S: Service>(service: Arc<S>, session: Arc<Session>, mut frame:
         info!(%client, api_key = header.api_key, "this API is not served here, connection closed");
         return Reply::Close;
     };
+    let removed = protocol::removed_versions::find(spec.key, header.api_version);
+    if let Some(removed) = removed {
+        header.api_version = removed.raised();
+    }
     let (version, correlation_id) = (header.api_version, header.correlation_id);
     if !spec.supports(version) {
         if spec.key == ApiKey::ApiVersions {
@@ -135,6 +141,15 @@ async fn dispatch<S: Service>(service: Arc<S>, session: Arc<Session>, mut frame:
     if spec.key != ApiKey::Produce && frame.body.len() > MAX_REQUEST_BYTES {
         info!(%client, api = spec.name, bytes = frame.body.len(), "request too large, connection closed");
         return Reply::Close;
+    }
+    if let Some(removed) = removed {
+        match removed.raise_request(&frame.body) {
+            Ok(body) => frame.body = body,
+            Err(reason) => {
+                info!(%client, api = spec.name, version = removed.version, %reason, "connection closed");
+                return Reply::Close;
+            }
+        }
     }
     let call = Call { session, header, spec, image: service.image(), authorizer: node.authorizer.clone() };
     let answer = if matches!(spec.key, ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate)
@@ -181,7 +196,10 @@ async fn dispatch<S: Service>(service: Arc<S>, session: Arc<Session>, mut frame:
         }
     };
     node.metrics.observe(spec.name, started.elapsed());
-    reply
+    match removed {
+        Some(removed) => lowering::lowered(removed, reply),
+        None => reply,
+    }
 }
 
 fn encode(response: &Response, version: i16, correlation_id: i32) -> Reply {

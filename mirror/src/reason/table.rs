@@ -519,6 +519,10 @@ reason_codes! {
         so "Consumers get each key's latest value, but the log grows, and deleted values stay in the bucket."
         fix "only while the mirror copies this topic: delete the copy, and add the topic to the mirror again. After a \
             failover or a rebuild, keep the topic, because no other cluster may have its records.",
+    CleaningFailed "cleaning_failed" Warns Records "a log cannot be compacted"
+        so "The log keeps all its records, so it grows, and deleted values stay on the disk."
+        fix "if the file is damaged, the broker repairs it after the next scrub. If the batch is malformed or too \
+            large, move the applications to a new topic, or delete the records up to the end of that file.",
     NeedsConsent "needs_consent" Fails Current "the next step would delete records, and waits for your consent"
         so "Nothing is deleted, and the step does not run, until you consent."
         fix "look at the loss in a dry run, and consent only if nobody needs these records.",
@@ -790,6 +794,11 @@ reason_codes! {
         doubts true
         so "After a failover, clients that use such a token could not authenticate."
         fix "give these clients credentials of their own.",
+    OlderRequests "older_requests" Notes Applications
+        "the source accepts old request versions that Kagami does not serve"
+        so "After a failover, clients that send them would fail, as they would with Kafka 4."
+        fix "look for these versions in the metric kafka.network:type=RequestMetrics,name=RequestsPerSec of the \
+            source's brokers. Upgrade the clients that send them.",
     SourceAccessHidden "source_access_hidden" Warns Applications "the mirror cannot check all that applications need"
         fix "grant that permission at the source.",
 
