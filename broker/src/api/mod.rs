@@ -42,6 +42,7 @@ use std::sync::Arc;
 use common::metadata::MetadataImage;
 use common::metadata::quotas::Quota;
 use common::network::Frame;
+use common::service::refusals::Refusals;
 use common::service::{Answer, Call, Node, Service, gate, repeats};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -121,6 +122,10 @@ impl Service for BrokerContext {
 
     fn image(&self) -> Arc<MetadataImage> {
         self.metadata.image()
+    }
+
+    fn refusals(&self) -> Option<&Arc<Refusals>> {
+        Some(&self.mirroring.refusals)
     }
 
     fn sends_away(&self, call: &Call) -> bool {

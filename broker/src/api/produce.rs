@@ -270,6 +270,7 @@ impl Produce<'_> {
                 }
             };
             if answered.error_code != ErrorCode::None.code() {
+                self.call.note_error(answered.error_code);
                 self.doubt(topic, partition, body);
             }
             partitions.push(answered);

@@ -50,6 +50,7 @@ pub struct Mirroring {
     pub room_jobs: super::to_kafka::prepare::Jobs,
     pub push_findings: super::to_kafka::metadata::Findings,
     pub drills: super::drill_notes::DrillNotes,
+    pub refusals: Arc<common::service::refusals::Refusals>,
     pub sync_findings: super::synchronous::findings::Findings,
 }
 
@@ -112,6 +113,7 @@ impl Mirroring {
             room_jobs: Default::default(),
             push_findings: Default::default(),
             drills: Default::default(),
+            refusals: Default::default(),
             sync_findings: Default::default(),
         })
     }

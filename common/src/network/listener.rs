@@ -212,7 +212,13 @@ impl Door {
         outcome
     }
 
-    async fn open(&self, id: u64, socket: TcpStream, peer: SocketAddr) -> Option<(Stream, ConnectionInfo)> {
+    async fn open<H: Handler>(
+        &self,
+        id: u64,
+        socket: TcpStream,
+        peer: SocketAddr,
+        handler: &H,
+    ) -> Option<(Stream, ConnectionInfo)> {
         let Entrance { name, protocol, .. } = &self.entrance;
         let opening = async {
             socket.set_nodelay(true)?;
@@ -229,6 +235,7 @@ impl Door {
             Err(HandshakeError::Io(error)) => tracing::debug!(%peer, "connection lost: {error}"),
             Err(HandshakeError::Refused(reason)) => {
                 self.limits.metrics.tls_handshakes_failed.inc();
+                handler.handshake_refused(name, &reason);
                 if let Some(left_out) = self.log_lines.pass() {
                     tracing::info!(event = "security.refused", listener = %name, %peer, left_out,
                         "TLS handshake failed: {reason}");
@@ -247,7 +254,7 @@ async fn connection<H: Handler>(accepted: Accepted, door: Arc<Door>, handler: Ar
         door.shutdown.run_until_cancelled(tokio::time::sleep(REFUSAL_DELAY)).await;
         return;
     }
-    let opening = Box::pin(door.open(id, socket, peer));
+    let opening = Box::pin(door.open(id, socket, peer, &*handler));
     let Some((stream, info)) = door.in_time(place.as_ref(), opening).await.flatten() else { return };
     let span = tracing::debug_span!("connection", listener = %info.listener_name, id, %peer);
     let (limits, shutdown) = (door.limits.clone(), info.dismissal.clone());

@@ -89,6 +89,9 @@ pub trait Handler: Send + Sync + 'static {
         true
     }
 
+    /// A TLS handshake has failed, and another try would fail in the same way.
+    fn handshake_refused(&self, _listener: &str, _why: &str) {}
+
     /// For how long from now the connection reads no further request. Answers still go out. The connection asks when a
     /// request has begun, and again when its answer is ready.
     fn muted_for(&self, _connection: &Self::Connection) -> Option<Duration> {

@@ -47,6 +47,9 @@ impl Authorizer {
     }
 
     fn audit(&self, call: &Call, operation: Operation, resource: Resource<'_>, rule: Rule<'_>, quiet: bool) {
+        if !rule.allows() && !quiet {
+            call.note_denial(operation, resource);
+        }
         let kind = match (quiet, rule.allows()) {
             (true, _) if enabled!(target: LOGGER, Level::TRACE) => Kind::Quiet,
             (false, true) if enabled!(target: LOGGER, Level::DEBUG) => Kind::Allowed,

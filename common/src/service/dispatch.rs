@@ -14,6 +14,7 @@ use bytes::Buf;
 use futures::future::Either;
 use protocol::api::ApiKey;
 use protocol::frame::{MAX_REQUEST_BYTES, peek_request_header};
+use protocol::mirror::describe_drill::RefusalCause;
 use protocol::outcome::{first_error, refuse};
 use protocol::{ErrorCode, Request, Response, encode_response_frame};
 use tokio::runtime::Handle;
@@ -52,10 +53,24 @@ impl<S: Service> Handler for Dispatcher<S> {
     type Connection = Client;
 
     fn connected(&self, info: ConnectionInfo) -> Client {
-        let uses_sasl = info.protocol.uses_sasl();
-        let session = Arc::new(Session::of_connection(info));
+        let (uses_sasl, has_user) = (info.protocol.uses_sasl(), info.user.is_some());
+        let session = Arc::new(Session::of_connection(info).counted_in(self.0.refusals().cloned()));
+        if let Some(refusals) = session.refusals().filter(|_| has_user) {
+            refusals.note_login(&session.caller.principal);
+        }
         let logins = &self.0.node().logins;
         Client(if uses_sasl { Entry::Sasl(Arc::new(logins.begin(session))) } else { Entry::Free(session) })
+    }
+
+    fn handshake_refused(&self, listener: &str, why: &str) {
+        if let Some(refusals) = self.0.refusals().filter(|refusals| refusals.is_counting()) {
+            refusals.note(
+                RefusalCause::Authentication,
+                None,
+                None,
+                format_args!("TLS at listener {listener}: {why}"),
+            );
+        }
     }
 
     fn longest_stall(&self, client: &Client) -> Option<Duration> {
@@ -122,6 +137,12 @@ async fn dispatch<S: Service>(service: Arc<S>, session: Arc<Session>, mut frame:
     };
     let Some(spec) = header.spec().filter(|spec| node.role.serves(spec)) else {
         info!(%client, api_key = header.api_key, "this API is not served here, connection closed");
+        let api = header.spec().map_or("this request", |spec| spec.name);
+        session.note_refusal(
+            RefusalCause::Version,
+            header.client_id.as_deref(),
+            format_args!("{api} is not supported"),
+        );
         return Reply::Close;
     };
     let removed = protocol::removed_versions::find(spec.key, header.api_version);
@@ -134,12 +155,22 @@ async fn dispatch<S: Service>(service: Arc<S>, session: Arc<Session>, mut frame:
             return encode(&api_versions::unsupported_version().into(), 0, correlation_id);
         }
         info!(%client, api = spec.name, version, "unsupported version, connection closed");
+        session.note_refusal(
+            RefusalCause::Version,
+            header.client_id.as_deref(),
+            format_args!("version {version} of {} is not supported", spec.name),
+        );
         return Reply::Close;
     }
     frame.body.advance(header_bytes);
     // Decoded messages take more memory than their bytes; batches are not decoded.
     if spec.key != ApiKey::Produce && frame.body.len() > MAX_REQUEST_BYTES {
         info!(%client, api = spec.name, bytes = frame.body.len(), "request too large, connection closed");
+        session.note_refusal(
+            RefusalCause::Limit,
+            header.client_id.as_deref(),
+            format_args!("a {} request is too large", spec.name),
+        );
         return Reply::Close;
     }
     if let Some(removed) = removed {
@@ -185,6 +216,10 @@ async fn dispatch<S: Service>(service: Arc<S>, session: Arc<Session>, mut frame:
             if let Some((code, _)) = first_error(&response) {
                 let name = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError).name();
                 node.metrics.observe_error(spec.name, name);
+                // The handlers of these requests count their own refusals, because they often return no `Response`.
+                if spec.key != ApiKey::Produce && !spec.forwarded {
+                    call.note_error(code);
+                }
             }
             encode(&response, version, correlation_id)
         }

@@ -15,6 +15,7 @@ pub mod login;
 mod long_names;
 pub mod mirror_states;
 mod quota;
+pub mod refusals;
 pub mod repeats;
 mod session;
 mod slow;
@@ -88,6 +89,11 @@ pub trait Service: Send + Sync + 'static {
     fn node(&self) -> &Node;
 
     fn image(&self) -> Arc<MetadataImage>;
+
+    /// `None`: the node does not count its refusals.
+    fn refusals(&self) -> Option<&Arc<refusals::Refusals>> {
+        None
+    }
 
     /// Whether the client should use another cluster for everything.
     fn sends_away(&self, _call: &Call) -> bool {

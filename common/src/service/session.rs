@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
+use super::refusals::Refusals;
 use crate::ids::BrokerId;
 use crate::network::ConnectionInfo;
 
@@ -86,6 +87,7 @@ pub struct Session {
     handed_out: OnceLock<Arc<str>>,
     enrolled: AtomicBool,
     sent_away: AtomicBool,
+    refusals: Option<Arc<Refusals>>,
 }
 
 /// The batches of a connection that a log may lack, each as a key of its producer and partition, and its sequence.
@@ -108,6 +110,7 @@ impl Session {
             handed_out: OnceLock::new(),
             enrolled: AtomicBool::new(false),
             sent_away: AtomicBool::new(false),
+            refusals: None,
         }
     }
 
@@ -120,12 +123,22 @@ impl Session {
         Session { dismissal: connection.dismissal, ..Session::new(caller) }
     }
 
+    pub(super) fn counted_in(self, refusals: Option<Arc<Refusals>>) -> Session {
+        Session { refusals, ..self }
+    }
+
+    /// `None`: nothing counts the refusals of this client now.
+    pub(super) fn refusals(&self) -> Option<&Refusals> {
+        self.refusals.as_deref().filter(|refusals| refusals.is_counting())
+    }
+
     /// The session of the same connection after its login.
     pub(super) fn logged_in(&self, principal: Principal) -> Session {
         Session {
             closed: self.closed.clone(),
             dismissal: self.dismissal.clone(),
             software: self.software.clone(),
+            refusals: self.refusals.clone(),
             meant_for_this_node: self.is_meant_for_this_node().into(),
             ..Session::new(Caller { principal, ..self.caller.clone() })
         }

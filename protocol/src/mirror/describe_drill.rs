@@ -16,6 +16,13 @@ named! {
         Running = 2 "running",
         Passed = 3 "passed",
     }
+    RefusalCause {
+        #[default]
+        Authentication = 0 "authentication",
+        Permission = 1 "permission",
+        Version = 2 "version",
+        Limit = 3 "limit",
+    }
 }
 
 structure! {
@@ -56,6 +63,30 @@ structure! {
         groups_kept: Vec<StrBytes>,
         /// Why the lists may be incomplete.
         gaps: Vec<StrBytes>,
+    }
+    tagged {
+        /// Null: the brokers are older, and do not count refusals.
+        0 => refused_clients: Option<Vec<RefusedClient>>,
+        /// Of this drill and of earlier ones.
+        1 => logins: Vec<DrillLogin>,
+    }
+
+    /// Equal refusals of one client (ADR 157).
+    pub struct RefusedClient {
+        cause: RefusalCause,
+        /// Null: the client has not authenticated as a user that the cluster knows, or the name is left out.
+        principal: Option<StrBytes>,
+        client_id: Option<StrBytes>,
+        detail: StrBytes,
+        count: i64,
+        last_ms: i64,
+    }
+
+    /// When a user has last authenticated during a drill.
+    pub struct DrillLogin {
+        principal: StrBytes,
+        /// -1: no broker remembers a login of this SCRAM user.
+        last_ms: i64 = -1,
     }
 
     /// A client that has read or written records of the drill's topics.

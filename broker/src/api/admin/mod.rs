@@ -104,6 +104,7 @@ pub async fn handle(call: &Call, broker: &BrokerContext, mut body: Bytes) -> Ans
             // What a client has been told is done it finds at the broker that told it.
             broker.metadata.wait_for(MetadataOffset(response.metadata_offset), APPLY_TIMEOUT).await;
             stores::reload(broker, changed_listeners).await;
+            call.note_forwarded(&response.body);
             if let Request::AlterSiteRole(asked) = &request
                 && let Ok(Response::AlterSiteRole(mut told)) =
                     decode_response_body(call.spec.key, version, response.body.clone())

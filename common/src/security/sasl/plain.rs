@@ -18,6 +18,10 @@ impl PlainUsers {
         PlainUsers(users.into_iter().map(|(name, password)| (name.to_owned(), hashed(password))).collect())
     }
 
+    pub fn is_user(&self, name: &str) -> bool {
+        self.0.contains_key(name)
+    }
+
     pub(super) fn check(&self, token: &str) -> Result<Identity, Refusal> {
         let [acts_as, user, password] = token.splitn(4, '\0').collect::<Vec<_>>()[..] else {
             return Err(Refusal::Malformed);

@@ -11,6 +11,8 @@ use protocol::{ErrorCode, Request, Response, decode_response, encode_request};
 use super::*;
 use crate::metadata::MetadataImage;
 use crate::network::{Chunk, InFlightBytes};
+use crate::service::refusals::Refusals;
+use crate::service::refusals::tests::{DRILL, image_with};
 use crate::service::{Caller, Node, Principal, Role};
 
 /// Never answers Produce, and answers everything else with an empty ListOffsets.
@@ -121,6 +123,29 @@ fn a_request_that_cannot_be_answered_closes_the_connection() {
     assert_eq!(ask(&service, &list[..9]), None, "half a header");
     assert_eq!(ask(&service, &[list.clone(), vec![0; MAX_REQUEST_BYTES]].concat()), None, "too long");
     assert_eq!(service.begun.load(Ordering::Relaxed), 1);
+}
+
+#[test]
+fn an_unsupported_request_is_a_refusal_and_the_negotiation_of_versions_is_none() {
+    let refusals = Arc::new(Refusals::default());
+    refusals.follow(&image_with(Some(DRILL)));
+    let session = Arc::new(Session::new(session().caller.clone()).counted_in(Some(refusals.clone())));
+    let (list, versions) =
+        (request(ListOffsetsRequest::default(), 9), request(ApiVersionsRequest::default(), 3));
+    for (mut bytes, place, byte) in
+        [(list.clone(), 3, 9), (versions, 3, 99), (list.clone(), 3, 99), (list, 1, 82)]
+    {
+        bytes[place] = byte;
+        assert!(dispatch(service(), session.clone(), frame(&bytes)).now_or_never().is_some());
+    }
+    let counted = refusals.of_drill(DRILL).unwrap();
+    assert_eq!(
+        Vec::from_iter(counted.iter().map(|one| (one.cause.name(), one.detail.as_str()))),
+        [
+            ("version", "version 99 of ListOffsets is not supported"),
+            ("version", "UpdateRaftVoter is not supported")
+        ]
+    );
 }
 
 #[test]

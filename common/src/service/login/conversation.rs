@@ -69,6 +69,9 @@ pub struct Conversation {
     /// Of the first login.
     user: Option<String>,
     last_renewal: Option<Duration>,
+    /// From the handshake. A bare token has no header, and must never be read as one.
+    client_id: Option<String>,
+    claimed_user: Option<String>,
 }
 
 #[derive(Default)]
@@ -103,6 +106,15 @@ impl Conversation {
 
     pub fn user(&self) -> Option<&str> {
         self.user.as_deref()
+    }
+
+    pub fn client_id(&self) -> Option<&str> {
+        self.client_id.as_deref()
+    }
+
+    /// The name in a login that has failed. It may be a password that was typed into the wrong field.
+    pub fn claimed_user(&self) -> Option<&str> {
+        self.claimed_user.as_deref()
     }
 
     /// The mechanism that reads the next frame.
@@ -143,13 +155,14 @@ impl Conversation {
     /// A path that sets no new state leaves the conversation closed.
     pub fn receive(&mut self, frame: Bytes, around: Surroundings<'_>) -> Step {
         match std::mem::replace(&mut self.state, State::Closed) {
-            State::New | State::Handshake => match decode(frame) {
-                Some((header, Request::SaslHandshake(request))) => {
-                    self.handshake(&header, &request.mechanism, around)
+            State::New | State::Handshake => {
+                let Some((header, request)) = decode(frame) else { return failed(Failure::Malformed, None) };
+                self.client_id = header.client_id.as_deref().map(str::to_owned);
+                match request {
+                    Request::SaslHandshake(request) => self.handshake(&header, &request.mechanism, around),
+                    other => failed(Failure::OutOfOrder(other.key()), None),
                 }
-                Some((_, other)) => failed(Failure::OutOfOrder(other.key()), None),
-                None => failed(Failure::Malformed, None),
-            },
+            }
             State::Tokens { enabled, .. } if self.mechanism != Some(enabled.mechanism) => {
                 failed(Failure::OtherMechanism, None)
             }
@@ -195,6 +208,7 @@ impl Conversation {
         around: &Surroundings<'_>,
     ) -> Step {
         let has_verdict = login.refusal().is_some();
+        self.claimed_user = login.claimed_user(token).map(str::to_owned);
         let (token, lifetime, verdict) = match login.receive(token, around.accounts) {
             Ok(ServerStep::Challenge(login, token)) => {
                 let verdict = login.refusal().map(|refusal| Err(Failure::Refused(refusal)));
@@ -208,7 +222,7 @@ impl Conversation {
                 let lifetime = lifetime(enabled, &identity, around.now_ms);
                 self.state =
                     State::Open { ends: lifetime.map(|lifetime| around.age.saturating_add(lifetime)) };
-                self.user = Some(identity.user);
+                (self.user, self.claimed_user) = (Some(identity.user), None);
                 (token, lifetime, Some(Ok(())))
             }
             Err(refusal) if has_verdict => return Step { verdict: None, ..refused(refusal, header) },

@@ -14,6 +14,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
+use protocol::mirror::describe_drill::RefusalCause;
 use tracing::{debug, info};
 
 use self::accounts::{AccountsNow, Issuer};
@@ -27,7 +28,7 @@ use crate::network::{Chunk, Frame, Reply};
 use crate::process::clock::{Clock, SystemClock};
 use crate::process::telemetry::{LineLimit, Metrics};
 use crate::security::MasterKeys;
-use crate::security::sasl::{Mechanism, bearer, fresh_nonce};
+use crate::security::sasl::{Mechanism, ScramHash, bearer, fresh_nonce};
 
 type Counts = Family<[(&'static str, String); 3], Counter>;
 
@@ -146,6 +147,7 @@ impl Login {
             let Some(Step { answer, verdict }) = self.step(frame, &image) else { return Reply::Close };
             if let Some(verdict) = verdict {
                 self.record(mechanism, verdict);
+                self.count(mechanism, verdict, &image);
                 if verdict.is_err() {
                     tokio::time::sleep_until(delay_ends).await;
                 }
@@ -181,6 +183,30 @@ impl Login {
             self.user.get_or_init(|| Arc::new(self.stranger.logged_in(Principal::user(user))));
         }
         self.listener.record(&self.session().caller, mechanism, result, verdict);
+    }
+
+    /// For the report of a drill, and for the status after a failover.
+    fn count(&self, mechanism: Option<Mechanism>, verdict: Result<(), Failure>, image: &MetadataImage) {
+        let session = self.session();
+        let Some(refusals) = session.refusals() else { return };
+        let Err(failure) = verdict else {
+            refusals.note_login(&session.caller.principal);
+            return;
+        };
+        let is_known = |user: &str| {
+            self.listener.config.plain_users.is_user(user)
+                || ScramHash::ALL.into_iter().any(|hash| image.scram.get(hash, user).is_some())
+                || refusals.knows(user)
+        };
+        let conversation = self.conversation.lock();
+        let user = conversation.user().or_else(|| conversation.claimed_user().filter(|user| is_known(user)));
+        let mechanism = mechanism.map_or("SASL", Mechanism::name);
+        refusals.note(
+            RefusalCause::Authentication,
+            user.map(Principal::user).as_ref(),
+            conversation.client_id(),
+            format_args!("{mechanism} at listener {}: {failure}", session.caller.listener),
+        );
     }
 }
 

@@ -32,6 +32,7 @@ pub async fn keep_following(broker: Arc<BrokerContext>) {
     loop {
         let image = images.borrow_and_update().clone();
         notes.follow(&image, followed.is_none());
+        broker.mirroring.refusals.follow(&image);
         tasks.running.retain(|_, task| !task.is_finished());
         tasks.start_clients(&image);
         tasks.start_removals(&image, followed.unwrap_or(image.offset.0));
