@@ -5,6 +5,8 @@ use protocol::mirror::describe_drill::{ClientResult, DescribedDrill};
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use crate::refusals::{self, DrillRefusal};
+
 /// What the brokers have observed in a drill.
 #[derive(Serialize, ToSchema)]
 pub struct DrillDetails {
@@ -23,6 +25,10 @@ pub struct DrillDetails {
     test_client_reason: Option<String>,
     /// The clients that have read or written records of the drill's topics.
     applications: Vec<DrillApplication>,
+    /// The clients that the brokers have refused during the drill. Null: the brokers are too old to count them.
+    refused_clients: Option<Vec<DrillRefusal>>,
+    /// The users that have authenticated in this drill or in an earlier one, and the SCRAM users that have not.
+    logins: Vec<UserLogin>,
     /// The groups that an undo would remove now.
     groups_to_remove: Vec<String>,
     groups_removed: Vec<String>,
@@ -40,6 +46,13 @@ struct DrillApplication {
     wrote: bool,
 }
 
+#[derive(Serialize, ToSchema)]
+struct UserLogin {
+    principal: String,
+    /// Null: no broker remembers a login of this user in a drill.
+    last_ms: Option<i64>,
+}
+
 impl From<&DescribedDrill> for DrillDetails {
     fn from(drill: &DescribedDrill) -> DrillDetails {
         let applications = drill.applications.iter().map(|one| DrillApplication {
@@ -47,6 +60,10 @@ impl From<&DescribedDrill> for DrillDetails {
             client_id: one.client_id.to_string(),
             read: one.has_read,
             wrote: one.has_written,
+        });
+        let logins = drill.logins.iter().map(|one| UserLogin {
+            principal: one.principal.to_string(),
+            last_ms: (one.last_ms >= 0).then_some(one.last_ms),
         });
         DrillDetails {
             id: drill.id.to_string(),
@@ -64,6 +81,11 @@ impl From<&DescribedDrill> for DrillDetails {
             test_client: drill.client_result.name(),
             test_client_reason: (!drill.client_detail.is_empty()).then(|| drill.client_detail.to_string()),
             applications: applications.collect(),
+            refused_clients: drill
+                .refused_clients
+                .as_ref()
+                .map(|all| all.iter().map(DrillRefusal::from).collect()),
+            logins: logins.collect(),
             groups_to_remove: strings(&drill.groups_to_remove),
             groups_removed: strings(&drill.groups_removed),
             groups_kept: strings(&drill.groups_kept),
@@ -88,7 +110,7 @@ pub fn client_text(drill: &DescribedDrill) -> String {
     }
 }
 
-/// The topics, applications and groups, one in each line.
+/// The topics, applications, users and groups, one in each line.
 pub fn names_text(drill: &DescribedDrill) -> String {
     let applications = drill.applications.iter().map(|one| {
         let did = match (one.has_read, one.has_written) {
@@ -102,8 +124,25 @@ pub fn names_text(drill: &DescribedDrill) -> String {
     if applications.is_empty() {
         applications.push(if drill.gaps.is_empty() { "none" } else { "not known" }.to_owned());
     }
-    sections(vec![("Topics", strings(&drill.topics)), ("Applications that read or wrote", applications)])
-        + &groups_text(drill)
+    let logins = drill.logins.iter().map(|one| match one.last_ms {
+        ..0 => format!("{}: none that the brokers remember", one.principal.as_str()),
+        at_ms => format!("{}: {}", one.principal.as_str(), common::words::rfc3339(at_ms)),
+    });
+    let tested = sections(vec![
+        ("Topics", strings(&drill.topics)),
+        ("Applications that read or wrote", applications),
+        ("Last login of each user in a drill", logins.collect()),
+    ]);
+    [tested, refusals_text(drill), groups_text(drill)].concat()
+}
+
+/// Empty if the brokers are known to have refused nobody.
+pub fn refusals_text(drill: &DescribedDrill) -> String {
+    let lines = match &drill.refused_clients {
+        Some(all) => all.iter().map(refusals::line).collect(),
+        None => vec!["not known, because the brokers are too old to count them".to_owned()],
+    };
+    sections(vec![("Refused clients", lines)])
 }
 
 /// Empty if the tests are known to have left no group.

@@ -4,5 +4,6 @@
 pub mod drill;
 pub mod json;
 pub mod preview;
+pub mod refusals;
 pub mod status;
 pub mod vocabulary;

@@ -8,6 +8,7 @@ use common::metadata::commands::Effect;
 use common::metadata::failover_reports::FAILOVER_REPORTS_LEVEL;
 use kagami_mirror::reason::{Reason, ReasonCode};
 use kagami_report::drill::DrillDetails;
+use kagami_report::refusals;
 use protocol::mirror::describe_drill::{ClientResult, DescribedDrill};
 use protocol::mirror::operations::{Kind, StartMirrorOperationRequest, State, Step};
 use protocol::mirror::reason::DescribedReason;
@@ -96,20 +97,22 @@ pub(super) async fn before_undo(client: &Client, mirror: &str, topics: &[String]
     drill.is_open.then(|| DrillDetails::from(&*drill))
 }
 
-/// The drill that this undo has taken back, with a warning if its test client has failed.
+/// The drill that this undo has taken back, with warnings for a failed test client and for refused clients.
 pub(super) async fn after_undo(
     client: &Client,
     mirror: &str,
     undo: Uuid,
-) -> Option<(DrillDetails, Option<DescribedReason>)> {
+) -> Option<(DrillDetails, Vec<DescribedReason>)> {
     let id = client.context.image().operations.get(undo)?.note.ends_drill;
     if id.is_nil() {
         return None;
     }
     let drill = describe(client, mirror, None).await.ok()?.filter(|drill| drill.id == id)?;
-    let warning = (drill.client_result == ClientResult::Failed)
+    let failed = (drill.client_result == ClientResult::Failed)
         .then(|| Reason::new(ReasonCode::TestClientFailed, drill.client_detail.to_string()).described());
-    Some((DrillDetails::from(&*drill), warning))
+    let refused = drill.refused_clients.as_deref().and_then(refusals::total);
+    let refused = refused.map(|total| Reason::new(ReasonCode::ClientsRefused, total).described());
+    Some((DrillDetails::from(&*drill), failed.into_iter().chain(refused).collect()))
 }
 
 /// Shows what the brokers have observed in the newest drill: its test client, its applications and their groups.

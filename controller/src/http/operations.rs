@@ -335,11 +335,11 @@ async fn completed(client: &Client, told: Option<wire::DescribedOperation>) -> R
     if operation.kind == Kind::Undo
         && operation.state == State::Done
         && !operation.dry_run
-        && let Some((drill, warning)) =
+        && let Some((drill, warnings)) =
             super::drills::after_undo(client, &operation.mirror, operation.id).await
     {
         operation.drill = Some(drill);
-        operation.warnings.extend(warning.as_ref().map(Reason::of));
+        operation.warnings.extend(warnings.iter().map(Reason::of));
     }
     let is_preview = operation.dry_run && matches!(operation.kind, Kind::Failover | Kind::Drill);
     if operation.state != State::Done || !is_preview {

@@ -7,6 +7,7 @@ use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::eventually::eventually;
 use kagami_tests::group_offset::GroupOffset;
 use kagami_tests::json_schema;
+use protocol::ErrorCode;
 use protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use protocol::messages::{GroupId, JoinGroupRequest};
 use serde_json::{Value, json};
@@ -78,6 +79,7 @@ async fn a_drill_runs_a_client_and_its_report_names_what_was_tested() -> Result<
     let (details, report) = (&told["details"], told["report"].as_str().unwrap_or_default());
     ensure!(details["test_client"] == "passed" && details["topics"] == json!([TOPIC]), "{told}");
     ensure!(details["applications"] == json!([]) && details["gaps"] == json!([]), "{told}");
+    ensure!(details["refused_clients"] == json!([]) && !report.contains("clients_refused"), "{told}");
     assert_eq!(api.get(DRILL).await?["drill"], *details);
     assert_eq!(await_result(&api).await?, "undone");
     for side in [&pair.here, &pair.source] {
@@ -104,6 +106,48 @@ async fn a_drill_runs_a_client_and_its_report_names_what_was_tested() -> Result<
     let all = api.get(DRILL).await?["drill"]["applications"].clone();
     ensure!(all[0]["read"] == true && all[0]["client_id"] != "" && all[1].is_null(), "{all}");
     Ok(())
+}
+
+/// Meets one limit at the broker, and one at the controller.
+async fn exceed_limits(side: &mut Side) -> Result<()> {
+    let large = batch(&["x".repeat(2 << 20)]);
+    assert_eq!(side.refusal(TOPIC, 0, large).await?, ErrorCode::MessageTooLarge);
+    let (code, message) = side.client.try_create_topic("wide", 1, 3, &[]).await?;
+    ensure!(code == ErrorCode::InvalidReplicationFactor.code(), "{code}: {message:?}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn refused_clients_warn_in_the_undo_of_a_drill_and_in_the_status_after_a_failover() -> Result<()> {
+    let (mut pair, api) = standby(spec(1)).await?;
+    api.operate(OPERATIONS, json!({"kind": "drill"}), "done").await?;
+    await_drill(&api, "test_client", "passed").await?;
+    exceed_limits(&mut pair.here).await?;
+    let undo = api.operate(OPERATIONS, json!({"kind": "undo"}), "done").await?;
+    ensure!(undo["warnings"].to_string().contains("clients_refused"), "{undo}");
+    assert_eq!(await_result(&api).await?, "undone");
+    let refused = api.get(DRILL).await?["drill"]["refused_clients"].clone();
+    let details = ["CreateTopics: INVALID_REPLICATION_FACTOR", "Produce: MESSAGE_TOO_LARGE"];
+    ensure!(refused.as_array().map(Vec::len) == Some(details.len()), "{refused}");
+    for (place, detail) in details.into_iter().enumerate() {
+        let one = &refused[place];
+        ensure!(one["detail"] == detail && one["cause"] == "limit" && one["count"] == 1, "{refused}");
+        ensure!(one["principal"] == "User:ANONYMOUS" && one["client_id"] == "kagami-tests", "{refused}");
+    }
+
+    api.get_until("/v1/status", |status| status["ready"] == true).await?;
+    api.operate(OPERATIONS, json!({"kind": "failover"}), "done").await?;
+    let status = api.get("/v1/status").await?;
+    ensure!(!status.to_string().contains("clients_refused"), "{status}");
+    pair.here.write(TOPIC, 0, batch(&["small"])).await?;
+    exceed_limits(&mut pair.here).await?;
+    api.get_until("/v1/status", |status| {
+        status["findings"].as_array().into_iter().flatten().any(|found| {
+            found["severity"] == "warning" && details.iter().all(|detail| found.to_string().contains(detail))
+        })
+    })
+    .await
+    .map(drop)
 }
 
 #[tokio::test]

@@ -9,6 +9,7 @@ mod hostile_content;
 mod hostile_source;
 mod mirror_back;
 mod quorum;
+mod refused_clients;
 mod rights;
 mod rights_of_brokers;
 mod sasl;

@@ -144,6 +144,9 @@ pub async fn handle(
         response.evidence = Some(evidence::without_copy(&shared).iter().map(Evidence::described).collect());
         let of_sweep = broker.replicas.violations().of_sweep(mirroring.broker);
         response.log_damage.extend(of_sweep.map(|reason| reason.described()));
+        let refused = mirroring.refusals.after_failover();
+        let refused = kagami_report::refusals::reasons(refused, broker.node.id, sees(Resource::Cluster));
+        response.log_damage.extend(refused.iter().map(|reason| reason.reported()));
         response.login_trouble = broker.node.logins.readiness().err().map(text);
     }
     if request.include_tier {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use kagami_mirror::reason::{ReasonCode, is_note};
 use kagami_report::drill::{DrillDetails, client_text, names_text};
 use kagami_report::json::Answer;
+use kagami_report::refusals;
 use protocol::mirror::describe_drill::{ClientResult, DescribedDrill};
 use serde_json::json;
 
@@ -150,9 +151,13 @@ impl Report {
         let warnings = warnings.filter(|reason| code(reason) != Some(ReasonCode::RemovedAtSource));
         let warnings =
             Vec::from_iter(BTreeSet::from_iter(warnings.map(|reason| reason.code.to_string()))).join(", ");
+        let refused = details.and_then(|drill| refusals::total(drill.refused_clients.as_deref()?));
+        let refused = refused.map(|total| format!("{} ({total})", ReasonCode::ClientsRefused.name()));
+        let of_status = (!warnings.is_empty()).then(|| format!("{warnings} (see `kagami status`)"));
+        let warnings = Vec::from_iter(refused.into_iter().chain(of_status)).join(", ");
         let warnings = match warnings.is_empty() {
             true => ready.as_ref().map(|_| "none".to_owned()),
-            false => Some(format!("{warnings} (see `kagami status`)")),
+            false => Some(warnings),
         };
         let rows = [
             ("cluster id", details.map(|drill| drill.cluster_id.to_string())),

@@ -1,7 +1,7 @@
 //! What `failover --undo`, `failback` and `change-source` print and ask.
 
 use common::process::clock::{Clock, SystemClock};
-use kagami_report::drill::{DrillDetails, groups_text};
+use kagami_report::drill::{DrillDetails, groups_text, refusals_text};
 use kagami_report::status::command::Access;
 use serde_json::json;
 use uuid::Uuid;
@@ -47,12 +47,13 @@ pub async fn undo(
     Ok(())
 }
 
-/// What the undo of `to_undo` will do with the groups of a drill's tests, and what earlier undos have done.
+/// The refused clients of a drill, what the undo of `to_undo` will do with the groups of its tests, and what earlier
+/// undos have done.
 async fn show_test_groups(session: &mut Session, drill: (&str, Uuid), to_undo: &[String]) {
     session.renew();
     if let Some(described) = describe_drill(session, drill, Some(to_undo), |drill| !drill.is_undoing).await {
         output::fields(json!({ "drill": DrillDetails::from(&*described) }));
-        for line in groups_text(&described).lines() {
+        for line in [refusals_text(&described), groups_text(&described)].concat().lines() {
             println!("{line}");
         }
     }

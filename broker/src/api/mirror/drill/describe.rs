@@ -7,12 +7,14 @@ use common::client::QUICK;
 use common::process::concurrent::join_all;
 use common::security::acl::Resource;
 use common::service::Call;
+use common::service::refusals::MOST_LOGINS;
+use kagami_report::refusals::{hide_names, merged};
 use protocol::mirror::describe_drill::DescribedDrill;
 use protocol::mirror::{DescribeDrillRequest, DescribeDrillResponse};
 use protocol::{ErrorCode, Response};
 use tokio::time::timeout;
 
-use super::join::join;
+use super::join::{add_users, join};
 use super::{groups, is_accepted_undo_of_drill};
 use crate::api::BrokerContext;
 use crate::api::mirror::text;
@@ -63,6 +65,12 @@ async fn all_parts(
         .running()
         .any(|undo| is_accepted_undo_of_drill(undo) && undo.note.ends_drill == id);
     drill.cluster_id = text(&*broker.node.cluster_id);
+    if drill.refused_clients.is_some() {
+        // Nodes and administrators are no applications, and need no test.
+        let privileged = crate::own_rights::privileged_users(&broker.config.current());
+        let users = call.image.scram.iter().map(|(_, user, _)| &**user);
+        add_users(&mut drill.logins, users.filter(|user| privileged.iter().all(|it| it.as_str() != *user)));
+    }
     Some(drill)
 }
 
@@ -72,6 +80,11 @@ async fn own_part(broker: &BrokerContext, request: &DescribeDrillRequest) -> Opt
     let is_current = async { followed.wait_for(|offset| *offset >= request.own_part_at).await.is_ok() };
     timeout(METADATA_PATIENCE, is_current).await.ok()?;
     let mut drill = notes.described(mirror)?;
+    drill.refused_clients = broker.mirroring.refusals.of_drill(drill.id);
+    drill.logins = broker.mirroring.refusals.logins();
+    if drill.logins.len() >= MOST_LOGINS {
+        drill.gaps.push(text(format!("remembers the logins of only {MOST_LOGINS} users")));
+    }
     let to_undo = topics_to_undo(broker, request, &drill);
     let is_preview = !to_undo.is_empty();
     match groups::survey(broker, mirror, drill.id, to_undo).await {
@@ -110,6 +123,9 @@ fn visible(call: &Call, mut drill: DescribedDrill) -> DescribedDrill {
     }
     if !call.sees(Resource::Cluster) {
         drill.applications.clear();
+        drill.logins.clear();
+        drill.refused_clients.iter_mut().flatten().for_each(hide_names);
+        drill.refused_clients = drill.refused_clients.take().map(merged);
         drill.gaps.push(text("to see the applications, you need DESCRIBE on the cluster"));
     }
     drill
