@@ -1,6 +1,7 @@
 //! PURE: how a mirror stands, in the few lines above its findings. The screen and the console show the same lines.
 
-use kagami_mirror::answers::Outcome;
+use kagami_mirror::answers::{Answer, Outcome};
+use kagami_mirror::evidence::{EvidenceKind, Observation};
 use kagami_mirror::reason::ReasonCode;
 use kagami_report::status::mirror::{Condition, Group, Kind, MirrorStatus};
 use kagami_report::status::{Handshake, Status};
@@ -158,12 +159,42 @@ pub fn readiness(status: &Status) -> Option<String> {
     if !status.is_healthy() || !status.is_ready() {
         return None;
     }
-    let answers = status.answers();
+    let mut answers = status.answers();
+    // An older or silent broker makes all answers unknown, and then more than the passwords is unchecked.
+    let is_complete = answers.iter().any(|it| it.outcome == Outcome::Yes);
+    let passwords = answers.iter().position(|it| is_complete && lacks_only_passwords(it));
+    let passwords = passwords.map(|place| passwords_text(&answers.remove(place))).unwrap_or_default();
     let lists = [(Outcome::Yes, "Checked"), (Outcome::Unknown, "Not checked")].map(|(outcome, label)| {
         let ids =
             Vec::from_iter(answers.iter().filter(|it| it.outcome == outcome).map(|it| it.question.id()));
         if ids.is_empty() { String::new() } else { format!(" {label}: {}.", ids.join(", ")) }
     });
     let result = if lists[0].is_empty() { "No fault is known" } else { "Ready" };
-    Some(format!("{result}.{}", lists.concat()))
+    Some(format!("{result}.{}{passwords}", lists.concat()))
+}
+
+/// The usual answer for a source with SCRAM users, because Apache Kafka shows its passwords to nobody.
+fn lacks_only_passwords(answer: &Answer) -> bool {
+    let is_seen = |it: &Observation| matches!(it, Observation::Seen { .. }) && !it.is_overdue();
+    answer.outcome == Outcome::Unknown
+        && answer.evidence.get(&EvidenceKind::PasswordSync) == Some(&Observation::Unavailable)
+        && answer.evidence.iter().all(|(kind, it)| *kind == EvidenceKind::PasswordSync || is_seen(it))
+        && !answer.codes.iter().any(|code| code.row().doubts || code.severity().fails())
+}
+
+/// Two lines, each with a line break before it.
+fn passwords_text(answer: &Answer) -> String {
+    let checked =
+        answer.evidence.keys().filter(|kind| **kind != EvidenceKind::PasswordSync).map(|kind| match kind {
+            EvidenceKind::ConfigSync => "topic configs".to_owned(),
+            EvidenceKind::OffsetSync => "group offsets".to_owned(),
+            EvidenceKind::AclSync => "ACLs".to_owned(),
+            EvidenceKind::UserCheck => "users".to_owned(),
+            other => other.name().replace('_', " "),
+        });
+    format!(
+        "\nChecked for the applications: {}.\nOnly their SCRAM passwords remain, which the mirror cannot compare. A \
+         drill tests them, and shows each user's last login.",
+        Vec::from_iter(checked).join(", ")
+    )
 }

@@ -648,6 +648,39 @@ fn an_older_broker_leaves_the_answers_unknown_and_the_status_healthy() {
 }
 
 #[test]
+fn separate_passwords_are_named_as_the_only_gap_unless_there_is_another() {
+    let page_without = |kinds: &[EvidenceKind]| {
+        page::text(&status(vec![copying()], |report| {
+            let told = report.mirrors.get_mut("dr").unwrap()[0].mirror.evidence.get_or_insert_default();
+            told.extend(kinds.iter().map(|kind| kind.with(Observation::Unavailable).described()));
+        }))
+    };
+    let page = page_without(&[EvidenceKind::PasswordSync]);
+    assert!(page.contains("records, failover, clients, backup.\nChecked for the applications: "), "{page}");
+    assert!(
+        page.contains("group offsets, ACLs, users") && page.contains("Only their SCRAM passwords"),
+        "{page}"
+    );
+    assert!(!page.contains("Not checked"), "{page}");
+    let page = page_without(&[EvidenceKind::PasswordSync, EvidenceKind::AclSync]);
+    assert!(page.contains("Not checked: applications.") && !page.contains("SCRAM"), "{page}");
+}
+
+#[test]
+fn refused_clients_are_one_warning_for_all_brokers_and_leave_the_status_healthy() {
+    let refused = protocol::mirror::describe_drill::RefusedClient { count: 1, ..Default::default() };
+    let status = status(vec![copying()], |report| {
+        for broker in [1, 2] {
+            let reasons = kagami_report::refusals::reasons(vec![refused.clone()], broker, true);
+            report.nodes[0].log_damage.extend(reasons.iter().map(|reason| reason.reported()));
+        }
+    });
+    let page = page::text(&status);
+    assert!(status.is_healthy() && status.is_ready() && page.contains("by broker 2"), "{page}");
+    assert_eq!(page.matches("Warning: this cluster has refused clients.").count(), 1, "{page}");
+}
+
+#[test]
 fn wait_gives_the_first_run_of_each_readiness_check_some_time() {
     for &kind in EvidenceKind::ALL {
         let awaited = kind.with(Observation::Awaited { age_ms: 5, limit_ms: 60_000 });
