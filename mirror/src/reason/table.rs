@@ -776,6 +776,11 @@ reason_codes! {
         so "After a failover, the quotas of this cluster apply."
         fix "correct them with `kagami quota`, or copy the missing ones with mirror.quotas.include. A mirror never \
             copies quotas of IP addresses, and changes none that an operator has set.",
+    ClientsRefused "clients_refused" Warns Applications "this cluster has refused clients"
+        so "These applications may not work. Anybody who can reach a listener can cause a refusal, so this only warns. \
+            The status shows refusals for an hour after a failover, even if their cause is gone."
+        fix "if a client is yours, correct its credentials or its permissions, upgrade it, or raise the limit. For a \
+            missing permission, the broker's log names the topic or the group.",
     MirrorThrottled "mirror_throttled" Warns Current
         "a consumer quota at the source applies to this synchronous mirror"
         so "Producers at the source wait for this copy. Above that rate, a strict mirror blocks them, and a fallback \

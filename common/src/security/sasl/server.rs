@@ -93,6 +93,17 @@ impl ServerLogin {
         if let State::Refused(refusal) = &self.0 { Some(*refusal) } else { None }
     }
 
+    /// The user whose password `receive` will check with this token.
+    pub fn claimed_user<'a>(&'a self, token: &'a [u8]) -> Option<&'a str> {
+        match &self.0 {
+            State::First { mechanism: Mechanism::Plain, .. } => {
+                std::str::from_utf8(token).ok()?.split('\0').nth(1)
+            }
+            State::Proof(challenged) => Some(challenged.user.as_str()),
+            State::First { .. } | State::Refused(_) => None,
+        }
+    }
+
     pub fn receive(self, token: &[u8], accounts: &dyn Accounts) -> Result<ServerStep, Refusal> {
         let text = std::str::from_utf8(token).map_err(|_| Refusal::Malformed);
         match self.0 {
