@@ -5,6 +5,7 @@ pub mod access;
 pub mod acl_command;
 pub mod answers;
 pub mod borrowing;
+pub mod broker_settings;
 pub mod direction;
 pub mod evidence;
 pub mod expiry;
