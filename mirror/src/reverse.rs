@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use common::config::mirror::{
     GROUPS_EXCLUDE, GROUPS_INCLUDE, KEYS_OF_LEVEL_4, acls, mirror_config_def, own_retention, quotas,
-    synchronous, topics, users,
+    settings, synchronous, topics, users,
 };
 use common::config::topic::deleting;
 use common::metadata::MetadataImage;
@@ -38,6 +38,7 @@ pub const FAMILIES: &[&[&str]] = &[
     &[users::EXCLUDE],
     &[users::INCLUDE],
     &[quotas::INCLUDE],
+    &[settings::EXCLUDE],
 ];
 
 /// The keys that a mirror sets.
@@ -128,6 +129,7 @@ pub fn modest(first: &Keys) -> Keys {
     modest.retain(|key, _| !synchronous::KEYS.contains(&key.as_str()));
     modest.retain(|key, _| !KEYS_OF_LEVEL_4.contains(&key.as_str()));
     modest.remove(own_retention::TOPICS);
+    modest.remove(settings::EXCLUDE);
     modest.entry(acls::INCLUDE.to_owned()).and_modify(|rules| *rules = Include::NONE.to_owned());
     modest
 }

@@ -30,6 +30,7 @@ pub mod issued;
 pub mod login;
 pub mod own_retention;
 pub mod quotas;
+pub mod settings;
 pub mod start;
 pub mod synchronous;
 pub mod topics;
@@ -49,6 +50,7 @@ pub const GROUPS_WAIT_EXCLUDE: &str = "mirror.groups.wait.exclude";
 const TOPIC_PROPERTIES_EXCLUDE: &str = "mirror.topic.properties.exclude";
 const LISTS_OF_EXPRESSIONS: &[&str] = &[
     own_retention::TOPICS,
+    settings::EXCLUDE,
     start::EXEMPT_TOPICS,
     TOPIC_PROPERTIES_EXCLUDE,
     GROUPS_INCLUDE,
@@ -147,6 +149,7 @@ pub static MIRROR_CONFIGS: &[ConfigDef] = &[
     ),
     own_retention::TOPICS_KEY,
     quotas::INCLUDE_KEY,
+    settings::EXCLUDE_KEY,
     start::EXEMPT_TOPICS_KEY,
     start::OFFSET_KEY,
     start::SKIP_OLD_FORMAT_KEY,

@@ -42,6 +42,7 @@ pub mod record;
 mod replay;
 pub mod roles;
 pub mod scram;
+pub mod setting_gaps;
 pub mod settlements;
 pub mod snapshot;
 pub mod source_ids;

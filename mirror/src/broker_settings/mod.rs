@@ -6,8 +6,16 @@
 //! The mirror's coordinator reads the settings of one broker of the source, and keeps the *gaps*: the values that a
 //! broker of this cluster may lack. For each readiness check, each broker compares the gaps with its own present
 //! settings. So a finding ends with the restart that adds the missing line, also while the source is lost.
+//!
+//! The gaps also hold the configs of the source's groups. The controller copies each change of them, unless an operator
+//! has given the group another value in this cluster.
 
+pub mod findings;
+pub mod groups;
 mod table;
+#[cfg(test)]
+mod tests;
+pub mod values;
 
 /// What a difference in a key means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

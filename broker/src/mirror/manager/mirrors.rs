@@ -3,6 +3,7 @@
 //! configs and the copying of group offsets and ACLs. Started when first needed, stopped with the mirror.
 
 mod access;
+mod broker_settings;
 mod evidence;
 mod first_answer;
 
@@ -409,7 +410,7 @@ impl Mirrors {
             (configs, NotKnown, "the mirror has not compared the configs yet"),
             (role, NotKnown, "the source has not told whether it is itself a copy"),
             (acls, NotKnown, "the mirror has not compared the ACLs yet"),
-            (access, NotKnown, "the mirror has not compared the users and quotas yet"),
+            (access, NotKnown, "the mirror has not compared the users, quotas and broker settings yet"),
             (offsets, GroupOffsetsAwaited, ""),
         ];
         let awaited = jobs

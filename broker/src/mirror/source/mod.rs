@@ -4,6 +4,7 @@
 pub mod access;
 pub mod asker;
 mod belief;
+pub mod broker_settings;
 pub mod client;
 pub mod comparing;
 pub mod configs;

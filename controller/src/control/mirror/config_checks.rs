@@ -6,12 +6,14 @@
 
 use std::collections::BTreeSet;
 
+use common::config::mirror::settings::EXCLUDE as EXCLUDED_SETTINGS;
 use common::config::mirror::start::{EXEMPT_TOPICS, EXEMPT_TOPICS_LEVEL};
 use common::config::mirror::synchronous::{self, AUTOMATIC_FAILOVER, SyncSettings};
 use common::config::mirror::topics::{EXCLUDE, INCLUDE, expressions};
 use common::config::mirror::{KEYS_OF_LEVEL_4, beyond_level_2, own_retention, redirecting_key};
 use common::metadata::mirror_mode::MirrorMode;
 use common::metadata::record::ConfigResourceType;
+use common::metadata::setting_gaps::SETTINGS_LEVEL;
 use common::metadata::witness::WITNESS_LEVEL;
 use common::metadata::writer_epochs::WRITER_EPOCHS_LEVEL;
 use common::metadata::{MetadataImage, MetadataRecord};
@@ -58,6 +60,7 @@ pub fn check(
         (EXEMPT_TOPICS, EXEMPT_TOPICS_LEVEL),
         (own_retention::TOPICS, own_retention::LEVEL),
         (AUTOMATIC_FAILOVER, WITNESS_LEVEL),
+        (EXCLUDED_SETTINGS, SETTINGS_LEVEL),
     ]);
     if let Some((key, _)) =
         levels.find(|(key, level)| image.metadata_level() < *level && after.contains_key(*key))

@@ -13,6 +13,7 @@ use common::security::acl::{Operation, Resource};
 use kagami_mirror::access::quotas::{MOST_CHANGES, MOST_COPIED, admits};
 use protocol::ErrorCode;
 
+use super::group_configs;
 use crate::control::limits::Room;
 use crate::control::mirror::permissions::May;
 use crate::control::quota::is_valid;
@@ -34,9 +35,12 @@ pub fn sync(
         return refuse(ErrorCode::InvalidRequest, format!("mirror '{mirror}' copies no topic"));
     };
     let news = changes.gaps.clone().filter(|gaps| *gaps != *image.access.gaps(mirror));
-    let mut records = Vec::from_iter(
-        news.map(|gaps| MetadataRecord::AccessGaps { mirror: mirror.into(), gaps: Arc::new(gaps) }),
-    );
+    let mut records = Vec::new();
+    if let Some(gaps) = news {
+        let stored = image.access.gaps(mirror);
+        records = group_configs::follow(image, settings, values, &stored.settings, &gaps.settings);
+        records.push(MetadataRecord::AccessGaps { mirror: mirror.into(), gaps: Arc::new(gaps) });
+    }
     if changes.quotas.is_empty() || image.is_paused(mirror) {
         return Ok((records, None));
     }

@@ -1,0 +1,53 @@
+//! Compares this broker's settings with those that the last survey has found at the source (ADR 153).
+
+use common::metadata::MetadataImage;
+use common::metadata::record::ConfigResourceType;
+use common::metadata::setting_gaps::SettingGaps;
+use kagami_mirror::broker_settings::findings;
+use kagami_mirror::broker_settings::values::Settings;
+use kagami_mirror::reason::{Reason, ReasonCode};
+
+use super::Mirrors;
+use crate::mirror::metadata_sync::topics::mirrored;
+
+impl Mirrors {
+    pub fn own_settings(&self, image: &MetadataImage) -> Settings {
+        Settings::of_broker(image, self.config.broker, &self.config.file)
+    }
+
+    /// Each broker reports these, because only a broker itself knows its properties file.
+    pub fn setting_reasons(
+        &self,
+        name: &str,
+        image: &MetadataImage,
+        may_describe_cluster: bool,
+    ) -> Vec<Reason> {
+        let surveyed = self
+            .running
+            .lock()
+            .get(name)
+            .and_then(|one| one.sync.as_ref()?.access.report.lock().gaps.clone());
+        let all = surveyed.unwrap_or_else(|| image.access.gaps(name));
+        let (gaps, configs) = (&all.settings, image.config(ConfigResourceType::Mirror, name));
+        let Some(configs) = configs.filter(|_| *gaps != SettingGaps::default()) else { return Vec::new() };
+        let own = self.own_settings(image);
+        let is_drill = image.mirrors.get(name).is_some_and(|mirror| mirror.mode.drill.is_some());
+        let found = if is_drill || mirrored(image, name).next().is_some() {
+            let mut found = findings::of_broker(gaps, &own, configs);
+            if self.deps.states.coordinates_mirror(name)
+                && let Some(client) = self.start_client(name, image)
+            {
+                found.extend(findings::of_groups(gaps, image, configs));
+                found.extend(findings::not_checked(gaps, &client.settings().tools()));
+            }
+            found
+        } else {
+            findings::after_failover(gaps, &own, configs)
+        };
+        let shown = |reason: Reason| match may_describe_cluster || reason.code == ReasonCode::NotChecked {
+            true => reason,
+            false => Reason::new(reason.code, "the details need DESCRIBE on the cluster"),
+        };
+        found.into_iter().map(shown).collect()
+    }
+}

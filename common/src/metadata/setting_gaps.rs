@@ -1,0 +1,36 @@
+//! PURE: the settings of a source's brokers and groups that this cluster may lack (ADR 153).
+
+use std::collections::BTreeMap;
+
+use super::access::Hidden;
+use super::configs::ConfigMap;
+use super::fields::fields;
+
+/// The first metadata level that stores these gaps, and that knows `mirror.settings.exclude`.
+pub const SETTINGS_LEVEL: i16 = 6;
+
+/// What the source has, as of the last survey that reached it. The default means that nothing differs.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct SettingGaps {
+    /// By key.
+    pub brokers: BTreeMap<String, SourceSetting>,
+    /// If the source has not described its broker, `brokers` and `groups` are from an earlier survey.
+    pub hidden: Option<Hidden>,
+    /// The configs of the groups that the mirror chooses. The next change is copied by comparing with these.
+    pub groups: BTreeMap<String, ConfigMap>,
+    /// The first few groups that have configs which the mirror's user may not read.
+    pub denied_groups: Vec<String>,
+    /// Groups with configs that were not read for another cause, such as their number.
+    pub unread_groups: u32,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct SourceSetting {
+    /// Empty for a key that Kagami does not know, because its value may be a secret.
+    pub value: String,
+    /// The source's operator has chosen the value.
+    pub is_set: bool,
+}
+
+fields!(SettingGaps { brokers, hidden, groups, denied_groups, unread_groups });
+fields!(SourceSetting { value, is_set });

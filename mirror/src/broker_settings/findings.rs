@@ -1,0 +1,170 @@
+//! PURE: what an operator is told of the settings of the source's brokers and groups.
+
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+
+use common::config::broker::broker_config_def;
+use common::config::groups::group_config_def;
+use common::config::mirror::settings::is_excluded;
+use common::metadata::MetadataImage;
+use common::metadata::access::Hidden;
+use common::metadata::image::ConfigMap;
+use common::metadata::record::ConfigResourceType;
+use common::metadata::setting_gaps::{SettingGaps, SourceSetting};
+use common::security::acl::{Operation, Resource};
+use common::words::{number, some_of};
+
+use super::values::{Setting, Settings};
+use super::{Class, class_of};
+use crate::access::shown;
+use crate::kafka_tools::KafkaTools;
+use crate::reason::ReasonCode::{LimitNarrower, SettingDiffers, SettingMayDiffer};
+use crate::reason::{Reason, ReasonCode};
+
+const NEEDS_CLUSTER: &str =
+    "the broker settings were not checked, because its user needs DESCRIBE_CONFIGS on the source cluster";
+
+/// How a difference is worded. All keys with one code and one wording share a reason, because a broker can refuse to
+/// start with only some of the lines, and a status shows only a few reasons of each code.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Wording {
+    /// As a line for the properties file.
+    Line,
+    /// Without such a line, because a default also applies to the existing topics.
+    WouldDelete,
+    Unsupported,
+    Unknown,
+}
+
+impl Wording {
+    fn detail(self, items: &[String]) -> String {
+        let all = items.join(", ");
+        match self {
+            Wording::Line => format!("the source has {all}"),
+            Wording::WouldDelete => format!(
+                "{all}. Such a default also applies to the existing topics of this cluster, so the source's value \
+                 could delete records"
+            ),
+            Wording::Unsupported => format!("Kagami does not support the source's value of {all}"),
+            Wording::Unknown => format!("Kagami does not know these keys of the source: {}", some_of(items)),
+        }
+    }
+}
+
+/// One broker's part, for a mirror that copies topics. `configs` are those of the mirror.
+pub fn of_broker(gaps: &SettingGaps, own: &Settings, configs: &ConfigMap) -> Vec<Reason> {
+    let mut found = BTreeMap::<(ReasonCode, Wording), Vec<String>>::new();
+    for (key, source) in gaps.brokers.iter().filter(|(key, _)| !is_excluded(configs, key)) {
+        let difference = match class_of(key) {
+            None => Some((SettingMayDiffer, Wording::Unknown, key.clone())),
+            Some(Class::Lacking) => {
+                Some((SettingDiffers, Wording::Unsupported, format!("{key} ({})", source.value)))
+            }
+            Some(class) => own.0.get(key.as_str()).and_then(|own| compare(key, class, source, own)),
+        };
+        if let Some((code, wording, item)) = difference {
+            found.entry((code, wording)).or_default().push(item);
+        }
+    }
+    found.into_iter().map(|((code, wording), items)| Reason::new(code, wording.detail(&items))).collect()
+}
+
+/// After a failover there is nothing left to be ready for, but an application still needs its limit.
+pub fn after_failover(gaps: &SettingGaps, own: &Settings, configs: &ConfigMap) -> Vec<Reason> {
+    let limits = of_broker(gaps, own, configs).into_iter().filter(|reason| reason.code == LimitNarrower);
+    limits.map(|reason| Reason { code: SettingDiffers, ..reason }).collect()
+}
+
+fn compare(
+    key: &str,
+    class: Class,
+    source: &SourceSetting,
+    own: &Setting,
+) -> Option<(ReasonCode, Wording, String)> {
+    if own.value == source.value {
+        return None;
+    }
+    let order = class.generous()?.compare(&own.value, &source.value);
+    let code = match (source.is_set, order) {
+        (true, Some(Ordering::Less)) if matches!(class, Class::Limit(_)) => LimitNarrower,
+        (true, _) => SettingDiffers,
+        (false, Some(Ordering::Greater)) => return None,
+        (false, _) if own.is_set => SettingDiffers,
+        (false, _) => SettingMayDiffer,
+    };
+    let (at_source, at_standby) = (&source.value, &own.value);
+    Some(if broker_config_def(key).is_none_or(|def| def.validate(at_source).is_err()) {
+        (code, Wording::Unsupported, format!("{key} ({at_source})"))
+    } else if matches!(class, Class::Retention(_)) && order != Some(Ordering::Less) {
+        let both = format!("{key} is {at_source} at the source and {at_standby} in this cluster");
+        (code, Wording::WouldDelete, both)
+    } else {
+        let how = if own.is_dynamic { " as a dynamic config, which overrides the file" } else { "" };
+        (code, Wording::Line, format!("{key}={at_source} (this cluster has {at_standby}{how})"))
+    })
+}
+
+/// The configs of groups that the controller has not copied.
+pub fn of_groups(gaps: &SettingGaps, image: &MetadataImage, configs: &ConfigMap) -> Option<Reason> {
+    let mut items = Vec::new();
+    for (group, values) in &gaps.groups {
+        let own = image.config(ConfigResourceType::Group, group);
+        for (key, value) in values.iter().filter(|(key, _)| !is_excluded(configs, key)) {
+            let at_standby = match own.and_then(|own| own.get(key)).map(|own| own.trim()) {
+                Some(own) if own == value.as_str() => continue,
+                Some(own) => format!("{} in this cluster", shown(own)),
+                None if group_config_def(key).is_some() => "not set in this cluster".to_owned(),
+                None => "not supported by Kagami".to_owned(),
+            };
+            items.push(format!(
+                "{key} of group {} is {} at the source and {at_standby}",
+                shown(group),
+                shown(value)
+            ));
+        }
+    }
+    let detail = format!("{}. kafka-configs.sh sets the config of a group", some_of(&items));
+    (!items.is_empty()).then(|| Reason::new(SettingDiffers, detail))
+}
+
+/// What the source has not shown. `tools` has the mirror's user at the source.
+pub fn not_checked(gaps: &SettingGaps, tools: &KafkaTools) -> Vec<Reason> {
+    let denied = |detail: String, resource: Resource<'_>| Reason {
+        command: tools.grant(Operation::DescribeConfigs, resource),
+        ..Reason::new(ReasonCode::SourceAccessHidden, detail)
+    };
+    let mut reasons = Vec::from_iter(gaps.hidden.map(|hidden| match hidden {
+        Hidden::Denied => denied(NEEDS_CLUSTER.to_owned(), Resource::Cluster),
+        Hidden::Untold => Reason::new(
+            ReasonCode::NotChecked,
+            "the broker settings, because the source does not describe them",
+        ),
+    }));
+    if !gaps.denied_groups.is_empty() {
+        let groups = some_of(&gaps.denied_groups);
+        let detail =
+            format!("its user needs DESCRIBE_CONFIGS on these groups to copy their configs: {groups}");
+        reasons.push(denied(detail, Resource::Group("*")));
+    }
+    if gaps.unread_groups > 0 {
+        let detail = format!("the configs of some groups of the source ({})", number(gaps.unread_groups));
+        reasons.push(Reason::new(ReasonCode::NotChecked, detail));
+    }
+    reasons
+}
+
+/// Before production goes back to Kafka: the limits that this cluster's operator has set, and that Kafka lacks.
+pub fn narrower_at_kafka(kafka: &Settings, own: &Settings, configs: &ConfigMap) -> Option<Reason> {
+    let narrower = own.0.iter().filter(|(key, own)| own.is_set && !is_excluded(configs, key)).filter_map(
+        |(key, own)| {
+            let Class::Limit(generous) = class_of(key)? else { return None };
+            let at_kafka = kafka.0.get(key)?;
+            (generous.compare(&at_kafka.value, &own.value)? == Ordering::Less)
+                .then(|| format!("{key}={} (Kafka has {})", own.value, at_kafka.value))
+        },
+    );
+    let limits = Vec::from_iter(narrower).join(", ");
+    let detail =
+        format!("the limits {limits}. Set them at Kafka's brokers, or Kafka can refuse applications");
+    (!limits.is_empty()).then(|| Reason::new(ReasonCode::StaysHere, detail))
+}
