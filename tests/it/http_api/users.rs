@@ -85,7 +85,10 @@ async fn a_missing_user_fails_the_check_also_without_the_source_and_stops_no_fai
     let mechanism = (MechanismMissing, ": SCRAM-SHA-256");
     let only_warned = (UsersDiffer, ": alice (the mirror's own user), idle (named by no ACL)");
     let hidden = (SourceAccessHidden, "to list quotas");
-    standby.shows(false, &[(UsersMissing, ": legacy, shop"), only_warned, mechanism, hidden]).await?;
+    let unchecked = (SourceAccessHidden, "DESCRIBE_CONFIGS on the source cluster");
+    standby
+        .shows(false, &[(UsersMissing, ": legacy, shop"), only_warned, mechanism, hidden, unchecked])
+        .await?;
 
     mirror.grant(&rights(TOPIC)[5..]).await?;
     mirror.command(&["mirror", "alter", "--config", "mirror.users.exclude=.*"]).await?;

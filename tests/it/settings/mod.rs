@@ -1,5 +1,6 @@
 //! A copy behaves as its source does.
 
+mod brokers;
 mod configs;
 mod differences;
 mod first_use;

@@ -2,17 +2,27 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use anyhow::{Context, Result, ensure};
-use protocol::ErrorCode;
+use anyhow::{Context, Result, bail, ensure};
+use kagami_mirror::broker_settings::{class_of, values};
+use protocol::messages::DescribeConfigsRequest;
+use protocol::messages::describe_configs_request::DescribeConfigsResource;
+use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use protocol::record_batch::BatchBuilder;
+use protocol::{ErrorCode, Response};
+use serde_json::Value;
 
 use super::mirroring::{MIRROR, caught_up, kagami, mirror, start};
 use crate::client::{Client, error_name};
-use crate::cluster::ClusterSpec;
+use crate::cluster::{Cluster, ClusterSpec};
 use crate::eventually::eventually;
 use crate::foreign;
 use crate::kafka::RealKafka;
+use crate::process::Outcome;
+use crate::remedy::paste;
+use crate::sites::Sites;
+use crate::transactional::{Producer, Version};
 
+const GROUP_RESOURCE: i8 = 32;
 const LIMIT: Duration = Duration::from_secs(60);
 const DAY: Duration = Duration::from_secs(24 * 3600);
 const SMALL_BYTES: usize = 100;
@@ -23,13 +33,19 @@ const RECORDS: i64 = 100;
 const AGES_DAYS: [(&str, u32); 2] = [("events", 10), ("prices", 40)];
 /// Kagami's own topic, with Kagami's defaults.
 const LOCAL: &str = "local";
+/// As the transactions of Flink need it.
+const HOUR_MS: i32 = 3_600_000;
 
 pub async fn a_failover_keeps_every_record_and_takes_every_write() -> Result<()> {
     let production = ClusterSpec::new(0, 1)
         .with("log.retention.hours", "720")
         .with("log.cleanup.policy", "compact")
-        .with("message.max.bytes", "10000000");
+        .with("message.max.bytes", "10000000")
+        .with("transaction.max.timeout.ms", &HOUR_MS.to_string())
+        .with("vendor.license", "none");
     let kafka = RealKafka::start_as("4.4.0", &deleting_promptly(production)).await?;
+    let alter = "kafka-configs.sh --alter --group jobs --add-config share.auto.offset.reset=earliest";
+    paste(&format!("{alter} --bootstrap-server {}", kafka.bootstrap())).await?;
     let mut source = Client::new(&kafka.bootstrap());
     source.create_topic("events", 1, 1, &[("cleanup.policy", "delete")]).await?;
     source.create_topic("prices", 1, 1, &[]).await?;
@@ -41,10 +57,13 @@ pub async fn a_failover_keeps_every_record_and_takes_every_write() -> Result<()>
     }
 
     let stock = ClusterSpec::new(1, 1).with("broker.session.timeout.ms", "9000");
-    let (cluster, mut copy) = start(deleting_promptly(stock)).await?;
+    let (mut cluster, mut copy) = start(deleting_promptly(stock)).await?;
     let server = cluster.bootstrap();
     copy.create_topic(LOCAL, 1, 1, &[]).await?;
     mirror(&cluster, &kafka.bootstrap(), ".*").await?;
+    add_the_printed_limit(&mut cluster).await?;
+    copy = copy.another();
+    copy.await_leaders(LOCAL, 1).await?;
     let mut digests = Vec::new();
     for (topic, _) in AGES_DAYS {
         caught_up(&mut source, &mut copy, topic, 1, LIMIT).await?;
@@ -63,7 +82,57 @@ pub async fn a_failover_keeps_every_record_and_takes_every_write() -> Result<()>
             write(&mut copy, topic, offset, 0, bytes).await.context("after the failover")?;
         }
     }
+    Producer::start(copy, "flink", Version::Two, HOUR_MS).await.context("a long transaction")?;
+    let jobs = DescribeConfigsResource::default()
+        .with_resource_type(GROUP_RESOURCE)
+        .with_resource_name("jobs".into())
+        .with_configuration_keys(Some(vec!["share.auto.offset.reset".into()]));
+    let entries = describe(&server, DescribeConfigsRequest::default().with_resources(vec![jobs])).await?;
+    ensure!(entries.iter().any(|entry| entry.value.as_deref() == Some("earliest")), "{entries:?}");
     Ok(())
+}
+
+/// The status fails for the limit of transactions, and names the other settings.
+async fn add_the_printed_limit(cluster: &mut Cluster) -> Result<()> {
+    const DEFAULT: &str = "message.max.bytes=10000000";
+    let sites = Sites::without_clusters()?;
+    let status = format!("status --bootstrap-server {} -o json", cluster.bootstrap());
+    let told = sites.run_until(&status, |told| told.output.contains(DEFAULT)).await?;
+    ensure!(told.code == 1 && told.output.contains("keys of the source: vendor.license"), "{told:?}");
+    let shown: Value = serde_json::from_str(&told.output)?;
+    let mut reasons = shown["mirrors"][0]["readiness"]["reasons"].as_array().into_iter().flatten();
+    let limit = reasons.find(|reason| reason["code"] == "limit_narrower").and_then(|it| it["text"].as_str());
+    let limit = limit.with_context(|| format!("no limit fails in {shown}"))?;
+    cluster.stop(1)?;
+    cluster.set_properties(1, &Vec::from_iter(limit.split(' ').filter_map(|word| word.split_once('='))))?;
+    cluster.start_node(1)?;
+    let is_fixed = |told: &Outcome| told.output.contains(DEFAULT) && !told.output.contains("limit_narrower");
+    sites.run_until(&status, is_fixed).await.map(drop)
+}
+
+/// The table of broker settings must have each key that this Kafka describes.
+pub async fn each_key_is_classified(kafka: &RealKafka) -> Result<()> {
+    let bootstrap = kafka.bootstrap();
+    let entries = describe(bootstrap.split(',').next().unwrap_or_default(), values::request(1)).await?;
+    let keys = Vec::from_iter(entries.iter().map(|entry| entry.name.as_str()));
+    ensure!(keys.len() > 100, "Kafka has described only {keys:?}");
+    let missing = Vec::from_iter(keys.into_iter().filter(|key| class_of(key).is_none()));
+    ensure!(missing.is_empty(), "mirror/src/broker_settings/table.rs lacks {missing:?}");
+    Ok(())
+}
+
+async fn describe(
+    server: &str,
+    request: DescribeConfigsRequest,
+) -> Result<Vec<DescribeConfigsResourceResult>> {
+    eventually("the configs are described", LIMIT, || async {
+        let answer = Client::new(server).call_any(request.clone().into(), i16::MAX).await?;
+        let Response::DescribeConfigs(mut answer) = answer else { bail!("the answer to another request") };
+        let result = answer.results.pop().context("an empty answer")?;
+        ensure!(result.error_code == 0, "{result:?}");
+        Ok(Some(result.configs))
+    })
+    .await
 }
 
 /// Changes when retention runs, and not what it deletes.

@@ -128,6 +128,7 @@ struct Stage {
 impl Plan {
     async fn run(self) -> Result<()> {
         let kafka = RealKafka::start(self.version, self.source_brokers).await?;
+        super::broker_defaults::each_key_is_classified(&kafka).await?;
         let mut source = Client::new(&kafka.bootstrap());
         source
             .create_topic(

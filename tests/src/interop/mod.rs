@@ -125,7 +125,7 @@ fn change_scenarios() -> Vec<Scenario> {
         "mirror-kafka-2.8.2", 180, Shared, mirror_kafka::kafka_2_8, "the same in small with a source whose Fetch knows no topic ids";
         "old-site-2.1", 300, Shared, old_sites::kafka_2_1, "Kafka 2.1 with SASL and ACLs: each verb, and topics that are made anew without ids";
         "old-site-3.9", 300, Shared, old_sites::kafka_3_9_gains_ids, "the same with Kafka 3.9, ZooKeeper and protocol 2.7; then the source gains ids";
-        "broker-defaults", 180, Shared, broker_defaults::a_failover_keeps_every_record_and_takes_every_write, "Kafka's brokers have 30 days of retention, compaction and 10 MB batches: a stock copy loses and refuses nothing";
+        "broker-defaults", 180, Shared, broker_defaults::a_failover_keeps_every_record_and_takes_every_write, "Kafka's brokers have 30 days of retention, compaction, 10 MB batches and long transactions: with the printed line, a stock copy loses and refuses nothing";
         "old-format", 180, Shared, old_format::a_copy_starts_behind_old_records_or_at_a_time, "a log of Kafka 2.8 that begins in message formats 0 and 1, and start points there";
         "tiered-source", 300, Shared, tiered::run, "a topic in the remote storage of a distant Kafka 4.4 is counted and copied; a store that is too slow gives a reason";
         "tiered-copy", 360, Shared, tiered_copy::run, "a tiered topic of Kafka 4.4 passes through a disk of a tenth of its size; after a failover, Java and ListOffsets get what Kafka gave";

@@ -17,6 +17,7 @@ use serde_json::Value;
 use crate::client::{Client, text, topic_name};
 use crate::cluster::{Cluster, ClusterSpec};
 use crate::eventually::eventually;
+use crate::interop::broker_defaults::each_key_is_classified;
 use crate::interop::mirroring::{self, caught_up};
 use crate::kafka::{PORT, RealKafka};
 use crate::rights::requests::create_acls;
@@ -66,6 +67,7 @@ impl Site {
             .with("log.cleaner.backoff.ms", "200");
         let spec = properties.iter().fold(spec, |spec, (key, value)| spec.with(key, value));
         let kafka = RealKafka::start_with_zookeeper(version, &spec).await?;
+        each_key_is_classified(&kafka).await?;
         let spec = ClusterSpec::new(1, 1)
             .with_master_key()
             .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
