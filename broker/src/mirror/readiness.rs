@@ -59,6 +59,7 @@ impl Mirroring {
         found.extend(hindrance::of_mirror(image, name));
         found.extend(self.too_few_brokers_for_transactions(image, name));
         found.extend(self.push_findings.reasons(name, sees));
+        found.extend(self.manager.mirrors().setting_reasons(name, image, sees(Resource::Cluster)));
         for topic in image.topics.by_id.values() {
             if topic.mirror.as_ref().is_some_and(|of| *of.mirror == *name) {
                 found.extend(self.log_damage(topic).chain(self.differing_records(topic)));

@@ -112,6 +112,9 @@ const NEVER_MERGED: &str = "Each cluster has created its own topic, and Kagami n
 const KEEP_PRODUCTION: &str = "keep the topic in this cluster, because it has the records of production. At the \
     old site, read the records that you still need, and then delete the topic there. After the failback, the old \
     site copies the topic of production. To keep both topics without a copy, name them in mirror.topics.exclude.";
+const ADD_LINES: &str = "add each KEY=VALUE above to the properties of each broker, or to [broker] in the standby's \
+    file, and restart the nodes one at a time. The controllers need num.partitions and group.* too. To accept a \
+    difference, name its key in mirror.settings.exclude.";
 const RETRIES: &str = "remove the cause named above. The mirror retries by itself.";
 
 /// What fails whenever the source cannot be asked.
@@ -695,6 +698,14 @@ reason_codes! {
         fix "set the config only if no consumer needs the older records, because it deletes them.",
     FewerReplicas "fewer_replicas" Warns Failover "a topic has fewer replicas than at the source"
         so "After a failover, it would survive fewer broker failures." fix "reassign its partitions to more brokers.",
+    LimitNarrower "limit_narrower" Fails Applications "this cluster refuses requests that the source accepts"
+        level 6
+        so "After a failover, the applications that rely on these limits would fail." fix ADD_LINES,
+    SettingDiffers "setting_differs" Warns Applications "settings that clients notice differ from the source"
+        so "After a failover, the values of this cluster apply." fix ADD_LINES,
+    SettingMayDiffer "setting_may_differ" Notes Applications
+        "a default of the source differs, or Kagami does not know one of its settings"
+        so "This matters only if an application relies on it." fix ADD_LINES,
     CopyExpires "copy_expires" Warns Coverage "the copy of a deleted topic will be deleted too"
         problem "the source has deleted a topic"
         so "Its copy stays read-only until mirror.deleted.topics.retention.ms has passed, and is then deleted."
@@ -805,6 +816,7 @@ reason_codes! {
         fix "look for these versions in the metric kafka.network:type=RequestMetrics,name=RequestsPerSec of the \
             source's brokers. Upgrade the clients that send them.",
     SourceAccessHidden "source_access_hidden" Warns Applications "the mirror cannot check all that applications need"
+        doubts true
         fix "grant that permission at the source.",
 
     // Of the cluster.

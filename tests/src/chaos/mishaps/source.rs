@@ -23,6 +23,8 @@ fn spec(plaintext_port: u16) -> SecuredSpec {
     let advertised = format!("PLAINTEXT://@HOST@:{plaintext_port},{direct},SASL_SSL://@HOST@:{LINK_PORT}");
     SecuredSpec::new(1, 1)
         .with_authorizer()
+        // Only a limit that is set at the source can fail the status of its standby.
+        .with("transaction.max.timeout.ms", "900000")
         .with("advertised.listeners", &advertised)
         .with("auto.create.topics.enable", "false")
         .with("log.retention.check.interval.ms", "500")

@@ -12,6 +12,7 @@ mod backup;
 mod bucket;
 mod mirrors;
 mod nodes;
+mod settings;
 mod topics;
 
 use std::time::Duration;
@@ -75,4 +76,5 @@ pub fn all() -> impl Iterator<Item = &'static Mishap> {
     [access::MISHAPS, topics::MISHAPS, mirrors::MISHAPS, nodes::MISHAPS, bucket::MISHAPS, backup::MISHAPS]
         .into_iter()
         .flatten()
+        .chain(settings::MISHAPS)
 }
