@@ -9,7 +9,7 @@ use common::ids::{Offset, TopicId, TopicIdPartition};
 use common::names::OFFSETS_TOPIC;
 use futures::future::try_join_all;
 use futures::stream::{self, StreamExt};
-use kagami_mirror::reason::{BOOTSTRAP, Reason, ReasonCode};
+use kagami_mirror::reason::{BOOTSTRAP, CLUSTER_FLAGS, Reason, ReasonCode};
 
 use super::WRITES_AT_ONCE;
 use super::here::Here;
@@ -28,14 +28,15 @@ pub fn of(source: &Positions, here: &Positions) -> Vec<TopicIdPartition> {
 }
 
 /// The rounds have compared the groups with offsets at the source, so this search reads only the other groups.
-/// `None`: a coordinator here, or the source, has not answered.
+/// `None`: a coordinator here, or the source, has not answered. The second part has the groups whose offsets the mirror
+/// had copied, as the coordinators know since an earlier search. The other groups belong to clients of this cluster.
 pub async fn find(
     here: Here<'_>,
     client: &SourceClient,
     config: &MirrorGroups,
     ledger: &Ledger,
-) -> Option<Leftovers> {
-    let Some(offsets_topic) = here.image.topic(OFFSETS_TOPIC) else { return Some(Leftovers::new()) };
+) -> Option<(Leftovers, BTreeSet<Group>)> {
+    let Some(offsets_topic) = here.image.topic(OFFSETS_TOPIC) else { return Some(Default::default()) };
     let mut coordinators: Vec<_> =
         offsets_topic.partitions.iter().map(|one| one.registration.leader).collect::<Option<_>>()?;
     coordinators.sort_unstable();
@@ -50,13 +51,17 @@ pub async fn find(
         });
     }
     let read = try_join_all(asked).await.ok()?;
-    let mut all = ledger.leftovers();
+    let (mut all, mut deleted) = (ledger.leftovers(), BTreeSet::new());
     for (group, positions) in read.into_iter().flatten() {
-        all.push((group, of(&Positions::new(), &positions.ok()?)));
+        let positions = positions.ok()?;
+        if positions.values().any(|position| position.is_gone_at_source) {
+            deleted.insert(group.clone());
+        }
+        all.push((group, of(&Positions::new(), &positions)));
     }
     let living = living_topics(here, client, &all).await?;
     all.iter_mut().for_each(|(_, ids)| ids.retain(|id| living.contains(&id.topic_id)));
-    Some(all.into_iter().filter(|(_, ids)| !ids.is_empty()).collect())
+    Some((all.into_iter().filter(|(_, ids)| !ids.is_empty()).collect(), deleted))
 }
 
 /// A source deletes the offsets of a topic with that topic, and the mirror confirms the deletion only later. Such
@@ -100,7 +105,7 @@ pub async fn tell_coordinators(here: Here<'_>, found: &Leftovers, told: &mut Lef
 }
 
 /// Names the first partition of each topic, with the id of the group.
-pub fn reasons(here: Here<'_>, all: &Leftovers) -> Vec<(Arc<str>, Reason)> {
+pub fn reasons(here: Here<'_>, all: &Leftovers, deleted: &BTreeSet<Group>) -> Vec<(Arc<str>, Reason)> {
     let mut found = BTreeMap::new();
     for (group, ids) in all {
         for id in ids {
@@ -115,7 +120,17 @@ pub fn reasons(here: Here<'_>, all: &Leftovers) -> Vec<(Arc<str>, Reason)> {
     if let Some((_, last)) = reasons.last_mut().filter(|_| found.len() > MOST_NAMED) {
         last.detail += &format!(". {} more are not named", found.len() - MOST_NAMED);
     }
+    let notes = found.keys().filter(|(group, _)| deleted.contains(*group)).take(MOST_NAMED);
+    reasons.extend(notes.map(|(group, topic)| (group.id.clone(), deletion(group, topic))));
     reasons
+}
+
+/// Whoever deletes a group wants it to start again, or no longer needs it. Only that person knows which.
+fn deletion(group: &Group, topic: &str) -> Reason {
+    let detail = printable(&format!("group {}", group.id));
+    let command =
+        shell_word(&group.id).map(|id| format!("kagami group delete {CLUSTER_FLAGS} --group={id} --dry-run"));
+    Reason { command, ..Reason::new(ReasonCode::GroupDeleted, detail).of_topic(topic) }
 }
 
 /// The command deletes the group's offsets for the whole topic. The next round writes those that the source has.

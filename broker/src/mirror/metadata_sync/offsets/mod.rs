@@ -325,14 +325,14 @@ impl OffsetSync {
             return;
         }
         let search = Box::pin(leftovers::find(here, &self.client, &self.config, &memory.ledger));
-        if let Ok(Some(found)) = tokio::time::timeout(SEARCH_PATIENCE, search).await {
+        if let Ok(Some((found, deleted))) = tokio::time::timeout(SEARCH_PATIENCE, search).await {
             if here.image.metadata_level() >= TRUE_OFFSETS_LEVEL {
                 let telling =
                     Box::pin(leftovers::tell_coordinators(here, &found, &mut memory.told_leftovers));
                 // The next search goes on with the rest.
                 let _ = tokio::time::timeout(SEARCH_PATIENCE, telling).await;
             }
-            self.differences.lock().of_groups = leftovers::reasons(here, &found);
+            self.differences.lock().of_groups = leftovers::reasons(here, &found, &deleted);
         }
         let took_ms = self.clock.steady_ms() - began_ms;
         let pause_ms = (took_ms * PAUSE_PER_SEARCH_TIME).clamp(SEARCH_PAUSE_MS, LONGEST_SEARCH_PAUSE_MS);
