@@ -5,12 +5,15 @@ use std::sync::Arc;
 use super::fields::{Field, Reader, Writer, codes, fields};
 use super::quotas::{Entity, Quota};
 use super::record::MetadataRecord;
+use crate::security::acl::Acl;
 use crate::security::sasl::ScramHash;
 
 /// The first metadata level that stores the gaps and the copied quotas.
 pub const ACCESS_LEVEL: i16 = 4;
 /// From this level on, the gaps include `own` and `users.other_iterations`.
 const OWN_GAPS_LEVEL: i16 = 5;
+/// From this level on, they include `clients`.
+const CLIENT_GAPS_LEVEL: i16 = 6;
 
 /// What a mirror's coordinator has found when it last reached the source. The default means that nothing is missing.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -22,6 +25,7 @@ pub struct AccessGaps {
     pub quotas_hidden: Option<Hidden>,
     pub features: FeatureGaps,
     pub own: OwnGaps,
+    pub clients: Vec<ClientGap>,
 }
 
 impl AccessGaps {
@@ -30,8 +34,37 @@ impl AccessGaps {
         if level < OWN_GAPS_LEVEL {
             (gaps.own, gaps.users.other_iterations) = Default::default();
         }
+        if level < CLIENT_GAPS_LEVEL {
+            gaps.clients.clear();
+        }
         gaps
     }
+}
+
+/// Why a client of one cluster could be refused at the other (ADR 154).
+#[derive(Clone, Debug, PartialEq)]
+pub struct ClientGap {
+    pub principal: Arc<str>,
+    pub cause: GapCause,
+    /// The ACL that would close the gap. `None`: the gap is about who the client is.
+    pub acl: Option<Acl>,
+    /// Otherwise the gap rests on something that a cluster hides.
+    pub is_proven: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum GapCause {
+    ScramUser,
+    Anonymous,
+    Certificate,
+    MappingRules,
+    /// A user of PLAIN, OAuth or Kerberos.
+    OtherUser,
+    SuperUser,
+    CreateTopics,
+    Acl,
+    OpenTopic,
+    NoAuthorizer,
 }
 
 /// What the mirror itself could not do at its source.
@@ -117,7 +150,12 @@ pub struct AccessChanges {
 }
 
 codes!(Hidden { 0 Denied, 1 Untold });
-fields!(AccessGaps { users, users_hidden, quotas, quotas_hidden, features, @5 own });
+fields!(AccessGaps { users, users_hidden, quotas, quotas_hidden, features, @5 own, @6 clients });
+fields!(ClientGap { principal, cause, acl, is_proven });
+codes!(GapCause {
+    0 ScramUser, 1 Anonymous, 2 Certificate, 3 MappingRules, 4 OtherUser, 5 SuperUser, 6 CreateTopics, 7 Acl,
+    8 OpenTopic, 9 NoAuthorizer,
+});
 fields!(OwnGaps { is_too_old_to_fence, unfenceable_topics, hidden_examples });
 fields!(UserGaps { missing, more, unoffered, source_is_kagami, @5 other_iterations });
 fields!(SourceCredential { user, hash, iterations });

@@ -507,6 +507,12 @@ fn access_gaps() -> super::access::AccessGaps {
             unfenceable_topics: vec!["t".into()],
             hidden_examples: vec!["h".into()],
         },
+        clients: vec![ClientGap {
+            principal: "User:u".into(),
+            cause: GapCause::CreateTopics,
+            acl: Some(Acl::allow("User:u", Operation::Create, Resource::Cluster)),
+            is_proven: true,
+        }],
     }
 }
 

@@ -3,6 +3,8 @@
 //! A survey of the source finds the gaps. The readiness check compares these gaps with the present metadata, so a gap
 //! closes at once, and without the source.
 
+pub mod admission;
+pub mod clients;
 pub mod mechanisms;
 pub mod own;
 pub mod quotas;
@@ -14,7 +16,7 @@ pub mod users;
 use std::collections::BTreeSet;
 
 use common::metadata::MetadataImage;
-use common::metadata::access::{AccessGaps, Hidden};
+use common::metadata::access::{AccessGaps, GapCause, Hidden};
 use common::metadata::image::ConfigMap;
 use common::security::acl::{Operation, Resource};
 use common::security::sasl::Mechanism;
@@ -76,7 +78,14 @@ fn listed(items: &[String], most: usize, separator: &str, more: u32) -> Option<S
 
 /// For a mirror that copies topics.
 pub fn reasons(gaps: &AccessGaps, here: Here<'_>) -> Vec<Reason> {
-    let mut reasons = users::reasons(&gaps.users, here);
+    let of_clients = clients::remaining(&gaps.clients, here);
+    // A user who may be a super user gets one finding, and not two.
+    let doubted = of_clients.iter().filter(|gap| gap.cause == GapCause::SuperUser);
+    let doubted = BTreeSet::from_iter(doubted.filter_map(|gap| gap.principal.strip_prefix("User:")));
+    let mut of_users = gaps.users.clone();
+    of_users.missing.retain(|user| user.is_needed || !doubted.contains(&*user.name));
+    let mut reasons = users::reasons(&of_users, here);
+    reasons.extend(clients::at_standby(&of_clients));
     reasons.extend(quotas::reasons(&gaps.quotas, here));
     reasons.extend(of_mechanisms(gaps, here));
     let features = &gaps.features;

@@ -1,5 +1,5 @@
 use common::config::mirror::quotas::QuotaFilter;
-use common::metadata::access::{FeatureGaps, SourceQuota, UserGaps};
+use common::metadata::access::{ClientGap, FeatureGaps, MissingUser, SourceQuota, UserGaps};
 use common::metadata::quotas::{Entity, Name, Quota};
 use common::metadata::scram::ScramCredential;
 use common::metadata::{MetadataBatch, MetadataDelta, MetadataRecord};
@@ -150,6 +150,20 @@ fn a_gap_closes_without_the_source_and_only_with_the_right_mechanism() {
         FeatureGaps { mechanisms: vec!["GSSAPI".into(), "PLAIN".into()], ..FeatureGaps::default() };
     let gaps = AccessGaps { features, ..with_users(users::compare(&answer, standby.here())) };
     assert_eq!(standby.told(&gaps), ["mechanism_missing: GSSAPI, SCRAM-SHA-256, SCRAM-SHA-512"]);
+}
+
+#[test]
+fn a_missing_user_who_may_be_a_super_user_has_one_finding_until_it_is_excluded() {
+    let mut standby = Standby::new();
+    let missing = vec![MissingUser { name: "app".into(), hashes: vec![Sha512], is_needed: false }];
+    let doubt =
+        ClientGap { principal: "User:app".into(), cause: GapCause::SuperUser, acl: None, is_proven: false };
+    let gaps = AccessGaps { clients: vec![doubt], ..with_users(UserGaps { missing, ..UserGaps::default() }) };
+    let told = standby.told(&gaps);
+    assert!(matches!(&told[..], [one] if one.starts_with("clients_in_doubt: User:app may be")), "{told:?}");
+    assert!(gaps.storable_at(5).clients.is_empty() && gaps.storable_at(6) == gaps);
+    standby.configs.insert("mirror.users.exclude".into(), "app".into());
+    assert!(standby.told(&gaps).is_empty());
 }
 
 #[test]

@@ -18,7 +18,7 @@ use crate::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
 /// The gaps name so many users, and count the others.
 const MOST_STORED: usize = 1_000;
 /// A user with a longer name cannot exist in this cluster.
-const LONGEST_NAME_BYTES: usize = 1_024;
+pub(super) const LONGEST_NAME_BYTES: usize = 1_024;
 /// Comparisons of a topic with an ACL, for all users together. Beyond them, each permitted user counts as needed.
 const MOST_COMPARISONS: usize = 5_000_000;
 pub(super) const EVERYBODY: &str = "User:*";

@@ -1,6 +1,7 @@
 //! The verdict on what would differ if production moved to the copy.
 
 mod arguments;
+mod clients;
 mod denials;
 mod missing_partitions;
 mod named_codes;

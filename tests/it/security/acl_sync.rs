@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use anyhow::{Result, ensure};
 use common::security::acl::Operation::*;
-use common::security::acl::{Acl, Resource};
+use common::security::acl::{Acl, Resource, wire};
 use kagami_tests::acls::{
     self, SASL, await_exactly, await_obstacle, await_report, kagami, listing, small_cluster,
 };
@@ -15,7 +15,7 @@ use kagami_tests::secured::{ClientSettings, Secured, SecuredSpec};
 use protocol::frame::peek_request_header;
 use protocol::messages::alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use protocol::messages::{AlterConfigsRequest, DescribeAclsResponse};
-use protocol::{ApiKey, encode_response};
+use protocol::{ApiKey, Request, decode_request, encode_response};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Mutex, OwnedSemaphorePermit};
@@ -32,7 +32,7 @@ enum Reply {
     Silence,
 }
 
-/// Stands in front of a source, and answers DescribeAcls itself.
+/// Stands in front of a source, and answers the DescribeAcls of the ACL sync itself.
 struct Script {
     /// The last reply is repeated.
     replies: Mutex<Vec<Reply>>,
@@ -50,8 +50,14 @@ impl Script {
         let mut source = TcpStream::connect(source).await?;
         loop {
             let request = read_frame(&mut client).await?;
-            let (header, _) = peek_request_header(&request)?;
-            if header.api_key != ApiKey::DescribeAcls.code() {
+            let (header, header_bytes) = peek_request_header(&request)?;
+            // The survey of the clients lists the ACLs too, but does not name its cluster.
+            let is_of_sync = header.api_key == ApiKey::DescribeAcls.code() && {
+                let body = request[header_bytes..].to_vec().into();
+                let listing = decode_request(ApiKey::DescribeAcls, header.api_version, body)?;
+                matches!(listing, Request::DescribeAcls(asked) if wire::asker(&asked).is_some())
+            };
+            if !is_of_sync {
                 source.write_all(&raw::frame(&request)).await?;
                 client.write_all(&raw::frame(&read_frame(&mut source).await?)).await?;
                 continue;

@@ -12,6 +12,7 @@ use common::metadata::access::{ACCESS_LEVEL, AccessChanges, AccessGaps, Hidden};
 use common::metadata::image::ConfigMap;
 use common::metadata::record::ConfigResourceType;
 use common::security::acl::Policy;
+use kagami_mirror::access::admission::Admission;
 use kagami_mirror::access::quotas::{Missed, SourceQuotas};
 use kagami_mirror::access::siblings::Siblings;
 use kagami_mirror::access::users::Topics;
@@ -27,7 +28,7 @@ use super::runner::SyncJob;
 use super::topics::mirrored;
 use crate::mirror::context::MirrorDeps;
 use crate::mirror::source::SourceClient;
-use crate::mirror::source::access::{self as ask, ClusterOperations, Standby};
+use crate::mirror::source::access::{self as ask, ClusterOperations, Sides, Standby};
 use crate::mirror::state::SourceFailure;
 
 /// Users and quotas change seldom, so the pause between two surveys is so many refresh intervals.
@@ -59,7 +60,10 @@ pub struct AccessSync {
     pub deps: MirrorDeps,
     /// Its image is replaced for each survey.
     pub standby: Standby,
-    pub policy: Policy,
+    /// `None`: this cluster has no authorizer.
+    pub policy: Option<Policy>,
+    /// Of this broker.
+    pub admission: Admission,
     /// `None`: the mirror copies no quotas.
     pub filter: Option<QuotaFilter>,
     /// Whether the readiness check waits for a survey after each new topic.
@@ -72,6 +76,8 @@ pub struct AccessSync {
 pub struct Memory {
     failures: u32,
     features_asked: Option<Instant>,
+    /// Of the source. It is read together with the features.
+    admission: Admission,
     missed: Missed,
     remarks: Remarks,
 }
@@ -123,6 +129,8 @@ impl AccessSync {
         let (client, stored) = (&self.client, standby.image.access.gaps(&self.client.mirror));
         let source = client.metadata(Some(&[])).await.ok()?;
         let operations = Box::pin(ClusterOperations::ask(client)).await;
+        // Before the users. A new user usually comes before its ACLs, and would otherwise look like one that is hidden.
+        let listing = Box::pin(ask::acls(client, operations)).await;
         let users = Box::pin(ask::users(client, operations, &standby, topics.clone())).await;
         let quotas = Box::pin(ask::quotas(client, operations)).await;
         memory.failures = if users.is_ok() && quotas.is_ok() { 0 } else { memory.failures.saturating_add(1) };
@@ -131,10 +139,11 @@ impl AccessSync {
         }
         let known = self.report.lock().gaps.clone();
         let mut gaps = AccessGaps::clone(known.as_ref().unwrap_or(&stored));
+        let mut scram_users_of_source = None;
         match users.unwrap_or(Err(Hidden::Untold)) {
             Ok(users) => {
                 // Each cluster has its own administrators and nodes.
-                let privileged = standby.image.acls.privileged_users(Some(&self.policy));
+                let privileged = standby.image.acls.privileged_users(self.policy.as_ref());
                 // Another mirror that copies a password gives the evidence for it.
                 let siblings = configs_of_copying_siblings(&standby.image, &client.mirror);
                 self.report.lock().has_separate_passwords =
@@ -143,6 +152,7 @@ impl AccessSync {
                             && !siblings.iter().any(|configs| is_copied(configs, user))
                     });
                 (gaps.users, gaps.users_hidden) = (users.gaps, None);
+                scram_users_of_source = Some(users.names);
             }
             Err(hidden) => gaps.users_hidden = Some(hidden),
         }
@@ -158,11 +168,21 @@ impl AccessSync {
             .features_asked
             .is_none_or(|at| at.elapsed() >= self.interval.saturating_mul(PAUSES_FOR_FEATURES))
         {
+            let (before, admission) = (&gaps.features, &mut memory.admission);
             let features =
-                Box::pin(ask::features(client, operations, &source, &standby.offered, &gaps.features)).await;
+                Box::pin(ask::features(client, operations, &source, &standby.offered, before, admission))
+                    .await;
             (gaps.features, memory.features_asked) = (features, Some(Instant::now()));
             if let Some(own) = Box::pin(ask::own_gaps(client, operations, &standby.configs, &topics)).await {
                 gaps.own = own;
+            }
+        }
+        if let Some(listing) = listing {
+            let (here, policy) = (self.admission.clone(), self.policy.clone());
+            let sides =
+                Sides { source: memory.admission.clone(), listing, scram_users_of_source, here, policy };
+            if let Some(clients) = Box::pin(ask::compare_clients(standby.clone(), topics, sides)).await {
+                gaps.clients = clients;
             }
         }
         let storable = gaps.storable_at(standby.image.metadata_level());
@@ -177,7 +197,8 @@ impl AccessSync {
         let Some(filter) = &self.filter else { return };
         let Ok(delay_ms) = MirrorAcls::of(&standby.configs).map(|acls| acls.delete_delay_ms) else { return };
         let times = (self.deps.clock.steady_ms(), delay_ms);
-        let quotas = source.changes(standby.here(), (filter, &self.policy), &mut memory.missed, times);
+        let policy = self.policy.clone().unwrap_or_default();
+        let quotas = source.changes(standby.here(), (filter, &policy), &mut memory.missed, times);
         let changes = quotas.len();
         if changes > 0 && self.propose(AccessChanges { gaps: None, quotas }, memory).await {
             info!(mirror = %self.client.mirror, changes, "quotas follow the source");

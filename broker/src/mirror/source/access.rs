@@ -6,14 +6,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::config::ConfigSource;
+use common::config::mirror::acls::{MirrorAcls, source_allows_everyone};
 use common::metadata::MetadataImage;
-use common::metadata::access::{FeatureGaps, Hidden, OwnGaps, UserGaps};
+use common::metadata::access::{ClientGap, FeatureGaps, Hidden, OwnGaps, UserGaps};
 use common::metadata::image::ConfigMap;
 use common::metadata::record::ConfigResourceType;
 use common::process::concurrent::spawn_blocking;
-use common::security::acl::{Filter, Operation, wire};
+use common::security::acl::{Acl, Filter, Operation, Policy, wire};
 use common::security::sasl::Mechanism;
 use futures::{StreamExt, stream};
+use kagami_mirror::access::admission::Admission;
+use kagami_mirror::access::clients::{Comparison, Side, indexed, scram_users};
 use kagami_mirror::access::mechanisms::mechanisms_for_clients;
 use kagami_mirror::access::quotas::{self, SourceQuotas};
 use kagami_mirror::access::users::{self, Permissions, Topics};
@@ -22,8 +25,8 @@ use kagami_mirror::kafka_tools::KafkaTools;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use protocol::messages::{
-    DescribeConfigsRequest, DescribeDelegationTokenRequest, DescribeUserScramCredentialsRequest,
-    ListGroupsRequest,
+    DescribeAclsResponse, DescribeConfigsRequest, DescribeDelegationTokenRequest,
+    DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse, ListGroupsRequest,
 };
 use protocol::{ApiKey, ApiRequest, ErrorCode, StrBytes};
 use tokio::time::{Instant, timeout_at};
@@ -101,6 +104,25 @@ async fn ask<R: ApiRequest>(
 pub struct UserSurvey {
     pub gaps: UserGaps,
     pub with_separate_passwords: Vec<String>,
+    /// Of all SCRAM users of the source.
+    pub names: BTreeSet<String>,
+}
+
+async fn list_users(
+    client: &SourceClient,
+    operations: ClusterOperations,
+) -> Told<DescribeUserScramCredentialsResponse> {
+    let request = DescribeUserScramCredentialsRequest::default().with_users(None);
+    ask(client, operations.may(Operation::Describe), request, |told| told.error_code).await
+}
+
+fn names_in(answer: &DescribeUserScramCredentialsResponse) -> BTreeSet<String> {
+    answer
+        .results
+        .iter()
+        .filter(|told| told.error_code == 0)
+        .map(|told| told.user.as_str().to_owned())
+        .collect()
 }
 
 /// Reads the source's ACLs only if a user is missing.
@@ -110,16 +132,14 @@ pub async fn users(
     standby: &Standby,
     topics: Topics,
 ) -> Told<UserSurvey> {
-    let request = DescribeUserScramCredentialsRequest::default().with_users(None);
-    let answer =
-        match ask(client, operations.may(Operation::Describe), request, |told| told.error_code).await? {
-            Ok(answer) => answer,
-            Err(hidden) => return Ok(Err(hidden)),
-        };
-    let gaps = users::compare(&answer, standby.here());
+    let answer = match list_users(client, operations).await? {
+        Ok(answer) => answer,
+        Err(hidden) => return Ok(Err(hidden)),
+    };
+    let (gaps, names) = (users::compare(&answer, standby.here()), names_in(&answer));
     let with_separate_passwords = users::with_separate_passwords(&answer, standby.here());
     if gaps.missing.is_empty() {
-        return Ok(Ok(UserSurvey { gaps, with_separate_passwords }));
+        return Ok(Ok(UserSurvey { gaps, with_separate_passwords, names }));
     }
     let acls = ask(client, true, Filter::default().listing(), |told| told.error_code).await?.ok();
     let (is_kagami, allow_if_no_acl) = (client.serves(ApiKey::ListMirrors).await?, standby.allow_if_no_acl);
@@ -129,7 +149,80 @@ pub async fn users(
     });
     let gaps = judging.await.map_err(|error| SourceFailure::CouldNotAsk(error.to_string()))?;
     let gaps = UserGaps { source_is_kagami: is_kagami && !gaps.missing.is_empty(), ..gaps };
-    Ok(Ok(UserSurvey { gaps, with_separate_passwords }))
+    Ok(Ok(UserSurvey { gaps, with_separate_passwords, names }))
+}
+
+/// The outer `None`: the source has not listed its ACLs. The inner one: it has no authorizer.
+pub async fn acls(
+    client: &SourceClient,
+    operations: ClusterOperations,
+) -> Option<Option<DescribeAclsResponse>> {
+    let request = Filter::default().listing();
+    match ask(client, operations.may(Operation::Describe), request, |told| told.error_code).await.ok()? {
+        Ok(listing) => Some(Some(listing)),
+        Err(Hidden::Untold) => Some(None),
+        Err(Hidden::Denied) => None,
+    }
+}
+
+/// Both clusters, apart from what [`Standby`] has.
+pub struct Sides {
+    pub source: Admission,
+    /// `None`: the source has no authorizer.
+    pub listing: Option<DescribeAclsResponse>,
+    /// `None`: the source has not listed them.
+    pub scram_users_of_source: Option<BTreeSet<String>>,
+    pub here: Admission,
+    /// `None`: this cluster has no authorizer.
+    pub policy: Option<Policy>,
+}
+
+pub async fn compare_clients(standby: Standby, topics: Topics, sides: Sides) -> Option<Vec<ClientGap>> {
+    // A long listing must not hold up the fetchers, which share these threads.
+    let comparing = spawn_blocking(move || {
+        let Sides { source, listing, scram_users_of_source, here, policy } = sides;
+        let source = source.or_allowing_everyone(source_allows_everyone(&standby.configs));
+        let acls = listing.map(|listing| indexed(wire::listed(&listing).flatten().map(|listed| listed.acl)));
+        let (users_here, rules) = (scram_users(&standby.image), MirrorAcls::of(&standby.configs).ok());
+        let is_copied = |acl: &Acl| {
+            rules
+                .as_ref()
+                .zip(policy.as_ref())
+                .is_some_and(|(rules, policy)| rules.include.admits(acl, policy))
+        };
+        let comparison = Comparison {
+            from: Side {
+                admission: &source,
+                scram_users: scram_users_of_source.as_ref(),
+                acls: acls.as_ref(),
+            },
+            to: Side {
+                admission: &here,
+                scram_users: Some(&users_here),
+                acls: policy.is_some().then_some(&standby.image.acls),
+            },
+            topics: &topics,
+            configs: &standby.configs,
+            mirror_principal: &standby.tools.principal,
+            is_carried: &is_copied,
+        };
+        comparison.gaps_of_standby()
+    });
+    comparing.await.ok()
+}
+
+/// Whom the source admits, and its SCRAM users. What it has not told in time counts as hidden.
+pub async fn admission(client: &SourceClient) -> (Admission, Option<BTreeSet<String>>) {
+    let asking = async {
+        let operations = ClusterOperations::ask(client).await;
+        let users = list_users(client, operations).await.ok().and_then(Result::ok);
+        let configs = match client.metadata(Some(&[])).await {
+            Ok(source) if operations.may(Operation::DescribeConfigs) => broker_configs(client, &source).await,
+            _ => None,
+        };
+        (configs.map(|set| Admission::of_described(&set)).unwrap_or_default(), users.as_ref().map(names_in))
+    };
+    timeout_at(Instant::now() + PATIENCE, Box::pin(asking)).await.unwrap_or_default()
 }
 
 pub async fn quotas(client: &SourceClient, operations: ClusterOperations) -> Told<SourceQuotas> {
@@ -177,13 +270,14 @@ pub async fn own_gaps(
     Some(gaps)
 }
 
-/// What a question leaves open stays as it is in `before`.
+/// What a question leaves open stays as it is in `before`, and in `admission`.
 pub async fn features(
     client: &SourceClient,
     operations: ClusterOperations,
     source: &SourceMetadata,
     offered: &[Mechanism],
     before: &FeatureGaps,
+    admission: &mut Admission,
 ) -> FeatureGaps {
     let (deadline, mut gaps) = (Instant::now() + PATIENCE, before.clone());
     let mut mechanisms = BTreeSet::from_iter(client.sasl_mechanisms());
@@ -194,6 +288,7 @@ pub async fn features(
         false => None,
     };
     if let Some(configs) = &configs {
+        *admission = Admission::of_described(configs);
         mechanisms.extend(mechanisms_for_clients(configs));
         gaps.issues_tokens = configs.iter().any(|entry| entry.name.as_str() == "delegation.token.secret.key");
     } else {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::config::definition::{ConfigDef, ValueType, types};
+use crate::config::definition::{ConfigDef, ValueType, parse_boolean, types};
 use crate::config::error::ConfigError;
 use crate::security::acl::Include;
 
@@ -20,6 +20,20 @@ pub(super) const DELETE_DELAY_KEY: ConfigDef = ConfigDef::new(
     Some("300000"),
     "If the source no longer has an ACL, the mirror waits so long before it deletes the copy.",
 );
+
+/// Kafka hides the value, so `kagami standby connect` finds it out with a new user, and stores it here (ADR 154).
+pub const SOURCE_ALLOWS_EVERYONE: &str = "mirror.acl.source.allows.everyone";
+pub const SOURCE_ALLOWS_EVERYONE_LEVEL: i16 = 6;
+pub(super) const SOURCE_ALLOWS_EVERYONE_KEY: ConfigDef = ConfigDef::new(
+    SOURCE_ALLOWS_EVERYONE,
+    ValueType::Boolean,
+    None,
+    "The source's allow.everyone.if.no.acl.found, for the readiness check. It counts only while the source hides it.",
+);
+
+pub fn source_allows_everyone(values: &BTreeMap<String, String>) -> Option<bool> {
+    parse_boolean(values.get(SOURCE_ALLOWS_EVERYONE)?.trim())
+}
 
 #[derive(Clone, Debug)]
 pub struct MirrorAcls {

@@ -15,7 +15,7 @@ pub(super) const EXCLUDE_KEY: ConfigDef = ConfigDef::new(
     EXCLUDE,
     ValueType::List,
     Some(""),
-    "SCRAM users of the source that this cluster does not need: regular expressions that must match a whole name. The \
+    "Users of the source that this cluster does not need: regular expressions that must match a whole name. The \
      mirror neither checks nor copies them.",
 );
 

@@ -316,6 +316,7 @@ fn hide_in_preview(call: &Call, preview: &mut KafkaPreview) {
     preview.notes.retain(|note| {
         let names_acls = match ReasonCode::from_name(&note.reason.code) {
             Some(ReasonCode::RemovedAtSource) => note.reason.topic.is_none() && note.group.is_none(),
+            Some(ReasonCode::ClientsLoseAccess | ReasonCode::ClientsInDoubt) => true,
             other => matches!(other, Some(ReasonCode::AclsDiffer | ReasonCode::StandbyDenies)),
         };
         note.group.as_deref().is_none_or(|group| call.sees(Resource::Group(group)))

@@ -14,6 +14,7 @@ use protocol::mirror::push_state::{DescribedPush, Stretch, TopicConsumers};
 use uuid::Uuid;
 
 use super::Difference;
+use crate::access::admission::Admission;
 use crate::borrowing::Shown;
 use crate::kafka_tools::KafkaTools;
 use crate::operation::switchover::Ends;
@@ -42,6 +43,8 @@ pub enum Question {
     },
     Acls,
     MayChangeAcls,
+    /// Whom both clusters admit.
+    Admissions,
     /// All topics at Kafka.
     TopicNames,
     /// Makes these changes at Kafka.
@@ -74,6 +77,7 @@ pub struct Answers {
     /// An error says why Kafka does not tell them.
     pub acls: Told<Result<BTreeSet<Acl>, String>>,
     pub may_change_acls: Told<bool>,
+    pub admissions: Told<Admissions>,
     pub topic_names: Told<BTreeSet<Arc<str>>>,
     pub rules: Told<Rules>,
     pub logs: Told<Logs>,
@@ -87,6 +91,14 @@ pub struct Answers {
     pub room: Told<Vec<PlannedTopic>>,
     pub exact_room: Told<Vec<PlannedTopic>>,
     pub saved: Told<Vec<PlannedTopic>>,
+}
+
+#[derive(Debug, Default)]
+pub struct Admissions {
+    pub here: Admission,
+    pub at_kafka: Admission,
+    /// `None`: Kafka has not listed them.
+    pub scram_users_at_kafka: Option<BTreeSet<String>>,
 }
 
 pub type KafkaTopics = BTreeMap<Arc<str>, KafkaTopic>;

@@ -4,6 +4,7 @@
 mod answers;
 mod carry;
 mod choice;
+mod clients;
 mod consumers;
 mod failback;
 mod fitting;
@@ -23,8 +24,8 @@ use protocol::mirror::operations::{ChangeKind, PushChange, StepProposal};
 use protocol::mirror::plan_mirror::PlannedTopic;
 
 pub use self::answers::{
-    Answers, Creation, GroupAtKafka, GroupHere, GroupSides, Groups, KafkaTopic, KafkaTopics, Log, Logs,
-    PushStanding, Question, Rules, Standings,
+    Admissions, Answers, Creation, GroupAtKafka, GroupHere, GroupSides, Groups, KafkaTopic, KafkaTopics, Log,
+    Logs, PushStanding, Question, Rules, Standings,
 };
 pub use self::carry::Difference;
 pub use self::choice::{Choice, joining};

@@ -8,11 +8,12 @@ use common::metadata::MetadataImage;
 use common::metadata::image::ConfigMap;
 use common::metadata::operations::MirrorOperation;
 use common::security::acl::Operation;
+use kagami_mirror::access::admission::Admission;
 use kagami_mirror::borrowing::bootstrap_of;
 use kagami_mirror::kafka_tools::KafkaTools;
 use kagami_mirror::operation::to_kafka::{
-    Answers, Creation, Difference, GroupSides, Groups, KafkaTopic, KafkaTopics, Logs, Question, Rules,
-    keys_at_kafka, passing,
+    Admissions, Answers, Creation, Difference, GroupSides, Groups, KafkaTopic, KafkaTopics, Logs, Question,
+    Rules, keys_at_kafka, passing,
 };
 use kagami_mirror::reason::{Reason, ReasonCode, Refusal};
 use protocol::mirror::PlanMirrorRequest;
@@ -23,7 +24,7 @@ use super::apply::apply;
 use crate::mirror::driver::Driver;
 use crate::mirror::driver::switchover::questions::Questions as OfSwitchover;
 use crate::mirror::plan::source_of;
-use crate::mirror::source::SourceClient;
+use crate::mirror::source::{SourceClient, access};
 use crate::mirror::to_kafka::configs::read_configs;
 use crate::mirror::to_kafka::metadata::groups::{Ledger, Round};
 use crate::mirror::to_kafka::metadata::{consumers, not_known, refusal, sides, standings, topics};
@@ -71,6 +72,7 @@ impl Questions<'_> {
                 answers.may_change_acls =
                     Some(async { sides::may_change_acls(&*self.client()?).await }.await);
             }
+            Question::Admissions => answers.admissions = Some(Box::pin(self.admissions()).await),
             Question::TopicNames => {
                 answers.topic_names = Some(async { sides::topic_names(&*self.client()?).await }.await);
             }
@@ -146,6 +148,14 @@ impl Questions<'_> {
             groups: settings.groups.clone(),
             policy: self.driver.config.current().security.acl.policy.clone(),
         })
+    }
+
+    /// What Kafka does not tell counts as hidden, because it can only lead to notes.
+    async fn admissions(self) -> Result<Admissions, Refusal> {
+        let client = self.client()?;
+        let (at_kafka, scram_users_at_kafka) = access::admission(&client).await;
+        let here = Admission::of_file(&self.driver.config.current().properties);
+        Ok(Admissions { here, at_kafka, scram_users_at_kafka })
     }
 
     async fn logs(self) -> Result<Logs, Refusal> {

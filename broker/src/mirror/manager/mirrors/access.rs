@@ -9,6 +9,7 @@ use common::metadata::access::AccessGaps;
 use common::metadata::image::ConfigMap;
 use common::metadata::record::ConfigResourceType;
 use common::process::task::spawn_on;
+use kagami_mirror::access::admission::Admission;
 use kagami_mirror::access::{offers_scram, reasons, reasons_after_failover};
 use kagami_mirror::evidence::Observation;
 use kagami_mirror::reason::{Reason, ReasonCode};
@@ -94,7 +95,8 @@ impl Mirrors {
             standby: self.standby(&client, Arc::default(), configs.clone()),
             client,
             deps: self.deps.clone(),
-            policy: self.config.own_rights.as_ref().map(|own| own.policy.clone()).unwrap_or_default(),
+            policy: self.config.own_rights.as_ref().map(|own| own.policy.clone()),
+            admission: Admission::of_file(&self.config.file),
             filter,
             is_awaited: access.is_awaited,
             interval,

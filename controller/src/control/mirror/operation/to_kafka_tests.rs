@@ -12,13 +12,15 @@ use common::metadata::image::ConfigMap;
 use common::metadata::operations::{Kind, OperationConsent, Progress};
 use common::metadata::pushes::{PushStage, PushStart};
 use common::metadata::record::ConfigResourceType;
+use common::metadata::scram::ScramCredential;
 use common::metadata::snapshot;
 use common::security::acl::{Acl, Operation, Origin, Policy, Resource};
+use common::security::sasl::ScramHash;
 use kagami_mirror::borrowing::Shown;
 use kagami_mirror::operation::switchover::Ends;
 use kagami_mirror::operation::to_kafka::{
-    Answers, Difference, GroupAtKafka, GroupSides, Groups, Homeward, KafkaTopic, Log, Memory, Next,
-    PushStanding, Question, Rules, joining,
+    Admissions, Answers, Difference, GroupAtKafka, GroupSides, Groups, Homeward, KafkaTopic, Log, Memory,
+    Next, PushStanding, Question, Rules, joining,
 };
 use protocol::mirror::describe_drain::{KnownCoordinator, PartitionEnd};
 use protocol::mirror::operations::PushChange;
@@ -198,6 +200,10 @@ impl World {
                 answers.group_sides = Some(Ok(sides));
             }
             Question::MayChangeAcls => answers.may_change_acls = Some(Ok(true)),
+            Question::Admissions => {
+                let scram_users_at_kafka = Some(BTreeSet::new());
+                answers.admissions = Some(Ok(Admissions { scram_users_at_kafka, ..Default::default() }));
+            }
             Question::TopicNames => panic!("no ACL has a prefix"),
             Question::Ends => answers.ends = Some(Ok(self.ends())),
             Question::Survey(request) => {
@@ -542,6 +548,21 @@ fn each_change_of_a_group_a_config_or_an_acl_needs_the_callers_own_permission() 
         let step = world.run(Kind::SwitchoverToKafka).step;
         assert_eq!((step, world.carried.take()), (Step::Preparing, carried));
     }
+}
+
+#[test]
+fn a_user_that_kafka_lacks_gets_a_note_and_stops_no_switchover() {
+    let mut world = granting(Acl::allow("User:anna", Operation::Alter, Resource::Cluster));
+    let credential = ScramCredential { salt: Vec::new(), iterations: 4096, keys: String::new() };
+    world.image.scram.set(ScramHash::Sha512, &"new".into(), Some(credential));
+    let progress = world.run(Kind::SwitchoverToKafka);
+    assert_eq!(progress.step, Step::Preparing);
+    let mut notes = progress.preview.unwrap().notes;
+    notes.retain(|note| note.reason.code.as_str() == ReasonCode::ClientsLoseAccess.name());
+    assert!(
+        matches!(&notes[..], [note] if note.reason.text.ends_with("User:new") && !note.reason.fails),
+        "{notes:?}"
+    );
 }
 
 #[test]

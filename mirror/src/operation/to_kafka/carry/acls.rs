@@ -9,6 +9,7 @@ use common::security::acl::{Acl, Include, Origin, Pattern, Permission, ResourceT
 
 use super::super::{Answers, Homeward, Question, Rules, Turn, answer};
 use super::{Difference, Item, Left, Plan};
+use crate::access::clients::is_same_user;
 use crate::acl_command::removal;
 use crate::reason::{Reason, ReasonCode};
 
@@ -35,18 +36,11 @@ pub(super) fn why_not_new(origin: &Origin, mirror: &str) -> Option<&'static str>
     }
 }
 
-/// Kafka's mapping rules are not known. The usual rule keeps only the common name of a certificate.
-fn is_of_user(acl: &Acl, own: &str) -> bool {
-    let (name, own) = (acl.principal.trim_start_matches("User:"), own.trim_start_matches("User:"));
-    let mut own_names = own.split(',').filter_map(|part| part.trim().strip_prefix("CN=")).chain([own]);
-    own_names.any(|own| own.eq_ignore_ascii_case(name))
-}
-
 pub(super) fn may_concern_mirror(acl: &Acl, is_added: bool, own: &str) -> bool {
     let takes_away = is_added == (acl.permission == Permission::Deny);
     own.trim_start_matches("User:") == UNKNOWN_USER
         || (acl.principal.trim_start_matches("User:") == WILDCARD && takes_away)
-        || is_of_user(acl, own)
+        || is_same_user(&acl.principal, own)
 }
 
 /// How a plan shows an ACL that only one cluster has.
@@ -62,7 +56,7 @@ pub(super) enum Mention {
 
 /// Without a recorded deletion, an ACL that only Kafka has may have been added there after the last ACL sync.
 pub(super) fn mention(acl: &Acl, is_added: bool, is_deleted_here: bool, own: &str) -> Mention {
-    match (is_added || is_deleted_here, is_of_user(acl, own)) {
+    match (is_added || is_deleted_here, is_same_user(&acl.principal, own)) {
         (true, false) => Mention::Change,
         (false, true) => Mention::Omitted,
         _ => Mention::Remark,
@@ -163,7 +157,7 @@ impl Homeward<'_> {
         rules: &Rules,
     ) -> Turn<Option<&'static str>> {
         let (mirror, policy) = (&self.operation.mirror, rules.policy.as_ref());
-        if is_of_user(acl, &rules.tools.principal) {
+        if is_same_user(&acl.principal, &rules.tools.principal) {
             return Ok(Some(OWN_USER));
         }
         if let Some(why) = self.image.acls.origin(acl).and_then(|origin| why_not_new(origin, mirror)) {

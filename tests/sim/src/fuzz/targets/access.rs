@@ -1,4 +1,4 @@
-//! Each input is read as a source's listing of users, of ACLs for these users, and of quotas.
+//! Each input is read as a source's listing of users, of ACLs for these users, of quotas, and of a broker's configs.
 
 use bytes::Bytes;
 use common::config::mirror::quotas::QuotaFilter;
@@ -7,23 +7,31 @@ use common::metadata::access::{AccessChanges, AccessGaps, MissingUser};
 use common::metadata::image::ConfigMap;
 use common::security::acl::{Acl, Operation, Policy, Resource};
 use common::security::sasl::{Mechanism, ScramHash};
+use kagami_mirror::access::admission::Admission;
 use kagami_mirror::access::quotas::{Missed, SourceQuotas};
 use kagami_mirror::access::users::{self, Permissions, Topics};
 use kagami_mirror::access::{Here, reasons};
 use kagami_mirror::kafka_tools::KafkaTools;
 use protocol::message::decode_response_body;
 use protocol::messages::describe_client_quotas_response::{EntityData, EntryData, ValueData};
+use protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsResult};
 use protocol::messages::describe_user_scram_credentials_response::{
     CredentialInfo, DescribeUserScramCredentialsResult,
 };
-use protocol::messages::{DescribeClientQuotasResponse, DescribeUserScramCredentialsResponse};
+use protocol::messages::{
+    DescribeClientQuotasResponse, DescribeConfigsResponse, DescribeUserScramCredentialsResponse,
+};
 use protocol::{ApiKey, Response, encode_response};
 
 use crate::fuzz::{Target, Trail, bound};
 use kagami_tests::acls::listing;
 
-const LISTINGS: [(ApiKey, i16); 3] =
-    [(ApiKey::DescribeUserScramCredentials, 0), (ApiKey::DescribeAcls, 3), (ApiKey::DescribeClientQuotas, 1)];
+const LISTINGS: [(ApiKey, i16); 4] = [
+    (ApiKey::DescribeUserScramCredentials, 0),
+    (ApiKey::DescribeAcls, 3),
+    (ApiKey::DescribeClientQuotas, 1),
+    (ApiKey::DescribeConfigs, 4),
+];
 
 pub struct SourceListings(QuotaFilter);
 
@@ -41,10 +49,16 @@ impl Target for SourceListings {
         let entity = EntityData::default().with_entity_type("user".into()).with_entity_name(None);
         let value = ValueData::default().with_key("consumer_byte_rate".into()).with_value(5.0);
         let quota = EntryData::default().with_entity(vec![entity]).with_values(vec![value]);
-        let answers: [Response; 3] = [
+        let configs = [("listeners", "A://h:1,SSL://h:2"), ("listener.security.protocol.map", "A:SASL_SSL")];
+        let configs = configs.map(|(key, value)| {
+            DescribeConfigsResourceResult::default().with_name(key.into()).with_value(Some(value.into()))
+        });
+        let broker = DescribeConfigsResult::default().with_configs(configs.into());
+        let answers: [Response; 4] = [
             DescribeUserScramCredentialsResponse::default().with_results(vec![user]).into(),
             listing(&[Acl::allow("User:a", Operation::Read, Resource::Topic("orders"))]).into(),
             DescribeClientQuotasResponse::default().with_entries(Some(vec![quota])).into(),
+            DescribeConfigsResponse::default().with_results(vec![broker]).into(),
         ];
         let seeds = answers
             .iter()
@@ -84,6 +98,9 @@ impl Target for SourceListings {
                     let source = SourceQuotas::of(&answer);
                     quotas = source.changes(here, (&self.0, &Policy::default()), &mut Missed::new(), (0, 0));
                     gaps.quotas = source.gaps(here);
+                }
+                Some(Response::DescribeConfigs(answer)) => {
+                    answer.results.iter().for_each(|result| drop(Admission::of_described(&result.configs)))
                 }
                 _ => continue,
             }

@@ -1,0 +1,142 @@
+//! PURE: whom a cluster admits, as far as the configs of one of its brokers tell. Both clusters have Kafka's keys.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use common::config::{Properties, SecurityProtocol};
+use common::security::Settings;
+use common::security::sasl::Jaas;
+use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+
+const LISTENERS: &str = "listeners";
+const MECHANISMS: &str = "sasl.enabled.mechanisms";
+const SUPER_USERS: &str = "super.users";
+const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
+pub(super) const PLAIN: &str = "PLAIN";
+/// The mapping rule that leaves the subject of a certificate as it is.
+pub(super) const DEFAULT_RULES: &str = "DEFAULT";
+/// Of listeners, and of the mechanisms of each. The source chooses their number.
+const MOST_READ: usize = 16;
+
+/// How a listener learns the principal of a client.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Method {
+    Anonymous,
+    /// With `ssl.principal.mapping.rules`, without their spaces.
+    Certificate(String),
+    Sasl(String),
+}
+
+/// In each field, `None` means that the cluster hides it. The default hides everything.
+#[derive(Clone, Debug, Default)]
+pub struct Admission {
+    /// `false`: only the listener between the brokers has this method.
+    pub(super) methods: Option<BTreeMap<Method, bool>>,
+    pub(super) plain_users: Option<BTreeSet<String>>,
+    pub(super) super_users: Option<Vec<Arc<str>>>,
+    pub(super) allows_everyone: Option<bool>,
+}
+
+impl Admission {
+    /// From the file of a broker of this cluster.
+    pub fn of_file(file: &Properties) -> Admission {
+        let all = Settings::bare(file);
+        let (mut methods, mut plain_users) = (BTreeMap::new(), BTreeSet::new());
+        let listeners = listeners(&all);
+        for (name, protocol) in &listeners {
+            // The brokers may share a listener that is named after its protocol, but INTERNAL is theirs alone.
+            let is_for_clients = listeners.len() == 1
+                || name == protocol.name()
+                || all
+                    .text("inter.broker.listener.name")
+                    .is_none_or(|inner| !inner.eq_ignore_ascii_case(name));
+            let settings = Settings::of_listener(file, name);
+            for method in methods_of(&settings, *protocol) {
+                *methods.entry(method).or_insert(false) |= is_for_clients;
+            }
+            let entry = settings.of_mechanism(PLAIN).without_fallback().text("sasl.jaas.config");
+            if let Some(Ok(jaas)) =
+                entry.filter(|_| settings.list(MECHANISMS).contains(&PLAIN)).map(Jaas::parse)
+            {
+                plain_users.extend(jaas.users().map(|(user, _)| user.to_owned()));
+            }
+        }
+        let super_users = all.text(SUPER_USERS).unwrap_or_default().split(';').map(str::trim);
+        Admission {
+            methods: Some(methods),
+            plain_users: Some(plain_users),
+            super_users: Some(super_users.map(Arc::from).collect()),
+            allows_everyone: Some(
+                all.text(ALLOW_EVERYONE).is_some_and(|text| text.eq_ignore_ascii_case("true")),
+            ),
+        }
+    }
+
+    /// From the configs that an operator has set. Kafka lists the keys of its authorizer, but without their values.
+    pub fn of_described(entries: &[DescribeConfigsResourceResult]) -> Admission {
+        let values = entries.iter().filter_map(|entry| Some((entry.name.as_str(), entry.value.as_deref()?)));
+        let values = Properties::from_iter(values);
+        let is_hidden =
+            |key: &str| entries.iter().any(|entry| entry.name.as_str() == key && entry.value.is_none());
+        let shown = Admission::of_file(&values);
+        Admission {
+            // A hosted Kafka may leave its listeners out.
+            methods: shown.methods.filter(|_| values.get(LISTENERS).is_some()),
+            plain_users: None,
+            super_users: shown.super_users.filter(|_| !is_hidden(SUPER_USERS)),
+            allows_everyone: shown.allows_everyone.filter(|_| !is_hidden(ALLOW_EVERYONE)),
+        }
+    }
+
+    /// What the cluster shows now counts more than what somebody has stored about it.
+    pub fn or_allowing_everyone(self, stored: Option<bool>) -> Admission {
+        Admission { allows_everyone: self.allows_everyone.or(stored), ..self }
+    }
+
+    /// Empty if the listeners are hidden.
+    pub(super) fn for_clients(&self) -> impl Iterator<Item = &Method> {
+        self.methods.iter().flatten().filter(|(_, is_for_clients)| **is_for_clients).map(|(method, _)| method)
+    }
+
+    /// `None`: the super users are hidden.
+    pub(super) fn is_super_user(&self, principal: &str) -> Option<bool> {
+        self.super_users.as_ref().map(|all| all.iter().any(|name| &**name == principal))
+    }
+}
+
+/// Without those of the controllers.
+fn listeners(all: &Settings<'_>) -> Vec<(String, SecurityProtocol)> {
+    let name_in = |entry: &str| entry.split(':').next().unwrap_or_default().trim().to_ascii_uppercase();
+    let of_controllers =
+        ["controller.listener.names", "control.plane.listener.name"].map(|key| all.list(key)).concat();
+    let protocols = all.list("listener.security.protocol.map");
+    let protocol_of = |name: &str| {
+        let mapped = protocols.iter().copied().find(|entry| name_in(entry) == name);
+        let protocol = mapped.and_then(|entry| entry.rsplit(':').next()).unwrap_or(name);
+        SecurityProtocol::from_name(&protocol.trim().to_ascii_uppercase())
+    };
+    let names = all.text(LISTENERS).unwrap_or("PLAINTEXT").split(',').take(MOST_READ).map(name_in);
+    names
+        .filter(|name| !of_controllers.iter().any(|other| other.eq_ignore_ascii_case(name)))
+        .filter_map(|name| protocol_of(&name).map(|protocol| (name, protocol)))
+        .collect()
+}
+
+fn methods_of(listener: &Settings<'_>, protocol: SecurityProtocol) -> Vec<Method> {
+    if protocol.uses_sasl() {
+        let mechanisms = listener.list(MECHANISMS).into_iter().take(MOST_READ);
+        return mechanisms.map(|name| Method::Sasl(name.to_owned())).collect();
+    }
+    let rules = listener.text("ssl.principal.mapping.rules").unwrap_or(DEFAULT_RULES);
+    let certificate = Method::Certificate(rules.split_whitespace().collect());
+    match listener
+        .text("ssl.client.auth")
+        .filter(|_| protocol.uses_tls())
+        .map(str::to_ascii_lowercase)
+        .as_deref()
+    {
+        Some("required") => vec![certificate],
+        Some("requested") => vec![certificate, Method::Anonymous],
+        _ => vec![Method::Anonymous],
+    }
+}

@@ -1,0 +1,46 @@
+//! PURE: the clients of this cluster that Kafka would refuse after a switchover (ADR 154).
+
+use common::config::mirror::acls::source_allows_everyone;
+use common::metadata::record::ConfigResourceType;
+use common::security::acl::{Acl, ResourceType};
+
+use super::preview::Preview;
+use super::{Answers, Homeward, Question, Turn, answer};
+use crate::access::clients::{Comparison, Side, before_return, indexed, scram_users};
+use crate::access::users::Topics;
+
+impl Homeward<'_> {
+    /// As the ACLs that stay behind, these clients get notes, and do not stop the switchover.
+    pub(super) fn name_refused_clients(&self, answers: &Answers, preview: &mut Preview) -> Turn {
+        let (rules, listed) = (self.rules(answers)?, answer(&answers.acls, || Question::Acls)?);
+        let admissions = answer(&answers.admissions, || Question::Admissions)?;
+        let configs = self
+            .image
+            .config(ConfigResourceType::Mirror, &self.operation.mirror)
+            .cloned()
+            .unwrap_or_default();
+        let at_kafka = admissions.at_kafka.clone().or_allowing_everyone(source_allows_everyone(&configs));
+        let acls_at_kafka = listed.as_ref().ok().map(|all| indexed(all.iter().cloned()));
+        let (users, topics) =
+            (scram_users(self.image), Topics::from_iter(self.topics().map(|it| it.name.clone())));
+        let comparison = Comparison {
+            from: Side {
+                admission: &admissions.here,
+                scram_users: Some(&users),
+                acls: rules.policy.is_some().then_some(&self.image.acls),
+            },
+            to: Side {
+                admission: &at_kafka,
+                scram_users: admissions.scram_users_at_kafka.as_ref(),
+                acls: acls_at_kafka.as_ref(),
+            },
+            topics: &topics,
+            configs: &configs,
+            mirror_principal: &rules.tools.principal,
+            // The plan of the differences names each other ACL.
+            is_carried: &|acl: &Acl| acl.resource_type != ResourceType::Cluster,
+        };
+        before_return(&comparison, &rules.tools).into_iter().for_each(|reason| preview.warn(reason));
+        Ok(())
+    }
+}
