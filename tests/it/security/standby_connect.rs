@@ -350,8 +350,25 @@ async fn connect_locks_nobody_out_of_a_source_that_allows_everyone() -> Result<(
     desk.connect().await?;
     ensure!(acls::list(&paris).await?.iter().all(|acl| &*acl.name == "secret"));
     assert_eq!(paris.client(acls::SASL, "alice")?.produce("orders-1", 0, batch(&["a"])).await?.error_code, 0);
-    desk.await_ready().await?;
     ensure!(desk.connect().await?.is_empty());
+
+    // Apache Kafka hides the setting, so the mirror keeps what the command has found out.
+    const KEY: &str = "mirror.acl.source.allows.everyone";
+    desk.run(&format!("mirror alter --cluster berlin --mirror dr --config {KEY}=false"), 0).await?;
+    eventually("the step that corrects the key", LIMIT, || async {
+        let told = desk.run(CONNECT, 0).await?;
+        ensure!(told["steps"].to_string().contains(&format!("{KEY}=true")), "{told}");
+        Ok(Some(()))
+    })
+    .await?;
+
+    // The standby would refuse all clients of the open topic.
+    eventually("the finding", LIMIT, || async {
+        Ok(desk.run("status --cluster berlin", 1).await?.to_string().find("clients_lose_access"))
+    })
+    .await?;
+    desk.run("acl add --cluster berlin --principal User:alice --topic orders-1 --operation write", 0).await?;
+    desk.await_ready().await?;
     Ok(())
 }
 

@@ -278,7 +278,10 @@ async fn carry_out(
     if plan.changes_mirrors() {
         println!();
         let mirrors = task.standby.mirrors.iter().filter(|(name, _)| !plan.standing.moved.contains(*name));
-        let wishes = mirrors.map(|(name, entry)| entry.wish(name)).collect::<Result<_, _>>()?;
+        let mut wishes = mirrors.map(|(name, entry)| entry.wish(name)).collect::<Result<Vec<_>, _>>()?;
+        for wish in &mut wishes {
+            plan.add_what_kafka_hides(wish, here).await?;
+        }
         apply::follow(here, wishes, arguments.overrides, arguments.consent.yes).await?;
     }
     Ok(())

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use common::config::mirror::acls::{SOURCE_ALLOWS_EVERYONE, SOURCE_ALLOWS_EVERYONE_LEVEL};
 use common::config::mirror::users::{is_copied, is_excluded};
 use protocol::mirror::credentials::{ImportOutcome, StoredCredential};
 use serde_json::{Value, json};
@@ -13,6 +14,7 @@ use super::grants::{self, Coverage};
 use super::standing::Standing;
 use super::topics::{self, Doubt};
 use crate::admin::metadata::topic_names_at;
+use crate::admin::operation::has_level;
 use crate::failure::{Failure, and};
 use crate::mirror::apply;
 use crate::mirror::apply::file::Entry;
@@ -28,7 +30,7 @@ use crate::{output, words};
 const COLUMNS: [&str; 3] = ["where", "action", "what"];
 pub const OPEN_KAFKA: &str = "Kafka has allow.everyone.if.no.acl.found=true, so a first ACL on a resource would lock other \
     clients out. The mirror's user gets ACLs only on resources that have some. If your applications rely on that \
-    setting, add it to [broker] in the file.";
+    setting, add it to [broker] in the file. Otherwise the standby is not ready while a copied topic has no ACL.";
 
 pub struct Plan<'a> {
     task: &'a Task,
@@ -293,7 +295,8 @@ impl<'a> Plan<'a> {
         for (name, entry) in
             self.task.standby.mirrors.iter().filter(|(name, _)| !self.standing.moved.contains(*name))
         {
-            let wish = entry.wish_with(name, self.account.settings.clone())?;
+            let mut wish = entry.wish_with(name, self.account.settings.clone())?;
+            self.add_what_kafka_hides(&mut wish, here).await?;
             let doubts = topics::doubts(&wish, &self.configs, &self.standing, &kafka.topic_names().collect());
             let steps = match self.standing.mirrors.contains_key(name) {
                 true => apply::preview(here, wish).await?,
@@ -311,6 +314,14 @@ impl<'a> Plan<'a> {
                 }
             }
             self.of_mirrors.extend(steps);
+        }
+        Ok(())
+    }
+
+    /// The readiness check needs what only this command can find out about Kafka. A value in the file wins.
+    pub async fn add_what_kafka_hides(&self, wish: &mut Wish, here: &mut Session) -> Result<(), Failure> {
+        if self.acls.is_open && has_level(here, SOURCE_ALLOWS_EVERYONE_LEVEL).await? {
+            wish.configs.entry(SOURCE_ALLOWS_EVERYONE.to_owned()).or_insert_with(|| "true".to_owned());
         }
         Ok(())
     }
@@ -376,7 +387,8 @@ fn creation(wish: &Wish, entry: &Entry) -> Vec<(&'static str, String)> {
         format!(" for the topics {}", some_of(&wish.patterns))
     };
     let mut steps = vec![("create", format!("mirror {name}{topics}"))];
-    let own = wish.configs.iter().filter(|(key, _)| entry.config.contains_key(*key));
+    let is_chosen = |key: &str| entry.config.contains_key(key) || key == SOURCE_ALLOWS_EVERYONE;
+    let own = wish.configs.iter().filter(|(key, _)| is_chosen(key));
     steps.extend(own.map(|(key, value)| ("set", format!("config {key}={value} of mirror {name}"))));
     steps
 }
