@@ -74,6 +74,7 @@ pub static MIRROR_CONFIGS: &[ConfigDef] = &[
         "Brokers of the source cluster to start from, as host:port.",
     ),
     acls::INCLUDE_KEY,
+    acls::SOURCE_ALLOWS_EVERYONE_KEY,
     acls::DELETE_DELAY_KEY,
     deleted_topics::RETENTION_KEY,
     failback::TRUNCATION_ENABLE_KEY,

@@ -741,6 +741,10 @@ reason_codes! {
         fix "if groups have their own offsets, stop their consumers in this cluster. The mirror's description lists \
             them as left alone, and says which of them to delete. If a setting is named above, change it \
             unless it is intended.",
+    GroupDeleted "group_deleted" Notes Applications "the source has deleted groups whose offsets this cluster keeps"
+        so "After a failover, such a group would continue at its old offsets, and would not start again."
+        fix "if the group is meant to start again, delete it in this cluster too. If nobody uses it any more, its \
+            offsets expire by themselves.",
     NoAuthorizer "no_authorizer" Fails Applications "the source has ACLs, but this cluster has no authorizer"
         so "After a failover, every client could read and write every topic."
         fix "turn the authorizer on, or set mirror.acl.include=NONE on the mirror.",
@@ -783,6 +787,14 @@ reason_codes! {
         so "This matters only if a client of this cluster needs one of them."
         fix "add them with `kagami user create` or `kagami user import`, or name them in mirror.users.exclude. To \
             import a super user of this cluster, add --allow-user NAME.",
+    ClientsLoseAccess "clients_lose_access" Fails Applications "clients would be refused after a change of sides"
+        so "These applications could not authenticate, or would lack a permission that they have today."
+        fix "give them the same authentication and permissions in both clusters. Name the users that no application \
+            needs in mirror.users.exclude." level 6,
+    ClientsInDoubt "clients_in_doubt" Warns Applications "clients may be refused after a change of sides"
+        so "The check cannot tell whether an application depends on this difference."
+        fix "if one does, give it the same authentication and permissions in both clusters. If none does, or a drill \
+            has shown that it works, name the user in mirror.users.exclude." doubts true,
     QuotasDiffer "quotas_differ" Warns Applications "client quotas differ between the clusters"
         so "After a failover, the quotas of this cluster apply."
         fix "correct them with `kagami quota`, or copy the missing ones with mirror.quotas.include. A mirror never \

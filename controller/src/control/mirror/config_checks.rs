@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 use common::config::mirror::settings::EXCLUDE as EXCLUDED_SETTINGS;
+use common::config::mirror::acls::{SOURCE_ALLOWS_EVERYONE, SOURCE_ALLOWS_EVERYONE_LEVEL};
 use common::config::mirror::start::{EXEMPT_TOPICS, EXEMPT_TOPICS_LEVEL};
 use common::config::mirror::synchronous::{self, AUTOMATIC_FAILOVER, SyncSettings};
 use common::config::mirror::topics::{EXCLUDE, INCLUDE, expressions};
@@ -57,6 +58,7 @@ pub fn check(
         );
     }
     let mut levels = KEYS_OF_LEVEL_4.iter().map(|key| (*key, 4)).chain([
+        (SOURCE_ALLOWS_EVERYONE, SOURCE_ALLOWS_EVERYONE_LEVEL),
         (EXEMPT_TOPICS, EXEMPT_TOPICS_LEVEL),
         (own_retention::TOPICS, own_retention::LEVEL),
         (AUTOMATIC_FAILOVER, WITNESS_LEVEL),

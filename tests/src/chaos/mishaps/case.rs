@@ -49,6 +49,7 @@ impl Case {
         let case = Case { mishaps: name.split('+').map(find).collect::<Result<_>>()? };
         let needs_kagami = case.needs(Need::KagamiSource) || case.needs(Need::Strict);
         ensure!(!(kafka && needs_kagami), "{name} needs Kagami as the source");
+        ensure!(kafka || !case.needs(Need::KafkaSource), "{name} needs Apache Kafka as the source");
         ensure!(
             !(case.needs(Need::Strict) && case.needs(Need::Asynchronous)),
             "the mishaps of {name} need different synchronous modes"

@@ -47,6 +47,9 @@ pub async fn fail_over(scene: &mut Scene) -> Result<()> {
     scene.paris.cluster().ok().map(kill_all).transpose()?;
     scene.kagami(BERLIN, "mirror failover --mirror dr --all --timeout 30").await?;
 
+    for client in std::mem::take(&mut scene.further_clients) {
+        client(scene).await?;
+    }
     let seen = run_clients(scene).await?;
     for ((topic, index), acknowledged) in &scene.load.records {
         let name = format!("{topic}-{index}");

@@ -10,6 +10,7 @@ use anyhow::{Context, Result};
 use bytes::Bytes;
 
 use super::case::Setup;
+use super::catalogue::Step;
 use super::load::{Load, MAILS, ORDERS};
 use super::operator::Operator;
 use super::source::Source;
@@ -43,6 +44,8 @@ pub struct Scene {
     pub load: Load,
     /// The users of the applications, with their passwords at production.
     pub users: BTreeMap<&'static str, String>,
+    /// What the applications that have no entry in `users` do first after a failover.
+    pub further_clients: Vec<Step>,
     /// What a versioned bucket would keep of the objects that a mishap has deleted or damaged.
     pub old_versions: Vec<(String, Bytes)>,
     pub open_transaction: Option<Producer>,
@@ -80,6 +83,7 @@ impl Scene {
             operator: Operator::of(&sites),
             sites,
             users: BTreeMap::new(),
+            further_clients: Vec::new(),
             old_versions: Vec::new(),
             open_transaction: None,
             advised: Vec::new(),

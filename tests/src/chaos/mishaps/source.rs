@@ -25,6 +25,7 @@ fn spec(plaintext_port: u16) -> SecuredSpec {
         .with_authorizer()
         // Only a limit that is set at the source can fail the status of its standby.
         .with("transaction.max.timeout.ms", "900000")
+        .with("super.users", "User:admin;User:broker;User:root")
         .with("advertised.listeners", &advertised)
         .with("auto.create.topics.enable", "false")
         .with("log.retention.check.interval.ms", "500")

@@ -10,6 +10,7 @@ macro_rules! step {
 mod access;
 mod backup;
 mod bucket;
+mod clients;
 mod mirrors;
 mod nodes;
 mod settings;
@@ -29,6 +30,7 @@ pub type Step = for<'a> fn(&'a mut Scene) -> LocalBoxFuture<'a, Result<()>>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Need {
+    KafkaSource,
     KagamiSource,
     Strict,
     Asynchronous,
@@ -77,4 +79,5 @@ pub fn all() -> impl Iterator<Item = &'static Mishap> {
         .into_iter()
         .flatten()
         .chain(settings::MISHAPS)
+        .chain(clients::MISHAPS)
 }
