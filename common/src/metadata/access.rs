@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::fields::{Field, Reader, Writer, codes, fields};
 use super::quotas::{Entity, Quota};
 use super::record::MetadataRecord;
+use super::setting_gaps::{SETTINGS_LEVEL, SettingGaps};
 use crate::security::acl::Acl;
 use crate::security::sasl::ScramHash;
 
@@ -26,6 +27,7 @@ pub struct AccessGaps {
     pub features: FeatureGaps,
     pub own: OwnGaps,
     pub clients: Vec<ClientGap>,
+    pub settings: SettingGaps,
 }
 
 impl AccessGaps {
@@ -36,6 +38,9 @@ impl AccessGaps {
         }
         if level < CLIENT_GAPS_LEVEL {
             gaps.clients.clear();
+        }
+        if level < SETTINGS_LEVEL {
+            gaps.settings = SettingGaps::default();
         }
         gaps
     }
@@ -150,7 +155,7 @@ pub struct AccessChanges {
 }
 
 codes!(Hidden { 0 Denied, 1 Untold });
-fields!(AccessGaps { users, users_hidden, quotas, quotas_hidden, features, @5 own, @6 clients });
+fields!(AccessGaps { users, users_hidden, quotas, quotas_hidden, features, @5 own, @6 clients, @6 settings });
 fields!(ClientGap { principal, cause, acl, is_proven });
 codes!(GapCause {
     0 ScramUser, 1 Anonymous, 2 Certificate, 3 MappingRules, 4 OtherUser, 5 SuperUser, 6 CreateTopics, 7 Acl,

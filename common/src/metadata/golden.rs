@@ -473,6 +473,7 @@ fn entity() -> Entity {
 
 fn access_gaps() -> super::access::AccessGaps {
     use super::access::*;
+    use super::setting_gaps::{SettingGaps, SourceSetting};
     AccessGaps {
         users: UserGaps {
             missing: vec![MissingUser { name: "u".into(), hashes: vec![ScramHash::Sha512], is_needed: true }],
@@ -486,6 +487,13 @@ fn access_gaps() -> super::access::AccessGaps {
             }],
         },
         users_hidden: Some(Hidden::Denied),
+        settings: SettingGaps {
+            brokers: [("k".to_owned(), SourceSetting { value: "v".to_owned(), is_set: true })].into(),
+            hidden: Some(Hidden::Denied),
+            groups: [("g".to_owned(), [("k".to_owned(), "v".to_owned())].into())].into(),
+            denied_groups: vec!["d".into()],
+            unread_groups: 6,
+        },
         quotas: QuotaGaps {
             differing: vec![SourceQuota {
                 entity: entity(),

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::config::Properties;
 use common::config::mirror::acls::MirrorAcls;
 use common::config::mirror::quotas::QuotaFilter;
 use common::config::mirror::users::is_copied;
-use common::ids::MetadataOffset;
+use common::ids::{BrokerId, MetadataOffset};
 use common::metadata::MetadataImage;
 use common::metadata::access::{ACCESS_LEVEL, AccessChanges, AccessGaps, Hidden};
 use common::metadata::image::ConfigMap;
@@ -16,6 +17,7 @@ use kagami_mirror::access::admission::Admission;
 use kagami_mirror::access::quotas::{Missed, SourceQuotas};
 use kagami_mirror::access::siblings::Siblings;
 use kagami_mirror::access::users::Topics;
+use kagami_mirror::broker_settings::values::Settings;
 use parking_lot::Mutex;
 use protocol::proto::controller::{ProposeMirrorRequest, propose_mirror_request as wire};
 use tokio::time::Instant;
@@ -27,13 +29,13 @@ use super::remarks::Remarks;
 use super::runner::SyncJob;
 use super::topics::mirrored;
 use crate::mirror::context::MirrorDeps;
-use crate::mirror::source::SourceClient;
 use crate::mirror::source::access::{self as ask, ClusterOperations, Sides, Standby};
+use crate::mirror::source::{SourceClient, broker_settings};
 use crate::mirror::state::SourceFailure;
 
 /// Users and quotas change seldom, so the pause between two surveys is so many refresh intervals.
 pub const REFRESHES_IN_A_PAUSE: u32 = 3;
-/// Features are asked for after so many pauses.
+/// Features and broker settings are asked for after so many pauses.
 const PAUSES_FOR_FEATURES: u32 = 4;
 /// A listing that fails so often at a source that answers counts as one that the source cannot give.
 const MOST_FAILURES: u32 = 3;
@@ -58,6 +60,8 @@ pub struct AccessSync {
     /// The job has a connection of its own, so that a failed listing does not count as a silent source.
     pub client: SourceClient,
     pub deps: MirrorDeps,
+    pub broker: BrokerId,
+    pub file: Arc<Properties>,
     /// Its image is replaced for each survey.
     pub standby: Standby,
     /// `None`: this cluster has no authorizer.
@@ -75,6 +79,8 @@ pub struct AccessSync {
 #[derive(Default)]
 pub struct Memory {
     failures: u32,
+    /// What the mirror's user might do on the source cluster at the last survey.
+    operations: i32,
     features_asked: Option<Instant>,
     /// Of the source. It is read together with the features.
     admission: Admission,
@@ -164,10 +170,13 @@ impl AccessSync {
             }
             Err(hidden) => gaps.quotas_hidden = Some(hidden),
         }
-        if memory
-            .features_asked
-            .is_none_or(|at| at.elapsed() >= self.interval.saturating_mul(PAUSES_FOR_FEATURES))
-        {
+        let has_other_permissions = std::mem::replace(&mut memory.operations, operations.0) != operations.0;
+        let is_due = |at: Instant| at.elapsed() >= self.interval.saturating_mul(PAUSES_FOR_FEATURES);
+        if has_other_permissions || memory.features_asked.is_none_or(is_due) {
+            let (own, found) =
+                (Settings::of_broker(&standby.image, self.broker, &self.file), &mut gaps.settings);
+            Box::pin(broker_settings::survey(client, operations, &source, &own, &standby.configs, found))
+                .await;
             let (before, admission) = (&gaps.features, &mut memory.admission);
             let features =
                 Box::pin(ask::features(client, operations, &source, &standby.offered, before, admission))

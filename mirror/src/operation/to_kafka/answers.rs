@@ -99,6 +99,8 @@ pub struct Admissions {
     pub at_kafka: Admission,
     /// `None`: Kafka has not listed them.
     pub scram_users_at_kafka: Option<BTreeSet<String>>,
+    /// About the limits of this cluster that are narrower at Kafka.
+    pub limits: Option<Reason>,
 }
 
 pub type KafkaTopics = BTreeMap<Arc<str>, KafkaTopic>;

@@ -41,6 +41,9 @@ impl Homeward<'_> {
             is_carried: &|acl: &Acl| acl.resource_type != ResourceType::Cluster,
         };
         before_return(&comparison, &rules.tools).into_iter().for_each(|reason| preview.warn(reason));
+        if let Some(limits) = &admissions.limits {
+            preview.warn(limits.clone());
+        }
         Ok(())
     }
 }

@@ -7,6 +7,7 @@ use common::ids::TopicId;
 use common::metadata::MetadataImage;
 use common::metadata::image::ConfigMap;
 use common::metadata::operations::MirrorOperation;
+use common::metadata::record::ConfigResourceType;
 use common::security::acl::Operation;
 use kagami_mirror::access::admission::Admission;
 use kagami_mirror::borrowing::bootstrap_of;
@@ -24,7 +25,7 @@ use super::apply::apply;
 use crate::mirror::driver::Driver;
 use crate::mirror::driver::switchover::questions::Questions as OfSwitchover;
 use crate::mirror::plan::source_of;
-use crate::mirror::source::{SourceClient, access};
+use crate::mirror::source::{SourceClient, access, broker_settings};
 use crate::mirror::to_kafka::configs::read_configs;
 use crate::mirror::to_kafka::metadata::groups::{Ledger, Round};
 use crate::mirror::to_kafka::metadata::{consumers, not_known, refusal, sides, standings, topics};
@@ -155,7 +156,14 @@ impl Questions<'_> {
         let client = self.client()?;
         let (at_kafka, scram_users_at_kafka) = access::admission(&client).await;
         let here = Admission::of_file(&self.driver.config.current().properties);
-        Ok(Admissions { here, at_kafka, scram_users_at_kafka })
+        let own = self.driver.mirroring.manager.mirrors().own_settings(self.image);
+        let configs = self
+            .image
+            .config(ConfigResourceType::Mirror, &self.operation.mirror)
+            .cloned()
+            .unwrap_or_default();
+        let limits = Box::pin(broker_settings::narrower_at_kafka(&client, &own, &configs)).await;
+        Ok(Admissions { here, at_kafka, scram_users_at_kafka, limits })
     }
 
     async fn logs(self) -> Result<Logs, Refusal> {

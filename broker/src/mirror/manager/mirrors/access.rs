@@ -35,7 +35,7 @@ pub(super) struct AccessHandle {
     /// Other settings get a new job, and the report stays.
     pub(super) job: Option<DropGuard>,
     is_awaited: bool,
-    report: Arc<Mutex<Report>>,
+    pub(super) report: Arc<Mutex<Report>>,
     wake: Arc<Notify>,
 }
 
@@ -53,9 +53,10 @@ impl AccessHandle {
         self.report.lock().has_separate_passwords
     }
 
-    /// `None`: the survey can find nothing that the readiness check must wait for.
+    /// `None`: the broker settings are known, and no new topic can lead to a finding that the check must wait for.
     pub(super) fn checked(&self) -> Option<Checked> {
-        self.is_awaited.then(|| self.report.lock().checked.clone())
+        let report = self.report.lock();
+        (self.is_awaited || report.gaps.is_none()).then(|| report.checked.clone())
     }
 }
 
@@ -98,6 +99,8 @@ impl Mirrors {
             policy: self.config.own_rights.as_ref().map(|own| own.policy.clone()),
             admission: Admission::of_file(&self.config.file),
             filter,
+            broker: self.config.broker,
+            file: self.config.file.clone(),
             is_awaited: access.is_awaited,
             interval,
             report: access.report.clone(),

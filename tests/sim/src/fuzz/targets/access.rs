@@ -1,7 +1,9 @@
-//! Each input is read as a source's listing of users, of ACLs for these users, of quotas, and of a broker's configs.
+//! Each input is read as a source's listing of users, of ACLs for these users, of quotas, and of configs.
 
 use bytes::Bytes;
+use common::config::Properties;
 use common::config::mirror::quotas::QuotaFilter;
+use common::ids::BrokerId;
 use common::metadata::MetadataImage;
 use common::metadata::access::{AccessChanges, AccessGaps, MissingUser};
 use common::metadata::image::ConfigMap;
@@ -11,6 +13,9 @@ use kagami_mirror::access::admission::Admission;
 use kagami_mirror::access::quotas::{Missed, SourceQuotas};
 use kagami_mirror::access::users::{self, Permissions, Topics};
 use kagami_mirror::access::{Here, reasons};
+use kagami_mirror::broker_settings::findings;
+use kagami_mirror::broker_settings::groups::Choice;
+use kagami_mirror::broker_settings::values::{self, Settings};
 use kagami_mirror::kafka_tools::KafkaTools;
 use protocol::message::decode_response_body;
 use protocol::messages::describe_client_quotas_response::{EntityData, EntryData, ValueData};
@@ -33,11 +38,12 @@ const LISTINGS: [(ApiKey, i16); 4] = [
     (ApiKey::DescribeConfigs, 4),
 ];
 
-pub struct SourceListings(QuotaFilter);
+pub struct SourceListings(QuotaFilter, Settings);
 
 impl Default for SourceListings {
     fn default() -> SourceListings {
-        SourceListings(QuotaFilter::parse("*").expect("a valid rule"))
+        let own = Settings::of_broker(&MetadataImage::default(), BrokerId(1), &Properties::new());
+        SourceListings(QuotaFilter::parse("*").expect("a valid rule"), own)
     }
 }
 
@@ -54,11 +60,19 @@ impl Target for SourceListings {
             DescribeConfigsResourceResult::default().with_name(key.into()).with_value(Some(value.into()))
         });
         let broker = DescribeConfigsResult::default().with_configs(configs.into());
+        let config = |key: &'static str, source: i8| {
+            DescribeConfigsResourceResult::default()
+                .with_name(key.into())
+                .with_value(Some("2".into()))
+                .with_config_source(source)
+        };
+        let configs = vec![config("log.retention.hours", 4), config("share.delivery.count.limit", 8)];
+        let described = DescribeConfigsResult::default().with_resource_name("g".into()).with_configs(configs);
         let answers: [Response; 4] = [
             DescribeUserScramCredentialsResponse::default().with_results(vec![user]).into(),
             listing(&[Acl::allow("User:a", Operation::Read, Resource::Topic("orders"))]).into(),
             DescribeClientQuotasResponse::default().with_entries(Some(vec![quota])).into(),
-            DescribeConfigsResponse::default().with_results(vec![broker]).into(),
+            DescribeConfigsResponse::default().with_results(vec![described, broker]).into(),
         ];
         let seeds = answers
             .iter()
@@ -100,13 +114,19 @@ impl Target for SourceListings {
                     gaps.quotas = source.gaps(here);
                 }
                 Some(Response::DescribeConfigs(answer)) => {
-                    answer.results.iter().for_each(|result| drop(Admission::of_described(&result.configs)))
+                    answer.results.iter().for_each(|result| drop(Admission::of_described(&result.configs)));
+                    if let Some(result) = answer.results.first() {
+                        gaps.settings.brokers = values::gaps(&result.configs, &self.1);
+                    }
+                    Choice::of(&["g"].into(), &gaps.settings).note(&answer, &configs, &mut gaps.settings);
                 }
                 _ => continue,
             }
             trail.accept();
         }
-        let found = reasons(&gaps, here);
+        let mut found = reasons(&gaps, here);
+        found.extend(findings::of_broker(&gaps.settings, &self.1, &configs));
+        found.extend(findings::of_groups(&gaps.settings, &image, &configs));
         trail.size(found.len() + quotas.len());
         assert!(found.iter().all(|reason| !reason.detail.contains(char::is_control)), "{found:?}");
         assert!(quotas.iter().all(|quota| quota.entity.ip.is_none()), "{quotas:?}");
