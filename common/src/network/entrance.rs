@@ -9,6 +9,7 @@ use tokio_util::sync::CancellationToken;
 use super::Stream;
 use super::probe::Probe;
 use crate::config::security::ConnectionLimits;
+use crate::config::security::reserved::{self, ReservedUsers};
 use crate::config::{ConfigError, ListenerEndpoint, SecurityConfig, SecurityProtocol};
 use crate::process::telemetry::Metrics;
 use crate::security::tls::{Certificate, HandshakeError, TlsContext};
@@ -20,6 +21,7 @@ pub struct Entrance {
     pub probe: Probe,
     pub(super) protocol: SecurityProtocol,
     pub(super) tls: Option<TlsContext>,
+    pub(super) reserved: ReservedUsers,
 }
 
 impl Entrance {
@@ -30,6 +32,7 @@ impl Entrance {
             probe: Probe::default(),
             protocol: SecurityProtocol::Plaintext,
             tls: None,
+            reserved: ReservedUsers::default(),
         }
     }
 
@@ -55,6 +58,10 @@ impl Entrance {
             }
             _ => None,
         };
+        if let Some(user) = user.as_deref().filter(|user| self.reserved.contains(user)) {
+            let reason = format!("the certificate names the user {user:?}, who is in {}", reserved::KEY);
+            return Err(HandshakeError::Refused(reason));
+        }
         Ok((stream, user))
     }
 }
@@ -94,6 +101,7 @@ impl Entrances {
                     probe: Probe::default(),
                     protocol,
                     tls,
+                    reserved: security.reserved.get(&listener.name).cloned().unwrap_or_default(),
                 },
             );
         }

@@ -27,6 +27,12 @@ pub(super) const KEYS: &[ConfigDef] = &[
         Some(""),
         "Kafka's StandardAuthorizer. Empty: no permissions are checked.",
     ),
+    ConfigDef::new(
+        super::reserved::KEY,
+        ValueType::String,
+        Some(""),
+        "Principals that a broker's clients can have only by SCRAM, with ; between them. {id} is any number.",
+    ),
     ConfigDef::new(MAX_ACLS, types::POSITIVE_INT, Some("200000"), "The most ACLs that the cluster keeps."),
     ConfigDef::new(
         SUPER_USERS,

@@ -6,6 +6,7 @@ pub mod issued;
 mod java;
 pub mod outgoing;
 pub mod quorum;
+pub mod reserved;
 pub mod sasl;
 mod secrets;
 mod slips;
@@ -50,6 +51,8 @@ pub struct SecurityConfig {
     pub acl: AclConfig,
     pub outgoing: outgoing::OutgoingConfig,
     pub quorum: quorum::QuorumSecurity,
+    /// Of all listeners, by name.
+    pub reserved: BTreeMap<String, reserved::ReservedUsers>,
     /// The SASL_PLAINTEXT and SASL_SSL listeners, by name.
     pub sasl: BTreeMap<String, sasl::SaslListener>,
     /// Empty until the daemon starts and loads the keys.
@@ -67,6 +70,7 @@ pub(super) fn problems(node: &NodeFile<'_>, unknown_keys: &[Warning]) -> Vec<Con
     let of_parts = [
         check_java_keys(node.properties, warnings).err(),
         acl::read(node.properties, warnings).err(),
+        reserved::read(node).err(),
         sasl::read(node, warnings).err(),
         connections::read(node).err(),
         tls::read(node, warnings).err(),
@@ -86,6 +90,7 @@ impl SecurityConfig {
         slips::find_all(node, warnings).into_iter().next().map_or(Ok(()), Err)?;
         Ok(SecurityConfig {
             acl: acl::read(node.properties, warnings)?,
+            reserved: reserved::read(node)?,
             sasl: sasl::read(node, warnings)?,
             master_keys: Default::default(),
             connections: connections::read(node)?,

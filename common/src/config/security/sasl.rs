@@ -7,6 +7,7 @@ use std::time::Duration;
 use protocol::frame::MAX_UNAUTHENTICATED_REQUEST_BYTES;
 
 use super::NodeFile;
+use super::reserved::ReservedUsers;
 use crate::config::definition::{ConfigDef, ValueType, types};
 use crate::config::error::{ConfigError, Warning};
 use crate::config::listener::ListenerEndpoint;
@@ -107,6 +108,7 @@ pub struct Tokens {
     pub key_set: KeySource,
     /// The configuration key that names `key_set`, for messages.
     pub named_by: String,
+    pub reserved: ReservedUsers,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -123,7 +125,7 @@ pub(super) fn read(
     let mut listeners = BTreeMap::new();
     for endpoint in node.listeners.iter().filter(|endpoint| endpoint.security_protocol.uses_sasl()) {
         let settings = Settings::of_listener(node.properties, &endpoint.name);
-        let listener = SaslListener::read(&settings)?;
+        let listener = SaslListener::read(&settings, &ReservedUsers::read(node, &endpoint.name)?)?;
         warn(endpoint, &settings, &listener, warnings);
         listeners.insert(endpoint.name.clone(), listener);
     }
@@ -131,7 +133,7 @@ pub(super) fn read(
 }
 
 impl SaslListener {
-    pub fn read(settings: &Settings<'_>) -> Result<SaslListener, ConfigError> {
+    pub fn read(settings: &Settings<'_>, reserved: &ReservedUsers) -> Result<SaslListener, ConfigError> {
         let allowed =
             format!("a SASL listener needs a list of {}", Mechanism::ALL.map(Mechanism::name).join(", "));
         let mut listener = SaslListener {
@@ -146,8 +148,10 @@ impl SaslListener {
             let settings = settings.of_mechanism(name);
             let jaas = jaas(&settings.without_fallback(), mechanism)?;
             match mechanism {
-                Mechanism::Plain => listener.plain_users = plain_users(&settings.without_fallback(), jaas)?,
-                Mechanism::OAuthBearer => listener.tokens = Some(tokens(&settings, jaas.as_ref())?),
+                Mechanism::Plain => {
+                    listener.plain_users = plain_users(&settings.without_fallback(), jaas, reserved)?
+                }
+                Mechanism::OAuthBearer => listener.tokens = Some(tokens(&settings, jaas.as_ref(), reserved)?),
                 Mechanism::ScramSha256 | Mechanism::ScramSha512 => {}
             }
             let max_session =
@@ -195,10 +199,15 @@ fn jaas(settings: &Settings<'_>, mechanism: Mechanism) -> Result<Option<Jaas>, C
     jaas.map(Some).ok_or_else(|| settings.invalid_secret(JAAS, allowed))
 }
 
-fn plain_users(settings: &Settings<'_>, jaas: Option<Jaas>) -> Result<PlainUsers, ConfigError> {
+fn plain_users(
+    settings: &Settings<'_>,
+    jaas: Option<Jaas>,
+    reserved: &ReservedUsers,
+) -> Result<PlainUsers, ConfigError> {
     let module = Jaas::module_of(Mechanism::Plain);
     let allowed = format!("PLAIN takes its users from `{module} required user_NAME=\"PASSWORD\";`");
-    Ok(PlainUsers::new(jaas.ok_or_else(|| settings.missing(JAAS, allowed))?.users()))
+    let jaas = jaas.ok_or_else(|| settings.missing(JAAS, allowed))?;
+    Ok(PlainUsers::new(jaas.users().filter(|(name, _)| !reserved.contains(name))))
 }
 
 fn key_source(settings: &Settings<'_>, jaas: Option<&Jaas>) -> Result<KeySource, ConfigError> {
@@ -215,7 +224,11 @@ fn key_source(settings: &Settings<'_>, jaas: Option<&Jaas>) -> Result<KeySource,
     Ok(KeySource::Path(path.ok_or_else(|| settings.invalid(KEY_SET, allowed))?.into()))
 }
 
-fn tokens(settings: &Settings<'_>, jaas: Option<&Jaas>) -> Result<Tokens, ConfigError> {
+fn tokens(
+    settings: &Settings<'_>,
+    jaas: Option<&Jaas>,
+    reserved: &ReservedUsers,
+) -> Result<Tokens, ConfigError> {
     let key_set = key_source(settings, jaas)?;
     for (expected, any) in [(ISSUER, ANY_ISSUER), (AUDIENCE, ANY_AUDIENCE)] {
         if settings.list(expected).is_empty() && settings.boolean(any)? != Some(true) {
@@ -231,7 +244,7 @@ fn tokens(settings: &Settings<'_>, jaas: Option<&Jaas>) -> Result<Tokens, Config
         clock_skew_ms: i64::from(settings.number::<u32>(CLOCK_SKEW)?.unwrap_or(30)) * 1000,
         subject_claim: settings.text(SUBJECT_CLAIM).unwrap_or("sub").to_owned(),
     };
-    Ok(Tokens { rules, key_set, named_by: settings.full_key(KEY_SET) })
+    Ok(Tokens { rules, key_set, named_by: settings.full_key(KEY_SET), reserved: reserved.clone() })
 }
 
 #[cfg(test)]

@@ -26,6 +26,8 @@ pub enum TokenError {
     Issuer,
     #[error("the token's audience is not in sasl.oauthbearer.expected.audience")]
     Audience,
+    #[error("the token's user is in authorizer.reserved.principals")]
+    Reserved,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -45,7 +45,8 @@ impl Accounts for AccountsNow<'_> {
 
     fn bearer(&self, token: &str) -> Result<Identity, TokenError> {
         let issuer = self.issuer.ok_or(TokenError::Signature)?;
-        issuer.config.rules.check(token, &issuer.keys.load(), self.now_ms)
+        let identity = issuer.config.rules.check(token, &issuer.keys.load(), self.now_ms)?;
+        if issuer.config.reserved.contains(&identity.user) { Err(TokenError::Reserved) } else { Ok(identity) }
     }
 }
 
