@@ -96,6 +96,8 @@ external:
   type: LoadBalancer
   # The port of the bootstrap listener at the same host. It may contain {id}.
   bootstrapPort: "9095"
+  # The port for clients with certificates (auth.clientCaSecret) at the same host. It may contain {id}.
+  certificatePort: "9097"
   # For each Service. The values may contain {id}.
   annotations: {}
   loadBalancerSourceRanges: []
@@ -111,7 +113,7 @@ tls:
   # Each node then has its own Secret, whose name is that of its role followed by -ID.
   secretPerNode: false
 
-# Both need tls.enabled.
+# These need tls.enabled.
 auth:
   # Turns SCRAM-SHA-512 on for clients. The key `users` has the first users, as for --add-scram-file.
   usersSecret: ""
@@ -119,6 +121,12 @@ auth:
   acls: false
   # Beside User:CN=admin and the brokers.
   superUsers: []
+  # A Secret whose key ca.pem has the CAs of your clients' certificates. They open the port 9096, and no other.
+  clientCaSecret: ""
+  # The ssl.principal.mapping.rules of that port.
+  mappingRules: DEFAULT
+  # A Secret whose key sasl.properties has the brokers' keys for PLAIN and OAUTHBEARER. It needs usersSecret.
+  saslSecret: ""
 
 masterKeys:
   # A Secret whose key master.keys is the file of `kagami master-key new`.

@@ -59,6 +59,12 @@ labels:
 - {name: externalboot, port: 9095, leadsTo: external}
 {{- end }}
 {{- end }}
+{{- if .Values.auth.clientCaSecret }}
+- {name: certs, port: 9096, certificates: true}
+{{- if .Values.external.enabled }}
+- {name: externalcerts, port: 9097, certificates: true}
+{{- end }}
+{{- end }}
 {{- end }}
 
 {{- define "kagami.metricsPort" -}}

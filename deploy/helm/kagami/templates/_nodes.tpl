@@ -15,6 +15,9 @@
 {{- if and (eq $role "broker") $.Values.witness.credentialsSecret }}
 - --config=/etc/kagami/witness/witness.properties
 {{- end }}
+{{- if and (eq $role "broker") $.Values.auth.saslSecret }}
+- --config=/etc/kagami/sasl/sasl.properties
+{{- end }}
 {{- if (get $.Values $role).configSecret }}
 - --config=/etc/kagami/secret-config/secret.properties
 {{- end }}
@@ -23,6 +26,13 @@
 {{- $advertised := printf "INTERNAL://%s:9091,CLIENT://%s:9092" $host $host }}
 {{- if $.Values.external.enabled }}
 {{- $advertised = printf "%s,EXTERNAL://%s" $advertised (replace "{id}" "$(NODE_ID)" $.Values.external.address) }}
+{{- end }}
+{{- if $.Values.auth.clientCaSecret }}
+{{- $advertised = printf "%s,CERTS://%s:9096" $advertised $host }}
+{{- if $.Values.external.enabled }}
+{{- $address := printf "%s:%v" (splitList ":" $.Values.external.address | first) $.Values.external.certificatePort }}
+{{- $advertised = printf "%s,EXTERNALCERTS://%s" $advertised (replace "{id}" "$(NODE_ID)" $address) }}
+{{- end }}
 {{- end }}
 - --override=advertised.listeners={{ $advertised }}
 {{- if $.Values.broker.rackLabel }}
@@ -74,6 +84,12 @@
 {{- if and (eq (index . 1) "broker") $.Values.witness.caSecret }}
 - {name: witness-ca, mountPath: /etc/kagami/witness-ca, readOnly: true}
 {{- end }}
+{{- if and (eq (index . 1) "broker") $.Values.auth.clientCaSecret }}
+- {name: client-ca, mountPath: /etc/kagami/client-ca, readOnly: true}
+{{- end }}
+{{- if and (eq (index . 1) "broker") $.Values.auth.saslSecret }}
+- {name: sasl, mountPath: /etc/kagami/sasl, readOnly: true}
+{{- end }}
 {{- end }}
 
 {{- define "kagami.nodeVolumes" -}}
@@ -119,6 +135,12 @@
 {{- end }}
 {{- with $.Values.witness.caSecret }}
 {{ include "kagami.secretVolume" (list "witness-ca" .) }}
+{{- end }}
+{{- with $.Values.auth.clientCaSecret }}
+{{ include "kagami.secretVolume" (list "client-ca" .) }}
+{{- end }}
+{{- with $.Values.auth.saslSecret }}
+{{ include "kagami.secretVolume" (list "sasl" .) }}
 {{- end }}
 {{- end }}
 {{- end }}

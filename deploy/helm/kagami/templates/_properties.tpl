@@ -77,7 +77,7 @@ log.remote.storage.enable=true
 {{- range include "kagami.brokerListeners" . | fromYamlArray -}}
 {{- $name := upper .name -}}
 {{- $listeners = append $listeners (printf "%s://0.0.0.0:%v" $name .port) -}}
-{{- $protocol := eq .name "internal" | ternary $nodeProtocol $clientProtocol -}}
+{{- $protocol := or (eq .name "internal") (hasKey . "certificates") | ternary $nodeProtocol $clientProtocol -}}
 {{- $protocols = append $protocols (printf "%s:%s" $name $protocol) -}}
 {{- if .leadsTo -}}
 {{- $bootstrap = append $bootstrap (printf "%s:%s:%s" $name (upper .leadsTo) $.Values.broker.bootstrapListener.mirror) -}}
@@ -97,6 +97,16 @@ listener.name.internal.ssl.client.auth=required
 sasl.enabled.mechanisms=SCRAM-SHA-512
 {{- else if .Values.auth.acls }}
 ssl.client.auth=required
+{{- end }}
+{{- range include "kagami.brokerListeners" . | fromYamlArray }}
+{{- if .certificates }}
+listener.name.{{ .name }}.ssl.client.auth=required
+listener.name.{{ .name }}.ssl.truststore.location=/etc/kagami/client-ca/ca.pem
+listener.name.{{ .name }}.ssl.principal.mapping.rules={{ include "kagami.propertyValue" $.Values.auth.mappingRules }}
+{{- end }}
+{{- end }}
+{{- if or .Values.auth.clientCaSecret .Values.auth.saslSecret }}
+authorizer.reserved.principals=User:CN=admin;User:CN=broker-{id};User:CN=controller-{id}
 {{- end }}
 {{- if $bootstrap }}
 mirror.bootstrap.listeners={{ join "," $bootstrap }}

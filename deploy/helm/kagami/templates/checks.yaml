@@ -24,11 +24,23 @@
 {{- end }}
 {{- end }}
 
-{{- if and (or .Values.auth.usersSecret .Values.auth.acls) (not .Values.tls.enabled) }}
+{{- if and (or .Values.auth.usersSecret .Values.auth.acls .Values.auth.clientCaSecret) (not .Values.tls.enabled) }}
 {{- fail "auth needs tls.enabled, because the nodes and the Jobs authenticate with certificates." }}
 {{- end }}
 
+{{- if and .Values.auth.saslSecret (not .Values.auth.usersSecret) }}
+{{- fail "auth.saslSecret has no effect without auth.usersSecret, which turns SASL on. Set both." }}
+{{- end }}
+
 {{- with .Values.external }}
+{{- if and .enabled $.Values.auth.clientCaSecret }}
+{{- if eq (splitList ":" .address | last) (toString .certificatePort) }}
+{{- fail "external.address and external.certificatePort name the same port. Give clients with certificates another one." }}
+{{- end }}
+{{- if and (eq .type "NodePort") (not (toString .certificatePort | contains "{id}")) }}
+{{- fail "With NodePort, each broker needs its own port. Put {id} into external.certificatePort, as in 3210{id}" }}
+{{- end }}
+{{- end }}
 {{- if and .enabled (not (contains "{id}" .address)) }}
 {{- fail "external.address must contain {id}, because each broker needs its own address. Example: berlin-{id}.example.org:9094" }}
 {{- end }}

@@ -33,12 +33,18 @@ spec:
     {{- if .Values.broker.bootstrapListener.mirror }}
     - {name: clientboot, port: 9093}
     {{- end }}
+    {{- if .Values.auth.clientCaSecret }}
+    - {name: certs, port: 9096}
+    {{- end }}
 {{- if .Values.external.enabled }}
 {{- $external := .Values.external }}
 {{- range $id := include "kagami.ids" (list . "broker") | splitList "," }}
 {{- $ports := dict "external" (splitList ":" $external.address | last) }}
 {{- if $.Values.broker.bootstrapListener.mirror }}
 {{- $_ := set $ports "externalboot" (toString $external.bootstrapPort) }}
+{{- end }}
+{{- if $.Values.auth.clientCaSecret }}
+{{- $_ := set $ports "externalcerts" (toString $external.certificatePort) }}
 {{- end }}
 ---
 apiVersion: v1
