@@ -48,6 +48,9 @@ REFUSED = [
     ("external.enabled=true,external.address=berlin:9094", "must contain {id}"),
     ("tls.enabled=true,external.enabled=true,external.address=berlin:9094{id}", "does not exist"),
     ("tls.enabled=true,external.enabled=true,external.type=NodePort,external.address=b-{id}:31000", "its own port"),
+    ("auth.clientCaSecret=ca", "auth needs tls.enabled"),
+    ("auth.saslSecret=sasl", "without auth.usersSecret"),
+    ("tls.enabled=true,auth.clientCaSecret=ca,external.enabled=true,external.address=b-{id}:9097", "the same port"),
     ("console.tlsSecret=console", "together"),
     ("console.signIn=true", "console.clusters"),
     ("backup.enabled=true", "backup.claim"),
@@ -394,7 +397,7 @@ def check_rebuild() -> None:
 def check_standby(table: str, key_prefix: str) -> None:
     """The manual's standby gets as far as the store of this table, which is a closed port of this process."""
     manual = (TREE / "docs/reference/standby-file.md").read_text()
-    whole, kubernetes = re.findall(r"```toml\n(.*?)```", manual, re.DOTALL)
+    whole, _, kubernetes = re.findall(r"```toml\n(.*?)```", manual, re.DOTALL)
     with socket.socket() as closed, tempfile.TemporaryDirectory() as name:
         closed.bind(("127.0.0.1", 0))
         folder, endpoint = Path(name), f"https://127.0.0.1:{closed.getsockname()[1]}"
@@ -418,6 +421,29 @@ def check_standby(table: str, key_prefix: str) -> None:
         has_tried = all(part in output for part in (f"berlin at {endpoint}", "store is unavailable", key_prefix))
         require(has_tried and "WARN" not in output, f"the standby's broker has a problem beside its store:\n{output}")
     print(f"the chart and the programs accept a rendered standby with a {table}")
+
+
+def check_standby_authentication() -> None:
+    """A broker accepts the manual's tables for certificates, PLAIN and OAuth. Its token issuer is a closed port."""
+    manual = (TREE / "docs/reference/standby-file.md").read_text()
+    whole, tables, kubernetes = re.findall(r"```toml\n(.*?)```", manual, re.DOTALL)
+    with socket.socket() as closed, tempfile.TemporaryDirectory() as name:
+        closed.bind(("127.0.0.1", 0))
+        folder, issuer = Path(name), f"127.0.0.1:{closed.getsockname()[1]}"
+        text = re.sub(r"\[bucket\]\n(.+\n)+", "", re.sub(r"\[nodes\]\n(.+\n)+", kubernetes, whole))
+        (folder / "berlin.toml").write_text(text + tables.replace("login.example.com", issuer))
+        (folder / "company-ca.pem").write_text(Secrets(folder, "").files("store-ca", "")["ca.pem"])
+        module = "org.apache.kafka.common.security.plain.PlainLoginModule"
+        (folder / "plain-users.jaas").write_text(f'{module} required user_shop="canary";')
+        run("env", f"KAGAMI_CLUSTERS={folder}", "kagami", "standby", "render", folder / "berlin.toml")
+        objects = parse(render(folder / "berlin/helm/values.yaml", "--namespace=kafka"))
+        require("canary" not in json.dumps(list(objects.values())), "a password stands outside the Secrets")
+        broker = Pod(folder / "3", objects, RenderedSecrets(folder / "berlin/helm/secrets.yaml"), "broker", 3)
+        broker.run(broker.spec["initContainers"][0])
+        output = broker.run(broker.spec["containers"][0], "--check")
+        for part in ("EXTERNALCERTS://berlin-3.example.com:9097", "PLAIN,OAUTHBEARER", "principals=User:kagami-admin"):
+            require(part in output, f"the standby's broker lacks {part}:\n{output}")
+    print("the chart and the broker accept a rendered standby with certificates, PLAIN and OAuth")
 
 
 def check_released_values() -> None:
@@ -467,6 +493,7 @@ def main():
     check_rebuild()
     check_standby("bucket", "remote.log.store")
     check_standby("witness", "witness.store")
+    check_standby_authentication()
     check_released_values()
     check_refusals()
     print(f"the chart refuses {len(REFUSED)} wrong settings")

@@ -1,7 +1,9 @@
 //! PURE: the keys of each node's properties file, and of the administrator's client file.
 
-use common::config::{Properties, remote_store};
+use common::config::security::reserved;
+use common::config::{HostPort, Properties, remote_store};
 
+use super::authentication::Contents;
 use super::file::{Bucket, Purpose, Standby};
 use super::folder::ADMIN;
 use super::nodes::{self, Node, Role};
@@ -34,7 +36,13 @@ pub struct Places<'a> {
 pub const PACKAGE: Places<'static> = Places { config: "/etc/kagami", data: "/var/lib/kagami" };
 
 /// All keys but the buckets' credentials and CAs.
-pub fn of_node(standby: &Standby, nodes: &[Node], node: &Node, places: &Places<'_>) -> Properties {
+pub fn of_node(
+    standby: &Standby,
+    nodes: &[Node],
+    node: &Node,
+    places: &Places<'_>,
+    contents: &Contents,
+) -> Properties {
     let mut keys = Properties::from_iter([
         ("node.id", node.id.to_string()),
         ("log.dirs", format!("{}/{}", places.data, node.role.name())),
@@ -68,6 +76,14 @@ pub fn of_node(standby: &Standby, nodes: &[Node], node: &Node, places: &Places<'
         keys.overlay(store(purpose, bucket));
     }
     keys.overlay(chosen(standby, node.role));
+    if node.role == Role::Broker {
+        let added = &standby.authentication;
+        keys.overlay(
+            added.certificates.as_ref().map(|table| table.listener_keys(contents)).unwrap_or_default(),
+        );
+        let sasl = added.sasl_keys(contents, &keys, &["clients"]);
+        keys.overlay(sasl.unwrap_or_default());
+    }
     // Unless the brokers are super users, the mirror copies no ACLs: a copied DENY could lock them out.
     let brokers = nodes::each(nodes, Role::Broker, |broker| format!("User:CN={}", broker.name()));
     keys.set(SUPER_USERS, [super_users(standby), brokers].concat().join(";"));
@@ -82,6 +98,11 @@ pub fn chosen(standby: &Standby, role: Role) -> Properties {
     let mut keys = Properties::new();
     if role == Role::Broker {
         keys.set("sasl.enabled.mechanisms", MECHANISMS);
+        if let Some(principals) = standby.authentication.reserved_principals() {
+            // The chart's Jobs, and the command in its pods, have a certificate of this name.
+            let of_chart = if standby.kubernetes.is_some() { ";User:CN=admin" } else { "" };
+            keys.set(reserved::KEY, format!("{principals}{of_chart}"));
+        }
     }
     match role {
         _ if standby.bucket.is_none() => {}
@@ -103,6 +124,12 @@ pub fn super_users(standby: &Standby) -> Vec<String> {
 
 fn listeners(node: &Node) -> Properties {
     let (clients, peers) = (node.ports.clients, node.ports.nodes);
+    let of_broker = |address: fn(&Node, u16) -> HostPort| {
+        let certificates = node.ports.certificates.map(|port| format!(",CERTS://{}", address(node, port)));
+        let (peers, clients) = (address(node, peers), address(node, clients));
+        format!("INTERNAL://{peers},CLIENTS://{clients}{}", certificates.unwrap_or_default())
+    };
+    let of_certificates = if node.ports.certificates.is_some() { ",CERTS:SSL" } else { "" };
     let mut keys = match node.role {
         Role::Controller => Properties::from_iter([
             ("listeners", format!("CONTROLLER://{}", node.socket(clients))),
@@ -110,12 +137,9 @@ fn listeners(node: &Node) -> Properties {
             ("quorum.listener", node.socket(peers).to_string()),
         ]),
         Role::Broker => Properties::from_iter([
-            ("listeners", format!("INTERNAL://{},CLIENTS://{}", node.socket(peers), node.socket(clients))),
-            (
-                "advertised.listeners",
-                format!("INTERNAL://{},CLIENTS://{}", node.address(peers), node.address(clients)),
-            ),
-            ("listener.security.protocol.map", "INTERNAL:SSL,CLIENTS:SASL_SSL".to_owned()),
+            ("listeners", of_broker(Node::socket)),
+            ("advertised.listeners", of_broker(Node::address)),
+            ("listener.security.protocol.map", format!("INTERNAL:SSL,CLIENTS:SASL_SSL{of_certificates}")),
             ("inter.broker.listener.name", "INTERNAL".to_owned()),
             ("listener.name.internal.ssl.client.auth", "required".to_owned()),
         ]),

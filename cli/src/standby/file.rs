@@ -9,6 +9,7 @@ use common::config::{remote_store, witness_store};
 use serde::Deserialize;
 use toml::Value;
 
+use super::authentication::Authentication;
 use super::mistakes;
 use super::nodes::Role;
 use crate::failure::Failure;
@@ -24,6 +25,8 @@ pub struct Standby {
     pub source: Source,
     pub bucket: Option<Bucket>,
     pub witness: Option<Bucket>,
+    #[serde(default)]
+    pub authentication: Authentication,
     /// Further keys for the properties file of each broker.
     #[serde(default)]
     pub broker: BTreeMap<String, Value>,
@@ -155,7 +158,9 @@ impl Standby {
             .iter_mut()
             .chain(&mut standby.witness)
             .flat_map(|bucket| [&mut bucket.ca, &mut bucket.credentials]);
-        for named in of_bucket.flatten().chain([&mut standby.source.admin]) {
+        for named in
+            of_bucket.flatten().chain([&mut standby.source.admin]).chain(standby.authentication.paths_mut())
+        {
             *named = path.with_file_name(&*named);
         }
         Ok(standby)

@@ -3,6 +3,7 @@
 use common::security::authority::Holder;
 use serde_json::{Value, json};
 
+use super::authentication::Contents;
 use super::changes::{Files, checksum};
 use super::configs;
 use super::file::{Kubernetes, Standby};
@@ -19,6 +20,7 @@ pub fn files(
     nodes: &[Node],
     keys: &mut Keys<'_>,
     stores: &[StoreAccess],
+    contents: &Contents,
 ) -> Result<Files, Failure> {
     let cluster_id = keys.cluster_id.clone();
     let secret = |name: String, files: Value| {
@@ -29,11 +31,13 @@ pub fn files(
     let mut guard = secret(format!("{}-cluster-id", standby.name), json!({ "cluster.id": cluster_id }));
     guard["immutable"] = true.into();
     let mut items = vec![guard];
-    for (purpose, files) in secrets(nodes, keys, stores)? {
+    let mut values = values(standby, kubernetes, &cluster_id);
+    let of_clients = add_authentication(standby, contents, keys, &mut values);
+    for (purpose, files) in secrets(nodes, keys, stores)?.into_iter().chain(of_clients) {
         items.push(secret(secret_name(standby, &cluster_id, &purpose), files));
     }
     let list = json!({ "apiVersion": "v1", "kind": "List", "items": items });
-    let files = [(VALUES, values(standby, kubernetes, &cluster_id)), (SECRETS, list)];
+    let files = [(VALUES, values), (SECRETS, list)];
     Ok(files.map(|(name, content)| (name.to_owned(), format!("{content:#}\n"))).into())
 }
 
@@ -71,6 +75,31 @@ fn secrets(
         secrets.extend(store.ca.as_ref().map(|ca| (format!("{name}-ca"), json!({ "ca.pem": ca }))));
     }
     Ok(secrets)
+}
+
+/// Adds the values for the tables `[authentication.*]`, and gives the files of their Secrets.
+fn add_authentication(
+    standby: &Standby,
+    contents: &Contents,
+    keys: &Keys<'_>,
+    values: &mut Value,
+) -> Vec<(String, Value)> {
+    let (added, mut secrets) = (&standby.authentication, Vec::new());
+    if let Some(certificates) = &added.certificates {
+        values["auth"]["clientCaSecret"] = secret_name(standby, &keys.cluster_id, "client-ca").into();
+        values["auth"]["mappingRules"] = certificates.mapping_rules().into();
+        secrets.push(("client-ca".to_owned(), json!({ "ca.pem": contents.client_ca })));
+    }
+    let other = configs::chosen(standby, Role::Broker);
+    if let Some(sasl) = added.sasl_keys(contents, &other, &["client", "external"]) {
+        let text = configs::text("PLAIN and OAuth for the applications.", &sasl);
+        values["auth"]["saslSecret"] = secret_name(standby, &keys.cluster_id, "sasl").into();
+        // A broker reads these keys only at its start. The master key keeps readers from guessing the passwords.
+        let version = checksum(&format!("{}{text}", keys.master_keys));
+        values["broker"]["podAnnotations"] = json!({ "checksum/sasl": version });
+        secrets.push(("sasl".to_owned(), json!({ "sasl.properties": text })));
+    }
+    secrets
 }
 
 fn values(standby: &Standby, kubernetes: &Kubernetes, cluster_id: &str) -> Value {

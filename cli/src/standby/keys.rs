@@ -133,6 +133,14 @@ fn is_truststore(text: &str) -> bool {
     !text.contains("PRIVATE KEY") && blocks(text).any(|block| block.parse_x509().is_ok())
 }
 
+pub fn read_truststore(path: &Path) -> Result<String, String> {
+    match properties_file::read_text(path) {
+        Ok(text) if is_truststore(&text) => Ok(text),
+        Ok(_) => Err(format!("{}: {NO_TRUSTSTORE}", path.display())),
+        Err(error) => Err(format!("cannot read {}: {error}", path.display())),
+    }
+}
+
 /// `None`: the keystore has no certificate with all names of the holder.
 fn days_left(keystore: &str, holder: &Holder) -> Option<i64> {
     let block = blocks(keystore).find(|block| block.label == "CERTIFICATE")?;
@@ -169,11 +177,7 @@ impl StoreAccess {
         let wrong = |key: &str, why: String| Failure::usage(format!("`{key}` in [{}]: {why}", purpose.table));
         let credentials =
             bucket.credentials.as_deref().map(|path| read_credentials(purpose, path)).transpose();
-        let ca = bucket.ca.as_deref().map(|path| match properties_file::read_text(path) {
-            Ok(text) if is_truststore(&text) => Ok(text),
-            Ok(_) => Err(format!("{}: {NO_TRUSTSTORE}", path.display())),
-            Err(error) => Err(format!("cannot read {}: {error}", path.display())),
-        });
+        let ca = bucket.ca.as_deref().map(read_truststore);
         Ok(StoreAccess {
             purpose,
             credentials: credentials.map_err(|why| wrong("credentials", why))?,

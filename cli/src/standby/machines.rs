@@ -2,6 +2,7 @@
 
 use common::config::Properties;
 
+use super::authentication::Contents;
 use super::changes::Files;
 use super::configs::{self, PACKAGE};
 use super::file::Standby;
@@ -15,10 +16,11 @@ pub fn files(
     nodes: &[Node],
     keys: &mut Keys<'_>,
     stores: &[StoreAccess],
+    contents: &Contents,
 ) -> Result<Files, Failure> {
     let (mut files, mut script) = (Files::new(), include_str!("install-all.sh").to_owned());
     for node in nodes {
-        let (name, config) = (node.name(), configs::of_node(standby, nodes, node, &PACKAGE));
+        let (name, config) = (node.name(), configs::of_node(standby, nodes, node, &PACKAGE, contents));
         files.extend(node_files(&standby.name, node, config, keys, stores)?);
         files.insert(format!("{name}/cluster.id"), format!("{}\n", keys.cluster_id));
         files.insert(format!("{name}/install.sh"), include_str!("install-node.sh").to_owned());

@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use common::config::properties::split_argument;
+use common::config::security::reserved;
 use common::config::{
     BrokerConfig, ConfigError, ControllerConfig, Properties, Review, Warning, remote_store,
 };
 use common::names::is_valid_topic_name;
 
+use super::authentication::Contents;
 use super::configs::{self, MIN_IN_SYNC, OF_MACHINE, PACKAGE, REPLICAS, SHARED, SUPER_USERS, VOTERS};
 use super::file::{Bucket, Grant, Kubernetes, Machines, PURPOSES, Standby};
 use super::folder::TRIAL_SUFFIX;
@@ -23,7 +25,7 @@ const MOST_CONTROLLERS: usize = 9;
 /// The next broker would have the id of the first controller.
 const MOST_BROKERS: usize = 100;
 /// The certificates, the client file and the other nodes rely on these keys.
-const DERIVED: [&str; 14] = [
+const DERIVED: [&str; 15] = [
     "node.id",
     "broker.id",
     VOTERS,
@@ -33,6 +35,7 @@ const DERIVED: [&str; 14] = [
     "listener.security.protocol.map",
     "inter.broker.listener.name",
     "authorizer.class.name",
+    reserved::KEY,
     "secret.keys.file",
     "ssl.keystore.location",
     "ssl.truststore.location",
@@ -233,6 +236,8 @@ fn check_own_keys(standby: &Standby, role: Role) -> Result<(), Mistake> {
         let line = format!("{key}={}", config_text(key, value)?);
         let why = if let Some([table, other]) = place_in_buckets(key) {
             format!("{key} comes from `{other}` in [{table}]")
+        } else if let Some([_, table, other]) = standby.authentication.place_of(key) {
+            format!("{key} comes from `{other}` in [authentication.{table}]")
         } else if split_argument(&line).is_err() {
             format!("this file must hold no secret. Put the key into {SECOND_FILE}")
         } else if DERIVED.contains(&key) {
@@ -256,14 +261,17 @@ fn check_own_keys(standby: &Standby, role: Role) -> Result<(), Mistake> {
 }
 
 fn check_node(standby: &Standby, nodes: &[Node], node: &Node) -> Result<(), Mistake> {
-    let (mut keys, table) = (configs::of_node(standby, nodes, node, &PACKAGE), node.role.name());
+    let (mut keys, table) =
+        (configs::of_node(standby, nodes, node, &PACKAGE, &Contents::unread()), node.role.name());
     for (purpose, _) in standby.buckets().filter(|_| node.role == Role::Broker) {
         // The credentials stand in another file, which only `render` and `up` read.
         keys.set(purpose.keys.spell(remote_store::MACHINE_IDENTITY), "true");
     }
-    let warnings = as_daemon(&keys, node.role).map_err(|error| {
-        Mistake::at(&place_in_buckets(error.key()).unwrap_or([table, error.key()]), &error)
-    })?;
+    let warnings =
+        as_daemon(&keys, node.role).map_err(|error| match standby.authentication.place_of(error.key()) {
+            Some(place) => Mistake::at(&place, &error),
+            None => Mistake::at(&place_in_buckets(error.key()).unwrap_or([table, error.key()]), &error),
+        })?;
     for warning in warnings {
         if let Warning::UnknownKey { key, nearest, .. } = warning {
             return Err(Mistake::at(&[table, &key], ConfigError::Unknown { key: key.clone(), nearest }));
@@ -357,6 +365,11 @@ mod tests {
             ("#", "'min.insync.replicas' = 4", 16, "acks=all"),
             ("#", "'sasl.enabled.mechanisms' = 'SCRAM-SHA-256'", 16, "keep SCRAM-SHA-512"),
             ("#", "[controller]\n'super.users' = 'User:anna'", 17, "into [broker]"),
+            ("#", "'authorizer.reserved.principals' = ''", 16, "itself"),
+            ("#", "[authentication.plain]\nusers = 'u'\nshop = 'hunter2'", 18, "unknown field `shop`"),
+            ("#", "[authentication.certificates]\nca = 'c'\nmapping_rules = 'RULE:'", 18, "RULE:pattern"),
+            ("#", "[authentication.oauth]\njwks_url = ''", 17, "public keys"),
+            ("#", "[authentication.oauth]\njwks_url = 'file:/k'\naudience = 'a'", 16, "expected.issuer"),
         ] {
             let said = Standby::parse(&good.replacen(old, new, 1)).err().unwrap_or_default();
             assert!(said.starts_with(&format!("line {line}: ")) && said.contains(says), "{new}: {said}");
@@ -374,12 +387,36 @@ mod tests {
     }
 
     #[test]
+    fn added_ways_to_authenticate_change_no_controller_and_no_trust_between_nodes() {
+        let tables = "[authentication.certificates]\nca = 'c'\nmapping_rules = 'RULE:CN=(.*)/$1/'\n\
+            [authentication.plain]\nusers = 'u'";
+        let [before, after] = ["", tables].map(|tables| {
+            let standby = Standby::parse(&format!("name = 'berlin'\n{NODES}\n{REST}\n{tables}")).unwrap();
+            let nodes = nodes::of(&standby);
+            [0, 3]
+                .map(|index| configs::of_node(&standby, &nodes, &nodes[index], &PACKAGE, &Contents::unread()))
+        });
+        assert_eq!(before[0], after[0]);
+        let [before, after] =
+            [before, after].map(|[_, broker]| BrokerConfig::from_properties(&broker).unwrap().0.security);
+        assert_eq!(before.tls["INTERNAL"], after.tls["INTERNAL"]);
+        assert_eq!(before.quorum, after.quorum);
+        assert!(!before.reserved["CLIENTS"].contains("kagami-admin"));
+        for listener in ["CLIENTS", "CERTS"] {
+            let names = ["kagami-admin", "CN=broker-4", "CN=controller-101"];
+            assert!(names.iter().all(|name| after.reserved[listener].contains(name)), "{listener}");
+        }
+    }
+
+    #[test]
     fn each_broker_gets_the_rack_at_its_place() {
         let standby =
             Standby::parse(&format!("name = 'berlin'\n{NODES}\nracks = ['a', 'b', 'c']\n{REST}")).unwrap();
         let nodes = nodes::of(&standby);
-        let rack =
-            |node| Some(configs::of_node(&standby, &nodes, node, &PACKAGE).get("broker.rack")?.to_owned());
+        let contents = Contents::unread();
+        let rack = |node| {
+            Some(configs::of_node(&standby, &nodes, node, &PACKAGE, &contents).get("broker.rack")?.to_owned())
+        };
         assert_eq!(Vec::from_iter(nodes.iter().filter_map(rack)), ["a", "b", "c"]);
     }
 
@@ -390,7 +427,7 @@ mod tests {
         let nodes = nodes::of(&standby);
         assert_eq!(nodes.len(), 6);
         for node in &nodes {
-            let keys = configs::of_node(&standby, &nodes, node, &PACKAGE);
+            let keys = configs::of_node(&standby, &nodes, node, &PACKAGE, &Contents::unread());
             let users = "User:kagami-admin;User:anna;User:CN=broker-1;User:CN=broker-2;User:CN=broker-3";
             assert_eq!(keys.get(SUPER_USERS), Some(users));
             assert_eq!(keys.get("allow.everyone.if.no.acl.found"), Some("true"));

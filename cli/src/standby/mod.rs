@@ -1,5 +1,6 @@
 //! `kagami standby`: from one file to a secured standby for Apache Kafka.
 
+mod authentication;
 mod changes;
 mod configs;
 mod connect;

@@ -36,6 +36,8 @@ pub struct Ports {
     pub metrics: u16,
     /// Only a controller serves the HTTP API.
     pub http: Option<u16>,
+    /// Only at a broker, and only if the file accepts clients with certificates.
+    pub certificates: Option<u16>,
 }
 
 #[derive(Clone)]
@@ -51,12 +53,17 @@ pub struct Node {
 }
 
 pub const HTTP_PORT: u16 = 9095;
+const CERTIFICATE_PORT: u16 = 9096;
 
 impl Node {
     fn new(role: Role, id: u16, host: String) -> Node {
         let ports = match role {
-            Role::Controller => Ports { clients: 9093, nodes: 9094, metrics: 9493, http: Some(HTTP_PORT) },
-            Role::Broker => Ports { clients: 9092, nodes: 9091, metrics: 9492, http: None },
+            Role::Controller => {
+                Ports { clients: 9093, nodes: 9094, metrics: 9493, http: Some(HTTP_PORT), certificates: None }
+            }
+            Role::Broker => {
+                Ports { clients: 9092, nodes: 9091, metrics: 9492, http: None, certificates: None }
+            }
         };
         Node { role, id, for_clients: HostPort::new(&host, ports.clients), host, ports, aliases: Vec::new() }
     }
@@ -83,6 +90,7 @@ impl Node {
             nodes: clients + 1,
             metrics: clients + 2,
             http: self.ports.http.and(Some(clients + 3)),
+            certificates: self.ports.certificates.and(Some(clients + 3)),
         };
         Node {
             for_clients: HostPort::new(&host, clients),
@@ -122,7 +130,7 @@ pub fn is_loopback(host: &str) -> bool {
 
 /// The controllers come first.
 pub fn of(standby: &Standby) -> Vec<Node> {
-    let mut nodes = Vec::new();
+    let mut nodes: Vec<Node> = Vec::new();
     for role in Role::BOTH {
         let ids = role.first_id()..u16::MAX;
         if let Some(machines) = &standby.nodes {
@@ -132,6 +140,9 @@ pub fn of(standby: &Standby) -> Vec<Node> {
                 ids.take(kubernetes.count(role)).map(|id| Node::pod(role, id, &standby.name, kubernetes)),
             );
         }
+    }
+    for broker in nodes.iter_mut().filter(|node| node.role == Role::Broker) {
+        broker.ports.certificates = standby.authentication.certificates.is_some().then_some(CERTIFICATE_PORT);
     }
     nodes
 }

@@ -38,13 +38,14 @@ pub struct RenderArguments {
 pub fn run(arguments: &RenderArguments) -> Result<(), Failure> {
     let standby = Standby::read(&arguments.file)?;
     let stores = StoreAccess::read_all(&standby)?;
+    let contents = standby.authentication.read_files()?;
     let (folder, nodes) = (Folder::new(&arguments.file, &standby, false), nodes::of(&standby));
     let _lock = (!arguments.dry_run).then(|| lock(&folder)).transpose()?;
     let is_first = !folder.path.join(RECORD).exists();
     let mut keys = Keys::open(&folder.path, if arguments.renew { Renew::All } else { Renew::None })?;
     let files = match &standby.kubernetes {
-        Some(kubernetes) => helm::files(&standby, kubernetes, &nodes, &mut keys, &stores)?,
-        None => machines::files(&standby, &nodes, &mut keys, &stores)?,
+        Some(kubernetes) => helm::files(&standby, kubernetes, &nodes, &mut keys, &stores, &contents)?,
+        None => machines::files(&standby, &nodes, &mut keys, &stores, &contents)?,
     };
     if !keys.expiring.is_empty() {
         let (owners, next) =

@@ -107,6 +107,7 @@ fn prepare(
     nodes.iter().try_for_each(require_free_ports)?;
 
     let stores = StoreAccess::read_all(standby)?;
+    let contents = standby.authentication.read_files()?;
     let mut keys = Keys::open(&folder.path, Renew::Expiring)?;
     let mut files = Files::from([(PORT_FILE.to_owned(), format!("{port}\n"))]);
     for node in &nodes {
@@ -116,8 +117,13 @@ fn prepare(
                 "log.dirs cannot name {path}, which has a comma. Move the standby's file"
             )));
         }
-        let mut config =
-            configs::of_node(standby, &nodes, node, &Places { config: &path, data: &format!("{path}/data") });
+        let mut config = configs::of_node(
+            standby,
+            &nodes,
+            node,
+            &Places { config: &path, data: &format!("{path}/data") },
+            &contents,
+        );
         // All nodes stop together, which would never count as safe.
         config.remove(STOP_WAIT);
         files.extend(machines::node_files(&folder.cluster, node, config, &mut keys, &stores)?);
@@ -157,8 +163,8 @@ fn require_same_quorum(folder: &Folder, nodes: &[Node]) -> Result<(), Failure> {
 }
 
 fn require_free_ports(node: &Node) -> Result<(), Failure> {
-    let Ports { clients, nodes, metrics, http } = node.ports;
-    for port in [clients, nodes, metrics].into_iter().chain(http) {
+    let Ports { clients, nodes, metrics, http, certificates } = node.ports;
+    for port in [clients, nodes, metrics].into_iter().chain(http).chain(certificates) {
         TcpListener::bind((node.host.as_str(), port)).map_err(|error| {
             Failure::refused(format!(
                 "{} cannot listen at {}: {error}. Free that port, or give a new trial other ports with --port",
@@ -188,6 +194,12 @@ fn announce(
         words::count(nodes.len(), "node")
     );
     println!("  Brokers      {brokers}");
+    let for_certificates =
+        nodes.iter().filter_map(|node| Some(node.address(node.ports.certificates?).to_string()));
+    let for_certificates = Vec::from_iter(for_certificates).join(",");
+    if !for_certificates.is_empty() {
+        println!("               {for_certificates} (with a client certificate)");
+    }
     println!("  Controllers  {controllers}");
     println!("  HTTP API     {}", http.join(" "));
     println!("  Client file  {path}/admin.properties");

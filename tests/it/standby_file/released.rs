@@ -23,9 +23,10 @@ async fn install_and_render_again(commit: &str) -> Result<()> {
     let _addresses = lock_addresses(&format!("standby-{commit}")).await?;
     let station = Workstation(TempDir::new()?);
     station.run(&format!("tar -xzmf '{}' --no-same-owner", file(commit, "standby.tar.gz").display())).await?;
-    let keys = station.checksums("berlin/keys clusters").await?;
+    let unchanged = "berlin/keys berlin/*/*.properties berlin/*/install.sh clusters";
+    let before = station.checksums(unchanged).await?;
     station.run(&format!("cp -a berlin released; {RENDER}")).await?;
-    assert_eq!(station.checksums("berlin/keys clusters").await?, keys);
+    assert_eq!(station.checksums(unchanged).await?, before);
 
     // The stored certificates of the nodes expire, so the release's folder gets new ones from its own CA.
     station.run(&format!("{RENDER} --renew; mv berlin today; mv released berlin")).await?;

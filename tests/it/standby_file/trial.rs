@@ -13,7 +13,7 @@ use super::{LIMIT, RENDER, Workstation};
 
 const UP: &str = "kagami standby up berlin.toml";
 
-async fn start(station: &Workstation, flags: &str) -> Result<(Child, Value)> {
+pub(super) async fn start(station: &Workstation, flags: &str) -> Result<(Child, Value)> {
     std::fs::write(station.path("up.json"), "")?;
     let child = station.shell(&format!("exec {UP} {flags} -o json >up.json"))?.spawn()?;
     let told: Value =

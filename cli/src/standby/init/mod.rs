@@ -1,6 +1,8 @@
 //! `kagami standby init`: looks at Kafka, and writes the file of a standby.
 
+mod proposal;
 mod screen;
+mod settings;
 mod sizing;
 mod survey;
 mod text;
@@ -78,7 +80,8 @@ pub async fn run(arguments: InitArguments) -> Result<(), Failure> {
             format!("{}, and not {}", words::number(chosen.len()), words::some_of(&others))
         },
     );
-    let survey = Box::pin(Survey::make(&mut kafka, &chosen)).await;
+    let mut survey = Box::pin(Survey::make(&mut kafka, &chosen)).await;
+    survey.drop_refused_settings(&text_with(&[], false));
     screen::show(&survey, if choices.brokers.is_empty() { 3 } else { choices.brokers.len() });
 
     if choices.one_machine.is_some() && choices.bucket.is_none() {
@@ -98,6 +101,11 @@ pub async fn run(arguments: InitArguments) -> Result<(), Failure> {
         &Vec::from_iter(administrator.into_iter().chain([standby.mirror_user()])),
         survey.lists_quotas,
     );
+    let text = format!("{text}{}{}", settings::tables(&survey.settings), survey.proposal.text());
+    if !survey.settings.is_empty() {
+        let (source, keys) = (&choices.source_name, words::some_of(survey.settings.keys()));
+        println!("The standby gets these broker settings of {source}: {keys}.");
+    }
     output::fields(json!({ "file": shown.to_string(), "content": text }));
     if dry_run {
         println!("\n{text}");

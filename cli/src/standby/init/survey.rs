@@ -3,26 +3,30 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use common::config::ConfigSource;
 use common::config::tiering::REMOTE_STORAGE_ENABLE;
 use common::config::topic::copying::DescribedTopic;
 use common::config::topic::validate_topic_config;
+use common::config::{ConfigSource, Properties};
 use common::metadata::record::ConfigResourceType;
 use common::security::sasl::Mechanism;
 use kagami_mirror::access::mechanisms::mechanisms_for_clients;
+use kagami_mirror::older_clients::unserved;
 use protocol::ApiKey;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_configs_response::DescribeConfigsResult;
 use protocol::messages::metadata_response::MetadataResponsePartition;
 use protocol::messages::{
-    BrokerId, DescribeClientQuotasRequest, DescribeConfigsRequest, DescribeLogDirsRequest, ListGroupsRequest,
-    TopicName,
+    ApiVersionsRequest, BrokerId, DescribeClientQuotasRequest, DescribeConfigsRequest,
+    DescribeLogDirsRequest, ListGroupsRequest, TopicName,
 };
 
+use super::proposal::Proposal;
+use super::settings::{self, Configs};
 use super::sizing::{HOUR_SECONDS, Log, Topic};
 use crate::admin::offsets::{EARLIEST, LATEST, offsets};
 use crate::admin::text;
 use crate::failure::Failure;
+use crate::standby::file::Standby;
 use crate::standby::kafka::{Entrance, Kafka};
 use crate::status::observe::now_ms;
 use crate::topic::configs::TOPICS_IN_A_REQUEST;
@@ -37,6 +41,9 @@ pub struct Survey {
     /// `None`: not known.
     pub users: Option<BTreeSet<String>>,
     pub lists_quotas: bool,
+    /// The broker settings that the standby takes over.
+    pub settings: Configs,
+    pub proposal: Proposal,
     /// What Kafka has and the standby will lack, and what could not be checked. Each has a code for programs.
     pub limits: Vec<(&'static str, String)>,
 }
@@ -48,10 +55,20 @@ impl Survey {
         Box::pin(survey.add_broker_features(kafka)).await;
         Box::pin(survey.add_quotas(kafka)).await;
         Box::pin(survey.add_streams_groups(kafka)).await;
+        Box::pin(survey.add_request_versions(kafka)).await;
         let storage = Box::pin(survey.add_topic_configs(kafka, chosen)).await;
         survey.topics = Box::pin(measure(kafka, chosen, &storage)).await;
         survey.topics.sort_by_cached_key(|topic| (std::cmp::Reverse(topic.bytes()), topic.name.clone()));
         survey
+    }
+
+    /// `file` is the rest of the standby's file.
+    pub fn drop_refused_settings(&mut self, file: &str) {
+        let accepts = |tried: &Configs| Standby::parse(&format!("{file}{}", settings::tables(tried))).is_ok();
+        let refused = some_of(settings::drop_refused(&mut self.settings, accepts));
+        if !refused.is_empty() {
+            self.limit("broker_settings", format!("Kagami does not accept Kafka's values of these broker settings, so the file lacks them: {refused}."));
+        }
     }
 
     fn limit(&mut self, code: &'static str, sentence: impl Into<String>) {
@@ -89,7 +106,8 @@ impl Survey {
             Ok(Entrance::Other) => self.limit(
                 "no_scram",
                 "`connect` cannot create a SCRAM user for this listener of Kafka, so it will ask you for the mirror's \
-                 client file. At the standby, each application needs a SCRAM user.",
+                 client file. At the standby, each application needs a SCRAM user, or \
+                 a table [authentication.*] in the file.",
             ),
             Err(why) => self.not_checked("whether Kafka offers SCRAM", why),
         }
@@ -98,24 +116,52 @@ impl Survey {
     async fn add_broker_features(&mut self, kafka: &mut Kafka) {
         let configs = match broker_configs(kafka).await {
             Ok(result) => result.configs,
-            Err(why) => return self.not_checked("Kafka's SASL mechanisms and delegation tokens", why),
+            Err(why) => {
+                return self
+                    .not_checked("Kafka's broker settings and listeners, so the file has none of them", why);
+            }
         };
         let set = Vec::from_iter(
             configs.into_iter().filter(|entry| entry.config_source != ConfigSource::Default.code()),
         );
+        // Kafka shows no value for a secret, or for a key of which only a synonym is set.
+        let shown =
+            set.iter().filter_map(|entry| Some((entry.name.to_string(), entry.value.as_ref()?.to_string())));
+        let shown = Configs::from_iter(shown);
+        self.settings = settings::to_carry(&shown);
+        self.proposal = Proposal::of(&Properties::from_iter(shown));
+        let ways = Vec::from_iter(self.proposal.ways()).join(" and ");
+        if !ways.is_empty() {
+            self.limit("mechanism_missing", format!("Kafka accepts {ways}. For the standby to do so too, complete the tables at the file's end."));
+        }
         let mut others = BTreeSet::from_iter(mechanisms_for_clients(&set));
-        others.retain(|name| {
-            !name.is_empty() && Mechanism::parse(name).and_then(Mechanism::scram_hash).is_none()
-        });
+        others.retain(|name| !name.is_empty() && Mechanism::parse(name).is_none());
         if !others.is_empty() {
             let names = some_of(others);
-            self.limit("mechanism_missing", format!("Kafka offers {names}, and the standby only SCRAM. Clients that use another mechanism need a SCRAM user."));
+            self.limit("mechanism_missing", format!("Kafka offers {names}, which Kagami lacks. Give these clients a SCRAM user, or a certificate."));
         }
         if set.iter().any(|entry| entry.name.as_str() == "delegation.token.secret.key") {
             self.limit(
                 "delegation_tokens",
                 "Kagami has no delegation tokens. Give the clients that use one their own credentials.",
             );
+        }
+    }
+
+    async fn add_request_versions(&mut self, kafka: &mut Kafka) {
+        kafka.session.renew();
+        let request = ApiVersionsRequest::default()
+            .with_client_software_name(text("kagami"))
+            .with_client_software_version(text(env!("CARGO_PKG_VERSION")));
+        let answer = kafka.session.call(request).await;
+        match answer
+            .and_then(|told| Failure::check("versions", told.error_code, None).map(|()| told.api_keys))
+        {
+            Ok(offered) => {
+                let sentence = unserved(offered.iter().map(|api| (api.api_key, api.min_version)));
+                self.limits.extend(sentence.map(|sentence| ("older_clients", sentence)));
+            }
+            Err(why) => self.not_checked("which request versions Kafka offers", why),
         }
     }
 

@@ -57,7 +57,7 @@ fn grant(word: &str) -> Result<Grant, String> {
 }
 
 /// JSON's escapes are also those of TOML.
-fn string(text: &str) -> String {
+pub fn string(text: &str) -> String {
     json!(text).to_string()
 }
 

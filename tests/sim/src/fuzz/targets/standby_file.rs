@@ -9,6 +9,9 @@ const SHAPES: [&str; 2] = [
 const REST: &str = "[source]\nname = 'paris'\nadmin = 'a'\nbootstrap = 'k:9093'\nallow = ['copy', 'fence']\n\
     [bucket]\nurl = 's3://backup/berlin'\nendpoint = 'https://store:9000'\ncredentials = 's'\n\
     [broker]\n'num.partitions' = 3\n'super.users' = 'User:anna'\n\
+    [authentication.certificates]\nca = 'c'\nmapping_rules = 'RULE:^CN=(.*)$/$1/L,DEFAULT'\n\
+    [authentication.plain]\nusers = 'u'\n\
+    [authentication.oauth]\njwks_url = 'file:/keys'\nissuer = 'company'\naudience = 'kafka'\n\
     [mirrors.dr]\nsource = 'paris'\ntopics = ['orders.*']\nconfig = { 'mirror.quotas.include' = '*' }\n";
 
 pub struct StandbyFiles;

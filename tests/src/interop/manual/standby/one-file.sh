@@ -16,7 +16,7 @@ check_size() {
     commands=$(awk '/test: check_size/ { exit } /^```/ { runs = /sh$/; next } runs && !/\\$/' \
         "$SCRIPTS/../docs/run/standby.md" | wc -l)
     ((commands > 0 && commands <= 8))
-    (($(wc -l <berlin.toml) <= 25))
+    (($(grep -cv '^#\|^$' berlin.toml) <= 25))
 }
 
 check_services() {

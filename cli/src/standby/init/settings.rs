@@ -1,0 +1,108 @@
+//! PURE: Kafka's limits for clients and its defaults for new topics, as tables of the standby's file.
+
+use std::collections::BTreeMap;
+
+use common::config::broker::BROKER_CONFIGS;
+use kagami_mirror::broker_settings::carried_over;
+
+use super::text::string;
+
+/// The active controller applies this key when it creates a topic, so both tables need it.
+const OF_CONTROLLER_TOO: &str = "num.partitions";
+
+pub type Configs = BTreeMap<String, String>;
+
+/// `set` are the configs that Kafka's operator has set. A value that is Kagami's default needs no line.
+pub fn to_carry(set: &Configs) -> Configs {
+    let is_default = |key: &str, value: &str| {
+        BROKER_CONFIGS.iter().any(|def| def.name == key && def.default == Some(value))
+    };
+    let carried = set.iter().filter(|(key, value)| carried_over(key) && !is_default(key, value));
+    carried.map(|(key, value)| (key.clone(), value.clone())).collect()
+}
+
+/// Removes the settings that a standby does not accept, and gives their keys.
+pub fn drop_refused(settings: &mut Configs, accepts: impl Fn(&Configs) -> bool) -> Vec<String> {
+    if accepts(settings) {
+        return Vec::new();
+    }
+    let mut rest = std::mem::take(settings);
+    // A minimum may fit only once its maximum is there, so the search goes on while it finds something.
+    loop {
+        let before = rest.len();
+        rest.retain(|key, value| {
+            settings.insert(key.clone(), value.clone());
+            let is_refused = !accepts(settings);
+            if is_refused {
+                settings.remove(key);
+            }
+            is_refused
+        });
+        if rest.len() == before {
+            return rest.into_keys().collect();
+        }
+    }
+}
+
+pub fn tables(settings: &Configs) -> String {
+    let table = |heading: &str, has: fn(&str) -> bool| {
+        let lines = settings.iter().filter(|(key, _)| has(key)).map(|(key, value)| line(key, value));
+        let lines = String::from_iter(lines);
+        if lines.is_empty() { lines } else { format!("\n{heading}\n{lines}") }
+    };
+    let of_broker =
+        table("# Kafka's limits for clients, and its defaults for new topics.\n[broker]", |_| true);
+    let of_controller = table("[controller]", |key| key == OF_CONTROLLER_TOO);
+    format!("{of_broker}{of_controller}")
+}
+
+fn line(key: &str, value: &str) -> String {
+    let is_bare = ["true", "false"].contains(&value)
+        || value.parse::<i64>().is_ok_and(|number| number.to_string() == value);
+    format!("{} = {}\n", string(key), if is_bare { value.to_owned() } else { string(value) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::standby::file::Standby;
+
+    const FILE: &str = "name = 'berlin'\n[nodes]\ncontrollers = ['m']\nbrokers = ['m']\n\
+        [source]\nname = 'paris'\nadmin = 'a'\nallow = []\n[mirrors.dr]\nsource = 'paris'\n";
+
+    fn configs(pairs: &[(&str, &str)]) -> Configs {
+        pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+    }
+
+    #[test]
+    fn limits_and_defaults_are_carried_over_and_replication_and_security_are_not() {
+        let set = configs(&[
+            ("transaction.max.timeout.ms", "3600000"),
+            ("num.partitions", "6"),
+            ("auto.create.topics.enable", "true"),
+            ("min.insync.replicas", "3"),
+            ("default.replication.factor", "5"),
+            ("unclean.leader.election.enable", "true"),
+            ("log.local.retention.ms", "1000"),
+            ("listeners", "SSL://:9093"),
+            ("ssl.client.auth", "required"),
+            ("sasl.enabled.mechanisms", "PLAIN"),
+        ]);
+        let standby = Standby::parse(&format!("{FILE}{}", tables(&to_carry(&set)))).unwrap();
+        assert_eq!(Vec::from_iter(standby.broker.keys()), ["num.partitions", "transaction.max.timeout.ms"]);
+        assert_eq!(Vec::from_iter(standby.controller.keys()), ["num.partitions"]);
+        assert_eq!(tables(&Configs::new()), "");
+    }
+
+    #[test]
+    fn a_value_that_the_standby_refuses_costs_no_other_setting() {
+        let mut settings = configs(&[
+            ("compression.type", "\"\n[nodes]"),
+            ("group.consumer.heartbeat.interval.ms", "1000"),
+            ("group.consumer.min.heartbeat.interval.ms", "1000"),
+        ]);
+        let accepts = |tried: &Configs| Standby::parse(&format!("{FILE}{}", tables(tried))).is_ok();
+        assert_eq!(drop_refused(&mut settings, accepts), ["compression.type"]);
+        assert_eq!(settings.len(), 2, "{settings:?}");
+    }
+}
