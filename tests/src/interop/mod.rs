@@ -25,6 +25,7 @@ mod real_stores;
 mod released_verbs;
 pub(crate) mod round_trip;
 mod security;
+mod standby_settings;
 mod streams;
 mod streams_lost_site;
 mod switchover;
@@ -175,6 +176,7 @@ fn release_scenarios() -> Vec<Scenario> {
         "security-warnings", 300, Shared, security::early_warnings::status_drill_and_preview_warn_and_the_advice_works, "warnings while Kafka 4.4 still runs: no permission for a fence, a pattern that is too wide, other SCRAM iterations";
         "security-page", 300, Shared, security::page::run, "the commands of docs/run/security/secure.md: an open cluster is secured, and stolen keys are replaced";
         "standby-page", 600, Whole, manual::standby::from_one_file, "the commands of docs/run/standby.md: from one file, six nodes copy a secured Kafka 4.4 to MinIO, take over, and hand back";
+        "standby-settings", 420, Shared, standby_settings::a_tuned_kafka_and_its_standby_do_not_differ, "Kafka 4.4 has another value for each key that `standby init` carries over, and the status finds no difference";
         "standby-by-hand", 600, Shared, manual::standby::by_hand, "the commands of docs/reference/standby-by-hand.md: the same standby without `kagami standby`";
         "automation-page", 600, Shared, manual::standby::over_http, "the commands of docs/run/failover/automation.md: curl copies a secured Kafka 4.4, fails over, and goes home";
         "mirrormaker-page", 600, Shared, manual::mirrormaker::run, "the commands of docs/run/mirror/from-mirrormaker.md: MirrorMaker 2 copies no fence, and outlasts a switchover and a failback";
