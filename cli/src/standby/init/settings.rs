@@ -7,9 +7,6 @@ use kagami_mirror::broker_settings::carried_over;
 
 use super::text::string;
 
-/// The active controller applies this key when it creates a topic, so both tables need it.
-const OF_CONTROLLER_TOO: &str = "num.partitions";
-
 pub type Configs = BTreeMap<String, String>;
 
 /// `set` are the configs that Kafka's operator has set. A value that is Kagami's default needs no line.
@@ -52,8 +49,13 @@ pub fn tables(settings: &Configs) -> String {
     };
     let of_broker =
         table("# Kafka's limits for clients, and its defaults for new topics.\n[broker]", |_| true);
-    let of_controller = table("[controller]", |key| key == OF_CONTROLLER_TOO);
+    let of_controller = table("[controller]", is_of_controller_too);
     format!("{of_broker}{of_controller}")
+}
+
+/// The active controller creates the topics, and checks the configs of groups against their bounds.
+fn is_of_controller_too(key: &str) -> bool {
+    key == "num.partitions" || key.starts_with("group.")
 }
 
 fn line(key: &str, value: &str) -> String {

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeSet;
 
-use common::config::mirror::settings::EXCLUDE as EXCLUDED_SETTINGS;
 use common::config::mirror::acls::{SOURCE_ALLOWS_EVERYONE, SOURCE_ALLOWS_EVERYONE_LEVEL};
+use common::config::mirror::settings::EXCLUDE as EXCLUDED_SETTINGS;
 use common::config::mirror::start::{EXEMPT_TOPICS, EXEMPT_TOPICS_LEVEL};
 use common::config::mirror::synchronous::{self, AUTOMATIC_FAILOVER, SyncSettings};
 use common::config::mirror::topics::{EXCLUDE, INCLUDE, expressions};

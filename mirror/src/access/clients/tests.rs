@@ -202,5 +202,8 @@ fn a_user_that_only_the_standby_has_is_named_before_the_return_to_kafka() {
     let told = compared(&standby, &kafka, "nobody", |comparison| before_return(comparison, &tools));
     let told = Vec::from_iter(told.iter().map(|it| (it.code, it.detail.as_str(), it.command.as_deref())));
     let command = Some("kagami user create --bootstrap-server paris:9092 --user NAME");
-    assert_eq!(told, [(ReasonCode::ClientsLoseAccess, "Kafka has no SCRAM credentials for User:late", command)]);
+    assert_eq!(
+        told,
+        [(ReasonCode::ClientsLoseAccess, "Kafka has no SCRAM credentials for User:late", command)]
+    );
 }
