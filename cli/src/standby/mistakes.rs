@@ -397,8 +397,10 @@ mod tests {
                 .map(|index| configs::of_node(&standby, &nodes, &nodes[index], &PACKAGE, &Contents::unread()))
         });
         assert_eq!(before[0], after[0]);
-        let [before, after] =
-            [before, after].map(|[_, broker]| BrokerConfig::from_properties(&broker).unwrap().0.security);
+        let [before, after] = [before, after].map(|[_, mut broker]| {
+            broker.set(remote_store::MACHINE_IDENTITY, "true");
+            BrokerConfig::from_properties(&broker).unwrap().0.security
+        });
         assert_eq!(before.tls["INTERNAL"], after.tls["INTERNAL"]);
         assert_eq!(before.quorum, after.quorum);
         assert!(!before.reserved["CLIENTS"].contains("kagami-admin"));

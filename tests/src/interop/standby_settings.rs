@@ -90,7 +90,8 @@ async fn await_differences(desk: &Path, wanted: &[&str]) -> Result<()> {
     let line = "status --cluster berlin-trial --json";
     let has_settled = || async {
         let status: Value = process::run(line, kagami(desk, line)?, LIMIT).await?.output.parse()?;
-        let text = format!("{} {}", status["findings"], status["answers"]);
+        let findings = status["findings"].as_array().into_iter().flatten();
+        let text = String::from_iter(findings.map(|finding| finding["details"].to_string()));
         let named = BTreeSet::from_iter(carried_keys().filter(|key| text.contains(key)));
         ensure!(status["mirrors"][0].is_object() && named.iter().eq(wanted), "it names {named:?}: {status}");
         Ok(Some(()))

@@ -202,7 +202,9 @@ fn a_failback_leaves_out_a_deleted_topic_that_was_failed_over_before_production_
     site.add_released(2, None, 21);
     // The deletion may have been the reason for the failover.
     site.add_released(3, Some(SourceGone::Deleted), 21);
-    assert_eq!(site.failed_back(), ["t2", "t3"]);
+    let mut names = site.failed_back();
+    names.sort();
+    assert_eq!(names, ["t2", "t3"]);
 }
 
 #[test]
