@@ -42,16 +42,9 @@ impl Admission {
     pub fn of_file(file: &Properties) -> Admission {
         let all = Settings::bare(file);
         let (mut methods, mut plain_users) = (BTreeMap::new(), BTreeSet::new());
-        let listeners = listeners(&all);
-        for (name, protocol) in &listeners {
-            // The brokers may share a listener that is named after its protocol, but INTERNAL is theirs alone.
-            let is_for_clients = listeners.len() == 1
-                || name == protocol.name()
-                || all
-                    .text("inter.broker.listener.name")
-                    .is_none_or(|inner| !inner.eq_ignore_ascii_case(name));
-            let settings = Settings::of_listener(file, name);
-            for method in methods_of(&settings, *protocol) {
+        for Listener { name, protocol, is_for_clients } in listeners(file) {
+            let settings = Settings::of_listener(file, &name);
+            for method in methods_of(&settings, protocol) {
                 *methods.entry(method).or_insert(false) |= is_for_clients;
             }
             let entry = settings.of_mechanism(PLAIN).without_fallback().text("sasl.jaas.config");
@@ -104,8 +97,15 @@ impl Admission {
     }
 }
 
-/// Without those of the controllers.
-fn listeners(all: &Settings<'_>) -> Vec<(String, SecurityProtocol)> {
+pub struct Listener {
+    pub name: String,
+    pub protocol: SecurityProtocol,
+    pub is_for_clients: bool,
+}
+
+/// Of a broker, without those of the controllers.
+pub fn listeners(configs: &Properties) -> Vec<Listener> {
+    let all = Settings::bare(configs);
     let name_in = |entry: &str| entry.split(':').next().unwrap_or_default().trim().to_ascii_uppercase();
     let of_controllers =
         ["controller.listener.names", "control.plane.listener.name"].map(|key| all.list(key)).concat();
@@ -116,10 +116,19 @@ fn listeners(all: &Settings<'_>) -> Vec<(String, SecurityProtocol)> {
         SecurityProtocol::from_name(&protocol.trim().to_ascii_uppercase())
     };
     let names = all.text(LISTENERS).unwrap_or("PLAINTEXT").split(',').take(MOST_READ).map(name_in);
-    names
+    let found: Vec<(String, SecurityProtocol)> = names
         .filter(|name| !of_controllers.iter().any(|other| other.eq_ignore_ascii_case(name)))
         .filter_map(|name| protocol_of(&name).map(|protocol| (name, protocol)))
-        .collect()
+        .collect();
+    let (is_alone, inner) = (found.len() == 1, all.text("inter.broker.listener.name"));
+    let listener = |(name, protocol): (String, SecurityProtocol)| {
+        // The brokers may share a listener that is named after its protocol, but INTERNAL is theirs alone.
+        let is_for_clients = is_alone
+            || name == protocol.name()
+            || inner.is_none_or(|inner| !inner.eq_ignore_ascii_case(&name));
+        Listener { name, protocol, is_for_clients }
+    };
+    found.into_iter().map(listener).collect()
 }
 
 fn methods_of(listener: &Settings<'_>, protocol: SecurityProtocol) -> Vec<Method> {

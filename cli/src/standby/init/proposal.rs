@@ -1,10 +1,10 @@
 //! PURE: the tables `[authentication.*]` that fit Kafka's listeners. They stay comments, because only the operator can
 //! give the CA and the passwords, and decide whom the standby trusts.
 
-use common::config::definition::split_list;
 use common::config::{Properties, SecurityProtocol};
 use common::security::Settings;
 use common::security::sasl::Mechanism;
+use kagami_mirror::access::admission::{Listener, listeners};
 
 use super::text::string;
 use crate::standby::authentication::{MAPPING_RULES, MECHANISMS, OAUTH_KEYS};
@@ -19,8 +19,8 @@ impl Proposal {
     /// `configs` are those of one broker of Kafka.
     pub fn of(configs: &Properties) -> Proposal {
         let mut proposal = Proposal::default();
-        for (name, protocol) in listeners_for_clients(configs) {
-            let settings = Settings::of_listener(configs, name);
+        for Listener { name, protocol, .. } in listeners(configs).into_iter().filter(|it| it.is_for_clients) {
+            let settings = Settings::of_listener(configs, &name);
             let asks_for_certificate =
                 settings.text("ssl.client.auth").is_some_and(|mode| !mode.eq_ignore_ascii_case("none"));
             if protocol == SecurityProtocol::Ssl && asks_for_certificate {
@@ -75,24 +75,6 @@ impl Proposal {
     }
 }
 
-/// The listener between the brokers counts only if Kafka has no other.
-fn listeners_for_clients(configs: &Properties) -> Vec<(&str, SecurityProtocol)> {
-    let list = |key| split_list(configs.get(key).unwrap_or_default());
-    let is_in = |key, name: &str| list(key).any(|other| other.eq_ignore_ascii_case(name));
-    let mut names =
-        Vec::from_iter(list("listeners").filter_map(|listener| Some(listener.split_once("://")?.0)));
-    names.retain(|name| !is_in("controller.listener.names", name));
-    if names.len() > 1 {
-        names.retain(|name| !is_in("inter.broker.listener.name", name));
-    }
-    let protocol_of = |name: &str| {
-        let mut pairs = list("listener.security.protocol.map").filter_map(|pair| pair.split_once(':'));
-        let mapped = pairs.find(|(listener, _)| listener.trim().eq_ignore_ascii_case(name));
-        SecurityProtocol::from_name(&mapped.map_or(name, |(_, protocol)| protocol).trim().to_uppercase())
-    };
-    names.into_iter().filter_map(|name| Some((name, protocol_of(name)?))).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -116,6 +98,14 @@ mod tests {
             let ways = Vec::from_iter(proposal(&format!("listeners={listeners}")).ways());
             assert_eq!(ways.join(","), wanted, "{listeners}");
         }
+    }
+
+    #[test]
+    fn a_listener_that_the_brokers_share_with_clients_is_proposed() {
+        let file =
+            "listeners=SSL://:1,PLAINTEXT://:2\ninter.broker.listener.name=SSL\nssl.client.auth=required";
+        let proposed = Proposal::of(&Properties::parse(file).unwrap());
+        assert_eq!(Vec::from_iter(proposed.ways()), ["client certificates"]);
     }
 
     #[test]
