@@ -70,6 +70,10 @@ pub enum GapCause {
     Acl,
     OpenTopic,
     NoAuthorizer,
+    /// The name is in `authorizer.reserved.principals`.
+    Reserved,
+    /// Another claim of a token gives the name.
+    SubjectClaim,
 }
 
 /// What the mirror itself could not do at its source.
@@ -159,7 +163,7 @@ fields!(AccessGaps { users, users_hidden, quotas, quotas_hidden, features, @5 ow
 fields!(ClientGap { principal, cause, acl, is_proven });
 codes!(GapCause {
     0 ScramUser, 1 Anonymous, 2 Certificate, 3 MappingRules, 4 OtherUser, 5 SuperUser, 6 CreateTopics, 7 Acl,
-    8 OpenTopic, 9 NoAuthorizer,
+    8 OpenTopic, 9 NoAuthorizer, 10 Reserved, 11 SubjectClaim,
 });
 fields!(OwnGaps { is_too_old_to_fence, unfenceable_topics, hidden_examples });
 fields!(UserGaps { missing, more, unoffered, source_is_kagami, @5 other_iterations });

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use common::config::security::reserved::ReservedUsers;
 use common::config::{Properties, SecurityProtocol};
 use common::security::Settings;
 use common::security::sasl::Jaas;
@@ -13,6 +14,8 @@ const MECHANISMS: &str = "sasl.enabled.mechanisms";
 const SUPER_USERS: &str = "super.users";
 const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
 pub(super) const PLAIN: &str = "PLAIN";
+const OAUTH: &str = "OAUTHBEARER";
+pub(super) const SUBJECT_CLAIM: &str = "sasl.oauthbearer.sub.claim.name";
 /// The mapping rule that leaves the subject of a certificate as it is.
 pub(super) const DEFAULT_RULES: &str = "DEFAULT";
 /// Of listeners, and of the mechanisms of each. The source chooses their number.
@@ -25,6 +28,8 @@ pub(super) enum Method {
     /// With `ssl.principal.mapping.rules`, without their spaces.
     Certificate(String),
     Sasl(String),
+    /// OAUTHBEARER, with the claim that an operator has chosen for the name.
+    Token(Option<String>),
 }
 
 /// In each field, `None` means that the cluster hides it. The default hides everything.
@@ -35,6 +40,7 @@ pub struct Admission {
     pub(super) plain_users: Option<BTreeSet<String>>,
     pub(super) super_users: Option<Vec<Arc<str>>>,
     pub(super) allows_everyone: Option<bool>,
+    pub(super) reserved: ReservedUsers,
 }
 
 impl Admission {
@@ -58,6 +64,7 @@ impl Admission {
         Admission {
             methods: Some(methods),
             plain_users: Some(plain_users),
+            reserved: ReservedUsers::of_file(file),
             super_users: Some(super_users.map(Arc::from).collect()),
             allows_everyone: Some(
                 all.text(ALLOW_EVERYONE).is_some_and(|text| text.eq_ignore_ascii_case("true")),
@@ -76,6 +83,7 @@ impl Admission {
             // A hosted Kafka may leave its listeners out.
             methods: shown.methods.filter(|_| values.get(LISTENERS).is_some()),
             plain_users: None,
+            reserved: shown.reserved,
             super_users: shown.super_users.filter(|_| !is_hidden(SUPER_USERS)),
             allows_everyone: shown.allows_everyone.filter(|_| !is_hidden(ALLOW_EVERYONE)),
         }
@@ -134,7 +142,11 @@ pub fn listeners(configs: &Properties) -> Vec<Listener> {
 fn methods_of(listener: &Settings<'_>, protocol: SecurityProtocol) -> Vec<Method> {
     if protocol.uses_sasl() {
         let mechanisms = listener.list(MECHANISMS).into_iter().take(MOST_READ);
-        return mechanisms.map(|name| Method::Sasl(name.to_owned())).collect();
+        let method = |name: &str| match name {
+            OAUTH => Method::Token(listener.of_mechanism(OAUTH).text(SUBJECT_CLAIM).map(str::to_owned)),
+            _ => Method::Sasl(name.to_owned()),
+        };
+        return mechanisms.map(method).collect();
     }
     let rules = listener.text("ssl.principal.mapping.rules").unwrap_or(DEFAULT_RULES);
     let certificate = Method::Certificate(rules.split_whitespace().collect());

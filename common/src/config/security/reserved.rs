@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use super::NodeFile;
-use crate::config::ConfigError;
+use crate::config::{ConfigError, Properties};
 use crate::security::Settings;
 
 /// A release that lacks this key refuses to start with it, because the key begins with a word of the security keys.
@@ -35,6 +35,14 @@ impl ReservedUsers {
         Ok(ReservedUsers(if is_for_clients { names } else { Vec::new() }))
     }
 
+    /// What the listeners for clients refuse, from configs that a broker has accepted.
+    pub fn of_file(file: &Properties) -> ReservedUsers {
+        let principals = Settings::bare(file).text(KEY).unwrap_or_default().split(';');
+        ReservedUsers(
+            principals.filter_map(|it| it.trim().strip_prefix("User:")).map(str::to_owned).collect(),
+        )
+    }
+
     pub fn contains(&self, user: &str) -> bool {
         self.0.iter().any(|name| match name.split_once(ANY_NUMBER) {
             None => name == user,
@@ -55,7 +63,7 @@ pub(super) fn read(node: &NodeFile<'_>) -> Result<BTreeMap<String, ReservedUsers
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{BrokerConfig, Properties};
+    use crate::config::BrokerConfig;
 
     fn reserved(list: &str) -> Result<BTreeMap<String, ReservedUsers>, ConfigError> {
         let file = format!(

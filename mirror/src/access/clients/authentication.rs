@@ -51,6 +51,11 @@ pub(super) fn lacks(name: &str, from: Side<'_>, to: Side<'_>, is_named_there: bo
     if possible.is_empty() && name != WILDCARD {
         return None;
     }
+    // Only SCRAM can give a reserved name to a client (ADR 155).
+    if to.admission.reserved.contains(name) && !(offers_scram && lists(to.scram_users)) {
+        let is_proven = is_subject(name) && possible.iter().any(|(_, is_for_clients)| *is_for_clients);
+        return Some(vec![Lack { cause: GapCause::Reserved, is_proven }]);
+    }
     if has_password || to.admission.methods.is_none() {
         return Some(Vec::new());
     }
@@ -73,12 +78,12 @@ fn can_give(name: &str, method: &Method, is_for_clients: bool, from: Side<'_>) -
         // `mechanism_missing` compares the mechanisms of the clients that no ACL names.
         _ if name == WILDCARD => is_for_clients && matches!(method, Method::Certificate(_)),
         Method::Certificate(rules) => is_subject(name) || rules != DEFAULT_RULES,
-        Method::Sasl(_) if is_subject(name) => false,
+        Method::Sasl(_) | Method::Token(_) if is_subject(name) => false,
         Method::Sasl(mechanism) if is_scram(mechanism) => from.scram_users.is_none(),
         Method::Sasl(mechanism) if mechanism == PLAIN => {
             from.admission.plain_users.as_ref().is_none_or(|users| users.contains(name))
         }
-        Method::Sasl(_) => true,
+        Method::Sasl(_) | Method::Token(_) => true,
     }
 }
 
@@ -105,5 +110,16 @@ fn cause(name: &str, method: &Method, to: Side<'_>, is_named_there: bool) -> Opt
             (!may_have_user).then_some(GapCause::OtherUser)
         }
         Method::Sasl(mechanism) => (is_scram(mechanism) || !is_offered).then_some(GapCause::OtherUser),
+        Method::Token(claim) => {
+            let claims = Vec::from_iter(to.admission.for_clients().filter_map(|offered| match offered {
+                Method::Token(claim) => Some(claim.as_deref().unwrap_or("sub")),
+                _ => None,
+            }));
+            if claims.is_empty() {
+                return Some(GapCause::OtherUser);
+            }
+            // A Kafka without this key may have a plugin that chooses the claim.
+            claim.as_deref().is_some_and(|claim| !claims.contains(&claim)).then_some(GapCause::SubjectClaim)
+        }
     }
 }

@@ -1,10 +1,12 @@
 //! PURE: the gaps in words. The principals that have one cause share one reason.
 
 use common::config::mirror::users::is_excluded;
+use common::config::security::reserved;
 use common::metadata::access::{ClientGap, GapCause};
 use common::security::sasl::ScramHash;
 
 use super::Comparison;
+use crate::access::admission::SUBJECT_CLAIM;
 use crate::access::{Here, NAMED, listed, offers_scram, shown};
 use crate::acl_command::command;
 use crate::kafka_tools::KafkaTools;
@@ -95,6 +97,12 @@ fn in_words(gaps: &[&ClientGap], [from, to]: [&str; 2]) -> String {
         GapCause::SuperUser => format!(
             "{named} may be in super.users at {from}, and is neither a super user of {to} nor named by its ACLs"
         ),
+        GapCause::Reserved => {
+            format!("{to} has {named} in {}, so a client needs another name there", reserved::KEY)
+        }
+        GapCause::SubjectClaim => {
+            format!("{named} can use an OAuth token at {from}, and {to} has another {SUBJECT_CLAIM}")
+        }
         GapCause::CreateTopics => format!("{named} has CREATE on the cluster at {from}, and not at {to}"),
         GapCause::Acl => {
             format!("{to} lacks what these ACLs allow, and mirror.acl.include leaves them out: {named}")

@@ -120,6 +120,26 @@ fn a_principal_that_may_be_a_plain_user_is_a_doubt_until_the_standby_has_it() {
 }
 
 #[test]
+fn a_client_with_a_reserved_name_is_refused_although_its_certificate_is_trusted() {
+    let acls = [reads("CN=broker-1"), reads("CN=till")];
+    let file = format!("{CERTIFICATES}authorizer.reserved.principals=User:root;User:CN=broker-{{id}}\n");
+    let found = gaps(&Site::kafka(CERTIFICATES, &[], &acls), &Site::kagami(&file, &[], &acls));
+    assert_eq!(found, ["User:CN=broker-1 Reserved!"]);
+}
+
+#[test]
+fn a_token_needs_oauth_with_the_claim_that_kafka_has_chosen() {
+    const TOKENS: &str = "listeners=SASL_SSL://k:1\nsasl.enabled.mechanisms=OAUTHBEARER\n";
+    let (acls, chosen) = ([reads("shop")], format!("{TOKENS}sasl.oauthbearer.sub.claim.name=client_id\n"));
+    let found = |kafka: &str, standby: &str| {
+        gaps(&Site::kafka(kafka, &[], &acls), &Site::kagami(standby, &[], &acls))
+    };
+    assert_eq!(found(TOKENS, STANDBY), ["User:shop OtherUser"]);
+    assert_eq!(found(&chosen, TOKENS), ["User:shop SubjectClaim"]);
+    assert!(found(&chosen, &chosen).is_empty() && found(TOKENS, &chosen).is_empty());
+}
+
+#[test]
 fn the_acls_of_a_user_that_cannot_exist_raise_no_alarm() {
     let acls = [reads("shop"), reads("deleted"), reads("CN=old"), reads("ANONYMOUS")];
     let found = gaps(&Site::kafka(SCRAM, &["shop"], &acls), &Site::kagami(STANDBY, &["shop"], &acls));
