@@ -73,11 +73,14 @@ pub fn indexed(listed: impl IntoIterator<Item = Acl>) -> Acls {
     acls
 }
 
-/// Kafka's mapping rules are not known. The usual rule keeps only the common name of a certificate.
+/// Kafka's mapping rules are not known. The usual rules keep only the common name, with or without `CN=`.
 pub(crate) fn is_same_user(principal: &str, own: &str) -> bool {
     let (name, own) = (principal.trim_start_matches("User:"), own.trim_start_matches("User:"));
     let mut own_names = own.split(',').filter_map(|part| part.trim().strip_prefix("CN=")).chain([own]);
-    own_names.any(|own| own.eq_ignore_ascii_case(name))
+    let common_name = name.strip_prefix("CN=").unwrap_or(name);
+    let is_subject = own.contains('=');
+    own_names
+        .any(|own| own.eq_ignore_ascii_case(name) || (is_subject && own.eq_ignore_ascii_case(common_name)))
 }
 
 impl<'a> Side<'a> {

@@ -98,6 +98,15 @@ fn a_certificate_needs_a_listener_for_clients_that_gives_it_the_same_name() {
 }
 
 #[test]
+fn the_mirror_knows_its_own_certificate_under_the_usual_mapping_rules() {
+    for name in ["User:CN=mirror,O=Shop", "User:CN=mirror", "User:mirror"] {
+        assert!(is_same_user(name, "User:CN=mirror,O=Shop"), "{name}");
+    }
+    assert!(!is_same_user("User:CN=mirror,O=Other", "User:CN=mirror,O=Shop"));
+    assert!(!is_same_user("User:CN=mirror", "User:mirror"));
+}
+
+#[test]
 fn a_mapped_name_and_a_broker_are_only_doubts() {
     let acls =
         [reads("till"), reads("CN=broker"), Acl::allow("User:CN=broker", Operation::ClusterAction, Cluster)];
