@@ -8,6 +8,7 @@ use super::preview::Preview;
 use super::{Answers, Homeward, Question, Turn, answer};
 use crate::access::clients::{Comparison, Side, before_return, indexed, scram_users};
 use crate::access::users::Topics;
+use crate::reason::{Reason, ReasonCode};
 
 impl Homeward<'_> {
     /// As the ACLs that stay behind, these clients get notes, and do not stop the switchover.
@@ -41,6 +42,10 @@ impl Homeward<'_> {
             is_carried: &|acl: &Acl| acl.resource_type != ResourceType::Cluster,
         };
         before_return(&comparison, &rules.tools).into_iter().for_each(|reason| preview.warn(reason));
+        if admissions.scram_users_at_kafka.is_none() && !users.is_empty() {
+            let what = "whether Kafka has the SCRAM users of Kagami, because it has not listed its users";
+            preview.warn(Reason::new(ReasonCode::NotChecked, what));
+        }
         if let Some(limits) = &admissions.limits {
             preview.warn(limits.clone());
         }
