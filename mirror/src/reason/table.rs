@@ -793,8 +793,9 @@ reason_codes! {
             needs in mirror.users.exclude." level 6,
     ClientsInDoubt "clients_in_doubt" Warns Applications "clients may be refused after a change of sides"
         so "The check cannot tell whether an application depends on this difference."
-        fix "if one does, give it the same authentication and permissions in both clusters. If none does, or a drill \
-            has shown that it works, name the user in mirror.users.exclude." doubts true,
+        fix "if one does, give it the same authentication and permissions in both clusters. If none does, name the \
+            user in mirror.users.exclude. The mirror then stops checking that user, and copying its password."
+        doubts true,
     QuotasDiffer "quotas_differ" Warns Applications "client quotas differ between the clusters"
         so "After a failover, the quotas of this cluster apply."
         fix "correct them with `kagami quota`, or copy the missing ones with mirror.quotas.include. A mirror never \
