@@ -61,6 +61,7 @@ struct World {
     groups: Option<MirrorGroups>,
     configs_at_kafka: Shown,
     acls_at_kafka: BTreeSet<Acl>,
+    hides_users: bool,
     consent: OperationConsent,
     carried: RefCell<Vec<Difference>>,
 }
@@ -90,6 +91,7 @@ impl World {
             groups: None,
             configs_at_kafka: Shown::default(),
             acls_at_kafka: BTreeSet::new(),
+            hides_users: false,
             consent: OperationConsent::default(),
             carried: RefCell::default(),
         }
@@ -201,7 +203,7 @@ impl World {
             }
             Question::MayChangeAcls => answers.may_change_acls = Some(Ok(true)),
             Question::Admissions => {
-                let scram_users_at_kafka = Some(BTreeSet::new());
+                let scram_users_at_kafka = (!self.hides_users).then(BTreeSet::new);
                 answers.admissions = Some(Ok(Admissions { scram_users_at_kafka, ..Default::default() }));
             }
             Question::TopicNames => panic!("no ACL has a prefix"),
@@ -563,6 +565,16 @@ fn a_user_that_kafka_lacks_gets_a_note_and_stops_no_switchover() {
         matches!(&notes[..], [note] if note.reason.text.ends_with("User:new") && !note.reason.fails),
         "{notes:?}"
     );
+}
+
+#[test]
+fn a_kafka_that_does_not_list_its_users_gets_a_note() {
+    let mut world = granting(Acl::allow("User:anna", Operation::Alter, Resource::Cluster));
+    world.hides_users = true;
+    let credential = ScramCredential { salt: Vec::new(), iterations: 4096, keys: String::new() };
+    world.image.scram.set(ScramHash::Sha512, &"new".into(), Some(credential));
+    let notes = world.run(Kind::SwitchoverToKafka).preview.unwrap().notes;
+    assert!(notes.iter().any(|note| note.reason.text.contains("has not listed its users")), "{notes:?}");
 }
 
 #[test]
