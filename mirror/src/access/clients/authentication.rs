@@ -52,7 +52,8 @@ pub(super) fn lacks(name: &str, from: Side<'_>, to: Side<'_>, is_named_there: bo
         return None;
     }
     // Only SCRAM can give a reserved name to a client (ADR 155).
-    if to.admission.reserved.contains(name) && !(offers_scram && lists(to.scram_users)) {
+    let is_reserved = to.admission.reserved.contains(name) && !from.admission.reserved.contains(name);
+    if is_reserved && !(offers_scram && lists(to.scram_users)) {
         let is_proven = is_subject(name) && possible.iter().any(|(_, is_for_clients)| *is_for_clients);
         return Some(vec![Lack { cause: GapCause::Reserved, is_proven }]);
     }

@@ -132,8 +132,9 @@ fn a_principal_that_may_be_a_plain_user_is_a_doubt_until_the_standby_has_it() {
 fn a_client_with_a_reserved_name_is_refused_although_its_certificate_is_trusted() {
     let acls = [reads("CN=broker-1"), reads("CN=till")];
     let file = format!("{CERTIFICATES}authorizer.reserved.principals=User:root;User:CN=broker-{{id}}\n");
-    let found = gaps(&Site::kafka(CERTIFICATES, &[], &acls), &Site::kagami(&file, &[], &acls));
-    assert_eq!(found, ["User:CN=broker-1 Reserved!"]);
+    let standby = Site::kagami(&file, &[], &acls);
+    assert_eq!(gaps(&Site::kafka(CERTIFICATES, &[], &acls), &standby), ["User:CN=broker-1 Reserved!"]);
+    assert!(gaps(&standby, &standby).is_empty());
 }
 
 #[test]
