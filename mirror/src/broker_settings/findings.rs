@@ -129,12 +129,13 @@ pub fn of_groups(gaps: &SettingGaps, image: &MetadataImage, configs: &ConfigMap)
 
 /// What the source has not shown. `tools` has the mirror's user at the source.
 pub fn not_checked(gaps: &SettingGaps, tools: &KafkaTools) -> Vec<Reason> {
-    let denied = |detail: String, resource: Resource<'_>| Reason {
-        command: tools.grant(Operation::DescribeConfigs, resource),
-        ..Reason::new(ReasonCode::SourceAccessHidden, detail)
+    let denied = |detail: String, resources: &[Resource<'_>]| {
+        let grants = resources.iter().map(|resource| tools.grant(Operation::DescribeConfigs, *resource));
+        let command = grants.collect::<Option<Vec<String>>>().map(|lines| lines.join(" && "));
+        Reason { command, ..Reason::new(ReasonCode::SourceAccessHidden, detail) }
     };
     let mut reasons = Vec::from_iter(gaps.hidden.map(|hidden| match hidden {
-        Hidden::Denied => denied(NEEDS_CLUSTER.to_owned(), Resource::Cluster),
+        Hidden::Denied => denied(NEEDS_CLUSTER.to_owned(), &[Resource::Cluster]),
         Hidden::Untold => Reason::new(
             ReasonCode::NotChecked,
             "the broker settings, because the source does not describe them",
@@ -144,7 +145,9 @@ pub fn not_checked(gaps: &SettingGaps, tools: &KafkaTools) -> Vec<Reason> {
         let groups = some_of(&gaps.denied_groups);
         let detail =
             format!("its user needs DESCRIBE_CONFIGS on these groups to copy their configs: {groups}");
-        reasons.push(denied(detail, Resource::Group("*")));
+        // With allow.everyone.if.no.acl.found, an ACL on all groups would lock the source's consumers out of theirs.
+        let each = Vec::from_iter(gaps.denied_groups.iter().map(|group| Resource::Group(group.as_str())));
+        reasons.push(denied(detail, &each));
     }
     if gaps.unread_groups > 0 {
         let detail = format!("the configs of some groups of the source ({})", number(gaps.unread_groups));

@@ -186,6 +186,14 @@ fn a_group_that_is_denied_keeps_its_configs_and_is_named() {
 }
 
 #[test]
+fn the_advised_acls_are_only_on_the_groups_that_were_denied() {
+    let gaps = SettingGaps { denied_groups: vec!["a".to_owned(), "b".to_owned()], ..SettingGaps::default() };
+    let command = findings::not_checked(&gaps, &KafkaTools::default()).remove(0).command.unwrap();
+    let groups = command.split(" && ").filter_map(|line| line.split_once("--group ")?.1.split(' ').next());
+    assert_eq!(Vec::from_iter(groups), ["a", "b"], "{command}");
+}
+
+#[test]
 fn a_known_group_keeps_its_place_among_too_many() {
     let ids = Vec::from_iter((0..600).map(|number| format!("{number:03}")));
     let mut known = SettingGaps::default();
