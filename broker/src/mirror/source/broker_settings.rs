@@ -42,7 +42,13 @@ pub async fn survey(
         gaps.hidden = Some(Hidden::Denied);
         return;
     }
-    let Some((address, result)) = describe_broker(client, source).await else { return };
+    let Some((address, result)) = describe_broker(client, source).await else {
+        // A managed Kafka or a proxy can drop just this request. Other jobs report a source that is lost.
+        if client.metadata(Some(&[])).await.is_ok() {
+            gaps.hidden = Some(Hidden::Untold);
+        }
+        return;
+    };
     gaps.hidden = match ErrorCode::from_peer(result.error_code) {
         ErrorCode::None if !result.configs.is_empty() => None,
         ErrorCode::ClusterAuthorizationFailed => Some(Hidden::Denied),
@@ -121,4 +127,23 @@ async fn read_groups(
     };
     choice.note(&answer, configs, gaps);
     Some(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::mirror::testing::FakeSource;
+
+    #[tokio::test]
+    async fn settings_that_a_reachable_source_does_not_describe_count_as_not_checked() {
+        let source = FakeSource::new(Vec::new());
+        let brokers = source.client().metadata(Some(&[])).await.expect("a listing");
+        let (own, configs) = (Settings::default(), ConfigMap::new());
+        for (is_lost, hidden) in [(false, Some(Hidden::Untold)), (true, None)] {
+            source.state.lock().refuse_connections = is_lost;
+            let (client, mut gaps) = (source.client(), SettingGaps::default());
+            Box::pin(survey(&client, ClusterOperations(i32::MIN), &brokers, &own, &configs, &mut gaps)).await;
+            assert_eq!(gaps.hidden, hidden, "lost: {is_lost}");
+        }
+    }
 }
