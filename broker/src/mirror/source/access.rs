@@ -10,7 +10,6 @@ use common::config::mirror::acls::{MirrorAcls, source_allows_everyone};
 use common::metadata::MetadataImage;
 use common::metadata::access::{ClientGap, FeatureGaps, Hidden, OwnGaps, UserGaps};
 use common::metadata::image::ConfigMap;
-use common::metadata::record::ConfigResourceType;
 use common::process::concurrent::spawn_blocking;
 use common::security::acl::{Acl, Filter, Operation, Policy, wire};
 use common::security::sasl::Mechanism;
@@ -22,15 +21,15 @@ use kagami_mirror::access::quotas::{self, SourceQuotas};
 use kagami_mirror::access::users::{self, Permissions, Topics};
 use kagami_mirror::access::{Here, NAMED, counted, own, shown};
 use kagami_mirror::kafka_tools::KafkaTools;
-use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use protocol::messages::{
-    DescribeAclsResponse, DescribeConfigsRequest, DescribeDelegationTokenRequest,
-    DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse, ListGroupsRequest,
+    DescribeAclsResponse, DescribeDelegationTokenRequest, DescribeUserScramCredentialsRequest,
+    DescribeUserScramCredentialsResponse, ListGroupsRequest,
 };
 use protocol::{ApiKey, ApiRequest, ErrorCode, StrBytes};
 use tokio::time::{Instant, timeout_at};
 
+use super::broker_settings::describe_broker;
 use super::client::{SourceClient, unexpected};
 use super::metadata::{self, SourceMetadata};
 use super::{sight, survey};
@@ -315,14 +314,8 @@ async fn broker_configs(
     source: &SourceMetadata,
 ) -> Option<Vec<DescribeConfigsResourceResult>> {
     use ConfigSource::{DynamicBroker, DynamicDefaultBroker, StaticBroker};
-    let (node_id, (host, port)) = source.brokers.iter().min()?;
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(ConfigResourceType::Broker.code())
-        .with_resource_name(node_id.to_string().into())
-        .with_configuration_keys(None);
-    let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-    let answer = survey::ask(client, &format!("{host}:{port}"), request).await?;
-    let mut configs = answer.results.into_iter().find(|result| result.error_code == 0)?.configs;
+    let (_, result) = describe_broker(client, source).await.filter(|(_, result)| result.error_code == 0)?;
+    let mut configs = result.configs;
     let set = [DynamicBroker, DynamicDefaultBroker, StaticBroker].map(|level| level.code());
     configs.retain(|entry| set.contains(&entry.config_source));
     Some(configs)

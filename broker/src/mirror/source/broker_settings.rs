@@ -81,7 +81,7 @@ pub async fn narrower_at_kafka(client: &SourceClient, own: &Settings, configs: &
 }
 
 /// The address and the answer of the first broker that answers.
-async fn describe_broker(
+pub(super) async fn describe_broker(
     client: &SourceClient,
     source: &SourceMetadata,
 ) -> Option<(String, DescribeConfigsResult)> {

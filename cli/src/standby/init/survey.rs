@@ -277,7 +277,8 @@ async fn broker_configs(kafka: &Kafka) -> Result<DescribeConfigsResult, Failure>
         .brokers
         .iter()
         .zip(kafka.brokers())
-        .next()
+        // The mirror compares the settings of this broker too.
+        .min_by_key(|(broker, _)| broker.node_id.0)
         .ok_or_else(|| Failure::not_told("a broker"))?;
     let id = broker.node_id.0.to_string();
     let request = configs_request(ConfigResourceType::Broker, [id.as_str()].into_iter());
