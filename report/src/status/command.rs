@@ -48,6 +48,8 @@ pub enum Argument {
     /// `--from` with the name of the mirror's source.
     FromSource,
     Pipe,
+    /// `&&`: the next command runs only if this one has succeeded.
+    And,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -105,6 +107,7 @@ impl Command {
             CLUSTER_FLAGS => Argument::ClusterFlags,
             BOOTSTRAP => Argument::Bootstrap,
             "|" => Argument::Pipe,
+            "&&" => Argument::And,
             _ => Argument::Word(word),
         }));
         self
@@ -123,9 +126,9 @@ impl Command {
         Command { purpose: purpose.into(), ..self }
     }
 
-    /// For a program that runs the command without a shell. A pipeline runs in `sh -c`.
+    /// For a program that runs the command without a shell. A pipeline or a chain runs in `sh -c`.
     pub fn words(&self, access: &Access) -> Vec<String> {
-        if self.arguments.contains(&Argument::Pipe) {
+        if self.arguments.contains(&Argument::Pipe) || self.arguments.contains(&Argument::And) {
             return vec!["sh".to_owned(), "-c".to_owned(), self.line(access)];
         }
         self.arguments.iter().flat_map(|argument| argument.words(access)).collect()
@@ -134,7 +137,7 @@ impl Command {
     /// For a person to copy into a shell.
     pub fn line(&self, access: &Access) -> String {
         let typed = self.arguments.iter().flat_map(|argument| match argument {
-            Argument::Pipe => argument.words(access),
+            Argument::Pipe | Argument::And => argument.words(access),
             _ => argument.words(access).iter().map(|word| typed(word)).collect(),
         });
         Vec::from_iter(typed).join(" ")
@@ -150,6 +153,7 @@ impl Argument {
             Argument::SourceFlags => vec!["--cluster".to_owned(), SOURCE_NAME.to_owned()],
             Argument::FromSource => vec!["--from".to_owned(), SOURCE_NAME.to_owned()],
             Argument::Pipe => vec!["|".to_owned()],
+            Argument::And => vec!["&&".to_owned()],
         }
     }
 }
@@ -231,6 +235,13 @@ mod tests {
         let line = "kagami mirror unsync --cluster berlin --mirror='--delete $(x)' --id '|'";
         assert_eq!(command.line(&berlin()), line);
         assert_eq!(Command::parse("echo a | cat").words(&berlin()), ["sh", "-c", "echo a | cat"]);
+    }
+
+    #[test]
+    fn a_chain_of_commands_stays_a_chain_and_each_gets_the_flags() {
+        let command = Command::parse("kagami a $CLUSTER_FLAGS '&&' && kagami b $CLUSTER_FLAGS");
+        let line = "kagami a --cluster berlin '&&' && kagami b --cluster berlin";
+        assert_eq!(command.words(&berlin()), ["sh", "-c", line]);
     }
 
     #[test]
