@@ -16,7 +16,7 @@ pub mod users;
 use std::collections::BTreeSet;
 
 use common::metadata::MetadataImage;
-use common::metadata::access::{AccessGaps, GapCause, Hidden};
+use common::metadata::access::{AccessGaps, ClientGap, GapCause, Hidden};
 use common::metadata::image::ConfigMap;
 use common::security::acl::{Operation, Resource};
 use common::security::sasl::Mechanism;
@@ -78,7 +78,8 @@ fn listed(items: &[String], most: usize, separator: &str, more: u32) -> Option<S
 
 /// For a mirror that copies topics.
 pub fn reasons(gaps: &AccessGaps, here: Here<'_>) -> Vec<Reason> {
-    let of_clients = clients::remaining(&gaps.clients, here);
+    let (of_scram, of_clients): (Vec<&ClientGap>, Vec<&ClientGap>) =
+        clients::remaining(&gaps.clients, here).into_iter().partition(|gap| gap.cause == GapCause::ScramUser);
     // A user who may be a super user gets one finding, and not two.
     let doubted = of_clients.iter().filter(|gap| gap.cause == GapCause::SuperUser);
     let doubted = BTreeSet::from_iter(doubted.filter_map(|gap| gap.principal.strip_prefix("User:")));
@@ -87,7 +88,7 @@ pub fn reasons(gaps: &AccessGaps, here: Here<'_>) -> Vec<Reason> {
     let mut reasons = users::reasons(&of_users, here);
     reasons.extend(clients::at_standby(&of_clients));
     reasons.extend(quotas::reasons(&gaps.quotas, here));
-    reasons.extend(of_mechanisms(gaps, here));
+    reasons.extend(of_mechanisms(gaps, &of_scram, here));
     let features = &gaps.features;
     let groups = listed(&features.streams_groups, NAMED, ", ", features.more_streams_groups);
     reasons.extend(groups.map(|groups| Reason::new(ReasonCode::StreamsGroups, groups)));
@@ -104,12 +105,16 @@ pub fn reasons_after_failover(gaps: &AccessGaps, here: Here<'_>) -> Vec<Reason> 
     missing.map(|reason| Reason::new(ReasonCode::UsersDiffer, reason.detail)).collect()
 }
 
-fn of_mechanisms(gaps: &AccessGaps, here: Here<'_>) -> Option<Reason> {
+fn of_mechanisms(gaps: &AccessGaps, of_scram: &[&ClientGap], here: Here<'_>) -> Option<Reason> {
     let of_users = gaps.users.unoffered.iter().map(|hash| hash.mechanism().name().to_owned());
     let mut names = BTreeSet::from_iter(gaps.features.mechanisms.iter().cloned().chain(of_users));
     names.retain(|name| !here.offered.iter().any(|offered| offered.name() == name.as_str()));
-    listed(&Vec::from_iter(names), NAMED, ", ", 0)
-        .map(|names| Reason::new(ReasonCode::MechanismMissing, names))
+    let mut detail = listed(&Vec::from_iter(names), NAMED, ", ", 0)?;
+    let users = Vec::from_iter(of_scram.iter().map(|gap| shown(&gap.principal)));
+    if let Some(users) = listed(&users, NAMED, ", ", 0).filter(|_| !offers_scram(here.offered)) {
+        detail = format!("{detail}. These SCRAM users may use a mirrored topic: {users}");
+    }
+    Some(Reason::new(ReasonCode::MechanismMissing, detail))
 }
 
 /// At most one reason for the permissions, whatever they hide.

@@ -1,5 +1,5 @@
 use common::config::mirror::quotas::QuotaFilter;
-use common::metadata::access::{ClientGap, FeatureGaps, MissingUser, SourceQuota, UserGaps};
+use common::metadata::access::{FeatureGaps, MissingUser, SourceQuota, UserGaps};
 use common::metadata::quotas::{Entity, Name, Quota};
 use common::metadata::scram::ScramCredential;
 use common::metadata::{MetadataBatch, MetadataDelta, MetadataRecord};
@@ -176,6 +176,19 @@ fn a_user_whose_only_mechanism_is_not_offered_never_passes_in_silence() {
     assert_eq!(told(&standby), ["users_missing: app", "mechanism_missing: SCRAM-SHA-256"]);
     standby.add_user("app", Sha512);
     assert_eq!(told(&standby), ["mechanism_missing: SCRAM-SHA-256"]);
+}
+
+#[test]
+fn a_standby_without_scram_names_the_users_who_need_it() {
+    let mut standby = Standby::new();
+    standby.offered = vec![Mechanism::Plain];
+    let gap =
+        ClientGap { principal: "User:app".into(), cause: GapCause::ScramUser, acl: None, is_proven: true };
+    let users = users::compare(&users_of(&[("app", &[Sha512])]), standby.here());
+    assert_eq!(
+        standby.told(&AccessGaps { clients: vec![gap], ..with_users(users) }),
+        ["mechanism_missing: SCRAM-SHA-512. These SCRAM users may use a mirrored topic: User:app"]
+    );
 }
 
 #[test]

@@ -24,13 +24,17 @@ fn is_scram(mechanism: &str) -> bool {
     mechanism.starts_with("SCRAM-")
 }
 
+pub(super) fn may_offer_scram(side: Side<'_>) -> bool {
+    side.admission.methods.as_ref().is_none_or(|all| {
+        all.keys().any(|method| matches!(method, Method::Sasl(mechanism) if is_scram(mechanism)))
+    })
+}
+
 /// What the other cluster lacks for this client. `None`: no listener gives this name, so its ACLs are unused.
 /// `is_named_there` tells whether an ACL of the other cluster allows the principal something.
 pub(super) fn lacks(name: &str, from: Side<'_>, to: Side<'_>, is_named_there: bool) -> Option<Vec<Lack>> {
     let lists = |users: Option<&BTreeSet<String>>| users.is_some_and(|users| users.contains(name));
-    let offers_scram = to.admission.methods.as_ref().is_none_or(|all| {
-        all.keys().any(|method| matches!(method, Method::Sasl(mechanism) if is_scram(mechanism)))
-    });
+    let offers_scram = may_offer_scram(to);
     let has_password = (offers_scram && lists(to.scram_users)) || lists(to.admission.plain_users.as_ref());
     if lists(from.scram_users) {
         let is_missing = !has_password && to.scram_users.is_some();

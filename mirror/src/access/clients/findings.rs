@@ -3,6 +3,7 @@
 use common::config::mirror::users::is_excluded;
 use common::config::security::reserved;
 use common::metadata::access::{ClientGap, GapCause};
+use common::security::acl::Permission;
 use common::security::sasl::ScramHash;
 
 use super::Comparison;
@@ -54,6 +55,21 @@ fn reasons(
     clusters: [&str; 2],
     remedy: &dyn Fn(&ClientGap) -> Option<String>,
 ) -> Vec<Reason> {
+    let (denials, gaps): (Vec<&ClientGap>, Vec<&ClientGap>) = gaps
+        .iter()
+        .copied()
+        .partition(|gap| gap.acl.as_ref().is_some_and(|acl| acl.permission == Permission::Deny));
+    // The DENY ACLs come first, so that the ALLOW never grants more than it does at its own cluster.
+    let with_denials = |gap: &ClientGap| -> Option<String> {
+        let mut lines = Vec::new();
+        for denial in
+            denials.iter().copied().filter(|it| (&it.principal, it.cause) == (&gap.principal, gap.cause))
+        {
+            lines.push(remedy(denial)?);
+        }
+        lines.push(remedy(gap)?);
+        (lines.len() <= NAMED + 1).then(|| lines.join(" && "))
+    };
     let mut reasons = Vec::new();
     for alike in gaps.chunk_by(|one, next| (one.is_proven, one.cause) == (next.is_proven, next.cause)) {
         let (cause, is_proven) = (alike[0].cause, alike[0].is_proven);
@@ -62,7 +78,10 @@ fn reasons(
         let alone = if cause == GapCause::CreateTopics { NAMED.min(alike.len()) } else { 0 };
         let (first, rest) = alike.split_at(alone);
         for some in first.chunks(1).chain([rest]).filter(|some| !some.is_empty()) {
-            reasons.push(Reason { command: remedy(some[0]), ..Reason::new(code, in_words(some, clusters)) });
+            reasons.push(Reason {
+                command: with_denials(some[0]),
+                ..Reason::new(code, in_words(some, clusters))
+            });
         }
     }
     reasons

@@ -26,9 +26,10 @@ use common::security::acl::{
     Acl, Acls, Asker, Operation, Origin, Permission, Policy, Resource, ResourceType, WILDCARD,
 };
 
-use self::authentication::{ANONYMOUS, lacks};
+use self::authentication::{ANONYMOUS, lacks, may_offer_scram};
 pub use self::findings::before_return;
 pub(super) use self::findings::{at_standby, remaining};
+use super::NAMED;
 use super::admission::Admission;
 use super::users::{EVERYBODY, LONGEST_NAME_BYTES, Topics, fitting};
 
@@ -112,9 +113,16 @@ struct Prepared {
 }
 
 impl Comparison<'_> {
-    /// For a standby. `users_missing` names its missing SCRAM users, together with their mechanisms.
+    /// For a standby. `users_missing` names its missing SCRAM users, together with their mechanisms. If it offers no
+    /// SCRAM, these gaps stay, so that `mechanism_missing` can name the users.
     pub fn gaps_of_standby(&self) -> Vec<ClientGap> {
-        self.gaps().into_iter().filter(|gap| gap.cause != GapCause::ScramUser).take(MOST_STORED).collect()
+        let (of_scram, mut gaps): (Vec<ClientGap>, Vec<ClientGap>) =
+            self.gaps().into_iter().partition(|gap| gap.cause == GapCause::ScramUser);
+        if !may_offer_scram(self.to) {
+            gaps.extend(of_scram);
+        }
+        gaps.truncate(MOST_STORED);
+        gaps
     }
 
     /// The proven ones come first.
@@ -155,7 +163,10 @@ impl Comparison<'_> {
             let mut add = |cause, acl, is_proven| {
                 gaps.push(ClientGap { principal: principal.clone(), cause, acl, is_proven });
             };
-            if !has_own_acl && !admits_everybody {
+            // An ACL for everybody also serves the clients that have their own ACLs on the topics.
+            let is_shared_only = name == WILDCARD && !admits_everybody;
+            let is_client = has_own_acl || admits_everybody;
+            if !is_client && !is_shared_only {
                 let may_be_super_user = is_super_user.unwrap_or(own.is_empty())
                     && from.scram_users.is_some_and(|users| users.contains(name));
                 let is_provided_for =
@@ -172,14 +183,17 @@ impl Comparison<'_> {
             let Some(lacking) = lacks(name, from, to, is_named_there) else { continue };
             // A user who may act as a node is probably a broker or an administrator.
             let is_application = has_own_acl && !is_mirror && !nodes.contains(name);
-            for lack in lacking {
+            for lack in lacking.into_iter().filter(|_| is_client) {
                 add(lack.cause, None, lack.is_proven && is_application);
             }
             for grant in own.iter().copied().filter(|grant| self.is_lost(grant, &prepared)) {
                 if grant.resource_type == ResourceType::Cluster {
+                    for denial in self.missing_denials_of_create(grant) {
+                        add(GapCause::CreateTopics, Some(denial), is_application);
+                    }
                     let only_create = Acl { operation: Operation::Create, ..grant.clone() };
                     add(GapCause::CreateTopics, Some(only_create), is_application);
-                } else {
+                } else if is_client {
                     // The operator has chosen the rules that leave this ACL out.
                     add(GapCause::Acl, Some(grant.clone()), false);
                 }
@@ -193,6 +207,23 @@ impl Comparison<'_> {
         }
         gaps.sort_by_key(|gap| (!gap.is_proven, gap.cause));
         gaps
+    }
+
+    /// The DENY ACLs that limit `grant`. Without them, the advised ACL would allow more than it does at its cluster.
+    /// One more than a command holds is enough to show that there are too many.
+    fn missing_denials_of_create(&self, grant: &Acl) -> Vec<Acl> {
+        let limits = |acl: &&Acl| {
+            let (denied, granted) = (&*acl.principal, &*grant.principal);
+            (acl.resource_type, acl.permission) == (ResourceType::Cluster, Permission::Deny)
+                && [Operation::All, Operation::Create].contains(&acl.operation)
+                && (denied == granted || [denied, granted].contains(&EVERYBODY))
+        };
+        let all = self.from.acls.into_iter().flat_map(|acls| acls.iter()).map(|(acl, _)| acl);
+        all.filter(limits)
+            .map(|acl| Acl { operation: Operation::Create, ..acl.clone() })
+            .filter(|acl| self.to.acls.is_some_and(|acls| acls.origin(acl).is_none()))
+            .take(NAMED + 1)
+            .collect()
     }
 
     /// The topics that need no ACL, or may need none. Without an authorizer that is `*`.

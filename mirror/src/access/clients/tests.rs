@@ -237,3 +237,29 @@ fn a_user_that_only_the_standby_has_is_named_before_the_return_to_kafka() {
         [(ReasonCode::ClientsLoseAccess, "Kafka has no SCRAM credentials for User:late", command)]
     );
 }
+
+#[test]
+fn a_scram_user_is_a_gap_only_of_a_standby_without_scram() {
+    let acls = [reads("shop"), reads("web")];
+    let kafka = Site::kafka(SCRAM, &["idle", "shop", "web"], &acls);
+    assert_eq!(gaps(&kafka, &Site::kagami(PLAIN, &[], &acls)), ["User:web ScramUser!"]);
+    assert!(gaps(&kafka, &Site::kagami(STANDBY, &[], &acls)).is_empty());
+}
+
+#[test]
+fn create_for_everybody_is_advised_only_after_the_denials_that_limit_it() {
+    let (for_all, denial) = (Acl::allow("User:*", Create, Cluster), Acl::deny("User:guest", Create, Cluster));
+    let advised = |denials: &[Acl], at_standby_too: &[Acl]| {
+        let kafka = Site::kafka(SCRAM, &["shop"], &[&[reads("shop"), for_all.clone()][..], denials].concat());
+        let standby = Site::kagami(STANDBY, &["shop"], &[&[reads("shop")][..], at_standby_too].concat());
+        let found = compared(&kafka, &standby, "guest", |comparison| comparison.gaps_of_standby());
+        Vec::from_iter(at_standby(&Vec::from_iter(&found)).into_iter().map(|reason| reason.command))
+    };
+    let [deny, allow] = [&denial, &for_all].map(|acl| crate::acl_command::command("add", acl).unwrap());
+    let denials = [Acl::deny("User:guest", All, Cluster), Acl::deny("User:other", Describe, Cluster)];
+    assert_eq!(advised(&denials, &[]), [Some(format!("{deny} && {allow}"))]);
+    assert_eq!(advised(&denials, std::slice::from_ref(&denial)), [Some(allow)]);
+    assert!(advised(&denials, &[denial, for_all.clone()]).is_empty());
+    let many = Vec::from_iter((0..20).map(|number| Acl::deny(&format!("User:u{number}"), Create, Cluster)));
+    assert_eq!(advised(&many, &[]), [None]);
+}
