@@ -163,7 +163,11 @@ pub fn readiness(status: &Status) -> Option<String> {
     // An older or silent broker makes all answers unknown, and then more than the passwords is unchecked.
     let is_complete = answers.iter().any(|it| it.outcome == Outcome::Yes);
     let passwords = answers.iter().position(|it| is_complete && lacks_only_passwords(it));
-    let passwords = passwords.map(|place| passwords_text(&answers.remove(place))).unwrap_or_default();
+    let passwords = match passwords {
+        Some(place) => passwords_text(&answers.remove(place)),
+        None if answers.iter().any(has_only_other_credentials) => OTHER_CREDENTIALS.to_owned(),
+        None => String::new(),
+    };
     let lists = [(Outcome::Yes, "Checked"), (Outcome::Unknown, "Not checked")].map(|(outcome, label)| {
         let ids =
             Vec::from_iter(answers.iter().filter(|it| it.outcome == outcome).map(|it| it.question.id()));
@@ -182,6 +186,17 @@ fn lacks_only_passwords(answer: &Answer) -> bool {
         && !answer.codes.iter().any(|code| code.row().doubts || code.severity().fails())
 }
 
+/// With a line break before it.
+const OTHER_CREDENTIALS: &str = "\nThe mirror cannot compare PLAIN passwords, trusted CAs or token issuers. \
+    If applications use them, run a drill.";
+
+/// The applications need ACLs, so they probably authenticate, but not with SCRAM passwords of the source.
+fn has_only_other_credentials(answer: &Answer) -> bool {
+    answer.outcome == Outcome::Yes
+        && answer.evidence.contains_key(&EvidenceKind::AclSync)
+        && !answer.evidence.contains_key(&EvidenceKind::PasswordSync)
+}
+
 /// Two lines, each with a line break before it.
 fn passwords_text(answer: &Answer) -> String {
     let checked =
@@ -193,8 +208,8 @@ fn passwords_text(answer: &Answer) -> String {
             other => other.name().replace('_', " "),
         });
     format!(
-        "\nChecked for the applications: {}.\nOnly their SCRAM passwords remain, which the mirror cannot compare. A \
-         drill tests them, and shows each user's last login.",
+        "\nChecked for the applications: {}.\nOnly their credentials remain: the mirror cannot compare passwords, \
+         trusted CAs or token issuers. A drill tests them.",
         Vec::from_iter(checked).join(", ")
     )
 }

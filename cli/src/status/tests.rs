@@ -657,13 +657,28 @@ fn separate_passwords_are_named_as_the_only_gap_unless_there_is_another() {
     };
     let page = page_without(&[EvidenceKind::PasswordSync]);
     assert!(page.contains("records, failover, clients, backup.\nChecked for the applications: "), "{page}");
-    assert!(
-        page.contains("group offsets, ACLs, users") && page.contains("Only their SCRAM passwords"),
-        "{page}"
-    );
+    assert!(page.contains("group offsets, ACLs, users") && page.contains("Only their credentials"), "{page}");
     assert!(!page.contains("Not checked"), "{page}");
     let page = page_without(&[EvidenceKind::PasswordSync, EvidenceKind::AclSync]);
-    assert!(page.contains("Not checked: applications.") && !page.contains("SCRAM"), "{page}");
+    assert!(page.contains("Not checked: applications.") && !page.contains("credentials"), "{page}");
+}
+
+#[test]
+fn a_ready_standby_without_scram_passwords_says_which_credentials_are_not_compared() {
+    let page = page::text(&status(vec![copying()], |report| {
+        let kinds = EvidenceKind::ALL.iter().map(|kind| match kind {
+            EvidenceKind::PasswordSync => kind.with(Observation::NotUsed).described(),
+            _ => kind.with(Observation::Seen { age_ms: 5, limit_ms: 60_000 }).described(),
+        });
+        let evidence = Vec::from_iter(kinds);
+        for told in report.mirrors.get_mut("dr").unwrap() {
+            told.mirror.evidence = Some(evidence.clone());
+        }
+        for node in &mut report.nodes {
+            node.evidence = Some(evidence.clone());
+        }
+    }));
+    assert!(page.contains("backup.\nThe mirror cannot compare PLAIN passwords, trusted CAs"), "{page}");
 }
 
 #[test]
