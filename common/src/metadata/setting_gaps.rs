@@ -8,6 +8,8 @@ use super::fields::fields;
 
 /// The first metadata level that stores these gaps, and that knows `mirror.settings.exclude`.
 pub const SETTINGS_LEVEL: i16 = 6;
+/// In place of a number of groups: the source has failed to list or to describe them.
+pub const GROUPS_UNLISTED: u32 = u32::MAX;
 
 /// What the source has, as of the last survey that reached it. The default means that nothing differs.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -20,7 +22,7 @@ pub struct SettingGaps {
     pub groups: BTreeMap<String, ConfigMap>,
     /// The first few groups that have configs which the mirror's user may not read.
     pub denied_groups: Vec<String>,
-    /// Groups with configs that were not read for another cause, such as their number.
+    /// Groups with configs that were not read for another cause, such as their number. Or [`GROUPS_UNLISTED`].
     pub unread_groups: u32,
 }
 

@@ -10,12 +10,12 @@ use common::metadata::MetadataImage;
 use common::metadata::access::Hidden;
 use common::metadata::image::ConfigMap;
 use common::metadata::record::ConfigResourceType;
-use common::metadata::setting_gaps::{SettingGaps, SourceSetting};
+use common::metadata::setting_gaps::{GROUPS_UNLISTED, SettingGaps, SourceSetting};
 use common::security::acl::{Operation, Resource};
 use common::words::{number, some_of};
 
 use super::values::{Setting, Settings};
-use super::{Class, class_of};
+use super::{Class, carried_keys, class_of};
 use crate::access::shown;
 use crate::kafka_tools::KafkaTools;
 use crate::reason::ReasonCode::{LimitNarrower, SettingDiffers, SettingMayDiffer};
@@ -67,6 +67,23 @@ pub fn of_broker(gaps: &SettingGaps, own: &Settings, configs: &ConfigMap) -> Vec
         }
     }
     found.into_iter().map(|((code, wording), items)| Reason::new(code, wording.detail(&items))).collect()
+}
+
+/// Leaves out the limits that this cluster exceeds, if the source of another mirror exceeds them too. The advice to
+/// narrow such a limit would make this cluster refuse the applications of that other source.
+pub fn beside_other_sources(gaps: &SettingGaps, others: &[SettingGaps], own: &Settings) -> SettingGaps {
+    let mut kept = gaps.clone();
+    kept.brokers.retain(|key, source| {
+        let Some(Class::Limit(generous)) = class_of(key) else { return true };
+        let is_wider = |value: &str| generous.compare(value, &source.value) == Some(Ordering::Greater);
+        // A survey stores no gap for a limit that has Kagami's default.
+        let default = broker_config_def(key).and_then(|def| def.default);
+        let is_needed = others.iter().any(|other| {
+            other.brokers.get(key).map(|setting| setting.value.as_str()).or(default).is_some_and(is_wider)
+        });
+        !(is_needed && own.0.get(key.as_str()).is_some_and(|own| is_wider(own.value.as_str())))
+    });
+    kept
 }
 
 /// After a failover there is nothing left to be ready for, but an application still needs its limit.
@@ -128,7 +145,10 @@ pub fn of_groups(gaps: &SettingGaps, image: &MetadataImage, configs: &ConfigMap)
 }
 
 /// What the source has not shown. `tools` has the mirror's user at the source.
-pub fn not_checked(gaps: &SettingGaps, tools: &KafkaTools) -> Vec<Reason> {
+pub fn not_checked(gaps: &SettingGaps, tools: &KafkaTools, configs: &ConfigMap) -> Vec<Reason> {
+    if carried_keys().all(|key| is_excluded(configs, key)) {
+        return Vec::new();
+    }
     let denied = |detail: String, resources: &[Resource<'_>]| {
         let grants = resources.iter().map(|resource| tools.grant(Operation::DescribeConfigs, *resource));
         let command = grants.collect::<Option<Vec<String>>>().map(|lines| lines.join(" && "));
@@ -149,7 +169,10 @@ pub fn not_checked(gaps: &SettingGaps, tools: &KafkaTools) -> Vec<Reason> {
         let each = Vec::from_iter(gaps.denied_groups.iter().map(|group| Resource::Group(group.as_str())));
         reasons.push(denied(detail, &each));
     }
-    if gaps.unread_groups > 0 {
+    if gaps.unread_groups == GROUPS_UNLISTED {
+        let detail = "the configs of groups, because the source has failed to list them";
+        reasons.push(Reason::new(ReasonCode::NotChecked, detail));
+    } else if gaps.unread_groups > 0 {
         let detail = format!("the configs of some groups of the source ({})", number(gaps.unread_groups));
         reasons.push(Reason::new(ReasonCode::NotChecked, detail));
     }

@@ -7,7 +7,7 @@ use common::ids::BrokerId;
 use common::metadata::MetadataImage;
 use common::metadata::access::Hidden;
 use common::metadata::image::ConfigMap;
-use common::metadata::setting_gaps::SettingGaps;
+use common::metadata::setting_gaps::{GROUPS_UNLISTED, SettingGaps};
 use protocol::messages::DescribeConfigsResponse;
 use protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
@@ -182,13 +182,14 @@ fn a_group_that_is_denied_keeps_its_configs_and_is_named() {
         "source_access_hidden: its user needs DESCRIBE_CONFIGS on these groups to copy their configs: a",
         "not_checked: the configs of some groups of the source (1)",
     ];
-    assert_eq!(lines(findings::not_checked(&gaps, &KafkaTools::default())), unchecked);
+    assert_eq!(lines(findings::not_checked(&gaps, &KafkaTools::default(), &configs)), unchecked);
 }
 
 #[test]
 fn the_advised_acls_are_only_on_the_groups_that_were_denied() {
     let gaps = SettingGaps { denied_groups: vec!["a".to_owned(), "b".to_owned()], ..SettingGaps::default() };
-    let command = findings::not_checked(&gaps, &KafkaTools::default()).remove(0).command.unwrap();
+    let command =
+        findings::not_checked(&gaps, &KafkaTools::default(), &ConfigMap::new()).remove(0).command.unwrap();
     let groups = command.split(" && ").filter_map(|line| line.split_once("--group ")?.1.split(' ').next());
     assert_eq!(Vec::from_iter(groups), ["a", "b"], "{command}");
 }
@@ -211,4 +212,34 @@ fn a_limit_that_was_raised_after_a_failover_is_named_before_the_way_back_to_kafk
                   Kafka's brokers, or Kafka can refuse applications";
     assert_eq!(told("3600000"), [raised]);
     assert_eq!(told("60000"), [""; 0]);
+}
+
+#[test]
+fn what_was_not_checked_is_named_unless_all_keys_are_excluded() {
+    let gaps = SettingGaps {
+        hidden: Some(Hidden::Denied),
+        unread_groups: GROUPS_UNLISTED,
+        ..SettingGaps::default()
+    };
+    let told = |excluded: &str| {
+        let configs = ConfigMap::from([(EXCLUDE.to_owned(), excluded.to_owned())]);
+        lines(findings::not_checked(&gaps, &KafkaTools::default(), &configs))
+    };
+    let unlisted = "not_checked: the configs of groups, because the source has failed to list them";
+    assert_eq!(told("group.*")[1..], [unlisted]);
+    assert_eq!(told(".*"), [""; 0]);
+}
+
+#[test]
+fn no_advice_narrows_a_limit_that_the_source_of_another_mirror_needs() {
+    let count = |source: &str, other: Entry<'_>, own: &str| {
+        let own = broker(&[(TIMEOUT, own)]);
+        let (gaps, other) = (surveyed(&[(TIMEOUT, source, SET)], &own), surveyed(&[other], &own));
+        let relevant = findings::beside_other_sources(&gaps, &[other], &own);
+        findings::of_broker(&relevant, &own, &ConfigMap::new()).len()
+    };
+    assert_eq!(count("60000", (TIMEOUT, "3600000", SET), "3600000"), 0);
+    assert_eq!(count("60000", (TIMEOUT, "900000", DEFAULT), "900000"), 0);
+    assert_eq!(count("60000", (TIMEOUT, "60000", SET), "900000"), 1);
+    assert_eq!(count("1800000", (TIMEOUT, "3600000", SET), "900000"), 1);
 }

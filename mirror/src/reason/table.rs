@@ -113,8 +113,9 @@ const KEEP_PRODUCTION: &str = "keep the topic in this cluster, because it has th
     old site, read the records that you still need, and then delete the topic there. After the failback, the old \
     site copies the topic of production. To keep both topics without a copy, name them in mirror.topics.exclude.";
 const ADD_LINES: &str = "add each KEY=VALUE above to the properties of each broker, or to [broker] in the standby's \
-    file, and restart the nodes one at a time. The controllers need num.partitions and group.* too. To accept a \
-    difference, name its key in mirror.settings.exclude.";
+    file, and restart the nodes one at a time. Add num.partitions and group.* also to the controllers, or to \
+    [controller]. They apply there, but this check does not compare the controllers. To accept a difference, \
+    name its key in mirror.settings.exclude.";
 const RETRIES: &str = "remove the cause named above. The mirror retries by itself.";
 
 /// What fails whenever the source cannot be asked.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use common::metadata::access::Hidden;
 use common::metadata::image::ConfigMap;
 use common::metadata::record::ConfigResourceType;
-use common::metadata::setting_gaps::SettingGaps;
+use common::metadata::setting_gaps::{GROUPS_UNLISTED, SettingGaps};
 use common::security::acl::{Operation, wire};
 use kagami_mirror::broker_settings::findings;
 use kagami_mirror::broker_settings::groups::{Choice, listing_request};
@@ -56,7 +56,10 @@ pub async fn survey(
     };
     if gaps.hidden.is_none() {
         gaps.brokers = values::gaps(&result.configs, own);
-        let _ = timeout(PATIENCE, Box::pin(read_groups(client, &address, configs, gaps))).await;
+        let read = timeout(PATIENCE, Box::pin(read_groups(client, &address, configs, gaps))).await;
+        if read.ok().flatten().is_none() && client.metadata(Some(&[])).await.is_ok() {
+            gaps.unread_groups = GROUPS_UNLISTED;
+        }
     }
 }
 
@@ -101,15 +104,17 @@ pub(super) async fn describe_broker(
     None
 }
 
-/// `None`: the source has not listed its groups, and `gaps` is unchanged.
+/// `None`: a request has failed, and `gaps` is unchanged.
 async fn read_groups(
     client: &SourceClient,
     address: &str,
     configs: &ConfigMap,
     gaps: &mut SettingGaps,
 ) -> Option<()> {
-    if client.version_at(address, ApiKey::ListConfigResources).await.ok()?? < FIRST_WITH_GROUPS {
-        return None;
+    let version = client.version_at(address, ApiKey::ListConfigResources).await.ok()?;
+    if version.is_none_or(|version| version < FIRST_WITH_GROUPS) {
+        gaps.unread_groups = 0;
+        return Some(());
     }
     let listing = ask(client, address, listing_request()).await.filter(|listing| listing.error_code == 0)?;
     let settings = client.settings();

@@ -33,12 +33,19 @@ impl Mirrors {
         let own = self.own_settings(image);
         let is_drill = image.mirrors.get(name).is_some_and(|mirror| mirror.mode.drill.is_some());
         let found = if is_drill || mirrored(image, name).next().is_some() {
-            let mut found = findings::of_broker(gaps, &own, configs);
+            let mut others = Vec::new();
+            for other in image.mirrors.keys().map(|other| &**other).filter(|other| *other != name) {
+                if mirrored(image, other).next().is_some() {
+                    others.push(image.access.gaps(other).settings.clone());
+                }
+            }
+            let relevant = findings::beside_other_sources(gaps, &others, &own);
+            let mut found = findings::of_broker(&relevant, &own, configs);
             if self.deps.states.coordinates_mirror(name)
                 && let Some(client) = self.start_client(name, image)
             {
                 found.extend(findings::of_groups(gaps, image, configs));
-                found.extend(findings::not_checked(gaps, &client.settings().tools()));
+                found.extend(findings::not_checked(gaps, &client.settings().tools(), configs));
             }
             found
         } else {
