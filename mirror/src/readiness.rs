@@ -233,6 +233,8 @@ fn grouped_by_keys(reasons: Vec<DescribedReason>) -> Vec<DescribedReason> {
 }
 
 /// Keeps at most `most` reasons of each code, and counts the rest. Those that fail come first.
+///
+/// All wipes stay, and the broker limits them. A restore does not end a wipe, so no later status would name the rest.
 pub fn shortened(mut reasons: Vec<DescribedReason>, most: usize) -> Vec<DescribedReason> {
     reasons.sort_by_cached_key(|it| {
         // Internal topics must not take the places of the topics that an operator looks for.
@@ -244,7 +246,8 @@ pub fn shortened(mut reasons: Vec<DescribedReason>, most: usize) -> Vec<Describe
     reasons.dedup_by(|next, one| bare(next) == bare(one));
     let mut kept: Vec<DescribedReason> = Vec::new();
     for alike in grouped_by_keys(reasons).chunk_by(|one, next| one.code == next.code) {
-        let (named, rest) = alike.split_at(most.clamp(1, alike.len()));
+        let are_wipes = alike.iter().all(|it| it.code.as_str() == ReasonCode::RecordsWiped.name());
+        let (named, rest) = alike.split_at(if are_wipes { alike.len() } else { most.clamp(1, alike.len()) });
         kept.extend_from_slice(named);
         if let Some(last) = kept.last_mut() {
             last.more =

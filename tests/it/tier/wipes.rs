@@ -141,6 +141,25 @@ async fn a_shorter_retention_raises_an_alarm_that_outlives_a_restart_and_whose_c
 }
 
 #[tokio::test]
+async fn the_alarm_has_a_restore_for_each_of_many_wiped_topics() -> Result<()> {
+    let (s3, topics) = (S3::start()?, ["a", "b", "c", "d", "e"]);
+    let no_configs: &[(&str, &str)] = &[];
+    let mut stage = backup(&s3, &topics.map(|topic| (topic, no_configs))).await?;
+    let written = values("order", 10);
+    for topic in topics {
+        stage.paris.write(topic, 0, batch(&written)).await?;
+    }
+    for topic in topics {
+        await_offsets(&stage.berlin, topic, 0, 10).await?;
+        stage.paris.delete_records(topic, 0, 10).await?;
+    }
+    let alarm = await_alarm(&stage, &topics).await?;
+    stage.sites.kagami(&restore_in(&alarm, "e")?).await?;
+    assert_eq!(committed_from(&mut stage.berlin, "e-restored", 0).await?, written);
+    Ok(())
+}
+
+#[tokio::test]
 async fn delete_records_in_steps_raises_one_alarm_that_ends_with_the_last_whole_point() -> Result<()> {
     let s3 = S3::start()?;
     let mut stage = backup(&s3, &[(TOPIC, &[])]).await?;
