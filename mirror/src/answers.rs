@@ -326,6 +326,8 @@ pub fn answers_of_mirror(
     let held = BTreeSet::from_iter(reasons.iter().filter_map(Held::of));
     let failing = BTreeSet::from_iter(held.iter().filter(|it| it.fails).map(|it| it.code.question()));
     let codes = || held.iter().map(|it| it.code);
+    // Such a partition fetches nothing, for example because the source has deleted its topic.
+    let has_stopped_partitions = held.iter().any(|it| it.fails && it.code.waits_for_operator());
     let answer = |question: Question| {
         let fails = failing.contains(&Some(question));
         let mut answer = Answer::new(question, Outcome::NotUsed);
@@ -333,7 +335,9 @@ pub fn answers_of_mirror(
         for &kind in EvidenceKind::ALL.iter().filter(|kind| kind.question() == question) {
             let reports = evidence.iter().filter(|report| report.kind == kind);
             let weakest = reports.map(|report| report.observation).max_by_key(weakness);
-            let is_explained = fails || kind.needs_source() && failing.contains(&Some(Question::Current));
+            let is_explained = fails
+                || (kind.needs_source() && failing.contains(&Some(Question::Current)))
+                || (kind == EvidenceKind::SourceFetch && has_stopped_partitions);
             let (outcome, is_missing) = match weakest {
                 Some(observation) if observation.is_overdue() => (Outcome::Unknown, !is_explained),
                 _ if reporters == Reporters::Incomplete => (Outcome::Unknown, false),
@@ -434,6 +438,17 @@ mod tests {
         ] {
             let (answer, is_ready) = checked(EvidenceKind::TopicListing, reports, &[], reporters);
             assert_eq!((answer.outcome, is_ready), (outcome, true), "{reports:?} {reporters:?}");
+        }
+    }
+
+    #[test]
+    fn a_topic_that_the_source_has_deleted_explains_only_why_its_last_fetch_is_old() {
+        for code in [ReasonCode::SourceDeleted, ReasonCode::SourceReplaced] {
+            let (fetch, is_ready) =
+                checked(EvidenceKind::SourceFetch, &[OLD], &[code], Reporters::AllBrokers);
+            assert_eq!((fetch.outcome, fetch.missing, is_ready), (Unknown, Vec::new(), false));
+            let (acls, _) = checked(EvidenceKind::AclSync, &[OLD], &[code], Reporters::AllBrokers);
+            assert_eq!(acls.missing.len(), 1, "{acls:?}");
         }
     }
 
