@@ -73,6 +73,7 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
         }
     }
     warn_of_copies(&mut session, &altered, &changes).await;
+    Box::pin(super::new_retention::warn_of_size_limits(&mut session, &altered, &changes)).await;
     if arguments.dry_run && !altered.is_empty() {
         Box::pin(super::new_retention::show(&mut session, &altered, &changes)).await;
     }

@@ -1,4 +1,4 @@
-//! What the dry run of `topic alter` tells of the records that the new configs would delete.
+//! What `topic alter` tells of the records that a topic deletes under its new configs.
 
 use std::collections::BTreeMap;
 
@@ -14,6 +14,7 @@ use crate::session::Session;
 use crate::words::some_of;
 
 const RETENTION_MS: &str = "retention.ms";
+const RETENTION_BYTES: &str = "retention.bytes";
 const POLICY: &str = "cleanup.policy";
 
 /// A value of `None` in `changes` deletes the key.
@@ -36,6 +37,32 @@ pub async fn show(session: &mut Session, topics: &[&str], changes: &BTreeMap<Str
     let others = some_of(deleting::keys().filter(|key| changes.contains_key(*key) && !is_told(key)));
     if !others.is_empty() {
         println!("A change of {others} can delete records. The dry run cannot count them.");
+    }
+}
+
+/// A limit of size can come from the brokers' defaults, so whoever raises retention.ms may not know of it. The change
+/// is made already, so a failure to ask only leaves the warning out.
+pub async fn warn_of_size_limits(
+    session: &mut Session,
+    topics: &[&str],
+    changes: &BTreeMap<String, Option<String>>,
+) {
+    if !changes.contains_key(RETENTION_MS) || changes.contains_key(RETENTION_BYTES) {
+        return;
+    }
+    let names = Vec::from_iter(topics.iter().map(ToString::to_string));
+    let told = configs::of_topics(session, &names).await.unwrap_or_default();
+    let limited = some_of(told.iter().filter_map(|(topic, configs)| {
+        let configs = configs.as_ref().ok()?;
+        let limit = configs.get(RETENTION_BYTES)?.as_deref()?.trim().parse::<u64>().ok()?;
+        let policy = changes.get(POLICY).or_else(|| configs.get(POLICY)).and_then(Option::as_deref);
+        policy.is_none_or(|policy| policy.contains("delete")).then(|| format!("{topic} ({limit} bytes)"))
+    }));
+    if !limited.is_empty() {
+        eprintln!(
+            "warning: {RETENTION_BYTES} still limits each partition of {limited}, so records can be deleted before \
+             {RETENTION_MS} has passed. To lift that limit, repeat the command with --config {RETENTION_BYTES}=-1"
+        );
     }
 }
 

@@ -214,6 +214,25 @@ async fn the_dry_run_of_a_shorter_retention_counts_the_records_that_it_would_del
     Ok(())
 }
 
+#[tokio::test]
+async fn a_longer_retention_warns_of_a_size_limit_that_only_the_brokers_have() -> Result<()> {
+    let mut side = Side::start(ClusterSpec::new(1, 1).with("log.retention.bytes", "5000000")).await?;
+    side.client.create_topic(TOPIC, 1, 1, &[]).await?;
+    let alter = format!(
+        "topic alter --bootstrap-server {} --topic orders --config retention.ms=31536000000",
+        side.bootstrap()
+    );
+    let (_, _, warning) = side.run_kagami(&Vec::from_iter(alter.split(' '))).await?;
+    ensure!(warning.contains("still limits each partition of orders (5000000 bytes)"), "{warning}");
+
+    let (_, flags) = warning.split_once("repeat the command with ").with_context(|| warning.clone())?;
+    side.kagami(&Vec::from_iter(alter.split(' ').chain(flags.split_whitespace()))).await?;
+    await_config(&mut side, TOPIC_RESOURCE, TOPIC, "retention.bytes", "-1").await?;
+    let (code, _, errors) = side.run_kagami(&Vec::from_iter(alter.split(' '))).await?;
+    ensure!(code == 0 && !errors.contains("still limits"), "{errors}");
+    Ok(())
+}
+
 /// As `with_old_records`, with 13 recent records on top. Only the bucket has them all.
 async fn with_old_and_recent_records(s3: &S3) -> Result<Stage> {
     let (mut stage, _) = with_old_records(backup_machine(s3)).await?;
