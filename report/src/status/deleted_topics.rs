@@ -12,7 +12,7 @@ use super::finding::Finding;
 use super::mirror::MirrorStatus;
 
 const RESTORE: &str = "to keep the records, restore them under another name. Delete the copy only after that, or if \
-    nobody needs them.";
+    nobody needs them. One restore is enough: this finding stays until you delete the copy.";
 const READ: &str = "no restore point has the old records, so first let a consumer read those that you need. Delete the \
     copy only after that.";
 const LIFT_RETENTION: &str = "to keep the records, lift the topic's retention, and only then fail the topic over. If \

@@ -40,7 +40,8 @@ pub(super) async fn require_all_records(
         Some(0) => return Ok(()),
         Some(offsets) => format!(
             "the newest restore point lacks the last {} of {topic}, so do not delete that topic yet. Repeat the restore \
-             after the next point. If that does not help, the uploads stand still or a transaction is open",
+             after the next point. If that does not help, the uploads are off or stand still, or a transaction is \
+             open. `kagami status` tells how to start the uploads again",
             count(offsets, "offset")
         ),
         None => format!(
