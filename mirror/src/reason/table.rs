@@ -526,7 +526,7 @@ reason_codes! {
     CleaningFailed "cleaning_failed" Warns Records "a log cannot be compacted"
         so "The log keeps all its records, so it grows, and deleted values stay on the disk."
         fix "if the file is damaged, the broker repairs it after the next scrub. If the batch is malformed or too \
-            large, move the applications to a new topic, or delete the records up to the end of that file.",
+            large, correct its producer, and move the applications to a new topic.",
     NeedsConsent "needs_consent" Fails Current "the next step would delete records, and waits for your consent"
         so "Nothing is deleted, and the step does not run, until you consent."
         fix "look at the loss in a dry run, and consent only if nobody needs these records.",
