@@ -189,7 +189,7 @@ pub async fn survey(
 }
 
 /// Where the first batch of the range begins that reaches this time. Skips missing objects.
-pub(super) async fn first_reaching(
+pub async fn first_reaching(
     objects: &Objects,
     range: &RemoteRange,
     time_ms: i64,

@@ -5,10 +5,11 @@
 //! - `confirmation`: whether the bucket has some offsets right now.
 //! - `partition`: the `RemoteLog` of one partition, with its pieces and its read-ahead.
 //! - `load` reads one piece, and `batches` finds an offset in it.
-//! - `aborts`: which trailers a reader of committed data needs.
+//! - `aborts`: which trailers a reader of committed data needs. `aborted`: the same question without a log.
 //! - `test_read`: a read that no consumer has asked for.
 //! - `entry` and `lease`: a read and its result, and how long they stay.
 
+mod aborted;
 mod aborts;
 mod base;
 mod batches;

@@ -26,7 +26,7 @@ use crate::mirror::state::{SourceFailure, SourceLeader};
 
 /// A Fetch gives its first batch whole, however large it is.
 const MOST_ANSWER_BYTES: usize = 128 << 20;
-const MOST_PATIENCE: Duration = Duration::from_secs(1);
+pub(super) const MOST_PATIENCE: Duration = Duration::from_secs(1);
 
 pub type Line = Asking<Job, Done>;
 /// The name of a topic, and a partition with the topic's id at Kafka.
@@ -173,7 +173,7 @@ impl Sender {
     }
 }
 
-fn highest_version(key: ApiKey) -> i16 {
+pub(super) fn highest_version(key: ApiKey) -> i16 {
     match key {
         // Later versions name topics by id.
         ApiKey::Produce | ApiKey::Fetch => 12,

@@ -2,8 +2,9 @@
 //!
 //! `machine` decides for one partition, with `window`, `scan` and `map`. `task` carries its actions out: `held` has the
 //! batches, and a `line` sends the `requests` of the partitions in its `queue` together. `starts` lets them begin
-//! together. `pushers` runs the tasks that the image wants.
+//! together. `pushers` runs the tasks that the image wants. `dialled` has the lines of `kagami restore`.
 
+mod dialled;
 mod event;
 mod fetches;
 mod gather;
@@ -23,8 +24,11 @@ mod window;
 mod writers;
 
 pub use crate::mirror::coordinator::pushes::admit;
+pub use dialled::Lines;
 pub use event::{Action, Event, Header, LocalRead, Piece, Prepared, Step, Terms, Wait};
 pub use fetches::Fetching;
+pub use line::Route;
 pub use machine::Push;
 pub use pushers::Pushers;
+pub use requests::{Load, Target, Want};
 pub use writers::QUIET_MS;
