@@ -54,6 +54,8 @@ mod output;
 mod quorum;
 mod quota;
 mod remote;
+#[cfg(feature = "embedded")]
+mod restore;
 mod runbook;
 mod session;
 mod site;
@@ -181,6 +183,9 @@ enum Command {
         "kagami remote adopt --help",
     ))]
     Remote(remote::RemoteCommand),
+    #[cfg(feature = "embedded")]
+    /// Restore topics, group offsets, configs and ACLs from a backup's bucket into Apache Kafka.
+    Restore(restore::Arguments),
     /// Print the script with which a shell completes this command.
     Completion(manual::CompletionArguments),
     /// Write the man pages.
@@ -279,6 +284,8 @@ fn run(command: Command) -> Result<(), Failure> {
             Command::Topic(command) => topic::run(command).await,
             Command::Group(command) => Box::pin(group::run(command)).await,
             Command::Remote(command) => Box::pin(remote::run(command)).await,
+            #[cfg(feature = "embedded")]
+            Command::Restore(arguments) => Box::pin(restore::run(arguments)).await,
             Command::Completion(arguments) => manual::completion(&arguments),
             Command::Manual(arguments) => manual::pages(&arguments),
             #[cfg(feature = "embedded")]

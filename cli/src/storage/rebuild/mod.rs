@@ -24,6 +24,7 @@ use controller::recovery::begin_with;
 use serde_json::json;
 
 use self::preview::Preview;
+pub use self::preview::shortfalls;
 use super::first_users::FirstUsers;
 use super::restore::Restore;
 use crate::failure::Failure;

@@ -47,7 +47,7 @@ fn has_records(found: &FoundPoint, id: TopicIdPartition) -> bool {
     found.snapshot.saved(id).is_some_and(|log| log.has_ranges())
 }
 
-fn shortfalls(found: &FoundPoint, losses: &Losses, topic: &TopicImage) -> Vec<String> {
+pub fn shortfalls(found: &FoundPoint, losses: &Losses, topic: &TopicImage) -> Vec<String> {
     let (mut all, moment) = (Vec::new(), found.moment_of(topic.id));
     for id in ids(topic) {
         let partition = id.partition;

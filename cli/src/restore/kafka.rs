@@ -1,0 +1,243 @@
+//! The connections to the target. `Failure::TimedOut` stands here for each trouble that may pass.
+
+use std::cell::RefCell;
+use std::collections::HashMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use broker::mirror::to_kafka::push::{Event, Lines, Route, Target, Want};
+use common::client::{Connection, Dialer};
+use common::config::HostPort;
+use common::ids::LeaderEpoch;
+use kagami_mirror::reason::Reason;
+use protocol::messages::metadata_request::MetadataRequestTopic;
+use protocol::messages::{InitProducerIdRequest, MetadataRequest, MetadataResponse, TopicName};
+use protocol::{ApiRequest, ErrorCode, StrBytes};
+use tokio::sync::Mutex;
+use tokio::time::{Instant, sleep};
+use uuid::Uuid;
+
+use crate::failure::Failure;
+use crate::session::Session;
+use crate::site::{CLIENT_ID, Site};
+
+/// After so long without progress the command ends, and a repetition continues.
+pub const PATIENCE: Duration = Duration::from_secs(120);
+/// For a request that waits at Kafka. It is below the time after which the client gives up.
+pub const TIMEOUT_MS: i32 = 20_000;
+const ANSWER_TIME: Duration = Duration::from_secs(60);
+/// After this time the command says what it waits for.
+const SILENCE: Duration = Duration::from_secs(10);
+const PAUSE: Duration = Duration::from_millis(200);
+
+pub struct Kafka {
+    session: Mutex<Session>,
+    dialer: Dialer,
+    lines: Lines,
+    /// By address.
+    idle: RefCell<HashMap<String, Connection>>,
+    /// By topic: the newest answer that named its leaders.
+    leaders: RefCell<HashMap<String, Rc<MetadataResponse>>>,
+}
+
+/// One partition at Kafka.
+#[derive(Clone, Copy)]
+pub struct Place<'a> {
+    pub topic: &'a str,
+    pub topic_id: Uuid,
+    pub partition: i32,
+}
+
+pub struct Ends {
+    pub log_start: i64,
+    pub log_end: i64,
+    pub high_watermark: i64,
+}
+
+pub fn text(text: &str) -> StrBytes {
+    StrBytes::from_string(text.to_owned())
+}
+
+pub fn topic_name(name: &str) -> TopicName {
+    TopicName(text(name))
+}
+
+pub fn address(host: &str, port: i32) -> String {
+    HostPort::new(host, u16::try_from(port).unwrap_or_default()).to_string()
+}
+
+/// The codes of the push speak of a mirror's source, so only the detail is shown.
+pub fn passing(reason: Reason) -> Failure {
+    Failure::timed_out(reason.detail)
+}
+
+pub fn check(what: &str, code: i16, message: Option<&str>) -> Result<(), Failure> {
+    match ErrorCode::from_peer(code) {
+        ErrorCode::None => Ok(()),
+        error if error.retriable() => Err(Failure::timed_out(Failure::words(what, code, message))),
+        _ => Err(Failure::code(what, code, message)),
+    }
+}
+
+/// Repeats the attempt while its trouble may pass.
+pub async fn patiently<T>(mut attempt: impl AsyncFnMut() -> Result<T, Failure>) -> Result<T, Failure> {
+    let (began, mut has_told) = (Instant::now(), false);
+    loop {
+        match attempt().await {
+            Err(Failure::TimedOut(why)) if began.elapsed() < PATIENCE => {
+                if began.elapsed() > SILENCE && !std::mem::replace(&mut has_told, true) {
+                    eprintln!("kagami: {why}; trying again");
+                }
+            }
+            other => return other,
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+pub async fn ends(route: &Route) -> Result<Ends, Failure> {
+    match route.ask(Want::Ends).await.map_err(passing)? {
+        Event::Ends { log_start, log_end, high_watermark } => Ok(Ends { log_start, log_end, high_watermark }),
+        _ => Err(Failure::not_told("the end of a partition")),
+    }
+}
+
+impl Kafka {
+    pub fn session_of(site: &Site) -> Result<Session, Failure> {
+        Session::new(site, ANSWER_TIME, CLIENT_ID)
+    }
+
+    pub fn new(site: &Site) -> Result<Kafka, Failure> {
+        let dialer = Dialer { security: site.security()?, ..Dialer::new(CLIENT_ID) };
+        Ok(Kafka {
+            session: Mutex::new(Kafka::session_of(site)?),
+            lines: Lines::new(dialer.clone()),
+            dialer,
+            idle: RefCell::default(),
+            leaders: RefCell::default(),
+        })
+    }
+
+    /// Asks any broker.
+    pub async fn ask<R: ApiRequest>(&self, request: R) -> Result<R::Response, Failure> {
+        let deadline = Instant::now() + ANSWER_TIME;
+        let mut session = self.session.lock().await;
+        session.go_on_until(deadline);
+        Box::pin(session.call(request)).await
+    }
+
+    /// Asks one broker, in this version at most.
+    pub async fn ask_at<R: ApiRequest>(
+        &self,
+        address: &str,
+        request: R,
+        version: i16,
+    ) -> Result<R::Response, Failure> {
+        let idle = self.idle.borrow_mut().remove(address).filter(Connection::is_usable);
+        let mut connection = match idle {
+            Some(connection) => connection,
+            None => {
+                Box::pin(self.dialer.connect(address)).await.map_err(|error| match error.is_distrust() {
+                    true => Failure::refused(error.to_string()),
+                    false => Failure::timed_out(error.to_string()),
+                })?
+            }
+        };
+        let lacks = || Failure::refused(format!("{address} does not serve {}", R::KEY.name()));
+        let version = connection.version_of(R::KEY).ok_or_else(lacks)?.min(version);
+        let response = Box::pin(connection.call(request.into(), version)).await;
+        let response = response.map_err(|error| Failure::timed_out(error.to_string()))?;
+        self.idle.borrow_mut().insert(address.to_owned(), connection);
+        R::Response::try_from(response).map_err(|_| lacks())
+    }
+
+    /// `None` asks for all topics.
+    pub async fn metadata(&self, topics: Option<&[&str]>) -> Result<MetadataResponse, Failure> {
+        let asked = |name: &&str| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
+        let request = MetadataRequest::default()
+            .with_topics(topics.map(|topics| topics.iter().map(asked).collect()))
+            .with_allow_auto_topic_creation(false)
+            .with_include_topic_authorized_operations(topics.is_some());
+        self.ask(request).await
+    }
+
+    pub async fn cluster_id(&self) -> Result<String, Failure> {
+        let told = self.metadata(Some(&[])).await?.cluster_id;
+        told.map(|id| id.to_string()).ok_or_else(|| Failure::not_told("the target's cluster id"))
+    }
+
+    pub async fn brokers(&self) -> Result<Vec<String>, Failure> {
+        let told = self.metadata(Some(&[])).await?;
+        Ok(told.brokers.iter().map(|broker| address(&broker.host, broker.port)).collect())
+    }
+
+    pub async fn new_producer_id(&self) -> Result<i64, Failure> {
+        patiently(async || {
+            let request = InitProducerIdRequest::default().with_transactional_id(None);
+            let told = self.ask(request.with_transaction_timeout_ms(i32::MAX)).await?;
+            check("a producer id", told.error_code, None).map(|()| told.producer_id.0)
+        })
+        .await
+    }
+
+    /// The next question for a leader of this topic goes to Kafka.
+    pub fn forget_leaders(&self, topic: &str) {
+        self.leaders.borrow_mut().remove(topic);
+    }
+
+    /// The address of the leader, and the push's way to it.
+    pub async fn route(&self, place: Place<'_>) -> Result<(String, Route), Failure> {
+        let Place { topic, topic_id, partition } = place;
+        let known = self.leaders.borrow().get(topic).cloned();
+        let told = match known {
+            Some(told) => told,
+            None => Rc::new(self.metadata(Some(&[topic])).await?),
+        };
+        self.forget_leaders(topic);
+        let found = told.topics.first().ok_or_else(|| Failure::not_told(topic))?;
+        check(topic, found.error_code, None)?;
+        // A broker can show the topic that had this name before.
+        if found.topic_id != topic_id {
+            return Err(Failure::timed_out(format!("another topic has the name {topic} now")));
+        }
+        let led = found.partitions.iter().find(|it| it.partition_index == partition).and_then(|it| {
+            Some((told.brokers.iter().find(|broker| broker.node_id == it.leader_id)?, it.leader_epoch))
+        });
+        let (leader, epoch) =
+            led.ok_or_else(|| Failure::timed_out(format!("{topic}-{partition} has no leader")))?;
+        let address = address(&leader.host, leader.port);
+        let route = self
+            .lines
+            .route(&address, Target { topic: topic.into(), partition, leader_epoch: LeaderEpoch(epoch) });
+        self.leaders.borrow_mut().insert(topic.to_owned(), told.clone());
+        Ok((address, route))
+    }
+
+    /// Repeats the attempt at the partition's leader while its trouble may pass.
+    pub async fn at_leader<T>(
+        &self,
+        place: Place<'_>,
+        mut attempt: impl AsyncFnMut(&str, &Route) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        patiently(async || {
+            let (address, route) = self.route(place).await?;
+            attempt(&address, &route).await.inspect_err(|_| self.forget_leaders(place.topic))
+        })
+        .await
+    }
+
+    pub async fn has_had_records(
+        &self,
+        topic: &str,
+        topic_id: Uuid,
+        partitions: usize,
+    ) -> Result<bool, Failure> {
+        for partition in (0..).take(partitions) {
+            let place = Place { topic, topic_id, partition };
+            if self.at_leader(place, async |_: &str, route: &Route| ends(route).await).await?.log_end > 0 {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}

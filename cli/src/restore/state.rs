@@ -1,0 +1,157 @@
+//! The command's private folder, from which a repetition continues. It holds no records and no credentials.
+//!
+//! `job.json` names the point and the target. Each topic has a folder with `topic.json`, and with the stored window of
+//! each partition. A file is replaced as a whole.
+
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+
+use bytes::BytesMut;
+use common::process::concurrent::spawn_blocking;
+use protocol::mirror::push_state::StoredPush;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::backup::Choice;
+use super::plan::TopicState;
+use crate::failure::Failure;
+
+/// Inside `--directory`, so that the command removes nothing else there.
+const FOLDER: &str = "kagami-restore";
+const JOB: &str = "job.json";
+const TOPIC: &str = "topic.json";
+
+#[derive(PartialEq, Serialize, Deserialize)]
+pub struct Job {
+    /// Of the target.
+    pub cluster_id: String,
+    pub choice: Choice,
+    pub owner: String,
+    pub point: i64,
+    pub began_empty: bool,
+    pub producer_id: i64,
+}
+
+pub struct Directory(PathBuf);
+
+fn failed(path: &Path, error: impl ToString) -> Failure {
+    Failure::refused(format!("{}: {}", path.display(), error.to_string()))
+}
+
+fn read(path: &Path) -> Result<Option<Vec<u8>>, Failure> {
+    match fs::read(path) {
+        Ok(bytes) => Ok(Some(bytes)),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(failed(path, error)),
+    }
+}
+
+fn read_json<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, Failure> {
+    read(path)?.map(|bytes| serde_json::from_slice(&bytes).map_err(|error| failed(path, error))).transpose()
+}
+
+fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let written = path.with_extension("new");
+    let mut file = File::create(&written)?;
+    file.write_all(bytes)?;
+    file.sync_all()?;
+    fs::rename(&written, path)?;
+    path.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())
+}
+
+fn write_json(path: &Path, value: &impl Serialize) -> Result<(), Failure> {
+    let bytes = serde_json::to_vec_pretty(value).map_err(|error| failed(path, error))?;
+    replace(path, &bytes).map_err(|error| failed(path, error))
+}
+
+fn create(folder: &Path) -> Result<(), Failure> {
+    DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(|error| failed(folder, error))
+}
+
+fn remove(folder: &Path) -> Result<(), Failure> {
+    match fs::remove_dir_all(folder) {
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(failed(folder, error)),
+        _ => Ok(()),
+    }
+}
+
+impl Directory {
+    /// By default each target and each first topic has its own, so that several restores can run at a time.
+    pub fn new(given: Option<&Path>, cluster_id: &str, choice: &Choice) -> Directory {
+        if let Some(given) = given {
+            return Directory(given.join(FOLDER));
+        }
+        let variable =
+            |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+        let home = variable("XDG_STATE_HOME").or_else(|| Some(variable("HOME")?.join(".local/state")));
+        let cluster: String = cluster_id.chars().filter(char::is_ascii_alphanumeric).take(64).collect();
+        let mut folder = home.unwrap_or_default().join("kagami").join(format!("restore-{cluster}"));
+        // No topic has this name.
+        folder.push(choice.new_name.as_ref().or(choice.topics.first()).map_or("@all", String::as_str));
+        Directory(folder)
+    }
+
+    pub fn how_to_begin_anew(&self) -> String {
+        format!("To begin anew, delete {}, and its unfinished topics at the target", self.0.display())
+    }
+
+    pub fn job(&self) -> Result<Option<Job>, Failure> {
+        read_json(&self.0.join(JOB))
+    }
+
+    /// The result keeps other commands out while it lives.
+    pub fn begin(&self, job: &Job) -> Result<File, Failure> {
+        create(&self.0)?;
+        let lock = File::create(self.0.join("lock")).map_err(|error| failed(&self.0, error))?;
+        if lock.try_lock().is_err() || self.job()?.is_some_and(|other| other != *job) {
+            return Err(failed(&self.0, "another restore uses this directory"));
+        }
+        write_json(&self.0.join(JOB), job).map(|()| lock)
+    }
+
+    fn folder_of(&self, topic: &str) -> PathBuf {
+        self.0.join("topics").join(topic)
+    }
+
+    pub fn topic(&self, name: &str) -> Result<Option<TopicState>, Failure> {
+        read_json(&self.folder_of(name).join(TOPIC))
+    }
+
+    /// Forgets the windows of an earlier topic with this name.
+    pub fn begin_topic(&self, name: &str, state: TopicState) -> Result<TopicState, Failure> {
+        let folder = self.folder_of(name);
+        create(&folder)?;
+        for entry in fs::read_dir(&folder).map_err(|error| failed(&folder, error))? {
+            let path = entry.map_err(|error| failed(&folder, error))?.path();
+            if !path.ends_with(TOPIC) {
+                fs::remove_file(&path).map_err(|error| failed(&path, error))?;
+            }
+        }
+        self.store_topic(name, &state).map(|()| state)
+    }
+
+    pub fn store_topic(&self, name: &str, state: &TopicState) -> Result<(), Failure> {
+        write_json(&self.folder_of(name).join(TOPIC), state)
+    }
+
+    pub fn push(&self, topic: &str, partition: i32) -> Result<Option<StoredPush>, Failure> {
+        let path = self.folder_of(topic).join(partition.to_string());
+        read(&path)?.map(|bytes| StoredPush::decode(&bytes).map_err(|error| failed(&path, error))).transpose()
+    }
+
+    pub async fn store_push(&self, topic: &str, partition: i32, push: &StoredPush) -> Result<(), Failure> {
+        let (path, mut bytes) = (self.folder_of(topic).join(partition.to_string()), BytesMut::new());
+        push.encode(&mut bytes).map_err(|error| failed(&path, error))?;
+        let written = spawn_blocking(move || replace(&path, &bytes).map_err(|error| failed(&path, error)));
+        written.await.map_err(|error| failed(&self.0, error))?
+    }
+
+    /// A kill must not leave a part of the state, so the folder first gets a name that no restore reads.
+    pub fn remove(&self) -> Result<(), Failure> {
+        let aside = self.0.with_file_name(format!("@finished-{}", std::process::id()));
+        fs::rename(&self.0, &aside).map_err(|error| failed(&self.0, error))?;
+        remove(&aside)
+    }
+}

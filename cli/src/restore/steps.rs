@@ -1,0 +1,268 @@
+//! Carries a plan out. A topic that fails holds up no other topic, and each step may be repeated.
+
+use std::cell::Cell;
+use std::collections::{BTreeMap, HashMap};
+
+use common::process::clock::{Clock, SystemClock};
+use common::words::{count, some_of};
+use futures::{StreamExt, stream};
+use protocol::mirror::push_state::{PushRecord, translate};
+use serde_json::json;
+
+use super::bucket::Bucket;
+use super::configs::{self, RETENTION_MS};
+use super::groups::{self, Commit};
+use super::kafka::{Kafka, Place, patiently};
+use super::meter::Meter;
+use super::plan::{Plan, PlannedTopic, Stage, TopicState};
+use super::push::{self, Partition};
+use super::records::Records;
+use super::state::Directory;
+use super::{access, compare, topics};
+use crate::failure::Failure;
+use crate::output;
+
+/// Each holds a few pieces of 4 MiB, so this bounds the memory.
+const PARTITIONS_AT_ONCE: usize = 16;
+const MOST_FAILURES_SHOWN: usize = 20;
+
+pub struct Steps<'a> {
+    pub kafka: &'a Kafka,
+    pub bucket: &'a Bucket,
+    pub directory: &'a Directory,
+    pub plan: &'a Plan<'a>,
+    pub producer_id: i64,
+    pub compares: bool,
+}
+
+#[derive(Clone, Copy)]
+enum Pass {
+    Push,
+    Compare,
+}
+
+/// The first failure of each topic, by the topic's index.
+type Failures = BTreeMap<usize, Failure>;
+
+fn about(name: &str, failure: Failure) -> Failure {
+    match failure {
+        Failure::TimedOut(why) => Failure::timed_out(format!("{name}: {why}")),
+        other => Failure::refused(format!("{name}: {other}")),
+    }
+}
+
+impl Steps<'_> {
+    pub fn now_ms(&self) -> i64 {
+        SystemClock::new().now_ms()
+    }
+
+    /// Of a partition whose push has ended.
+    pub fn record(&self, topic: &str, partition: i32) -> Result<PushRecord, Failure> {
+        let lost =
+            || format!("the state of {topic}-{partition} is lost. {}", self.directory.how_to_begin_anew());
+        self.directory
+            .push(topic, partition)?
+            .map(|stored| stored.record)
+            .ok_or_else(|| Failure::refused(lost()))
+    }
+
+    pub async fn run(&self) -> Result<(), Failure> {
+        let (plan, mut states, mut failures) = (self.plan, Vec::new(), Failures::new());
+        access::add_acls(self.kafka, &plan.first_acls).await?;
+        for topic in &plan.topics {
+            states.push(Box::pin(topics::open(self.kafka, self.directory, topic)).await?);
+        }
+        Box::pin(self.pass(Pass::Push, &states, &mut failures)).await?;
+        if self.compares {
+            Box::pin(self.pass(Pass::Compare, &states, &mut failures)).await?;
+        }
+        let mut finished = Vec::new();
+        for (index, (topic, state)) in plan.topics.iter().zip(&mut states).enumerate() {
+            if !failures.contains_key(&index) {
+                Box::pin(self.configure(topic, state)).await?;
+                finished.push(index);
+            }
+        }
+        let mut troubles = Vec::from_iter(failures.values().map(Failure::to_string));
+        Box::pin(self.restore_groups(&finished, &mut troubles)).await?;
+        if troubles.is_empty() {
+            Box::pin(access::add_last(self.kafka, plan)).await?;
+        }
+        self.report(&finished)?;
+        if troubles.is_empty() {
+            access::print_commands(plan);
+            let compared = if self.compares { " Kafka's records equal the backup." } else { "" };
+            let line =
+                format!("Restored {} to {}.{compared}", count(finished.len(), "topic"), plan.target.name);
+            return output::done(&line, json!({ "compared": self.compares }));
+        }
+        let more = troubles.len().saturating_sub(MOST_FAILURES_SHOWN);
+        troubles.truncate(MOST_FAILURES_SHOWN);
+        troubles.extend((more > 0).then(|| format!("and {more} more")));
+        Err(Failure::refused(format!("the restore is not finished:\n  {}", troubles.join("\n  "))))
+    }
+
+    /// If Kafka or the bucket stays away, no further partition begins, and the command ends.
+    async fn pass(&self, pass: Pass, states: &[TopicState], failures: &mut Failures) -> Result<(), Failure> {
+        let all = self.plan.topics.iter().zip(states).enumerate();
+        let due =
+            Vec::from_iter(all.filter(|(index, (_, state))| {
+                state.stage == Stage::Copying && !failures.contains_key(index)
+            }));
+        let all_bytes =
+            due.iter().map(|(_, (topic, _))| topic.saved.size_bytes()).fold(0, u64::saturating_add);
+        let meter = Meter::begin(if matches!(pass, Pass::Push) { "Restored" } else { "Compared" }, all_bytes);
+        let mut partitions = Vec::new();
+        for (index, (topic, state)) in due {
+            for (partition, log) in (0..).zip(&topic.saved.partitions) {
+                let place =
+                    Place { topic: &topic.saved.new_name, topic_id: state.id.unwrap_or_default(), partition };
+                let keeps_offsets = topic.keeps_offsets;
+                partitions.push((index, Partition { steps: self, meter: &meter, place, log, keeps_offsets }));
+            }
+        }
+        let has_stalled = &Cell::new(false);
+        let runs = stream::iter(&partitions).map(|(index, of)| async move {
+            let result = match pass {
+                _ if has_stalled.get() => Ok(()),
+                Pass::Push => Box::pin(push::run(of)).await,
+                Pass::Compare => Box::pin(compare::run(of)).await,
+            };
+            has_stalled.set(has_stalled.get() || matches!(result, Err(Failure::TimedOut(_))));
+            (*index, result.map_err(|failure| about(&of.name(), failure)))
+        });
+        let results: Vec<_> = runs.buffer_unordered(PARTITIONS_AT_ONCE).collect().await;
+        for (index, result) in results {
+            match result {
+                Ok(()) => {}
+                Err(Failure::TimedOut(why)) => {
+                    return Err(Failure::timed_out(format!(
+                        "{why}. To continue the restore, repeat the command"
+                    )));
+                }
+                Err(failure) => _ = failures.entry(index).or_insert(failure),
+            }
+        }
+        Ok(())
+    }
+
+    async fn configure(&self, topic: &PlannedTopic<'_>, state: &mut TopicState) -> Result<(), Failure> {
+        let name = topic.saved.new_name.as_str();
+        if state.stage == Stage::Configured {
+            return Ok(());
+        }
+        // Once Kafka has the source's configs, it may delete records, and no comparison would hold.
+        state.stage = Stage::Copied;
+        self.directory.store_topic(name, state)?;
+        let mut wanted = topic.configs.clone();
+        if topic.overdue.raises_age {
+            let mut first_ms = self.now_ms();
+            for log in &topic.saved.partitions {
+                let first = Records::new(self.bucket, log).first().await?;
+                first_ms = first.map_or(first_ms, |(_, time_ms)| time_ms.min(first_ms));
+            }
+            let raised = configs::raised_retention_ms(&wanted, first_ms, self.now_ms());
+            let before = wanted.insert(RETENTION_MS.to_owned(), raised.to_string()).unwrap_or_default();
+            println!(
+                "{name} gets {RETENTION_MS}={raised}, to keep its overdue records. The source had {before}."
+            );
+        }
+        let changes = configs::giving_back(&wanted, &topic.borrowed, &state.former);
+        let refused = some_of(topics::give_back(self.kafka, name, changes).await?);
+        if !refused.is_empty() {
+            eprintln!(
+                "warning: Kafka refuses the source's values of these configs of {name}. Set them yourself: {refused}"
+            );
+        }
+        state.stage = Stage::Configured;
+        self.directory.store_topic(name, state)
+    }
+
+    async fn restore_groups(&self, finished: &[usize], troubles: &mut Vec<String>) -> Result<(), Failure> {
+        let backup = self.plan.backup;
+        let mut translated = HashMap::new();
+        for &index in finished {
+            let saved = &backup.topics[index];
+            for (partition, log) in (0..).zip(&saved.partitions) {
+                let map = self.record(&saved.new_name, partition)?.map;
+                // Kafka's log can begin above the backup's, if that begins with a long gap.
+                let lowest = map.first().map_or(0, |first| first.from);
+                for offset in &log.group_offsets {
+                    translated.insert((index, partition, *offset), translate(&map, lowest.max(*offset)));
+                }
+            }
+        }
+        let (mut kept, mut refused) = (Vec::<&String>::new(), Vec::<&String>::new());
+        for (group, positions) in &backup.groups {
+            let commits = Vec::from_iter(positions.iter().filter_map(|it| {
+                let offset = *translated.get(&(it.topic, it.partition, it.offset))?;
+                let topic = backup.topics[it.topic].new_name.as_str();
+                Some(Commit { topic, partition: it.partition, offset, metadata: &it.metadata })
+            }));
+            if commits.is_empty() {
+                continue;
+            }
+            match Box::pin(patiently(async || groups::restore(self.kafka, group, &commits).await)).await {
+                Ok(has_kept) => kept.extend(has_kept.then_some(group)),
+                Err(stall @ Failure::TimedOut(_)) => return Err(stall),
+                Err(failure) => {
+                    troubles.push(failure.to_string());
+                    refused.push(group);
+                }
+            }
+        }
+        if !kept.is_empty() {
+            println!(
+                "These groups keep the offsets that they already had at the target: {}.",
+                some_of(&kept)
+            );
+        }
+        output::fields(json!({ "kept_groups": kept, "refused_groups": refused }));
+        Ok(())
+    }
+
+    fn report(&self, finished: &[usize]) -> Result<(), Failure> {
+        let (mut rows, mut ends, mut shifted) = (Vec::new(), Vec::new(), Vec::<&str>::new());
+        for &index in finished {
+            let saved = &self.plan.backup.topics[index];
+            let name = saved.new_name.as_str();
+            for (partition, log) in (0..).zip(&saved.partitions) {
+                let end = self.record(name, partition)?.window.kafka_end;
+                rows.push(vec![
+                    name.to_owned(),
+                    partition.to_string(),
+                    end.to_string(),
+                    log.end().to_string(),
+                ]);
+                ends.push(
+                    json!({ "topic": name, "partition": partition, "end": end, "backup_end": log.end() }),
+                );
+                if end < log.end() && shifted.last() != Some(&name) {
+                    shifted.push(name);
+                }
+            }
+        }
+        output::fields(json!({ "ends": ends }));
+        if rows.is_empty() {
+            return Ok(());
+        }
+        output::print_table(&["topic", "partition", "end", "end in the backup"], rows);
+        println!("\nBefore producers start:");
+        if !shifted.is_empty() {
+            println!(
+                "  - Reset all offsets that applications store outside Kafka for these topics: {}.",
+                some_of(shifted)
+            );
+        }
+        println!(
+            "  - If an offset that is stored outside Kafka lies above the listed end, lower it to that end."
+        );
+        println!("  - Wipe the local state of Kafka Streams applications.");
+        println!("The topics have new ids, so the backup does not follow them by itself. To resume it:");
+        println!("  - For a new Kafka, set up a new backup, with another prefix in remote.log.store.url.");
+        println!(
+            "  - For a topic that has its old name in the old Kafka, delete its old copy at the backup machine.\n"
+        );
+        Ok(())
+    }
+}

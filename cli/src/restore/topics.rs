@@ -1,0 +1,183 @@
+//! Creates the topics at the target, and changes their configs.
+
+use common::config::ConfigSource;
+use common::metadata::image::ConfigMap;
+use protocol::ErrorCode;
+use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use protocol::messages::create_topics_response::CreatableTopicResult;
+use protocol::messages::describe_configs_request::DescribeConfigsResource;
+use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use protocol::messages::{CreateTopicsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest};
+use uuid::Uuid;
+
+use super::backup::SavedTopic;
+use super::kafka::{Kafka, TIMEOUT_MS, check, patiently, text, topic_name};
+use super::plan::{PlannedTopic, Stage, TopicState};
+use super::state::Directory;
+use crate::failure::Failure;
+
+const TOPIC: i8 = 2;
+const SET: i8 = 0;
+const DELETE: i8 = 1;
+
+/// A key without a value goes back to its default.
+type Change = (String, Option<String>);
+
+pub async fn create(
+    kafka: &Kafka,
+    saved: &SavedTopic,
+    replicas: i16,
+    configs: &ConfigMap,
+    validate_only: bool,
+) -> Result<CreatableTopicResult, Failure> {
+    let configs = configs.iter().map(|(key, value)| {
+        CreatableTopicConfig::default().with_name(text(key)).with_value(Some(text(value)))
+    });
+    let topic = CreatableTopic::default()
+        .with_name(topic_name(&saved.new_name))
+        .with_num_partitions(i32::try_from(saved.partitions.len()).unwrap_or(i32::MAX))
+        .with_replication_factor(replicas)
+        .with_configs(configs.collect());
+    let request = CreateTopicsRequest::default()
+        .with_topics(vec![topic])
+        .with_timeout_ms(TIMEOUT_MS)
+        .with_validate_only(validate_only);
+    patiently(async || {
+        let told = kafka.ask(request.clone()).await?.topics.pop();
+        let told = told.ok_or_else(|| Failure::not_told(&saved.new_name))?;
+        match check(&saved.new_name, told.error_code, told.error_message.as_deref()) {
+            Err(passing @ Failure::TimedOut(_)) => Err(passing),
+            _ => Ok(told),
+        }
+    })
+    .await
+}
+
+/// As any broker shows them, or the one at this address. `only_own`: those that are set on the topic itself.
+pub async fn describe(
+    kafka: &Kafka,
+    address: Option<&str>,
+    name: &str,
+    only_own: bool,
+) -> Result<ConfigMap, Failure> {
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(TOPIC)
+        .with_resource_name(text(name))
+        .with_configuration_keys(None);
+    let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
+    let mut answer = match address {
+        Some(address) => kafka.ask_at(address, request, 4).await?,
+        None => kafka.ask(request).await?,
+    };
+    let told = answer.results.pop().ok_or_else(|| Failure::not_told(name))?;
+    check(name, told.error_code, told.error_message.as_deref())?;
+    let shown =
+        told.configs.into_iter().filter(|it| !only_own || it.config_source == ConfigSource::Topic.code());
+    Ok(shown.map(|it| (it.name.to_string(), it.value.unwrap_or_default().to_string())).collect())
+}
+
+/// Kafka changes all keys at once, or none. False: it refuses a key or a value.
+async fn alter(kafka: &Kafka, name: &str, changes: &[Change], validate_only: bool) -> Result<bool, Failure> {
+    let configs = changes.iter().map(|(key, value)| {
+        AlterableConfig::default()
+            .with_name(text(key))
+            .with_config_operation(if value.is_some() { SET } else { DELETE })
+            .with_value(value.as_deref().map(text))
+    });
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(TOPIC)
+        .with_resource_name(text(name))
+        .with_configs(configs.collect());
+    let request = IncrementalAlterConfigsRequest::default()
+        .with_resources(vec![resource])
+        .with_validate_only(validate_only);
+    patiently(async || {
+        let told =
+            kafka.ask(request.clone()).await?.responses.pop().ok_or_else(|| Failure::not_told(name))?;
+        match ErrorCode::from_peer(told.error_code) {
+            ErrorCode::InvalidConfig | ErrorCode::InvalidRequest | ErrorCode::PolicyViolation
+                if validate_only =>
+            {
+                Ok(false)
+            }
+            _ => check(&format!("the configs of {name}"), told.error_code, told.error_message.as_deref())
+                .map(|()| true),
+        }
+    })
+    .await
+}
+
+/// The id and the number of partitions. `None`: the topic does not exist.
+async fn find(kafka: &Kafka, name: &str) -> Result<Option<(Uuid, usize)>, Failure> {
+    let told = kafka.metadata(Some(&[name])).await?.topics.pop().ok_or_else(|| Failure::not_told(name))?;
+    if told.error_code == ErrorCode::UnknownTopicOrPartition.code() {
+        return Ok(None);
+    }
+    check(name, told.error_code, None).map(|()| Some((told.topic_id, told.partitions.len())))
+}
+
+/// Makes the topic ready for its records, unless an earlier run has done so. It checks the topic again, because the
+/// question may have been open for long.
+pub async fn open(
+    kafka: &Kafka,
+    directory: &Directory,
+    topic: &PlannedTopic<'_>,
+) -> Result<TopicState, Failure> {
+    let (saved, name) = (topic.saved, topic.saved.new_name.as_str());
+    let fresh = |id, former| TopicState { id, former, offsets: saved.offsets(), stage: Stage::Copying };
+    if patiently(async || find(kafka, name).await).await?.is_none() {
+        let replicas = if topic.replicas > 0 { topic.replicas } else { -1 };
+        let told = create(kafka, saved, replicas, &topic.borrowed, false).await?;
+        if told.error_code != ErrorCode::TopicAlreadyExists.code() {
+            Failure::check(&format!("topic {name}"), told.error_code, told.error_message.as_deref())?;
+            return directory.begin_topic(name, fresh(Some(told.topic_id), ConfigMap::new()));
+        }
+    }
+    let unseen = || Failure::timed_out(format!("the target neither shows nor creates {name}"));
+    let (id, partitions) = patiently(async || find(kafka, name).await?.ok_or_else(unseen)).await?;
+    let former = match directory.topic(name)? {
+        Some(state) if state.id == Some(id) => return Ok(state),
+        Some(TopicState { id: None, former, .. }) => former,
+        _ => {
+            let mut own = patiently(async || describe(kafka, None, name, true).await).await?;
+            // A run that was killed right after it had created the topic has left the borrowed values there.
+            own.retain(|key, value| topic.borrowed.get(key).is_some_and(|borrowed| *borrowed != *value));
+            own
+        }
+    };
+    if partitions != saved.partitions.len() || kafka.has_had_records(name, id, partitions).await? {
+        return Err(Failure::refused(format!(
+            "somebody else has created {name} at the target, or has written to it"
+        )));
+    }
+    directory.begin_topic(name, fresh(None, former.clone()))?;
+    let changes =
+        Vec::from_iter(topic.borrowed.iter().map(|(key, value)| (key.clone(), Some(value.clone()))));
+    alter(kafka, name, &changes, false).await?;
+    // A change reaches each broker at another time.
+    patiently(async || {
+        for address in kafka.brokers().await? {
+            let shown = describe(kafka, Some(&address), name, true).await?;
+            if topic.borrowed.iter().any(|(key, value)| shown.get(key) != Some(value)) {
+                return Err(Failure::timed_out(format!("{address} does not show the new configs of {name}")));
+            }
+        }
+        Ok(())
+    })
+    .await?;
+    directory.begin_topic(name, fresh(Some(id), former))
+}
+
+/// Returns the keys that it has left out, because Kafka refuses their values.
+pub async fn give_back(kafka: &Kafka, name: &str, mut changes: Vec<Change>) -> Result<Vec<String>, Failure> {
+    let mut refused = Vec::new();
+    if !alter(kafka, name, &changes, true).await? {
+        for change in &changes {
+            if !alter(kafka, name, std::slice::from_ref(change), true).await? {
+                refused.push(change.0.clone());
+            }
+        }
+        changes.retain(|(key, _)| !refused.contains(key));
+    }
+    alter(kafka, name, &changes, false).await.map(|_| refused)
+}
