@@ -23,6 +23,7 @@ mod old_format;
 mod old_sites;
 mod real_stores;
 mod released_verbs;
+mod restore;
 pub(crate) mod round_trip;
 mod security;
 mod standby_settings;
@@ -142,6 +143,7 @@ fn change_scenarios() -> Vec<Scenario> {
         "switchover-kafka", 300, Shared, switchover::from_kafka, "a switchover from Kafka 4.4, whose writers are stopped";
         "round-trip", 240, Shared, round_trip::readme::run, "the README's example: over from Kafka 4.4, and home again";
         "round-trip-guards", 600, Shared, round_trip::guards, "the cases of the round trip that guard records at Kafka";
+        "restore-topics", 600, Shared, restore::topics, "`kagami restore` into a live Kafka 4.4: old and new names, the same offsets, kills, a foreign write, busy groups, a point of 0.5.0";
         "chain", 180, Shared, chain::run, "Kafka to Kagami to Kagami, transactions carried along";
         "streams", 360, Shared, streams::run, "Kafka Streams counts words exactly once through a kill; Kafka's tools read our internal topics";
         "streams-lost-site", 300, Shared, streams_lost_site::run, "Kafka Streams dies with the source of a strict mirror, and counts exactly once at the copy";
@@ -194,8 +196,9 @@ fn release_scenarios() -> Vec<Scenario> {
         "console-outage", 420, Shared, console::a_visitor_fails_over_while_the_brokers_hang, "in Chromium, a visitor signs in, sees the last known state, and fails over with a fence through the controllers";
         "console-kafka", 240, Shared, console::groups_and_commands_fit_a_source_that_runs_kafka, "Kafka 4.4 as the source: its groups, and the commands that the console offers";
         "backup-rebuild", 1200, Whole, frameworks::backup::run, "a small machine backs up a secured Kafka 4.4 to MinIO, and both are lost: Streams and Connect go on at three rebuilt brokers, and then at a new Kafka; Maven fetches them";
+        "restore-cluster", 600, Whole, restore::whole_cluster, "`kagami restore` fills three secured brokers of Kafka 3.6 with records, groups, ACLs and quotas, while one of them dies";
         "backup-points", 600, Whole, backup_points::run, "each point of a standby of Kafka 4.4 in MinIO is one moment; a rebuild skips a damaged point and resumes; an outdated rebuild and `dev --from` change nothing";
-        "backup-page", 600, Whole, manual::backup::run, "the commands of docs/run/backup/backup-kafka.md: back up Kafka 4.4, look into the backup, rebuild, and move to a new Kafka";
+        "backup-page", 600, Whole, manual::backup::run, "the commands of docs/run/backup/backup-kafka.md: back up Kafka 4.4, look into the backup, restore it to a new Kafka, rebuild, and move to a new Kafka";
         "minio-standby", 300, Shared, real_stores::minio_standby, "a copy in MinIO: the store is killed, then the secret is wrong, and a failover loses nothing";
         "minio-locked", 180, Shared, real_stores::locked_minio, "a topic goes to a bucket of MinIO with Object Lock, checksums and a KMS key";
         "garage", 180, Shared, real_stores::garage, "a topic goes to Garage, is read, restored and deleted, and leaves the bucket";
@@ -232,6 +235,7 @@ fn older_upgrade_scenarios() -> Vec<Scenario> {
 fn slow_scenarios() -> Vec<Scenario> {
     scenarios! {
         "frameworks", 1200, Whole, frameworks::run, "Flink, Kafka Streams and distributed Connect go on at the copy of a killed Kafka 4.4; Maven fetches them";
+        "restore-high-start", 5400, Whole, restore::high_start, "`kagami restore --same-offsets` for a log that starts above 2^31";
         "clients-times", 400, Whole, matrix::times, "how soon every client works after a failover and a switchover";
         "clients-defaults", 400, Whole, matrix::times_with_default_settings, "the same with the clients' default settings";
         "status-times", 400, Whole, console::times_of_commands, "how fast and how exact a pattern, a drill, a failover, a fence and `kagami status` are";

@@ -1,0 +1,423 @@
+//! Single topics come back into the live Kafka 4.4 that was backed up. The cases are independent, and go on after a
+//! failure. `KAGAMI_CASES=REGEX` chooses cases by name.
+
+use std::future::Future;
+use std::pin::Pin;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use bytes::Bytes;
+use common::process::clock::{Clock as _, SystemClock};
+use common::words::rfc3339;
+use protocol::Response;
+use protocol::consumer_offsets::classic_consumer::Subscription;
+use protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use protocol::messages::{GroupId, JoinGroupRequest, LeaveGroupRequest, SyncGroupRequest};
+use protocol::record_batch::{BatchBuilder, Compression, HEADER_BYTES, set_compression};
+use regex::Regex;
+use serde_json::Value;
+use tokio::time::{sleep, timeout};
+
+use super::{LIMIT, backing_up, committed, report, write_store_file};
+use crate::client::text;
+use crate::cluster::ClusterSpec;
+use crate::eventually::eventually;
+use crate::group_offset::GroupOffset;
+use crate::interop::mirroring::caught_up;
+use crate::interop::note;
+use crate::interop::round_trip::Side;
+use crate::kafka::RealKafka;
+use crate::process::last_lines;
+use crate::s3::S3;
+use crate::sites::{BERLIN, PARIS, Sites};
+use crate::transactional::{Producer, Version};
+
+const CASE_LIMIT: Duration = Duration::from_secs(100);
+const DAY_MS: i64 = 86_400_000;
+const EARLIEST: i64 = -2;
+const RECORDS_IN_A_BATCH: i64 = 100_000;
+/// It has four batches of five records, and has lost the first seven records.
+const ORDERS: &str = "orders";
+/// It starts at a high offset, and has transactions.
+const LEDGER: &str = "ledger";
+const TABLE: &str = "table";
+/// It keeps records for a day, and has one from 30 days ago and one from 20 days ago.
+const ARCHIVE: &str = "archive";
+const BUCKET_OF_0_5_0: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/releases/3d2456f6/bucket.tar.gz");
+
+type Case<'a> = (&'static str, Pin<Box<dyn Future<Output = Result<()>> + Send + 'a>>);
+type Values = Vec<(i64, String)>;
+
+struct Scene {
+    sites: Sites,
+    kafka: Side,
+    /// The log start of the ledger, and its committed records in the backup.
+    start: i64,
+    ledger: Values,
+    orders: Values,
+}
+
+pub async fn run() -> Result<()> {
+    let (s3, paris) = (S3::start()?, start_kafka().await?);
+    let scene = Box::pin(back_up(&s3, &paris, 1_000_123)).await.context("the backup")?;
+    let cases: [Case<'_>; 11] = [
+        ("old-name", Box::pin(scene.a_deleted_topic_returns_with_its_groups_and_configs())),
+        ("new-name", Box::pin(scene.a_topic_that_has_records_needs_a_new_name())),
+        ("same-offsets", Box::pin(scene.offsets_that_are_stored_outside_kafka_stay_valid())),
+        ("compacted", Box::pin(scene.a_compacted_topic_returns_without_its_aborted_records())),
+        ("empty-topic", Box::pin(scene.an_empty_topic_lends_its_configs())),
+        ("overdue", Box::pin(scene.overdue_records_stay_for_three_more_days())),
+        ("before", Box::pin(scene.a_topic_ends_before_a_time())),
+        ("kills", Box::pin(scene.a_killed_command_continues_unless_its_directory_is_lost())),
+        ("foreign-write", Box::pin(scene.a_foreign_write_stops_the_restore())),
+        ("released", Box::pin(scene.a_point_of_the_last_release_restores())),
+        ("members", Box::pin(scene.a_group_with_members_is_finished_by_a_repetition())),
+    ];
+    let (chosen, mut failed) = (Regex::new(&std::env::var("KAGAMI_CASES").unwrap_or_default())?, Vec::new());
+    for (name, case) in cases {
+        if !chosen.is_match(name) {
+            continue;
+        }
+        let began = Instant::now();
+        match timeout(CASE_LIMIT, case)
+            .await
+            .unwrap_or_else(|_| Err(anyhow!("not done within {CASE_LIMIT:?}")))
+        {
+            Ok(()) => note(&format!("ok {name} ({:.1?})", began.elapsed())),
+            Err(error) => {
+                note(&format!("FAILED {name}: {error:#}"));
+                failed.push(name);
+            }
+        }
+    }
+    ensure!(failed.is_empty(), "these cases failed: {}", failed.join(", "));
+    Ok(())
+}
+
+/// Sequence numbers wrap at 2^31, and a segment cannot span more offsets.
+pub async fn high_start() -> Result<()> {
+    let (s3, paris) = (S3::start()?, start_kafka().await?);
+    let scene = Box::pin(back_up(&s3, &paris, (1 << 31) + 250_123)).await.context("the backup")?;
+    let mut running = scene.sites.spawn(&line(LEDGER, "high", "--same-offsets"))?;
+    while !running.has_ended() {
+        sleep(Duration::from_secs(1)).await;
+    }
+    let outcome = running.finish().await?;
+    ensure!(outcome.code == 0, "{outcome:?}");
+    scene.ensure_has("high", scene.start, &scene.ledger).await
+}
+
+async fn start_kafka() -> Result<RealKafka> {
+    let spec = ClusterSpec::new(0, 1)
+        .with("broker.session.timeout.ms", "20000")
+        .with("auto.create.topics.enable", "false")
+        .with("group.initial.rebalance.delay.ms", "0");
+    RealKafka::start_as("4.4.0", &spec).await
+}
+
+fn empty_records(count: i64) -> Result<Bytes> {
+    let (mut builder, now_ms) = (BatchBuilder::new(), SystemClock::new().now_ms());
+    (0..count).for_each(|_| builder.push(now_ms, None, None, &[]));
+    let plain = builder.build();
+    let mut packed = plain[..HEADER_BYTES].to_vec();
+    packed.extend(zstd::bulk::compress(&plain[HEADER_BYTES..], 3)?);
+    set_compression(&mut packed, Compression::Zstd);
+    Ok(packed.into())
+}
+
+async fn advance(kafka: &Side, topic: &str, start: i64) -> Result<()> {
+    let full = empty_records(RECORDS_IN_A_BATCH)?;
+    for number in 0..start / RECORDS_IN_A_BATCH {
+        let offset = kafka.write_batch(topic, 0, full.clone()).await?;
+        if number % 1_000 == 999 {
+            kafka.delete_records(topic, 0, offset).await?;
+        }
+    }
+    kafka.write_batch(topic, 0, empty_records(start % RECORDS_IN_A_BATCH)?).await?;
+    kafka.delete_records(topic, 0, start).await
+}
+
+async fn fill(kafka: &Side, start: i64) -> Result<()> {
+    let mut client = kafka.client();
+    client
+        .create_topic(ORDERS, 2, 1, &[("retention.ms", "2592000123"), ("segment.bytes", "4194304")])
+        .await?;
+    client.create_topic(LEDGER, 1, 1, &[]).await?;
+    client.create_topic(TABLE, 1, 1, &[("cleanup.policy", "compact")]).await?;
+    client.create_topic(ARCHIVE, 1, 1, &[("retention.ms", "86400000")]).await?;
+    for word in ["a", "b", "c", "d"] {
+        kafka.write(ORDERS, 0, word, 5).await?;
+    }
+    kafka.delete_records(ORDERS, 0, 7).await?;
+    advance(kafka, LEDGER, start).await?;
+    let mut producer = Producer::start(kafka, "writer", Version::Two, 60_000).await?;
+    producer.key = Some("key");
+    for (word, commits) in
+        [("first", true), ("aborted", false), ("second", true), ("third", true), ("late", false)]
+    {
+        let values = [format!("{word}-0"), format!("{word}-1")];
+        producer.send(LEDGER, 0, &values).await?;
+        producer.send(TABLE, 0, &values).await?;
+        producer.end(commits).await?;
+    }
+    for days in [30, 20] {
+        let time_ms = SystemClock::new().now_ms() - days * DAY_MS;
+        let batch =
+            BatchBuilder::new().record(time_ms, None, Some(format!("{days} days").as_bytes())).build();
+        kafka.write_batch(ARCHIVE, 0, batch).await?;
+    }
+    Ok(())
+}
+
+async fn back_up(s3: &S3, paris: &RealKafka, start: i64) -> Result<Scene> {
+    let (mut sites, kafka) = (Sites::without_clusters()?, Side::new(&paris.bootstrap()));
+    for site in [PARIS, BERLIN] {
+        sites.write_cluster_file(site, PARIS, &paris.bootstrap())?;
+    }
+    write_store_file(&sites, "store.properties", s3)?;
+    let mut berlin = sites.format(BERLIN, PARIS, backing_up(ClusterSpec::new(1, 1), s3)).await?;
+    Sites::launch(&mut [&mut berlin]).await?;
+    Box::pin(fill(&kafka, start)).await?;
+    // These reads also wait for the last markers.
+    let ledger = committed(kafka.client(), LEDGER, 0, start).await?;
+    committed(kafka.client(), TABLE, 0, 0).await?;
+    let orders = committed(kafka.client(), ORDERS, 0, 7).await?;
+    ensure!((ledger.len(), orders.len()) == (6, 13), "Kafka has {ledger:?} and {orders:?}");
+
+    let copy = Side::new(&berlin.bootstrap());
+    let groups = [("billing", ORDERS, 12), ("auditors", LEDGER, ledger[2].0), ("readers", ARCHIVE, 1)];
+    let copying = async {
+        for (group, topic, offset) in groups {
+            GroupOffset { group, topic }.commit(&kafka, offset, -1).await?;
+        }
+        sites.kagami("mirror create dr --cluster berlin --source paris --topic '.*'").await?;
+        for topic in [ORDERS, LEDGER, TABLE, ARCHIVE] {
+            caught_up(&mut kafka.client(), &mut copy.client(), topic, 1, LIMIT).await?;
+        }
+        for (group, topic, offset) in groups {
+            GroupOffset { group, topic }.becomes(&copy, offset).await?;
+        }
+        sites.await_next_point().await
+    };
+    let copied = Box::pin(copying).await;
+    copied.with_context(|| last_lines(&berlin.log(1)))?;
+    berlin.kill(1)?;
+    Ok(Scene { sites, kafka, start, ledger, orders })
+}
+
+fn line(topic: &str, new_name: &str, flags: &str) -> String {
+    let sides = "--from store.properties --to paris";
+    format!("restore {sides} --topic {topic} --as {new_name} --directory {new_name} --yes {flags}")
+}
+
+/// The same values, at the offsets from 0 on.
+fn renumbered(values: &[(i64, String)]) -> Values {
+    (0..).zip(values.iter().map(|(_, value)| value.clone())).collect()
+}
+
+impl Scene {
+    async fn restore(&self, topic: &str, new_name: &str, flags: &str) -> Result<Value> {
+        report(&self.sites, &line(topic, new_name, flags), 0).await
+    }
+
+    async fn ensure_refused(&self, line: &str, words: &str) -> Result<Value> {
+        let told = report(&self.sites, line, 1).await?;
+        ensure!(
+            told["error"].as_str().is_some_and(|error| error.contains(words)),
+            "no {words:?} in {told:#}"
+        );
+        Ok(told)
+    }
+
+    async fn ensure_has(&self, topic: &str, from: i64, wanted: &[(i64, String)]) -> Result<()> {
+        let found = committed(self.kafka.client(), topic, 0, from).await?;
+        ensure!(found == wanted, "{topic} has {found:?}, and not {wanted:?}");
+        Ok(())
+    }
+
+    /// Waits until the topic has this value, and none of the configs that only a restore sets.
+    async fn await_config(
+        &self,
+        topic: &str,
+        key: &str,
+        is_right: impl Fn(&str) -> bool + Sync,
+    ) -> Result<()> {
+        eventually(&format!("{key} of {topic}"), LIMIT / 6, || async {
+            let configs = self.kafka.configs(topic).await?;
+            let is_borrowed = configs.get("max.message.bytes").is_some_and(|value| value == "104857600");
+            let has_remote = configs.keys().any(|key| key.starts_with("remote."));
+            ensure!(
+                configs.get(key).is_some_and(|it| is_right(it)) && !is_borrowed && !has_remote,
+                "{configs:?}"
+            );
+            Ok(Some(()))
+        })
+        .await
+    }
+
+    async fn a_deleted_topic_returns_with_its_groups_and_configs(&self) -> Result<()> {
+        let billing = GroupOffset { group: "billing", topic: ORDERS };
+        self.kafka.delete_topic(ORDERS).await?;
+        billing.becomes(&self.kafka, -1).await?;
+        let plan = self.sites.kagami(&line(ORDERS, ORDERS, "--dry-run")).await?;
+        note(&plan);
+        ensure!(plan.contains("up to -7") && plan.contains("stop all producers"), "{plan}");
+        ensure!(self.kafka.configs(ORDERS).await.is_err(), "the dry run has created the topic");
+
+        note(&self.sites.kagami(&line(ORDERS, ORDERS, "")).await?);
+        self.ensure_has(ORDERS, 0, &renumbered(&self.orders)).await?;
+        ensure!(self.kafka.end(ORDERS, 1).await? == 0, "the empty partition has records");
+        billing.becomes(&self.kafka, 5).await?;
+        self.await_config(ORDERS, "retention.ms", |value| value == "2592000123").await?;
+        self.await_config(ORDERS, "segment.bytes", |value| value == "4194304").await?;
+        ensure!(!self.sites.directory().join("orders/kagami-restore").exists(), "the state is left");
+        Ok(())
+    }
+
+    async fn a_topic_that_has_records_needs_a_new_name(&self) -> Result<()> {
+        self.ensure_refused(&line(LEDGER, LEDGER, ""), "--topic ledger --as ledger-restored").await?;
+        self.restore(LEDGER, "ledger-restored", "").await?;
+        self.ensure_has("ledger-restored", 0, &renumbered(&self.ledger)).await?;
+        GroupOffset { group: "auditors", topic: "ledger-restored" }.becomes(&self.kafka, 2).await
+    }
+
+    async fn offsets_that_are_stored_outside_kafka_stay_valid(&self) -> Result<()> {
+        let (topic, end) = ("same", self.kafka.end(LEDGER, 0).await?);
+        let (behind, ahead) =
+            (self.ledger[3].0, self.kafka.write(LEDGER, 0, "after-the-point", 3).await? + 3);
+        let told = self.restore(LEDGER, topic, "--same-offsets").await?;
+        self.ensure_has(topic, self.start, &self.ledger).await?;
+        self.ensure_has(topic, behind, &self.ledger[3..]).await?;
+        GroupOffset { group: "auditors", topic }.becomes(&self.kafka, self.ledger[2].0).await?;
+        for time in [EARLIEST, 0] {
+            let found = self.kafka.client().list_offset(topic, 0, time, 10_000).await?.offset;
+            ensure!(found == self.start, "the time {time} leads to offset {found}");
+        }
+
+        // A consumer that had read beyond the point lowers its offset, as the report says, and misses no new record.
+        let listed = told["ends"][0]["end"].as_i64().filter(|listed| *listed == end);
+        let lowered = ahead.min(listed.with_context(|| format!("the end is not {end}: {told:#}"))?);
+        self.kafka.write(topic, 0, "new", 1).await?;
+        self.ensure_has(topic, lowered, &[(end, "new-0".to_owned())]).await
+    }
+
+    async fn a_compacted_topic_returns_without_its_aborted_records(&self) -> Result<()> {
+        self.restore(TABLE, "table-restored", "--same-offsets").await?;
+        let wanted = committed(self.kafka.client(), TABLE, 0, 0).await?;
+        self.ensure_has("table-restored", 0, &wanted).await?;
+        let all = self.kafka.records("table-restored", 0, 0).await?;
+        ensure!(all.len() == 6, "a consumer of uncommitted records gets {all:?}");
+        self.await_config("table-restored", "cleanup.policy", |value| value == "compact").await
+    }
+
+    async fn an_empty_topic_lends_its_configs(&self) -> Result<()> {
+        let own = [("compression.type", "gzip"), ("cleanup.policy", "compact")];
+        self.kafka.client().create_topic("prepared", 2, 1, &own).await?;
+        self.restore(ORDERS, "prepared", "--same-offsets").await?;
+        self.ensure_has("prepared", 7, &self.orders).await?;
+        self.await_config("prepared", "compression.type", |value| value == "gzip").await?;
+        self.await_config("prepared", "cleanup.policy", |value| value == "delete").await
+    }
+
+    async fn overdue_records_stay_for_three_more_days(&self) -> Result<()> {
+        let told = self.restore(ARCHIVE, "overdue", "").await?;
+        ensure!(told["restore"]["topics"][0]["overdue_offsets"] == 2, "{told:#}");
+        self.ensure_has("overdue", 0, &[(0, "30 days".to_owned()), (1, "20 days".to_owned())]).await?;
+        let is_33_days = |value: &str| value.parse::<i64>().is_ok_and(|ms| ms / DAY_MS == 33);
+        self.await_config("overdue", "retention.ms", is_33_days).await
+    }
+
+    async fn a_topic_ends_before_a_time(&self) -> Result<()> {
+        let time = rfc3339(SystemClock::new().now_ms() - 25 * DAY_MS);
+        self.restore(ARCHIVE, "early", &format!("--before {time}")).await?;
+        self.ensure_has("early", 0, &[(0, "30 days".to_owned())]).await
+    }
+
+    async fn a_killed_command_continues_unless_its_directory_is_lost(&self) -> Result<()> {
+        // Each run dies when Kafka has taken a batch of which the stored state does not know.
+        for topic in ["killed", "killed", "lost"] {
+            self.sites.faults().crash(&format!("restore.sent@{topic}-0"))?;
+            let outcome = self.sites.run(&line(LEDGER, topic, "--same-offsets")).await?;
+            ensure!(outcome.code == -1, "the command was not killed: {outcome:?}");
+        }
+        self.ensure_refused(&line(LEDGER, "killed", ""), "other flags").await?;
+        self.restore(LEDGER, "killed", "--same-offsets").await?;
+        self.ensure_has("killed", self.start, &self.ledger).await?;
+
+        std::fs::remove_dir_all(self.sites.directory().join("lost"))?;
+        self.ensure_refused(&line(LEDGER, "lost", "--same-offsets"), "delete them at the target")
+            .await
+            .map(drop)
+    }
+
+    async fn a_foreign_write_stops_the_restore(&self) -> Result<()> {
+        let (faults, place, line) =
+            (self.sites.faults(), "restore.sent@disturbed-0", line(ORDERS, "disturbed", ""));
+        faults.hold(place)?;
+        let running = self.sites.spawn(&line)?;
+        faults.reached(place).await.with_context(|| running.output() + &running.errors())?;
+        self.kafka.write("disturbed", 0, "foreign", 1).await?;
+        faults.release(place)?;
+        let outcome = running.finish().await?;
+        ensure!(outcome.code == 1 && outcome.errors.contains("a batch at offset 3 "), "{outcome:?}");
+
+        self.kafka.delete_topic("disturbed").await?;
+        let is_gone = || async { Ok(self.kafka.configs("disturbed").await.is_err().then_some(())) };
+        eventually("the deletion", LIMIT, is_gone).await?;
+        report(&self.sites, &line, 0).await?;
+        self.ensure_has("disturbed", 0, &renumbered(&self.orders)).await
+    }
+
+    async fn a_point_of_the_last_release_restores(&self) -> Result<()> {
+        let (s3, folder) = (S3::start()?, tempfile::tempdir()?);
+        let mut tar = std::process::Command::new("tar");
+        let listed = tar.args(["-xzvf", BUCKET_OF_0_5_0, "-C"]).arg(folder.path()).output()?;
+        ensure!(listed.status.success(), "{listed:?}");
+        for key in String::from_utf8(listed.stdout)?.lines() {
+            s3.put(key, std::fs::read(folder.path().join(key))?);
+        }
+        write_store_file(&self.sites, "released.properties", &s3)?;
+        // The release has deleted the first topic before its last point. The second is a compacted copy.
+        for topic in ["erased", "schemas"] {
+            let line = format!(
+                "restore --from released.properties --to paris --topic {topic} --directory {topic} --yes"
+            );
+            report(&self.sites, &line, 0).await?;
+            self.ensure_has(topic, 0, &[(0, "a".to_owned()), (1, "b".to_owned())]).await?;
+        }
+        GroupOffset { group: "audit", topic: "erased" }.becomes(&self.kafka, 1).await
+    }
+
+    async fn a_group_with_members_is_finished_by_a_repetition(&self) -> Result<()> {
+        let (mut client, address, id) =
+            (self.kafka.client(), &self.kafka.bootstrap, GroupId(text("readers")));
+        let subscription = Subscription { topics: vec![text("awaited")], ..Default::default() }.encode()?;
+        let join = JoinGroupRequest::default()
+            .with_group_id(id.clone())
+            .with_session_timeout_ms(120_000)
+            .with_rebalance_timeout_ms(120_000)
+            .with_protocol_type(text("consumer"))
+            .with_protocols(vec![
+                JoinGroupRequestProtocol::default().with_name(text("range")).with_metadata(subscription),
+            ]);
+        let joined = match client.call_at(address, join.into(), 3).await? {
+            Response::JoinGroup(joined) if joined.error_code == 0 => joined,
+            other => bail!("{other:?}"),
+        };
+        let sync = SyncGroupRequest::default()
+            .with_group_id(id.clone())
+            .with_generation_id(joined.generation_id)
+            .with_member_id(joined.member_id.clone());
+        client.call_at(address, sync.into(), 2).await?;
+
+        self.ensure_refused(&line(ARCHIVE, "awaited", ""), "subscribe to awaited: readers").await?;
+        let told = self.ensure_refused(&line(ARCHIVE, "unread", ""), "group readers has members").await?;
+        ensure!(told["refused_groups"][0] == "readers" && told["ends"][0]["end"] == 2, "{told:#}");
+
+        let leave = LeaveGroupRequest::default().with_group_id(id).with_member_id(joined.member_id);
+        client.call_at(address, leave.into(), 2).await?;
+        self.kafka.write("unread", 0, "new", 1).await?;
+        self.restore(ARCHIVE, "unread", "").await?;
+        GroupOffset { group: "readers", topic: "unread" }.becomes(&self.kafka, 1).await
+    }
+}
