@@ -62,6 +62,14 @@ lose_everything() {
     rm -r etc data
 }
 
+# The page's other way back to Kafka needs an empty one too.
+delete_restored_topics() {
+    local topic
+    for topic in orders customers; do
+        kagami topic delete --command-config lyon.properties --topic $topic --yes
+    done
+}
+
 # As the comments in the package's files advise. Broker 1 keeps the ports, so the cluster is still called local.
 install_three_brokers() {
     local id
