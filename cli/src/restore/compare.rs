@@ -6,8 +6,8 @@ use bytes::Bytes;
 use common::ids::Offset;
 use protocol::record_batch::{Batch, TimestampType, batches, check_crc};
 
-use super::kafka::passing;
-use super::push::{BEGIN_ANEW, Partition};
+use super::kafka::{ends, passing};
+use super::push::{AFTER_FOREIGN_WRITE, BEGIN_ANEW, Partition};
 use super::records::Records;
 use crate::failure::Failure;
 
@@ -100,6 +100,14 @@ pub async fn run(of: &Partition<'_>) -> Result<(), Failure> {
             stored.next_offset
         );
         return Err(Failure::refused(why));
+    }
+    // The push of this partition may have ended hours ago.
+    let now = of.steps.kafka.at_leader(of.place, async |_: &str, route: &Route| ends(route).await).await?;
+    if now.log_end > stored.end {
+        let at = stored.end;
+        return Err(Failure::refused(format!(
+            "another producer has written at Kafka, at offset {at}. {AFTER_FOREIGN_WRITE}"
+        )));
     }
     Ok(())
 }

@@ -15,7 +15,7 @@ use protocol::record_batch::{
 };
 
 use super::kafka::{Ends, TIMEOUT_MS, check, ends, passing, topic_name};
-use super::push::{BEGIN_ANEW, Partition};
+use super::push::{AFTER_FOREIGN_WRITE, BEGIN_ANEW, Partition};
 use crate::failure::Failure;
 
 /// The records have the next epoch, so their first batch shuts all fillers out.
@@ -103,7 +103,7 @@ async fn require_only_fillers(
         if let Some(other) = headers.iter().find(|it| (it.producer_id, it.producer_epoch) != ours) {
             let at = other.base_offset;
             return Err(Failure::refused(format!(
-                "another producer has written at Kafka, at offset {at}. {BEGIN_ANEW}"
+                "another producer has written at Kafka, at offset {at}. {AFTER_FOREIGN_WRITE}"
             )));
         }
         let next = headers.last().map(|last| last.base_offset + i64::from(last.count));

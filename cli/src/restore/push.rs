@@ -24,6 +24,8 @@ use crate::failure::Failure;
 /// If more offsets lack a record at the start of a log, fillers take their place, and not pads.
 const MOST_LEADING_PADS: i64 = 10_000;
 pub const BEGIN_ANEW: &str = "Delete the topic at the target, and repeat the command";
+pub const AFTER_FOREIGN_WRITE: &str = "Stop that producer, and save its records if you need them. Then \
+    delete the topic at the target, and repeat the command";
 
 /// One partition in one pass.
 pub struct Partition<'a> {
@@ -89,7 +91,8 @@ fn failure_of(record: Option<&PushRecord>) -> Failure {
         return Failure::refused("the push has stopped");
     };
     let code = ReasonCode::from_name(&failure.reason_code).unwrap_or(ReasonCode::NotKnown);
-    Failure::refused(format!("{}. {BEGIN_ANEW}", Reason::new(code, failure.detail.as_str())))
+    let advice = if matches!(code, ReasonCode::PushStray) { AFTER_FOREIGN_WRITE } else { BEGIN_ANEW };
+    Failure::refused(format!("{}. {advice}", Reason::new(code, failure.detail.as_str())))
 }
 
 impl Pushing<'_> {
