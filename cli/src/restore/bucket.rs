@@ -361,6 +361,10 @@ fn take_access(snapshot: &MetadataImage, choice: &Choice, backup: &mut Backup) {
                 None => backup.quotas.remove(&key),
             };
         }
+        if gaps.quotas.more > 0 {
+            let text = format!("{} that the backup has not recorded.", count(gaps.quotas.more, "quota"));
+            backup.notes.push(("Not restored", text));
+        }
         users.extend(gaps.users.missing.iter().map(|user| user.name.clone()));
         let skipped = some_of(kagami_mirror::skipped::stored(snapshot, mirror));
         if !skipped.is_empty() {

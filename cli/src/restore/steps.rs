@@ -67,11 +67,13 @@ impl Steps<'_> {
     }
 
     pub async fn run(&self) -> Result<(), Failure> {
-        let (plan, mut states, mut failures) = (self.plan, Vec::new(), Failures::new());
+        let (plan, mut states, mut failures) = (self.plan, Vec::<TopicState>::new(), Failures::new());
         access::add_acls(self.kafka, &plan.first_acls).await?;
         for topic in &plan.topics {
             states.push(Box::pin(topics::open(self.kafka, self.directory, topic)).await?);
         }
+        // An earlier run may have finished a topic without a comparison.
+        let compares_all = self.compares && states.iter().all(|state| state.stage == Stage::Copying);
         Box::pin(self.pass(Pass::Push, &states, &mut failures)).await?;
         if self.compares {
             Box::pin(self.pass(Pass::Compare, &states, &mut failures)).await?;
@@ -91,10 +93,10 @@ impl Steps<'_> {
         self.report(&finished)?;
         if troubles.is_empty() {
             access::print_commands(plan);
-            let compared = if self.compares { " Kafka's records equal the backup." } else { "" };
+            let compared = if compares_all { " Kafka's records equal the backup." } else { "" };
             let line =
                 format!("Restored {} to {}.{compared}", count(finished.len(), "topic"), plan.target.name);
-            return output::done(&line, json!({ "compared": self.compares }));
+            return output::done(&line, json!({ "compared": compares_all }));
         }
         let more = troubles.len().saturating_sub(MOST_FAILURES_SHOWN);
         troubles.truncate(MOST_FAILURES_SHOWN);
