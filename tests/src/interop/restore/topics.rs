@@ -110,6 +110,8 @@ pub async fn high_start() -> Result<()> {
 async fn start_kafka() -> Result<RealKafka> {
     let spec = ClusterSpec::new(0, 1)
         .with("broker.session.timeout.ms", "20000")
+        // Otherwise Kafka's first retention check can delete the archive before the backup has it.
+        .with("log.initial.task.delay.ms", "600000")
         .with("auto.create.topics.enable", "false")
         .with("group.initial.rebalance.delay.ms", "0");
     RealKafka::start_as("4.4.0", &spec).await
