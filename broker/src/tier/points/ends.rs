@@ -206,8 +206,10 @@ pub async fn first_reaching(
                 continue;
             }
             let bytes = opened.read(objects, std::slice::from_ref(block)).await?;
-            let headers = headers(&bytes, piece.offsets.clone());
-            if let Some(header) = headers.iter().find(|header| header.max_timestamp >= time_ms) {
+            // The range can end within a batch, as after DeleteRecords.
+            let headers = headers(&bytes, piece.offsets.start..Offset(i64::MAX));
+            let mut begun = headers.iter().take_while(|header| header.base_offset < piece.offsets.end.0);
+            if let Some(header) = begun.find(|header| header.max_timestamp >= time_ms) {
                 return Ok(Some(Offset(header.base_offset)));
             }
         }
