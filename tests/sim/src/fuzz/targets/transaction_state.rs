@@ -33,7 +33,11 @@ impl Target for TransactionStates {
         let mut trail = Trail::default();
         if let Some(Some(id)) = trail.result(decode_key(input)) {
             trail.accept();
-            assert!(encode_key(&id).is_ok_and(|key| input.starts_with(&key)), "a key that was read, written");
+            let key = encode_key(&id).ok();
+            // Bytes that are not UTF-8 were replaced, so only the id comes back.
+            let is_replaced = id.contains(char::REPLACEMENT_CHARACTER);
+            assert!(is_replaced || key.as_ref().is_some_and(|key| input.starts_with(key)), "a key's bytes");
+            assert_eq!(key.and_then(|key| decode_key(&key).ok().flatten()), Some(id), "a key's id");
         }
         if let Some(value) = trail.result(TransactionValue::decode(input)) {
             trail.accept();
