@@ -162,11 +162,16 @@ pub(super) async fn await_status(side: &Side, words: &str) -> Result<Value> {
 }
 
 pub(super) async fn await_no_finding(side: &Side) -> Result<()> {
+    await_no_finding_but(side, &[]).await
+}
+
+pub(super) async fn await_no_finding_but(side: &Side, codes: &[&str]) -> Result<()> {
     eventually("a status without findings", LIMIT, || async {
         let status = status(side).await?;
-        // The disk of the machine that runs the test may be nearly full. A test that has deleted records on purpose
-        // also gets the warning of a wipe, if a restore point has seen that.
-        let is_expected = |found: &Value| found["code"] == "disk_filling" || found["code"] == "records_wiped";
+        // The disk of the machine that runs the test may be nearly full.
+        let is_expected = |found: &Value| {
+            found["code"] == "disk_filling" || codes.iter().any(|code| found["code"] == *code)
+        };
         let mut findings = status["findings"].as_array().context("no findings")?.iter();
         ensure!(findings.all(is_expected), "{}", status["findings"]);
         Ok(Some(()))

@@ -5,7 +5,7 @@ use kagami_tests::site_loss::{self, next_point};
 use kagami_tests::sites::BERLIN;
 
 use super::*;
-use crate::tier::forgotten::{self, await_no_finding, await_status, follow_advice};
+use crate::tier::forgotten::{self, await_no_finding, await_no_finding_but, await_status, follow_advice};
 use crate::tier::{TOPIC, committed_from, fill};
 
 pub(super) const LOAD: &str = "tier.chain.load";
@@ -87,7 +87,8 @@ async fn an_unreadable_chain_is_no_backup_until_its_leader_has_replaced_it_and_t
     assert_eq!(side.write(&restored, 0, keyed(&[("first", Some("new"))])).await?, 30);
     side.delete_topic(&restored).await?;
     assert_eq!(table_of(&side, &restore(&side, sound_point).await?).await?, table);
-    await_no_finding(&side).await?;
+    // A restore point may have seen the deletion of these records, and the warning outlives the topic.
+    await_no_finding_but(&side, &["records_wiped"]).await?;
 
     let restored = restore_and_damage(&side, &s3, damaged_point, &damaged).await?;
     await_status(&side, "Put the object back").await?;
@@ -100,7 +101,7 @@ async fn an_unreadable_chain_is_no_backup_until_its_leader_has_replaced_it_and_t
     for topic in [restored.as_str(), "refused"] {
         assert_eq!(table_of(&side, topic).await?, table);
     }
-    await_no_finding(&side).await
+    await_no_finding_but(&side, &["records_wiped"]).await
 }
 
 #[tokio::test]
