@@ -78,8 +78,11 @@ fn listed(items: &[String], most: usize, separator: &str, more: u32) -> Option<S
 
 /// For a mirror that copies topics.
 pub fn reasons(gaps: &AccessGaps, here: Here<'_>) -> Vec<Reason> {
+    // With SCRAM in this cluster, a doubt about such a user comes from its ACLs on groups.
+    let lacks_mechanism =
+        |gap: &&ClientGap| gap.cause == GapCause::ScramUser && (gap.is_proven || !offers_scram(here.offered));
     let (of_scram, of_clients): (Vec<&ClientGap>, Vec<&ClientGap>) =
-        clients::remaining(&gaps.clients, here).into_iter().partition(|gap| gap.cause == GapCause::ScramUser);
+        clients::remaining(&gaps.clients, here).into_iter().partition(lacks_mechanism);
     // A user who may be a super user gets one finding, and not two.
     let doubted = of_clients.iter().filter(|gap| gap.cause == GapCause::SuperUser);
     let doubted = BTreeSet::from_iter(doubted.filter_map(|gap| gap.principal.strip_prefix("User:")));

@@ -38,7 +38,7 @@ pub(in crate::access) fn at_standby(gaps: &[&ClientGap]) -> Vec<Reason> {
 
 /// For a switchover to Kafka.
 pub fn before_return(comparison: &Comparison<'_>, tools: &KafkaTools) -> Vec<Reason> {
-    let gaps = comparison.gaps();
+    let gaps = comparison.gaps(false);
     // The administrator of the standby has no work at Kafka.
     let gaps = Vec::from_iter(gaps.iter().filter(|gap| gap.cause != GapCause::SuperUser));
     let remedy = |gap: &ClientGap| match gap.cause {

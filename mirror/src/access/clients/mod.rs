@@ -1,9 +1,9 @@
 //! PURE: whether the clients of one cluster could authenticate at the other, and would be allowed the same (ADR 154).
 //!
 //! The comparison runs from the source to its standby, and from the standby to Kafka before production goes back. A
-//! *client* is a principal that may read or write one of the topics, and that a listener of its cluster can
-//! authenticate. An ACL names no mechanism, so each method that could give the principal its name must also work at the
-//! other cluster. What is missing there is a *gap*.
+//! *client* is a principal that may read or write one of the topics, or only a copied group, and that a listener of its
+//! cluster can authenticate. An ACL names no mechanism, so each method that could give the principal its name must also
+//! work at the other cluster. What is missing there is a *gap*.
 //!
 //! Kafka hides its super users, its PLAIN users and the CAs that it trusts. So a gap is *proven* only if the ACLs and
 //! the listeners leave no other reading. Each other gap is a doubt, and fails nothing.
@@ -112,21 +112,37 @@ struct Prepared {
     topics_per_acl: usize,
 }
 
+impl Prepared {
+    /// For an ACL on groups.
+    fn copies_group(&self, grant: &Acl) -> bool {
+        let is_pattern = grant.fits_name(&format!("{}\0", grant.name));
+        let is_copied =
+            |groups: &MirrorGroups| if is_pattern { !groups.is_off() } else { groups.is_chosen(&grant.name) };
+        self.groups.as_ref().is_none_or(is_copied)
+    }
+
+    /// A mirror copies all groups by default. So a principal that uses other topics belongs to another team.
+    fn may_use_only_groups(&self, grants: &[&Acl]) -> bool {
+        const USES: [Operation; 3] = [Operation::All, Operation::Read, Operation::Write];
+        let using = || grants.iter().filter(|grant| USES.contains(&grant.operation));
+        using().all(|grant| grant.resource_type != ResourceType::Topic)
+            && using().any(|grant| grant.resource_type == ResourceType::Group && self.copies_group(grant))
+    }
+}
+
 impl Comparison<'_> {
     /// For a standby. `users_missing` names its missing SCRAM users, together with their mechanisms. If it offers no
     /// SCRAM, these gaps stay, so that `mechanism_missing` can name the users.
     pub fn gaps_of_standby(&self) -> Vec<ClientGap> {
         let (of_scram, mut gaps): (Vec<ClientGap>, Vec<ClientGap>) =
-            self.gaps().into_iter().partition(|gap| gap.cause == GapCause::ScramUser);
-        if !may_offer_scram(self.to) {
-            gaps.extend(of_scram);
-        }
+            self.gaps(may_offer_scram(self.to)).into_iter().partition(|gap| gap.cause == GapCause::ScramUser);
+        gaps.extend(of_scram);
         gaps.truncate(MOST_STORED);
         gaps
     }
 
-    /// The proven ones come first.
-    fn gaps(&self) -> Vec<ClientGap> {
+    /// The proven ones come first. `are_users_compared`: another check names the missing SCRAM users of the topics.
+    fn gaps(&self, are_users_compared: bool) -> Vec<ClientGap> {
         let (from, to) = (self.from, self.to);
         let (grants, granted_there) = (from.grants(), to.grants());
         let prepared = Prepared {
@@ -165,7 +181,8 @@ impl Comparison<'_> {
             };
             // An ACL for everybody also serves the clients that have their own ACLs on the topics.
             let is_shared_only = name == WILDCARD && !admits_everybody;
-            let is_client = has_own_acl || admits_everybody;
+            let uses_topic = has_own_acl || admits_everybody;
+            let is_client = uses_topic || (name != WILDCARD && prepared.may_use_only_groups(own));
             if !is_client && !is_shared_only {
                 let may_be_super_user = is_super_user.unwrap_or(own.is_empty())
                     && from.scram_users.is_some_and(|users| users.contains(name));
@@ -183,7 +200,8 @@ impl Comparison<'_> {
             let Some(lacking) = lacks(name, from, to, is_named_there) else { continue };
             // A user who may act as a node is probably a broker or an administrator.
             let is_application = has_own_acl && !is_mirror && !nodes.contains(name);
-            for lack in lacking.into_iter().filter(|_| is_client) {
+            let is_named = |cause: GapCause| are_users_compared && uses_topic && cause == GapCause::ScramUser;
+            for lack in lacking.into_iter().filter(|lack| is_client && !is_named(lack.cause)) {
                 add(lack.cause, None, lack.is_proven && is_application);
             }
             for grant in own.iter().copied().filter(|grant| self.is_lost(grant, &prepared)) {
@@ -291,18 +309,12 @@ impl Comparison<'_> {
         };
         // No ACL has this name, so it stands for the other names of a prefix or a wildcard.
         let longer = format!("{}\0", grant.name);
-        let is_pattern = grant.fits_name(&longer);
-        let name = if is_pattern { &*longer } else { &*grant.name };
+        let name = if grant.fits_name(&longer) { &*longer } else { &*grant.name };
         match grant.resource_type {
             ResourceType::Topic => fitting(grant, self.topics)
                 .take(prepared.topics_per_acl)
                 .any(|topic| differs_on(Resource::Topic(topic))),
-            ResourceType::Group => {
-                let is_copied = |groups: &MirrorGroups| {
-                    if is_pattern { !groups.is_off() } else { groups.is_chosen(name) }
-                };
-                prepared.groups.as_ref().is_none_or(is_copied) && differs_on(Resource::Group(name))
-            }
+            ResourceType::Group => prepared.copies_group(grant) && differs_on(Resource::Group(name)),
             ResourceType::TransactionalId => differs_on(Resource::TransactionalId(name)),
             // The other operations on the cluster belong to administrators and nodes (ADR 33). CREATE on all topics
             // serves an application as well.

@@ -195,6 +195,17 @@ fn an_acl_that_is_not_copied_counts_unless_another_one_allows_the_same() {
 }
 
 #[test]
+fn a_principal_with_only_a_group_is_a_doubt_and_one_with_other_topics_is_none() {
+    for (file, user, cause) in [(CERTIFICATES, "CN=lag", "Certificate"), (SCRAM, "lag", "ScramUser")] {
+        let (principal, users) = (format!("User:{user}"), ["lag"]);
+        let found = |acls: &[Acl]| gaps(&Site::kafka(file, &users, acls), &Site::kagami(STANDBY, &[], acls));
+        let group = Acl::allow(&principal, Read, Group("billing"));
+        assert_eq!(found(std::slice::from_ref(&group)), [format!("{principal} {cause}")]);
+        assert!(found(&[group, Acl::allow(&principal, Read, Topic("other"))]).is_empty());
+    }
+}
+
+#[test]
 fn an_open_topic_fails_only_if_it_is_known_to_be_open_and_the_standby_admits_nobody() {
     let mut kafka = Site::kafka(&format!("{SCRAM}allow.everyone.if.no.acl.found=true\n"), &[], &[]);
     let closed = Site::kagami(STANDBY, &[], &[]);
