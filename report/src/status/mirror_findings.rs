@@ -81,7 +81,27 @@ impl MirrorStatus {
         all.extend(self.of_witness());
         let unsafe_connection = self.described.warning.as_deref();
         all.extend(unsafe_connection.map(|why| Finding::of(ReasonCode::UnsafeConnection).detail(why)));
-        merged(all.into_iter().map(|found| Finding { mirror: Some(self.name.clone()), ..found }).collect())
+        let all = all.into_iter().map(|found| Finding { mirror: Some(self.name.clone()), ..found });
+        merged(merged(all.collect()).into_iter().map(|found| self.unless_source_fails(found)).collect())
+    }
+
+    /// The coordinator misses a lost source some seconds before the leaders call it silent. All that the source had
+    /// until then may be copied, so the finding says what the answer says: that nobody knows.
+    fn unless_source_fails(&self, found: Finding) -> Finding {
+        let is_of_job = found.is(ReasonCode::AclsNotCopied) || found.is(ReasonCode::PasswordsNotCopied);
+        if !(self.verdict.source_fails && is_of_job && found.follows_from(ReasonCode::SourceSilent)) {
+            return found;
+        }
+        let source = self.source_name();
+        Finding { code: ReasonCode::NotKnown.name().to_owned(), ..found }
+            .saying(format!("the mirror cannot ask {source}"))
+            .so(format!(
+                "This cluster keeps what it has copied. It is not known what has changed at {source} since."
+            ))
+            .fix(format!(
+                "remove the cause named above. If {source} does not answer, check that it runs, and the \
+                 network link."
+            ))
     }
 
     pub(super) fn command(&self, verb: &str) -> Command {

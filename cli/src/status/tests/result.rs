@@ -25,6 +25,8 @@ fn the_applications_are_unknown_from_the_moment_at_which_the_source_cannot_be_as
             (answer(&status, Question::Applications), status.is_healthy()),
             ((Outcome::Unknown, last), false)
         );
+        let page = page::text(&status);
+        assert!(page.contains("Not ready (mirror dr): ") && !page.contains("ACLs of the source"), "{page}");
     }
     // Only the coordinator's error counts, because another broker can keep an old one.
     let status = judged(report(&[with_reasons(vec![copying()], &of_jobs)]));
