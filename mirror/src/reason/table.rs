@@ -113,9 +113,8 @@ const KEEP_PRODUCTION: &str = "keep the topic in this cluster, because it has th
     old site, read the records that you still need, and then delete the topic there. After the failback, the old \
     site copies the topic of production. To keep both topics without a copy, name them in mirror.topics.exclude.";
 const ADD_LINES: &str = "add each KEY=VALUE above to the properties of each broker, or to [broker] in the standby's \
-    file, and restart the nodes one at a time. Add num.partitions and group.* also to the controllers, or to \
-    [controller]. They apply there, but this check does not compare the controllers. To accept a difference, \
-    name its key in mirror.settings.exclude.";
+    file. If its line names a controller, add it to the properties of that controller, or to [controller]. Then \
+    restart the nodes one at a time. To accept a difference, name its key in mirror.settings.exclude.";
 const RETRIES: &str = "remove the cause named above. The mirror retries by itself.";
 
 /// What fails whenever the source cannot be asked.
@@ -462,6 +461,11 @@ reason_codes! {
     CertificateExpires "certificate_expires" Alerts Cluster "a certificate expires within 14 days"
         so "After that time, clients refuse to connect to this node."
         fix "renew the certificate." runbook "certificate-expired",
+    NodeFilesNotLoaded "node_files_not_loaded" Warns Cluster "nodes have not loaded their changed files"
+        so "These nodes still use the old settings, keys or certificates. Their next start uses the new files, and can \
+            fail if a file is faulty."
+        fix "test the files with `kagami-broker --config FILE --check`, or with the same flags of `kagami-controller`. \
+            Then restart these nodes one at a time. A repaired keystore or truststore needs no restart.",
     /// For a failure that has no code of its own.
     PartitionsFailed "failed" Fails Current "some partitions have stopped copying"
         so "A failover would lack their newer records." runbook "partition-failed",
@@ -697,6 +701,10 @@ reason_codes! {
         "the retention or cleanup policy of this cluster keeps more than the source's"
         so "The mirror does not apply that config by itself, so the copy can grow larger than the source."
         fix "set the config only if no consumer needs the older records, because it deletes them.",
+    SizeLimitsHistory "size_limits_history" Warns Records "a limit of size can shorten the longer history of a copy"
+        so "The copy deletes its oldest records at that size, even if retention.ms would keep them. The source may no \
+            longer have these records."
+        fix "lift the limit. If you want one, give the topic a retention.bytes that differs from the source's.",
     FewerReplicas "fewer_replicas" Warns Failover "a topic has fewer replicas than at the source"
         so "After a failover, it would survive fewer broker failures." fix "reassign its partitions to more brokers.",
     LimitNarrower "limit_narrower" Fails Applications "this cluster refuses requests that the source accepts"
@@ -831,7 +839,8 @@ reason_codes! {
             source's brokers. Upgrade the clients that send them.",
     SourceAccessHidden "source_access_hidden" Warns Applications "the mirror cannot check all that applications need"
         doubts true
-        fix "grant that permission at the source.",
+        fix "grant the missing permission at the source. If the source hides broker settings from all users, compare \
+            them yourself, and then name them in mirror.settings.exclude.",
 
     // Of the cluster.
     DiskFull "disk_full" Fails Cluster "a disk is full"

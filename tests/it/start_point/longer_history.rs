@@ -11,6 +11,7 @@ use super::*;
 use crate::http_api::{self, Api};
 use crate::mirror::await_config;
 use crate::mirror::relay::Relay;
+use crate::recovery::remedies::run_remedies;
 use crate::support::{MIRROR_RESOURCE, Pair, TOPIC_RESOURCE, batch};
 use crate::tier::{EVICTING, await_eviction, committed_from, configure};
 
@@ -75,6 +76,18 @@ async fn a_longer_history_survives_a_restart_a_pause_and_both_changes_of_sides()
 
     configure(&mut stage.berlin, TOPIC, "retention.ms", HOUR).await?;
     holds(&stage.berlin, TOPIC, 0, 12..16).await
+}
+
+#[tokio::test]
+async fn a_limit_of_size_that_both_clusters_have_is_named_if_only_the_brokers_keep_longer() -> Result<()> {
+    let spec = || ClusterSpec::new(1, 1).with("log.retention.bytes", "1000000");
+    let mut stage = Stage::start(spec(), spec().with("log.retention.ms", YEAR)).await?;
+    History::new().write(&mut stage.paris, TOPIC, &[]).await?;
+    stage.sites.kagami(&format!("{CREATE} --topic {TOPIC} --config {KEY}={TOPIC}")).await?;
+    is_ready(&stage, "berlin", ReasonCode::SizeLimitsHistory, Some("to 1000000 bytes")).await?;
+    run_remedies(&stage.sites, "berlin", "size_limits_history").await?;
+    await_config(&mut stage.berlin, TOPIC_RESOURCE, TOPIC, "retention.bytes", "-1").await?;
+    is_ready(&stage, "berlin", ReasonCode::SizeLimitsHistory, None).await
 }
 
 #[tokio::test]

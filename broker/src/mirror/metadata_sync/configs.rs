@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::config::topic::copying::{ConfigPlan, DescribedTopic, LocalTopic, Obstacle, is_record_key};
+use common::config::topic::copying::{
+    ConfigPlan, DescribedTopic, LocalTopic, Obstacle, is_record_key, is_same,
+};
 use common::config::topic::{deleting, validate_topic_config};
 use common::words::flag;
 use kagami_mirror::kafka_tools::KafkaTools;
@@ -71,6 +73,22 @@ pub fn reasons(
         Reason { command, ..reason.of_topic(topic) }
     };
     by_cause.into_iter().map(reason).collect()
+}
+
+/// For a copy that has its own retention. Whoever has raised its retention.ms may not know of a limit of size that
+/// comes from the brokers' defaults, or that the copy has taken over from its source.
+pub fn size_limit(topic: &str, source: &DescribedTopic, here: LocalTopic<'_>) -> Option<Reason> {
+    const BYTES: &str = "retention.bytes";
+    let (ms, source_ms) = (here.highest_limit("retention.ms")?, source.value("retention.ms")?);
+    let bytes = here.values(BYTES).filter_map(|limit| limit.trim().parse::<u64>().ok()).min()?;
+    let is_chosen = here.own.get(BYTES).is_some_and(|own| !is_same(BYTES, source.value(BYTES), own));
+    let deletes = here.values("cleanup.policy").any(|policy| policy.contains("delete"));
+    (deletes && !is_chosen && deleting::is_longer(ms, source_ms)).then(|| {
+        let detail = format!("retention.ms is {ms}, but {BYTES} limits each partition to {bytes} bytes");
+        let lift =
+            format!("kagami topic alter {CLUSTER_FLAGS} {} --config {BYTES}=-1", flag("--topic", topic));
+        Reason::new(ReasonCode::SizeLimitsHistory, detail).of_topic(topic).mended_by(lift)
+    })
 }
 
 fn keeps_less(key: &str, source: &DescribedTopic, here: LocalTopic<'_>) -> bool {
@@ -183,6 +201,24 @@ pub(crate) mod tests {
             let told = reasons("t", &source, copy, &copy.plan(&source, |_| true, MayKeepLess::OwnValues));
             assert_eq!((told.len(), &told[0].command), (1, &None));
             assert!(told[0].detail.ends_with(&format!("({why})")), "{}", told[0]);
+        }
+    }
+
+    #[test]
+    fn a_limit_of_size_that_nobody_chose_for_a_longer_history_is_named() {
+        let source = DescribedTopic::of(&source(&[("retention.ms", "50", 5), ("retention.bytes", "9", 4)]));
+        let defaults =
+            [here(&[("retention.ms", "90"), ("retention.bytes", "9"), ("cleanup.policy", "delete")])];
+        for (own, is_named) in [
+            (None, true),
+            (Some(("retention.bytes", "9")), true),
+            (Some(("retention.bytes", "99")), false),
+            (Some(("retention.bytes", "-1")), false),
+            (Some(("retention.ms", "50")), false),
+            (Some(("cleanup.policy", "compact")), false),
+        ] {
+            let copy = LocalTopic { own: &here(own.as_slice()), defaults: &defaults };
+            assert_eq!(size_limit("t", &source, copy).is_some(), is_named, "{own:?}");
         }
     }
 
