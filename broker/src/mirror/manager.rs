@@ -226,6 +226,7 @@ impl MirrorManager {
 
     /// In order, by the metadata publisher. Never blocks.
     pub fn apply_metadata(&self, before: &MetadataImage, delta: &MetadataDelta, after: &Arc<MetadataImage>) {
+        self.mirrors.note_group_edits(before, delta, after);
         let mut noted = self.noted.lock();
         let me = self.config.broker;
         let leads = |image: &MetadataImage, id| {

@@ -493,6 +493,7 @@ fn access_gaps() -> super::access::AccessGaps {
             groups: [("g".to_owned(), [("k".to_owned(), "v".to_owned())].into())].into(),
             denied_groups: vec!["d".into()],
             unread_groups: 6,
+            hidden_keys: vec!["h".into()],
         },
         quotas: QuotaGaps {
             differing: vec![SourceQuota {

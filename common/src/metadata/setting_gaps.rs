@@ -24,6 +24,8 @@ pub struct SettingGaps {
     pub denied_groups: Vec<String>,
     /// Groups with configs that were not read for another cause, such as their number. Or [`GROUPS_UNLISTED`].
     pub unread_groups: u32,
+    /// The compared keys that each version of Kafka has, and that the source has not described.
+    pub hidden_keys: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -34,5 +36,5 @@ pub struct SourceSetting {
     pub is_set: bool,
 }
 
-fields!(SettingGaps { brokers, hidden, groups, denied_groups, unread_groups });
+fields!(SettingGaps { brokers, hidden, groups, denied_groups, unread_groups, hidden_keys });
 fields!(SourceSetting { value, is_set });

@@ -15,7 +15,7 @@ use common::security::acl::{Operation, Resource};
 use common::words::{number, some_of};
 
 use super::values::{Setting, Settings};
-use super::{Class, carried_keys, class_of};
+use super::{Class, carried_keys, class_of, is_read_by_controllers};
 use crate::access::shown;
 use crate::kafka_tools::KafkaTools;
 use crate::reason::ReasonCode::{LimitNarrower, SettingDiffers, SettingMayDiffer};
@@ -23,6 +23,7 @@ use crate::reason::{Reason, ReasonCode};
 
 const NEEDS_CLUSTER: &str =
     "the broker settings were not checked, because its user needs DESCRIBE_CONFIGS on the source cluster";
+const NOT_DESCRIBED: &str = "the broker settings were not checked, because the source does not describe them";
 
 /// How a difference is worded. All keys with one code and one wording share a reason, because a broker can refuse to
 /// start with only some of the lines, and a status shows only a few reasons of each code.
@@ -60,13 +61,27 @@ pub fn of_broker(gaps: &SettingGaps, own: &Settings, configs: &ConfigMap) -> Vec
             Some(Class::Lacking) => {
                 Some((SettingDiffers, Wording::Unsupported, format!("{key} ({})", source.value)))
             }
-            Some(class) => own.0.get(key.as_str()).and_then(|own| compare(key, class, source, own)),
+            Some(class) => {
+                own.0.get(key.as_str()).and_then(|own| compare(key, class, source, own, "this cluster"))
+            }
         };
         if let Some((code, wording, item)) = difference {
             found.entry((code, wording)).or_default().push(item);
         }
     }
     found.into_iter().map(|((code, wording), items)| Reason::new(code, wording.detail(&items))).collect()
+}
+
+/// One controller's part. The brokers report all that needs no line in the file of a controller.
+pub fn of_controller(gaps: &SettingGaps, own: &Settings, configs: &ConfigMap, id: i32) -> Option<Reason> {
+    let holder = format!("controller {id}");
+    let read =
+        gaps.brokers.iter().filter(|(key, _)| is_read_by_controllers(key) && !is_excluded(configs, key));
+    let lines = Vec::from_iter(read.filter_map(|(key, source)| {
+        let (code, wording, line) = compare(key, class_of(key)?, source, own.0.get(key.as_str())?, &holder)?;
+        (code == SettingDiffers && wording == Wording::Line).then_some(line)
+    }));
+    (!lines.is_empty()).then(|| Reason::new(SettingDiffers, Wording::Line.detail(&lines)))
 }
 
 /// Leaves out the limits that this cluster exceeds, if the source of another mirror exceeds them too. The advice to
@@ -97,6 +112,7 @@ fn compare(
     class: Class,
     source: &SourceSetting,
     own: &Setting,
+    holder: &str,
 ) -> Option<(ReasonCode, Wording, String)> {
     if own.value == source.value {
         return None;
@@ -117,7 +133,7 @@ fn compare(
         (code, Wording::WouldDelete, both)
     } else {
         let how = if own.is_dynamic { " as a dynamic config, which overrides the file" } else { "" };
-        (code, Wording::Line, format!("{key}={at_source} (this cluster has {at_standby}{how})"))
+        (code, Wording::Line, format!("{key}={at_source} ({holder} has {at_standby}{how})"))
     })
 }
 
@@ -156,11 +172,17 @@ pub fn not_checked(gaps: &SettingGaps, tools: &KafkaTools, configs: &ConfigMap) 
     };
     let mut reasons = Vec::from_iter(gaps.hidden.map(|hidden| match hidden {
         Hidden::Denied => denied(NEEDS_CLUSTER.to_owned(), &[Resource::Cluster]),
-        Hidden::Untold => Reason::new(
-            ReasonCode::NotChecked,
-            "the broker settings, because the source does not describe them",
-        ),
+        Hidden::Untold => Reason::new(ReasonCode::SourceAccessHidden, NOT_DESCRIBED),
     }));
+    let hidden =
+        Vec::from_iter(gaps.hidden_keys.iter().map(String::as_str).filter(|key| !is_excluded(configs, key)));
+    if gaps.hidden.is_none() && !hidden.is_empty() {
+        let detail = format!(
+            "the source hides these broker settings, so they were not checked: {}",
+            hidden.join(", ")
+        );
+        reasons.push(Reason::new(ReasonCode::SourceAccessHidden, detail));
+    }
     if !gaps.denied_groups.is_empty() {
         let groups = some_of(&gaps.denied_groups);
         let detail =

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::config::ConfigSource;
 use common::config::groups::group_config_def;
 use common::config::mirror::settings::is_excluded;
+use common::metadata::MetadataImage;
 use common::metadata::image::ConfigMap;
 use common::metadata::record::ConfigResourceType;
 use common::metadata::setting_gaps::SettingGaps;
@@ -22,6 +23,8 @@ const MOST_GROUPS: usize = 500;
 const LONGEST_TEXT: usize = 255;
 /// For each group. One such key is enough to warn of that group.
 const MOST_UNKNOWN_KEYS: usize = 3;
+/// In the time of so many surveys, an opposite mirror has surveyed this cluster too.
+const SURVEYS_AFTER_AN_EDIT: u8 = 2;
 
 /// Kafka lists the groups that have configs, also those that have never had a member.
 pub fn listing_request() -> ListConfigResourcesRequest {
@@ -78,6 +81,38 @@ impl<'a> Choice<'a> {
         }
         gaps.denied_groups = denied.into_iter().take(NAMED).map(shown).collect();
         gaps.unread_groups = counted(unread);
+    }
+}
+
+/// The groups whose configs somebody has just changed in this cluster, with the surveys that they still sit out.
+///
+/// The source may copy this cluster too. If an operator sets a value here and soon takes it back, the source has that
+/// value until its next survey. This cluster would then copy its own old value, and undo the operator's change.
+#[derive(Debug, Default)]
+pub struct EditedGroups(BTreeMap<String, u8>);
+
+impl EditedGroups {
+    /// For a group whose configs have changed between the images. The mirror's own changes come with new gaps.
+    pub fn note(&mut self, mirror: &str, group: &str, before: &MetadataImage, after: &MetadataImage) {
+        let (old, new) = (before.access.gaps(mirror), after.access.gaps(mirror));
+        let has_room = self.0.len() < MOST_GROUPS || self.0.contains_key(group);
+        if has_room && old.settings.groups.get(group) == new.settings.groups.get(group) {
+            self.0.insert(group.to_owned(), SURVEYS_AFTER_AN_EDIT);
+        }
+    }
+
+    /// After a survey, gives these groups their `earlier` values again.
+    pub fn hold_back(
+        &mut self,
+        earlier: &BTreeMap<String, ConfigMap>,
+        found: &mut BTreeMap<String, ConfigMap>,
+    ) {
+        self.0.retain(|group, surveys| {
+            found.remove(group);
+            found.extend(earlier.get(group).map(|values| (group.clone(), values.clone())));
+            *surveys -= 1;
+            *surveys > 0
+        });
     }
 }
 

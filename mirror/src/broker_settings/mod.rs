@@ -6,6 +6,7 @@
 //! The mirror's coordinator reads the settings of one broker of the source, and keeps the *gaps*: the values that a
 //! broker of this cluster may lack. For each readiness check, each broker compares the gaps with its own present
 //! settings. So a finding ends with the restart that adds the missing line, also while the source is lost.
+//! Each controller does the same for the few keys that it reads.
 //!
 //! The gaps also hold the configs of the source's groups. The controller copies each change of them, unless an operator
 //! has given the group another value in this cluster.
@@ -70,6 +71,12 @@ pub fn class_of(key: &str) -> Option<Class> {
 /// Whether a standby should get the source's value. These are the keys that the mirror compares.
 pub fn carried_over(key: &str) -> bool {
     class_of(key).and_then(Class::generous).is_some()
+}
+
+/// The active controller creates the topics, and checks the configs of a group against the bounds and the defaults.
+fn is_read_by_controllers(key: &str) -> bool {
+    let is_number = |class: Class| matches!(class, Class::Behaviour(it) if !matches!(it, Generous::Word(_)));
+    key == "num.partitions" || (key.starts_with("group.") && class_of(key).is_some_and(is_number))
 }
 
 pub fn carried_keys() -> impl Iterator<Item = &'static str> {

@@ -14,8 +14,8 @@ use protocol::messages::describe_configs_response::{
 };
 use protocol::{ErrorCode, StrBytes};
 
-use super::groups::Choice;
-use super::values::{Settings, gaps};
+use super::groups::{Choice, EditedGroups};
+use super::values::{Settings, gaps, note};
 use super::{carried_keys, carried_over, findings, table};
 use crate::kafka_tools::KafkaTools;
 use crate::reason::Reason;
@@ -242,4 +242,44 @@ fn no_advice_narrows_a_limit_that_the_source_of_another_mirror_needs() {
     assert_eq!(count("60000", (TIMEOUT, "900000", DEFAULT), "900000"), 0);
     assert_eq!(count("60000", (TIMEOUT, "60000", SET), "900000"), 1);
     assert_eq!(count("1800000", (TIMEOUT, "3600000", SET), "900000"), 1);
+}
+
+#[test]
+fn a_controller_reports_the_keys_that_it_reads_also_after_the_brokers_have_them() {
+    let told = |gaps: &SettingGaps, file: &[(&str, &str)]| {
+        let own = Settings::of_file(&file.iter().copied().collect());
+        lines(findings::of_controller(gaps, &own, &ConfigMap::new(), 101))
+    };
+    let bound = ("group.consumer.max.session.timeout.ms", "90000");
+    let source = [(bound.0, bound.1, SET), ("group.max.size", "5", SET), ("num.partitions", "1", DEFAULT)];
+    let mut gaps = SettingGaps::default();
+    for partitions in ["3", "1"] {
+        note(&answer(&source), &broker(&[("num.partitions", partitions)]), &mut gaps);
+    }
+    let both = "setting_differs: the source has group.consumer.max.session.timeout.ms=90000 (controller 101 has \
+                60000), num.partitions=1 (controller 101 has 3)";
+    assert_eq!(told(&gaps, &[("num.partitions", "3")]), [both]);
+    assert_eq!(told(&gaps, &[bound]), [""; 0]);
+}
+
+#[test]
+fn keys_that_the_source_hides_count_as_not_checked_until_they_are_excluded() {
+    let shown = carried_keys().filter(|key| *key != TIMEOUT && !key.starts_with("group.share."));
+    let mut gaps = SettingGaps::default();
+    note(&answer(&Vec::from_iter(shown.map(|key| (key, "1", DEFAULT)))), &broker(&[]), &mut gaps);
+    let told = |configs: ConfigMap| lines(findings::not_checked(&gaps, &KafkaTools::default(), &configs));
+    let hidden = "source_access_hidden: the source hides these broker settings, so they were not checked";
+    assert_eq!(told(ConfigMap::new()), [format!("{hidden}: {TIMEOUT}")]);
+    assert_eq!(told([(EXCLUDE.to_owned(), TIMEOUT.to_owned())].into()), [""; 0]);
+}
+
+#[test]
+fn a_group_that_was_edited_in_this_cluster_sits_out_two_surveys() {
+    let (mut edited, image) = (EditedGroups::default(), MetadataImage::default());
+    edited.note("dr", "edited", &image, &image);
+    for expected in [&["other"][..], &["other"][..], &["edited", "other"][..]] {
+        let mut found = ["edited", "other"].map(|group| (group.to_owned(), ConfigMap::new())).into();
+        edited.hold_back(&Default::default(), &mut found);
+        assert_eq!(Vec::from_iter(found.keys().map(String::as_str)), expected);
+    }
 }

@@ -11,13 +11,13 @@ use common::ids::BrokerId;
 use common::metadata::MetadataImage;
 use common::metadata::image::ConfigMap;
 use common::metadata::record::ConfigResourceType;
-use common::metadata::setting_gaps::SourceSetting;
+use common::metadata::setting_gaps::{SettingGaps, SourceSetting};
 use protocol::StrBytes;
 use protocol::messages::DescribeConfigsRequest;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 
-use super::{Class, Generous, carried_keys, class_of};
+use super::{Class, Generous, carried_keys, class_of, is_read_by_controllers};
 use crate::access::shown;
 
 const RETENTION_MS: &str = "log.retention.ms";
@@ -26,6 +26,26 @@ const RETENTION_UNITS: [(&str, i64); 3] =
     [(RETENTION_MS, 1), ("log.retention.minutes", 60_000), ("log.retention.hours", 3_600_000)];
 /// The source chooses their number.
 const MOST_UNKNOWN_KEYS: usize = 200;
+/// The compared keys that each Kafka since 2.1 has. Of another key, nothing tells whether the source hides or lacks it.
+const OF_EACH_VERSION: [&str; 17] = [
+    "auto.create.topics.enable",
+    "compression.type",
+    "group.max.session.timeout.ms",
+    "group.min.session.timeout.ms",
+    "log.cleaner.delete.retention.ms",
+    "log.cleaner.min.compaction.lag.ms",
+    "log.cleanup.policy",
+    "log.message.timestamp.type",
+    "log.retention.bytes",
+    RETENTION_MS,
+    "message.max.bytes",
+    "num.partitions",
+    "offset.metadata.max.bytes",
+    "offsets.retention.minutes",
+    "socket.request.max.bytes",
+    "transaction.max.timeout.ms",
+    "transactional.id.expiration.ms",
+];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Setting {
@@ -53,6 +73,11 @@ impl Settings {
     pub fn of_broker(image: &MetadataImage, broker: BrokerId, file: &Properties) -> Settings {
         let level = |name: &str| image.config(ConfigResourceType::Broker, name).map(|configs| &**configs);
         Settings::of_levels(level(&broker.to_string()), level(""), file)
+    }
+
+    /// Of a controller, which has no dynamic values for the keys that it reads.
+    pub fn of_file(file: &Properties) -> Settings {
+        Settings::of_levels(None, None, file)
     }
 
     pub fn of_answer(entries: &[DescribeConfigsResourceResult]) -> Settings {
@@ -130,10 +155,24 @@ impl Generous {
     }
 }
 
+/// Puts the answer of a source's broker in the place of the earlier one.
+pub fn note(entries: &[DescribeConfigsResourceResult], own: &Settings, found: &mut SettingGaps) {
+    let earlier = std::mem::replace(&mut found.brokers, gaps(entries, own));
+    let Settings(source) = Settings::of_answer(entries);
+    let hidden = OF_EACH_VERSION.into_iter().filter(|key| !source.contains_key(key));
+    found.hidden_keys = hidden.map(str::to_owned).collect();
+    for (key, Setting { value, is_set, .. }) in source {
+        // The brokers may have the source's value by now, while a controller still lacks it.
+        if is_read_by_controllers(key) && earlier.contains_key(key) {
+            found.brokers.insert(key.to_owned(), SourceSetting { value, is_set });
+        }
+    }
+}
+
 /// The entries of a source's broker that can lead to a finding. `own` are the settings of the broker that has asked.
 pub fn gaps(entries: &[DescribeConfigsResourceResult], own: &Settings) -> BTreeMap<String, SourceSetting> {
     // Another broker of this cluster may lack a line that this broker has, or may have lowered a limit.
-    let defaults = Settings::of_levels(None, None, &Properties::new());
+    let defaults = Settings::of_file(&Properties::new());
     let compared = Settings::of_answer(entries).0.into_iter().filter(|(key, source)| {
         let value = Some(source.value.as_str());
         let is_limit = source.is_set && matches!(class_of(key), Some(Class::Limit(_)));

@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use kagami_mirror::reason::ReasonCode::{self, LimitNarrower, SettingDiffers};
+use kagami_mirror::witness::standby::Finding;
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::process::Outcome;
 use kagami_tests::transactional::{Producer, Version};
@@ -67,6 +68,37 @@ async fn a_narrower_limit_fails_until_each_broker_has_the_printed_line() -> Resu
     stage.paris.restart(1)?;
     stage.sites.run_until(STATUS, |told| told.code == 0).await?;
     Producer::start(stage.berlin.client.another(), "job", Version::Two, HOUR_MS).await.map(drop)
+}
+
+#[tokio::test]
+async fn the_number_of_partitions_differs_until_the_controller_has_it_too() -> Result<()> {
+    const LINE: (&str, &str) = ("num.partitions", "6");
+    let mut stage = Stage::start(spec(1).with(LINE.0, LINE.1), spec(1)).await?;
+    restart_with(&mut stage.berlin, 1, LINE)?;
+    stage.berlin.await_start().await?;
+    stage.mirror(&[("orders", 1)]).await?;
+    let names_controller = |told: &Outcome| {
+        told.code == 0
+            && told.output.contains("num.partitions=6 (controller 101 has 1)")
+            && texts(told, SettingDiffers).is_empty()
+    };
+    stage.sites.run_until(STATUS, names_controller).await?;
+
+    restart_with(&mut stage.berlin, 101, LINE)?;
+    stage.sites.run_until(STATUS, |told| told.code == 0 && !told.output.contains(LINE.0)).await?;
+    stage.sites.run_until("topic create --cluster berlin --topic new", |told| told.code == 0).await?;
+    stage.berlin.client.await_leaders("new", 6).await.map(drop)
+}
+
+#[test]
+fn no_reason_about_settings_or_clients_disarms_a_witness() {
+    use ReasonCode::{ClientsInDoubt, ClientsLoseAccess, ClientsRefused, SourceAccessHidden, UsersMissing};
+    for code in
+        [LimitNarrower, SettingDiffers, ClientsLoseAccess, ClientsInDoubt, ClientsRefused, SourceAccessHidden]
+    {
+        assert!(Finding::of_access(code).is_none(), "{code:?}");
+    }
+    assert!(Finding::of_access(UsersMissing).is_some());
 }
 
 async fn set(side: &mut Side, group: &str, value: &str) -> Result<()> {

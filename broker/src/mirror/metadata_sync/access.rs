@@ -17,6 +17,7 @@ use kagami_mirror::access::admission::Admission;
 use kagami_mirror::access::quotas::{Missed, SourceQuotas};
 use kagami_mirror::access::siblings::Siblings;
 use kagami_mirror::access::users::Topics;
+use kagami_mirror::broker_settings::groups::EditedGroups;
 use kagami_mirror::broker_settings::values::Settings;
 use parking_lot::Mutex;
 use protocol::proto::controller::{ProposeMirrorRequest, propose_mirror_request as wire};
@@ -54,6 +55,7 @@ pub struct Report {
     pub has_separate_passwords: bool,
     /// How often a switchover has asked for a survey.
     pub hurried: usize,
+    pub edited_groups: EditedGroups,
 }
 
 pub struct AccessSync {
@@ -175,8 +177,10 @@ impl AccessSync {
         if has_other_permissions || memory.features_asked.is_none_or(is_due) {
             let (own, found) =
                 (Settings::of_broker(&standby.image, self.broker, &self.file), &mut gaps.settings);
+            let earlier = found.groups.clone();
             Box::pin(broker_settings::survey(client, operations, &source, &own, &standby.configs, found))
                 .await;
+            self.report.lock().edited_groups.hold_back(&earlier, &mut gaps.settings.groups);
             let (before, admission) = (&gaps.features, &mut memory.admission);
             let features =
                 Box::pin(ask::features(client, operations, &source, &standby.offered, before, admission))

@@ -55,7 +55,7 @@ pub async fn survey(
         _ => Some(Hidden::Untold),
     };
     if gaps.hidden.is_none() {
-        gaps.brokers = values::gaps(&result.configs, own);
+        values::note(&result.configs, own, gaps);
         let read = timeout(PATIENCE, Box::pin(read_groups(client, &address, configs, gaps))).await;
         if read.ok().flatten().is_none() && client.metadata(Some(&[])).await.is_ok() {
             gaps.unread_groups = GROUPS_UNLISTED;

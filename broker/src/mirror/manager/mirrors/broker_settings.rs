@@ -1,8 +1,8 @@
 //! Compares this broker's settings with those that the last survey has found at the source (ADR 153).
 
-use common::metadata::MetadataImage;
 use common::metadata::record::ConfigResourceType;
 use common::metadata::setting_gaps::SettingGaps;
+use common::metadata::{MetadataDelta, MetadataImage};
 use kagami_mirror::broker_settings::findings;
 use kagami_mirror::broker_settings::values::Settings;
 use kagami_mirror::reason::{Reason, ReasonCode};
@@ -13,6 +13,17 @@ use crate::mirror::metadata_sync::topics::mirrored;
 impl Mirrors {
     pub fn own_settings(&self, image: &MetadataImage) -> Settings {
         Settings::of_broker(image, self.config.broker, &self.config.file)
+    }
+
+    /// A survey would miss a value that is set and taken back between two surveys, so each change is noted at once.
+    pub fn note_group_edits(&self, before: &MetadataImage, delta: &MetadataDelta, after: &MetadataImage) {
+        for group in delta.configs.iter().filter(|it| it.resource_type == ConfigResourceType::Group) {
+            for (name, one) in self.running.lock().iter() {
+                if let Some(sync) = &one.sync {
+                    sync.access.report.lock().edited_groups.note(name, &group.name, before, after);
+                }
+            }
+        }
     }
 
     /// Each broker reports these, because only a broker itself knows its properties file.
