@@ -7,9 +7,10 @@ use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::eventually::eventually;
 use kagami_tests::group_offset::GroupOffset;
 use kagami_tests::json_schema;
-use protocol::ErrorCode;
+use kagami_tests::raw::{RawConnection, request};
 use protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use protocol::messages::{GroupId, JoinGroupRequest};
+use protocol::{ApiKey, ErrorCode};
 use serde_json::{Value, json};
 
 use super::{Api, OPERATIONS, TOPIC, spec, start};
@@ -141,6 +142,9 @@ async fn refused_clients_warn_in_the_undo_of_a_drill_and_in_the_status_after_a_f
     ensure!(!status.to_string().contains("clients_refused"), "{status}");
     pair.here.write(TOPIC, 0, batch(&["small"])).await?;
     exceed_limits(&mut pair.here).await?;
+    let mut old_client = RawConnection::open(&pair.here.cluster.broker_address(1)).await?;
+    old_client.send(&request(ApiKey::Fetch.code(), 0, 1, false, &[])).await;
+    let details = [details[0], details[1], "version (version 0 of Fetch is not supported)"];
     api.get_until("/v1/status", |status| {
         status["findings"].as_array().into_iter().flatten().any(|found| {
             found["severity"] == "warning" && details.iter().all(|detail| found.to_string().contains(detail))

@@ -82,6 +82,8 @@ async fn a_drill_and_the_status_after_a_failover_name_refused_clients_and_no_unk
     let logins = details["logins"].as_array().context("no logins")?;
     ensure!(logins.iter().any(|it| it["principal"] == "User:bob" && it["last_ms"].is_i64()), "{report}");
     ensure!(logins.contains(&json!({"principal": "User:idle", "last_ms": null})), "{report}");
+    let metrics = kagami_tests::http::get(&here.cluster.metrics_address(1), "/metrics").await?.body;
+    ensure!(!metrics.contains("User:bob") && !metrics.contains(PASSWORD_AS_NAME), "{metrics}");
     let history = kagami(&here, "mirror history --reports").await?;
     ensure!(history.contains("clients_refused") && !history.contains("User:bob"), "{history}");
 

@@ -1,8 +1,14 @@
 //! The tables `[authentication.*]` of the standby's file.
 
 use anyhow::{Result, ensure};
+use common::config::Properties;
+use common::metadata::access::GapCause;
+use common::security::acl::{Acl, Operation, Resource};
 use common::security::authority::{Authority, Holder};
 use common::security::sasl::Jaas;
+use kagami_mirror::access::admission::Admission;
+use kagami_mirror::access::clients::{Comparison, Side, indexed};
+use kagami_mirror::access::users::Topics;
 use kagami_tests::client::Client;
 use kagami_tests::eventually::eventually;
 use kagami_tests::login::{Issuer, claims};
@@ -136,5 +142,37 @@ async fn only_the_brokers_get_the_plain_users_and_no_output_shows_a_password() -
     let broker = station.read("berlin/broker-1/broker.properties")?;
     ensure!(broker.contains("canary") && !broker.contains("its-own"), "{broker}");
     assert_eq!(station.checksums("berlin/controller-101").await?, controller);
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_table_for_oauth_ends_the_doubt_about_a_client_with_a_token() -> Result<()> {
+    let kafka = Admission::of_file(&Properties::parse(
+        "listeners=SASL_SSL://k:1\nsasl.enabled.mechanisms=OAUTHBEARER\nsasl.oauthbearer.sub.claim.name=client_id",
+    )?);
+    let acls = indexed([Acl::allow("User:shop", Operation::Read, Resource::Topic("orders"))]);
+    let station = Workstation::new(&["c1.invalid"], &["b1.invalid"])?;
+    let table =
+        "[authentication.oauth]\njwks_url = 'file:/etc/keys.json'\nissuer = 'company'\naudience = 'kafka'";
+    for (lines, expected) in [
+        ("", Some(GapCause::OtherUser)),
+        (table, Some(GapCause::SubjectClaim)),
+        ("subject_claim = 'client_id'", None),
+    ] {
+        station.append("berlin.toml", lines)?;
+        station.run(RENDER).await?;
+        let standby =
+            Admission::of_file(&Properties::parse(&station.read("berlin/broker-1/broker.properties")?)?);
+        let comparison = Comparison {
+            from: Side { admission: &kafka, scram_users: None, acls: Some(&acls) },
+            to: Side { admission: &standby, scram_users: None, acls: Some(&acls) },
+            topics: &Topics::from(["orders".into()]),
+            configs: &Default::default(),
+            mirror_principal: "User:mirror",
+            is_carried: &|_: &Acl| true,
+        };
+        let causes = Vec::from_iter(comparison.gaps_of_standby().iter().map(|gap| gap.cause));
+        assert_eq!(causes, Vec::from_iter(expected), "after {lines:?}");
+    }
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! The long dance: an operator moves production between two sites, while clients write at both sites, groups read,
 //! processes are killed and the link is cut. docs/development/testing.md lists what is drawn, and what is checked.
 
+mod applications;
 mod bucket;
 mod calm;
 mod census;
@@ -72,6 +73,8 @@ struct Dance {
     /// Of this round.
     late_topic: Option<LateTopic>,
     unused_standby: Option<UnusedStandby>,
+    /// One failover is enough to show that the status names refused clients.
+    has_refused_a_client: bool,
 }
 
 /// Each round counts as one fault. Returns a line that sums up the dance. An error names the broken promise.
@@ -93,6 +96,7 @@ pub async fn run(seed: u64, until: Until, choice: Choice) -> Result<String> {
         hold: None,
         late_topic: None,
         unused_standby: None,
+        has_refused_a_client: false,
     };
     let outcome = Box::pin(dance.all(seed, until)).await;
     if outcome.is_err() {
@@ -159,8 +163,14 @@ impl Dance {
                 .take_turn(&self.floor.client(0), &self.floor.partitions, RECORDS_PER_BATCH as usize)
                 .await?;
         }
+        if !features.old_site {
+            self.floor.let_a_group_differ().await?;
+        }
         self.floor.order(Verb::Create, None).await?;
         self.floor.await_first_copy(features.start_point != StartPoint::Earliest).await?;
+        if !features.old_site {
+            Box::pin(self.floor.end_the_difference_of_the_group()).await?;
+        }
         // Small clusters are for busy machines, and a push needs a request for each marker of a transaction.
         let pause = if features.kafka.is_some() || features.small { 10 * PAUSE } else { PAUSE };
         for partition in self.floor.partitions.iter_mut().filter(|partition| partition.place != IDLE) {
@@ -386,6 +396,11 @@ impl Dance {
             // An undo would copy a missing record, and so hide the loss from the final check.
             let lost = self.load.write_beyond(source, self.read_only_since, &offsets);
             ensure!(lost.is_none(), "the copy has taken over at {offsets:?}, without {lost:?}");
+        }
+        // The last release counts no refusals.
+        if !self.has_refused_a_client && (copy == BERLIN || !self.floor.features.old_site) {
+            Box::pin(self.floor.refuse_a_client(copy)).await?;
+            self.has_refused_a_client = true;
         }
         Ok(offsets)
     }
