@@ -9,6 +9,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::error::{DecodeError, EncodeError};
 use crate::mirror::cluster_report::DiskReport;
+use crate::mirror::reason::DescribedReason;
 use crate::wire::{Field, Reader, Writer, structure};
 
 /// Kafka counts its tags from 0, so this number stays free.
@@ -90,6 +91,20 @@ pub fn disk_tag(disk: &DiskReport) -> Option<(i32, Bytes)> {
 
 pub fn controller_disk(tagged_fields: &BTreeMap<i32, Bytes>) -> Option<DiskReport> {
     DiskReport::read(&mut Reader::new(tagged_fields.get(&DISK_TAG)?, 0, true)).ok()
+}
+
+/// Of a node in an answer to DescribeQuorum. It holds what a controller has found wrong with itself.
+pub const REASONS_TAG: i32 = 165;
+
+/// Empty if there is no reason.
+pub fn encode_reasons(reasons: Vec<DescribedReason>) -> Bytes {
+    let mut out = BytesMut::new();
+    let is_written = !reasons.is_empty() && reasons.write(&mut Writer::new(&mut out, 0, true)).is_ok();
+    if is_written { out.freeze() } else { Bytes::new() }
+}
+
+pub fn controller_reasons(tagged_fields: &BTreeMap<i32, Bytes>) -> Option<Vec<DescribedReason>> {
+    Field::read(&mut Reader::new(tagged_fields.get(&REASONS_TAG)?, 0, true)).ok()
 }
 
 impl SealedValues {

@@ -225,7 +225,7 @@ impl Controller {
         if announced.proved.load(Ordering::Relaxed) {
             return Ok(());
         }
-        let request = IdentifyRequest { cluster_id: cluster_id.to_owned() };
+        let request = IdentifyRequest { cluster_id: cluster_id.to_owned(), wants_reasons: false };
         let found = PeersClient::new(self.channel.clone()).identify(request).await?.into_inner();
         if found.node_id != self.node_id {
             let (wanted, found) = (self.node_id, found.node_id);

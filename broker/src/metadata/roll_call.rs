@@ -52,7 +52,7 @@ impl RollCall {
 
     async fn call(&self, controller: &Controller, key: &'static str) {
         let cluster_id = self.channel.cluster_id().to_owned();
-        let mut request = tonic::Request::new(IdentifyRequest { cluster_id });
+        let mut request = tonic::Request::new(IdentifyRequest { cluster_id, wants_reasons: false });
         request.metadata_mut().insert(key, MetadataValue::from(self.channel.broker_id().0));
         let mut client = PeersClient::new(controller.channel.clone());
         let is_another = match timeout(TIMEOUT, client.identify(request)).await {

@@ -18,10 +18,10 @@ use tracing::{error, info, warn};
 
 use crate::config::{ConfigDef, ConfigError, HostPort, Properties, Review, Warning, in_force};
 use crate::process::arguments::without_secrets;
-use crate::process::descriptors;
 use crate::process::node_files::{NodeFiles, NodeFilesError};
 use crate::process::safe_stop::{self, StopAnswer};
 use crate::process::telemetry::{LogFormat, init_logging, reason};
+use crate::process::{descriptors, loaded_files};
 
 pub const SHUTDOWN_DEADLINE: Duration = Duration::from_secs(10);
 const READINESS_INTERVAL: Duration = Duration::from_millis(20);
@@ -133,6 +133,7 @@ fn run<D: Daemon>(arguments: &Arguments) -> anyhow::Result<()> {
     for problem in &review.problems {
         warn!("{problem}");
     }
+    loaded_files::remember(&arguments.files, D::keys(), &properties);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .thread_name(D::NAME)

@@ -8,6 +8,7 @@ pub mod daemon;
 pub mod descriptors;
 pub mod fault;
 pub mod kafka_metadata;
+pub mod loaded_files;
 pub mod node_files;
 pub mod properties_file;
 pub mod runtime;

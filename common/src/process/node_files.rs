@@ -8,7 +8,7 @@ use thiserror::Error;
 use super::properties_file::{self, PropertiesFileError};
 use crate::config::{Properties, PropertiesError};
 
-#[derive(Args)]
+#[derive(Args, Clone)]
 pub struct NodeFiles {
     /// The node's properties file. May be repeated: later files win.
     #[arg(long = "config", value_name = "FILE", required = true)]
@@ -36,6 +36,10 @@ impl NodeFiles {
             properties.set_override(key_value)?;
         }
         Ok(properties)
+    }
+
+    pub(super) fn are_regular(&self) -> bool {
+        self.config.iter().all(|path| path.is_file())
     }
 
     pub fn names(&self) -> String {

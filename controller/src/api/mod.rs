@@ -15,6 +15,7 @@ pub mod lifecycle;
 mod log_ends;
 pub mod master_keys;
 pub mod mirror_reports;
+mod own_reasons;
 pub mod peers;
 pub mod producer_ids;
 pub mod propose_mirror;
@@ -31,6 +32,7 @@ pub mod witness_claims;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use common::config::ControllerConfig;
 use common::ids::{BrokerEpoch, BrokerId, MetadataOffset, TopicId};
@@ -114,8 +116,12 @@ impl ApiContext {
 
     /// Where the controllers listen for Kafka's protocol, as far as it is known and may be told.
     pub async fn controller_endpoints(&self) -> BTreeMap<i32, Vec<Endpoint>> {
+        self.endpoints_not_older_than(peers::KEPT_FOR).await
+    }
+
+    async fn endpoints_not_older_than(&self, age: Duration) -> BTreeMap<i32, Vec<Endpoint>> {
         let members = if self.may_name_others() { self.members() } else { Vec::new() };
-        let peers = self.peers.ask(&members).await;
+        let peers = self.peers.not_older_than(&members, age).await;
         let mut endpoints: BTreeMap<i32, Vec<Endpoint>> =
             peers.into_iter().map(|(id, peer)| (id, peer.endpoints)).collect();
         endpoints.insert(self.node.id, self.endpoints.clone());

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
+use bytes::Bytes;
 use common::metadata::features::{self, KnownLevels};
 use common::metadata::record::Endpoint;
 use common::network::grpc::{self, Transport};
@@ -22,7 +23,7 @@ const ASK_TIMEOUT: Duration = Duration::from_millis(500);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Notices that the machine or the pod at an address is gone, which TCP alone would not for minutes.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
-const KEPT_FOR: Duration = Duration::from_secs(10);
+pub(super) const KEPT_FOR: Duration = Duration::from_secs(10);
 
 /// What another controller says of itself.
 #[derive(Clone)]
@@ -32,6 +33,7 @@ pub struct Peer {
     pub master_keys: Vec<KeyId>,
     certificate_ends_ms: Option<i64>,
     disk: Option<DiskReport>,
+    reasons: Bytes,
 }
 
 /// Channels to the other controllers, and what they last said.
@@ -51,16 +53,23 @@ impl Peers {
 
     /// The others among these members, as far as they answer or answered before.
     pub async fn ask(&self, members: &[(i32, String)]) -> BTreeMap<i32, Peer> {
+        self.not_older_than(members, KEPT_FOR).await
+    }
+
+    pub(super) async fn not_older_than(
+        &self,
+        members: &[(i32, String)],
+        age: Duration,
+    ) -> BTreeMap<i32, Peer> {
         let others = || members.iter().filter(|(id, _)| *id != self.own);
         self.channels.lock().retain(|address, _| others().any(|(_, other)| other == address));
         self.known.lock().retain(|id, _| others().any(|(other, _)| other == id));
         let now = Instant::now();
-        let ask = others().filter(|(id, _)| {
-            self.known.lock().get(id).is_none_or(|(at, _)| now.duration_since(*at) >= KEPT_FOR)
-        });
+        let ask = others()
+            .filter(|(id, _)| self.known.lock().get(id).is_none_or(|(at, _)| now.duration_since(*at) >= age));
         let ask = ask.filter_map(|(id, address)| Some((*id, self.channel(address)?)));
         let answers = join_all(ask.map(|(id, channel)| async move {
-            let request = IdentifyRequest { cluster_id: self.cluster_id.clone() };
+            let request = IdentifyRequest { cluster_id: self.cluster_id.clone(), wants_reasons: true };
             (id, timeout(ASK_TIMEOUT, PeersClient::new(channel).identify(request)).await)
         }))
         .await;
@@ -82,7 +91,9 @@ impl Peers {
                     total_bytes: disk.total_bytes,
                     usable_bytes: disk.usable_bytes,
                 });
-                known.insert(id, (now, Peer { endpoints, features, master_keys, certificate_ends_ms, disk }));
+                let reasons = answer.reasons;
+                let peer = Peer { endpoints, features, master_keys, certificate_ends_ms, disk, reasons };
+                known.insert(id, (now, peer));
             } else if is_answered {
                 // The name may have a new address by now, and only a new connection finds it.
                 self.channels
@@ -110,7 +121,7 @@ impl Peers {
     /// What that controller says now.
     pub(super) async fn identify(&self, id: i32, address: &str) -> Option<IdentifyResponse> {
         let mut client = PeersClient::new(self.channel(address)?);
-        let request = IdentifyRequest { cluster_id: self.cluster_id.clone() };
+        let request = IdentifyRequest { cluster_id: self.cluster_id.clone(), wants_reasons: false };
         let answer = timeout(ASK_TIMEOUT, client.identify(request)).await.ok()?.ok()?.into_inner();
         (answer.node_id == id).then_some(answer)
     }
@@ -123,6 +134,11 @@ impl Peers {
     /// As that controller last said.
     pub(super) fn disk(&self, id: i32) -> Option<DiskReport> {
         self.known.lock().get(&id)?.1.disk.clone()
+    }
+
+    /// As that controller last said.
+    pub(super) fn reasons(&self, id: i32) -> Bytes {
+        self.known.lock().get(&id).map(|(_, peer)| peer.reasons.clone()).unwrap_or_default()
     }
 
     pub(super) fn channel(&self, address: &str) -> Option<Channel> {

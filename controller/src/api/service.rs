@@ -244,8 +244,12 @@ impl Peers for Services {
             self.check_broker(connection_of(&request)?, broker.0)?;
             self.context.founding.note(broker, has_metadata);
         }
+        let wants_reasons = request.get_ref().wants_reasons;
+        let reasons =
+            if wants_reasons { super::own_reasons::encoded(&self.context).await } else { Default::default() };
         let disk = self.context.disk.report();
         Ok(Response::new(wire::IdentifyResponse {
+            reasons,
             node_id: self.context.node.id,
             cluster_id: self.context.node.cluster_id.to_string(),
             incarnation: self.context.raft.incarnation(),

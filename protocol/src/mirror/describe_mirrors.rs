@@ -62,7 +62,7 @@ structure! {
         /// The partitions, as `topic-index`, that this broker's coordinators cannot load. Null: not told, because the
         /// node is older or a controller, or because the client lacks DESCRIBE on the cluster.
         0 => failing_coordinator_partitions: Option<Vec<StrBytes>>,
-        /// The replicas of this broker that have lost records, of the topics that belong to no mirror.
+        /// The reasons that belong to no mirror, such as replicas of this broker that have lost records.
         1 => log_damage: Vec<DescribedReason>,
         /// Why a listener of this broker can log no client in.
         2 => login_trouble: Option<StrBytes>,

@@ -17,7 +17,7 @@ use protocol::mirror::roles::DescribedSite;
 use protocol::mirror::synchronous::DescribedHold;
 use protocol::mirror::tier::DescribedTier;
 use protocol::mirror::transactions::RefusedCommits;
-use protocol::quorum::{certificate_ends_ms, controller_disk};
+use protocol::quorum::{certificate_ends_ms, controller_disk, controller_reasons};
 use protocol::{ErrorCode, StrBytes};
 
 /// A voter is away if the active controller has not heard of the voter for so long.
@@ -77,7 +77,7 @@ pub struct Node {
     pub disks: Vec<Disk>,
     /// The partitions that the broker's coordinators cannot load. `None`: not known.
     pub failing_coordinator_partitions: Option<Vec<String>>,
-    /// Of the topics that belong to no mirror.
+    /// The reasons that belong to no mirror: of other topics, of refused clients, and of the node's files.
     pub log_damage: Vec<DescribedReason>,
     pub login_trouble: Option<String>,
     pub refused_commits: Option<RefusedCommits>,
@@ -323,9 +323,10 @@ pub fn voters(answer: &DescribeQuorumResponse) -> Result<Vec<Node>, QuorumError>
         let role = if leads { Role::ActiveController } else { Role::Controller };
         let certificate_ends_ms = known.and_then(|node| certificate_ends_ms(&node.unknown_tagged_fields));
         // The last report of a voter that is away may be very old.
-        let disk = known.filter(|_| !is_away).and_then(|node| controller_disk(&node.unknown_tagged_fields));
+        let tags = known.filter(|_| !is_away).map(|node| &node.unknown_tagged_fields);
         Node {
-            disks: disk.iter().map(disk_of).collect(),
+            disks: tags.and_then(controller_disk).iter().map(disk_of).collect(),
+            log_damage: tags.and_then(controller_reasons).unwrap_or_default(),
             program: Program { certificate_ends_ms, ..Program::default() },
             trouble: is_away.then(|| "the active controller does not hear this voter".to_owned()),
             ..Node::new(voter.replica_id.0, role, at.unwrap_or_default())

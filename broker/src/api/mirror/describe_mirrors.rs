@@ -10,6 +10,7 @@ use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::image::{PartitionImage, TopicImage};
 use common::mirror_state::MirrorState;
+use common::process::loaded_files;
 use common::security::acl::{Operation, Resource};
 use common::service::Call;
 use kagami_mirror::answers::{Answer, Reporters, answers_of_mirror, cannot_ask_source, is_ready};
@@ -17,7 +18,7 @@ use kagami_mirror::evidence::Evidence;
 use kagami_mirror::expiry::Expiry;
 use kagami_mirror::gate::shown;
 use kagami_mirror::hindrance::Hindrances;
-use kagami_mirror::reason::ReasonCode;
+use kagami_mirror::reason::{Reason, ReasonCode};
 use kagami_mirror::rebuilt;
 use kagami_mirror::synchronous::settling::obstacle;
 use kagami_mirror::synchronous::status::{described_holds, join_sync};
@@ -161,6 +162,10 @@ pub async fn handle(
         response.failing_coordinator_partitions = Some(failing.collect());
         if request.include_readiness {
             response.certificate_ends_ms = broker.certificates.entrances.certificate_ends_ms().unwrap_or(-1);
+            for what in Box::pin(loaded_files::not_loaded()).await {
+                let detail = format!("broker {}: {what}", broker.node.id);
+                response.log_damage.push(Reason::new(ReasonCode::NodeFilesNotLoaded, detail).reported());
+            }
         }
     } else {
         // The texts of ACLs need the same right here as in DescribeAcls.

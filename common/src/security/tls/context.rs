@@ -1,8 +1,9 @@
 //! The current certificates of one listener or client. A change reaches only new connections.
 
+use std::collections::BTreeSet;
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
@@ -21,6 +22,9 @@ const RENEWAL_WARNING_INTERVAL_S: i64 = 3600;
 const OUTDATED: &str =
     "the stores of the dynamic configuration cannot be read. An earlier line of this log says why";
 
+/// The contexts of this process whose files are being watched.
+static WATCHED: Mutex<Vec<Weak<TlsContext>>> = Mutex::new(Vec::new());
+
 /// Clones share their certificates. The methods that return a `ConfigError` read files, and so they block.
 #[derive(Clone)]
 pub struct TlsContext(Arc<Shared>);
@@ -31,6 +35,8 @@ struct Shared {
     /// `None`: the right settings are unknown.
     wanted: Mutex<Option<TlsSettings>>,
     outdated: AtomicBool,
+    /// Why the last change or reload has failed.
+    failure: Mutex<Option<String>>,
     store_changes: watch::Sender<u64>,
     handshake_turns: Semaphore,
 }
@@ -61,6 +67,7 @@ impl TlsContext {
         TlsContext(Arc::new(Shared {
             wanted: Mutex::new(Some(loaded.settings.clone())),
             outdated: AtomicBool::new(false),
+            failure: Mutex::new(None),
             current: ArcSwap::from_pointee(loaded),
             store_changes: watch::Sender::new(0),
             handshake_turns: Semaphore::new(std::thread::available_parallelism().map_or(1, usize::from)),
@@ -143,7 +150,9 @@ impl TlsContext {
 
     /// Reloads every `ssl.reload.interval.ms`, until `shutdown`.
     pub fn watch_files(&self, shutdown: CancellationToken) -> BoxFuture<'static, ()> {
-        let (context, interval) = (self.clone(), self.0.current.load().settings.reload_interval);
+        let (context, interval) = (Arc::new(self.clone()), self.0.current.load().settings.reload_interval);
+        WATCHED.lock().retain(|watched| watched.strong_count() > 0);
+        WATCHED.lock().push(Arc::downgrade(&context));
         Box::pin(async move {
             let mut next_warning = 0;
             while shutdown.run_until_cancelled(tokio::time::sleep(interval)).await.is_some() {
@@ -154,6 +163,12 @@ impl TlsContext {
                 }
             }
         })
+    }
+
+    /// Of all stores that this process watches: why their files are not in use. It reads no file.
+    pub fn failed_reloads() -> BTreeSet<String> {
+        let watched = Vec::from_iter(WATCHED.lock().iter().filter_map(Weak::upgrade));
+        watched.iter().filter_map(|context| context.0.failure.lock().clone()).collect()
     }
 
     /// Open connections outlive their certificate. So without a warning, only the next restart would show the expiry.
@@ -182,7 +197,9 @@ impl TlsContext {
     }
 
     fn follow(&self, settings: &TlsSettings) -> Result<(), ConfigError> {
-        self.install(settings).inspect(|()| self.0.outdated.store(false, Ordering::Release))
+        let installed = self.install(settings);
+        *self.0.failure.lock() = installed.as_ref().err().map(ToString::to_string);
+        installed.inspect(|()| self.0.outdated.store(false, Ordering::Release))
     }
 
     fn install(&self, settings: &TlsSettings) -> Result<(), ConfigError> {

@@ -12,12 +12,12 @@ use common::service::Call;
 use protocol::error_code::ErrorCode;
 use protocol::messages::describe_quorum_response::{Listener, Node, PartitionData, ReplicaState, TopicData};
 use protocol::messages::{BrokerId, DescribeQuorumRequest, DescribeQuorumResponse, TopicName};
-use protocol::quorum::{certificate_tags, disk_tag};
+use protocol::quorum::{REASONS_TAG, certificate_tags, disk_tag};
 use raft_log::{QuorumReplica, QuorumStatus, VoterId};
 use uuid::Uuid;
 
 use super::text;
-use crate::api::{ApiContext, master_keys};
+use crate::api::{ApiContext, master_keys, own_reasons};
 
 /// The writer answers at once unless it is overwhelmed; the voters are shown all the same.
 const LOOK_TIMEOUT: Duration = Duration::from_millis(500);
@@ -82,7 +82,9 @@ pub async fn handle(
             .with_leader_epoch(Term(status.term).leader_epoch())
     };
     if status.is_leader && version >= 2 {
-        let controllers = context.controller_endpoints().await;
+        // Whoever has just replaced the files of a controller, or has restarted it, must not get an older answer.
+        let controllers = context.endpoints_not_older_than(Duration::ZERO).await;
+        let own = own_reasons::encoded(context).await;
         response.nodes = controllers
             .into_iter()
             .map(|(id, endpoints)| {
@@ -94,6 +96,8 @@ pub async fn handle(
                 });
                 let mut tags = certificate_tags(context.certificate_ends_ms(id));
                 tags.extend(context.disk_of(id).as_ref().and_then(disk_tag));
+                let reasons = if id == context.node.id { own.clone() } else { context.peers.reasons(id) };
+                tags.extend((!reasons.is_empty()).then_some((REASONS_TAG, reasons)));
                 Node::default()
                     .with_node_id(BrokerId(id))
                     .with_listeners(listeners.collect())

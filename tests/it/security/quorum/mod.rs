@@ -45,7 +45,8 @@ fn channel(secured: &Secured, keystore: &str) -> Result<Channel> {
 
 /// The call that every node may make.
 async fn identify(secured: &Secured, channel: &Channel) -> Result<(), Status> {
-    let request = IdentifyRequest { cluster_id: secured.cluster.cluster_id().to_owned() };
+    let request =
+        IdentifyRequest { cluster_id: secured.cluster.cluster_id().to_owned(), wants_reasons: false };
     PeersClient::new(channel.clone()).identify(request).await.map(drop)
 }
 

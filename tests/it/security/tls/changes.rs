@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use common::network::Stream;
 use common::security::authority::{Authority, Holder};
 use kagami_tests::eventually::eventually;
@@ -19,6 +19,15 @@ fn restart(secured: &mut Secured, changes: &[(&str, &str)]) -> Result<()> {
     secured.cluster.stop(1)?;
     secured.cluster.set_properties(1, changes)?;
     secured.cluster.start_node(1)
+}
+
+async fn await_warning(secured: &Secured, words: &str, is_wanted: bool) -> Result<()> {
+    eventually(words, LIMIT, || async {
+        let told = secured.kagami("admin", &["status", "-o", "json"]).await?;
+        ensure!(told.output.contains("findings") && told.output.contains(words) == is_wanted, "{told:?}");
+        Ok(Some(()))
+    })
+    .await
 }
 
 #[tokio::test]
@@ -69,8 +78,10 @@ async fn the_broker_follows_its_files_but_keeps_the_old_pair_while_key_and_chain
     secured.write("server.pem", &(issue()?.key + &issue()?.certificate))?;
     await_log(&secured, "does not belong to the first certificate").await?;
     assert!(serves(&secured, "first.pem").await?);
+    await_warning(&secured, "broker 1: a reload has failed", true).await?;
     secured.write("server.pem", &issue()?.keystore())?;
     await_served(&secured, "server.pem").await?;
+    await_warning(&secured, "node_files_not_loaded", false).await?;
 
     // The metric follows the certificate that is in use.
     let not_after = std::time::UNIX_EPOCH + std::time::Duration::from_secs(4_000_000_000);
