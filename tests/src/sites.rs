@@ -25,7 +25,7 @@ use crate::proxy::{Link, Proxy};
 pub const PARIS: &str = "paris";
 pub const BERLIN: &str = "berlin";
 /// The listener for the other site, and the front of its link. The broker's id is added to both ports.
-const FAR_PORT: i32 = 9800;
+pub const FAR_PORT: i32 = 9800;
 const FAR_FRONT_PORT: i32 = 9850;
 const LIMIT: Duration = Duration::from_secs(90);
 

@@ -227,7 +227,10 @@ impl SourceConnector for NetworkConnector {
 /// text, so that the texts are no map of the broker's network.
 /// `is_known`: the source has answered under the present settings, and has named a broker at this address.
 fn connect_failure(address: &str, error: &ClientError, is_known: bool) -> ConnectFailure {
-    let refused = |kind| ConnectFailure::Refused(FailureReason::new(kind, error.to_string()));
+    let refused = |kind| {
+        let reason = FailureReason::new(kind, error.to_string());
+        ConnectFailure::Refused(FailureReason { is_sign_of_life: error.is_sign_of_life(), ..reason })
+    };
     match error {
         ClientError::OtherNode { .. } => ConnectFailure::OtherNode(error.to_string()),
         ClientError::Forbidden { .. } => refused(FailureKind::ForbiddenAddress),
@@ -351,7 +354,11 @@ mod tests {
                 FailureKind::ForbiddenAddress,
             ),
             (
-                ClientError::Tls { address: address(), reason: "unknown issuer".to_owned() },
+                ClientError::Tls {
+                    address: address(),
+                    reason: "unknown issuer".to_owned(),
+                    is_server_trusted: false,
+                },
                 FailureKind::Authentication,
             ),
         ] {

@@ -27,7 +27,6 @@ use super::error::ClientError;
 use super::login::Renewal;
 use super::negotiation::PeerVersions;
 use crate::network::Stream;
-use crate::security::tls;
 use crate::security::tls::Certificate;
 pub use large::LargeAnswers;
 
@@ -312,8 +311,8 @@ impl Connection {
     fn failed(&self, api: &'static str, source: io::Error) -> ClientError {
         let address = self.address.clone();
         // In TLS 1.3 a client learns only at its first read that the server has refused its certificate.
-        if let Some(reason) = tls::refusal(&source) {
-            return ClientError::Tls { address, reason };
+        if let Some(refusal) = ClientError::of_tls(&address, &source) {
+            return refusal;
         }
         match source.kind() {
             io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe => {

@@ -9,6 +9,8 @@ use thiserror::Error;
 use super::identity::NodeIdentity;
 use super::login::LoginFailure;
 use crate::security::reach::Forbidden;
+use crate::security::sasl::ClientLoginError;
+use crate::security::tls;
 
 #[derive(Debug, Error)]
 pub enum ClientError {
@@ -25,7 +27,7 @@ pub enum ClientError {
     Forbidden { address: String, reason: Forbidden },
 
     #[error("TLS with {address} failed: {reason}")]
-    Tls { address: String, reason: String },
+    Tls { address: String, reason: String, is_server_trusted: bool },
 
     #[error("authentication at {address} failed: {reason}")]
     Login { address: String, reason: LoginFailure },
@@ -95,6 +97,24 @@ fn unsupported(key: ApiKey, theirs: Option<(i16, i16)>) -> String {
 }
 
 impl ClientError {
+    /// `None`: the network has failed, and TLS has not.
+    pub(super) fn of_tls(address: &str, error: &io::Error) -> Option<ClientError> {
+        let (reason, is_server_trusted) = (tls::refusal(error)?, tls::is_server_trusted(error));
+        Some(ClientError::Tls { address: address.to_owned(), reason, is_server_trusted })
+    }
+
+    /// Whether the node that is meant has answered, as far as the connection can tell. Anybody can answer at an
+    /// address, for example an ingress without a backend, so a peer that fails to prove who it is does not count.
+    pub fn is_sign_of_life(&self) -> bool {
+        match self {
+            ClientError::Tls { is_server_trusted, .. } => *is_server_trusted,
+            ClientError::Login { reason, .. } => {
+                !matches!(reason, LoginFailure::Conversation(ClientLoginError::Signature))
+            }
+            _ => false,
+        }
+    }
+
     /// One side does not trust the other side. Another try with the same settings would end in the same way.
     pub fn is_distrust(&self) -> bool {
         matches!(self, ClientError::Tls { .. } | ClientError::Login { .. })

@@ -19,7 +19,7 @@ use crate::support::{LIMIT, batch, values};
 use crate::synchronous::{consumed, ensure_synchronous, lose, revive};
 
 /// The entries of berlin's history with this verb.
-async fn entries(stage: &Stage, verb: &str) -> Result<Vec<Value>> {
+pub(super) async fn entries(stage: &Stage, verb: &str) -> Result<Vec<Value>> {
     let (_, history) = stage.sites.json("mirror history --cluster berlin").await?;
     let all = history.as_array().context("the history is no list")?;
     Ok(all.iter().filter(|entry| entry["verb"] == verb).cloned().collect())

@@ -29,11 +29,13 @@ const AFTER_GAP: &str = "they stay readable here. A failover of the topic, and t
 pub struct FailureReason {
     pub kind: FailureKind,
     pub detail: String,
+    /// A connection has failed in a way that shows that the source runs (ADR 161). It is not stored.
+    pub is_sign_of_life: bool,
 }
 
 impl FailureReason {
     pub fn new(kind: FailureKind, detail: impl Into<String>) -> FailureReason {
-        FailureReason { kind, detail: detail.into() }
+        FailureReason { kind, detail: detail.into(), is_sign_of_life: false }
     }
 }
 

@@ -36,6 +36,28 @@ pub fn refusal(error: &io::Error) -> Option<String> {
     error.get_ref()?.downcast_ref().map(explain)
 }
 
+/// Whether a handshake of a client has failed although the server has shown a trusted certificate for its name: that
+/// certificate is out of date, or the server refuses the client's, which it gets only after its own was accepted.
+pub fn is_server_trusted(error: &io::Error) -> bool {
+    use CertificateError::{ExpiredContext, NotValidYetContext};
+    matches!(
+        error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()),
+        Some(
+            Error::InvalidCertificate(ExpiredContext { .. } | NotValidYetContext { .. })
+                | Error::AlertReceived(
+                    Alert::BadCertificate
+                        | Alert::CertificateExpired
+                        | Alert::CertificateRequired
+                        | Alert::CertificateRevoked
+                        | Alert::CertificateUnknown
+                        | Alert::DecryptError
+                        | Alert::UnknownCA
+                        | Alert::UnsupportedCertificate
+                )
+        )
+    )
+}
+
 pub(super) fn explain(error: &Error) -> String {
     use PeerIncompatible as Peer;
     match error {
@@ -67,6 +89,7 @@ pub(super) fn explain(error: &Error) -> String {
             );
         }
         Error::InvalidMessage(_) => NOT_TLS,
+        Error::UnsupportedNameType => "TLS needs a valid host name or IP address",
         _ => "the peer broke the rules of TLS. The peer's log may say why",
     }
     .to_owned()
@@ -78,12 +101,13 @@ fn explain_certificate(error: &CertificateError) -> String {
         E::Expired | E::ExpiredContext { .. } => EXPIRED,
         E::NotValidYet | E::NotValidYetContext { .. } => "the peer's certificate is not valid yet. Check the clocks",
         E::UnknownIssuer => {
-            "no trusted CA has signed the peer's certificate. Add the peer's CA to the truststore (ssl.truststore.*)"
+            "no trusted CA has signed the peer's certificate, so the peer may be a stranger. Add the peer's CA to the \
+             truststore (ssl.truststore.*) only if you have confirmed whose certificate that is"
         }
         E::NotValidForName | E::NotValidForNameContext { .. } => {
             "the host name is not in the subjectAltName of the peer's certificate, and the common name does not \
-             count. Issue the certificate again with that name, or set ssl.endpoint.identification.algorithm to an \
-             empty value"
+             count. The peer may be a stranger. If it is not, issue the certificate again with that name, or set \
+             ssl.endpoint.identification.algorithm to an empty value"
         }
         E::InvalidPurpose | E::InvalidPurposeContext { .. } => {
             "the peer's certificate is not meant for this use. Its extendedKeyUsage needs serverAuth for a server, \

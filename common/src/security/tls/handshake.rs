@@ -30,9 +30,9 @@ pub(super) async fn connect(
     config: Arc<ClientConfig>,
     host: String,
     socket: TcpStream,
-) -> Result<Stream, HandshakeError> {
-    let host = ServerName::try_from(host)
-        .map_err(|_| HandshakeError::Refused("TLS needs a valid host name or IP address".to_owned()))?;
+) -> io::Result<Stream> {
+    let host =
+        ServerName::try_from(host).map_err(|_| io::Error::other(rustls::Error::UnsupportedNameType))?;
     let stream = TlsConnector::from(config).connect(host, ReadAhead::new(socket)).await?;
     Ok(Stream::Tls(TlsStream::new(stream.into())))
 }

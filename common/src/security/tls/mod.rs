@@ -18,7 +18,7 @@ mod verifier;
 
 pub use certificate::Certificate;
 pub use context::TlsContext;
-pub use failure::{HandshakeError, refusal};
+pub use failure::{HandshakeError, is_server_trusted, refusal};
 pub use inline::{KEY_FILE, KEYSTORE, TRUSTSTORE, inline_keystore, inline_stores, inline_truststore};
 pub use mapping::MappingRules;
 pub use settings::{ClientAuth, TlsSettings};

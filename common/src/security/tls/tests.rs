@@ -1,4 +1,5 @@
 use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
 use rcgen::{CertificateParams, DistinguishedName, DnType, DnValue};
 use rustls::crypto::CryptoProvider;
@@ -159,6 +160,45 @@ async fn negotiated_group(client: Arc<ClientConfig>, server: &TlsContext) -> Nam
     let session = dialed.get_ref().1;
     assert_eq!(session.handshake_kind(), Some(HandshakeKind::Full));
     session.negotiated_key_exchange_group().unwrap().name()
+}
+
+#[tokio::test]
+async fn only_a_trusted_certificate_for_its_name_makes_a_refusing_server_trusted() {
+    let (own, foreign) = (Authority::create("own", 1).unwrap(), Authority::create("foreign", 1).unwrap());
+    let client = TlsContext::client(node_settings(&own)).unwrap();
+    let (valid, minute) = (|host: &str| Holder::server("node", &[host]), Duration::from_secs(60));
+    let expired = |host: &str| Holder { not_after: SystemTime::now() - minute, ..valid(host) };
+    let early = Holder { not_before: SystemTime::now() + 60 * minute, ..valid("127.0.0.1") };
+    for (authority, holder, is_trusted, words) in [
+        (&own, expired("127.0.0.1"), true, "has expired"),
+        (&own, early, true, "not valid yet"),
+        (&own, valid("127.0.0.1"), true, "UnknownCA"),
+        (&own, valid("other.example"), false, "may be a stranger"),
+        (&own, expired("other.example"), false, "may be a stranger"),
+        (&foreign, valid("127.0.0.1"), false, "may be a stranger"),
+        (&foreign, expired("127.0.0.1"), false, "may be a stranger"),
+    ] {
+        let issued = authority.issue(&holder).unwrap();
+        // With TLS 1.2, the refusal of the client's certificate arrives within the handshake.
+        let properties = Properties::from_iter([
+            ("ssl.keystore.type", "PEM"),
+            ("ssl.keystore.key", issued.key.as_str()),
+            ("ssl.keystore.certificate.chain", issued.certificate.as_str()),
+            ("ssl.truststore.certificates", foreign.certificate()),
+            ("ssl.enabled.protocols", "TLSv1.2"),
+        ]);
+        let mut settings = TlsSettings::read(&Settings::bare(&properties)).unwrap();
+        settings.client_auth = ClientAuth::Required;
+        let server = TlsContext::server(settings).unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let socket = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let accepting = server.accept(listener.accept().await.unwrap().0);
+        let error = tokio::join!(client.dial("127.0.0.1", socket), accepting).0.unwrap_err();
+        let reason = refusal(&error).unwrap_or_default();
+        assert!(is_server_trusted(&error) == is_trusted && reason.contains(words), "{error}: {reason}");
+    }
+    let unknown_name = rustls::Error::AlertReceived(rustls::AlertDescription::UnrecognisedName);
+    assert!(!is_server_trusted(&std::io::Error::other(unknown_name)));
 }
 
 #[tokio::test]
