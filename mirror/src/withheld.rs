@@ -5,6 +5,7 @@ use common::config::mirror::TRUE_OFFSETS_LEVEL;
 use common::ids::TopicId;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
+use common::metadata::min_isr::MIN_INSYNC_REPLICAS_CONFIG;
 use protocol::ErrorCode;
 use protocol::messages::describe_configs_response::DescribeConfigsResult;
 use protocol::messages::{DescribeAclsResponse, DescribeConfigsRequest, DescribeConfigsResponse};
@@ -15,6 +16,8 @@ use super::operation::source_change::is_other_source;
 
 /// Our tagged field of a resource in a DescribeConfigs request: the cluster of the mirror that would copy the configs.
 const ASKER_TAG: i32 = 126;
+/// Our tagged field of a result in the response to that request: the lowered minimum of in-sync replicas (ADR 96).
+const LOWERED_MIN_ISR_TAG: i32 = 126;
 /// Our tagged field of a DescribeAcls response: the ids of the topics that a test has.
 const TESTED_TAG: i32 = 125;
 
@@ -74,6 +77,33 @@ pub fn withhold_configs(
             result.configs.clear();
         }
     }
+}
+
+/// At the source. No config shows this minimum, so a mirror would believe that the topic takes no writes.
+pub fn tell_lowered_min_isr(
+    image: &MetadataImage,
+    request: &DescribeConfigsRequest,
+    response: &mut DescribeConfigsResponse,
+) {
+    for (asked, result) in request.resources.iter().zip(&mut response.results) {
+        if asked.unknown_tagged_fields.contains_key(&ASKER_TAG)
+            && !result.configs.is_empty()
+            && let Some(lowered) = image.lowered_min_isr.get(asked.resource_name.as_str())
+        {
+            result
+                .unknown_tagged_fields
+                .insert(LOWERED_MIN_ISR_TAG, Bytes::copy_from_slice(&lowered.to_be_bytes()));
+        }
+    }
+}
+
+/// At the copy: how many in-sync replicas the source's topic needs for a write. `None`: the source does not tell.
+pub fn min_isr_in_force(result: &DescribeConfigsResult) -> Option<usize> {
+    let entry = result.configs.iter().find(|entry| entry.name.as_str() == MIN_INSYNC_REPLICAS_CONFIG)?;
+    let configured: usize = entry.value.as_deref()?.trim().parse().ok()?;
+    let told = result.unknown_tagged_fields.get(&LOWERED_MIN_ISR_TAG);
+    let lowered = told.and_then(|bytes| <[u8; 2]>::try_from(&bytes[..]).ok()).map(u16::from_be_bytes);
+    Some(lowered.map_or(configured, |lowered| configured.min(usize::from(lowered))))
 }
 
 pub fn are_configs_withheld(result: &DescribeConfigsResult) -> bool {

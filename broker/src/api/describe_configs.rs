@@ -2,7 +2,7 @@
 
 use common::config::describe_response::{Describer, respond};
 use common::service::Call;
-use kagami_mirror::withheld::withhold_configs;
+use kagami_mirror::withheld::{tell_lowered_min_isr, withhold_configs};
 use protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 
 use super::BrokerContext;
@@ -16,5 +16,6 @@ pub async fn handle(
     let describer = Describer::Broker { id: broker.node.id, file: &config.properties };
     let mut response = respond(&call.image, describer, &request);
     withhold_configs(&call.image, &request, &mut response);
+    tell_lowered_min_isr(&call.image, &request, &mut response);
     response
 }

@@ -622,6 +622,7 @@ impl Mirrors {
         let sync = running.get(mirror)?.sync.as_ref()?;
         let mut differences = sync.differences.lock().clone();
         differences.reasons.append(&mut differences.of_writer_epochs);
+        differences.reasons.append(&mut differences.of_source_writes);
         let mut refusal = None;
         if sync.offsets_job.is_some() {
             let report = sync.offsets_report.lock();

@@ -26,6 +26,8 @@ pub struct Differences {
     pub config_period: Duration,
     pub reasons: Vec<Reason>,
     pub of_writer_epochs: Vec<Reason>,
+    /// By the newest listing. Empty if that has failed.
+    pub of_source_writes: Vec<Reason>,
     /// These name ACLs, so only a client that may describe the cluster sees their words.
     pub of_acls: Vec<Reason>,
     /// With the id of the group that the reason names.

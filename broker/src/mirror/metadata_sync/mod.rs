@@ -21,6 +21,7 @@ mod per_image;
 pub mod refresh;
 mod remarks;
 pub mod runner;
+mod source_writes;
 pub mod topics;
 pub mod turns;
 mod uncopied;

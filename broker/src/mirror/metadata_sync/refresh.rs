@@ -18,7 +18,7 @@ use kagami_mirror::borrowing::{described_before, tools_for_source};
 use kagami_mirror::reason::{Reason, ReasonCode};
 use kagami_mirror::skipped;
 use kagami_mirror::third_site::fenced_by_another;
-use kagami_mirror::withheld::{are_configs_withheld, mark_for_copying};
+use kagami_mirror::withheld::{are_configs_withheld, mark_for_copying, min_isr_in_force};
 use parking_lot::Mutex;
 use protocol::proto::controller::{ProposeMirrorRequest, propose_mirror_request as wire};
 use protocol::{ApiKey, ErrorCode, Request, Response};
@@ -41,6 +41,7 @@ use super::last_success::LastSuccess;
 use super::orphans::{Orphans, returned};
 use super::remarks::Remarks;
 use super::runner::SyncJob;
+use super::source_writes::SourceWrites;
 use super::topics::{self, Gone, MissingTopics, TopicPlan};
 use super::waiting::WaitingTopics;
 use super::{configs, coverage, first_listing, gained_ids, uncopied};
@@ -79,6 +80,7 @@ pub struct Memory {
     next_chunk: usize,
     files: KnownFiles,
     compared: BTreeMap<Arc<str>, Compared>,
+    writes: SourceWrites,
 }
 
 /// The newest comparison of a topic's configs.
@@ -96,6 +98,7 @@ struct Told {
     refusals: BTreeMap<Arc<str>, String>,
     /// The source has these topics in a drill.
     drilled: BTreeSet<Arc<str>>,
+    min_isr: BTreeMap<Arc<str>, usize>,
 }
 
 fn association(image: &MetadataImage, topic: &str) -> Option<Association> {
@@ -113,10 +116,11 @@ impl SyncJob for Refresh {
         if !self.states.coordinates_mirror(&self.mirror) {
             return Ok(());
         }
-        let Memory { missing, orphans, remarks, files, .. } = memory;
+        let Memory { missing, orphans, remarks, files, writes, .. } = memory;
         let began_with = self.metadata.image();
         let mut listing = self.listing(remarks).await.inspect_err(|_| {
             missing.no_listing();
+            self.differences.lock().of_source_writes.clear();
             self.metrics.of(&self.mirror).topic_metadata_refresh_errors.fetch_add(1, Ordering::Relaxed);
         })?;
         if let Some(request) = first_listing::proposal(&began_with, &self.mirror, &listing) {
@@ -125,6 +129,11 @@ impl SyncJob for Refresh {
         let image = self.metadata.image();
         let mut plan = topics::plan(&image, &self.mirror, &listing);
         self.waiting.listed(&plan.waits);
+        plan.present.sort();
+        if image.metadata_level() >= ReasonCode::SourceTakesNoWrites.row().level {
+            let blocked = writes.listed(&self.mirror, &plan.present, &listing, Instant::now());
+            self.differences.lock().of_source_writes = blocked;
+        }
         for complaint in &plan.complaints {
             if remarks.is_new(complaint) {
                 warn!(mirror = %self.mirror, complaint, "source topic does not fit");
@@ -452,7 +461,8 @@ impl Refresh {
             // At a source that hangs, each question would wait again.
             let told = if is_answered { self.configs_of(chunk, &mut memory.remarks).await } else { None };
             is_answered = told.is_some();
-            let Told { configs, mut refusals, drilled } = told.unwrap_or_default();
+            let Told { configs, mut refusals, drilled, min_isr } = told.unwrap_or_default();
+            memory.writes.min_isr.extend(min_isr);
             for name in chunk.iter().filter(|name| !configs.contains_key(*name)) {
                 if drilled.contains(name) {
                     let reasons = vec![Reason::new(ReasonCode::SourceInDrill, "").of_topic(name.clone())];
@@ -586,6 +596,7 @@ impl Refresh {
                         not_read(&topic, why.clone(), remarks);
                         told.refusals.insert(topic, why);
                     } else {
+                        told.min_isr.extend(min_isr_in_force(result).map(|count| (topic.clone(), count)));
                         told.configs.insert(topic, described_before(&image, &self.mirror, result));
                     }
                 }
