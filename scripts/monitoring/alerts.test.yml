@@ -149,6 +149,26 @@ tests:
         alertname: KagamiWitnessUnreachable
         exp_alerts: []
 
+  - name: KagamiSourceWithoutWitness fires at once for one broker, and ends with the repair
+    interval: 1m
+    input_series:
+      - series: kagami_mirror_source_without_witness{cluster="paris",mirror="dr",instance="a"}
+        values: 0 1 0 0
+      - series: kagami_mirror_source_without_witness{cluster="paris",mirror="dr",instance="b"}
+        values: 0x3
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: KagamiSourceWithoutWitness
+        exp_alerts:
+          - exp_labels: {severity: page, cluster: paris, mirror: dr}
+            exp_annotations:
+              summary: The source of mirror dr cannot use the witness. If it loses its standby too, production stops.
+              next: kagami status --cluster paris
+              runbook: witness
+      - eval_time: 3m
+        alertname: KagamiSourceWithoutWitness
+        exp_alerts: []
+
   - name: KagamiStandsBack fires
     interval: 1m
     input_series:

@@ -80,6 +80,17 @@ groups:
           next: kagami status --cluster {{ $labels.cluster }}
           runbook: witness
 
+      # At both sites. The brokers have already waited 30 s.
+      - alert: KagamiSourceWithoutWitness
+        expr: max by (namespace, cluster, mirror) (kagami_mirror_source_without_witness) == 1
+        labels: {severity: page}
+        annotations:
+          summary: >-
+            The source of mirror {{ $labels.mirror }} cannot use the witness. If it loses its standby too, production
+            stops.
+          next: kagami status --cluster {{ $labels.cluster }}
+          runbook: witness
+
       # At the source. Once it has heard of a failover, KagamiSuperseded takes over.
       - alert: KagamiStandsBack
         expr: >-

@@ -36,6 +36,15 @@ pub(super) fn write(page: &mut Page<'_>, broker: &BrokerContext, image: &Metadat
     for (labels, watch) in &sources {
         samples.add(labels, f64::from(watch.contact.trouble.is_none()));
     }
+    let help = "1 if the source has been unable to use the witness for 30 s, else 0. Both sites report it";
+    let mut samples = page.gauge("mirror_source_without_witness", help);
+    for (mirror, arming) in &standbys {
+        samples
+            .add(&[("mirror", mirror), ("copy_cluster_id", "")], f64::from(arming.has_source_lost_witness));
+    }
+    for (labels, watch) in &sources {
+        samples.add(labels, f64::from(watch.has_lost_witness));
+    }
     let help = "1 while this broker sends clients away because its standby may have taken over, else 0";
     let mut samples = page.gauge("mirror_standing_back", help);
     for (labels, watch) in &sources {

@@ -49,6 +49,7 @@ pub struct ArmingStatus {
     pub state: ArmingState,
     pub detail: String,
     pub without_witness: WithoutWitness,
+    pub has_source_lost_witness: bool,
 }
 
 impl ArmingStatus {
@@ -64,6 +65,7 @@ impl ArmingStatus {
             state: deciding.state,
             detail: deciding.detail.to_string(),
             without_witness: without_witness(told.iter().filter_map(|part| part.contact.as_ref())),
+            has_source_lost_witness: told.iter().any(|part| part.has_source_lost_witness),
         })
     }
 
@@ -81,6 +83,7 @@ pub struct WatchStatus {
     pub stand_back: StandBack,
     pub standing_back: BTreeSet<i32>,
     pub without_witness: WithoutWitness,
+    pub has_lost_witness: bool,
 }
 
 impl WatchStatus {
@@ -93,6 +96,7 @@ impl WatchStatus {
             stand_back: told().map(|part| part.stand_back).max_by_key(|cause| *cause as i8)?,
             standing_back: standing_back.map(|part| part.contact.broker_id).collect(),
             without_witness: without_witness(told().map(|part| &part.contact)),
+            has_lost_witness: told().any(|part| part.has_lost_witness),
         })
     }
 }

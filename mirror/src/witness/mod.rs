@@ -9,6 +9,7 @@ pub mod holds;
 pub mod lookout;
 pub mod manual;
 pub mod operators;
+pub mod outage;
 pub mod proposal;
 pub mod source;
 pub mod standby;

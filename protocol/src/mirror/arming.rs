@@ -50,12 +50,20 @@ structure! {
         /// Null: a controller answers, or the broker has nothing to probe.
         contact: Option<WitnessContact>,
     }
+    tagged {
+        /// The mode is `on`, and a broker of the source has told this broker for 30 s that it cannot use the witness.
+        0 => has_source_lost_witness: bool,
+    }
 
     /// One broker's part at the source. A hold with the mode `off` has none.
     pub struct DescribedWatch {
         only_observes: bool,
         stand_back: StandBack,
         contact: WitnessContact,
+    }
+    tagged {
+        /// The mode is `on`, and this broker has been unable to use the witness for 30 s, but still serves.
+        0 => has_lost_witness: bool,
     }
 
     pub struct WitnessContact {

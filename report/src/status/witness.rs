@@ -98,6 +98,29 @@ fn of_lost_witness(brokers: &WithoutWitness) -> Option<Finding> {
 impl MirrorStatus {
     pub(super) fn of_witness(&self) -> Vec<Finding> {
         let Some(arming) = &self.sync.arming else { return Vec::new() };
+        let mut all = self.of_own_part(arming);
+        all.extend(arming.has_source_lost_witness.then(|| self.of_source_without_witness()));
+        all
+    }
+
+    fn of_source_without_witness(&self) -> Finding {
+        let source = self.source_name();
+        let finding = Finding { severity: Severity::Attention, ..Finding::of(ReasonCode::WitnessUnreachable) }
+            .saying(format!("a broker of {source} has been unable to use the witness for more than 30 s"))
+            .so(format!(
+                "Production goes on. But if this cluster or the network link fails too, {source} stops serving its \
+                 producers and consumers."
+            ))
+            .fix(format!("check the bucket, the network link to it, and witness.store.* of the brokers of {source}."));
+        self.look_at_source().into_iter().fold(finding, Finding::run).with_runbook()
+    }
+
+    fn look_at_source(&self) -> Option<Command> {
+        let look = self.source.as_ref().map(|source| Command::kagami_at("status", source));
+        look.map(|command| command.to("names its brokers that cannot use the witness"))
+    }
+
+    fn of_own_part(&self, arming: &ArmingStatus) -> Vec<Finding> {
         let unarmed = self.of_unarmed(arming);
         match arming.state {
             ArmingState::FailedOver if self.sync.topics.is_empty() => Vec::new(),
@@ -138,10 +161,7 @@ impl MirrorStatus {
                 let failover = self.command("failover").with("--all --fence-source --dry-run");
                 Some(failover.to("shows the preview of the failover"))
             }
-            SourceLacksWitness => {
-                let look = self.source.as_ref().map(|source| Command::kagami_at("status", source));
-                look.map(|command| command.to("names its brokers that cannot use the witness"))
-            }
+            SourceLacksWitness => self.look_at_source(),
             _ => None,
         });
         Some(finding.with_runbook())
@@ -168,6 +188,9 @@ pub(super) fn of_watch(watch: &WatchStatus) -> Option<Finding> {
     let found = of_lost_witness(&watch.without_witness).filter(|_| watch.stand_back == StandBack::No)?;
     Some(if watch.only_observes {
         found.so("The mode is observe, so clients are not affected.")
+    } else if watch.has_lost_witness {
+        Finding { severity: Severity::Attention, ..found }
+            .saying("a broker has been unable to use the witness for more than 30 s")
     } else {
         found
     })

@@ -8,7 +8,8 @@ use common::metadata::witness::Agreement;
 use kagami_mirror::synchronous::arming::described_arming;
 use kagami_mirror::witness::holds::source_of;
 use kagami_mirror::witness::manual::{claimable, may_win};
-use protocol::mirror::arming::{ArmingState, DescribedArming, DescribedWatch, WitnessContact};
+use kagami_mirror::witness::outage::OUTAGE_LEVEL;
+use protocol::mirror::arming::{ArmingState, DescribedArming, DescribedWatch, StandBack, WitnessContact};
 use tokio::time::timeout;
 
 use super::text;
@@ -34,6 +35,8 @@ pub fn of_standby(
         state,
         detail: if sees_cluster || detail.is_empty() { text(detail) } else { text(HIDDEN) },
         contact: agreement.map(|agreement| contact(mirroring, &agreement, sees_cluster)),
+        has_source_lost_witness: agreement
+            .is_some_and(|it| counts_outages(image, &it) && mirroring.witness.is_lost_at_source(&it)),
         ..described
     })
 }
@@ -57,11 +60,19 @@ pub fn of_source(
     sees_cluster: bool,
 ) -> Option<DescribedWatch> {
     let agreement = source_of(image, hold).and(hold.agreement())?;
+    let stand_back = broker.moving.standing_back.cause(hold);
     Some(DescribedWatch {
         only_observes: !agreement.is_on(),
-        stand_back: broker.moving.standing_back.cause(hold),
+        stand_back,
         contact: contact(&broker.mirroring, &agreement, sees_cluster),
+        has_lost_witness: stand_back == StandBack::No
+            && counts_outages(image, &agreement)
+            && broker.mirroring.witness.is_lost(&agreement),
     })
+}
+
+fn counts_outages(image: &MetadataImage, agreement: &Agreement) -> bool {
+    agreement.is_on() && image.metadata_level() >= OUTAGE_LEVEL
 }
 
 fn contact(mirroring: &Mirroring, agreement: &Agreement, sees_cluster: bool) -> WitnessContact {

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use common::metadata::witness::{Agreement, Folder, Term};
 use common::process::clock::Clock;
 use kagami_mirror::witness::claims::{Reading, Side, WitnessView};
+use kagami_mirror::witness::outage::{SourceOutage, lasting_ms};
 use parking_lot::Mutex;
+use protocol::mirror::synchronous::{AnchorTrouble, SourceAnswer};
 use tracing::{info, warn};
 
 use super::bucket::Bucket;
@@ -34,6 +36,10 @@ struct Known {
     /// Why this broker could not claim, even if its probes work.
     write_error: Option<WitnessError>,
     has_failed_to_write: bool,
+    /// When this broker could last use the witness, or else when it first tried.
+    usable_ms: Option<i64>,
+    /// Only at a standby.
+    at_source: SourceOutage,
 }
 
 impl Witness {
@@ -59,6 +65,31 @@ impl Witness {
         self.known.lock().get(&agreement.settings.folder)?.last_error().cloned()
     }
 
+    /// Whether this broker has been unable to use the witness for so long that an operator must act.
+    pub fn is_lost(&self, agreement: &Agreement) -> bool {
+        let usable_ms = self.known.lock().get(&agreement.settings.folder).and_then(|known| known.usable_ms);
+        usable_ms.is_some_and(|ms| self.clock.steady_ms() - ms >= lasting_ms(&agreement.settings))
+    }
+
+    /// The same for any broker of the source, by the answers that `note_source` has got.
+    pub fn is_lost_at_source(&self, agreement: &Agreement) -> bool {
+        let (settings, now_ms) = (&agreement.settings, self.clock.steady_ms());
+        self.known
+            .lock()
+            .get(&settings.folder)
+            .is_some_and(|known| known.at_source.is_lasting(settings, now_ms))
+    }
+
+    pub fn note_source(&self, folder: Folder, address: &str, answer: Option<&SourceAnswer>) {
+        if let (Some(known), Some(answer)) = (self.known.lock().get_mut(&folder), answer) {
+            known.at_source.note_answer(
+                address,
+                answer.trouble != AnchorTrouble::None,
+                self.clock.steady_ms(),
+            );
+        }
+    }
+
     /// W2: sends one PUT, and gives the winner, whom only the probe after it can tell.
     pub async fn claim(&self, agreement: &Agreement, side: Side) -> Option<Side> {
         // Such a store would let this claim replace that of the other site.
@@ -81,6 +112,7 @@ impl Witness {
     /// Gives the winner of the term, if this probe or an earlier one has read it.
     pub async fn probe(&self, agreement: &Agreement) -> Option<Side> {
         let began_ms = self.clock.steady_ms();
+        self.known.lock().entry(agreement.settings.folder).or_default().usable_ms.get_or_insert(began_ms);
         let outcome = async { self.bucket()?.read_winner(agreement).await }.await;
         self.known.lock().entry(agreement.settings.folder).or_default().note(
             agreement.term,
@@ -138,6 +170,9 @@ impl Known {
     fn note(&mut self, term: Term, began_ms: i64, outcome: Result<Option<Side>, WitnessError>) {
         if let Ok(owner) = outcome {
             self.anchor_read_ms = self.anchor_read_ms.max(Some(began_ms));
+            if self.write_error.is_none() {
+                self.usable_ms = self.usable_ms.max(Some(began_ms));
+            }
             if let Some(side) = owner {
                 self.winners.entry(term).or_insert(side);
             }

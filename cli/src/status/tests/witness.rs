@@ -90,3 +90,24 @@ fn a_source_that_stands_back_is_not_ready_and_gets_no_advice_to_overrule_the_wit
         assert_advice_parses(&status);
     }
 }
+
+#[test]
+fn a_source_that_has_lost_the_witness_for_long_fails_both_statuses() {
+    for is_lost in [false, true] {
+        let standby = part(1, ArmingState::Armed, |arming| arming.has_source_lost_witness = is_lost);
+        let source = status(vec![copying()], |report| {
+            let contact = WitnessContact { broker_id: 1, trouble: Some("denied".into()) };
+            report.nodes[0].holds = vec![DescribedHold {
+                mirror_name: "dr".into(),
+                mode: SyncMode::Strict,
+                blocked_partitions: 0,
+                watch: Some(DescribedWatch { contact, has_lost_witness: is_lost, ..Default::default() }),
+                ..Default::default()
+            }];
+        });
+        for site in [judged(report(&[standby])), source] {
+            assert!(site.is_healthy() != is_lost && site.is_ready(), "{}", page::text(&site));
+            assert_advice_parses(&site);
+        }
+    }
+}
