@@ -19,7 +19,12 @@ use crate::synchronous::alter;
 
 const SOURCE_STATUS: &str = "status --cluster paris";
 
-async fn await_sample(side: &Side, node: i32, name: &str, is_right: impl Fn(f64) -> bool) -> Result<()> {
+pub(super) async fn await_sample(
+    side: &Side,
+    node: i32,
+    name: &str,
+    is_right: impl Fn(f64) -> bool,
+) -> Result<()> {
     eventually(name, LIMIT, || async {
         let page = http::get(&side.cluster.metrics_address(node), "/metrics").await?.body;
         let line = page.lines().find(|line| line.starts_with(name)).context("no sample")?;
@@ -33,7 +38,7 @@ fn arming(status: &Value) -> &Value {
     &status["mirrors"][0]["sync"]["automatic_failover"]
 }
 
-fn has_finding(status: &Value, code: &str) -> bool {
+pub(super) fn has_finding(status: &Value, code: &str) -> bool {
     status["findings"].as_array().into_iter().flatten().any(|found| found["code"] == code)
 }
 
@@ -52,6 +57,11 @@ async fn both_sites_show_a_lost_witness_and_the_source_shows_that_it_stands_back
     console.await_page("/", "Automatic failover is armed").await?;
 
     witness.links.set_both(Link::Refused);
+    // This comes first, because the warning fails the status after 30 s.
+    await_status(sites, PARIS, |status| {
+        status["healthy"] == true && has_finding(status, "witness_unreachable")
+    })
+    .await?;
     let lost =
         json!({"mode": "on", "armed": false, "cause": "witness_unreachable", "brokers_without_witness": [1]});
     let (code, status) = await_status(sites, BERLIN, |status| *arming(status) == lost).await?;
@@ -60,10 +70,6 @@ async fn both_sites_show_a_lost_witness_and_the_source_shows_that_it_stands_back
     api.get_until("/v1/status", |status| *arming(status) == lost && status["ready"] == true).await?;
     console.await_page("/", "failover is not armed").await?;
     await_sample(&stage.berlin, 1, "kagami_mirror_failover_armed", |armed| armed == 0.0).await?;
-    await_status(sites, PARIS, |status| {
-        status["healthy"] == true && has_finding(status, "witness_unreachable")
-    })
-    .await?;
     for side in [&stage.paris, &stage.berlin] {
         await_sample(side, 1, "kagami_mirror_witness_up", |up| up == 0.0).await?;
     }
