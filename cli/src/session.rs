@@ -6,11 +6,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use common::client::{CallError, Changed, ClientError, Cluster, Dialer, NodeKind};
+use common::network::resolver::Deadline;
 use futures::future::join_all;
 use protocol::messages::MetadataRequest;
 use protocol::{ApiKey, ApiRequest, ErrorCode};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::failure::Failure;
 use crate::site::Site;
@@ -168,7 +169,7 @@ impl Session {
         let too_late = async {
             // The caller keeps the sender, so the wait cannot fail.
             let _ = others.wait_for(|has_connected| *has_connected).await;
-            sleep(least.max(began.elapsed() * 2)).await;
+            Deadline::after(least.max(began.elapsed() * 2)).reached().await;
         };
         let connected = tokio::select! {
             connected = self.cluster.connect_at(address, patience) => connected,

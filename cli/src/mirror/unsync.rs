@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use common::metadata::synchronous::SyncMode;
 use common::metadata::witness::Held;
+use common::network::resolver::Deadline;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use protocol::mirror::DescribeMirrorsRequest;
@@ -150,7 +151,7 @@ async fn require_no_failover(hold: &DescribedHold, here: &str) -> Result<(), Fai
             }
         }
     };
-    let Ok(Some((copy, partitions))) = tokio::time::timeout(COPY_PATIENCE, first).await else {
+    let Some(Some((copy, partitions))) = Deadline::after(COPY_PATIENCE).limit(first).await else {
         return Ok(());
     };
     let taken = taken_over(hold, &partitions);

@@ -15,8 +15,9 @@ use super::connection::Connection;
 use super::current::{find_current, overtaken};
 use super::dialer::{Dialer, Timeouts};
 use super::error::ClientError;
-use super::staggered::Staggered;
 use crate::config::HostPort;
+use crate::network::Staggered;
+use crate::network::resolver::Deadline;
 
 const RETRY: Duration = Duration::from_millis(100);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -48,7 +49,7 @@ pub struct Cluster {
     addresses: Vec<String>,
     next_address: usize,
     connection: Option<Connection>,
-    deadline: Instant,
+    deadline: Deadline,
     on_trouble: Box<OnTrouble>,
     wants_current: bool,
     is_hurried: bool,
@@ -128,7 +129,7 @@ impl Cluster {
             addresses,
             next_address: 0,
             connection,
-            deadline,
+            deadline: Deadline::at(deadline),
             on_trouble,
             wants_current,
             is_hurried: false,
@@ -171,15 +172,15 @@ impl Cluster {
     }
 
     pub fn deadline(&self) -> Instant {
-        self.deadline
+        self.deadline.instant()
     }
 
     pub fn set_deadline(&mut self, deadline: Instant) {
-        self.deadline = deadline;
+        self.deadline = Deadline::at(deadline);
     }
 
     pub fn time_left(&self) -> Duration {
-        self.deadline.saturating_duration_since(Instant::now())
+        self.deadline().saturating_duration_since(Instant::now())
     }
 
     /// Asks until a node answers something else than "another controller is active". The answer may be an error.
@@ -233,7 +234,7 @@ impl Cluster {
 
     async fn call_any(&mut self, request: Request, lost: &mut bool) -> Result<Response, CallError> {
         let mut reasons = Reasons::default();
-        while Instant::now() < self.deadline {
+        while Instant::now() < self.deadline() {
             if !self.connection.as_ref().is_some_and(Connection::is_usable) {
                 let found = Box::pin(self.connect_any(&mut reasons)).await?;
                 self.move_on();
@@ -353,8 +354,8 @@ impl Cluster {
             return Ok(first);
         }
         let dialer = self.dialer_for(self.time_left());
-        let found = timeout(self.time_left(), find_current(&dialer, first, &self.addresses, patience)).await;
-        let found = found.map_err(|_| Attempt::Failed(format!("{address} does not answer")))?;
+        let found = self.deadline.limit(find_current(&dialer, first, &self.addresses, patience)).await;
+        let found = found.ok_or_else(|| Attempt::Failed(format!("{address} does not answer")))?;
         let found = found.map_err(|error| Attempt::Failed(error.to_string()))?;
         self.proof = Some((Instant::now(), found.is_some()));
         let Some(current) = found else { return self.connect(address).await };

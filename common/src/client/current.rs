@@ -7,14 +7,15 @@ use std::time::Duration;
 use protocol::messages::{MetadataRequest, MetadataResponse};
 use protocol::mirror::LastMirroredOffsetsRequest;
 use protocol::{ApiKey, ErrorCode};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::cluster::QUICK;
 use super::connection::Connection;
 use super::dialer::Dialer;
 use super::error::ClientError;
-use super::staggered::Staggered;
 use crate::config::HostPort;
+use crate::network::Staggered;
+use crate::network::resolver::Deadline;
 
 /// The first broker gets this lead, and two round trips, before the client asks the other brokers too.
 const LEAD: Duration = Duration::from_millis(30);
@@ -90,8 +91,8 @@ async fn search(
             prove(other).await
         });
     }
-    let found = timeout(patience, tries.first_success()).await;
-    Ok(found.ok().flatten().and_then(Result::ok))
+    let found = Deadline::after(patience).limit(tries.first_success()).await;
+    Ok(found.flatten().and_then(Result::ok))
 }
 
 async fn ask_metadata(connection: &mut Connection) -> Result<MetadataResponse, ClientError> {

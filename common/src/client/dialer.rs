@@ -1,13 +1,12 @@
 //! How to connect to a Kafka port. Followers, mirrors, the command and the tests all do it with a `Dialer`, so that
 //! security settings have one place.
 
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tokio::net::TcpStream;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::timeout;
 
 use super::connection::Connection;
 use super::error::ClientError;
@@ -15,16 +14,12 @@ use super::identity::NodeIdentity;
 use super::login::Applicant;
 use super::reach::{Reach, host_of, resolve};
 use super::security::Security;
-use super::staggered::Staggered;
 use crate::network::Stream;
 use crate::security::tls::HandshakeError;
 
-/// If a name has several addresses, each address gets this lead. RFC 8305 advises this value.
-const LEAD: Duration = Duration::from_millis(250);
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timeouts {
-    /// For finding and opening the address, and once more for each step of TLS, negotiation and login.
+    /// For opening the address after its look-up, and once more for each step of TLS, negotiation and login.
     pub connect: Duration,
     /// For each call that has no timeout of its own.
     pub request: Duration,
@@ -128,20 +123,11 @@ impl Dialer {
     }
 }
 
-/// Tries each address the name resolves to within one timeout.
+/// Tries each address the name resolves to within one timeout, which begins after the look-up.
 pub async fn open(address: &str, reach: Option<&Reach>, timeout: Duration) -> Result<TcpStream, ClientError> {
-    let deadline = Instant::now() + timeout;
-    let timed_out = || ClientError::ConnectTimeout { address: address.to_owned(), timeout };
-    let candidates = timeout_at(deadline, resolve(address, reach)).await.map_err(|_| timed_out())??;
-    let mut tries = Staggered::new(LEAD, timeout / 2);
-    for candidate in candidates {
-        tries.push(TcpStream::connect(candidate));
-    }
-    let opened = timeout_at(deadline, tries.first_success()).await.map_err(|_| timed_out())?;
-    let failed = |source: io::Error| ClientError::Connect { address: address.to_owned(), source };
-    let nowhere = || Err(io::Error::new(io::ErrorKind::NotFound, "the name has no address"));
-    let stream = opened.unwrap_or_else(nowhere).map_err(failed)?;
-    // Requests are small and waited for: Nagle's algorithm would add 40 ms to each.
-    stream.set_nodelay(true).map_err(failed)?;
-    Ok(stream)
+    let candidates = resolve(address, reach).await?;
+    tokio::time::timeout(timeout, crate::network::resolver::connect_to_any(candidates, timeout / 2))
+        .await
+        .map_err(|_| ClientError::ConnectTimeout { address: address.to_owned(), timeout })?
+        .map_err(|source| ClientError::Connect { address: address.to_owned(), source })
 }

@@ -16,7 +16,6 @@ mod negotiation;
 mod portable;
 mod reach;
 mod security;
-mod staggered;
 mod token;
 
 pub use aws::MachineIdentity;
@@ -30,7 +29,8 @@ pub use login::LoginFailure;
 pub use portable::portable_login;
 pub use reach::Reach;
 pub use security::Security;
-pub use staggered::Staggered;
+
+pub use crate::network::Staggered;
 
 #[cfg(test)]
 mod tests;

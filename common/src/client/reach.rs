@@ -1,12 +1,10 @@
 //! Limits the addresses that a dialer connects to. The check sees the very addresses that the dialer then uses, so a
 //! name cannot change its address in between.
 
-use std::io;
 use std::net::SocketAddr;
 
-use tokio::net::lookup_host;
-
 use super::error::ClientError;
+use crate::network::resolver::look_up;
 use crate::security::reach::{Forbidden, SourceAccess, is_local};
 
 #[derive(Clone, Debug)]
@@ -39,10 +37,6 @@ impl Reach {
 /// Without port and brackets.
 pub(super) fn host_of(address: &str) -> &str {
     address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']'])
-}
-
-async fn look_up(address: &str) -> io::Result<Vec<SocketAddr>> {
-    Ok(lookup_host(address).await?.collect())
 }
 
 /// The addresses of a name that `reach` allows.

@@ -10,11 +10,12 @@
 //!
 //! `clock.skew` holds milliseconds by which this process' wall clock goes wrong. While `disk.full` is there, all log
 //! directories of a broker are full. `disk.fill` holds the percentage to which they seem filled.
+//! `look-up.delay` holds the milliseconds that each look-up of a host name takes longer.
 //!
 //! A point costs one look at the file system while the directory is not there.
 
 #[cfg(debug_assertions)]
-pub use placed::{clock_skew_ms, disk_fill_percent, is_disk_full, point, point_blocking};
+pub use placed::{clock_skew_ms, disk_fill_percent, is_disk_full, look_up_delay, point, point_blocking};
 
 /// In a release build: nothing.
 #[cfg(not(debug_assertions))]
@@ -35,6 +36,13 @@ pub fn clock_skew_ms() -> i64 {
 #[inline(always)]
 pub fn disk_fill_percent() -> Option<u8> {
     None
+}
+
+/// In a release build: none.
+#[cfg(not(debug_assertions))]
+#[inline(always)]
+pub fn look_up_delay() -> std::time::Duration {
+    std::time::Duration::ZERO
 }
 
 /// In a release build: never.
@@ -98,13 +106,19 @@ mod placed {
 
     /// How far this process' wall clock is from the machine's.
     pub fn clock_skew_ms() -> i64 {
-        let Some(directory) = directory() else { return 0 };
-        let skew = fs::read_to_string(directory.join("clock.skew")).ok();
-        skew.and_then(|skew| skew.trim().parse().ok()).unwrap_or(0)
+        number_in("clock.skew").unwrap_or(0)
     }
 
     pub fn disk_fill_percent() -> Option<u8> {
-        fs::read_to_string(directory()?.join("disk.fill")).ok()?.trim().parse().ok()
+        number_in("disk.fill")
+    }
+
+    pub fn look_up_delay() -> Duration {
+        Duration::from_millis(number_in("look-up.delay").unwrap_or(0))
+    }
+
+    fn number_in<T: std::str::FromStr>(file: &str) -> Option<T> {
+        fs::read_to_string(directory()?.join(file)).ok()?.trim().parse().ok()
     }
 
     pub fn is_disk_full() -> bool {

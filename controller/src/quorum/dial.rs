@@ -39,7 +39,7 @@ pub(super) async fn dial_until_clear(suspect: Suspect, clock: Arc<dyn Clock>) ->
 }
 
 async fn dial(host: &str, port: u16) -> Dial {
-    if refuses_connections((host, port)).await { Dial::Refused } else { Dial::NoEvidence }
+    if refuses_connections(format!("{host}:{port}")).await { Dial::Refused } else { Dial::NoEvidence }
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use common::network::grpc::{DialError, Transport, endpoint};
+use common::network::resolver::Deadline;
 use protocol::proto::raft as wire;
 use protocol::proto::raft::raft_client::RaftClient;
 use tonic::Code;
@@ -44,6 +45,7 @@ pub(crate) async fn probe(
         let endpoint = endpoint(address).map_err(|error| NoAnswer::NotFound(error.to_string()))?;
         let channel = transport.connect(&endpoint).await.map_err(|error| match error {
             DialError::Unreachable(_) => NoAnswer::NotFound("nobody listens there".to_owned()),
+            DialError::LookUp(why) => NoAnswer::NotFound(why),
             DialError::Handshake(_) => NoAnswer::NotAllowed(error.to_string()),
         })?;
         let request = wire::ProbeRequest { cluster_id: cluster_id.to_owned(), sender: None };
@@ -53,8 +55,8 @@ pub(crate) async fn probe(
             _ => NoAnswer::NotFound(status.message().to_owned()),
         })
     };
-    let answer = tokio::time::timeout(patience, asked).await;
-    let answer = answer.map_err(|_| NoAnswer::NotFound("no answer in time".to_owned()))??.into_inner();
+    let answer = Deadline::after(patience).limit(asked).await;
+    let answer = answer.ok_or_else(|| NoAnswer::NotFound("no answer in time".to_owned()))??.into_inner();
     if answer.cluster_id != cluster_id {
         return Err(NoAnswer::NotFound(format!("it belongs to cluster {}", answer.cluster_id)));
     }

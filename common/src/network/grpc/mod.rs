@@ -35,7 +35,7 @@ pub fn endpoint(address: &str) -> Result<Endpoint, BadAddress> {
     if endpoint.uri().port_u16().is_none() {
         return Err(bad("it has no port".to_owned()));
     }
-    Ok(endpoint.tcp_nodelay(true))
+    Ok(endpoint)
 }
 
 #[cfg(test)]

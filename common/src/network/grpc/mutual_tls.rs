@@ -17,6 +17,8 @@ use tonic::transport::Uri;
 
 use super::transport::RareWarning;
 use super::{Link, Naming, Peer};
+use crate::network::Stream;
+use crate::network::resolver::{self, LookUpError};
 use crate::security::node_name::NodeName;
 use crate::security::tls::{HandshakeError, TlsContext, refusal};
 
@@ -28,6 +30,8 @@ const REDIAL_INTERVAL: Duration = Duration::from_millis(250);
 pub enum DialError {
     #[error("{0}")]
     Unreachable(String),
+    #[error("{0}")]
+    LookUp(String),
     /// A process listens at the address.
     #[error("TLS of the quorum failed: {0}")]
     Handshake(String),
@@ -35,6 +39,9 @@ pub enum DialError {
 
 impl From<io::Error> for DialError {
     fn from(error: io::Error) -> DialError {
+        if error.get_ref().is_some_and(|cause| cause.is::<LookUpError>()) {
+            return DialError::LookUp(error.to_string());
+        }
         refusal(&error).map_or_else(|| DialError::Unreachable(error.to_string()), DialError::Handshake)
     }
 }
@@ -66,10 +73,7 @@ impl MutualTls {
         Ok((link, peer))
     }
 
-    async fn dial(self: &Arc<Self>, uri: &Uri) -> Result<Link, DialError> {
-        let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-        let socket = TcpStream::connect((host, uri.port_u16().unwrap_or_default())).await?;
-        socket.set_nodelay(true)?;
+    async fn dial(self: &Arc<Self>, host: &str, socket: TcpStream) -> Result<Link, DialError> {
         let changes = self.context.store_changes();
         let stream = self.context.connect(host, socket).await.map_err(|error| match error {
             HandshakeError::Refused(reason) => DialError::Handshake(reason),
@@ -124,8 +128,9 @@ impl MutualTls {
     }
 }
 
-/// Makes the connections of a tonic channel. tonic's own TLS cannot change its certificate.
-pub(super) struct Connector(pub Arc<MutualTls>);
+/// Makes the connections of a tonic channel. tonic's own TLS cannot change its certificate, and its own look-ups
+/// remember nothing.
+pub(super) struct Connector(pub Option<Arc<MutualTls>>);
 
 impl Service<Uri> for Connector {
     type Response = TokioIo<Link>;
@@ -139,7 +144,11 @@ impl Service<Uri> for Connector {
     fn call(&mut self, uri: Uri) -> Self::Future {
         let tls = self.0.clone();
         Box::pin(async move {
-            let dialled = tls.dial(&uri).await;
+            let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+            let address = format!("{host}:{}", uri.port_u16().unwrap_or_default());
+            let socket = resolver::connect(&address).await?;
+            let Some(tls) = tls else { return Ok(TokioIo::new(Link::new(Stream::Plain(socket), None))) };
+            let dialled = tls.dial(host, socket).await;
             if let Err(DialError::Handshake(reason)) = &dialled
                 && tls.failed_dials.is_due()
             {

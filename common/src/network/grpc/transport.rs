@@ -117,25 +117,18 @@ impl Transport {
 
     /// A channel to a controller. The channel connects at its first call, and again after each loss.
     pub fn channel(&self, endpoint: &Endpoint) -> Channel {
-        match self.connector() {
-            Some(connector) => endpoint.connect_with_connector_lazy(connector),
-            None => endpoint.connect_lazy(),
-        }
+        endpoint.connect_with_connector_lazy(self.connector())
     }
 
     /// A channel to a controller that is connected now.
     pub fn connect<'a>(&'a self, endpoint: &'a Endpoint) -> BoxFuture<'a, Result<Channel, DialError>> {
         Box::pin(async move {
-            let connected = match self.connector() {
-                Some(connector) => endpoint.connect_with_connector(connector).await,
-                None => endpoint.connect().await,
-            };
-            connected.map_err(|error| dial_error(&error))
+            endpoint.connect_with_connector(self.connector()).await.map_err(|error| dial_error(&error))
         })
     }
 
-    fn connector(&self) -> Option<Connector> {
-        self.tls.clone().filter(|_| self.mode >= QuorumMode::Dial).map(Connector)
+    fn connector(&self) -> Connector {
+        Connector(self.tls.clone().filter(|_| self.mode >= QuorumMode::Dial))
     }
 
     /// Finds out who has connected. `None`: the connection has ended. The caller limits the time.

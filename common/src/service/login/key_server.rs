@@ -6,7 +6,6 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use hyper::Request;
-use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
@@ -14,6 +13,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::config::ConfigError;
 use crate::network::http_client::exchange;
+use crate::network::resolver::connect;
 use crate::process::task::spawn_on;
 use crate::security::endpoint::{Endpoint, Url};
 use crate::security::sasl::KeySet;
@@ -81,7 +81,7 @@ impl KeyServer {
 }
 
 async fn fetch(url: &Url, tls: Option<&TlsContext>) -> Result<KeySet, String> {
-    let socket = TcpStream::connect(url.address()).await.map_err(|error| error.to_string())?;
+    let socket = connect(&url.address()).await.map_err(|error| error.to_string())?;
     let answer =
         exchange(socket, url, tls, Request::new(Bytes::new())).await.map_err(|error| error.to_string())?;
     let keys = KeySet::parse(answer.body()).ok().filter(|_| answer.status().is_success());
