@@ -39,6 +39,12 @@ async fn the_check_names_what_is_wrong_with_the_witness() -> Result<()> {
     s3.ignore_if_none_match(true);
     check.ends(&[], 2, &["ignores If-None-Match"]).await?;
     s3.ignore_if_none_match(false);
+    s3.set_habits(Habits { creates_in_two_steps: true, ..Habits::default() });
+    check.ends(&[], 2, &["two simultaneous requests", "several pools"]).await?;
+    s3.set_habits(Habits::default());
+    // Amazon may answer a rival in this way.
+    s3.inject(Rule::of(Fault::Fail(409, "ConditionalRequestConflict")).keys_with("races/").times(3));
+    check.ends(&[], 0, &["the witness works"]).await?;
 
     for (call, permission) in [(Call::Put, "s3:PutObject"), (Call::Get, "s3:GetObject")] {
         s3.inject(Rule::of(Fault::Deny).call(call));

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use kagami_tests::cluster::ClusterSpec;
-use kagami_tests::s3::S3;
+use kagami_tests::s3::{Habits, S3};
 use kagami_tests::sites::{BERLIN, PARIS};
 use kagami_tests::witness::await_armed;
 use serde_json::json;
@@ -32,6 +32,19 @@ async fn a_mirror_is_created_only_with_a_store_that_creates_once() -> Result<()>
     witness.store.ignore_if_none_match(false);
     stage.sites.kagami(CREATE).await?;
     await_armed(&stage.sites, BERLIN).await.map(drop)
+}
+
+#[tokio::test]
+async fn a_store_that_has_let_two_writers_win_is_refused_even_if_it_would_pass_the_next_race() -> Result<()> {
+    let (mut stage, witness) = start(ClusterSpec::new(1, 1), ClusterSpec::new(1, 1)).await?;
+    stage.paris.client.create_topic(ORDERS, 1, 1, &[]).await?;
+    for creates_in_two_steps in [true, false] {
+        witness.store.set_habits(Habits { creates_in_two_steps, ..Habits::default() });
+        ensure_refused(&stage, CREATE, "two simultaneous requests").await?;
+    }
+    let anchors = witness.store.keys("/anchor");
+    ensure!(anchors.is_empty(), "{anchors:?}");
+    Ok(())
 }
 
 #[tokio::test]

@@ -1,6 +1,7 @@
 //! What the store does with a request. No key here needs an escape in XML.
 
 use std::fmt::Write as _;
+use std::time::Duration;
 
 use anyhow::Result;
 use bytes::Bytes;
@@ -13,7 +14,11 @@ use tokio_util::sync::CancellationToken;
 use super::http::{Answer, Request, decoded};
 use super::{BUCKET, Call, Fault, HeldPut, REGION, Shared, State, signature};
 
+/// Of `Habits::creates_in_two_steps`.
+const BETWEEN_STEPS: Duration = Duration::from_millis(300);
+
 enum Step {
+    StoreLater(String),
     Answer(Answer),
     CutAnswer(Answer),
     AnswerAfter(CancellationToken, Answer),
@@ -38,6 +43,11 @@ pub(super) async fn serve(state: Shared, socket: TcpStream, tls: Option<TlsConte
         }
         let step = decide(&mut state.lock(), &request);
         match step {
+            Step::StoreLater(key) => {
+                tokio::time::sleep(BETWEEN_STEPS).await;
+                state.lock().store(key, request.body.clone());
+                stored().write(&mut stream, rate, false).await?;
+            }
             Step::Answer(answer) => answer.write(&mut stream, rate, false).await?,
             Step::CutAnswer(answer) => return answer.write(&mut stream, rate, true).await,
             Step::AnswerAfter(token, answer) => {
@@ -107,6 +117,9 @@ fn decide(state: &mut State, request: &Request) -> Step {
                 released: released.clone(),
             });
             Step::AnswerAfter(released, stored())
+        }
+        (None, Call::Put) if state.habits.creates_in_two_steps && !state.objects.contains_key(key) => {
+            Step::StoreLater(key.to_owned())
         }
         (Some(Fault::Hold) | None, _) => Step::Answer(perform(state, call, key, request)),
     }

@@ -14,6 +14,8 @@ pub struct Habits {
     pub lacks_bulk_deletion: Option<(u16, &'static str)>,
     /// As Amazon without the permission to list: the GET of a missing object is denied.
     pub hides_missing_keys: bool,
+    /// As MinIO with several pools: a creation finds no object, and stores its own later without another look.
+    pub creates_in_two_steps: bool,
     /// Of a listing.
     pub ignores_parameter: Option<&'static str>,
     /// As a bucket with Object Lock at Amazon.

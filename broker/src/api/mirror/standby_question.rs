@@ -53,7 +53,7 @@ fn trouble(error: &WitnessError) -> AnchorTrouble {
     match error {
         WitnessError::NoStore => AnchorTrouble::NoStore,
         WitnessError::Store(_) => AnchorTrouble::Unreachable,
-        WitnessError::CreatesTwice => AnchorTrouble::CreatesTwice,
+        WitnessError::CreatesTwice | WitnessError::TwoWinners => AnchorTrouble::CreatesTwice,
         WitnessError::NoAnchor(_) | WitnessError::ForeignObject(_) => AnchorTrouble::NoAnchor,
     }
 }

@@ -1,7 +1,11 @@
 //! The objects in the witness's bucket (W2, W6, W13). Brokers only create and read them.
 
+use std::time::{Duration, Instant};
+
 use bytes::Bytes;
 use common::metadata::witness::{Agreement, Folder};
+use common::network::resolver::Deadline;
+use common::process::concurrent::join_all;
 use kagami_mirror::witness::claims::{Creation, Side, creates_only_once};
 use uuid::Uuid;
 
@@ -15,12 +19,52 @@ const SECOND_CHECK: &[u8] = b"The store has ignored If-None-Match. You can delet
 const LONGEST_OBJECT_BYTES: usize = 4 << 10;
 /// The store's own timeout does not end an answer that trickles in.
 const TIMEOUTS_FOR_A_CALL: u32 = 3;
+const RACE_ROUNDS: usize = 8;
+/// Together, they fill the store's turns for PUTs.
+const OBJECTS_OF_A_ROUND: usize = 8;
+const RIVALS: usize = 4;
+/// No round begins later, because an operator waits.
+const RACE_TIME: Duration = Duration::from_secs(2);
 
 pub struct Bucket(pub Store);
 
 impl Bucket {
-    /// Takes a new object through all that can happen to a claim: it is missing, created, created again, and read.
     pub async fn check(&self) -> Result<(), WitnessError> {
+        self.check_requests().await?;
+        self.race().await
+    }
+
+    /// Some stores refuse a later creation, but let two simultaneous ones succeed now and then. Each creation has its
+    /// own connection, so a load balancer can lead the rivals to different servers.
+    async fn race(&self) -> Result<(), WitnessError> {
+        let (began, mut has_created, mut error) = (Instant::now(), false, None);
+        for _ in 0..RACE_ROUNDS {
+            let (mut keys, mut creations) = (Vec::new(), Vec::new());
+            keys.resize_with(OBJECTS_OF_A_ROUND, || format!("races/{}", Uuid::new_v4().simple()));
+            for key in &keys {
+                for _ in 0..RIVALS {
+                    creations.push(self.create(key, FIRST_CHECK));
+                }
+            }
+            let outcomes = join_all(creations).await;
+            for rivals in outcomes.chunks(RIVALS) {
+                match rivals.iter().filter(|outcome| matches!(outcome, Ok(Creation::Created))).count() {
+                    0 => {}
+                    1 => has_created = true,
+                    _ => return Err(WitnessError::TwoWinners),
+                }
+            }
+            error = error.or(outcomes.into_iter().find_map(Result::err));
+            if began.elapsed() >= RACE_TIME {
+                break;
+            }
+        }
+        // A correct store may answer a loser with an error, as Amazon does with the status 409.
+        error.filter(|_| !has_created).map_or(Ok(()), |error| Err(error.into()))
+    }
+
+    /// Takes a new object through all that can happen to a claim: it is missing, created, created again, and read.
+    pub(super) async fn check_requests(&self) -> Result<(), WitnessError> {
         let key = format!("checks/{}", Uuid::new_v4().simple());
         let denial = match self.read(&key).await {
             Ok(None) => None,
@@ -104,8 +148,8 @@ impl Bucket {
     async fn in_time<T>(&self, call: impl Future<Output = Result<T, StoreError>>) -> Result<T, StoreError> {
         let limit = self.0.config().timeout * TIMEOUTS_FOR_A_CALL;
         let too_slow =
-            |_| StoreError::Unavailable(format!("a request took more than {} ms", limit.as_millis()));
-        tokio::time::timeout(limit, call).await.map_err(too_slow)?
+            || StoreError::Unavailable(format!("a request took more than {} ms", limit.as_millis()));
+        Deadline::after(limit).limit(call).await.ok_or_else(too_slow)?
     }
 
     fn url_of(&self, key: &str) -> String {

@@ -19,6 +19,11 @@ pub enum WitnessError {
     )]
     CreatesTwice,
     #[error(
+        "the object store has let two simultaneous requests create the same object, so it could let both sites accept \
+         writes. MinIO does that if it has several pools. Use another store as the witness, and restart the brokers"
+    )]
+    TwoWinners,
+    #[error(
         "the witness has no object {0}. Check that {URL} and {ENDPOINT} name the same bucket at both sites. If the \
          bucket was emptied, {START_ANEW}"
     )]
