@@ -67,12 +67,16 @@ async fn is_open(address: &str) -> bool {
 
 /// Waits until each bootstrap listener of production is open, and each of the other site is closed.
 pub async fn await_open_at(production: &Cluster, other: Option<&Cluster>) -> Result<()> {
+    await_only_open(&addresses(production), &other.map(addresses).unwrap_or_default()).await
+}
+
+pub async fn await_only_open(open: &[String], closed: &[String]) -> Result<()> {
     eventually("only production has open bootstrap listeners", LIMIT, || async {
-        for address in addresses(production) {
-            ensure!(is_open(&address).await, "{address} is closed");
+        for address in open {
+            ensure!(is_open(address).await, "{address} is closed");
         }
-        for address in other.map(addresses).unwrap_or_default() {
-            ensure!(!is_open(&address).await, "{address} is open");
+        for address in closed {
+            ensure!(!is_open(address).await, "{address} is open");
         }
         Ok(Some(()))
     })

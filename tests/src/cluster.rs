@@ -480,6 +480,11 @@ impl Cluster {
         &self.nodes[&id].faults
     }
 
+    /// At all nodes. It shows only in a cluster at a `ports::named_cluster_host`.
+    pub fn delay_look_ups(&self, by_ms: i64) -> Result<()> {
+        self.nodes.values().try_for_each(|node| node.faults.delay_look_ups(by_ms))
+    }
+
     pub fn host(&self) -> &str {
         &self.host
     }

@@ -11,6 +11,9 @@ use crate::eventually::eventually;
 /// For a point that a daemon should come to.
 const LIMIT: Duration = Duration::from_secs(30);
 
+/// After this time glibc asks the second name server.
+pub const SECOND_NAME_SERVER_MS: i64 = 5_000;
+
 /// The faults of one daemon. A place is a point's name, which covers every key, or `POINT@KEY`.
 #[derive(Clone, Debug)]
 pub struct Faults {
@@ -54,11 +57,20 @@ impl Faults {
 
     /// The daemon's wall clock goes wrong by so much; 0 sets it right.
     pub fn skew_clock(&self, by_ms: i64) -> Result<()> {
+        self.put_number("clock.skew", by_ms)
+    }
+
+    /// Each look-up of a host name that begins from now on takes so much longer, as with a silent name server.
+    pub fn delay_look_ups(&self, by_ms: i64) -> Result<()> {
+        self.put_number("look-up.delay", by_ms)
+    }
+
+    fn put_number(&self, name: &str, number: i64) -> Result<()> {
         fs::create_dir_all(&self.directory)?;
         // Replaced as a whole: the daemon may look at any time.
-        let (skew, written) = (self.directory.join("clock.skew"), self.directory.join("clock.written"));
-        fs::write(&written, by_ms.to_string())?;
-        fs::rename(&written, &skew).with_context(|| skew.display().to_string())
+        let (file, written) = (self.directory.join(name), self.file(name, "written"));
+        fs::write(&written, number.to_string())?;
+        fs::rename(&written, &file).with_context(|| file.display().to_string())
     }
 
     /// All log directories of the broker refuse new files and bytes, as a full disk does. It needs no mount.
@@ -68,10 +80,7 @@ impl Faults {
 
     /// The broker takes its disks to be this full, whatever the machine's disk is. They still accept writes.
     pub fn set_disk_fill(&self, percent: u8) -> Result<()> {
-        fs::create_dir_all(&self.directory)?;
-        let (fill, written) = (self.file("disk", "fill"), self.file("disk", "written"));
-        fs::write(&written, percent.to_string())?;
-        fs::rename(&written, &fill).with_context(|| fill.display().to_string())
+        self.put_number("disk.fill", percent.into())
     }
 
     pub fn free_disk(&self) -> Result<()> {

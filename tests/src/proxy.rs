@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, ToSocketAddrs};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -108,7 +108,7 @@ impl Drop for Proxy {
 fn listen(address: &str) -> Result<TcpListener> {
     let socket = TcpSocket::new_v4()?;
     socket.set_reuseaddr(true)?;
-    socket.bind(address.parse().with_context(|| address.to_owned())?)?;
+    socket.bind(address.to_socket_addrs()?.next().with_context(|| address.to_owned())?)?;
     Ok(socket.listen(BACKLOG)?)
 }
 

@@ -1,6 +1,9 @@
 //! The witness of a pair: a store that each site reaches through a link of its own.
 
+use std::net::IpAddr;
+
 use anyhow::{Context, Result};
+use common::network::ports::unused_ports;
 use serde_json::Value;
 
 use crate::cluster::Cluster;
@@ -23,14 +26,19 @@ impl WitnessLinks {
         cluster: &Cluster,
         store: &[(String, String)],
     ) -> Result<()> {
-        let front = format!("{}:{FRONT_PORT}", cluster.host());
+        // A site with a name knows its witness by a name too. A URL would turn the site's own name into an address.
+        let (host, name, port) = match cluster.host().parse::<IpAddr>() {
+            Ok(_) => (cluster.host(), cluster.host(), FRONT_PORT),
+            Err(_) => ("127.0.0.1", "localhost", unused_ports(1)?),
+        };
+        let front = format!("{host}:{port}");
         for (key, value) in store {
             let (key, mut value) = (key.replace("remote.log.", "witness."), value.clone());
             if key == "witness.store.endpoint" {
                 let back =
                     value.strip_prefix("http://").context("a link cannot stand before a store with TLS")?;
                 self.0.push((site, Proxy::start(&front, back).await?));
-                value = format!("http://{front}");
+                value = format!("http://{name}:{port}");
             }
             for id in cluster.brokers() {
                 cluster.set_properties(id, &[(&key, &value)])?;

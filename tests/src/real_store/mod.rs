@@ -116,6 +116,16 @@ impl RealStore {
         self.listed("", "Key", part).await
     }
 
+    /// The keys of a witness's claims. The many objects of its races come last, so they need not fit the page.
+    pub async fn claims(&self) -> Result<Vec<String>> {
+        let page = self.ask("GET", "?max-keys=400", &[]).await?;
+        ensure!(
+            page.contains("<IsTruncated>false") || page.contains("/races/"),
+            "the page lacks some claims"
+        );
+        Ok(texts_of(&page, "Key", "/claims/"))
+    }
+
     /// As `keys`, but once for each version and each delete marker.
     pub async fn versions(&self, part: &str) -> Result<Vec<String>> {
         self.listed("?versions=", "Key", part).await
@@ -181,9 +191,7 @@ impl RealStore {
     async fn listed(&self, query: &str, element: &str, part: &str) -> Result<Vec<String>> {
         let page = self.ask("GET", query, &[]).await?;
         ensure!(page.contains("<IsTruncated>false"), "{:?} has not listed the whole bucket", self.product);
-        let (opening, closing) = (format!("<{element}>"), format!("</{element}>"));
-        let texts = page.split(&opening).filter_map(|rest| Some(rest.split_once(&closing)?.0));
-        Ok(texts.filter(|text| text.contains(part)).map(str::to_owned).collect())
+        Ok(texts_of(&page, element, part))
     }
 
     async fn await_answer(&self, method: &str, rest: &str, options: &[&str]) -> Result<()> {
@@ -201,6 +209,12 @@ impl RealStore {
             .arg(format!("{}/{BUCKET}{rest}", self.endpoint()));
         run("curl", curl, Duration::from_secs(60)).await?.success(&format!("{method} of {BUCKET}{rest}"))
     }
+}
+
+fn texts_of(page: &str, element: &str, part: &str) -> Vec<String> {
+    let (opening, closing) = (format!("<{element}>"), format!("</{element}>"));
+    let texts = page.split(&opening).filter_map(|rest| Some(rest.split_once(&closing)?.0));
+    texts.filter(|text| text.contains(part)).map(str::to_owned).collect()
 }
 
 impl Drop for RealStore {

@@ -22,6 +22,7 @@ enum Sickness {
     BrokerMissesOneBroker,
     BrokerReachesNoController,
     BrokerMissesActiveController,
+    NameServerSilent,
     ControllerDead,
     ControllerFrozen,
     ControllerDeaf,
@@ -35,7 +36,7 @@ enum Sickness {
 use Sickness::*;
 
 const HEALTHY: &str = "healthy";
-const OF_BROKERS: [(&str, Sickness); 11] = [
+const OF_BROKERS: [(&str, Sickness); 12] = [
     ("broker-dead", BrokerDead),
     ("broker-frozen", BrokerFrozen),
     ("broker-full", BrokerFull),
@@ -47,6 +48,8 @@ const OF_BROKERS: [(&str, Sickness); 11] = [
     ("broker-misses-one-broker", BrokerMissesOneBroker),
     ("broker-reaches-no-controller", BrokerReachesNoController),
     ("broker-misses-active-controller", BrokerMissesActiveController),
+    // It strikes the controllers and the command too.
+    ("name-server-silent", NameServerSilent),
 ];
 const OF_CONTROLLERS: [(&str, Sickness); 8] = [
     ("controller-dead", ControllerDead),
@@ -126,6 +129,10 @@ impl Case {
         self.0.contains(&BrokerFull)
     }
 
+    pub fn silences_name_server(&self) -> bool {
+        self.0.contains(&NameServerSilent)
+    }
+
     /// Whether clients get answers from `Targets::broker`.
     pub fn broker_answers(&self) -> bool {
         !matches!(self.0.first(), Some(BrokerDead | BrokerFrozen | BrokerDeaf))
@@ -173,6 +180,7 @@ impl Sickness {
             BrokerMissesOneBroker => vec![to_broker(other_broker, from_broker)],
             BrokerReachesNoController => no_controller.collect(),
             BrokerMissesActiveController => vec![to_controller(active, from_broker)],
+            NameServerSilent => Vec::new(),
             ControllerDead => vec![Action::Kill(Node::Controller(active))],
             ControllerFrozen => vec![Action::Pause(Node::Controller(active))],
             ControllerDeaf => vec![to_controller(active, Link::Silent)],

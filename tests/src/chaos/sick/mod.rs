@@ -10,6 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use futures::{StreamExt, stream};
 use protocol::record_batch::batches;
+use tokio::process::Command;
 use tokio::time::{Instant, sleep_until};
 
 use self::cases::{Case, Targets};
@@ -17,11 +18,13 @@ use self::producers::{Producers, Record, batch};
 use super::stage::Stage;
 use super::{Action, Fault, Node};
 use crate::client::{Client, error_name};
-use crate::cluster::{ClusterSpec, LinkKind};
+use crate::cluster::{ClusterSpec, LinkKind, binary};
 use crate::eventually::eventually;
+use crate::fault::SECOND_NAME_SERVER_MS;
 use crate::interop::mirroring::{self, MIRROR, active_controller, caught_up, kagami};
 use crate::interop::note;
-use crate::process::last_lines;
+use crate::ports::named_cluster_host;
+use crate::process::{self, last_lines};
 use crate::random::Random;
 
 const TOPIC: &str = "orders";
@@ -78,10 +81,15 @@ pub async fn run(seed: u64, names: &[String], jobs: usize) -> Result<String> {
     Ok(line)
 }
 
-/// `None`: the disk cannot be filled.
+/// `None`: this build cannot have the fault.
 async fn try_case(seed: u64, case: &Case) -> Result<Option<Times>> {
     let needs_mount = case.fills_disk() && !HAS_FAULT_POINTS;
-    let mut stage = Stage::start_as(ClusterSpec::new(3, 3).with_default_times(), needs_mount).await?;
+    if case.silences_name_server() && !HAS_FAULT_POINTS {
+        return Ok(None);
+    }
+    let host = case.silences_name_server().then(named_cluster_host);
+    let spec = ClusterSpec { host, ..ClusterSpec::new(3, 3).with_default_times() };
+    let mut stage = Stage::start_as(spec, needs_mount).await?;
     if needs_mount && !stage.nodes().has_small_disks {
         return Ok(None);
     }
@@ -104,6 +112,11 @@ async fn fail_over(stage: &mut Stage, case: &Case, mut random: Random) -> Result
     fronts.retain(|link| link.kind == LinkKind::Clients);
     fronts.sort_by_key(|link| link.node != targets.broker);
     let addresses = Vec::from_iter(fronts.into_iter().map(|link| link.front));
+    let mut failover = Command::new(binary("kagami")?);
+    if case.silences_name_server() {
+        stage.cluster.delay_look_ups(SECOND_NAME_SERVER_MS)?;
+        failover.env("KAGAMI_FAULTS", stage.cluster.faults(targets.broker).directory());
+    }
     for action in actions.iter().copied() {
         match action {
             Action::FillDisk(broker) if HAS_FAULT_POINTS => stage.cluster.faults(broker).fill_disk()?,
@@ -113,8 +126,9 @@ async fn fail_over(stage: &mut Stage, case: &Case, mut random: Random) -> Result
 
     let producers = Producers::start(&addresses[usize::from(!case.broker_answers())..]);
     let (servers, began) = (addresses.join(","), std::time::Instant::now());
+    failover.args(["mirror", "failover", "--bootstrap-server", &servers, "--mirror", MIRROR, "--all"]);
     let ended =
-        kagami(&["mirror", "failover", "--bootstrap-server", &servers, "--mirror", MIRROR, "--all"]).await;
+        process::run("the failover", failover, LIMIT * 2).await.and_then(|it| it.success("the failover"));
     let command = began.elapsed();
     ended.with_context(|| format!("{targets:?}"))?;
     let (last_write, acknowledged) = producers.finish().await.with_context(|| format!("{targets:?}"))?;

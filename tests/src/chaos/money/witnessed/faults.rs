@@ -20,6 +20,10 @@ pub enum Step {
     Freeze(Role),
     /// Starts or wakes all nodes of the site.
     Revive(Role),
+    /// One of the site's three brokers is killed. The run draws which.
+    LoseNode(Role),
+    /// Each look-up of a host name at the site takes 5 s.
+    LoseNameServer(Role),
     Between(Link),
     ToWitness(Role, Link),
     KillWitness,
@@ -51,9 +55,11 @@ const UNTIL_LIFT: Step = Wait(TIMEOUT_MS - 500, TIMEOUT_MS + 500);
 const UNTIL_FAILOVER: Step = Wait(STANDBY_WAIT_MS - 500, STANDBY_WAIT_MS + 500);
 
 /// If both sites can claim, production has only a head start. A busy machine can use that up, so either may win.
-const DRAWN: [Fault; 25] = [
+const DRAWN: [Fault; 30] = [
     ("production-killed", &[Kill(Production), Serves(Standby)]),
     ("production-frozen", &[Freeze(Production), Serves(Standby)]),
+    ("production-and-node", &[Kill(Production), LoseNode(Standby), Serves(Standby)]),
+    ("production-and-name-server", &[LoseNameServer(Standby), Kill(Production), Serves(Standby)]),
     ("production-frozen-briefly", &[Freeze(Production), UNTIL_FAILOVER]),
     ("production-isolated", &[ToWitness(Production, Silent), Between(Silent), Serves(Standby), StandsBack]),
     (
@@ -66,6 +72,8 @@ const DRAWN: [Fault; 25] = [
     ),
     ("standby-killed", &[Kill(Standby), Serves(Production)]),
     ("standby-frozen", &[Freeze(Standby), Serves(Production)]),
+    ("standby-and-node", &[Kill(Standby), LoseNode(Production), Serves(Production)]),
+    ("standby-and-name-server", &[LoseNameServer(Production), Kill(Standby), Serves(Production)]),
     ("standby-isolated", &[ToWitness(Standby, Silent), Between(Silent), Serves(Production)]),
     (
         "standby-wakes-without-link",
@@ -73,6 +81,10 @@ const DRAWN: [Fault; 25] = [
     ),
     ("both-frozen", &[Freeze(Production), Freeze(Standby), OUTLAST, Revive(Standby), Wait(0, 500)]),
     ("link-silent", &[Between(Silent), OneServes, OUTLAST]),
+    (
+        "link-and-name-server",
+        &[LoseNameServer(Production), LoseNameServer(Standby), Between(Silent), OneServes],
+    ),
     ("link-refused", &[Between(Refused), OneServes]),
     ("link-loses-requests", &[Between(NoRequests), OneServes]),
     ("link-loses-answers", &[Between(NoAnswers), OneServes]),
@@ -143,6 +155,13 @@ pub struct Series {
     /// Each site has three controllers, and the product's own timeouts.
     pub has_defaults: bool,
     pub faults: Vec<Fault>,
+}
+
+impl Series {
+    /// Only then do the sites need names.
+    pub fn loses_name_server(&self) -> bool {
+        self.faults.iter().flat_map(|fault| fault.1).any(|step| matches!(step, LoseNameServer(_)))
+    }
 }
 
 /// Each fault happens once before any happens again.

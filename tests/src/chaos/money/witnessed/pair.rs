@@ -8,9 +8,11 @@ use common::mirror_state::MIRROR_STATE_TOPIC;
 use serde_json::Value;
 use tokio::task::{JoinSet, spawn_blocking};
 
+use super::faults::Series;
 use crate::bootstrap_listeners;
 use crate::client::Client;
 use crate::cluster::{Cluster, ClusterSpec};
+use crate::ports::named_cluster_host;
 use crate::proxy::Link;
 use crate::real_store::{Product, RealStore};
 use crate::sites::{BERLIN, PARIS, Sites};
@@ -47,13 +49,15 @@ pub struct Pair {
     witness: RealStore,
     health: [Health; 2],
     witness_health: Health,
+    /// A single broker that was killed.
+    lost_node: Option<(Site, i32)>,
     /// The content of each claim, by its key.
     claims: BTreeMap<String, String>,
 }
 
 impl Pair {
-    pub async fn start(has_defaults: bool, is_small: bool) -> Result<Pair> {
-        let spec = if has_defaults {
+    pub async fn start(series: &Series, is_small: bool) -> Result<Pair> {
+        let spec = if series.has_defaults {
             ClusterSpec::new(3, 3).with_default_times().with("broker.session.timeout.ms", "9000")
         } else {
             ClusterSpec::new(1, if is_small { 1 } else { 3 }).with("replica.lag.time.max.ms", "10000")
@@ -61,8 +65,10 @@ impl Pair {
         let spec = spec.with("log.retention.ms", "-1").with("mirror.state.topic.num.partitions", "1");
         let witness = RealStore::start(Product::Minio).await?;
         let (mut sites, mut to_witness) = (Sites::without_clusters()?, WitnessLinks::default());
+        let own =
+            || ClusterSpec { host: series.loses_name_server().then(named_cluster_host), ..spec.clone() };
         let mut clusters =
-            [sites.format(PARIS, BERLIN, spec.clone()).await?, sites.format(BERLIN, PARIS, spec).await?];
+            [sites.format(PARIS, BERLIN, own()).await?, sites.format(BERLIN, PARIS, own()).await?];
         for (name, cluster) in NAMES.into_iter().zip(&clusters) {
             bootstrap_listeners::add(cluster, Some(&clusters[0]))?;
             to_witness.add(name, cluster, &witness.properties()).await?;
@@ -70,7 +76,7 @@ impl Pair {
         Sites::launch(&mut clusters.each_mut()).await?;
         sites.set_link(LINE);
         let (health, witness_health, claims) = Default::default();
-        Ok(Pair { sites, clusters, to_witness, witness, health, witness_health, claims })
+        Ok(Pair { sites, clusters, to_witness, witness, health, witness_health, lost_node: None, claims })
     }
 
     fn nodes(&self, site: Site) -> Vec<i32> {
@@ -80,6 +86,21 @@ impl Pair {
     pub fn kill(&mut self, site: Site) -> Result<()> {
         self.health[site] = Health::Killed;
         self.nodes(site).into_iter().try_for_each(|id| self.clusters[site].kill(id))
+    }
+
+    pub fn lose_node(&mut self, site: Site, broker: i32) -> Result<()> {
+        self.lost_node = Some((site, broker));
+        self.clusters[site].kill(broker)
+    }
+
+    /// Waits until each running broker of the site has opened its bootstrap listener.
+    pub async fn await_open(&self, site: Site) -> Result<()> {
+        let cluster = &self.clusters[site];
+        let mut running = bootstrap_listeners::addresses(cluster);
+        if let Some((_, broker)) = self.lost_node.filter(|(of, _)| *of == site) {
+            running.remove(broker as usize - 1);
+        }
+        bootstrap_listeners::await_only_open(&running, &[]).await
     }
 
     pub fn freeze(&mut self, site: Site) -> Result<()> {
@@ -109,6 +130,10 @@ impl Pair {
     pub async fn repair(&mut self) -> Result<()> {
         self.sites.set_link(LINE);
         self.to_witness.set_both(Link::Open);
+        self.clusters.iter().try_for_each(|cluster| cluster.delay_look_ups(0))?;
+        if let Some((site, broker)) = self.lost_node.take() {
+            self.clusters[site].start_node(broker)?;
+        }
         (0..NAMES.len()).try_for_each(|site| self.revive(site))?;
         match std::mem::take(&mut self.witness_health) {
             Health::Running => Ok(()),
@@ -146,7 +171,7 @@ impl Pair {
 
     /// As the bucket has them, whatever the sites say.
     pub async fn wins(&mut self) -> Result<Wins> {
-        for key in self.witness.keys("/claims/").await? {
+        for key in self.witness.claims().await? {
             if let Entry::Vacant(claim) = self.claims.entry(key) {
                 let content = self.witness.get(claim.key()).await?;
                 claim.insert(content);

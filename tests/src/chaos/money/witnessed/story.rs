@@ -16,6 +16,7 @@ use crate::chaos::money::{
 };
 use crate::client::Client;
 use crate::cluster::Cluster;
+use crate::fault::SECOND_NAME_SERVER_MS;
 use crate::interop::note;
 use crate::random::Random;
 use crate::status::{await_status, roles};
@@ -34,6 +35,8 @@ const ARMED_WITHIN: Duration = Duration::from_secs(300);
 const STEADY: Duration = Duration::from_secs(1);
 const POLL: Duration = Duration::from_millis(500);
 const ATTEMPTS: usize = 3;
+const PROMISE: &str =
+    "both statuses were healthy and armed, so one site must take writes without an operator";
 
 #[derive(Default)]
 pub struct Tally {
@@ -62,7 +65,7 @@ struct Story<'a> {
 }
 
 pub async fn run(name: &str, seed: u64, series: &Series, is_small: bool) -> Result<Tally> {
-    let mut pair = Box::pin(Pair::start(series.has_defaults, is_small)).await?;
+    let mut pair = Box::pin(Pair::start(series, is_small)).await?;
     let outcome = Box::pin(async {
         let mut story =
             Story::begin(name, &mut pair, seed, series).await.context("before the first fault")?;
@@ -114,6 +117,10 @@ impl<'a> Story<'a> {
     /// does not show what an armed pair does.
     async fn meet(&mut self, (fault, steps): Fault) -> Result<()> {
         for _ in 0..ATTEMPTS {
+            // The checks of the last round took time, and `PROMISE` speaks of the moment before the fault.
+            if !self.is_healthy_and_armed().await {
+                Box::pin(self.settle(true)).await.context("before the fault")?;
+            }
             let (first, began, wins) = (self.production, Instant::now(), self.wins);
             let (mut was_armed, mut served) = (true, String::new());
             for &step in steps {
@@ -143,6 +150,12 @@ impl<'a> Story<'a> {
         bail!("production has lifted its hold before each of {ATTEMPTS} attempts")
     }
 
+    async fn is_healthy_and_armed(&self) -> bool {
+        let (production, standby) =
+            tokio::join!(self.pair.status(self.production), self.pair.status(1 - self.production));
+        production["healthy"] == true && standby["healthy"] == true && is_armed(&standby)
+    }
+
     /// `first` was production before the fault. `false`: it had lifted its hold already.
     async fn take(&mut self, step: Step, first: Site, served: &mut String) -> Result<bool> {
         let site = |role| if role == Role::Production { first } else { 1 - first };
@@ -155,6 +168,19 @@ impl<'a> Story<'a> {
             }
             Step::Freeze(role) => self.pair.freeze(site(role))?,
             Step::Revive(role) => self.pair.revive(site(role))?,
+            Step::LoseNode(role) => {
+                let brokers = self.pair.clusters[site(role)].brokers();
+                match self.random.pick(&brokers).filter(|_| brokers.len() >= 3) {
+                    Some(broker) => self.pair.lose_node(site(role), broker)?,
+                    None => {
+                        note(&format!("{}: a small site has no node to spare, and loses none", self.name))
+                    }
+                }
+            }
+            Step::LoseNameServer(role) if cfg!(debug_assertions) => {
+                self.pair.clusters[site(role)].delay_look_ups(SECOND_NAME_SERVER_MS)?;
+            }
+            Step::LoseNameServer(_) => note(&format!("{}: a release build loses no name server", self.name)),
             Step::Between(link) => self.pair.sites.set_link(link),
             Step::ToWitness(role, link) => self.pair.to_witness.set(NAMES[site(role)], link),
             Step::KillWitness => self.pair.kill_witness().await?,
@@ -199,13 +225,13 @@ impl<'a> Story<'a> {
             }
             if since.elapsed() > SERVES_WITHIN {
                 let is_explained = !sites.contains(&self.production) && self.has_source_won().await?;
-                ensure!(is_explained, "writes are not acknowledged within {SERVES_WITHIN:?}");
+                ensure!(is_explained, "{PROMISE}, but writes are not acknowledged within {SERVES_WITHIN:?}");
                 return Ok(false);
             }
             sleep(PAUSE).await;
         };
         *served = format!(", {} served after {:.1} s", NAMES[site], since.elapsed().as_secs_f64());
-        await_open_at(&self.pair.clusters[site], None).await?;
+        self.pair.await_open(site).await?;
         if site != self.production {
             self.move_bank().await?;
         }
