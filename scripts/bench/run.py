@@ -27,6 +27,7 @@ import copying
 import dr
 import instructions
 import outage
+import restore
 import results
 import round_trip
 import scripted
@@ -113,6 +114,8 @@ GROUPS = {
              "1 GiB of memory", "one"),
         Part("backup-compacted", 65, 1, "The uploads of a compacted topic", backup.compacted,
              "3 bytes for each byte written", "one"),
+        Part("backup-restore", 480, 3, "A restore into Kafka, beside a producer", restore.measure,
+             "0.8 of the producer's rate, and 1 GiB of memory that does not grow with the history", "one"),
     ],
     "operation": [
         Part("first-copy", 190, 3, "The first copy from Kafka, beside MirrorMaker 2",
@@ -168,6 +171,8 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--peers", choices=["none", "page", "all"], default="page",
                         help="where to measure Kafka, MirrorMaker 2 and curl too (default: as docs/benchmarks.md does)")
     parser.add_argument("--small", action="store_true", help="tiny sizes and one run: only shows that the parts work")
+    parser.add_argument("--restore-mb", type=int, default=4000, metavar="MB",
+                        help="the size of the topic in backup-restore (default: %(default)s)")
     parser.add_argument("--profile", action="store_true", help="sample the outages and the copies with perf")
     parser.add_argument("--keep", action="store_true", help="do not delete the data and the logs of the clusters")
     parser.add_argument("--out", type=Path, metavar="FOLDER", help="(default: target/bench, or target/bench-small)")
@@ -178,6 +183,8 @@ def parse_options() -> argparse.Namespace:
         parser.error(f"there is no part or group {', '.join(sorted(unknown))}. --help lists them")
     if options.runs is not None and options.runs < 1:
         parser.error("--runs must be at least 1")
+    if options.restore_mb < 100:
+        parser.error("--restore-mb must be at least 100")
     if options.profile and not shutil.which("perf"):
         parser.error("--profile needs the program perf")
     if options.port % 10 or not 1024 < options.port < 64_000:
@@ -271,7 +278,7 @@ def run_part(part: Part, builds: list[Build], options: argparse.Namespace, out: 
     set_ups = {"in turn": [builds], "each": [[build] for build in builds], "one": [builds[:1]]}[part.builds]
     outcomes = [
         has_measured(part, Stage(chosen, runs, options.small, has_peers and not number, options.port, out, file,
-                                 options.profile, options.keep))
+                                 options.profile, options.keep, options.restore_mb))
         for number, chosen in enumerate(set_ups)
     ]
     is_good, seconds = all(outcomes), time.monotonic() - began

@@ -40,6 +40,7 @@ class Stage:
     results: Path
     has_profiles: bool
     keeps_data: bool
+    restore_mb: int
 
     @property
     def build(self) -> Build:
