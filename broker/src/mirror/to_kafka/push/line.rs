@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use common::client::Dialer;
 use common::ids::{BrokerId, TopicIdPartition};
 use common::process::task::spawn_on;
 use kagami_mirror::reason::{Reason, ReasonCode};
@@ -26,7 +27,7 @@ use crate::mirror::state::{SourceFailure, SourceLeader};
 
 /// A Fetch gives its first batch whole, however large it is.
 const MOST_ANSWER_BYTES: usize = 128 << 20;
-pub(super) const MOST_PATIENCE: Duration = Duration::from_secs(1);
+const MOST_PATIENCE: Duration = Duration::from_secs(1);
 
 pub type Line = Asking<Job, Done>;
 /// The name of a topic, and a partition with the topic's id at Kafka.
@@ -96,15 +97,9 @@ impl Kafka {
             return line;
         }
         lines.retain(|_, line| line.strong_count() > 0);
-        let (line, jobs) = gather::channel();
-        let sender = Sender {
-            client: self.client.clone(),
-            address: key.0.clone(),
-            client_id: format!("broker-{}-pusher-{slot}-mirror-{}", self.broker, self.client.mirror),
-            open: None,
-        };
-        spawn_on(&self.runtime, "mirror-push-line", sender.run(Queue::new(jobs)));
-        let line = Arc::new(line);
+        let client_id = format!("broker-{}-pusher-{slot}-mirror-{}", self.broker, self.client.mirror);
+        let line =
+            start(&self.runtime, Opener::Mirror { client: self.client.clone(), client_id }, key.0.clone());
         lines.insert(key, Arc::downgrade(&line));
         line
     }
@@ -125,12 +120,25 @@ async fn tell_leaders(client: Arc<SourceClient>, mut questions: Gathering<Partit
     }
 }
 
+/// Who opens the connection of a line.
+pub(super) enum Opener {
+    Mirror { client: Arc<SourceClient>, client_id: String },
+    Command(Dialer),
+}
+
+pub(super) fn start(runtime: &Handle, opener: Opener, address: String) -> Arc<Line> {
+    let (line, jobs) = gather::channel();
+    let sender = Sender { opener, address, open: None, settings: None };
+    spawn_on(runtime, "mirror-push-line", sender.run(Queue::new(jobs)));
+    Arc::new(line)
+}
+
 struct Sender {
-    client: Arc<SourceClient>,
+    opener: Opener,
     address: String,
-    client_id: String,
-    /// With the settings under which it was opened.
-    open: Option<(Box<dyn SourceConnection>, Arc<SourceSettings>)>,
+    open: Option<Box<dyn SourceConnection>>,
+    /// A mirror has opened the connection under these.
+    settings: Option<Arc<SourceSettings>>,
 }
 
 impl Sender {
@@ -148,15 +156,26 @@ impl Sender {
     }
 
     async fn send(&mut self, jobs: Vec<Job>) -> Result<Vec<Result<Done, Reason>>, Reason> {
-        let settings = self.client.settings();
-        let mut connection = match self.open.take().filter(|(_, of)| Arc::ptr_eq(of, &settings)) {
-            Some((connection, _)) => connection,
-            None => {
-                let opened = self.client.open(&self.address, &self.client_id, MOST_ANSWER_BYTES).await;
-                opened.map_err(reason_of)?.connection
+        let timeout = match &self.opener {
+            Opener::Mirror { client, .. } => {
+                let settings = client.settings();
+                if !self.settings.replace(settings.clone()).is_some_and(|of| Arc::ptr_eq(&of, &settings)) {
+                    self.open = None;
+                }
+                settings.request_timeout
+            }
+            Opener::Command(dialer) => dialer.timeouts.request,
+        };
+        let mut connection: Box<dyn SourceConnection> = match (self.open.take(), &self.opener) {
+            (Some(connection), _) => connection,
+            (None, Opener::Mirror { client, client_id }) => {
+                client.open(&self.address, client_id, MOST_ANSWER_BYTES).await.map_err(reason_of)?.connection
+            }
+            (None, Opener::Command(dialer)) => {
+                let opened = dialer.connect(&self.address).await;
+                Box::new(opened.map_err(|error| Reason::new(ReasonCode::SourceSilent, error.to_string()))?)
             }
         };
-        let timeout = settings.request_timeout;
         // Kafka gives up on its replicas before this side gives up on Kafka.
         let (row, requests) = Row::of(jobs, i32::try_from(timeout.as_millis() / 2).unwrap_or(i32::MAX));
         let mut versioned = Vec::with_capacity(requests.len());
@@ -168,12 +187,12 @@ impl Sender {
         }
         let responses: Result<Vec<Response>, _> = connection.call_all(versioned, timeout).await;
         let responses = responses.map_err(|error| Reason::new(ReasonCode::SourceSilent, error.0))?;
-        self.open = Some((connection, settings));
+        self.open = Some(connection);
         Ok(row.results(responses))
     }
 }
 
-pub(super) fn highest_version(key: ApiKey) -> i16 {
+fn highest_version(key: ApiKey) -> i16 {
     match key {
         // Later versions name topics by id.
         ApiKey::Produce | ApiKey::Fetch => 12,
