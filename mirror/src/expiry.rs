@@ -4,6 +4,7 @@
 //! restart can delay a deletion by one step, and nothing can bring it forward (ADR 81).
 
 use common::config::mirror::deleted_topics::retention_ms;
+use common::ids::TopicIdPartition;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::mirror_state::SourceGone;
@@ -91,7 +92,8 @@ impl<'a> Expiry<'a> {
 /// The way to keep the records of an orphan that changes nothing about its mirror. `None`: no restore point has them.
 pub fn restore_command(image: &MetadataImage, topic: &TopicImage) -> Option<String> {
     let is_orphan = topic.mirror.as_ref().is_some_and(|of| topic.is_orphan_in(&of.mirror));
-    if !is_orphan || !image.is_saved(topic.id) {
+    let mut logs = (0..).take(topic.partitions.len()).map(|index| TopicIdPartition::new(topic.id, index));
+    if !is_orphan || !logs.any(|id| image.saved(id).is_some_and(|log| log.has_ranges())) {
         return None;
     }
     let stem = topic.name.get(..LONGEST_STEM).unwrap_or(&topic.name);

@@ -132,6 +132,21 @@ async fn a_backup_machine_advises_a_restore_that_keeps_the_records_of_a_deleted_
 }
 
 #[tokio::test]
+async fn no_restore_is_advised_for_a_deleted_topic_of_which_the_bucket_has_no_record() -> Result<()> {
+    let s3 = S3::start()?;
+    let berlin = backup_machine(&s3).with("remote.log.backup.compacted.enable", "true");
+    let (mut stage, _) = with_old_records(berlin).await?;
+    stage.paris.client.create_topic("prices", 1, 1, &[("cleanup.policy", "compact")]).await?;
+    stage.sites.run_until("topic list --cluster berlin", |told| told.output.contains("prices")).await?;
+    stage.sites.await_next_point().await?;
+    stage.paris.delete_topic("prices").await?;
+    let advice = await_advice(&stage.sites, "source_deleted", "").await?;
+    ensure!(advice.iter().all(|line| !line.starts_with("topic restore")), "{advice:?}");
+    ensure!(advice.iter().any(|line| line.starts_with("topic delete")), "{advice:?}");
+    Ok(())
+}
+
+#[tokio::test]
 async fn the_advice_for_a_recreated_topic_keeps_the_old_records_and_copies_the_new_ones() -> Result<()> {
     let s3 = S3::start()?;
     let (mut stage, mut written) = with_old_records(backup_machine(&s3)).await?;
