@@ -8,8 +8,9 @@ use kagami_mirror::reason::CLUSTER_FLAGS;
 use protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use protocol::messages::{AlterClientQuotasRequest, CreateAclsRequest};
 
-use super::kafka::{Kafka, check, patiently, text};
+use super::kafka::{Kafka, check, patiently};
 use super::plan::Plan;
+use crate::admin::text;
 use crate::failure::Failure;
 use crate::output;
 

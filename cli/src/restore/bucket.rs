@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use broker::tier::objects::{Objects, Rates};
 use broker::tier::points::ends::{WantedEnd, first_reaching, survey};
-use broker::tier::points::format::{SavedGroup, Section};
+use broker::tier::points::format::{SavedGroup, Section, Summary};
 use broker::tier::points::older::Search;
 use broker::tier::points::reading::{ReadError, StoredPoint};
 use broker::tier::points::rebuild::defaults::SavedDefaults;
@@ -169,9 +169,9 @@ impl Bucket {
     ) -> Result<FoundPoint, Failure> {
         let store = self.objects.store();
         let newest = Box::pin(find(store, owner, point)).await.map_err(unread)?;
-        let has =
-            |name: &String| newest.snapshot.topic(name).is_some_and(|it| newest.snapshot.is_saved(it.id));
-        if point.is_some() || topics.iter().all(has) {
+        let has_all =
+            |summary: &Summary| topics.iter().all(|name| summary.topics.iter().any(|it| it.name == *name));
+        if point.is_some() || has_all(&newest.summary) {
             return Ok(newest);
         }
         for (id, name) in &newest.older {
@@ -180,7 +180,7 @@ impl Bucket {
                 Err(error) => Err(error),
             };
             match summary {
-                Ok(summary) if topics.iter().all(|name| summary.topics.iter().any(|it| it.name == *name)) => {
+                Ok(summary) if has_all(&summary) => {
                     let owner = name.owner.id.to_string();
                     return Box::pin(find(store, Some(&owner), Some(*id))).await.map_err(unread);
                 }

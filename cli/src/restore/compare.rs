@@ -6,8 +6,8 @@ use bytes::Bytes;
 use common::ids::Offset;
 use protocol::record_batch::{Batch, TimestampType, batches, check_crc};
 
-use super::kafka::{ends, passing};
-use super::push::{AFTER_FOREIGN_WRITE, BEGIN_ANEW, Partition};
+use super::kafka::passing;
+use super::push::{BEGIN_ANEW, Partition};
 use super::records::Records;
 use crate::failure::Failure;
 
@@ -80,6 +80,9 @@ pub async fn run(of: &Partition<'_>) -> Result<(), Failure> {
     let mut stored = Stored { of, rest: Bytes::new(), next_offset, end: record.window.kafka_end };
     let mut records = Records::new(of.steps.bucket, of.log);
     while from < of.log.end() {
+        if of.is_abandoned.get() {
+            return Ok(());
+        }
         let mut held = records.held_from(from, false).await?;
         for piece in held.pieces() {
             let (saved, found) = (held.take(piece, 0, 0, 0), stored.next_batch().await?);
@@ -100,14 +103,6 @@ pub async fn run(of: &Partition<'_>) -> Result<(), Failure> {
             stored.next_offset
         );
         return Err(Failure::refused(why));
-    }
-    // The push of this partition may have ended hours ago.
-    let now = of.steps.kafka.at_leader(of.place, async |_: &str, route: &Route| ends(route).await).await?;
-    if now.log_end > stored.end {
-        let at = stored.end;
-        return Err(Failure::refused(format!(
-            "another producer has written at Kafka, at offset {at}. {AFTER_FOREIGN_WRITE}"
-        )));
     }
     Ok(())
 }

@@ -1,5 +1,7 @@
 //! PURE: the configs of a topic at Kafka, during the restore and after it.
 
+use std::collections::BTreeMap;
+
 use common::config::definition::split_list;
 use common::config::tiering::belongs_to_site;
 use common::config::topic::copying::is_fence_size;
@@ -106,12 +108,11 @@ pub fn raised_retention_ms(configs: &ConfigMap, first_batch_ms: i64, now_ms: i64
     needed_ms.max(number(configs, RETENTION_MS).unwrap_or(0))
 }
 
-/// The one change that ends the borrowing. A key without a value goes back to Kafka's default.
-pub fn giving_back(
-    wanted: &ConfigMap,
-    borrowed: &ConfigMap,
-    former: &ConfigMap,
-) -> Vec<(String, Option<String>)> {
+/// A key without a value goes back to Kafka's default.
+pub type Changes = BTreeMap<String, Option<String>>;
+
+/// The one change that ends the borrowing.
+pub fn giving_back(wanted: &ConfigMap, borrowed: &ConfigMap, former: &ConfigMap) -> Changes {
     let only_borrowed = borrowed.keys().filter(|key| !wanted.contains_key(*key));
     let returned = only_borrowed.map(|key| (key.clone(), former.get(key).cloned()));
     wanted.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).chain(returned).collect()

@@ -2,20 +2,21 @@
 //!
 //! Kafka accepts no batch that skips offsets. So the command writes empty records, and deletes them again. It stores
 //! nothing about them: a filler's sequence follows from its offset, so Kafka refuses one that comes late or twice.
-//! Fillers have no timestamp, which keeps them out of Kafka's time index.
+//! Fillers have no timestamp, which keeps them out of Kafka's time index. But see `hide_records`.
 
-use broker::mirror::to_kafka::push::{Event, Load, Route, Want};
+use broker::mirror::to_kafka::push::{Event, Load, Route};
 use bytes::Bytes;
 use common::words::number;
 use protocol::ErrorCode;
-use protocol::messages::DeleteRecordsRequest;
 use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use protocol::messages::{BrokerId, DeleteRecordsRequest, ListOffsetsRequest};
 use protocol::record_batch::{
     BatchBuilder, Compression, HEADER_BYTES, NO_TIMESTAMP, set_compression, set_producer,
 };
 
-use super::kafka::{Ends, TIMEOUT_MS, check, ends, passing, topic_name};
-use super::push::{AFTER_FOREIGN_WRITE, BEGIN_ANEW, Partition};
+use super::kafka::{Ends, Kafka, Place, TIMEOUT_MS, check, ends, passing, topic_name};
+use super::push::{BEGIN_ANEW, Partition, foreign_write};
 use crate::failure::Failure;
 
 /// The records have the next epoch, so their first batch shuts all fillers out.
@@ -38,7 +39,7 @@ pub fn batch(count: i64) -> Result<Vec<u8>, Failure> {
 
 pub async fn advance(of: &Partition<'_>, start: i64) -> Result<(), Failure> {
     let mut is_done = start == 0;
-    while !is_done {
+    while !is_done && !of.is_abandoned.get() {
         let attempt = async |address: &str, route: &Route| Box::pin(round(of, start, address, route)).await;
         is_done = of.steps.kafka.at_leader(of.place, attempt).await?;
     }
@@ -72,7 +73,7 @@ async fn round(of: &Partition<'_>, start: i64, address: &str, route: &Route) -> 
         set_producer(&mut built.1, of.steps.producer_id, FILLER_EPOCH, (end % SEQUENCES) as i32);
         // A batch goes alone, because a producer that Kafka has forgotten may begin at any sequence.
         let load = Load::Batch { bytes: Bytes::copy_from_slice(&built.1), acks_all: true };
-        match route.ask(Want::Send([load].into())).await.map_err(passing)? {
+        match of.steps.kafka.send(of.place, [load].into()).await? {
             Event::Sent { high_watermark, .. } if high_watermark == end + count => end += count,
             Event::Sent { answers, .. } => {
                 let refusal = answers.into_iter().find_map(Result::err);
@@ -101,10 +102,7 @@ async fn require_only_fillers(
         };
         let ours = (of.steps.producer_id, FILLER_EPOCH);
         if let Some(other) = headers.iter().find(|it| (it.producer_id, it.producer_epoch) != ours) {
-            let at = other.base_offset;
-            return Err(Failure::refused(format!(
-                "another producer has written at Kafka, at offset {at}. {AFTER_FOREIGN_WRITE}"
-            )));
+            return Err(foreign_write(other.base_offset));
         }
         let next = headers.last().map(|last| last.base_offset + i64::from(last.count));
         from = next.filter(|next| *next > from).ok_or_else(|| Failure::not_told("the filler records"))?;
@@ -122,4 +120,19 @@ async fn delete_below(of: &Partition<'_>, address: &str, offset: i64) -> Result<
     let what = "the deletion of the filler records";
     let told = answer.topics.iter().flat_map(|topic| &topic.partitions).next();
     check(what, told.ok_or_else(|| Failure::not_told(what))?.error_code, None)
+}
+
+/// Kafka searches by time in one segment, the first that is new enough. It takes a segment with only fillers to be as
+/// new as its file, and keeps it until its next retention check. No request can hasten that.
+pub async fn hide_records(kafka: &Kafka, place: Place<'_>) -> Result<bool, Failure> {
+    let first = ListOffsetsPartition::default().with_partition_index(place.partition).with_timestamp(0);
+    let topic = ListOffsetsTopic::default().with_name(topic_name(place.topic)).with_partitions(vec![first]);
+    let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
+    let search = async |address: &str, _: &Route| {
+        let (what, answer) = ("a search by time", kafka.ask_at(address, request.clone(), 7).await?);
+        let told = answer.topics.iter().flat_map(|topic| &topic.partitions).next();
+        let told = told.ok_or_else(|| Failure::not_told(what))?;
+        check(what, told.error_code, None).map(|()| told.offset < 0)
+    };
+    kafka.at_leader(place, search).await
 }

@@ -6,7 +6,8 @@ use protocol::ErrorCode;
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::messages::{FindCoordinatorRequest, GroupId, OffsetCommitRequest, OffsetFetchRequest};
 
-use super::kafka::{Kafka, address, check, text, topic_name};
+use super::kafka::{Kafka, address, check, topic_name};
+use crate::admin::text;
 use crate::failure::Failure;
 
 /// In this version, OffsetFetch and OffsetCommit name one group, and topics by their names.

@@ -1,22 +1,25 @@
 //! The connections to the target. `Failure::TimedOut` stands here for each trouble that may pass.
 
 use std::cell::RefCell;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
-use broker::mirror::to_kafka::push::{Event, Lines, Route, Target, Want};
+use broker::mirror::to_kafka::push::{Event, Lines, Load, Route, Target, Want};
 use common::client::{Connection, Dialer};
 use common::config::HostPort;
 use common::ids::LeaderEpoch;
+use futures::{StreamExt, TryStreamExt, stream};
 use kagami_mirror::reason::Reason;
+use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::metadata_request::MetadataRequestTopic;
-use protocol::messages::{InitProducerIdRequest, MetadataRequest, MetadataResponse, TopicName};
-use protocol::{ApiRequest, ErrorCode, StrBytes};
+use protocol::messages::{FetchRequest, InitProducerIdRequest, MetadataRequest, MetadataResponse, TopicName};
+use protocol::{ApiRequest, ErrorCode};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
+use crate::admin::text;
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::site::{CLIENT_ID, Site};
@@ -29,15 +32,30 @@ const ANSWER_TIME: Duration = Duration::from_secs(60);
 /// After this time the command says what it waits for.
 const SILENCE: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(200);
+const ENDS_AT_ONCE: usize = 64;
+const FETCH_BY_ID: i16 = 13;
+/// Kafka refuses a write again and again for these causes, until somebody changes a permission or a config.
+const LASTING: [ErrorCode; 8] = [
+    ErrorCode::TopicAuthorizationFailed,
+    ErrorCode::ClusterAuthorizationFailed,
+    ErrorCode::MessageTooLarge,
+    ErrorCode::RecordListTooLarge,
+    ErrorCode::InvalidRecord,
+    ErrorCode::InvalidTimestamp,
+    ErrorCode::UnsupportedCompressionType,
+    ErrorCode::PolicyViolation,
+];
 
 pub struct Kafka {
     session: Mutex<Session>,
     dialer: Dialer,
     lines: Lines,
     /// By address.
-    idle: RefCell<HashMap<String, Connection>>,
+    idle: RefCell<HashMap<String, Vec<Connection>>>,
     /// By topic: the newest answer that named its leaders.
     leaders: RefCell<HashMap<String, Rc<MetadataResponse>>>,
+    /// The ids of the topics that Kafka has shown.
+    seen: RefCell<HashSet<Uuid>>,
 }
 
 /// One partition at Kafka.
@@ -52,10 +70,6 @@ pub struct Ends {
     pub log_start: i64,
     pub log_end: i64,
     pub high_watermark: i64,
-}
-
-pub fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
 }
 
 pub fn topic_name(name: &str) -> TopicName {
@@ -115,6 +129,7 @@ impl Kafka {
             dialer,
             idle: RefCell::default(),
             leaders: RefCell::default(),
+            seen: RefCell::default(),
         })
     }
 
@@ -133,7 +148,7 @@ impl Kafka {
         request: R,
         version: i16,
     ) -> Result<R::Response, Failure> {
-        let idle = self.idle.borrow_mut().remove(address).filter(Connection::is_usable);
+        let idle = self.idle.borrow_mut().get_mut(address).and_then(Vec::pop).filter(Connection::is_usable);
         let mut connection = match idle {
             Some(connection) => connection,
             None => {
@@ -147,7 +162,7 @@ impl Kafka {
         let version = connection.version_of(R::KEY).ok_or_else(lacks)?.min(version);
         let response = Box::pin(connection.call(request.into(), version)).await;
         let response = response.map_err(|error| Failure::timed_out(error.to_string()))?;
-        self.idle.borrow_mut().insert(address.to_owned(), connection);
+        self.idle.borrow_mut().entry(address.to_owned()).or_default().push(connection);
         R::Response::try_from(response).map_err(|_| lacks())
     }
 
@@ -195,11 +210,16 @@ impl Kafka {
         };
         self.forget_leaders(topic);
         let found = told.topics.first().ok_or_else(|| Failure::not_told(topic))?;
-        check(topic, found.error_code, None)?;
-        // A broker can show the topic that had this name before.
-        if found.topic_id != topic_id {
-            return Err(Failure::timed_out(format!("another topic has the name {topic} now")));
+        let is_unknown = found.error_code == ErrorCode::UnknownTopicOrPartition.code();
+        if is_unknown || (found.error_code == 0 && found.topic_id != topic_id) {
+            // Right after its creation, a broker can lack the topic, or show the one that had its name before.
+            return Err(match self.seen.borrow().contains(&topic_id) {
+                true => Failure::refused("somebody has deleted the topic at the target. Repeat the command"),
+                false => Failure::timed_out(format!("the target does not show {topic}")),
+            });
         }
+        check(topic, found.error_code, None)?;
+        self.seen.borrow_mut().insert(topic_id);
         let led = found.partitions.iter().find(|it| it.partition_index == partition).and_then(|it| {
             Some((told.brokers.iter().find(|broker| broker.node_id == it.leader_id)?, it.leader_epoch))
         });
@@ -226,18 +246,48 @@ impl Kafka {
         .await
     }
 
-    pub async fn has_had_records(
+    /// Gives `Event::Sent`.
+    pub async fn send(&self, place: Place<'_>, loads: VecDeque<Load>) -> Result<Event, Failure> {
+        let (address, route) = self.route(place).await?;
+        // A write would also reach a new topic of this name. So a Fetch that gets no records first checks the id.
+        let beyond = FetchPartition::default().with_partition(place.partition).with_fetch_offset(i64::MAX);
+        let asked = vec![FetchTopic::default().with_topic_id(place.topic_id).with_partitions(vec![beyond])];
+        let answer = self.ask_at(&address, FetchRequest::default().with_topics(asked), FETCH_BY_ID).await?;
+        let gone = [ErrorCode::UnknownTopicId, ErrorCode::InconsistentTopicId].map(ErrorCode::code);
+        if answer.responses.iter().flat_map(|it| &it.partitions).any(|it| gone.contains(&it.error_code)) {
+            return Err(Failure::timed_out(format!("{address} does not know the topic's id")));
+        }
+        let sent = route.ask(Want::Send(loads)).await.map_err(passing)?;
+        let Event::Sent { answers, .. } = &sent else { return Ok(sent) };
+        let why = match answers.iter().find_map(|it| it.err()).filter(|error| LASTING.contains(error)) {
+            None => return Ok(sent),
+            Some(ErrorCode::ClusterAuthorizationFailed) => {
+                "this user lacks ALTER on the cluster (before Kafka 3.8: CLUSTER_ACTION)"
+            }
+            Some(error) => error.name(),
+        };
+        Err(Failure::refused(format!(
+            "Kafka refuses a write: {why}. Remove the cause, and repeat the command"
+        )))
+    }
+
+    /// Of the partitions of the topic with this id.
+    pub async fn log_ends(
         &self,
         topic: &str,
         topic_id: Uuid,
         partitions: usize,
-    ) -> Result<bool, Failure> {
-        for partition in (0..).take(partitions) {
+    ) -> Result<Vec<i64>, Failure> {
+        let end_of = |partition: i32| async move {
             let place = Place { topic, topic_id, partition };
-            if self.at_leader(place, async |_: &str, route: &Route| ends(route).await).await?.log_end > 0 {
-                return Ok(true);
-            }
-        }
-        Ok(false)
+            let told = self.at_leader(place, async |_: &str, route: &Route| ends(route).await).await;
+            told.map(|told| told.log_end)
+        };
+        // The first question checks the id, and brings the leaders for the others.
+        self.forget_leaders(topic);
+        let first = Box::pin(end_of(0)).await?;
+        let others = stream::iter((0..).take(partitions).skip(1)).map(end_of).buffered(ENDS_AT_ONCE);
+        let others: Vec<i64> = others.try_collect().await?;
+        Ok([vec![first], others].concat())
     }
 }

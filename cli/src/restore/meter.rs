@@ -20,15 +20,8 @@ pub struct Meter {
 
 impl Meter {
     pub fn begin(verb: &'static str, all_bytes: u64) -> Meter {
-        let (done_bytes, earlier_bytes) = (Cell::new(0), Cell::new(0));
-        Meter {
-            verb,
-            all_bytes,
-            done_bytes,
-            earlier_bytes,
-            began: Instant::now(),
-            progress: Progress::begin().into(),
-        }
+        let (began, progress) = (Instant::now(), Progress::begin().into());
+        Meter { verb, all_bytes, done_bytes: Cell::new(0), earlier_bytes: Cell::new(0), began, progress }
     }
 
     pub fn skip(&self, skipped: u64) {

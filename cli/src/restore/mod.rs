@@ -126,6 +126,13 @@ impl Arguments {
     }
 }
 
+fn refuse_for(obstacles: &[String]) -> Result<(), Failure> {
+    if obstacles.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::refused(format!("nothing was changed:\n  {}", obstacles.join("\n  "))))
+}
+
 pub async fn run(arguments: Arguments) -> Result<(), Failure> {
     let (choice, site, consent) = (arguments.choice()?, arguments.site()?, arguments.consent);
     consent.require()?;
@@ -166,17 +173,17 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
     }
     println!("{}\n", screen::preview(&plan, now_ms));
     output::fields(json!({ "restore": screen::value(&plan) }));
-    if !plan.obstacles.is_empty() {
-        return Err(Failure::refused(format!("nothing was changed:\n  {}", plan.obstacles.join("\n  "))));
-    }
+    refuse_for(&plan.obstacles)?;
     if consent.dry_run {
         access::print_commands(&plan);
         return dry_run::done("The restore can begin.", json!({}));
     }
     let mut session = Kafka::session_of(&site)?;
-    consent
-        .ask(&mut session, ("the target's name", site.name()), (), async |_: &mut Session, ()| Ok(()))
-        .await?;
+    let look_again = async |_: &mut Session, ()| {
+        let busy = Box::pin(survey::busy_groups(&kafka, &backup)).await?;
+        refuse_for(&plan.subscribers(&busy))
+    };
+    consent.ask(&mut session, ("the target's name", site.name()), (), look_again).await?;
 
     let job = match earlier {
         Some(job) => job,

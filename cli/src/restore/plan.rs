@@ -34,6 +34,9 @@ pub struct TopicState {
     pub stage: Stage,
 }
 
+/// The groups that have members, each with the topics that they subscribe to. `None`: Kafka does not show them.
+pub type BusyGroups = BTreeMap<String, Option<BTreeSet<String>>>;
+
 #[derive(Default)]
 pub struct Target {
     pub name: String,
@@ -51,8 +54,7 @@ pub struct Target {
     pub topic_ids: BTreeMap<String, Uuid>,
     /// One for each topic of the backup.
     pub topics: Vec<TargetTopic>,
-    /// The groups that have members, each with the topics that they subscribe to.
-    pub busy_groups: BTreeMap<String, BTreeSet<String>>,
+    pub busy_groups: BusyGroups,
     /// The user lacks READ on these groups of the backup.
     pub denied_groups: Vec<String>,
 }
@@ -204,13 +206,9 @@ impl<'a> Plan<'a> {
                 ));
             }
             self.obstacles.extend(there.refusal.clone());
-            let groups = target.busy_groups.iter().filter(|(_, topics)| topics.contains(name));
-            let groups = some_of(groups.map(|(group, _)| group));
-            if !groups.is_empty() {
-                self.obstacles
-                    .push(format!("These groups subscribe to {name}: {groups}. Stop their consumers."));
-            }
         }
+        let subscribed = self.subscribers(&target.busy_groups);
+        self.obstacles.extend(subscribed);
         if let Some(first) = used.first() {
             self.obstacles.push(format!(
                 "These topics have or had records at the target: {}. Restore each under a new name, as in {} {}. If an \
@@ -225,6 +223,28 @@ impl<'a> Plan<'a> {
         {
             self.obstacles.push("The target is older than Kafka 3.6.".to_owned());
         }
+    }
+
+    /// One obstacle for each topic that has not begun, and to which groups subscribe.
+    pub fn subscribers(&self, busy: &BusyGroups) -> Vec<String> {
+        let mut obstacles = Vec::new();
+        for (index, (saved, there)) in self.backup.topics.iter().zip(&self.target.topics).enumerate() {
+            let name = &saved.new_name;
+            let groups =
+                busy.iter().filter(|(group, topics)| match (topics, self.backup.groups.get(*group)) {
+                    (Some(topics), _) => topics.contains(name),
+                    // The group is taken to read what it read at the time of the point.
+                    (None, Some(positions)) => {
+                        saved.name == *name && positions.iter().any(|it| it.topic == index)
+                    }
+                    (None, None) => false,
+                });
+            let groups = some_of(groups.map(|(group, _)| group));
+            if there.begun.is_none() && !groups.is_empty() {
+                obstacles.push(format!("These groups subscribe to {name}: {groups}. Stop their consumers."));
+            }
+        }
+        obstacles
     }
 
     fn check_permissions(&mut self) {

@@ -1,5 +1,6 @@
 //! Carries out the actions of a failback's push for one partition, with the bucket as its log and a file as its store.
 
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -24,8 +25,14 @@ use crate::failure::Failure;
 /// If more offsets lack a record at the start of a log, fillers take their place, and not pads.
 const MOST_LEADING_PADS: i64 = 10_000;
 pub const BEGIN_ANEW: &str = "Delete the topic at the target, and repeat the command";
-pub const AFTER_FOREIGN_WRITE: &str = "Stop that producer, and save its records if you need them. Then \
-    delete the topic at the target, and repeat the command";
+const AFTER_FOREIGN_WRITE: &str = "Stop that producer, and save its records if you need them. Then delete \
+    the topic at the target, and repeat the command";
+
+pub fn foreign_write(offset: i64) -> Failure {
+    Failure::refused(format!(
+        "another producer has written at Kafka, at offset {offset}. {AFTER_FOREIGN_WRITE}"
+    ))
+}
 
 /// One partition in one pass.
 pub struct Partition<'a> {
@@ -34,6 +41,8 @@ pub struct Partition<'a> {
     pub place: Place<'a>,
     pub log: &'a SavedPartition,
     pub keeps_offsets: bool,
+    /// Another partition has failed the topic, so this one may end early.
+    pub is_abandoned: &'a Cell<bool>,
 }
 
 impl Partition<'_> {
@@ -59,6 +68,7 @@ pub async fn run(of: &Partition<'_>) -> Result<(), Failure> {
     let (mut action, mut troubled_since) = (Action::Load, None::<Instant>);
     loop {
         match &action {
+            _ if of.is_abandoned.get() => return Ok(()),
             Action::Wait(Wait::Records { .. }) => return Ok(()),
             Action::Stop => return Err(failure_of(machine.stored().map(|record| &**record))),
             Action::Wait(Wait::Retry { .. }) => {
@@ -190,9 +200,9 @@ impl Pushing<'_> {
                 }
             });
         }
-        let (_, route) = of.steps.kafka.route(of.place).await?;
-        let (sent, ()) = tokio::join!(route.ask(Want::Send(loads)), self.records.read_ahead(self.held.end));
+        let (sent, ()) =
+            tokio::join!(of.steps.kafka.send(of.place, loads), self.records.read_ahead(self.held.end));
         fault::point("restore.sent", of.name()).await;
-        sent.map_err(passing)
+        sent
     }
 }

@@ -76,7 +76,7 @@ fn retention(topic: &PlannedTopic<'_>) -> Option<String> {
     let result = match (topic.overdue.raises_age, topic.overdue.lifts_size) {
         (true, true) => "It gets retention.bytes=-1, and a retention.ms that keeps them for three more days.",
         (true, false) => "It gets a retention.ms that keeps them for three more days.",
-        (false, true) => "It gets retention.bytes=-1 to keep them.",
+        (false, true) => "It gets retention.bytes=-1 to keep them, until you set the limit again.",
         (false, false) => "Kafka may delete them soon after the restore.",
     };
     Some(format!("{} has {overdue}. {result}", topic.saved.new_name))
@@ -93,6 +93,13 @@ fn rows(plan: &Plan<'_>) -> Vec<(&'static str, String)> {
             "Group offsets",
             format!("Kafka will refuse them while these groups have members: {busy}."),
         ));
+    }
+    let unknown = some_of(target.busy_groups.iter().filter(|(_, it)| it.is_none()).map(|(group, _)| group));
+    if !unknown.is_empty() {
+        let text = format!(
+            "Kafka does not show the topics of {unknown}. Stop each group that reads a restored one."
+        );
+        rows.push(("Subscribers", text));
     }
     rows.extend(plan.topics.iter().filter_map(retention).map(|line| ("Retention", line)));
     let free = target.free_bytes.map_or_else(|| "not known".to_owned(), bytes);

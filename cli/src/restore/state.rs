@@ -70,13 +70,6 @@ fn create(folder: &Path) -> Result<(), Failure> {
     DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(|error| failed(folder, error))
 }
 
-fn remove(folder: &Path) -> Result<(), Failure> {
-    match fs::remove_dir_all(folder) {
-        Err(error) if error.kind() != ErrorKind::NotFound => Err(failed(folder, error)),
-        _ => Ok(()),
-    }
-}
-
 impl Directory {
     /// By default each target and each first topic has its own, so that several restores can run at a time.
     pub fn new(given: Option<&Path>, cluster_id: &str, choice: &Choice) -> Directory {
@@ -152,6 +145,6 @@ impl Directory {
     pub fn remove(&self) -> Result<(), Failure> {
         let aside = self.0.with_file_name(format!("@finished-{}", std::process::id()));
         fs::rename(&self.0, &aside).map_err(|error| failed(&self.0, error))?;
-        remove(&aside)
+        fs::remove_dir_all(&aside).map_err(|error| failed(&aside, error))
     }
 }

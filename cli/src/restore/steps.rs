@@ -4,27 +4,36 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, HashMap};
 
 use common::process::clock::{Clock, SystemClock};
-use common::words::{count, some_of};
+use common::process::fault;
+use common::words::{count, flag, some_of};
 use futures::{StreamExt, stream};
 use protocol::mirror::push_state::{PushRecord, translate};
 use serde_json::json;
 
 use super::bucket::Bucket;
-use super::configs::{self, RETENTION_MS};
+use super::configs::{self, RETENTION_BYTES, RETENTION_MS};
 use super::groups::{self, Commit};
 use super::kafka::{Kafka, Place, patiently};
 use super::meter::Meter;
 use super::plan::{Plan, PlannedTopic, Stage, TopicState};
-use super::push::{self, Partition};
+use super::push::{self, BEGIN_ANEW, Partition, foreign_write};
 use super::records::Records;
 use super::state::Directory;
-use super::{access, compare, topics};
-use crate::failure::Failure;
+use super::{access, compare, fillers, topics};
+use crate::failure::{self, Failure};
 use crate::output;
 
 /// Each holds a few pieces of 4 MiB, so this bounds the memory.
 const PARTITIONS_AT_ONCE: usize = 16;
 const MOST_FAILURES_SHOWN: usize = 20;
+/// Each report has these lines.
+const ALWAYS: [&str; 5] = [
+    "  - If an offset that is stored outside Kafka lies above the listed end, lower it to that end.",
+    "  - Wipe the local state of Kafka Streams applications.",
+    "The topics have new ids, so the backup does not follow them by itself. To resume it:",
+    "  - For a new Kafka, set up a new backup, with another prefix in remote.log.store.url.",
+    "  - For a topic that has its old name in the old Kafka, delete its old copy at the backup machine.",
+];
 
 pub struct Steps<'a> {
     pub kafka: &'a Kafka,
@@ -43,6 +52,15 @@ enum Pass {
 
 /// The first failure of each topic, by the topic's index.
 type Failures = BTreeMap<usize, Failure>;
+
+/// Notes the failure of one topic. If Kafka or the bucket stays away, the whole command ends.
+fn fail(failures: &mut Failures, index: usize, failure: Failure) -> Result<(), Failure> {
+    if matches!(failure, Failure::TimedOut(_)) {
+        return Err(failure::and(failure, "To continue the restore, repeat the command"));
+    }
+    failures.entry(index).or_insert(failure);
+    Ok(())
+}
 
 fn about(name: &str, failure: Failure) -> Failure {
     match failure {
@@ -78,8 +96,14 @@ impl Steps<'_> {
         if self.compares {
             Box::pin(self.pass(Pass::Compare, &states, &mut failures)).await?;
         }
-        let mut finished = Vec::new();
+        let (mut finished, mut hidden) = (Vec::new(), Vec::<&str>::new());
         for (index, (topic, state)) in plan.topics.iter().zip(&mut states).enumerate() {
+            if state.stage == Stage::Copying && !failures.contains_key(&index) {
+                match Box::pin(self.check_ends(topic, state)).await {
+                    Ok(is_hidden) => hidden.extend(is_hidden.then_some(topic.saved.new_name.as_str())),
+                    Err(failure) => fail(&mut failures, index, failure)?,
+                }
+            }
             if !failures.contains_key(&index) {
                 Box::pin(self.configure(topic, state)).await?;
                 finished.push(index);
@@ -90,7 +114,7 @@ impl Steps<'_> {
         if troubles.is_empty() {
             Box::pin(access::add_last(self.kafka, plan)).await?;
         }
-        self.report(&finished)?;
+        self.report(&finished, &hidden)?;
         if troubles.is_empty() {
             access::print_commands(plan);
             let compared = if compares_all { " Kafka's records equal the backup." } else { "" };
@@ -104,7 +128,6 @@ impl Steps<'_> {
         Err(Failure::refused(format!("the restore is not finished:\n  {}", troubles.join("\n  "))))
     }
 
-    /// If Kafka or the bucket stays away, no further partition begins, and the command ends.
     async fn pass(&self, pass: Pass, states: &[TopicState], failures: &mut Failures) -> Result<(), Failure> {
         let all = self.plan.topics.iter().zip(states).enumerate();
         let due =
@@ -114,38 +137,56 @@ impl Steps<'_> {
         let all_bytes =
             due.iter().map(|(_, (topic, _))| topic.saved.size_bytes()).fold(0, u64::saturating_add);
         let meter = Meter::begin(if matches!(pass, Pass::Push) { "Restored" } else { "Compared" }, all_bytes);
+        let abandoned = vec![Cell::new(false); states.len()];
         let mut partitions = Vec::new();
         for (index, (topic, state)) in due {
             for (partition, log) in (0..).zip(&topic.saved.partitions) {
                 let place =
                     Place { topic: &topic.saved.new_name, topic_id: state.id.unwrap_or_default(), partition };
-                let keeps_offsets = topic.keeps_offsets;
-                partitions.push((index, Partition { steps: self, meter: &meter, place, log, keeps_offsets }));
+                let (keeps_offsets, is_abandoned) = (topic.keeps_offsets, &abandoned[index]);
+                let of = Partition { steps: self, meter: &meter, place, log, keeps_offsets, is_abandoned };
+                partitions.push((index, of));
             }
         }
-        let has_stalled = &Cell::new(false);
         let runs = stream::iter(&partitions).map(|(index, of)| async move {
             let result = match pass {
-                _ if has_stalled.get() => Ok(()),
                 Pass::Push => Box::pin(push::run(of)).await,
                 Pass::Compare => Box::pin(compare::run(of)).await,
             };
-            has_stalled.set(has_stalled.get() || matches!(result, Err(Failure::TimedOut(_))));
             (*index, result.map_err(|failure| about(&of.name(), failure)))
         });
-        let results: Vec<_> = runs.buffer_unordered(PARTITIONS_AT_ONCE).collect().await;
-        for (index, result) in results {
-            match result {
-                Ok(()) => {}
-                Err(Failure::TimedOut(why)) => {
-                    return Err(Failure::timed_out(format!(
-                        "{why}. To continue the restore, repeat the command"
-                    )));
-                }
-                Err(failure) => _ = failures.entry(index).or_insert(failure),
+        let mut results = runs.buffer_unordered(PARTITIONS_AT_ONCE);
+        while let Some((index, result)) = results.next().await {
+            let Err(failure) = result else { continue };
+            fail(failures, index, failure)?;
+            // The other topics may take hours.
+            if !abandoned[index].replace(true) && states.len() > 1 {
+                eprintln!("warning: {}. The other topics go on.", failures[&index]);
             }
         }
         Ok(())
+    }
+
+    /// The push of a topic may have ended hours ago. True: Kafka's searches by time miss its records.
+    async fn check_ends(&self, topic: &PlannedTopic<'_>, state: &TopicState) -> Result<bool, Failure> {
+        let (name, topic_id) = (topic.saved.new_name.as_str(), state.id.unwrap_or_default());
+        fault::point("restore.ends", name).await;
+        let ends = self.kafka.log_ends(name, topic_id, topic.saved.partitions.len()).await;
+        let mut is_hidden = false;
+        for (partition, found) in (0..).zip(ends.map_err(|failure| about(name, failure))?) {
+            let (record, place) = (self.record(name, partition)?, Place { topic: name, topic_id, partition });
+            let end = record.window.kafka_end;
+            if found != end {
+                let lost =
+                    || Failure::refused(format!("Kafka has lost the offsets from {found} on. {BEGIN_ANEW}"));
+                let failure = if found > end { foreign_write(end) } else { lost() };
+                return Err(about(&format!("{name}-{partition}"), failure));
+            }
+            if record.map.first().is_some_and(|first| (1..end).contains(&(first.from + first.shift))) {
+                is_hidden = is_hidden || fillers::hide_records(self.kafka, place).await?;
+            }
+        }
+        Ok(is_hidden)
     }
 
     async fn configure(&self, topic: &PlannedTopic<'_>, state: &mut TopicState) -> Result<(), Failure> {
@@ -164,10 +205,7 @@ impl Steps<'_> {
                 first_ms = first.map_or(first_ms, |(_, time_ms)| time_ms.min(first_ms));
             }
             let raised = configs::raised_retention_ms(&wanted, first_ms, self.now_ms());
-            let before = wanted.insert(RETENTION_MS.to_owned(), raised.to_string()).unwrap_or_default();
-            println!(
-                "{name} gets {RETENTION_MS}={raised}, to keep its overdue records. The source had {before}."
-            );
+            wanted.insert(RETENTION_MS.to_owned(), raised.to_string());
         }
         let changes = configs::giving_back(&wanted, &topic.borrowed, &state.former);
         let refused = some_of(topics::give_back(self.kafka, name, changes).await?);
@@ -223,7 +261,7 @@ impl Steps<'_> {
         Ok(())
     }
 
-    fn report(&self, finished: &[usize]) -> Result<(), Failure> {
+    fn report(&self, finished: &[usize], hidden: &[&str]) -> Result<(), Failure> {
         let (mut rows, mut ends, mut shifted) = (Vec::new(), Vec::new(), Vec::<&str>::new());
         for &index in finished {
             let saved = &self.plan.backup.topics[index];
@@ -249,22 +287,42 @@ impl Steps<'_> {
             return Ok(());
         }
         output::print_table(&["topic", "partition", "end", "end in the backup"], rows);
-        println!("\nBefore producers start:");
+        let mut lines = vec!["Before producers start:".to_owned()];
         if !shifted.is_empty() {
-            println!(
-                "  - Reset all offsets that applications store outside Kafka for these topics: {}.",
-                some_of(shifted)
-            );
+            let names = some_of(shifted);
+            lines.push(format!(
+                "  - Reset all offsets that applications store outside Kafka for these topics: {names}."
+            ));
         }
-        println!(
-            "  - If an offset that is stored outside Kafka lies above the listed end, lower it to that end."
-        );
-        println!("  - Wipe the local state of Kafka Streams applications.");
-        println!("The topics have new ids, so the backup does not follow them by itself. To resume it:");
-        println!("  - For a new Kafka, set up a new backup, with another prefix in remote.log.store.url.");
-        println!(
-            "  - For a topic that has its old name in the old Kafka, delete its old copy at the backup machine.\n"
-        );
+        lines.extend(ALWAYS.map(str::to_owned));
+        if !hidden.is_empty() {
+            lines.push(format!(
+                "Start no consumer from a time until Kafka's next retention check, by default within five minutes. \
+                 Until then, filler records hide these topics from searches by time: {}.",
+                some_of(hidden)
+            ));
+        }
+        let commands = finished.iter().filter_map(|index| self.lowering_command(&self.plan.topics[*index]));
+        let commands = Vec::from_iter(commands.map(|command| format!("  {}", output::next(command))));
+        if !commands.is_empty() {
+            lines.push(
+                "A raised retention keeps overdue records. In three days, set the source's again:".to_owned(),
+            );
+            lines.extend(commands);
+        }
+        println!("\n{}\n", lines.join("\n"));
+        output::fields(json!({ "advice": lines }));
         Ok(())
+    }
+
+    /// `None`: the topic has the source's retention already.
+    fn lowering_command(&self, topic: &PlannedTopic<'_>) -> Option<String> {
+        let keys = [(RETENTION_MS, topic.overdue.raises_age), (RETENTION_BYTES, topic.overdue.lifts_size)];
+        let raised = keys.into_iter().filter(|(_, is_raised)| *is_raised);
+        let values = String::from_iter(raised.filter_map(|(key, _)| {
+            configs::number(&topic.saved.configs, key).map(|value| format!(" --config {key}={value}"))
+        }));
+        let (flags, name) = (&self.plan.target.flags, flag("--topic", &topic.saved.new_name));
+        (!values.is_empty()).then(|| format!("kagami topic alter {flags} {name}{values}"))
     }
 }

@@ -1,11 +1,14 @@
 //! Looks at the target, and changes nothing there.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
+use std::time::{Duration, Instant};
 
 use common::metadata::image::ConfigMap;
 use common::security::acl::{Acls, Filter, Operation, Origin, wire};
+use common::topic_patterns::SubscriptionPattern;
 use protocol::ErrorCode;
 use protocol::consumer_offsets::classic_consumer::Subscription;
+use protocol::messages::list_groups_response::ListedGroup;
 use protocol::messages::metadata_response::MetadataResponseTopic;
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
@@ -16,15 +19,18 @@ use protocol::messages::{
 
 use super::backup::{Backup, Choice, SavedTopic};
 use super::groups::OFFSETS_BY_NAME;
-use super::kafka::{Kafka, check, patiently, text, topic_name};
-use super::plan::{Target, TargetTopic, replication_factor};
+use super::kafka::{Kafka, check, patiently, topic_name};
+use super::plan::{BusyGroups, Target, TargetTopic, replication_factor};
 use super::topics;
+use crate::admin::text;
 use crate::failure::Failure;
 use crate::site::Site;
 
 /// Kafka checks the permissions of a request before it looks for the partition. So a request for a partition that no
 /// topic has shows a missing permission, and changes nothing.
 const NO_PARTITION: i32 = i32::MAX;
+/// Some group of a large cluster is always rebalancing, so the wait is short.
+const REBALANCE_TIME: Duration = Duration::from_secs(5);
 const NEEDED: [Operation; 5] = [
     Operation::Read,
     Operation::Write,
@@ -64,7 +70,7 @@ pub async fn take(kafka: &Kafka, site: &Site, backup: &Backup, choice: &Choice) 
             described.get(saved.new_name.as_str()).ok_or_else(|| Failure::not_told(&saved.new_name))?;
         target.topics.push(Box::pin(look_at_topic(kafka, saved, told, brokers.len())).await?);
     }
-    target.busy_groups = Box::pin(patiently(async || busy_groups(kafka).await)).await?;
+    target.busy_groups = Box::pin(busy_groups(kafka, backup)).await?;
     if let Some(name) = names.first() {
         target.may_pad = choice.same_offsets && patiently(async || may_pad(kafka, name).await).await?;
         target.denied_groups = Box::pin(patiently(async || denied_groups(kafka, backup, name).await)).await?;
@@ -123,7 +129,8 @@ async fn look_at_topic(
             (there.id, there.partitions) = (Some(told.topic_id), told.partitions.len());
             let replicas = told.partitions.iter().map(|partition| partition.replica_nodes.len()).min();
             there.replicas = i16::try_from(replicas.unwrap_or(0)).unwrap_or(i16::MAX);
-            there.has_had_records = kafka.has_had_records(name, told.topic_id, there.partitions).await?;
+            let ends = kafka.log_ends(name, told.topic_id, there.partitions).await?;
+            there.has_had_records = ends.iter().any(|end| *end > 0);
             if !there.lacks.contains(&Operation::DescribeConfigs) {
                 there.configs = patiently(async || topics::describe(kafka, None, name, false).await).await?;
             }
@@ -132,47 +139,71 @@ async fn look_at_topic(
     Ok(there)
 }
 
-async fn busy_groups(kafka: &Kafka) -> Result<BTreeMap<String, BTreeSet<String>>, Failure> {
-    let mut busy = BTreeMap::new();
-    for address in kafka.brokers().await? {
-        let listed = kafka.ask_at(&address, ListGroupsRequest::default(), 5).await?;
-        check("the target's groups", listed.error_code, None)?;
-        for group in listed.groups {
-            if ["Empty", "Dead"].iter().any(|idle| group.group_state.eq_ignore_ascii_case(idle)) {
-                continue;
+pub async fn busy_groups(kafka: &Kafka, backup: &Backup) -> Result<BusyGroups, Failure> {
+    let until = Instant::now() + REBALANCE_TIME;
+    patiently(async || {
+        let mut busy = BusyGroups::new();
+        for address in kafka.brokers().await? {
+            let listed = kafka.ask_at(&address, ListGroupsRequest::default(), 5).await?;
+            check("the target's groups", listed.error_code, None)?;
+            for group in listed.groups {
+                if ["Empty", "Dead"].iter().any(|idle| group.group_state.eq_ignore_ascii_case(idle)) {
+                    continue;
+                }
+                let topics = Box::pin(subscribed(kafka, &address, &group, backup)).await?;
+                if topics.is_none() && group.group_state.ends_with("Rebalance") && Instant::now() < until {
+                    return Err(Failure::timed_out("a group is rebalancing"));
+                }
+                busy.insert(group.group_id.to_string(), topics);
             }
-            let (ids, mut topics) = (vec![group.group_id.clone()], BTreeSet::new());
-            if group.group_type.eq_ignore_ascii_case("consumer") {
-                let request = ConsumerGroupDescribeRequest::default().with_group_ids(ids);
-                for member in
-                    kafka.ask_at(&address, request, 1).await?.groups.iter().flat_map(|it| &it.members)
-                {
-                    topics.extend(member.subscribed_topic_names.iter().map(|name| name.to_string()));
-                    topics.extend(
-                        member.assignment.topic_partitions.iter().map(|it| it.topic_name.to_string()),
-                    );
-                }
-            } else if group.group_type.eq_ignore_ascii_case("share") {
-                let request = ShareGroupDescribeRequest::default().with_group_ids(ids);
-                for member in
-                    kafka.ask_at(&address, request, 1).await?.groups.iter().flat_map(|it| &it.members)
-                {
-                    topics.extend(member.subscribed_topic_names.iter().map(|name| name.to_string()));
-                }
-            } else if group.protocol_type.as_str() == "consumer" {
-                let request = DescribeGroupsRequest::default().with_groups(ids);
-                for member in
-                    kafka.ask_at(&address, request, 5).await?.groups.iter().flat_map(|it| &it.members)
-                {
-                    if let Ok((subscription, _)) = Subscription::decode(&member.member_metadata) {
-                        topics.extend(subscription.topics.iter().map(|name| name.to_string()));
-                    }
-                }
-            }
-            busy.insert(group.group_id.to_string(), topics);
         }
+        Ok(busy)
+    })
+    .await
+}
+
+/// `None`: Kafka does not show it, as during the rebalance of a classic group.
+async fn subscribed(
+    kafka: &Kafka,
+    address: &str,
+    group: &ListedGroup,
+    backup: &Backup,
+) -> Result<Option<BTreeSet<String>>, Failure> {
+    let (ids, mut topics, mut is_known) = (vec![group.group_id.clone()], BTreeSet::<String>::new(), true);
+    if group.group_type.eq_ignore_ascii_case("consumer") {
+        let request = ConsumerGroupDescribeRequest::default().with_group_ids(ids);
+        let told = kafka.ask_at(address, request, 1).await?.groups;
+        is_known = told.iter().all(|it| it.error_code == 0);
+        let mut patterns = BTreeSet::<&str>::new();
+        for member in told.iter().flat_map(|it| &it.members) {
+            topics.extend(member.subscribed_topic_names.iter().map(|name| name.to_string()));
+            patterns.extend(member.subscribed_topic_regex.as_deref());
+        }
+        for pattern in patterns.into_iter().filter(|pattern| !pattern.is_empty()) {
+            let Ok(pattern) = SubscriptionPattern::new(pattern) else { return Ok(None) };
+            topics
+                .extend(backup.topics.iter().map(|it| it.new_name.clone()).filter(|it| pattern.matches(it)));
+        }
+    } else if group.group_type.eq_ignore_ascii_case("share") {
+        let request = ShareGroupDescribeRequest::default().with_group_ids(ids);
+        let told = kafka.ask_at(address, request, 1).await?.groups;
+        is_known = told.iter().all(|it| it.error_code == 0);
+        for member in told.iter().flat_map(|it| &it.members) {
+            topics.extend(member.subscribed_topic_names.iter().map(|name| name.to_string()));
+        }
+    } else if group.protocol_type.as_str() == "consumer" {
+        let told = kafka.ask_at(address, DescribeGroupsRequest::default().with_groups(ids), 5).await?.groups;
+        is_known = told.iter().all(|it| it.error_code == 0);
+        for member in told.iter().flat_map(|it| &it.members) {
+            let Ok((subscription, _)) = Subscription::decode(&member.member_metadata) else {
+                return Ok(None);
+            };
+            topics.extend(subscription.topics.iter().map(|name| name.to_string()));
+        }
+    } else if group.group_type.eq_ignore_ascii_case("streams") {
+        is_known = false;
     }
-    Ok(busy)
+    Ok(is_known.then_some(topics))
 }
 
 async fn any_broker(kafka: &Kafka) -> Result<String, Failure> {

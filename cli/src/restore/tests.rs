@@ -8,7 +8,7 @@ use common::security::acl::{Acl, Acls, Operation, Origin, Resource};
 use protocol::record_batch::{BatchBuilder, BatchHeader, NO_TIMESTAMP, check_crc};
 use uuid::Uuid;
 
-use super::backup::{Backup, Choice, SavedPartition, SavedTopic};
+use super::backup::{Backup, Choice, Position, SavedPartition, SavedTopic};
 use super::configs::{self, Overdue};
 use super::plan::{Plan, Stage, Target, TargetTopic, TopicState, replication_factor};
 use super::state::{Directory, Job};
@@ -88,9 +88,17 @@ fn only_a_topic_that_never_had_a_record_or_that_this_restore_has_begun_gets_reco
 #[test]
 fn a_subscribed_group_or_a_full_disk_stands_in_the_way() {
     let mut busy = Target { free_bytes: Some(999), ..target(TargetTopic::default()) };
-    busy.busy_groups.insert("billing".to_owned(), BTreeSet::from(["orders".to_owned()]));
+    busy.busy_groups.insert("billing".to_owned(), Some(BTreeSet::from(["orders".to_owned()])));
     let told = obstacles(&busy);
     assert!(told.contains("subscribe to orders: billing") && told.contains("Add disks"), "{told}");
+
+    // Kafka does not show what a rebalancing group subscribes to.
+    let mut backup = backup();
+    let position = Position { topic: 0, partition: 0, offset: 100, metadata: String::new() };
+    backup.groups.insert("billing".to_owned(), vec![position]);
+    busy.busy_groups = ["billing", "search"].map(|group| (group.to_owned(), None)).into();
+    let told = Plan::of(&backup, &busy, &Choice::default()).obstacles.join("\n");
+    assert!(told.contains("subscribe to orders: billing."), "{told}");
 }
 
 #[test]

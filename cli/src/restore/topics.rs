@@ -6,22 +6,19 @@ use protocol::ErrorCode;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::create_topics_response::CreatableTopicResult;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
-use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
 use protocol::messages::{CreateTopicsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 use uuid::Uuid;
 
 use super::backup::SavedTopic;
-use super::kafka::{Kafka, TIMEOUT_MS, check, patiently, text, topic_name};
+use super::configs::Changes;
+use super::kafka::{Kafka, TIMEOUT_MS, check, patiently, topic_name};
 use super::plan::{PlannedTopic, Stage, TopicState};
 use super::state::Directory;
+use crate::admin::configs::wire_changes;
+use crate::admin::text;
 use crate::failure::Failure;
-
-const TOPIC: i8 = 2;
-const SET: i8 = 0;
-const DELETE: i8 = 1;
-
-/// A key without a value goes back to its default.
-type Change = (String, Option<String>);
+use crate::topic::TOPIC_RESOURCE;
 
 pub async fn create(
     kafka: &Kafka,
@@ -61,7 +58,7 @@ pub async fn describe(
     only_own: bool,
 ) -> Result<ConfigMap, Failure> {
     let resource = DescribeConfigsResource::default()
-        .with_resource_type(TOPIC)
+        .with_resource_type(TOPIC_RESOURCE)
         .with_resource_name(text(name))
         .with_configuration_keys(None);
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
@@ -77,17 +74,11 @@ pub async fn describe(
 }
 
 /// Kafka changes all keys at once, or none. False: it refuses a key or a value.
-async fn alter(kafka: &Kafka, name: &str, changes: &[Change], validate_only: bool) -> Result<bool, Failure> {
-    let configs = changes.iter().map(|(key, value)| {
-        AlterableConfig::default()
-            .with_name(text(key))
-            .with_config_operation(if value.is_some() { SET } else { DELETE })
-            .with_value(value.as_deref().map(text))
-    });
+async fn alter(kafka: &Kafka, name: &str, changes: &Changes, validate_only: bool) -> Result<bool, Failure> {
     let resource = AlterConfigsResource::default()
-        .with_resource_type(TOPIC)
+        .with_resource_type(TOPIC_RESOURCE)
         .with_resource_name(text(name))
-        .with_configs(configs.collect());
+        .with_configs(wire_changes(changes));
     let request = IncrementalAlterConfigsRequest::default()
         .with_resources(vec![resource])
         .with_validate_only(validate_only);
@@ -145,14 +136,15 @@ pub async fn open(
             own
         }
     };
-    if partitions != saved.partitions.len() || kafka.has_had_records(name, id, partitions).await? {
+    if partitions != saved.partitions.len()
+        || kafka.log_ends(name, id, partitions).await?.iter().any(|end| *end > 0)
+    {
         return Err(Failure::refused(format!(
             "somebody else has created {name} at the target, or has written to it"
         )));
     }
     directory.begin_topic(name, fresh(None, former.clone()))?;
-    let changes =
-        Vec::from_iter(topic.borrowed.iter().map(|(key, value)| (key.clone(), Some(value.clone()))));
+    let changes: Changes = topic.borrowed.iter().map(|(key, it)| (key.clone(), Some(it.clone()))).collect();
     alter(kafka, name, &changes, false).await?;
     // A change reaches each broker at another time.
     patiently(async || {
@@ -169,15 +161,15 @@ pub async fn open(
 }
 
 /// Returns the keys that it has left out, because Kafka refuses their values.
-pub async fn give_back(kafka: &Kafka, name: &str, mut changes: Vec<Change>) -> Result<Vec<String>, Failure> {
+pub async fn give_back(kafka: &Kafka, name: &str, mut changes: Changes) -> Result<Vec<String>, Failure> {
     let mut refused = Vec::new();
     if !alter(kafka, name, &changes, true).await? {
-        for change in &changes {
-            if !alter(kafka, name, std::slice::from_ref(change), true).await? {
-                refused.push(change.0.clone());
+        for (key, value) in changes.clone() {
+            if !alter(kafka, name, &Changes::from([(key.clone(), value)]), true).await? {
+                changes.remove(&key);
+                refused.push(key);
             }
         }
-        changes.retain(|(key, _)| !refused.contains(key));
     }
     alter(kafka, name, &changes, false).await.map(|_| refused)
 }
