@@ -1,16 +1,14 @@
-//! Everything comes back into three brokers of Kafka 3.6 with TLS, SCRAM and ACLs, of which one dies meanwhile. To save
-//! three more starts, the source is emptied and becomes the target. The scenario backup-page restores to a new Kafka.
+//! Kafka and its backup machine are destroyed. Everything comes back into three new brokers of Kafka 3.6 with TLS,
+//! SCRAM and ACLs, of which one dies meanwhile.
 
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use common::security::acl::{Acl, Operation, Resource};
-use protocol::messages::DeleteTopicsRequest;
 use protocol::record_batch::BatchBuilder;
 
 use super::{LIMIT, backing_up, committed, report, write_store_file};
 use crate::acls::{self, kagami};
-use crate::client::topic_name;
 use crate::eventually::eventually;
 use crate::group_offset::GroupOffset;
 use crate::idle_groups::await_leader;
@@ -51,13 +49,19 @@ fn name_cluster(sites: &Sites, name: &str, cluster: &Access, mut settings: Clien
     Ok(file.display().to_string())
 }
 
-pub async fn run() -> Result<()> {
-    let (s3, sites) = (S3::start()?, Sites::without_clusters()?);
+/// It is called paris. Also returns the path of its file.
+async fn start_kafka(sites: &Sites) -> Result<(SecuredKafka, String)> {
     let spec = SecuredSpec::new(0, 3).with_authorizer().with("broker.session.timeout.ms", "9000");
     let spec = spec.with_scram_user(SCRAM_512, "admin").with_scram_user(SCRAM_512, "alice");
     let kafka = SecuredKafka::start_version("3.6.2", spec).await?;
-    let to =
-        name_cluster(&sites, PARIS, &kafka, kafka.scram_settings(Protocol::SaslSsl, SCRAM_512, "admin")?)?;
+    let settings = kafka.scram_settings(Protocol::SaslSsl, SCRAM_512, "admin")?;
+    let file = name_cluster(sites, PARIS, &kafka, settings)?;
+    Ok((kafka, file))
+}
+
+pub async fn run() -> Result<()> {
+    let (s3, sites) = (S3::start()?, Sites::without_clusters()?);
+    let (kafka, _) = Box::pin(start_kafka(&sites)).await?;
     Box::pin(fill(&kafka)).await.context("the records")?;
 
     let mut spec = SecuredSpec::new(1, 1).with_authorizer();
@@ -66,8 +70,13 @@ pub async fn run() -> Result<()> {
     let backup = Secured::start(spec).await?;
     let copied = Box::pin(back_up(&sites, &kafka, &backup)).await;
     copied.with_context(|| format!("the backup: {}", last_lines(&backup.cluster.log(1))))?;
-    drop(backup);
-    Box::pin(empty(&sites, &kafka)).await.context("the loss")?;
+    drop((backup, kafka));
+
+    let (kafka, to) = Box::pin(start_kafka(&sites)).await.context("the new Kafka")?;
+    // This also creates the topic of the group offsets, which needs all three brokers.
+    BILLING.becomes(admin(&kafka)?, -1).await?;
+    let line = format!("{RESTORE} --to paris --dry-run");
+    sites.run_until(&line, |told| told.code == 0 && told.output.contains("added last")).await?;
 
     let stranger = name_cluster(&sites, "stranger", &kafka, kafka.settings(Protocol::SaslSsl, "bob")?)?;
     let refusal = report(&sites, &format!("{RESTORE} --to {stranger}"), 1).await?["error"].to_string();
@@ -125,17 +134,6 @@ async fn await_access(cluster: &Access) -> Result<()> {
         Ok(Some(()))
     })
     .await
-}
-
-async fn empty(sites: &Sites, kafka: &Access) -> Result<()> {
-    let deletion =
-        DeleteTopicsRequest::default().with_topic_names(vec![topic_name(ORDERS)]).with_timeout_ms(8_000);
-    admin(kafka)?.call_any(deletion.into(), 5).await?;
-    kagami(kafka, "quota delete --user shop").await?;
-    acls::set(kafka, &[]).await?;
-    BILLING.becomes(admin(kafka)?, -1).await?;
-    let line = format!("{RESTORE} --to paris --dry-run");
-    sites.run_until(&line, |told| told.code == 0 && told.output.contains("added last")).await.map(drop)
 }
 
 async fn ensure_restored(kafka: &Access) -> Result<()> {

@@ -1,7 +1,9 @@
 //! Single topics come back into the live Kafka 4.4 that was backed up. The cases are independent, and go on after a
 //! failure. `KAGAMI_CASES=REGEX` chooses cases by name.
 
+use std::fs;
 use std::future::Future;
+use std::path::Path;
 use std::pin::Pin;
 use std::time::{Duration, Instant};
 
@@ -12,7 +14,9 @@ use common::words::rfc3339;
 use protocol::Response;
 use protocol::consumer_offsets::classic_consumer::Subscription;
 use protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use protocol::messages::{GroupId, JoinGroupRequest, LeaveGroupRequest, SyncGroupRequest};
+use protocol::messages::{
+    ConsumerGroupHeartbeatRequest, GroupId, JoinGroupRequest, LeaveGroupRequest, SyncGroupRequest,
+};
 use protocol::record_batch::{BatchBuilder, Compression, HEADER_BYTES, set_compression};
 use regex::Regex;
 use serde_json::Value;
@@ -28,7 +32,7 @@ use crate::interop::note;
 use crate::interop::round_trip::Side;
 use crate::kafka::RealKafka;
 use crate::process::last_lines;
-use crate::s3::S3;
+use crate::s3::{Call, S3};
 use crate::sites::{BERLIN, PARIS, Sites};
 use crate::transactional::{Producer, Version};
 
@@ -41,8 +45,12 @@ const ORDERS: &str = "orders";
 /// It starts at a high offset, and has transactions.
 const LEDGER: &str = "ledger";
 const TABLE: &str = "table";
-/// It keeps records for a day, and has one from 30 days ago and one from 20 days ago.
+/// It keeps records for a day and up to one byte, and has one from 30 days ago and one from 20 days ago.
 const ARCHIVE: &str = "archive";
+/// It has lost its five records before the last point.
+const WIPED: &str = "wiped";
+/// It never had a record.
+const UNUSED: &str = "unused";
 const BUCKET_OF_0_5_0: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/releases/3d2456f6/bucket.tar.gz");
 
 type Case<'a> = (&'static str, Pin<Box<dyn Future<Output = Result<()>> + Send + 'a>>);
@@ -60,7 +68,7 @@ struct Scene {
 pub async fn run() -> Result<()> {
     let (s3, paris) = (S3::start()?, start_kafka().await?);
     let scene = Box::pin(back_up(&s3, &paris, 1_000_123)).await.context("the backup")?;
-    let cases: [Case<'_>; 11] = [
+    let cases: [Case<'_>; 18] = [
         ("old-name", Box::pin(scene.a_deleted_topic_returns_with_its_groups_and_configs())),
         ("new-name", Box::pin(scene.a_topic_that_has_records_needs_a_new_name())),
         ("same-offsets", Box::pin(scene.offsets_that_are_stored_outside_kafka_stay_valid())),
@@ -70,6 +78,13 @@ pub async fn run() -> Result<()> {
         ("before", Box::pin(scene.a_topic_ends_before_a_time())),
         ("kills", Box::pin(scene.a_killed_command_continues_unless_its_directory_is_lost())),
         ("foreign-write", Box::pin(scene.a_foreign_write_stops_the_restore())),
+        ("late-write", Box::pin(scene.a_write_after_the_comparison_fails_the_topic())),
+        ("replaced", Box::pin(scene.a_topic_that_is_created_again_gets_no_record())),
+        ("refusal", Box::pin(scene.a_lasting_refusal_ends_the_command_with_its_cause())),
+        ("hidden", Box::pin(scene.the_report_tells_if_fillers_hide_records_from_searches())),
+        ("wiped", Box::pin(scene.the_plan_names_the_last_whole_point())),
+        ("unused", Box::pin(scene.a_topic_without_records_returns_from_the_newest_point())),
+        ("pattern", Box::pin(scene.a_group_that_subscribes_by_a_pattern_stands_in_the_way())),
         ("released", Box::pin(scene.a_point_of_the_last_release_restores())),
         ("members", Box::pin(scene.a_group_with_members_is_finished_by_a_repetition())),
     ];
@@ -146,7 +161,10 @@ async fn fill(kafka: &Side, start: i64) -> Result<()> {
         .await?;
     client.create_topic(LEDGER, 1, 1, &[]).await?;
     client.create_topic(TABLE, 1, 1, &[("cleanup.policy", "compact")]).await?;
-    client.create_topic(ARCHIVE, 1, 1, &[("retention.ms", "86400000")]).await?;
+    client.create_topic(ARCHIVE, 1, 1, &[("retention.ms", "86400000"), ("retention.bytes", "1")]).await?;
+    client.create_topic(WIPED, 1, 1, &[]).await?;
+    client.create_topic(UNUSED, 1, 1, &[]).await?;
+    kafka.write(WIPED, 0, "lost", 5).await?;
     for word in ["a", "b", "c", "d"] {
         kafka.write(ORDERS, 0, word, 5).await?;
     }
@@ -193,12 +211,16 @@ async fn back_up(s3: &S3, paris: &RealKafka, start: i64) -> Result<Scene> {
             GroupOffset { group, topic }.commit(&kafka, offset, -1).await?;
         }
         sites.kagami("mirror create dr --cluster berlin --source paris --topic '.*'").await?;
-        for topic in [ORDERS, LEDGER, TABLE, ARCHIVE] {
+        for topic in [ORDERS, LEDGER, TABLE, ARCHIVE, WIPED] {
             caught_up(&mut kafka.client(), &mut copy.client(), topic, 1, LIMIT).await?;
         }
         for (group, topic, offset) in groups {
             GroupOffset { group, topic }.becomes(&copy, offset).await?;
         }
+        sites.await_next_point().await?;
+        kafka.delete_records(WIPED, 0, 5).await?;
+        let advice = format!("--topic {WIPED} --as");
+        sites.run_until("status --cluster berlin -o json", |told| told.output.contains(&advice)).await?;
         sites.await_next_point().await
     };
     let copied = Box::pin(copying).await;
@@ -237,6 +259,21 @@ impl Scene {
         Ok(())
     }
 
+    /// As an application that keeps its next offset in a file. It reads at most so many records.
+    async fn consume(&self, topic: &str, file: &Path, most: usize) -> Result<Values> {
+        let from: i64 = fs::read_to_string(file)?.parse()?;
+        let mut values = committed(self.kafka.client(), topic, 0, from).await?;
+        values.truncate(most);
+        fs::write(file, values.last().map_or(from, |(offset, _)| offset + 1).to_string())?;
+        Ok(values)
+    }
+
+    async fn delete_topic(&self, topic: &str) -> Result<()> {
+        self.kafka.delete_topic(topic).await?;
+        let is_gone = || async { Ok(self.kafka.configs(topic).await.is_err().then_some(())) };
+        eventually("the deletion", LIMIT, is_gone).await
+    }
+
     /// Waits until the topic has this value, and none of the configs that only a restore sets.
     async fn await_config(
         &self,
@@ -263,7 +300,9 @@ impl Scene {
         billing.becomes(&self.kafka, -1).await?;
         let plan = self.sites.kagami(&line(ORDERS, ORDERS, "--dry-run")).await?;
         note(&plan);
-        ensure!(plan.contains("up to -7") && plan.contains("stop all producers"), "{plan}");
+        for words in [" ago)", "up to -7", "Free: ", "may delete this point", "stop all producers"] {
+            ensure!(plan.contains(words), "no {words:?} in {plan}");
+        }
         ensure!(self.kafka.configs(ORDERS).await.is_err(), "the dry run has created the topic");
 
         note(&self.sites.kagami(&line(ORDERS, ORDERS, "")).await?);
@@ -285,11 +324,17 @@ impl Scene {
 
     async fn offsets_that_are_stored_outside_kafka_stay_valid(&self) -> Result<()> {
         let (topic, end) = ("same", self.kafka.end(LEDGER, 0).await?);
-        let (behind, ahead) =
-            (self.ledger[3].0, self.kafka.write(LEDGER, 0, "after-the-point", 3).await? + 3);
+        self.kafka.write(LEDGER, 0, "after-the-point", 3).await?;
+        let [behind, ahead] = ["behind.offset", "ahead.offset"].map(|name| self.sites.directory().join(name));
+        for (file, count) in [(&behind, 3), (&ahead, 9)] {
+            fs::write(file, self.start.to_string())?;
+            let read = self.consume(LEDGER, file, count).await?;
+            ensure!(read.len() == count, "the consumer has read {read:?}");
+        }
         let told = self.restore(LEDGER, topic, "--same-offsets").await?;
         self.ensure_has(topic, self.start, &self.ledger).await?;
-        self.ensure_has(topic, behind, &self.ledger[3..]).await?;
+        let read = self.consume(topic, &behind, usize::MAX).await?;
+        ensure!(read == self.ledger[3..], "the consumer continues with {read:?}");
         GroupOffset { group: "auditors", topic }.becomes(&self.kafka, self.ledger[2].0).await?;
         for time in [EARLIEST, 0] {
             let found = self.kafka.client().list_offset(topic, 0, time, 10_000).await?.offset;
@@ -298,9 +343,15 @@ impl Scene {
 
         // A consumer that had read beyond the point lowers its offset, as the report says, and misses no new record.
         let listed = told["ends"][0]["end"].as_i64().filter(|listed| *listed == end);
-        let lowered = ahead.min(listed.with_context(|| format!("the end is not {end}: {told:#}"))?);
+        let listed = listed.with_context(|| format!("the end is not {end}: {told:#}"))?;
+        let (stored, advice) = (fs::read_to_string(&ahead)?.parse::<i64>()?, told["advice"].to_string());
+        ensure!(stored > listed && advice.contains("lower it to that end"), "offset {stored}: {told:#}");
+        ensure!(advice.contains("To resume it") && !advice.contains("searches by time"), "{advice}");
+        fs::write(&ahead, listed.to_string())?;
         self.kafka.write(topic, 0, "new", 1).await?;
-        self.ensure_has(topic, lowered, &[(end, "new-0".to_owned())]).await
+        let read = self.consume(topic, &ahead, usize::MAX).await?;
+        ensure!(read == [(end, "new-0".to_owned())], "the consumer continues with {read:?}");
+        Ok(())
     }
 
     async fn a_compacted_topic_returns_without_its_aborted_records(&self) -> Result<()> {
@@ -326,7 +377,13 @@ impl Scene {
         ensure!(told["restore"]["topics"][0]["overdue_offsets"] == 2, "{told:#}");
         self.ensure_has("overdue", 0, &[(0, "30 days".to_owned()), (1, "20 days".to_owned())]).await?;
         let is_33_days = |value: &str| value.parse::<i64>().is_ok_and(|ms| ms / DAY_MS == 33);
-        self.await_config("overdue", "retention.ms", is_33_days).await
+        self.await_config("overdue", "retention.ms", is_33_days).await?;
+        self.await_config("overdue", "retention.bytes", |value| value == "-1").await?;
+
+        let command = told["next"][0].as_str().and_then(|line| line.strip_prefix("kagami "));
+        self.sites.kagami(command.with_context(|| format!("no command in {told:#}"))?).await?;
+        self.await_config("overdue", "retention.ms", |value| value == "86400000").await?;
+        self.await_config("overdue", "retention.bytes", |value| value == "1").await
     }
 
     async fn a_topic_ends_before_a_time(&self) -> Result<()> {
@@ -346,7 +403,7 @@ impl Scene {
         self.restore(LEDGER, "killed", "--same-offsets").await?;
         self.ensure_has("killed", self.start, &self.ledger).await?;
 
-        std::fs::remove_dir_all(self.sites.directory().join("lost"))?;
+        fs::remove_dir_all(self.sites.directory().join("lost"))?;
         self.ensure_refused(&line(LEDGER, "lost", "--same-offsets"), "delete them at the target")
             .await
             .map(drop)
@@ -363,11 +420,98 @@ impl Scene {
         let outcome = running.finish().await?;
         ensure!(outcome.code == 1 && outcome.errors.contains("a batch at offset 3 "), "{outcome:?}");
 
-        self.kafka.delete_topic("disturbed").await?;
-        let is_gone = || async { Ok(self.kafka.configs("disturbed").await.is_err().then_some(())) };
-        eventually("the deletion", LIMIT, is_gone).await?;
+        self.delete_topic("disturbed").await?;
         report(&self.sites, &line, 0).await?;
         self.ensure_has("disturbed", 0, &renumbered(&self.orders)).await
+    }
+
+    async fn a_write_after_the_comparison_fails_the_topic(&self) -> Result<()> {
+        let (faults, sent, ends) = (self.sites.faults(), "restore.sent@late-0", "restore.ends@late");
+        faults.hold(sent)?;
+        faults.hold(ends)?;
+        let running = self.sites.spawn(&line(ORDERS, "late", ""))?;
+        faults.reached(sent).await.with_context(|| running.output() + &running.errors())?;
+        // The command shows no progress in its first second.
+        sleep(Duration::from_millis(1_100)).await;
+        faults.release(sent)?;
+        faults.reached(ends).await.with_context(|| running.output() + &running.errors())?;
+        self.kafka.write("late", 0, "foreign", 1).await?;
+        faults.release(ends)?;
+        let outcome = running.finish().await?;
+        let words = "late-0: another producer has written at Kafka, at offset 13";
+        ensure!(outcome.code == 1 && outcome.errors.contains(words), "{outcome:?}");
+        ensure!(outcome.errors.contains(" a second. About "), "no progress in {outcome:?}");
+        Ok(())
+    }
+
+    async fn a_topic_that_is_created_again_gets_no_record(&self) -> Result<()> {
+        let (faults, place) = (self.sites.faults(), "restore.sent@replaced-0");
+        faults.hold(place)?;
+        let running = self.sites.spawn(&line(LEDGER, "replaced", ""))?;
+        faults.reached(place).await.with_context(|| running.output() + &running.errors())?;
+        self.delete_topic("replaced").await?;
+        self.kafka.client().create_topic("replaced", 1, 1, &[]).await?;
+        ensure!(self.kafka.end("replaced", 0).await? == 0, "the old topic is still there");
+        faults.release(place)?;
+        let outcome = running.finish().await?;
+        ensure!(outcome.code == 1 && outcome.errors.contains("has deleted the topic"), "{outcome:?}");
+        let end = self.kafka.end("replaced", 0).await?;
+        ensure!(end == 0, "the new topic has got {end} records");
+        Ok(())
+    }
+
+    async fn a_lasting_refusal_ends_the_command_with_its_cause(&self) -> Result<()> {
+        let (topic, key, line) = ("narrow", "max.message.bytes", line(LEDGER, "narrow", ""));
+        self.sites.faults().crash("restore.sent@narrow-0")?;
+        let outcome = self.sites.run(&line).await?;
+        ensure!(outcome.code == -1, "the command was not killed: {outcome:?}");
+        self.kafka.set_configs(topic, &[(key, Some("10"))]).await?;
+        self.await_config(topic, key, |value| value == "10").await?;
+        self.ensure_refused(&line, "narrow-0: Kafka refuses a write: MESSAGE_TOO_LARGE").await?;
+
+        self.kafka.set_configs(topic, &[(key, Some("100000"))]).await?;
+        self.await_config(topic, key, |value| value == "100000").await?;
+        report(&self.sites, &line, 0).await?;
+        self.ensure_has(topic, 0, &renumbered(&self.ledger)).await
+    }
+
+    async fn the_report_tells_if_fillers_hide_records_from_searches(&self) -> Result<()> {
+        // Each batch gets a segment of its own.
+        self.kafka.client().create_topic("hidden", 1, 1, &[("segment.ms", "1")]).await?;
+        let told = self.restore(LEDGER, "hidden", "--same-offsets").await?;
+        let found = self.kafka.client().list_offset("hidden", 0, 0, 10_000).await?.offset;
+        let has_warned = told["advice"].to_string().contains("searches by time: hidden.");
+        ensure!(found == -1 && has_warned, "the time 0 leads to offset {found}: {told:#}");
+        Ok(())
+    }
+
+    async fn the_plan_names_the_last_whole_point(&self) -> Result<()> {
+        let plan = self.sites.kagami(&line(WIPED, "whole", "--dry-run")).await?;
+        let flags = plan.split_once("To get them, add ").and_then(|(_, rest)| rest.split('.').next());
+        self.restore(WIPED, "whole", flags.with_context(|| plan.clone())?).await?;
+        let wanted = Vec::from_iter((0..5_i64).map(|offset| (offset, format!("lost-{offset}"))));
+        self.ensure_has("whole", 0, &wanted).await
+    }
+
+    async fn a_topic_without_records_returns_from_the_newest_point(&self) -> Result<()> {
+        let newest = self.restore(LEDGER, "planned", "--dry-run").await?;
+        self.delete_topic(UNUSED).await?;
+        let told = self.restore(UNUSED, UNUSED, "").await?;
+        ensure!(told["restore"]["point"] == newest["restore"]["point"], "{told:#}\n{newest:#}");
+        ensure!(told["ends"][0]["end"] == 0, "{told:#}");
+        Ok(())
+    }
+
+    async fn a_group_that_subscribes_by_a_pattern_stands_in_the_way(&self) -> Result<()> {
+        let join = ConsumerGroupHeartbeatRequest::default()
+            .with_group_id(GroupId(text("patterns")))
+            .with_member_id(text("first"))
+            .with_rebalance_timeout_ms(60_000)
+            .with_subscribed_topic_names(Some(Vec::new()))
+            .with_subscribed_topic_regex(Some(text("match-.*")))
+            .with_topic_partitions(Some(Vec::new()));
+        GroupOffset { group: "patterns", topic: "match-1" }.ask(&self.kafka, join).await?;
+        self.ensure_refused(&line(ARCHIVE, "match-1", ""), "subscribe to match-1: patterns").await.map(drop)
     }
 
     async fn a_point_of_the_last_release_restores(&self) -> Result<()> {
@@ -376,7 +520,7 @@ impl Scene {
         let listed = tar.args(["-xzvf", BUCKET_OF_0_5_0, "-C"]).arg(folder.path()).output()?;
         ensure!(listed.status.success(), "{listed:?}");
         for key in String::from_utf8(listed.stdout)?.lines() {
-            s3.put(key, std::fs::read(folder.path().join(key))?);
+            s3.put(key, fs::read(folder.path().join(key))?);
         }
         write_store_file(&self.sites, "released.properties", &s3)?;
         // The release has deleted the first topic before its last point. The second is a compacted copy.
@@ -387,12 +531,17 @@ impl Scene {
             report(&self.sites, &line, 0).await?;
             self.ensure_has(topic, 0, &[(0, "a".to_owned()), (1, "b".to_owned())]).await?;
         }
+        let writes = s3.requests(Call::Put, "") + s3.requests(Call::Delete, "");
+        ensure!(writes == 0, "the restore has sent {writes} requests that change the bucket");
         GroupOffset { group: "audit", topic: "erased" }.becomes(&self.kafka, 1).await
     }
 
     async fn a_group_with_members_is_finished_by_a_repetition(&self) -> Result<()> {
         let (mut client, address, id) =
             (self.kafka.client(), &self.kafka.bootstrap, GroupId(text("readers")));
+        // The group joins while the question is open.
+        let mut asking = self.sites.spawn_on_terminal(&line(ARCHIVE, "awaited", "").replace("--yes", ""))?;
+        asking.await_text("to go on").await?;
         let subscription = Subscription { topics: vec![text("awaited")], ..Default::default() }.encode()?;
         let join = JoinGroupRequest::default()
             .with_group_id(id.clone())
@@ -406,11 +555,16 @@ impl Scene {
             Response::JoinGroup(joined) if joined.error_code == 0 => joined,
             other => bail!("{other:?}"),
         };
+        let plan = self.sites.kagami(&line(LEDGER, "planned", "--dry-run")).await?;
+        ensure!(plan.contains("not show the topics of readers."), "the rebalance is not in {plan}");
         let sync = SyncGroupRequest::default()
             .with_group_id(id.clone())
             .with_generation_id(joined.generation_id)
             .with_member_id(joined.member_id.clone());
         client.call_at(address, sync.into(), 2).await?;
+        asking.type_keys("paris\n").await?;
+        let outcome = asking.finish().await?;
+        ensure!(outcome.code == 1 && outcome.output.contains("subscribe to awaited: readers"), "{outcome:?}");
 
         self.ensure_refused(&line(ARCHIVE, "awaited", ""), "subscribe to awaited: readers").await?;
         let told = self.ensure_refused(&line(ARCHIVE, "unread", ""), "group readers has members").await?;

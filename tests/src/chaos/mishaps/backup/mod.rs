@@ -12,7 +12,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, ensure};
 use tokio::time::{Instant, sleep};
 
-use self::reading::{Records, ensure_returned};
+use self::reading::{Records, ensure_restored, ensure_returned};
 use super::case::Case;
 use super::judge::{POLL, RECOVERY, Rule, STEADY, apply};
 use super::load::{Load, PRICES};
@@ -59,6 +59,7 @@ pub async fn judge(scene: &mut Scene, case: &Case) -> Result<String> {
         pass_window(scene).await?;
         kill_all(&mut scene.berlin.cluster)?;
         ensure_returned(scene, "", &records).await.context("after the restore window")?;
+        Box::pin(ensure_restored(scene, &records)).await.context("after `kagami restore`")?;
         anyhow::Ok(records.len())
     }
     .await;
