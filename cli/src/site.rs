@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use common::client::Security;
+use common::config::Properties;
 use common::config::mirror::has_login_secret;
+use common::process::properties_file;
 use common::security::sasl::Credentials;
 use kagami_report::status::command::Access;
 
@@ -16,6 +18,7 @@ use crate::target::{self, Addresses};
 use crate::words::quoted;
 
 pub const CLIENT_ID: &str = "kagami";
+pub const TRIAL_SUFFIX: &str = "-trial";
 
 #[derive(Clone, Debug)]
 pub struct Site {
@@ -28,6 +31,8 @@ pub struct Site {
     client_file: Option<PathBuf>,
     /// Takes the place of the file's SCRAM user in each connection.
     user: Option<Credentials>,
+    /// Takes the place of a file that the command has not written yet.
+    unwritten: Option<Security>,
 }
 
 impl Site {
@@ -41,20 +46,26 @@ impl Site {
         let mut paths =
             directories().into_iter().map(|directory| directory.join(format!("{name}.properties")));
         let path = paths.find(|path| path.exists()).ok_or_else(|| unknown(name))?;
+        Site::of_file(name, path)
+    }
+
+    pub fn of_file(name: &str, path: PathBuf) -> Result<Site, Failure> {
         let addresses = command_config::addresses(&path, &format!("cluster {name}"))?.ok_or_else(|| {
             Failure::usage(format!("{BOOTSTRAP_SERVERS} of {} names no address", path.display()))
         })?;
-        Ok(Site {
-            named: Some((name.to_owned(), path)),
-            addresses,
-            are_given: false,
-            client_file: None,
-            user: None,
-        })
+        Ok(Site { named: Some((name.to_owned(), path)), are_given: false, ..Site::at(addresses) })
+    }
+
+    /// A plan must look at a cluster before it may write that cluster's file.
+    pub fn unwritten(name: &str, path: PathBuf, keys: &Properties) -> Result<Site, Failure> {
+        let addresses =
+            target::parse(keys.get(BOOTSTRAP_SERVERS).unwrap_or_default(), BOOTSTRAP_SERVERS, false)?;
+        let unwritten = Some(Security::of_client(keys).map_err(|why| Failure::usage(why.to_string()))?);
+        Ok(Site { named: Some((name.to_owned(), path)), are_given: false, unwritten, ..Site::at(addresses) })
     }
 
     pub fn at(addresses: Addresses) -> Site {
-        Site { named: None, addresses, are_given: true, client_file: None, user: None }
+        Site { named: None, addresses, are_given: true, client_file: None, user: None, unwritten: None }
     }
 
     /// A cluster's name, or its brokers. `flag` is where the text comes from.
@@ -134,6 +145,7 @@ impl Site {
             flags: self.flags(),
             bootstrap: if self.addresses.are_controllers { "HOST:PORT".to_owned() } else { self.bootstrap() },
             client_file: self.file().map(|(path, _)| path.to_string_lossy().into_owned()),
+            has_standby_file: self.named.as_ref().is_some_and(|(name, path)| is_rendered(name, path)),
         }
     }
 
@@ -175,6 +187,9 @@ impl Site {
 
     /// Without a file the command speaks PLAINTEXT.
     pub fn security(&self) -> Result<Security, Failure> {
+        if let Some(security) = &self.unwritten {
+            return Ok(security.clone());
+        }
         let of_file = self
             .file()
             .map_or_else(|| Ok(Security::default()), |(path, what)| command_config::security(path, &what))?;
@@ -226,6 +241,18 @@ impl Site {
         let given = self.client_file.as_deref().map(|path| (path, "--command-config".to_owned()));
         given.or_else(|| self.named.as_ref().map(|(name, path)| (path.as_path(), format!("cluster {name}"))))
     }
+}
+
+/// `kagami standby render` has begun each cluster file with this comment.
+pub fn rendered_heading(name: &str) -> String {
+    format!("The administrator of {name}.")
+}
+
+/// `kagami standby apply` does not change a trial.
+fn is_rendered(name: &str, path: &Path) -> bool {
+    let heading = format!("# {}\n", rendered_heading(name));
+    !name.ends_with(TRIAL_SUFFIX)
+        && properties_file::read_text(path).is_ok_and(|text| text.starts_with(&heading))
 }
 
 /// `KAGAMI_CLUSTERS` hides the other directories: a rehearsal must not find the file of a cluster in production.

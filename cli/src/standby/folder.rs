@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 
 use super::file::Standby;
 use crate::failure::Failure;
+pub use crate::site::TRIAL_SUFFIX;
 use crate::site::{self, Site};
 use crate::words::quoted;
 
-pub const TRIAL_SUFFIX: &str = "-trial";
 /// The standby's super user. Kafka often has a user `admin`, who must gain no power here by an import.
 pub const ADMIN: &str = "kagami-admin";
 

@@ -87,6 +87,7 @@ pub fn names(name: &str) -> Access {
         flags: format!("--cluster {name}"),
         bootstrap: format!("{name}-1:9092"),
         client_file: Some(format!("/etc/kagami/clusters/{name}.properties")),
+        has_standby_file: false,
     }
 }
 

@@ -126,7 +126,7 @@ fn judged(report: report::ClusterReport) -> status::Status {
     let broker = brokers.min_by_key(|node| node.trouble.is_some());
     let bootstrap = broker.map_or("HOST:PORT", |node| node.address.as_str()).to_owned();
     let flags = format!("--bootstrap-server {}", quoted(&bootstrap));
-    let access = Access { name: "this cluster".to_owned(), flags, bootstrap, client_file: None };
+    let access = Access { name: "this cluster".to_owned(), flags, bootstrap, ..Access::default() };
     status::Status::of(report, access, SystemClock::new().now_ms(), &|_| None)
 }
 

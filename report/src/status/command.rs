@@ -16,6 +16,8 @@ pub struct Access {
     pub bootstrap: String,
     /// The file with the user's client properties.
     pub client_file: Option<String>,
+    /// `kagami standby apply` changes this cluster.
+    pub has_standby_file: bool,
 }
 
 impl Access {
@@ -214,6 +216,7 @@ mod tests {
             flags: "--cluster berlin".into(),
             bootstrap: "b1:9092".into(),
             client_file: Some("/etc/my clusters/berlin.properties".into()),
+            has_standby_file: false,
         }
     }
 

@@ -14,6 +14,7 @@ mod rebuilt;
 pub mod report;
 mod result;
 pub mod roles;
+mod standby_file;
 pub mod synchronous;
 pub mod tier;
 pub mod verdict;
@@ -57,6 +58,7 @@ impl Status {
         source_of: &dyn Fn(&DescribedMirror) -> Option<Access>,
     ) -> Status {
         let of_cluster = cluster::findings(&report, &access, at_ms);
+        let of_cluster = of_cluster.into_iter().map(|found| found.for_standby_file(&access)).collect();
         let with_findings =
             |role: &DescribedRole| (role.clone(), report.findings_of_role(role, &access, at_ms));
         let roles: Vec<(DescribedRole, _)> = report.roles().into_iter().map(with_findings).collect();
@@ -137,7 +139,7 @@ impl Status {
                 all.retain(|found| !found.is(code));
             }
         }
-        all
+        all.into_iter().map(|found| found.for_standby_file(&self.access)).collect()
     }
 
     /// The next steps of all findings, each once. The commands of the brokers' reasons, which have no purpose, are not

@@ -2,6 +2,8 @@
 
 use kagami_mirror::loss::Losses;
 use kagami_mirror::reason::ReasonCode;
+use kagami_report::status::command::Access;
+use kagami_report::status::finding::Finding;
 use protocol::mirror::operations::{
     ChangeKind, KafkaChange, KafkaPreview, PartitionLoss, PreviewedTopic, Progress, Step,
 };
@@ -22,6 +24,7 @@ pub struct Preview {
     told: KafkaPreview,
     /// What the topics at Kagami would lose as copies, beyond their pushed records.
     pub loss: Vec<PartitionLoss>,
+    kagami: Access,
 }
 
 impl Preview {
@@ -34,7 +37,7 @@ impl Preview {
         }
         // In later steps the loss also has the cut of the pushed records.
         let loss = progress.loss.clone().filter(|_| progress.step == Step::Checking).unwrap_or_default();
-        Preview { told, loss }
+        Preview { told, loss, kagami: kagami.access() }
     }
 
     pub fn pause_ms(&self) -> Option<i64> {
@@ -75,7 +78,13 @@ impl Preview {
     pub fn notes(&self) -> Vec<String> {
         let note = |reason: &DescribedReason| {
             let label = if reason.fails { "obstacle" } else { "note" };
-            let command = reason.command.as_deref().map(|line| ("", printable(line)));
+            let mut command = reason.command.as_deref().map(|line| ("", printable(line)));
+            if self.kagami.has_standby_file && code(reason) == Some(ReasonCode::KafkaRightMissing) {
+                let Finding { advice, remedy, .. } = Finding::from(reason).for_standby_file(&self.kagami);
+                command = remedy
+                    .first()
+                    .map(|apply| ("fix", format!("{advice} Then run: {}", apply.line(&self.kagami))));
+            }
             lines(&Vec::from_iter([(label, sentence(reason))].into_iter().chain(command)))
         };
         let whole = self.told.topics.iter().filter(|topic| topic.is_copied_whole).map(|topic| {
@@ -195,6 +204,7 @@ mod tests {
         let changes = kinds.iter().map(change).collect();
         Preview {
             told: KafkaPreview { topics: vec![topic], changes, ..Default::default() },
+            kagami: Access::default(),
             loss: Vec::new(),
         }
     }
