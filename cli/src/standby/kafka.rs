@@ -4,15 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
-use common::client::{Dialer, Security};
+use common::client::{Dialer, QUICK, Security};
 use common::config::client_file::PROTOCOL;
 use common::config::mirror::login::{Login, UNKNOWN_USER};
+use common::metadata::record::ConfigResourceType;
 use common::security::acl::{Acl, Filter, wire};
 use common::security::sasl::ScramHash;
-use protocol::messages::MetadataResponse;
+use protocol::messages::describe_configs_request::DescribeConfigsResource;
+use protocol::messages::{DescribeConfigsRequest, MetadataResponse};
 use protocol::{ApiKey, ErrorCode};
 
 use crate::admin::metadata::{address_of, all_topics};
+use crate::admin::text;
 use crate::command_config::{self, BOOTSTRAP_SERVERS};
 use crate::failure::Failure;
 use crate::session::Session;
@@ -28,6 +31,17 @@ pub type Settings = BTreeMap<String, String>;
 pub fn user_of(settings: &Settings) -> Option<String> {
     let principal = Login::of(settings).principal();
     principal.strip_prefix("User:").filter(|user| *user != UNKNOWN_USER).map(str::to_owned)
+}
+
+/// The value that a broker has loaded. `None`: it does not tell.
+pub async fn broker_config(session: &Session, id: i32, address: &str, key: &str) -> Option<String> {
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(ConfigResourceType::Broker.code())
+        .with_resource_name(text(&id.to_string()))
+        .with_configuration_keys(Some(vec![text(key)]));
+    let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
+    let configs = session.call_at(address, request, QUICK).await.ok()?.results.pop()?.configs;
+    Some(configs.into_iter().find(|config| config.name.as_str() == key)?.value?.to_string())
 }
 
 /// How a new client can authenticate at the administrator's listener.
@@ -69,6 +83,14 @@ impl Kafka {
 
     pub fn is_kagami(&self) -> bool {
         !self.session.lacks(ApiKey::CreateMirror)
+    }
+
+    /// Strimzi gives the listener between its brokers a fixed name.
+    pub async fn is_of_strimzi(&self) -> bool {
+        let Some(broker) = self.metadata.brokers.first() else { return false };
+        let key = "inter.broker.listener.name";
+        let listener = broker_config(&self.session, broker.node_id.0, &address_of(broker), key).await;
+        listener.as_deref() == Some("REPLICATION-9091")
     }
 
     pub fn brokers(&self) -> Vec<String> {

@@ -1,23 +1,31 @@
-//! The credentials of the mirrors' user. They live in the source's cluster file, which the failback reads too.
-//! The command never changes that file once it exists, and never changes the password of a user that Kafka has.
+//! The credentials of the mirrors' user. They live in `keys/`, and in the source's cluster file, which the failback
+//! reads. A file that the operator has written is never changed, and a password only on request.
 
-use std::path::PathBuf;
-use std::time::Duration;
+use std::path::{Path, PathBuf};
 
+use common::config::Properties;
 use common::config::client_file::PROTOCOL;
 use common::security::is_secret_key;
 use common::security::sasl::{Credentials, Jaas, Mechanism, ScramHash, fresh_nonce};
 
+use super::Task;
 use crate::admin::metadata::cluster_id;
 use crate::command_config::BOOTSTRAP_SERVERS;
 use crate::failure::Failure;
 use crate::site::Site;
-use crate::standby::configs;
 use crate::standby::file::Standby;
 use crate::standby::folder::{site_path, write_private};
 use crate::standby::kafka::{ANONYMOUS, Entrance, Kafka, Settings, user_of};
+use crate::standby::{changes, configs};
 use crate::{dry_run, user};
 
+const IN_KEYS: &str = "mirror.properties";
+/// The first line of a file tells that the command may replace it. This one also follows the administrator's file.
+const GENERATED: &str = "The client file of a standby's mirror. Keep it for the failback.";
+const COPIED: &str = "A copy of the mirror's client file. If you edit it, remove this line.";
+const ELSEWHERE: &str = "Move that file away, or set KAGAMI_CLUSTERS to a directory for this standby";
+const PRINCIPAL: &str = "the name that Kafka's ACLs use for them. In Confluent Cloud, that is the id of the service \
+    account, such as sa-a1b2c3, and not the API key";
 const JAAS: &str = "sasl.jaas.config";
 const MECHANISM: &str = "sasl.mechanism";
 /// All that the mirror takes from the administrator's file. None of these keys tells who the client is.
@@ -35,18 +43,41 @@ const SHARED_KEYS: [&str; 7] = [
 pub struct Account {
     /// `None`: the listener does not authenticate its clients.
     pub user: Option<String>,
+    /// The file that has the settings. For the result of `plan`, that is the source's cluster file.
     pub path: PathBuf,
     pub settings: Settings,
-    pub lacks_file: bool,
+    /// Kafka, as this user reaches it.
+    pub site: Site,
+    /// The command has chosen the password.
+    pub is_generated: bool,
+    text: String,
+    pub to_write: Vec<PathBuf>,
     pub to_create: Option<(ScramHash, Credentials)>,
+    /// Kafka has the user of `to_create` already.
+    pub replaces_password: bool,
 }
 
 impl Account {
-    pub async fn plan(standby: &Standby, kafka: &mut Kafka, timeout: Duration) -> Result<Account, Failure> {
-        let path = site_path(&standby.source.name)?;
-        let account = match path.exists() {
-            true => Account::of_file(standby, kafka, path, timeout).await?,
-            false => Account::without_file(standby, kafka, path).await?,
+    /// `is_known_source`: a mirror of the standby copies from the cluster that the administrator's file leads to.
+    pub async fn plan(task: &Task, kafka: &mut Kafka, is_known_source: bool) -> Result<Account, Failure> {
+        let path = site_path(&task.standby.source.name)?;
+        let paths = Vec::from_iter(task.keys.iter().map(|keys| keys.join(IN_KEYS)).chain([path.clone()]));
+        // A cluster file that the operator has written wins. Otherwise `keys/` does, if Kafka accepts it.
+        let is_own = changes::read(&path)?.is_some_and(|text| !may_replace(&text));
+        let mut found: Vec<Account> = Vec::new();
+        for file in paths.iter().filter(|file| !is_own || **file == path) {
+            found.extend(Account::read(&task.standby, kafka, file, is_known_source)?);
+        }
+        let mut account = match found.iter().find(|account| !account.is_generated) {
+            Some(own) if task.new_password => {
+                let why = format!("the command has not chosen the credentials in {}", own.path.display());
+                return Err(refusal(
+                    &why,
+                    "Change them at Kafka and in that file, and leave out --new-password",
+                ));
+            }
+            _ if task.new_password || found.is_empty() => Account::generate(task, kafka, &path).await?,
+            _ => Account::accepted(task, kafka, found).await?,
         };
         if account.user.is_some() && account.user == user_of(&kafka.settings) {
             return Err(refusal(
@@ -57,17 +88,40 @@ impl Account {
         if account.to_create.is_some() {
             require_administrator(kafka).await?;
         }
-        Ok(account)
+        for file in paths {
+            if changes::read(&file)?.is_none_or(|text| may_replace(&text) && text != account.text) {
+                account.to_write.push(file);
+            }
+        }
+        Ok(Account { path, ..account })
     }
 
-    async fn without_file(standby: &Standby, kafka: &mut Kafka, path: PathBuf) -> Result<Account, Failure> {
-        let (user, source, file) = (standby.mirror_user(), &standby.source.name, path.display());
-        let mut settings = shared(&kafka.settings);
+    fn new(user: Option<String>, path: &Path, settings: Settings, site: Site, text: String) -> Account {
+        let (path, is_generated) = (path.to_owned(), has_heading(&text, GENERATED));
+        let (to_write, to_create, replaces_password) = Default::default();
+        Account { user, path, settings, site, is_generated, text, to_write, to_create, replaces_password }
+    }
+
+    /// Takes the addresses and the trusted certificates from the administrator's file.
+    fn routed(
+        source: &str,
+        user: Option<String>,
+        path: &Path,
+        mut settings: Settings,
+        kafka: &Kafka,
+    ) -> Result<Account, Failure> {
+        settings.retain(|key, _| !SHARED_KEYS.contains(&key.as_str()));
+        settings.extend(shared(&kafka.settings));
         settings.insert(BOOTSTRAP_SERVERS.to_owned(), kafka.session.site().bootstrap());
+        let keys: Properties = settings.iter().collect();
+        let site = Site::unwritten(source, path.to_owned(), &keys)?;
+        Ok(Account::new(user, path, settings, site, configs::text(GENERATED, &keys)))
+    }
+
+    async fn generate(task: &Task, kafka: &mut Kafka, path: &Path) -> Result<Account, Failure> {
+        let (user, source, file) = (task.standby.mirror_user(), &task.standby.source.name, path.display());
         let hash = match kafka.entrance().await? {
-            Entrance::Anonymous => {
-                return Ok(Account { user: None, path, settings, lacks_file: true, to_create: None });
-            }
+            Entrance::Anonymous => return Account::routed(source, None, path, Settings::new(), kafka),
             Entrance::Scram(hash) => hash,
             Entrance::Other => {
                 return Err(refusal(
@@ -77,100 +131,153 @@ impl Account {
                     ),
                     &format!(
                         "Get credentials for the mirror as for any application, write its client file to {file}, and \
-                         set `user` in [source] to the name that Kafka's ACLs use for it"
+                         set `user` in [source] to {PRINCIPAL}"
                     ),
                 ));
             }
         };
-        if kafka.users().await?.contains(&user) {
+        let replaces_password = kafka.users().await?.contains(&user);
+        if replaces_password && !task.new_password {
             return Err(refusal(
                 &format!(
                     "{source} has a user {user} already, and a new password would lock out whoever uses it"
                 ),
                 &format!(
-                    "If it is this standby's user, copy its client file to {file}. Otherwise set `user` in [source] to \
-                     another name"
+                    "If it is this standby's user, get the current keys/{IN_KEYS}, copy its client file to {file}, or \
+                     add --new-password. Otherwise set `user` in [source] to another name"
                 ),
             ));
         }
         let password =
             fresh_nonce().ok_or_else(|| Failure::refused("the operating system gives no random numbers"))?;
         let options = [("username", user.as_str()), ("password", password.as_str())];
-        settings.insert(JAAS.to_owned(), Jaas::write(Jaas::module_of(hash.mechanism()), options.into_iter()));
-        settings.insert(MECHANISM.to_owned(), hash.mechanism().to_string());
+        let login = Settings::from([
+            (JAAS.to_owned(), Jaas::write(Jaas::module_of(hash.mechanism()), options.into_iter())),
+            (MECHANISM.to_owned(), hash.mechanism().to_string()),
+        ]);
         let to_create = Some((hash, Credentials::new(&user, &password)));
-        Ok(Account { user: Some(user), path, settings, lacks_file: true, to_create })
+        Ok(Account {
+            to_create,
+            replaces_password,
+            ..Account::routed(source, Some(user), path, login, kafka)?
+        })
     }
 
-    async fn of_file(
+    /// `None`: there is no such file.
+    fn read(
         standby: &Standby,
-        kafka: &mut Kafka,
-        path: PathBuf,
-        timeout: Duration,
-    ) -> Result<Account, Failure> {
-        let (site, file) = (Site::named(&standby.source.name)?, path.display());
+        kafka: &Kafka,
+        path: &Path,
+        is_known_source: bool,
+    ) -> Result<Option<Account>, Failure> {
+        let Some(text) = changes::read(path)? else { return Ok(None) };
+        let (site, file) = (Site::of_file(&standby.source.name, path.to_owned())?, path.display());
         let settings = site.mirror_configs()?;
-        let elsewhere = "Move that file away, or set KAGAMI_CLUSTERS to a directory for this standby";
         if is_same_client(&settings, &kafka.settings) {
             let why = format!(
                 "{file} has the credentials of Kafka's administrator, and the mirror would store them"
             );
-            return Err(refusal(&why, elsewhere));
+            return Err(refusal(&why, ELSEWHERE));
         }
-        let password = settings.get(JAAS).and_then(|text| Credentials::of_jaas(text).ok());
-        let (wanted, found) = (standby.mirror_user(), user_of(&settings));
-        let user = match found.as_deref() {
-            Some(ANONYMOUS) => None,
-            Some(found) if found == wanted => Some(wanted),
-            // Only Kafka knows which name a certificate or a token gets.
-            _ if password.is_none() && standby.source.user.is_some() => Some(wanted),
-            other => {
-                let why = format!(
-                    "{file} has the credentials of {}, and not of {wanted}",
-                    other.unwrap_or("another user")
-                );
-                return Err(refusal(
-                    &why,
-                    &format!("{elsewhere}. If the mirror is to use them, set `user` in [source]"),
-                ));
+        let user = user_in_acls(&settings, standby.mirror_user(), standby.source.user.is_some()).map_err(
+            |other| {
+                refusal(
+                    &format!("{file} has the credentials of {other}, and not of {}", standby.mirror_user()),
+                    &format!(
+                        "{ELSEWHERE}. If the mirror is to use them, set `user` in [source] to {PRINCIPAL}"
+                    ),
+                )
+            },
+        )?;
+        let is_same_kafka = is_known_source || site.has_one_of(kafka.session.site().addresses());
+        let [own, other] =
+            [&settings, &kafka.settings].map(|keys| keys.get(PROTOCOL).map(|name| name.trim()));
+        // With another protocol, the administrator uses a listener at which these credentials would not work.
+        if has_heading(&text, GENERATED) && is_same_kafka && own == other {
+            let routed = Account::routed(&standby.source.name, user.clone(), path, settings.clone(), kafka)?;
+            if routed.text != text && routed.settings != settings {
+                return Ok(Some(routed));
             }
-        };
-        let to_create = match cluster_id(&mut site.session(timeout)?).await {
-            Ok(id) if Some(&id) == kafka.metadata.cluster_id.as_ref() => None,
-            Ok(_) => {
-                return Err(refusal(
-                    &format!("{file} leads to another cluster than the administrator's file"),
-                    elsewhere,
-                ));
-            }
-            Err(failure @ Failure::TimedOut(_)) => return Err(failure),
-            Err(rejection) => {
-                // An earlier run may have ended between the file and the user.
-                let hash = settings.get(MECHANISM).and_then(|name| Mechanism::parse(name)?.scram_hash());
-                let scram = hash.zip(password).filter(|_| site.has_one_of(kafka.session.site().addresses()));
-                if scram.is_none() || kafka.users().await?.contains(&standby.mirror_user()) {
-                    return Err(refusal(&format!("{file} does not work: {rejection}"), "Correct that file"));
+        }
+        // The copy names no other file, so it works on any machine.
+        let text = if may_replace(&text) { text } else { configs::text(COPIED, &settings.iter().collect()) };
+        Ok(Some(Account::new(user, path, settings, site, text)))
+    }
+
+    /// The first account that Kafka accepts.
+    async fn accepted(task: &Task, kafka: &mut Kafka, found: Vec<Account>) -> Result<Account, Failure> {
+        let mut rejected = None;
+        for account in found {
+            match cluster_id(&mut account.site.session(task.timeout)?).await {
+                Ok(id) if Some(&id) == kafka.metadata.cluster_id.as_ref() => return Ok(account),
+                Ok(_) => {
+                    let file = account.path.display();
+                    return Err(refusal(
+                        &format!("{file} leads to another cluster than the administrator's file"),
+                        ELSEWHERE,
+                    ));
                 }
-                scram
+                Err(failure @ Failure::TimedOut(_)) => return Err(failure),
+                Err(rejection) => rejected = rejected.or(Some((account, rejection))),
             }
-        };
-        Ok(Account { user, path, settings, lacks_file: false, to_create })
+        }
+        let (account, rejection) = rejected.ok_or_else(|| Failure::not_told("the mirror's user"))?;
+        // An earlier run may have ended between the file and the user.
+        let password = account.settings.get(JAAS).and_then(|text| Credentials::of_jaas(text).ok());
+        let is_same_kafka = account.site.has_one_of(kafka.session.site().addresses());
+        let to_create = scram_hash(&account.settings).zip(password).filter(|_| is_same_kafka);
+        if to_create.is_none() || kafka.users().await?.contains(&task.standby.mirror_user()) {
+            let advice = match account.is_generated {
+                true => {
+                    "If a colleague has changed the password, get the current keys/. Otherwise add --new-password"
+                }
+                false => "Correct that file",
+            };
+            return Err(refusal(&format!("{} does not work: {rejection}", account.path.display()), advice));
+        }
+        Ok(Account { to_create, ..account })
     }
 
     pub fn works(&self) -> bool {
-        !self.lacks_file && self.to_create.is_none()
+        self.to_create.is_none()
     }
 
-    /// The file comes first, so that Kafka never has a password that nobody knows.
-    pub async fn create(&self, kafka: &mut Kafka) -> Result<(), Failure> {
-        if self.lacks_file {
-            let heading = "The client file of a standby's mirror. Keep it for the failback.";
-            write_private(&self.path, &configs::text(heading, &self.settings.iter().collect()))?;
+    /// The files come first, so that Kafka never has a password that nobody knows.
+    pub async fn carry_out(&self, kafka: &mut Kafka) -> Result<(), Failure> {
+        for path in &self.to_write {
+            match write_private(path, &self.text) {
+                // A deployment may get its `keys/` read-only.
+                Err(why) if *path != self.path => eprintln!("warning: {why}"),
+                written => written?,
+            }
         }
         match &self.to_create {
             Some((hash, credentials)) => user::create(&mut kafka.session, *hash, credentials).await,
             None => Ok(()),
         }
+    }
+}
+
+fn has_heading(text: &str, heading: &str) -> bool {
+    text.lines().next().and_then(|line| line.strip_prefix("# ")) == Some(heading)
+}
+
+fn may_replace(text: &str) -> bool {
+    has_heading(text, GENERATED) || has_heading(text, COPIED)
+}
+
+fn scram_hash(settings: &Settings) -> Option<ScramHash> {
+    Mechanism::parse(settings.get(MECHANISM)?)?.scram_hash()
+}
+
+/// `is_chosen`: the standby's file names `wanted`. The error is whose credentials these are instead.
+fn user_in_acls(settings: &Settings, wanted: String, is_chosen: bool) -> Result<Option<String>, String> {
+    match user_of(settings) {
+        Some(found) if found == ANONYMOUS => Ok(None),
+        Some(found) if found == wanted => Ok(Some(wanted)),
+        // Only Kafka knows which name a certificate, a token or an API key gets.
+        _ if is_chosen && scram_hash(settings).is_none() => Ok(Some(wanted)),
+        other => Err(other.unwrap_or_else(|| "another user".to_owned())),
     }
 }
 
@@ -224,6 +331,17 @@ mod tests {
             ("ssl.truststore.certificates", "ca"),
         ];
         pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).into()
+    }
+
+    #[test]
+    fn an_api_key_may_differ_from_its_principal_but_a_scram_user_may_not() {
+        let user = |mechanism: &str, is_chosen| {
+            let mut settings = client("APIKEY", "1");
+            settings.insert(MECHANISM.to_owned(), mechanism.to_owned());
+            user_in_acls(&settings, "sa-1".to_owned(), is_chosen)
+        };
+        assert_eq!(user("PLAIN", true), Ok(Some("sa-1".to_owned())));
+        assert!(user("PLAIN", false).is_err() && user("SCRAM-SHA-512", true).is_err());
     }
 
     #[test]

@@ -7,6 +7,7 @@ mod grants;
 mod plan;
 mod scope;
 mod standing;
+mod strimzi;
 mod topics;
 
 use std::path::PathBuf;
@@ -19,6 +20,7 @@ use tokio::time::{Instant, sleep};
 
 use self::acls::SPREADS_WITHIN;
 use self::plan::{OPEN_KAFKA, Plan};
+pub use self::plan::{Row, THIS_MACHINE, as_value, show};
 use self::standing::Standing;
 use super::file::Standby;
 use super::folder::Folder;
@@ -27,7 +29,6 @@ use crate::admin::metadata::brokers;
 use crate::failure::{Failure, and};
 use crate::mirror::apply::{self, Overrides};
 use crate::session::Session;
-use crate::site::Site;
 use crate::storage::first_users;
 use crate::terminal::Consent;
 use crate::user::import;
@@ -46,44 +47,114 @@ pub struct ConnectArguments {
     /// The file that describes the standby.
     file: PathBuf,
     /// Connect the trial that `kagami standby up` runs.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "new_password")]
     trial: bool,
+    #[command(flatten)]
+    options: Options,
+    /// Seconds that the command waits for each cluster.
+    #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    timeout: u64,
+}
+
+// The flags that `apply` has too.
+#[derive(Args)]
+pub struct Options {
     /// Import Kafka's SCRAM users from the __cluster_metadata-0 of a Kafka node, or from a copy of it.
     #[arg(long, value_name = "DIRECTORY")]
     kafka_metadata: Option<PathBuf>,
     /// Create the users of this file at the standby. Each line is SCRAM-SHA-512=[name=NAME,password=PASSWORD].
     #[arg(long, value_name = "FILE", conflicts_with = "kafka_metadata")]
     add_scram_file: Option<PathBuf>,
-    /// Seconds that the command waits for each cluster.
-    #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=86_400))]
-    timeout: u64,
+    /// Give the mirror's user at Kafka a new random password.
+    #[arg(long)]
+    new_password: bool,
     #[command(flatten)]
     overrides: Overrides,
     #[command(flatten)]
-    consent: Consent,
+    pub consent: Consent,
 }
 
 /// What the operator has asked for.
-struct Task {
-    standby: Standby,
+pub struct Task {
+    pub standby: Standby,
     cluster: String,
     timeout: Duration,
     /// Of the applications' users.
     credentials: Vec<StoredCredential>,
     metadata_copy: Option<PathBuf>,
-    force: bool,
+    /// The standby's `keys/`, if it has one.
+    keys: Option<PathBuf>,
+    new_password: bool,
+    overrides: Overrides,
+    consent: Consent,
     is_trial: bool,
 }
 
 impl Task {
+    pub async fn new(
+        standby: Standby,
+        keys: Option<PathBuf>,
+        options: &Options,
+        timeout: Duration,
+    ) -> Result<Task, Failure> {
+        options.consent.require()?;
+        Ok(Task {
+            cluster: standby.name.clone(),
+            standby,
+            timeout,
+            credentials: match (&options.kafka_metadata, &options.add_scram_file) {
+                (Some(directory), _) => import::read(directory).await?.credentials,
+                (None, Some(file)) => first_users::for_import(file)?,
+                (None, None) => Vec::new(),
+            },
+            metadata_copy: options.kafka_metadata.clone(),
+            keys,
+            new_password: options.new_password,
+            overrides: options.overrides,
+            consent: options.consent,
+            is_trial: false,
+        })
+    }
+
     async fn kafka(&self, timeout: Duration) -> Result<Kafka, Failure> {
         let source = &self.standby.source;
         Box::pin(Kafka::open(&source.admin, source.bootstrap.as_deref(), "`bootstrap` in [source]", timeout))
             .await
     }
 
-    fn as_mirror(&self) -> Result<Session, Failure> {
-        Site::named(&self.standby.source.name)?.session(self.timeout)
+    /// Without `here`, the standby is not installed yet. `None`: as for `reach_kafka`.
+    pub async fn plan(&self, mut here: Option<&mut Session>) -> Result<Option<(Plan<'_>, Kafka)>, Failure> {
+        let standing = match &mut here {
+            Some(here) => Box::pin(Standing::ask(here, &self.standby)).await?,
+            None => Standing::default(),
+        };
+        output::fields(json!({ "cluster": self.cluster, "left_alone": standing.moved }));
+        let Some(mut kafka) = reach_kafka(self, &standing).await? else { return Ok(None) };
+        if let Some(here) = &mut here {
+            here.renew();
+        }
+        let plan = Box::pin(Plan::make(self, standing, here, &mut kafka)).await?;
+        Ok(Some((plan, kafka)))
+    }
+
+    /// Asks, unless the operator `has_agreed`. Gives the plan that it has carried out.
+    pub async fn follow<'a>(
+        &'a self,
+        plan: Plan<'a>,
+        here: &mut Session,
+        mut kafka: Kafka,
+        has_agreed: bool,
+    ) -> Result<Plan<'a>, Failure> {
+        let look_again = async |here: &mut Session, _| {
+            kafka = self.kafka(self.timeout).await?;
+            let standing = Box::pin(Standing::ask(here, &self.standby)).await?;
+            Box::pin(Plan::make(self, standing, Some(here), &mut kafka)).await
+        };
+        let consent = Consent { yes: self.consent.yes || has_agreed, ..self.consent };
+        let mut plan = consent.ask(here, ("the standby's name", &self.cluster), plan, look_again).await?;
+        let advice = "This concerns only one step: the earlier steps of the plan are done. When the cause is gone, repeat the command";
+        Box::pin(carry_out(self, &mut plan, here, &mut kafka)).await.map_err(|why| and(why, advice))?;
+        Ok(plan)
     }
 }
 
@@ -94,40 +165,20 @@ pub async fn run(arguments: ConnectArguments) -> Result<(), Failure> {
             "note: a trial must not take over production, so it copies asynchronously and has no witness"
         );
     }
-    if standby.mirrors.is_empty() {
-        return Err(Failure::usage(format!(
-            "{} names no mirror. Add a table such as [mirrors.dr]",
-            arguments.file.display()
-        )));
-    }
-    arguments.consent.require()?;
     let folder = Folder::new(&arguments.file, &standby, arguments.trial);
-    let task = Task {
-        cluster: folder.cluster.clone(),
-        timeout: Duration::from_secs(arguments.timeout),
-        credentials: match (&arguments.kafka_metadata, &arguments.add_scram_file) {
-            (Some(directory), _) => import::read(directory).await?.credentials,
-            (None, Some(file)) => first_users::for_import(file)?,
-            (None, None) => Vec::new(),
-        },
-        metadata_copy: arguments.kafka_metadata.clone(),
-        force: arguments.overrides.force,
-        is_trial: arguments.trial,
-        standby,
-    };
+    // The trial shares the user of the real standby.
+    let keys =
+        Some(Folder::new(&arguments.file, &standby, false).path.join("keys")).filter(|keys| keys.exists());
+    let task = Task::new(standby, keys, &arguments.options, Duration::from_secs(arguments.timeout)).await?;
+    let task = Task { cluster: folder.cluster.clone(), is_trial: arguments.trial, ..task };
     let mut here = Box::pin(reach_standby(&task, &folder, &arguments)).await?;
-    let standing = Box::pin(Standing::ask(&mut here, &task.standby)).await?;
-    output::fields(json!({ "cluster": task.cluster, "left_alone": standing.moved }));
-    if standing.mirrors.is_empty() && standing.moved.is_empty() {
-        await_brokers(&task, &mut here).await?;
-    }
-    let Some(mut kafka) = reach_kafka(&task, &standing).await? else {
+    let Some((plan, kafka)) = Box::pin(task.plan(Some(&mut here))).await? else {
         return output::done("Nothing was changed.", json!({ "changed": 0 }));
     };
-    here.renew();
-    let plan = Box::pin(Plan::make(&task, standing, &mut here, &mut kafka)).await?;
+    if plan.standing.mirrors.is_empty() && plan.standing.moved.is_empty() {
+        await_brokers(&task, &mut here).await?;
+    }
     plan.print();
-    output::fields(plan.as_value());
     if plan.steps().is_empty() {
         let line = if plan.leaves_users {
             "Nothing was changed, but the users in the notes need attention."
@@ -136,24 +187,14 @@ pub async fn run(arguments: ConnectArguments) -> Result<(), Failure> {
         };
         return output::done(line, json!({ "changed": 0 }));
     }
-    if arguments.consent.dry_run {
+    if task.consent.dry_run {
         return dry_run::done(
             &format!("The plan has {}.", words::count(plan.steps().len(), "change")),
             json!({}),
         );
     }
-    let look_again = async |here: &mut Session, _| {
-        kafka = task.kafka(task.timeout).await?;
-        let standing = Box::pin(Standing::ask(here, &task.standby)).await?;
-        Box::pin(Plan::make(&task, standing, here, &mut kafka)).await
-    };
-    let mut plan =
-        arguments.consent.ask(&mut here, ("the standby's name", &task.cluster), plan, look_again).await?;
-    let advice = "This concerns only one step: the earlier steps of the plan are done. When the cause is gone, repeat the command";
-    Box::pin(carry_out(&task, &mut plan, &mut here, &mut kafka, &arguments))
-        .await
-        .map_err(|why| and(why, advice))?;
-    output::fields(plan.as_value());
+    let plan = Box::pin(task.follow(plan, &mut here, kafka, false)).await?;
+    output::fields(as_value(&plan.steps(), &plan.notes));
     let changes = plan.steps().len();
     let mut line = format!("Made {}.", words::count(changes, "change"));
     if plan.standing.moved.is_empty() {
@@ -252,12 +293,11 @@ async fn carry_out(
     plan: &mut Plan<'_>,
     here: &mut Session,
     kafka: &mut Kafka,
-    arguments: &ConnectArguments,
 ) -> Result<(), Failure> {
+    kafka.session.renew();
+    plan.account.carry_out(kafka).await?;
     if !plan.account.works() {
-        kafka.session.renew();
-        plan.account.create(kafka).await?;
-        let mut as_mirror = task.as_mirror()?;
+        let mut as_mirror = plan.account.site.session(task.timeout)?;
         retry(SPREADS_WITHIN, async || brokers(&mut as_mirror).await).await?;
         plan.acls.protect_other_clients(&mut as_mirror).await?;
         if plan.acls.is_open {
@@ -282,7 +322,7 @@ async fn carry_out(
         for wish in &mut wishes {
             plan.add_what_kafka_hides(wish, here).await?;
         }
-        apply::follow(here, wishes, arguments.overrides, arguments.consent.yes).await?;
+        apply::follow(here, wishes, task.overrides, task.consent.yes).await?;
     }
     Ok(())
 }

@@ -7,12 +7,12 @@ use common::config::mirror::users::{is_copied, is_excluded};
 use protocol::mirror::credentials::{ImportOutcome, StoredCredential};
 use serde_json::{Value, json};
 
-use super::Task;
 use super::account::{Account, require_administrator};
 use super::acls::AclPlan;
 use super::grants::{self, Coverage};
 use super::standing::Standing;
 use super::topics::{self, Doubt};
+use super::{Task, strimzi};
 use crate::admin::metadata::topic_names_at;
 use crate::admin::operation::has_level;
 use crate::failure::{Failure, and};
@@ -27,6 +27,9 @@ use crate::user::{self, import};
 use crate::words::some_of;
 use crate::{output, words};
 
+pub type Row = [String; 3];
+
+pub const THIS_MACHINE: &str = "this machine";
 const COLUMNS: [&str; 3] = ["where", "action", "what"];
 pub const OPEN_KAFKA: &str = "Kafka has allow.everyone.if.no.acl.found=true, so a first ACL on a resource would lock other \
     clients out. The mirror's user gets ACLs only on resources that have some. If your applications rely on that \
@@ -49,34 +52,50 @@ pub struct Plan<'a> {
 }
 
 impl<'a> Plan<'a> {
+    /// Without `here`, the standby is not installed yet.
     pub async fn make(
         task: &'a Task,
         standing: Standing,
-        here: &mut Session,
+        mut here: Option<&mut Session>,
         kafka: &mut Kafka,
     ) -> Result<Plan<'a>, Failure> {
-        let account = Box::pin(Account::plan(&task.standby, kafka, task.timeout)).await?;
-        // Somebody may have locked the mirror out on purpose.
-        if let Some(mirror) = standing.moved.first().filter(|_| account.to_create.is_some()) {
-            let file = words::quoted(&account.path.to_string_lossy());
-            return Err(Failure::refused(format!(
-                "Kafka lacks the user {}, and the command creates none after a failover. Nothing was changed. For \
-                 the way back, create it with `kagami user create`, write its client file to {file}, and run: \
-                 kagami mirror alter {} {} --mirror-config {file}",
-                task.standby.mirror_user(),
-                here.site().flags(),
-                words::flag("--mirror", mirror),
-            )));
-        }
-        let mut configs = BTreeMap::new();
-        for (name, entry) in task.standby.mirrors.iter().filter(|(name, _)| !standing.is_retired(name)) {
-            let known = standing.mirrors.get(name).and_then(|mirror| mirror.source_id.as_deref());
+        // This comes first, so that the mirror's password goes to no other cluster.
+        let mut is_known_source = false;
+        for (name, mirror) in
+            standing.mirrors.iter().filter(|(name, _)| task.standby.mirrors.contains_key(*name))
+        {
+            let known = mirror.source_id.as_deref();
             if known.is_some() && known != kafka.metadata.cluster_id.as_deref() {
                 return Err(Failure::refused(format!(
                     "mirror {name} copies from another cluster than the one that the administrator's file leads to. \
                      Nothing was changed. Correct `admin` in [source]"
                 )));
             }
+            is_known_source |= known.is_some();
+        }
+        let account = Box::pin(Account::plan(task, kafka, is_known_source)).await?;
+        // Somebody may have locked the mirror out on purpose.
+        if let Some(mirror) = standing.moved.first().filter(|_| !account.works()) {
+            let (user, file) = (task.standby.mirror_user(), words::quoted(&account.path.to_string_lossy()));
+            let (problem, verb) = match account.replaces_password {
+                true => (
+                    format!("the command does not change the password of {user}"),
+                    "change it with `kagami user alter`",
+                ),
+                false => (
+                    format!("Kafka lacks the user {user}, and the command creates none"),
+                    "create it with `kagami user create`",
+                ),
+            };
+            return Err(Failure::refused(format!(
+                "{problem} after a failover. Nothing was changed. For the way back, {verb}, write its client file to \
+                 {file}, and run: kagami mirror alter --cluster {} {} --mirror-config {file}",
+                task.cluster,
+                words::flag("--mirror", mirror),
+            )));
+        }
+        let mut configs = BTreeMap::new();
+        for (name, entry) in task.standby.mirrors.iter().filter(|(name, _)| !standing.is_retired(name)) {
             configs.insert(name.clone(), entry.wish_with(name, account.settings.clone())?.configs);
         }
         let (acls, imports, replaced, leaves_users, of_mirrors, notes) = Default::default();
@@ -92,9 +111,10 @@ impl<'a> Plan<'a> {
             of_mirrors,
             notes,
         };
-        Box::pin(plan.add_acls(here, kafka)).await?;
+        Box::pin(plan.add_acls(here.as_deref_mut(), kafka)).await?;
+        plan.add_kafka_user(kafka).await;
         if plan.standing.moved.is_empty() {
-            Box::pin(plan.add_users(here, kafka)).await?;
+            Box::pin(plan.add_users(here.as_deref_mut(), kafka)).await?;
         }
         Box::pin(plan.add_mirrors(here, kafka)).await?;
         if task.is_trial && plan.standing.mirrors.is_empty() {
@@ -106,7 +126,7 @@ impl<'a> Plan<'a> {
         Ok(plan)
     }
 
-    async fn add_acls(&mut self, here: &mut Session, kafka: &mut Kafka) -> Result<(), Failure> {
+    async fn add_acls(&mut self, here: Option<&mut Session>, kafka: &mut Kafka) -> Result<(), Failure> {
         let source = &self.task.standby.source;
         if source.allow.is_empty() {
             return Ok(());
@@ -153,7 +173,7 @@ impl<'a> Plan<'a> {
         }
         self.acls = AclPlan { existing, grant, revoke, is_open: false };
         if self.account.works() {
-            self.acls.protect_other_clients(&mut self.task.as_mirror()?).await?;
+            self.acls.protect_other_clients(&mut self.account.site.session(self.task.timeout)?).await?;
             self.notes.extend(self.acls.is_open.then(|| OPEN_KAFKA.to_owned()));
         }
         if let Some(why) = self.why_acls_stay().filter(|_| !self.acls.revoke.is_empty()) {
@@ -173,10 +193,24 @@ impl<'a> Plan<'a> {
         Ok(())
     }
 
-    async fn coverage(&self, here: &mut Session, kafka: &Kafka) -> Result<Coverage, Failure> {
+    async fn add_kafka_user(&mut self, kafka: &Kafka) {
+        let Some(user) = &self.account.user else { return };
+        let AclPlan { existing, grant, revoke, .. } = &self.acls;
+        if (self.account.works() && grant.is_empty() && revoke.is_empty()) || !kafka.is_of_strimzi().await {
+            return;
+        }
+        let principal = format!("User:{user}");
+        let kept = existing.iter().filter(|acl| *acl.principal == *principal && !revoke.contains(*acl));
+        let password_file = self.account.is_generated.then_some(self.account.path.as_path());
+        self.notes.push(strimzi::note(user, password_file, &Vec::from_iter(kept.chain(grant.keys()))));
+    }
+
+    async fn coverage(&self, here: Option<&mut Session>, kafka: &Kafka) -> Result<Coverage, Failure> {
         // A failback creates the topics that production has made here.
-        let made_here =
-            if self.standing.moved.is_empty() { Vec::new() } else { topic_names_at(here).await? };
+        let made_here = match here {
+            Some(here) if !self.standing.moved.is_empty() => topic_names_at(here).await?,
+            _ => Vec::new(),
+        };
         let topics = kafka.topic_names().chain(made_here.iter().map(String::as_str)).collect();
         let mut coverage = Coverage::default();
         for (mirror, configs) in &self.configs {
@@ -203,7 +237,7 @@ impl<'a> Plan<'a> {
         reasons.into_iter().find_map(|(holds, why)| holds.then_some(why))
     }
 
-    async fn add_users(&mut self, here: &mut Session, kafka: &mut Kafka) -> Result<(), Failure> {
+    async fn add_users(&mut self, here: Option<&mut Session>, kafka: &mut Kafka) -> Result<(), Failure> {
         let (cluster, source) = (&self.task.cluster, &self.task.standby.source.name);
         let is_needed = |user: &str| {
             !self.configs.values().all(|configs| is_excluded(configs, user) || is_copied(configs, user))
@@ -219,6 +253,10 @@ impl<'a> Plan<'a> {
             // An old copy of the files must not bring back a user that Kafka has deleted.
             offered.retain(|it| at_kafka.contains(it.user.as_str()));
         }
+        let Some(here) = here else {
+            self.imports = offered;
+            return Ok(());
+        };
         let outcomes = import::send(here, &[], &offered, true).await?;
         let added = BTreeSet::from_iter(outcomes.with(&[ImportOutcome::Added]));
         // A super user is `Privileged`, and so never among these.
@@ -291,21 +329,23 @@ impl<'a> Plan<'a> {
         Ok(())
     }
 
-    async fn add_mirrors(&mut self, here: &mut Session, kafka: &Kafka) -> Result<(), Failure> {
+    async fn add_mirrors(&mut self, mut here: Option<&mut Session>, kafka: &Kafka) -> Result<(), Failure> {
         for (name, entry) in
             self.task.standby.mirrors.iter().filter(|(name, _)| !self.standing.moved.contains(*name))
         {
             let mut wish = entry.wish_with(name, self.account.settings.clone())?;
-            self.add_what_kafka_hides(&mut wish, here).await?;
+            if let Some(here) = &mut here {
+                self.add_what_kafka_hides(&mut wish, here).await?;
+            }
             let doubts = topics::doubts(&wish, &self.configs, &self.standing, &kafka.topic_names().collect());
-            let steps = match self.standing.mirrors.contains_key(name) {
-                true => apply::preview(here, wish).await?,
-                false => creation(&wish, entry),
+            let steps = match &mut here {
+                Some(here) if self.standing.mirrors.contains_key(name) => apply::preview(here, wish).await?,
+                _ => creation(&wish, entry),
             };
             for doubt in doubts {
                 match doubt {
                     // A repeated command that leaves the mirror alone must not fail.
-                    Doubt::Mistake(why) if !steps.is_empty() && !self.task.force => {
+                    Doubt::Mistake(why) if !steps.is_empty() && !self.task.overrides.force => {
                         return Err(Failure::refused(format!(
                             "{why}. Nothing was changed. Correct `topics` in the file, or add --force"
                         )));
@@ -331,16 +371,18 @@ impl<'a> Plan<'a> {
     }
 
     /// In the order of `COLUMNS`, and in the order in which they happen.
-    pub fn steps(&self) -> Vec<[String; 3]> {
+    pub fn steps(&self) -> Vec<Row> {
         let (cluster, source) = (&self.task.cluster, &self.task.standby.source.name);
         let user = self.account.user.as_deref().unwrap_or_default();
         let mut steps = Vec::new();
         let mut step =
             |place: &str, action: &str, what: String| steps.push([place.to_owned(), action.to_owned(), what]);
-        if self.account.lacks_file {
-            step("this machine", "write", self.account.path.display().to_string());
+        for path in &self.account.to_write {
+            step(THIS_MACHINE, "write", path.display().to_string());
         }
-        if let Some((hash, _)) = &self.account.to_create {
+        if self.account.replaces_password {
+            step(source, "replace", format!("the password of user {user}"));
+        } else if let Some((hash, _)) = &self.account.to_create {
             step(source, "create", format!("user {user} ({})", hash.mechanism()));
         }
         for purpose in BTreeSet::from_iter(self.acls.grant.values()) {
@@ -366,17 +408,22 @@ impl<'a> Plan<'a> {
     }
 
     pub fn print(&self) {
-        let steps = self.steps();
-        if !steps.is_empty() {
-            output::print_table(&COLUMNS, steps.into_iter().map(Vec::from).collect());
-        }
-        self.notes.iter().for_each(|note| println!("Note: {note}"));
+        show(&self.steps(), &self.notes);
     }
+}
 
-    pub fn as_value(&self) -> Value {
-        let steps = self.steps().into_iter().map(|step| COLUMNS.into_iter().zip(step).collect::<Value>());
-        json!({ "steps": steps.collect::<Value>(), "notes": self.notes })
+/// For people and for programs.
+pub fn show(steps: &[Row], notes: &[String]) {
+    if !steps.is_empty() {
+        output::print_table(&COLUMNS, steps.iter().map(|step| step.to_vec()).collect());
     }
+    notes.iter().for_each(|note| println!("Note: {note}"));
+    output::fields(as_value(steps, notes));
+}
+
+pub fn as_value(steps: &[Row], notes: &[String]) -> Value {
+    let steps = steps.iter().map(|step| COLUMNS.into_iter().zip(step.clone()).collect::<Value>());
+    json!({ "steps": steps.collect::<Value>(), "notes": notes })
 }
 
 fn creation(wish: &Wish, entry: &Entry) -> Vec<(&'static str, String)> {
