@@ -13,7 +13,7 @@ pub enum Failure {
     Usage(String),
     /// Not done in time; it may still be going on.
     TimedOut(String),
-    /// The cluster is not as the file of `mirror apply` says.
+    /// The cluster is not as the file of `mirror apply` or `standby apply` says.
     Differs(String),
     /// Ctrl-C.
     Interrupted(String),

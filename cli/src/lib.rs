@@ -1,7 +1,7 @@
 //! `kagami`: the operator's command.
 //!
-//! Exit codes: 0 done; 1 the cluster refused, or a check failed; 2 wrong usage; 3 time-out; 4 `mirror apply --dry-run`
-//! found differences; 130 Ctrl-C.
+//! Exit codes: 0 done; 1 the cluster refused, or a check failed; 2 wrong usage; 3 time-out; 4 `mirror apply` or
+//! `standby apply` has left differences; 130 Ctrl-C.
 
 // Tests start tasks as they like: the names and owners of clippy.toml are for the daemons.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]

@@ -74,9 +74,18 @@ impl Plan {
                 Vec::new(),
             );
         }
+        let mut edited = Files::new();
         for (name, wanted) in &outputs {
             let found = read(&folder.join(name))?;
-            if let Some(action) = decide(found.as_deref(), recorded.get(name), wanted, overwrite) {
+            // A colleague's folder has no record of the cluster file that an earlier run or a copy has left.
+            let is_inherited = !recorded.contains_key(name)
+                && found.as_deref().is_some_and(|found| is_same_administrator(found, wanted));
+            if let Some(action) =
+                decide(found.as_deref(), recorded.get(name), wanted, overwrite || is_inherited)
+            {
+                edited.extend(
+                    found.clone().filter(|_| action == Action::Keep).map(|text| (name.clone(), text)),
+                );
                 let found = found.filter(|_| action != Action::Keep);
                 plan.add(
                     name,
@@ -92,13 +101,26 @@ impl Plan {
                 plan.checksums.insert(name, checksum);
             }
         }
-        plan.texts = new_keys.into_iter().chain(outputs).collect();
+        plan.texts = new_keys.into_iter().chain(outputs).chain(edited).collect();
         Ok(plan)
     }
 
     fn add(&mut self, name: &str, action: Action, lines: Vec<String>) {
         let file = self.folder.join(name).display().to_string();
         self.changes.push(Change { name: name.to_owned(), file, action, lines });
+    }
+
+    /// The names and texts of the files that a directory of the folder has after the run.
+    pub fn files_in(&self, directory: &str) -> Vec<(&str, &str)> {
+        let start = format!("{directory}/");
+        self.texts
+            .iter()
+            .filter_map(|(name, text)| Some((name.strip_prefix(&start)?, text.as_str())))
+            .collect()
+    }
+
+    pub fn makes_new_cluster(&self) -> bool {
+        self.texts.contains_key("keys/cluster.id")
     }
 
     pub fn writes(&self) -> impl Iterator<Item = &Change> {
@@ -134,6 +156,12 @@ fn decide(found: Option<&str>, recorded: Option<&String>, wanted: &str, overwrit
         Some(_) if recorded == Some(&checksum(wanted)) => Action::Keep,
         Some(_) => Action::Conflict,
     })
+}
+
+/// Both client files have the same heading, and the CA that only this cluster has.
+fn is_same_administrator(found: &str, wanted: &str) -> bool {
+    let ca = wanted.lines().find(|line| line.starts_with("ssl.truststore.certificates="));
+    found.lines().next() == wanted.lines().next() && ca.is_some_and(|ca| found.lines().any(|line| line == ca))
 }
 
 /// `None`: there is no such file.

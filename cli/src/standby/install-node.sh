@@ -1,12 +1,15 @@
 #!/bin/sh
-# install.sh [--overwrite | --files-only]: installs the node of this folder. Run it as root on a machine with the package.
+# install.sh [--check] [--overwrite | --files-only]: installs this folder's node. Run it as root where the package is.
 # The first run formats the node's directories, and starts the node. Later runs only copy files, and restart nothing.
+#   --check        change nothing, and print as JSON what the node needs. `kagami standby apply` reads that
 #   --overwrite    also replace files that were changed on this machine
 #   --files-only   neither format nor start the node, for example before a rebuild from the bucket
 set -eu
 user=kagami
 etc=/etc/kagami
 folder=$(cd "$(dirname "$0")" && pwd)
+is_check=false
+[ "${1:-}" != --check ] || { is_check=true && shift; }
 option=$*
 
 fail() {
@@ -16,7 +19,7 @@ fail() {
 
 case $option in
     '' | --overwrite | --files-only) ;;
-    *) echo "usage: install.sh [--overwrite | --files-only]" >&2 && exit 2 ;;
+    *) echo "usage: install.sh [--check] [--overwrite | --files-only]" >&2 && exit 2 ;;
 esac
 [ -d $etc ] || fail "$etc does not exist. Install the package first."
 [ -w $etc ] || fail "this user cannot write to $etc. Run the script with sudo."
@@ -50,6 +53,16 @@ if [ -f $record/$role.started ] && [ "$option" != --files-only ]; then
     done
 fi
 
+# The first key of the file encrypts. Only the later ones may go, as at the end of a rotation.
+keys_of() { sed 's/#.*//; s/[,[:space:]]/ /g' "$1" | tr '\n' ' '; }
+if $is_check && [ -f $etc/master.keys ]; then
+    case " $(keys_of "$folder/master.keys")" in
+        *" $(keys_of $etc/master.keys | awk '{ print $1 }') "*) ;;
+        *) fail "keys/master.keys lacks the key with which this machine encrypts, so the node could not read its" \
+            "secrets. Nothing was changed. Get the current keys/, or copy $etc/master.keys of this machine into it." ;;
+    esac
+fi
+
 may_replace() {
     if [ ! -e "$etc/$1" ] || cmp -s "$folder/$1" "$etc/$1" || [ "$option" = --overwrite ]; then
         true
@@ -65,6 +78,31 @@ for file in $files; do
     may_replace "$file" || fail "$etc/$file was edited on this machine, or belongs to another cluster." \
         "Nothing was changed. To replace the file and keep a copy of it, add --overwrite."
 done
+
+# The running process tells what is owed, so an interrupted change needs no record. All times are this machine's.
+if $is_check; then
+    property() { TZ=UTC LC_ALL=C systemctl show --value --property "$1" kagami-$role; }
+    is_new=true unit=stopped differing='' outdated=''
+    [ ! -f $record/$role.started ] || is_new=false
+    for file in $files; do
+        cmp -s "$folder/$file" "$etc/$file" || differing="$differing,\"$file\""
+    done
+    pid=$(property MainPID)
+    if [ "$pid" != 0 ]; then
+        unit=running
+        [ "$(property ActiveState)" != activating ] || unit=starting
+        program=$(readlink "/proc/$pid/exe") || fail "cannot tell which program kagami-$role runs."
+        [ "$program" = "${program% (deleted)}" ] || outdated=',"program"'
+        started=$(date -d "$(property ExecMainStartTimestamp)" +%s)
+        # The node reloads its certificates by itself.
+        for file in master.keys $role.properties; do
+            cmp -s "$folder/$file" "$etc/$file" && [ "$(stat -L -c %Y "$etc/$file")" -le "$started" ] ||
+                outdated="$outdated,\"$file\""
+        done
+    fi
+    printf '{"is_new":%s,"unit":"%s","differing":[%s],"outdated":[%s]}\n' $is_new $unit "${differing#,}" "${outdated#,}"
+    exit 0
+fi
 
 umask 077
 mkdir -p $record

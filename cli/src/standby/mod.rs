@@ -1,5 +1,6 @@
 //! `kagami standby`: from one file to a secured standby for Apache Kafka.
 
+mod apply;
 mod authentication;
 mod changes;
 mod configs;
@@ -31,6 +32,8 @@ pub enum StandbyCommand {
     Up(up::UpArguments),
     /// Create the mirror's user and ACLs at Kafka, and the users and mirrors at the standby. Safe to repeat.
     Connect(connect::ConnectArguments),
+    /// Make the machines, the cluster and Kafka follow the file: render, install, restart and connect. Safe to repeat.
+    Apply(apply::ApplyArguments),
 }
 
 pub async fn run(command: StandbyCommand) -> Result<(), Failure> {
@@ -39,6 +42,7 @@ pub async fn run(command: StandbyCommand) -> Result<(), Failure> {
         StandbyCommand::Render(arguments) => render::run(&arguments),
         StandbyCommand::Up(arguments) => Box::pin(up::run(arguments)).await,
         StandbyCommand::Connect(arguments) => Box::pin(connect::run(arguments)).await,
+        StandbyCommand::Apply(arguments) => Box::pin(apply::run(arguments)).await,
     }
 }
 

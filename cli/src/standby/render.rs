@@ -8,16 +8,17 @@ use clap::Args;
 use common::process::storage::{DirectoryLock, StorageError};
 use serde_json::json;
 
+use super::authentication::Contents;
 use super::changes::{Action, Change, Files, Plan, RECORD, REPLACED};
-use super::file::Standby;
+use super::file::{Kubernetes, Standby};
 use super::folder::{Folder, site_path};
 use super::keys::{Keys, Renew, StoreAccess};
 use super::mistakes::SECOND_FILE;
 use super::nodes::{self, Node};
 use super::{configs, helm, machines};
 use crate::failure::Failure;
-use crate::output;
 use crate::words::{self, quoted};
+use crate::{output, site};
 
 pub const OVERWRITE_HELP: &str = "Also replace files that were edited by hand, and save their old texts";
 
@@ -37,29 +38,18 @@ pub struct RenderArguments {
 
 pub fn run(arguments: &RenderArguments) -> Result<(), Failure> {
     let standby = Standby::read(&arguments.file)?;
-    let stores = StoreAccess::read_all(&standby)?;
-    let contents = standby.authentication.read_files()?;
     let (folder, nodes) = (Folder::new(&arguments.file, &standby, false), nodes::of(&standby));
+    let inputs = Inputs::read(&standby)?;
     let _lock = (!arguments.dry_run).then(|| lock(&folder)).transpose()?;
     let is_first = !folder.path.join(RECORD).exists();
     let mut keys = Keys::open(&folder.path, if arguments.renew { Renew::All } else { Renew::None })?;
-    let files = match &standby.kubernetes {
-        Some(kubernetes) => helm::files(&standby, kubernetes, &nodes, &mut keys, &stores, &contents)?,
-        None => machines::files(&standby, &nodes, &mut keys, &stores, &contents)?,
-    };
-    if !keys.expiring.is_empty() {
-        let (owners, next) =
-            (words::some_of(&keys.expiring), output::next(format!("{} --renew", folder.command)));
-        eprintln!(
-            "warning: the certificates of {owners} expire within 30 days, or have expired. To renew them, run: {next}"
-        );
-    }
+    let files = inputs.files(&standby, &folder, &nodes, &mut keys)?;
     let plan = plan(&folder, &nodes, &keys, files, arguments.overwrite)?;
     output::fields(
         json!({ "cluster": folder.cluster, "directory": folder.path.to_string_lossy(), "files": plan.changes }),
     );
     review(&folder, &plan)?;
-    if keys.new.contains_key("keys/cluster.id") {
+    if plan.makes_new_cluster() {
         let (cluster, path) = (&folder.cluster, folder.path.display());
         println!(
             "This is a new cluster. If {cluster} exists already, replace {path}/keys with its keys, and render again."
@@ -85,6 +75,37 @@ pub fn run(arguments: &RenderArguments) -> Result<(), Failure> {
     Ok(())
 }
 
+/// What the files hold that the standby's file names.
+pub struct Inputs(Vec<StoreAccess>, Contents);
+
+impl Inputs {
+    pub fn read(standby: &Standby) -> Result<Inputs, Failure> {
+        Ok(Inputs(StoreAccess::read_all(standby)?, standby.authentication.read_files()?))
+    }
+
+    /// The files of the nodes, or those for Helm.
+    pub fn files(
+        &self,
+        standby: &Standby,
+        folder: &Folder,
+        nodes: &[Node],
+        keys: &mut Keys<'_>,
+    ) -> Result<Files, Failure> {
+        let files = match &standby.kubernetes {
+            Some(kubernetes) => helm::files(standby, kubernetes, nodes, keys, &self.0, &self.1)?,
+            None => machines::files(standby, nodes, keys, &self.0, &self.1)?,
+        };
+        if !keys.expiring.is_empty() {
+            let (owners, next) =
+                (words::some_of(&keys.expiring), output::next(format!("{} --renew", folder.command)));
+            eprintln!(
+                "warning: the certificates of {owners} expire within 30 days, or have expired. To renew them, run: {next}"
+            );
+        }
+        Ok(files)
+    }
+}
+
 /// Two first runs at once would mix their keys.
 pub fn lock(folder: &Folder) -> Result<DirectoryLock, Failure> {
     let path = folder.path.display();
@@ -105,7 +126,7 @@ pub fn plan(
     overwrite: bool,
 ) -> Result<Plan, Failure> {
     let client = configs::of_administrator(nodes, &keys.ca, &keys.password);
-    let client = configs::text(&format!("The administrator of {}.", folder.cluster), &client);
+    let client = configs::text(&site::rendered_heading(&folder.cluster), &client);
     files.extend([
         (".gitignore".to_owned(), "# This folder holds private keys.\n*\n".to_owned()),
         ("ca.pem".to_owned(), keys.ca.clone()),
@@ -125,7 +146,7 @@ pub fn review(folder: &Folder, plan: &Plan) -> Result<(), Failure> {
         return Ok(());
     }
     let (files, path) = (words::some_of(conflicts.iter().map(|change| &change.file)), folder.path.display());
-    let problem = if is_first {
+    let problem = if plan.makes_new_cluster() {
         format!(
             "this would be a new cluster with new keys, but it would replace {files}. If {} exists already, put its \
              folder back at {path}, or choose another name",
@@ -186,26 +207,38 @@ fn show_contents(standby: &Standby, folder: &Folder, nodes: &[Node]) -> Result<(
     Ok(())
 }
 
-fn show_next_steps(standby: &Standby, folder: &Folder, file: &Path, is_first: bool) {
+fn show_step(command: String) {
+    println!("  {}", output::next(command));
+}
+
+pub fn show_helm_commands(kubernetes: &Kubernetes, folder: &Folder, is_first: bool) {
     let path = |name: &str| quoted(&folder.path.join(name).to_string_lossy());
-    let step = |command: String| println!("  {}", output::next(command));
+    let (name, namespace) = (&folder.cluster, &kubernetes.namespace);
+    println!("Next, with the path of the chart in place of CHART:");
+    if is_first {
+        show_step(format!("kubectl create namespace {namespace}"));
+    }
+    show_step(format!(
+        "kubectl apply -f {} && helm upgrade --install {name} CHART --namespace {namespace} -f {} --wait",
+        path(helm::SECRETS),
+        path(helm::VALUES)
+    ));
+}
+
+fn show_next_steps(standby: &Standby, folder: &Folder, file: &Path, is_first: bool) {
+    let file = quoted(&file.to_string_lossy());
     if let Some(kubernetes) = &standby.kubernetes {
-        let (name, namespace) = (&standby.name, &kubernetes.namespace);
-        println!("Next, with the path of the chart in place of CHART:");
-        if is_first {
-            step(format!("kubectl create namespace {namespace}"));
-        }
-        step(format!(
-            "kubectl apply -f {} && helm upgrade --install {name} CHART --namespace {namespace} -f {} --wait",
-            path(helm::SECRETS),
-            path(helm::VALUES)
-        ));
+        show_helm_commands(kubernetes, folder, is_first);
     } else {
         println!("Next, install the files on the machines, which need the package, ssh and sudo:");
-        step(format!("sh {}", path("install.sh")));
+        show_step(format!("sh {}", quoted(&folder.path.join("install.sh").to_string_lossy())));
     }
     if is_first {
         println!("Then connect the standby to {}:", standby.source.name);
-        step(format!("kagami standby connect {}", quoted(&file.to_string_lossy())));
+        show_step(format!("kagami standby connect {file}"));
+    } else if standby.kubernetes.is_none() {
+        println!(
+            "That restarts no node. To install and restart in one step, run: kagami standby apply {file}"
+        );
     }
 }

@@ -108,7 +108,7 @@ fn show(status: &Status, is_repeated: bool) -> Result<(), Failure> {
 }
 
 /// What `--wait` waits for. `healthy_for` is `None` while something needs attention.
-fn awaited(status: &Status, healthy_for: Option<Duration>) -> Option<String> {
+pub fn awaited(status: &Status, healthy_for: Option<Duration>) -> Option<String> {
     let Some(healthy_for) = healthy_for else { return Some(first_trouble(status)) };
     if healthy_for >= FIRST_ROUND_PATIENCE || status.mirrors.is_empty() {
         return None;

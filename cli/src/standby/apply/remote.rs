@@ -1,0 +1,52 @@
+//! Runs a script as root on a node's machine, through the system's `ssh` and `sudo`.
+
+use std::process::Stdio;
+use std::time::Duration;
+
+use tokio::io::AsyncWriteExt as _;
+use tokio::process::Command;
+use tokio::time::timeout;
+
+use crate::failure::Failure;
+use crate::standby::changes::Plan;
+use crate::standby::nodes::{Node, is_loopback};
+
+/// The script that runs a node's install.sh. It brings the node's folder along, because a dry run writes none.
+pub fn installation(rendered: &Plan, node: &Node, options: &str) -> String {
+    let mut script = "copy=$(mktemp -d); trap 'rm -r \"$copy\"' EXIT; trap exit HUP PIPE TERM\n".to_owned();
+    for (name, text) in rendered.files_in(&node.name().to_string()) {
+        // The shell has `printf` built in, so no secret appears in the list of processes.
+        script += &format!("printf %s '{}' >\"$copy/{name}\"\n", text.replace('\'', r"'\''"));
+    }
+    format!("{script}sh \"$copy/install.sh\" {options}")
+}
+
+/// Gives the script's output.
+pub async fn run(node: &Node, script: &str, limit: Duration) -> Result<String, Failure> {
+    let place = format!("{} at {}", node.name(), node.host);
+    let (program, arguments) = match is_loopback(&node.host) {
+        true => ("sudo", ["sh", "-s"]),
+        false => ("ssh", [node.host.as_str(), "sudo -n sh -s"]),
+    };
+    let cannot_run =
+        |error: std::io::Error| Failure::refused(format!("{place}: cannot run {program}: {error}"));
+    let mut command = Command::new(program);
+    command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command.kill_on_drop(true).spawn().map_err(cannot_run)?;
+    // The shell reads the whole group before it begins, so a broken connection cannot run half of it.
+    let (input, group) = (child.stdin.take(), format!("set -e; {{\n{script}\n}} </dev/null\n"));
+    let send = async move {
+        if let Some(mut input) = input {
+            // If the program has ended, its own output says why.
+            let _ = input.write_all(group.as_bytes()).await;
+        }
+    };
+    let ended = timeout(limit, async move { tokio::join!(send, child.wait_with_output()).1 }).await;
+    let output =
+        ended.map_err(|_| Failure::timed_out(format!("{place} has not finished")))?.map_err(cannot_run)?;
+    if output.status.success() {
+        return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
+    }
+    let said = String::from_utf8_lossy(&output.stderr);
+    Err(Failure::refused(format!("{place} ({}):\n{}", output.status, said.trim_end().trim_end_matches('.'))))
+}
