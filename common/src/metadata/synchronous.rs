@@ -33,6 +33,8 @@ pub struct SyncRequest {
     pub patterns: Option<SyncPatterns>,
     /// `None`: the mirror has never had a witness.
     pub witness: Option<Offer>,
+    /// With a witness: the lifts since the last ten minutes without one. It counts no further than 2 (ADR 149, W12).
+    pub recent_lifts: i8,
 }
 
 /// At the copy: every leader of the source has acted on that request, and the copy had all that came before.
@@ -105,7 +107,9 @@ pub struct Lift {
     pub is_granted: bool,
 }
 
-fields!(SyncRequest { id, mode, timeout_ms, lift_seen, topics, leaving, is_accepted, @4 patterns, @5 witness });
+fields!(SyncRequest {
+    id, mode, timeout_ms, lift_seen, topics, leaving, is_accepted, @4 patterns, @5 witness, @6 recent_lifts,
+});
 fields!(InSync { request_id, mode, topics, @4 covers_patterns, @5 witness });
 fields!(SyncHold { copy_cluster_id, mirror, id, mode, timeout_ms, topics, lift, @4 patterns, @5 witness });
 fields!(HeldPatterns { wanted, principal, address, since });

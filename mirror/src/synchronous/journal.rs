@@ -122,7 +122,13 @@ impl Journal {
                 changes.push(Change::Part { partition, producer_id, part: Some(part) });
             }
         }
+        let has_witness = image.synchronous.requests.get(mirror).is_some_and(|it| it.agreement().is_some());
         for told in &commit.offsets {
+            // Another broker has confirmed records of a topic that is newer than this image. With a witness, no offset
+            // sync makes up for a missing entry before the proof (ADR 149, W16).
+            if has_witness && told.offset > 0 && image.topic_by_id(TopicId(told.topic_id)).is_none() {
+                return None;
+            }
             let Some(association) = copied(image, mirror, told.topic_id) else { continue };
             let CommitOffset { group_id, offset, metadata, stamp, .. } = told;
             let partition = TopicIdPartition::new(TopicId(told.topic_id), told.partition_index);

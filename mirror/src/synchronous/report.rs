@@ -24,6 +24,8 @@ pub enum SyncReport {
     Anchored { request_id: i64, folder: Folder },
     /// The source's controller shows the hold without a lift, but the term has an object at the witness.
     Spent { request_id: i64 },
+    /// The coordinator has seen ten minutes without a lift.
+    LiftsExpired { request_id: i64 },
 }
 
 impl SyncReport {
@@ -40,6 +42,7 @@ impl SyncReport {
             SyncReport::AskAgain { request_id } => (6, request_id, -1),
             SyncReport::Anchored { request_id, .. } => (7, request_id, -1),
             SyncReport::Spent { request_id } => (8, request_id, -1),
+            SyncReport::LiftsExpired { request_id } => (9, request_id, -1),
         };
         let witness_id = match self {
             SyncReport::HoldLost { term: Some(Term(id)), .. }
@@ -66,6 +69,7 @@ impl SyncReport {
             6 => SyncReport::AskAgain { request_id },
             7 => SyncReport::Anchored { request_id, folder: Folder(witness_id?) },
             8 => SyncReport::Spent { request_id },
+            9 => SyncReport::LiftsExpired { request_id },
             _ => return None,
         })
     }
@@ -85,12 +89,13 @@ mod tests {
             SyncReport::HoldLost { request_id: None, hold_id: Some(5), term: Some(Term(3)) },
             SyncReport::Anchored { request_id: 7, folder: Folder(4) },
             SyncReport::Spent { request_id: 7 },
+            SyncReport::LiftsExpired { request_id: 7 },
             SyncReport::Covered { request_id: 7, is_covered: false },
             SyncReport::Covered { request_id: 7, is_covered: true },
             SyncReport::AskAgain { request_id: 7 },
         ] {
             assert_eq!(SyncReport::of_proposal(&report.proposal("m").sync_reports[0]), Some(report));
         }
-        assert_eq!(SyncReport::of_proposal(&wire::SyncReport { kind: 9, ..Default::default() }), None);
+        assert_eq!(SyncReport::of_proposal(&wire::SyncReport { kind: 10, ..Default::default() }), None);
     }
 }

@@ -104,7 +104,7 @@ fn seen(hold: Option<DescribedHold>) -> Seen {
 
 fn told(request_id: i64, close_behind: &[i32], caught_up: &[i32]) -> (i64, TopicProgress) {
     let (close_behind, caught_up) = (close_behind.to_vec(), caught_up.to_vec());
-    (request_id, TopicProgress { topic_id: ORDERS.0, close_behind, caught_up })
+    (request_id, TopicProgress { topic_id: ORDERS.0, close_behind, caught_up, empty: Vec::new() })
 }
 
 fn next(image: &MetadataImage, seen: &Seen) -> Next {

@@ -7,6 +7,7 @@ use crate::reason::ReasonCode;
 
 pub const WINDOW_MS: i64 = 60_000;
 const FLAPPING_MS: i64 = 600_000;
+const FLAPPING_LIFTS: i8 = 2;
 const STABLE_MS: i64 = 60_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,7 +73,7 @@ impl Standby {
         !self.has_failed_over && !self.has_operation
     }
 
-    fn proven(&self) -> Result<Agreement, Unarmed> {
+    pub(super) fn proven(&self) -> Result<Agreement, Unarmed> {
         require(!self.has_failed_over, Unarmed::FailedOver)?;
         require(!self.has_operation, Unarmed::OperationRuns)?;
         self.proof.filter(|_| !self.is_joining).ok_or(Unarmed::NotInSync)
@@ -81,6 +82,11 @@ impl Standby {
 
 fn require(holds: bool, otherwise: Unarmed) -> Result<(), Unarmed> {
     if holds { Ok(()) } else { Err(otherwise) }
+}
+
+/// W7. The source has last answered at `answered_ms`.
+pub(super) fn is_within_window(proof: &Agreement, answered_ms: i64, now_ms: i64) -> bool {
+    now_ms.saturating_sub(answered_ms) <= proof.settings.standby_wait_ms() + WINDOW_MS
 }
 
 /// For how long no broker of the source has answered any broker of the standby. Each answer begins a new one.
@@ -94,6 +100,10 @@ pub struct Silence {
 impl Silence {
     pub fn new(now_ms: i64) -> Silence {
         Silence { since_ms: now_ms, ticked_ms: now_ms, observed_ms: 0 }
+    }
+
+    pub(super) fn since_ms(&self) -> i64 {
+        self.since_ms
     }
 
     /// W4: a broker that was frozen has asked nothing, so that time says nothing about the source.
@@ -124,8 +134,8 @@ impl Silence {
     }
 }
 
-/// W7: what this coordinator has seen itself. A new one begins with nothing.
-#[derive(Clone, Copy, Debug, Default)]
+/// W7: what this coordinator has seen itself. A new one begins with nothing, but may have a handover (W14).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Arming {
     /// Each partition has reached a log end that its source has shown in this term.
     pub caught_up: Option<Term>,
@@ -136,6 +146,11 @@ pub struct Arming {
 }
 
 impl Arming {
+    pub(super) fn complete(present: &Agreement) -> Arming {
+        let term = Some(present.term);
+        Arming { caught_up: term, unlifted: term, shared_folder: Some(present.settings.folder) }
+    }
+
     /// The status and the claim use this one answer, so they cannot disagree.
     pub fn armed(
         &self,
@@ -154,27 +169,41 @@ impl Arming {
         require(witness.is_reachable(&proof, now_ms), Unarmed::WitnessUnreachable)?;
         require(self.shared_folder == Some(proof.settings.folder), Unarmed::SourceLacksWitness)?;
         require(witness.winner(proof.term) != Some(Side::Source), Unarmed::SourceHasWon)?;
-        require(
-            now_ms - silence.since_ms <= proof.settings.standby_wait_ms() + WINDOW_MS,
-            Unarmed::WindowEnded,
-        )?;
+        require(is_within_window(&proof, silence.since_ms, now_ms), Unarmed::WindowEnded)?;
         Ok(proof)
     }
 }
 
-/// W12: each rejoining can cost the producers another time-out. A new coordinator knows no earlier lift.
+/// W12: each rejoining can cost the producers another time-out. The metadata has the count of lifts, and no time.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Rejoining {
     last_lift: Option<(Term, i64)>,
     waits_since_ms: Option<i64>,
+    /// The id of the newest lift in the metadata, and since when this broker has known it as the coordinator.
+    stored_lift: Option<(Option<i64>, i64)>,
 }
 
 impl Rejoining {
-    pub fn note_lift(&mut self, term: Term, now_ms: i64) {
+    /// What the controller stores after another lift.
+    pub fn counted(recent_lifts: i8) -> i8 {
+        recent_lifts.saturating_add(1).min(FLAPPING_LIFTS)
+    }
+
+    /// `recent_lifts` is the stored count, which is 0 below its metadata level.
+    pub fn note_lift(&mut self, term: Term, recent_lifts: i8, now_ms: i64) {
         if self.last_lift.is_none_or(|(known, _)| known != term) {
             self.waits_since_ms = self.last_lift.filter(|(_, ms)| now_ms - ms < FLAPPING_MS).map(|_| now_ms);
             self.last_lift = Some((term, now_ms));
         }
+        if recent_lifts >= FLAPPING_LIFTS {
+            self.waits_since_ms.get_or_insert(now_ms);
+        }
+    }
+
+    /// Whether the stored count may end. A new coordinator begins the ten minutes again.
+    pub fn have_lifts_expired(&mut self, lift_seen: Option<i64>, now_ms: i64) -> bool {
+        self.stored_lift.take_if(|(known, _)| *known != lift_seen);
+        now_ms - self.stored_lift.get_or_insert((lift_seen, now_ms)).1 >= FLAPPING_MS
     }
 
     pub fn tick(&mut self, settings: &Settings, silence: &Silence, now_ms: i64) {

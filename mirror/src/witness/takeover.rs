@@ -25,7 +25,7 @@ fn coordinator_partition(image: &MetadataImage, mirror: &str) -> Option<TopicIdP
     Some(TopicIdPartition::new(topic.id, partition_for(mirror, i32::try_from(topic.partitions.len()).ok()?)))
 }
 
-/// W7: a coordinator that is elected during an outage starts no failover. So no rebalance may move these partitions.
+/// W7: a new coordinator delays a failover, and without a handover starts none. So no rebalance may move these.
 pub fn pinned_coordinators(image: &MetadataImage) -> Vec<TopicIdPartition> {
     let watching = image.synchronous.requests.iter().filter(|(_, request)| request.agreement().is_some());
     watching.filter_map(|(mirror, _)| coordinator_partition(image, mirror)).collect()

@@ -282,6 +282,18 @@ structure! {
         /// Those whose leader at the source has answered `CaughtUp` under `request_id`.
         caught_up: Vec<i32>,
     }
+    tagged {
+        /// Those of `caught_up` that have never had a record. An older broker names none.
+        0 => empty: Vec<i32>,
+    }
+
+    /// What a broker of the standby would know as the mirror's next coordinator (ADR 149, W14).
+    pub struct DescribedHandover {
+        term: Uuid,
+        is_armed: bool,
+        /// Since the source's last answer before the coordinator made the handover.
+        answered_ms_ago: i64,
+    }
 
     pub struct FailoverClaim {
         /// False: not proven.

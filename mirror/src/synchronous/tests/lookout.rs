@@ -1,12 +1,15 @@
 //! What a coordinator with a witness learns from its rounds.
 
-use common::metadata::witness::{Agreement, Folder, Mode, Offer, Settings, Term};
+use common::metadata::features::METADATA_FEATURE;
+use common::metadata::witness::{Agreement, Folder, HANDOVER_LEVEL, Mode, Offer, Settings, Term};
 use common::mirror_state::MIRROR_STATE_TOPIC;
+use protocol::mirror::commits::{CommitOffset, DecidedCommit};
 
 use super::*;
+use crate::synchronous::journal::Journal;
 use crate::witness::claims::{Reading, Side, Step, WitnessView};
-use crate::witness::lookout::Lookout;
-use crate::witness::standby::{Finding, Unarmed};
+use crate::witness::lookout::{Lookout, UNSURVEYED};
+use crate::witness::standby::{Finding, Unarmed, WINDOW_MS};
 
 const ON: Settings = Settings { mode: Mode::On, folder: Folder(9), timeout_ms: 2_000 };
 const PRESENT: Agreement = Agreement { term: Term(1), settings: ON };
@@ -101,4 +104,69 @@ fn only_a_newer_answer_to_another_broker_shortens_the_silence() {
         lookout.silence.shorten(ago_ms, 5_000);
         assert_eq!(lookout.silence.step(&PRESENT, None), step);
     }
+}
+
+#[test]
+fn a_successor_is_armed_until_the_window_ends_a_replica_is_replaced_or_the_handover_is_withdrawn() {
+    const LATE_MS: i64 = 4_000 + WINDOW_MS + 1;
+    let (then, mut coordinator, mut successor) = (Arc::new(standby(0)), Lookout::new(0), Lookout::new(50));
+    coordinator.note_shared_folder(ON.folder);
+    coordinator.review(&then, "dr", &round(1, -1, &[0, 1]), &view(None), true, Next::Rest);
+    let mut now = MetadataImage { offset: MetadataOffset(99), ..standby(1) };
+    let mut hand_over = |finding, now: &MetadataImage, now_ms| {
+        coordinator.renew_handover(&then, "dr", finding);
+        successor.take_handover(
+            then.clone(),
+            &coordinator.described_handover(&then, "dr", 60).unwrap(),
+            60,
+            70,
+        );
+        let mut witness = WitnessView::default();
+        witness
+            .note(&PRESENT, Reading { term: PRESENT.term, began_ms: now_ms, owner: None, has_anchor: true });
+        successor.armed(now, "dr", Some(UNSURVEYED), &witness, now_ms).is_ok()
+    };
+    assert!(hand_over(None, &now, LATE_MS - 1));
+    assert!(!hand_over(None, &now, LATE_MS));
+    assert!(!hand_over(Some(Finding::Reported(ReasonCode::UsersMissing)), &now, 100));
+    assert!(hand_over(None, &now, 100));
+    Arc::make_mut(&mut orders(&mut now).partitions[1]).registration.isr = vec![BrokerId(2)];
+    assert!(!hand_over(None, &now, 100));
+}
+
+#[test]
+fn only_a_new_topic_with_records_from_before_its_hold_waits_for_an_offset_sync() {
+    let mut image = standby(0);
+    image.features.insert(METADATA_FEATURE.to_owned(), HANDOVER_LEVEL);
+    Arc::make_mut(image.synchronous.in_sync.get_mut("dr").unwrap()).topics.clear();
+    for (is_new, empty, waits) in [(false, vec![0], true), (false, vec![0, 1], false), (true, vec![], false)]
+    {
+        let (mut lookout, mut before, mut after) = (Lookout::new(0), round(1, -1, &[]), round(1, -1, &[]));
+        if let Source::Hold(Some(hold)) = &mut before.source {
+            hold.topics[0].is_new = is_new;
+        }
+        lookout.review(&image, "dr", &before, &view(None), true, Next::Rest);
+        after.leaders[0].1.empty = empty;
+        let next = lookout.review(&image, "dr", &after, &view(None), true, Next::AwaitOffsets);
+        assert_eq!(next == Next::AwaitOffsets, waits, "{after:?}");
+    }
+}
+
+#[test]
+fn the_stored_count_of_lifts_ends_after_ten_minutes_that_one_coordinator_has_seen() {
+    let (mut image, mut lookout) = (standby(0), Lookout::new(0));
+    for (lift, now_ms, ends) in [(5, 700_000, false), (6, 1_300_000, false), (6, 1_900_000, true)] {
+        let request = Arc::make_mut(image.synchronous.requests.get_mut("dr").unwrap());
+        (request.lift_seen, request.recent_lifts) = (Some(lift), 2);
+        let seen = Seen { now_ms, ..round(1, -1, &[]) };
+        let next = lookout.review(&image, "dr", &seen, &view(None), true, Next::Rest);
+        assert_eq!(next == Next::Report(SyncReport::LiftsExpired { request_id: ID }), ends, "at {now_ms}");
+    }
+}
+
+#[test]
+fn the_journal_stores_no_commit_whose_input_topic_it_does_not_know_yet() {
+    let offset = CommitOffset { topic_id: Uuid::from_u128(77), offset: 5, ..Default::default() };
+    let commit = DecidedCommit { offsets: vec![offset], ..Default::default() };
+    assert_eq!(Journal::default().store(&standby(0), "dr", &commit, 0), None);
 }

@@ -163,7 +163,10 @@ impl Scene<'_> {
         let leaders = berlin.topics().into_iter().map(|topic| {
             let has_all = self.acknowledged.get(&topic.id).is_none_or(|end| berlin.end(topic.id) >= *end);
             let caught_up = Vec::from_iter(has_all.then_some(0));
-            (request_id, TopicProgress { topic_id: topic.id.0, close_behind: vec![0], caught_up })
+            (
+                request_id,
+                TopicProgress { topic_id: topic.id.0, close_behind: vec![0], caught_up, empty: Vec::new() },
+            )
         });
         let seen = Seen {
             now_ms: self.seed.now_ms(),

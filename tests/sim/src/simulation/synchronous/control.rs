@@ -298,6 +298,7 @@ impl World {
             topic_id: id.topic_id.0,
             close_behind: Vec::from_iter(fetcher.is_close_behind.then_some(id.partition)),
             caught_up: Vec::from_iter(fetcher.confirmer.is_caught_up(request_id).then_some(id.partition)),
+            empty: Vec::new(),
         });
         told.map(|progress| (request_id, progress)).collect()
     }

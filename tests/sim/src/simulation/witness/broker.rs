@@ -91,6 +91,7 @@ impl World {
             self[node].watch.tick(&Agreement { term, ..present }, &witness, now_ms);
         }
         if is_copy && self[node].question.fires(QUESTION_INTERVAL_MS, now_ms) {
+            self.keep_handover(node);
             let unanswered_ms = self[node].silence.unanswered_ms();
             for asked in Node::of(1 - node.site) {
                 if !self.is(Mutation::OnlyLeadersAreAsked) || self.leads(asked) {
@@ -159,6 +160,7 @@ impl World {
                 self[node].silence.shorten(0, now_ms);
                 None
             }
+            Call::Handover(isr) => Some(Answer::Handover(self.tell_handover(node)?, isr)),
             Call::Fetch { request_id, end, last } => self.serve_fetch(node, request_id, end, last),
             _ => unreachable!("a broker serves no other call"),
         }
@@ -167,6 +169,7 @@ impl World {
     pub(super) fn take_answer(&mut self, node: Node, began_ms: i64, answer: Answer) {
         match answer {
             Answer::Alive(folder) => self.take_sign_of_life(node, folder),
+            Answer::Handover(told, isr) => self.take_handover(node, began_ms, told, isr),
             Answer::Records { from, records, hold } => self.take_records(node, from, &records, hold),
             Answer::Hold(seen) => self.take_hold(node, seen.0, seen.1),
             Answer::IntentCommitted(term) => {

@@ -2,7 +2,7 @@
 
 use common::metadata::witness::{Agreement, Held, Renewal, Term};
 use kagami_mirror::witness::source::Source;
-use kagami_mirror::witness::standby::{Finding, Standby};
+use kagami_mirror::witness::standby::{Finding, Rejoining, Standby};
 
 use super::network::{Answer, Call};
 use super::oracle::{Event, Takeover};
@@ -180,8 +180,12 @@ impl World {
                 })
             }
             SyncReport::HoldLost { hold_id, term, lift } => {
+                let has_waited = standby.proof.is_some() || self.sites[site].image.request.is_accepted;
                 self.renew(site, Renewal { held: Some(term), ..self.end_of_proof(site) });
                 let request = &mut self.sites[site].image.request;
+                if has_waited && lift.is_some() && lift != request.lift_seen {
+                    request.recent_lifts = Rejoining::counted(request.recent_lifts);
+                }
                 (request.id, request.lift_seen) = (request.id.max(hold_id + 1), lift.or(request.lift_seen));
             }
             SyncReport::Spent if standby.gives_up_spent_term() || self.is(Mutation::OperatorsWinIsSpent) => {

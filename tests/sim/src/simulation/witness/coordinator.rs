@@ -2,6 +2,7 @@
 
 use common::metadata::witness::{Agreement, Folder, Term};
 use kagami_mirror::witness::claims::{Reading, Side, Step};
+use kagami_mirror::witness::new_topics::{NewTopic, needs_offset_sync};
 use kagami_mirror::witness::standby::{Finding, Silence, Unarmed};
 
 use super::controller::{Proposal, SyncReport};
@@ -51,7 +52,8 @@ impl World {
         let (term, lift) = (hold.held.agreement.term, hold.lift.map(|lift| lift.id));
         let (now_ms, is_copy) = (self[node].clock_ms, self[node].image.is_copy());
         if lift.is_some() && hold.has_topics {
-            self[node].duty.rejoining.note_lift(term, now_ms);
+            let recent_lifts = if self.is(Mutation::RestartForgetsLifts) { 0 } else { request.recent_lifts };
+            self[node].duty.rejoining.note_lift(term, recent_lifts, now_ms);
         }
         let is_own = hold.id == request.id && term == request.offer.agreement.term;
         let is_lost = if is_own {
@@ -84,7 +86,18 @@ impl World {
         let is_proven = broker.image.proof.is_some_and(|proof| proof.request_id == request.id);
         let has_caught_up = broker.duty.caught_up.is_some_and(|(id, _)| id == Some(request.id))
             && broker.duty.arming.caught_up == Some(term);
-        (has_caught_up && !is_proven).then_some(SyncReport::InSync)
+        if !has_caught_up || is_proven {
+            return None;
+        }
+        let was_empty = (!self.oracle.lacks_offsets || self.is(Mutation::BacklogSkipsOffsets))
+            && !self.is(Mutation::EmptyTopicAwaitsOffsets);
+        if needs_offset_sync(broker.image.proof.is_some(), [NewTopic { was_empty, was_always_held: false }]) {
+            if self.has_open_transaction {
+                return None;
+            }
+            self.oracle.lacks_offsets = false;
+        }
+        Some(SyncReport::InSync)
     }
 
     fn send_request(&mut self, node: Node, request: Request, source_waits: bool) {
@@ -97,7 +110,7 @@ impl World {
             if self.is(Mutation::FirstLiftDelaysRejoining) {
                 // After this invented lift, the first real one counts as the second.
                 let now_ms = broker.clock_ms;
-                self[node].duty.rejoining.note_lift(Term::default(), now_ms);
+                self[node].duty.rejoining.note_lift(Term::default(), 0, now_ms);
             }
             self.call_other_controller(node, Call::Hold { request, has_failed_over });
         }
@@ -106,8 +119,9 @@ impl World {
     pub(super) fn status(&self, node: Node) -> Result<Agreement, Unarmed> {
         let broker = &self[node];
         let (present, now_ms) = (&broker.image.request.offer.agreement, broker.clock_ms);
-        let (mut arming, mut witness, mut silence) = (broker.duty.arming, broker.witness, broker.silence);
-        let mut stored = self.finding;
+        let mut arming = self.inherited(node).unwrap_or(broker.duty.arming);
+        let (mut witness, mut silence) = (broker.witness, broker.silence);
+        let mut stored = self.known_finding(node);
         let mut passing = (silence.unanswered_ms() > 1_000).then_some(Finding::ExplainedBySilence);
         match self.mutation {
             Some(Mutation::ArmsWithoutCatchingUp) => arming.caught_up = Some(present.term),

@@ -7,7 +7,7 @@ use super::network::Cuts;
 use super::oracle::{ARMED_AGAIN, Event};
 use super::site::{Broker, Node, State};
 use super::store::Bucket;
-use super::{Checked, World};
+use super::{Checked, Mutation, World};
 
 pub const OUTAGES: [State; 3] = [State::Down, State::Frozen, State::Suspended];
 /// Late messages have to arrive, and the copy may wait for a stable minute more than once.
@@ -20,7 +20,11 @@ impl World {
         }
         self.trace(format_args!("{node:?} is {state:?}"));
         if self[node].state == State::Down {
+            let (stored, stopped_ms) = (self[node].handover, self[node].clock_ms);
             self[node] = Broker::boot(self[node].image, self.next_serial(), &mut self.random);
+            if self.is(Mutation::HandoverSurvivesRestart) {
+                self.load_handover(node, stored, stopped_ms);
+            }
         }
         self.sites[node.site].needs_election |= state == State::Down && self.leader(node.site) == node;
         self[node].state = state;
@@ -78,7 +82,7 @@ impl World {
         self.store.bucket = Bucket::default();
     }
 
-    fn lose_copied_records(&mut self) {
+    pub(super) fn lose_copied_records(&mut self) {
         if !self.has_failed_over() {
             let log = &mut self.sites[1 - self.source].log;
             log.truncate(log.len().saturating_sub(5));
@@ -140,7 +144,7 @@ impl World {
                     let assurance = self.any(&[Assurance::StandbyIsDisarmed, Assurance::DespiteFailover]);
                     self.unsync(assurance)?;
                 }
-                4 => self.add_topic(),
+                4 => self.add_topic(true),
                 5 => self.elect_uncleanly(),
                 6 => {
                     let mode = self.any(&[Mode::On, Mode::On, Mode::Observe, Mode::Off]);
@@ -182,6 +186,7 @@ impl World {
     pub(super) fn recover(&mut self) -> Checked {
         self.repair();
         (self.finding, self.store.namesake, self.store.ignores_condition) = (None, None, false);
+        self.has_open_transaction = false;
         let end_ms = self.now_ms + RECOVERY_MS;
         // A call that is on its way could still disturb the pair, so it must stay armed for a while.
         while self.wait(1_500, |world| !world.is_protected())? {
@@ -196,6 +201,11 @@ impl World {
                 1 => self.fail_back(),
                 _ => {}
             }
+        }
+        // This stands for ten minutes without a lift.
+        for node in Node::ALL {
+            self[node].image.request.recent_lifts = 0;
+            self.sites[node.site].image.request.recent_lifts = 0;
         }
         self.oracle.end_episode();
         Ok(())

@@ -8,6 +8,7 @@ mod broker;
 mod controller;
 mod coordinator;
 mod faults;
+mod handover;
 mod leader;
 mod mutation;
 mod network;
@@ -54,6 +55,8 @@ struct World {
     operation: Option<Operation>,
     finding: Option<Finding>,
     has_producers: bool,
+    /// No offset sync ends.
+    has_open_transaction: bool,
     is_stormy: bool,
     /// The last id of a record, an epoch or a generation.
     serial: u32,
@@ -151,6 +154,7 @@ pub fn run(seed: u64, mutation: Option<Mutation>, traces: bool) -> Report {
         operation: None,
         finding: None,
         has_producers: true,
+        has_open_transaction: false,
         is_stormy: false,
         serial: 0,
     };

@@ -101,6 +101,8 @@ mutations! {
     FirstLiftDelaysRejoining,
     /// W12: after a second lift the copy waits for a stable minute
     AlwaysRejoinsAtOnce,
+    /// W12: the count of lifts survives a restart
+    RestartForgetsLifts,
     /// W12: nothing automatic starts during an operation
     OperationIsIgnored,
     /// W12: a restored source claims nothing
@@ -115,4 +117,22 @@ mutations! {
     StandbyProbesAlone,
     /// W13: the store must refuse a second creation
     StoreIsNotChecked,
+    /// W14: a new coordinator acts on the last handover
+    HandoverIsIgnored,
+    /// W14: a restart ends a handover
+    HandoverSurvivesRestart,
+    /// W14: a handover needs an in-sync replica that has kept running
+    HandoverIgnoresReplicas,
+    /// W14: a handover carries the beginning of its window
+    HandoverRestartsWindow,
+    /// W14: a coordinator with a finding withdraws the handover
+    HandoverIsNotWithdrawn,
+    /// W15: a group gets no first member while a takeover is pending
+    JoinCancelsTakeover,
+    /// W15: a first member waits for an answer of the source that is newer than its request
+    JoinTrustsOldAnswer,
+    /// W16: an empty topic joins the proof without an offset sync
+    EmptyTopicAwaitsOffsets,
+    /// W16: a topic with a backlog needs the offset sync
+    BacklogSkipsOffsets,
 }

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use common::metadata::witness::{Agreement, Folder, Term};
 use kagami_mirror::witness::claims::{Creation, Reading, Side};
+use protocol::mirror::synchronous::DescribedHandover;
 
 use super::controller::Proposal;
-use super::site::{Hold, Node, Request, State};
+use super::site::{Hold, Isr, Node, Request, State};
 use super::{TICK_MS, World};
 
 /// A broker has given up a call to the other site after this time. The call itself may still arrive.
@@ -20,13 +21,29 @@ pub enum Target {
 }
 
 pub enum Call {
-    Question { unanswered_ms: i64 },
+    Question {
+        unanswered_ms: i64,
+    },
     SourceHasAnswered,
-    Fetch { request_id: i64, end: usize, last: Option<u32> },
+    /// With the ISR that the caller knew before it asked.
+    Handover(Isr),
+    Fetch {
+        request_id: i64,
+        end: usize,
+        last: Option<u32>,
+    },
     Look(Request),
-    Hold { request: Request, has_failed_over: bool },
-    Notice { generation: u32, orders_fence: bool },
-    Confirm { generation: u32 },
+    Hold {
+        request: Request,
+        has_failed_over: bool,
+    },
+    Notice {
+        generation: u32,
+        orders_fence: bool,
+    },
+    Confirm {
+        generation: u32,
+    },
     Propose(Proposal),
     Create(Agreement, Side),
     ReadClaim(Agreement),
@@ -35,6 +52,7 @@ pub enum Call {
 
 pub enum Answer {
     Alive(Option<Folder>),
+    Handover(DescribedHandover, Isr),
     Records {
         from: usize,
         records: Vec<u32>,

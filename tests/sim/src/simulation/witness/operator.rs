@@ -62,12 +62,15 @@ impl World {
     }
 
     /// One acknowledged record in the only log stands for the backlog of the topic.
-    pub(super) fn add_topic(&mut self) {
+    pub(super) fn add_topic(&mut self, has_backlog: bool) {
         if self.sites_cooperate() && !self.has_failed_over() && self.operation.is_none() {
             self.trace(format_args!("a topic joins"));
-            let record = self.next_serial();
-            self.sites[self.source].log.push(record);
-            self.oracle.acknowledged_end = self.sites[self.source].log.len();
+            if has_backlog {
+                let record = self.next_serial();
+                self.sites[self.source].log.push(record);
+                self.oracle.acknowledged_end = self.sites[self.source].log.len();
+                self.oracle.lacks_offsets = true;
+            }
             self.renew(self.standby(), Renewal { ends_proof: false, ..self.end_of_proof(self.standby()) });
         }
     }

@@ -11,6 +11,7 @@ use crate::simulation::world::Violation;
 
 const ONE_WRITER: &str = "I1: after a failover that has won its term, the source acknowledges nothing alone";
 const NO_LOSS: &str = "I2: an automatic failover loses no acknowledged record";
+const NO_REPETITION: &str = "I2: an automatic failover has the offsets of each committed transaction";
 const TRUE_REPORT: &str = "I3: no lift that the witness has granted makes `nothing_lost` untrue";
 pub const WITNESS_IS_DISPENSABLE: &str = "I4: losing only the witness neither stops nor moves production";
 pub const ONE_SITE_SERVES: &str = "I5: after an armed pair has lost one part, a site serves without a person";
@@ -24,6 +25,7 @@ pub const CLIENTS_LEAVE: &str = "a source that was replaced sends its clients aw
 pub const PRODUCTION_STAYS: &str = "production does not move without need";
 pub const NO_NEEDLESS_PAUSE: &str =
     "planned work claims nothing, and a flapping link pauses producers only twice";
+pub const STAYS_ARMED: &str = "a new empty topic disarms the standby only for a moment";
 pub const HONEST_STATUS: &str = "a pair without a usable witness is not armed";
 pub const OPERATOR_DECIDES: &str = "the witness does not block an operator";
 
@@ -88,6 +90,8 @@ pub struct Oracle {
     pub acknowledged_end: usize,
     /// The newest offset that was acknowledged under a granted lift, until the copy gets it.
     pub granted_and_uncopied: Option<usize>,
+    /// A topic has joined with transactions from before its hold, and no offset sync has ended since.
+    pub lacks_offsets: bool,
     pub acknowledgements: [u64; 2],
     /// An operator has lifted without a win. A later manual failover cannot know that.
     pub is_forced: bool,
@@ -175,6 +179,7 @@ impl World {
         self.oracle.takeover = Some(takeover);
         let is_ready = self.finding.is_none() && self.operation.is_none();
         self.require(ONLY_WHEN_READY, is_ready || takeover != Takeover::Automatic);
+        self.require(NO_REPETITION, !self.oracle.lacks_offsets || takeover != Takeover::Automatic);
     }
 
     pub(super) fn check_report(&mut self, nothing_lost: bool) {

@@ -1,14 +1,16 @@
 //! Orders of events that promise a certain result, or that a storm would seldom reach. Each begins with an armed pair.
 
 use common::metadata::witness::Mode;
+use kagami_mirror::witness::handover::Admission;
 use kagami_mirror::witness::operators::Assurance;
 use kagami_mirror::witness::standby::{Finding, WINDOW_MS};
 
 use super::controller::Proposal;
+use super::handover::SURVEYED;
 use super::network::{Call, Message};
 use super::oracle::{
     ARMED_AGAIN, CLIENTS_LEAVE, Event, HONEST_STATUS, NO_NEEDLESS_PAUSE, ONE_SITE_SERVES, OPERATOR_DECIDES,
-    PRODUCTION_STAYS, WITNESS_IS_DISPENSABLE,
+    PRODUCTION_STAYS, STAYS_ARMED, WITNESS_IS_DISPENSABLE,
 };
 use super::site::{Node, State};
 use super::store::Bucket;
@@ -16,6 +18,8 @@ use super::{Checked, TICK_MS, World};
 
 /// For the calls between a time-out and the first acknowledgement, each of which takes two ticks.
 const ACTING_MS: i64 = 3_500;
+/// Until the other broker has a handover with all that the coordinator knows now.
+const HANDOVER_MS: i64 = 2_000;
 
 type Scene = (&'static str, fn(&mut World) -> Checked);
 
@@ -49,6 +53,10 @@ const SCENES: &[Scene] = &[
     ("a restore forgets a failover", World::restore_forgets_failover),
     ("a proposal outlives its coordinator", World::proposal_outlives_coordinator),
     ("a request outlives a restore", World::request_outlives_restore),
+    ("the outage also takes the coordinator", World::source_and_coordinator_are_lost),
+    ("the only in-sync replica loses its power", World::only_replica_loses_power),
+    ("a consumer joins during the outage", World::consumer_joins_during_outage),
+    ("a topic joins beside an open transaction", World::topic_joins_beside_transaction),
 ];
 
 impl World {
@@ -216,7 +224,12 @@ impl World {
         self.cut_link();
         self.stop_witness();
         match self.random.below(3) {
-            0 => self.pass(self.failover_ms() + WINDOW_MS)?,
+            0 => {
+                self.pass(self.failover_ms() + WINDOW_MS)?;
+                if self.random.chance(500) {
+                    self.move_coordinator_to_restarted_broker()?;
+                }
+            }
             1 => self.sites[self.standby()].has_replicas = false,
             _ => self.set_quorum(self.standby(), State::Down),
         }
@@ -224,6 +237,16 @@ impl World {
         self.expect_no_failover()?;
         self.reconnect_witness(self.source);
         self.expect_service(self.source, ACTING_MS, ONE_SITE_SERVES)
+    }
+
+    /// That broker's own count of the silence begins at its start.
+    fn move_coordinator_to_restarted_broker(&mut self) -> Checked {
+        let successor = self.leader(self.standby()).neighbour();
+        self.set_broker(successor, State::Down);
+        self.set_broker(successor, State::Running);
+        self.pass(HANDOVER_MS)?;
+        self.make_leader(successor);
+        Ok(())
     }
 
     fn answers_of_store_are_lost(&mut self) -> Checked {
@@ -290,6 +313,9 @@ impl World {
         self.repair();
         self.within(10_000, ARMED_AGAIN, World::is_protected)?;
         self.cut_link_until_lift()?;
+        if self.random.chance(500) {
+            self.set_site(self.standby(), State::Down);
+        }
         for _ in 0..2 {
             self.repair();
             self.throughout(40_000, NO_NEEDLESS_PAUSE, World::is_lifted)?;
@@ -301,7 +327,7 @@ impl World {
 
     fn outage_interrupts_change(&mut self) -> Checked {
         match self.random.below(5) {
-            0 => self.add_topic(),
+            0 => self.add_topic(true),
             1 => self.configure(Mode::Off, self.settings().timeout_ms),
             2 => self.configure(Mode::On, 2_000),
             3 => self.elect_uncleanly(),
@@ -490,5 +516,55 @@ impl World {
         self.cut_link();
         self.let_arrive(request);
         self.pass(self.failover_ms())
+    }
+
+    fn source_and_coordinator_are_lost(&mut self) -> Checked {
+        self.pass(HANDOVER_MS)?;
+        self.finding = self.any(&[None, None, Some(SURVEYED)]);
+        self.pass(HANDOVER_MS)?;
+        self.lose_site(self.source);
+        self.pass_up_to(self.settings().standby_wait_ms() + 1_000)?;
+        self.set_broker(self.leader(self.standby()), State::Down);
+        if self.finding.is_some() { self.expect_no_failover() } else { self.expect_failover() }
+    }
+
+    /// The other broker keeps its handover, and catches up with a log that has lost records.
+    fn only_replica_loses_power(&mut self) -> Checked {
+        let (site, leader) = (self.standby(), self.leader(self.standby()));
+        self.sites[site].out_of_sync = Some(leader.neighbour().index);
+        self.pass(HANDOVER_MS)?;
+        self.lose_site(self.source);
+        self.set_broker(leader, State::Down);
+        self.lose_copied_records();
+        self.set_broker(leader, State::Running);
+        self.sites[site].out_of_sync = None;
+        self.make_leader(leader.neighbour());
+        self.pass(self.failover_ms())
+    }
+
+    fn consumer_joins_during_outage(&mut self) -> Checked {
+        self.pass(HANDOVER_MS)?;
+        self.lose_site(self.source);
+        // An answer that was on its way is no sign of life.
+        self.pass(4 * TICK_MS)?;
+        self.pass_up_to(2_000)?;
+        let node = self.any(&Node::of(self.standby()));
+        let asked_ms = self[node].clock_ms;
+        self.within(2_000, ONE_SITE_SERVES, |world| world.admission(node, asked_ms) != Admission::Wait)?;
+        if self.admission(node, asked_ms) == Admission::Admit {
+            self.trace(format_args!("a group is in use at the standby"));
+            self.finding = Some(Finding::MayLoseRecords);
+        }
+        self.expect_failover()
+    }
+
+    fn topic_joins_beside_transaction(&mut self) -> Checked {
+        let has_backlog = self.random.chance(500);
+        self.has_open_transaction = true;
+        self.add_topic(has_backlog);
+        self.pass(ACTING_MS)?;
+        self.expect(STAYS_ARMED, has_backlog || self.is_protected())?;
+        self.lose_site(self.source);
+        if has_backlog { self.pass(self.failover_ms()) } else { self.expect_failover() }
     }
 }

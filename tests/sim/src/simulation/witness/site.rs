@@ -5,6 +5,7 @@ use std::ops::{Index, IndexMut};
 
 use common::metadata::witness::{Agreement, Held, Offer, Settings, Term};
 use kagami_mirror::witness::claims::WitnessView;
+use kagami_mirror::witness::handover::Handover;
 use kagami_mirror::witness::source::StandbyWatch;
 use kagami_mirror::witness::standby::{Arming, Rejoining, Silence};
 
@@ -18,6 +19,7 @@ pub struct Request {
     pub offer: Offer,
     pub lift_seen: Option<i64>,
     pub is_accepted: bool,
+    pub recent_lifts: i8,
 }
 
 /// A model of `InSync`.
@@ -119,6 +121,8 @@ pub struct Site {
     /// The ids of the records that all in-sync replicas have.
     pub log: Vec<u32>,
     pub has_replicas: bool,
+    /// The index of a broker that runs, but has left the ISR.
+    pub out_of_sync: Option<usize>,
     pub needs_election: bool,
 }
 
@@ -137,6 +141,7 @@ impl Site {
             brokers,
             log,
             has_replicas: true,
+            out_of_sync: None,
             needs_election: false,
         }
     }
@@ -144,7 +149,17 @@ impl Site {
     pub fn has_quorum(&self) -> bool {
         self.quorum == State::Running
     }
+
+    pub fn isr(&self) -> Isr {
+        [0, 1].map(|index| {
+            let broker = &self.brokers[index];
+            (broker.state != State::Down && self.out_of_sync != Some(index)).then_some(broker.incarnation)
+        })
+    }
 }
+
+/// The incarnation of each broker that is in sync.
+pub type Isr = [Option<u32>; 2];
 
 pub struct Broker {
     pub state: State,
@@ -156,6 +171,7 @@ pub struct Broker {
     pub witness: WitnessView,
     pub watch: StandbyWatch,
     pub silence: Silence,
+    pub handover: Option<(Handover, Isr)>,
     pub question: Timer,
     pub probe: Timer,
     pub repeated_claim: Timer,
@@ -174,6 +190,7 @@ impl Broker {
             witness: WitnessView::default(),
             watch: StandbyWatch::default(),
             silence: Silence::new(clock_ms),
+            handover: None,
             question: Timer::default(),
             probe: Timer::default(),
             repeated_claim: Timer::default(),
