@@ -243,6 +243,11 @@ impl GroupCoordinator {
         .await
     }
 
+    pub async fn has_members(&self, group: &GroupId) -> Result<bool, ErrorCode> {
+        let id = group.clone();
+        self.run(group, move |shard, soft, _, caller| answered(caller, shard.has_members(soft, &id))).await
+    }
+
     /// For each topic: the groups of this broker with a member that subscribes to it.
     pub async fn readers_of(&self, topics: Arc<[Arc<str>]>) -> Result<Vec<Vec<StrBytes>>, ErrorCode> {
         let mut readers = vec![Vec::new(); topics.len()];

@@ -12,6 +12,7 @@ pub mod list_groups;
 pub mod offset_commit;
 pub mod offset_delete;
 pub mod offset_fetch;
+mod pending_takeover;
 pub mod sync_group;
 
 use common::service::Call;

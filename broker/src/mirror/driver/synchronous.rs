@@ -403,6 +403,7 @@ impl Job {
             (SyncReport::AskAgain { .. }, _) => {
                 info!(mirror = %self.mirror, "the source's hold must take the patterns, or must free a new topic")
             }
+            (SyncReport::LiftsExpired { .. }, _) => {}
             (_, Some(reason)) => warn!(mirror = %self.mirror, why = reason.detail, "the copy is not in sync"),
             (_, None) => {
                 info!(mirror = %self.mirror, "the source has accepted the mirror's synchronous mode")
@@ -415,7 +416,9 @@ impl Job {
 /// Counts at once, because this cluster's controller may be down.
 fn doubt(report: SyncReport) -> Option<Reason> {
     let detail = match report {
-        SyncReport::Accepted { .. } | SyncReport::InSync { .. } => return None,
+        SyncReport::Accepted { .. } | SyncReport::InSync { .. } | SyncReport::LiftsExpired { .. } => {
+            return None;
+        }
         SyncReport::Covered { .. } | SyncReport::AskAgain { .. } | SyncReport::Anchored { .. } => {
             return None;
         }

@@ -28,12 +28,13 @@ pub enum LeaderTrouble {
 struct Standing {
     is_close_behind: bool,
     is_caught_up: bool,
+    is_empty: bool,
     trouble: Option<LeaderTrouble>,
 }
 
 impl Standing {
     fn stuck(trouble: LeaderTrouble) -> Standing {
-        Standing { is_close_behind: false, is_caught_up: false, trouble: Some(trouble) }
+        Standing { is_close_behind: false, is_caught_up: false, is_empty: false, trouble: Some(trouble) }
     }
 }
 
@@ -63,6 +64,7 @@ pub fn of(
             let standing = standing.unwrap_or_else(|| Standing::stuck(LeaderTrouble::Silent));
             progress.close_behind.extend(standing.is_close_behind.then_some(index));
             progress.caught_up.extend(standing.is_caught_up.then_some(index));
+            progress.empty.extend((standing.is_caught_up && standing.is_empty).then_some(index));
             found.troubles.extend(standing.trouble.map(|trouble| (id, trouble)));
         }
         found.topics.push(progress);
@@ -88,6 +90,8 @@ fn standing(slot: &FetchSlot, request_id: i64, now_ms: i64) -> Option<Standing> 
     Some(Standing {
         is_close_behind: is_replicated && is_close(&reading, now_ms),
         is_caught_up: confirmer.is_caught_up(request_id),
+        // Read after the confirmer, so that it has each record that has made the partition catch up.
+        is_empty: slot.log().status().high_watermark == Offset::ZERO,
         trouble: None,
     })
 }

@@ -1,19 +1,29 @@
 //! Whether the coordinator of a mirror would fail over by itself. The status and the claim use this one answer.
+//! The other brokers keep it as a handover, for the time when one of them is the coordinator (W14).
 
 use std::time::Duration;
 
+use common::ids::BrokerId;
 use common::metadata::MetadataImage;
-use common::metadata::witness::Agreement;
-use kagami_mirror::reason::ReasonCode;
-use kagami_mirror::witness::lookout::Lookout;
+use common::metadata::witness::{Agreement, HANDOVER_LEVEL};
+use kagami_mirror::witness::claims::WitnessView;
+use kagami_mirror::witness::handover::Admission;
+use kagami_mirror::witness::lookout::{Lookout, UNSURVEYED};
 use kagami_mirror::witness::standby::{Finding, Unarmed};
 use kagami_mirror::witness::takeover::{coordinator_of, standby_of};
+use protocol::Response;
 use protocol::mirror::arming::ArmingState;
+use protocol::mirror::synchronous::DescribedHandover;
+use protocol::mirror::{DescribeMirrorsRequest, DescribeMirrorsResponse};
+use tokio::time::{sleep, timeout};
 
 use crate::mirror::Mirroring;
 
 /// Longer than an ordinary election.
 const CONTROLLER_SILENCE: Duration = Duration::from_secs(5);
+const BETWEEN_HANDOVERS: Duration = Duration::from_millis(250);
+const BETWEEN_ADMISSIONS: Duration = Duration::from_millis(100);
+const PEER_PATIENCE: Duration = Duration::from_secs(1);
 
 impl Mirroring {
     /// `work` also gets the time, which is read under the lock so that it never runs backwards.
@@ -28,15 +38,86 @@ impl Mirroring {
         self.sync_findings.lookouts.lock().get(mirror)?.answered_ms_ago(self.clock.steady_ms())
     }
 
-    pub(super) fn armed(&self, image: &MetadataImage, mirror: &str) -> Result<Agreement, Unarmed> {
-        let present = image.synchronous.requests.get(mirror).and_then(|request| request.agreement());
-        let view = present.map(|present| self.witness.view(&present)).unwrap_or_default();
-        let of_access = self.manager.mirrors().lasting_access_findings(mirror, image);
-        let (lookout, now_ms) = self.lookout(mirror, |lookout, now_ms| (lookout.clone(), now_ms));
-        match lookout.armed(image, mirror, of_access.into_iter().find_map(Finding::of_access), &view, now_ms)
+    /// What another broker of this cluster knows of the mirror's source.
+    pub(super) async fn ask_peer(&self, peer: BrokerId, mirror: &str) -> Option<DescribeMirrorsResponse> {
+        let source_contact_of = Some(mirror.to_owned().into());
+        let question = DescribeMirrorsRequest { source_contact_of, summary_only: true, ..Default::default() };
+        match timeout(PEER_PATIENCE, self.peers.call(peer, question.into(), PEER_PATIENCE)).await {
+            Ok(Ok(Response::DescribeMirrors(answer))) => Some(answer),
+            _ => None,
+        }
+    }
+
+    /// The coordinator makes a new one. An older coordinator could withdraw none, so it needs the metadata level.
+    pub fn handover(&self, mirror: &str) -> Option<DescribedHandover> {
+        let image = self.cache.image();
+        if image.metadata_level() < HANDOVER_LEVEL || !self.sync_findings.lookouts.lock().contains_key(mirror)
         {
-            // This coordinator has yet to compare the ACLs.
-            Err(Unarmed::NotReady(Finding::Reported(ReasonCode::NotKnown))) => Err(Unarmed::NewCoordinator),
+            return None;
+        }
+        let duty = coordinator_of(&image, mirror).filter(|(coordinator, _)| *coordinator == self.broker);
+        if duty.is_some() {
+            let of_access = self.finding_of_access(&image, mirror);
+            // A broker that is deposed meanwhile stops its jobs, and their findings vanish.
+            if duty == coordinator_of(&self.cache.image(), mirror) {
+                self.lookout(mirror, |lookout, _| lookout.renew_handover(&image, mirror, of_access));
+            }
+        }
+        self.lookout(mirror, |lookout, now_ms| lookout.described_handover(&image, mirror, now_ms))
+    }
+
+    /// A coordinator that has no handover, for example after its restart, does not take this broker's away.
+    pub(super) async fn keep_handover(&self, mirror: &str) {
+        loop {
+            let (image, asked_ms) = (self.cache.image(), self.clock.steady_ms());
+            let duty = coordinator_of(&image, mirror).filter(|_| image.metadata_level() >= HANDOVER_LEVEL);
+            match duty.map(|(coordinator, _)| coordinator) {
+                Some(coordinator) if coordinator != self.broker => {
+                    if let Some(told) = self.ask_peer(coordinator, mirror).await.and_then(|it| it.handover)
+                        && duty == coordinator_of(&self.cache.image(), mirror)
+                    {
+                        self.lookout(mirror, |it, now_ms| it.take_handover(image, &told, asked_ms, now_ms));
+                    }
+                }
+                _ => {
+                    self.handover(mirror);
+                }
+            }
+            sleep(BETWEEN_HANDOVERS).await;
+        }
+    }
+
+    /// W15: whether the first member of a copied group must try again. It can take 1.5 s to tell.
+    pub async fn is_takeover_pending(&self, mirror: &str) -> bool {
+        let asked_ms = self.clock.steady_ms();
+        loop {
+            let image = self.cache.image();
+            let view = self.view_of_witness(&image, mirror);
+            let (lookout, now_ms) = self.lookout(mirror, |lookout, now_ms| (lookout.clone(), now_ms));
+            match lookout.admission(&image, mirror, &view, asked_ms, now_ms) {
+                Admission::Admit => return false,
+                Admission::Refuse => return true,
+                Admission::Wait => sleep(BETWEEN_ADMISSIONS).await,
+            }
+        }
+    }
+
+    fn view_of_witness(&self, image: &MetadataImage, mirror: &str) -> WitnessView {
+        let present = image.synchronous.requests.get(mirror).and_then(|request| request.agreement());
+        present.map(|present| self.witness.view(&present)).unwrap_or_default()
+    }
+
+    /// A handover makes up only for a missing survey, so any other finding comes first.
+    fn finding_of_access(&self, image: &MetadataImage, mirror: &str) -> Option<Finding> {
+        let codes = self.manager.mirrors().lasting_access_findings(mirror, image);
+        codes.into_iter().filter_map(Finding::of_access).min_by_key(|finding| *finding == UNSURVEYED)
+    }
+
+    pub(super) fn armed(&self, image: &MetadataImage, mirror: &str) -> Result<Agreement, Unarmed> {
+        let (view, of_access) = (self.view_of_witness(image, mirror), self.finding_of_access(image, mirror));
+        let (lookout, now_ms) = self.lookout(mirror, |lookout, now_ms| (lookout.clone(), now_ms));
+        match lookout.armed(image, mirror, of_access, &view, now_ms) {
+            Err(Unarmed::NotReady(UNSURVEYED)) => Err(Unarmed::NewCoordinator),
             armed => armed,
         }
     }

@@ -51,6 +51,7 @@ pub async fn run(mirroring: Arc<Mirroring>, mirror: Arc<str>) {
     };
     tokio::select! {
         () = ticking => {}
+        () = mirroring.keep_handover(&mirror) => {}
         () = follow_brokers(&mirroring, &client) => {}
     }
 }

@@ -10,9 +10,7 @@ use common::process::fault;
 use kagami_mirror::witness::claims::{Side, Step};
 use kagami_mirror::witness::proposal::WitnessProposal;
 use kagami_mirror::witness::takeover::coordinator_of;
-use protocol::Response;
-use protocol::mirror::DescribeMirrorsRequest;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 use tracing::warn;
 
 use crate::mirror::Mirroring;
@@ -22,13 +20,18 @@ use crate::mirror::synchronous::settler;
 const TICK: Duration = Duration::from_millis(50);
 const BETWEEN_ATTEMPTS: Duration = Duration::from_millis(500);
 const BETWEEN_PEER_ROUNDS: Duration = Duration::from_millis(200);
-const PEER_PATIENCE: Duration = Duration::from_secs(1);
 /// While the source answers.
 const BETWEEN_DRY_RUNS: Duration = Duration::from_secs(10);
 
 pub async fn run(mirroring: Arc<Mirroring>, controller: MirrorController, mirror: Arc<str>) {
     let job = Takeover { mirroring, controller, mirror };
-    tokio::join!(Box::pin(job.contend()), Box::pin(job.hear_peers()), Box::pin(job.try_settling()));
+    // With a handover, a new coordinator could act at once. But it may be the only broker that has lost the source.
+    tokio::join!(Box::pin(job.hear_peers()), Box::pin(job.try_settling()));
+    tokio::join!(
+        Box::pin(job.contend()),
+        Box::pin(job.keep_hearing_peers()),
+        Box::pin(job.keep_trying_settling())
+    );
 }
 
 struct Takeover {
@@ -125,47 +128,51 @@ impl Takeover {
         self.mirroring.source_answered_ms_ago(&self.mirror).is_none_or(|ms| ms > 2 * QUESTION_INTERVAL_MS)
     }
 
-    /// An answer to any broker of this cluster ends the silence.
-    async fn hear_peers(&self) {
+    async fn keep_hearing_peers(&self) {
         loop {
             sleep(BETWEEN_PEER_ROUNDS).await;
-            if !self.misses_answers() {
-                continue;
-            }
-            let mut calls = Vec::new();
-            for (id, broker) in self.mirroring.cache.image().brokers.iter() {
-                if !broker.fenced && *id != self.mirroring.broker {
-                    calls.push(timeout(PEER_PATIENCE, self.hear_peer(*id)));
-                }
-            }
-            join_all(calls).await;
+            self.hear_peers().await;
         }
     }
 
+    /// An answer to any broker of this cluster ends the silence.
+    async fn hear_peers(&self) {
+        if !self.misses_answers() {
+            return;
+        }
+        let mut calls = Vec::new();
+        for (id, broker) in self.mirroring.cache.image().brokers.iter() {
+            if !broker.fenced && *id != self.mirroring.broker {
+                calls.push(self.hear_peer(*id));
+            }
+        }
+        join_all(calls).await;
+    }
+
     async fn hear_peer(&self, peer: BrokerId) {
-        let source_contact_of = Some(self.mirror.to_string().into());
-        let question = DescribeMirrorsRequest { source_contact_of, summary_only: true, ..Default::default() };
-        let answer = self.mirroring.peers.call(peer, question.into(), PEER_PATIENCE).await;
-        if let Ok(Response::DescribeMirrors(answer)) = answer
-            && let ago_ms @ 0.. = answer.source_answered_ms_ago
-        {
+        let answer = self.mirroring.ask_peer(peer, &self.mirror).await;
+        if let Some(ago_ms @ 0..) = answer.map(|answer| answer.source_answered_ms_ago) {
             self.mirroring.lookout(&self.mirror, |lookout, now_ms| lookout.silence.shorten(ago_ms, now_ms));
+        }
+    }
+
+    async fn keep_trying_settling(&self) {
+        loop {
+            let began = Instant::now();
+            sleep(BETWEEN_ATTEMPTS).await;
+            while began.elapsed() < BETWEEN_DRY_RUNS && !self.misses_answers() {
+                sleep(BETWEEN_ATTEMPTS).await;
+            }
+            self.try_settling().await;
         }
     }
 
     /// W11: the part of a dry run that the metadata cannot answer. Without a result the last one stays.
     async fn try_settling(&self) {
-        loop {
-            let (began, image) = (Instant::now(), self.mirroring.cache.image());
-            if let Some(settled) = settler::preview(&self.mirroring, &image, &self.mirror).await {
-                let is_in_use = !settled.groups_in_use.is_empty();
-                self.mirroring.lookout(&self.mirror, |lookout, _| lookout.has_group_in_use = is_in_use);
-            }
-            drop(image);
-            sleep(BETWEEN_ATTEMPTS).await;
-            while began.elapsed() < BETWEEN_DRY_RUNS && !self.misses_answers() {
-                sleep(BETWEEN_ATTEMPTS).await;
-            }
+        let image = self.mirroring.cache.image();
+        if let Some(settled) = settler::preview(&self.mirroring, &image, &self.mirror).await {
+            let is_in_use = !settled.groups_in_use.is_empty();
+            self.mirroring.lookout(&self.mirror, |lookout, _| lookout.has_group_in_use = is_in_use);
         }
     }
 }

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use common::config::mirror::synchronous::SyncSettings;
 use common::metadata::image::TopicImage;
 use common::metadata::synchronous::{InSync, SYNCHRONOUS_LEVEL, SyncMode, SyncRequest};
-use common::metadata::witness::{Offer, Term};
+use common::metadata::witness::{HANDOVER_LEVEL, Offer, Term};
 use common::metadata::{MetadataImage, MetadataRecord};
 use kagami_mirror::fitting::patterns_of_request;
 use kagami_mirror::synchronous::copies;
 use kagami_mirror::synchronous::report::SyncReport;
 use kagami_mirror::witness::manual::has_weakened_proof;
+use kagami_mirror::witness::standby::Rejoining;
 use kagami_mirror::witness::takeover::standby_of;
 use kagami_mirror::witness::terms::needs_anchor;
 
@@ -78,7 +79,10 @@ pub(super) fn renewed(
     let witness = next_term.offer(image, mirror, &request, ends_proof);
     // W1: a proof and its term end together.
     let kept = kept.filter(|kept| is_weakened || kept.witness == witness.map(|offer| offer.agreement));
-    let mut records = vec![stored(mirror, SyncRequest { witness, ..request })];
+    let counts_lifts = image.metadata_level() >= HANDOVER_LEVEL
+        && witness.is_some_and(|offer| offer.agreement.uses_witness());
+    let recent_lifts = if counts_lifts { request.recent_lifts } else { 0 };
+    let mut records = vec![stored(mirror, SyncRequest { witness, recent_lifts, ..request })];
     if kept.as_ref() != old {
         records.push(MetadataRecord::InSync { mirror: mirror.clone(), in_sync: kept });
     }
@@ -102,7 +106,11 @@ pub fn report(image: &MetadataImage, mirror: &str, report: SyncReport, fresh: Te
             accepted(mirror, newest).into_iter().chain(proven(image, mirror, newest)).collect()
         }
         (SyncReport::Lifted { request_id, lift }, Some(newest)) if is_new_lift(newest, request_id, lift) => {
-            let request = SyncRequest { lift_seen: Some(lift), ..newest.clone() };
+            let mut request = SyncRequest { lift_seen: Some(lift), ..newest.clone() };
+            // A further lift of a hold that is still lifted costs the producers nothing.
+            if newest.is_accepted || image.synchronous.in_sync.contains_key(mirror) {
+                request.recent_lifts = Rejoining::counted(request.recent_lifts);
+            }
             renewed(image, mirror, request, next_id, Proof::Ends, next_term)
         }
         (SyncReport::HoldLost { request_id, hold_id, term }, newest)
@@ -138,6 +146,9 @@ pub fn report(image: &MetadataImage, mirror: &str, report: SyncReport, fresh: Te
             if request_id == newest.id && standby_of(image, mirror, newest).gives_up_spent_term() =>
         {
             renewed(image, mirror, newest.clone(), next_id, Proof::Ends, next_term)
+        }
+        (SyncReport::LiftsExpired { request_id }, Some(newest)) if request_id == newest.id => {
+            vec![stored(mirror, SyncRequest { recent_lifts: 0, ..newest.clone() })]
         }
         _ => Vec::new(),
     }

@@ -51,6 +51,20 @@ fn refusal(cluster: &Cluster, mirror: &str, configs: &[(&str, &str)]) -> String 
 }
 
 #[test]
+fn the_standby_stores_how_often_its_source_has_stopped_waiting() {
+    let mut copy = standby();
+    for (lift, rejoins, count) in [(40, false, 1), (41, true, 1), (42, true, 2), (43, false, 2)] {
+        copy.tell(SyncReport::Lifted { request_id: copy.request().id, lift });
+        if rejoins {
+            copy.prove();
+        }
+        assert_eq!(copy.request().recent_lifts, count, "after lift {lift}");
+    }
+    copy.tell(SyncReport::LiftsExpired { request_id: copy.request().id });
+    assert_eq!(copy.request().recent_lifts, 0);
+}
+
+#[test]
 fn a_term_and_its_proof_end_together() {
     let endings: [fn(&mut Cluster); 6] = [
         |copy| copy.commit(vec![config(TIMEOUT_MS, "3000")]),
