@@ -15,6 +15,9 @@ use serde_json::{Map, Value, json};
 
 use crate::failure::Failure;
 
+/// The field that holds one object for each mirror, if a command acts on several.
+pub const PER_MIRROR: &str = "per_mirror";
+
 /// Why standard output takes no more.
 static ENDED: OnceLock<ErrorKind> = OnceLock::new();
 static MODE: OnceLock<Mode> = OnceLock::new();
@@ -147,6 +150,13 @@ pub fn fields(object: Value) {
     }
 }
 
+/// Removes and returns the fields that were told of one mirror.
+pub fn take_fields() -> Map<String, Value> {
+    let mut action = action();
+    let kept = Map::from_iter(action.fields.remove(PER_MIRROR).map(|all| (PER_MIRROR.to_owned(), all)));
+    std::mem::replace(&mut action.fields, kept)
+}
+
 pub fn forget(names: &[&str]) {
     action().fields.retain(|name, _| !names.contains(&name.as_str()));
 }
@@ -179,10 +189,14 @@ fn envelope(mode: &Mode, action: Action, failure: Option<&Failure>) -> Value {
     let mut object = Value::Object(action.fields);
     object["command"] = json!(mode.command);
     object["dry_run"] = json!(mode.dry_run);
-    object["result"] = json!(failure.map_or("done", Failure::result));
-    object["error"] = json!(failure.map(Failure::to_string));
+    add_result(&mut object, failure);
     object["next"] = json!(action.next);
     object
+}
+
+pub fn add_result(object: &mut Value, failure: Option<&Failure>) {
+    object["result"] = json!(failure.map_or("done", Failure::result));
+    object["error"] = json!(failure.map(Failure::to_string));
 }
 
 /// An offset, or `-` where it is not known.

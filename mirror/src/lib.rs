@@ -32,6 +32,7 @@ pub mod salvage_room;
 pub mod skipped;
 pub mod source_check;
 pub mod source_fence;
+pub mod sources;
 pub mod stand_in;
 pub mod summary;
 pub mod synchronous;

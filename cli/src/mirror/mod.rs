@@ -34,6 +34,7 @@ mod resumption;
 mod reverse;
 mod round_trip;
 pub mod selection;
+mod several;
 mod start;
 mod swapped;
 pub mod switchover;

@@ -8,7 +8,7 @@ use utoipa::{OpenApi, PartialSchema, ToSchema};
 
 use super::{
     checks, drills, groups, history, mirrors, operations, partitions, pause, reports, restores,
-    reverse_mirror, roles, status, synchronous, verify,
+    reverse_mirror, roles, source_failover, status, synchronous, verify,
 };
 
 const SCHEMAS: &str = "#/components/schemas/";
@@ -67,6 +67,7 @@ json_of_the_command! {
         operations::start_operation,
         operations::get_operation,
         operations::cancel_operation,
+        source_failover::fail_over_source,
         synchronous::unsync,
         reverse_mirror::choose_reverse_mirror,
         roles::unfence,

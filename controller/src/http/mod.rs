@@ -21,6 +21,7 @@ mod reports;
 mod restores;
 mod reverse_mirror;
 mod roles;
+mod source_failover;
 mod status;
 mod synchronous;
 mod verdict;
@@ -74,6 +75,7 @@ pub fn router(context: Arc<ApiContext>, listener: AdminListener) -> Router {
         .route("/v1/mirrors/{name}/source-topics", get(checks::list_source_topics))
         .route("/v1/mirrors/{name}/pause", post(pause::pause_mirror))
         .route("/v1/mirrors/{name}/operations", post(operations::start_operation))
+        .route("/v1/failover", post(source_failover::fail_over_source))
         .route("/v1/reverse-mirror", post(reverse_mirror::choose_reverse_mirror))
         .route("/v1/operations/{id}", get(operations::get_operation).delete(operations::cancel_operation))
         .route("/v1/holds/{name}/unsync", post(synchronous::unsync))

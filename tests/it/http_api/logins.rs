@@ -79,13 +79,14 @@ async fn each_route_needs_its_right_at_each_controller_and_no_secret_comes_back(
                 "post" if path.ends_with("reverse-mirror") => {
                     json!({"name": "dr", "cluster_id": "other", "topics": []})
                 }
+                "post" if path.ends_with("failover") => json!({"source": "other"}),
                 "post" => json!({}),
                 _ => Null,
             };
             routes.push((format!("{} {path}", method.to_uppercase()), body));
         }
     }
-    assert_eq!(routes.len(), 27);
+    assert_eq!(routes.len(), 28);
     for controller in secured.cluster.controllers() {
         let stranger = over_tls(&secured, controller);
         for (line, body) in &routes {

@@ -25,6 +25,7 @@ mod switchover;
 mod third_site;
 mod unfencing_pairs;
 mod verbs;
+mod whole_source;
 
 use anyhow::{Result, ensure};
 use kagami_tests::client::Client;

@@ -1,5 +1,5 @@
-//! The failover: its preview, its request, and the wait for its end. Only `verb` prints. A failover may be repeated,
-//! and several may run at the same time.
+//! The failover: its preview, its request, and the wait for its end. Only `verb` and `whole_source` print. A failover
+//! may be repeated, and several may run at the same time.
 
 pub mod account;
 pub mod choices;
@@ -13,6 +13,7 @@ pub mod screen;
 mod screen_tests;
 mod siblings;
 pub mod verb;
+mod whole_source;
 
 use std::borrow::Cow;
 use std::cell::LazyCell;

@@ -340,12 +340,16 @@ impl Preview {
             ));
         } else if self.fence_source {
             texts.push(format!(
-                "As soon as {source} answers, it REFUSES writes to these topics until a failback or an undo."
+                "Once {source} answers and is fenced, it REFUSES writes to these topics until a failback or an undo."
             ));
             texts.push(format!(
-                "That needs ALTER_CONFIGS on the topics for the mirror's user at {source}, and at Kagami ALTER on the \
-                 mirror. Without them {source} stays writable, and `kagami status` fails. The status and --dry-run \
-                 warn of a missing permission beforehand."
+                "That is a RACE with producers that retry. To win it, start {source} closed to applications, and open \
+                 it when `kagami status` shows the fence."
+            ));
+            texts.push(format!(
+                "The fence needs ALTER_CONFIGS on the topics for the mirror's user at {source}, and at Kagami ALTER \
+                 on the mirror. Without them {source} stays writable, and `kagami status` fails. The status and \
+                 --dry-run warn of a missing permission beforehand."
             ));
         } else if self.topics.iter().any(|topic| !proven.contains(topic)) {
             texts.push(format!(

@@ -9,7 +9,9 @@ use tokio::time::Instant;
 
 use super::claim::Claim;
 use super::pages::{self, Places};
-use super::{FailedOver, Preview, account, finish, preview_for, request, screen, siblings, submit};
+use super::{
+    FailedOver, Preview, account, finish, preview_for, request, screen, siblings, submit, whole_source,
+};
 use crate::admin::history::{self, Command, Entry};
 use crate::admin::wait::Standing;
 use crate::failure::Failure;
@@ -19,6 +21,7 @@ use crate::mirror::older::OlderConsent;
 use crate::mirror::rejoin;
 use crate::mirror::selection::Selection;
 use crate::session::Session;
+use crate::stakes::{AtStake, Stakes};
 use crate::target::AnyTarget;
 use crate::terminal::{Consent, Progress};
 use crate::{interrupt, output, words};
@@ -30,9 +33,14 @@ use crate::{interrupt, output, words};
 ))]
 pub struct FailoverArguments {
     #[command(flatten)]
-    target: AnyTarget,
+    pub(super) target: AnyTarget,
     #[command(flatten)]
     mirror: MirrorChoice,
+    /// With --all: fail over each mirror of this source. Give a name as for --cluster, a broker's address that a mirror
+    /// uses, or the cluster id. The source need not answer.
+    #[arg(long, value_name = "NAME|HOST:PORT|ID", requires = "all")]
+    #[arg(conflicts_with_all = ["mirror", "name", "topic", "undo", "detach"])]
+    source: Option<String>,
     /// A topic of the mirror, or a regular expression over whole names; may be repeated.
     #[arg(long, value_name = "REGEX", num_args = 1.., required_unless_present_any = ["all", "undo"])]
     topic: Vec<String>,
@@ -52,8 +60,9 @@ pub struct FailoverArguments {
     /// alone, so both clusters can accept writes, and acknowledged records can be missing.
     #[arg(long, conflicts_with = "undo")]
     accept_two_writers: bool,
-    /// Make the old source refuse writes to these topics as soon as it answers, until an undo or a failback. The
-    /// failover does not wait for that. You can also give this flag after a failover.
+    /// Make the old source refuse writes to these topics once it answers again, until an undo or a failback. Producers
+    /// can be faster than this fence, so start the source closed to applications. The failover does not wait for the
+    /// fence. You can also give this flag after a failover.
     #[arg(long, conflicts_with = "undo")]
     fence_source: bool,
     /// Make the copies writable without claiming production, for example to seed a staging cluster. The source is not
@@ -72,136 +81,204 @@ pub struct FailoverArguments {
     #[arg(long, requires = "undo")]
     delete_older_records: bool,
     #[command(flatten)]
-    consent: Consent,
+    pub(super) consent: Consent,
 }
 
-pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
-    let FailoverArguments {
-        target,
-        mirror,
-        topic,
-        all,
-        no_settle,
-        accept_fewer_replicas,
-        accept_two_writers,
-        fence_source,
-        detach,
-        undo,
-        no_salvage,
-        delete_older_records,
-        consent,
-    } = arguments;
-    let selection = if all || topic.is_empty() { Selection::all() } else { Selection::new(&topic)? };
+pub async fn run(mut arguments: FailoverArguments) -> Result<(), Failure> {
+    let FailoverArguments { all, detach, undo, no_salvage, delete_older_records, consent, .. } = arguments;
+    let selection =
+        if all || arguments.topic.is_empty() { Selection::all() } else { Selection::new(&arguments.topic)? };
     if undo {
         consent.require()?;
     }
-    let mut began = Instant::now();
-    let mut session = target.session()?;
+    let began = Instant::now();
+    let mut session = arguments.target.session()?;
     interrupt::last_line("interrupted. Nothing was changed".to_owned());
-    let mirror = mirror.name(&mut session).await?;
-    output::fields(json!({ "undo": undo }));
+    if let Some(source) = arguments.source.clone() {
+        Box::pin(arguments.fit_to_level(&mut session)).await?;
+        return Box::pin(whole_source::run(&arguments, &source, session)).await;
+    }
+    let mirror = arguments.mirror.name(&mut session).await.map_err(|failure| match failure {
+        Failure::Usage(why) if all && !undo && !detach => {
+            Failure::usage(format!("{why}. To fail over all mirrors of a source, give --source"))
+        }
+        other => other,
+    })?;
     if undo {
+        output::fields(json!({ "undo": true }));
         let older = OlderConsent { delete_older_records };
         return rejoin::verb::undo(&mut session, &mirror, &selection, no_salvage, older, consent).await;
     }
-    output::fields(
-        json!({ "nothing_lost": false, "covers_patterns": false, "report": null, "report_state": null }),
-    );
-    output::fields(Claim::default().fields(None));
-    if accept_fewer_replicas {
-        Box::pin(request::require_fewer_replicas_level(&mut session)).await?;
-    }
-    if detach {
-        Box::pin(request::require_detachment_level(&mut session)).await?;
-    }
-    let fence_source = fence_source && Box::pin(request::can_fence_source(&mut session)).await?;
-    let command = Command::new("failover");
-    let with_flags = |seen: Preview| {
-        Preview { detach, two_writers: accept_two_writers, ..seen }
-            .with_no_settle(no_settle)
-            .with_fewer_replicas(accept_fewer_replicas)
-            .with_fence_source(fence_source)
-    };
-    let (mut confirmed, mut drill_seen) = (None, None);
+    note_unknown();
+    Box::pin(arguments.fit_to_level(&mut session)).await?;
+    let mut run = Run { began, ..Run::new(&arguments, selection, mirror, session) };
+    let mut accepted = None;
     if consent.dry_run || consent.will_ask() {
-        let mut seen = preview_for(&mut session, &mirror, &selection, (!consent.dry_run).then_some(&command))
-            .await
-            .map(with_flags)?;
-        // The cluster refuses to take only some of the synchronous topics, and checks who may accept fewer replicas.
-        if consent.dry_run && (detach || accept_fewer_replicas || (seen.knows_sync() && !seen.is_all)) {
-            Box::pin(request::validate(&mut session, &mirror, &seen, &command)).await?;
-        }
-        // A real failover must not wait for one more request.
-        if consent.dry_run && fence_source {
-            seen.fence_warnings =
-                Box::pin(request::fence_warnings(&mut session, &mirror, &seen, &command)).await;
-        }
-        println!("{}", pages::preview(&seen, &places(&session, &seen, &topic)));
-        note(&seen, seen.writable);
-        output::fields(json!({ "past_retention": seen.past_retention_value() }));
-        drill_seen = number_in_drill(&seen);
+        let seen = Box::pin(run.preview()).await?;
         if consent.dry_run {
-            output::fields(
-                json!({ "nothing_lost": seen.claim.nothing_lost, "covers_patterns": seen.claim.covers_patterns }),
-            );
             println!("{}", pages::DRY_RUN);
             return Ok(());
         }
-        if !seen.is_done() || fence_source || seen.stops_patterns || seen.look.head.drill.is_some() {
-            let look_again = async |session: &mut Session, _| {
-                let seen = Preview::last(session, &mirror, &selection, &command).await;
-                seen.map(with_flags)
-            };
-            confirmed =
-                Some(consent.ask(&mut session, ("the mirror's name", &mirror), seen, look_again).await?);
+        if !seen.is_done() || seen.fence_source || seen.stops_patterns || seen.look.head.drill.is_some() {
+            let question = ("the mirror's name", run.mirror.as_str());
+            consent.ask(&mut run.session, question, (), async |_: &mut Session, ()| Ok(())).await?;
+            accepted = Some(seen.stakes());
         }
-        session.renew();
-        began = Instant::now();
+        run.renew();
     }
-    let status = session.site().status_command();
+    let before = Box::pin(run.start(accepted)).await?;
     interrupt::last_line(format!(
-        "If the cluster has accepted the failover, it goes on. To check, run: {status}"
+        "The failover goes on. Missing: {}. To follow the failover, run: {}",
+        shown::sentence(&before.report()),
+        run.session.site().status_command()
     ));
-    let mut before = match confirmed {
-        Some(before) => before,
-        None => Preview::last(&mut session, &mirror, &selection, &command).await.map(with_flags)?,
-    };
-    submit(&mut session, &mirror, &mut before, &command).await?;
-    let missing = shown::sentence(&before.report());
-    interrupt::last_line(format!(
-        "The failover goes on. Missing: {missing}. To follow the failover, run: {status}"
-    ));
-    if let Some(seen) = drill_seen.or(number_in_drill(&before)) {
-        Box::pin(tell_end_of_drill(&mut session, &mirror, seen, &mut before)).await;
+    run.announce(&before);
+    let over = Box::pin(run.wait(before)).await?;
+    Box::pin(run.report(&over)).await?;
+    if all && !detach {
+        Box::pin(siblings::tell(&mut run.session, &run.mirror, arguments.fence_source)).await;
     }
-    note(&before, before.writable);
-    let mut places = places(&session, &before, &topic);
-    if !consent.will_ask() {
-        println!("{}", pages::beginning(&before, &places));
-    }
-    let has_faulty_listener = clients::has_faulty_listener(&before.look.verdict);
-    let mut progress = Progress::begin();
-    let mut on_progress = |standing: &Standing| progress.show(&standing.line("writable"));
-    let over = finish(&mut session, &mirror, before, &command, began, &mut on_progress).await?;
-    drop(progress);
-    if over.standing.left.is_empty()
-        && let Some(sites) = Box::pin(clients::sites(&mut session)).await
-    {
-        if !has_faulty_listener {
-            places.open_listener =
-                Box::pin(clients::open_listener_of(&mut session, &mirror, sites.clone())).await;
+    Ok(())
+}
+
+impl FailoverArguments {
+    /// Refuses or drops the flags that the cluster's metadata level lacks.
+    async fn fit_to_level(&mut self, session: &mut Session) -> Result<(), Failure> {
+        if self.accept_fewer_replicas {
+            Box::pin(request::require_fewer_replicas_level(session)).await?;
         }
-        if places.open_listener.is_none() {
-            places.bootstrap = clients::bootstrap_servers_of(&session, sites);
+        if self.detach {
+            Box::pin(request::require_detachment_level(session)).await?;
+        }
+        self.fence_source = self.fence_source && Box::pin(request::can_fence_source(session)).await?;
+        Ok(())
+    }
+}
+
+/// The JSON fields before the first look.
+pub(super) fn note_unknown() {
+    output::fields(json!({
+        "undo": false, "nothing_lost": false, "covers_patterns": false, "report": null, "report_state": null,
+    }));
+    output::fields(Claim::default().fields(None));
+}
+
+/// The stages of the failover of one mirror. `start` and `wait` tell no result, so several mirrors can be in them.
+pub(super) struct Run<'a> {
+    arguments: &'a FailoverArguments,
+    selection: Selection,
+    pub mirror: String,
+    session: Session,
+    command: Command,
+    began: Instant,
+    drill_seen: Option<i64>,
+}
+
+impl<'a> Run<'a> {
+    pub fn new(
+        arguments: &'a FailoverArguments,
+        selection: Selection,
+        mirror: String,
+        session: Session,
+    ) -> Self {
+        let (command, began) = (Command::new("failover"), Instant::now());
+        Run { arguments, selection, mirror, session, command, began, drill_seen: None }
+    }
+
+    /// The time that a person or another mirror has taken must not count.
+    pub fn renew(&mut self) {
+        self.session.renew();
+        self.began = Instant::now();
+    }
+
+    fn with_flags(&self, seen: Preview) -> Preview {
+        let given = self.arguments;
+        Preview { detach: given.detach, two_writers: given.accept_two_writers, ..seen }
+            .with_no_settle(given.no_settle)
+            .with_fewer_replicas(given.accept_fewer_replicas)
+            .with_fence_source(given.fence_source)
+    }
+
+    pub async fn preview(&mut self) -> Result<Preview, Failure> {
+        let dry_run = self.arguments.consent.dry_run;
+        let asker = (!dry_run).then_some(&self.command);
+        let seen = preview_for(&mut self.session, &self.mirror, &self.selection, asker).await?;
+        let mut seen = self.with_flags(seen);
+        let (session, mirror, command) = (&mut self.session, &self.mirror, &self.command);
+        // The cluster refuses to take only some of the synchronous topics, and checks who may accept fewer replicas.
+        if dry_run && (seen.detach || seen.fewer_replicas || (seen.knows_sync() && !seen.is_all)) {
+            Box::pin(request::validate(session, mirror, &seen, command)).await?;
+        }
+        // A real failover must not wait for one more request.
+        if dry_run && seen.fence_source {
+            seen.fence_warnings = Box::pin(request::fence_warnings(session, mirror, &seen, command)).await;
+        }
+        println!("{}", pages::preview(&seen, &places(session, &seen, &self.arguments.topic)));
+        note(&seen, seen.writable);
+        output::fields(json!({ "past_retention": seen.past_retention_value() }));
+        if dry_run {
+            output::fields(
+                json!({ "nothing_lost": seen.claim.nothing_lost, "covers_patterns": seen.claim.covers_patterns }),
+            );
+        }
+        self.drill_seen = number_in_drill(&seen);
+        Ok(seen)
+    }
+
+    /// `accepted` is what a person has read before the answer.
+    pub async fn start(&mut self, accepted: Option<Stakes>) -> Result<Preview, Failure> {
+        let status = self.session.site().status_command();
+        interrupt::last_line(format!(
+            "If the cluster has accepted the failover, it goes on. To check, run: {status}"
+        ));
+        let seen = Preview::last(&mut self.session, &self.mirror, &self.selection, &self.command).await?;
+        let mut before = self.with_flags(seen);
+        if let Some(accepted) = accepted {
+            before.stakes().require_within(&accepted)?;
+            self.renew();
+        }
+        submit(&mut self.session, &self.mirror, &mut before, &self.command).await?;
+        if let Some(seen) = self.drill_seen.or(number_in_drill(&before)) {
+            Box::pin(tell_end_of_drill(&mut self.session, &self.mirror, seen, &mut before)).await;
+        }
+        Ok(before)
+    }
+
+    pub fn announce(&self, before: &Preview) {
+        note(before, before.writable);
+        if !self.arguments.consent.will_ask() {
+            println!("{}", pages::beginning(before, &places(&self.session, before, &self.arguments.topic)));
         }
     }
-    Box::pin(tell_end(&mut session, &mirror, &over, &command, &places)).await;
-    let missing = shown::sentence(&over.report());
-    command.ended(&mut session, &mirror, over.standing.ended(), over.took, &missing).await;
-    if all && !detach && over.standing.left.is_empty() {
-        Box::pin(siblings::tell(&mut session, &mirror, fence_source)).await;
+
+    pub async fn wait(&mut self, before: Preview) -> Result<FailedOver, Failure> {
+        let whose =
+            if self.arguments.source.is_some() { format!("{}: ", self.mirror) } else { String::new() };
+        let mut progress = Progress::begin();
+        let mut on_progress =
+            |standing: &Standing| progress.show(&format!("{whose}{}", standing.line("writable")));
+        finish(&mut self.session, &self.mirror, before, &self.command, self.began, &mut on_progress).await
     }
-    over.standing.check()
+
+    pub async fn report(&mut self, over: &FailedOver) -> Result<(), Failure> {
+        let (session, mirror, command) = (&mut self.session, &self.mirror, &self.command);
+        let mut places = places(session, &over.before, &self.arguments.topic);
+        if over.standing.left.is_empty()
+            && let Some(sites) = Box::pin(clients::sites(session)).await
+        {
+            if !clients::has_faulty_listener(&over.before.look.verdict) {
+                places.open_listener =
+                    Box::pin(clients::open_listener_of(session, mirror, sites.clone())).await;
+            }
+            if places.open_listener.is_none() {
+                places.bootstrap = clients::bootstrap_servers_of(session, sites);
+            }
+        }
+        Box::pin(tell_end(session, mirror, over, command, &places)).await;
+        let missing = shown::sentence(&over.report());
+        command.ended(session, mirror, over.standing.ended(), over.took, &missing).await;
+        over.standing.check()
+    }
 }
 
 /// The number of the newest history entry, if the look saw a drill.

@@ -48,9 +48,7 @@ impl Company {
                 let teams =
                     Vec::from_iter((0..self.teams.len()).filter(|team| self.production[*team] == old));
                 nodes(&self.clusters[old]).into_iter().try_for_each(|id| self.clusters[old].kill(id))?;
-                for team in &teams {
-                    self.fail_over(*team, fences, interface).await?;
-                }
+                self.fail_over_source(old, fences, interface).await?;
                 Sites::launch(&mut [&mut self.clusters[old]]).await?;
                 self.await_superseded(&teams, fences).await?;
                 self.fail_back(&teams, interface).await
@@ -84,6 +82,28 @@ impl Company {
         let verb = if fences { "failover --all --yes --fence-source" } else { "failover --all --yes" };
         self.at_standby(team, interface, verb, json!({"kind": "failover", "fence_source": fences})).await?;
         self.production[team] = 1 - self.production[team];
+        Ok(())
+    }
+
+    /// One order for all mirrors of the lost site, also for those whose teams have left it earlier.
+    async fn fail_over_source(&mut self, lost: usize, fences: bool, interface: Interface) -> Result<()> {
+        let site = 1 - lost;
+        if interface == Interface::Command {
+            let fence = if fences { " --fence-source" } else { "" };
+            let line = format!(
+                "mirror failover --cluster {} --source {} --all --yes{fence}",
+                NAMES[site], NAMES[lost]
+            );
+            self.sites.kagami(&line).await?;
+        } else {
+            let body = json!({"source": self.clusters[lost].cluster_id(), "fence_source": fences});
+            let started = self.call(site, "POST /v1/failover", body).await?;
+            ensure!(started["state"] != "failed", "{started}");
+            for one in list(&started["per_mirror"]) {
+                self.await_done(site, one["operation"]["id"].as_str().context("no operation")?).await?;
+            }
+        }
+        self.production.fill(site);
         Ok(())
     }
 
@@ -179,15 +199,19 @@ impl Company {
             self.call(*site, &format!("POST /v1/mirrors/{mirror}/operations"), body).await?;
         }
         for (site, ..) in operations {
-            let ended = eventually("the operation ends", LIMIT, || async {
-                let told =
-                    self.call(*site, &format!("GET /v1/operations/{id}?wait_ms=2000"), Value::Null).await?;
-                ensure!(told["state"] != "running", "{told}");
-                Ok(Some(told))
-            })
-            .await?;
-            ensure!(ended["state"] == "done", "{} at {}: {}", ended["kind"], NAMES[*site], ended["reason"]);
+            self.await_done(*site, &id).await?;
         }
+        Ok(())
+    }
+
+    async fn await_done(&self, site: usize, id: &str) -> Result<()> {
+        let ended = eventually("the operation ends", LIMIT, || async {
+            let told = self.call(site, &format!("GET /v1/operations/{id}?wait_ms=2000"), Value::Null).await?;
+            ensure!(told["state"] != "running", "{told}");
+            Ok(Some(told))
+        })
+        .await?;
+        ensure!(ended["state"] == "done", "{} at {}: {}", ended["kind"], NAMES[site], ended["reason"]);
         Ok(())
     }
 

@@ -1,0 +1,106 @@
+//! The route that starts an ordinary failover for each mirror of one source (ADR 162).
+
+use axum::Json;
+use axum::extract::Extension;
+use axum::http::StatusCode;
+use common::process::concurrent::join_all;
+use kagami_mirror::sources::mirrors_from;
+use protocol::mirror::{ListMirrorsRequest, operations as wire};
+use protocol::{ApiKey, ErrorCode};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+use super::Client;
+use super::body::or_default;
+use super::error::ApiError;
+use super::loss::Consent;
+use super::operations::{Operation, State, start_and_wait};
+
+/// All fields but `source` mean the same as in an operation of the kind `failover`.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewSourceFailover {
+    /// The cluster id of the source, or an address in the `bootstrap.servers` of one of its mirrors.
+    source: String,
+    #[serde(default)]
+    dry_run: bool,
+    #[serde(default, deserialize_with = "or_default")]
+    #[schema(nullable)]
+    fence_source: bool,
+    #[serde(default, deserialize_with = "or_default")]
+    #[schema(nullable)]
+    consent: Consent,
+}
+
+#[derive(Serialize, ToSchema)]
+pub struct SourceFailover {
+    /// `done` only if each mirror is done. `failed` if one was refused, has failed or was cancelled.
+    state: State,
+    /// Each mirror of the source that has a topic, as far as the client may see it.
+    per_mirror: Vec<MirrorFailover>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct MirrorFailover {
+    mirror: String,
+    /// Null if `error` is set.
+    operation: Option<Operation>,
+    /// What the route of this mirror's operations would have answered instead of the operation.
+    error: Option<ApiError>,
+}
+
+async fn fail_over(client: &Client, request: wire::StartMirrorOperationRequest) -> MirrorFailover {
+    let mirror = request.mirror_name.to_string();
+    match Box::pin(start_and_wait(client, request)).await {
+        Ok(operation) => MirrorFailover { mirror, operation: Some(operation), error: None },
+        Err(error) => MirrorFailover { mirror, operation: None, error: Some(error) },
+    }
+}
+
+/// Fails over all mirrors of one source, and waits up to 10 seconds for them. The request may be repeated.
+#[utoipa::path(
+    post, path = "/v1/failover", request_body = NewSourceFailover,
+    responses(
+        (status = 200, description = "All are done, or one is not: see the state", body = SourceFailover),
+        (status = 202, description = "None has failed, and at least one runs", body = SourceFailover),
+        (status = "default", description = "A refusal", body = ApiError),
+    )
+)]
+pub(super) async fn fail_over_source(
+    Extension(client): Extension<Client>,
+    Json(new): Json<NewSourceFailover>,
+) -> Result<(StatusCode, Json<SourceFailover>), ApiError> {
+    let listed = client.ask(ListMirrorsRequest::default()).await?.mirrors;
+    if listed.is_empty() {
+        client.require_right_to_empty_list(ApiKey::ListMirrors)?;
+    }
+    let mut request = wire::StartMirrorOperationRequest {
+        kind: wire::Kind::Failover,
+        validate_only: new.dry_run,
+        consent: new.consent.into(),
+        ..Default::default()
+    };
+    request.options.fence_source = new.fence_source;
+    let mut started = Vec::new();
+    for mirror in mirrors_from(&listed, &new.source) {
+        if mirror.topic_count > 0 {
+            (request.id, request.mirror_name) = (Uuid::new_v4(), mirror.mirror_name.clone());
+            started.push(fail_over(&client, request.clone()));
+        }
+    }
+    if started.is_empty() {
+        let why = "no mirror of that source has a topic. GET /v1/mirrors shows the source of each mirror";
+        return Err(ApiError::new(ErrorCode::UnknownMirror, why));
+    }
+    let per_mirror = join_all(started).await;
+    let are_all = |states: &[State]| {
+        per_mirror.iter().all(|one| one.operation.as_ref().is_some_and(|it| states.contains(&it.state)))
+    };
+    let (status, state) = match (are_all(&[State::Done]), are_all(&[State::Done, State::Running])) {
+        (true, _) => (StatusCode::OK, State::Done),
+        (false, true) => (StatusCode::ACCEPTED, State::Running),
+        (false, false) => (StatusCode::OK, State::Failed),
+    };
+    Ok((status, Json(SourceFailover { state, per_mirror })))
+}
