@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use kagami_mirror::operation::switchover::peer_name;
+use kagami_mirror::sources::mirrors_from;
+use protocol::mirror::cut_detail::NO_CUTS;
 use protocol::mirror::list_mirrors::ListedMirror;
 use protocol::mirror::operations::{Kind, OperationTopic, Step};
 use protocol::mirror::{DeleteMirrorRequest, StartMirrorOperationRequest};
@@ -12,17 +14,20 @@ use uuid::Uuid;
 
 use super::operation::{Shown, request};
 use super::{mirror_to, mirrors_of, no_mirror};
+use crate::admin::gather::{MirrorLook, look_at};
 use crate::admin::history::Command;
-use crate::admin::metadata::topic_names_at;
+use crate::admin::metadata::{cluster_id, topic_names_at};
 use crate::admin::operation::Watched;
 use crate::admin::text;
 use crate::failure::Failure;
+use crate::mirror::choice::copies_from;
 use crate::mirror::create::{Purpose, create_mirror};
 use crate::mirror::pair::PEER_PATIENCE;
 use crate::mirror::selection::Selection;
+use crate::mirror::several::{Outcomes, heading};
 use crate::session::Session;
 use crate::terminal::Consent;
-use crate::{dry_run, interrupt, output, target, words};
+use crate::{dry_run, interrupt, output, words};
 
 /// The value of `OperationOptions::force` for `--force`.
 pub(super) const ALWAYS: i8 = 2;
@@ -48,7 +53,63 @@ struct Start {
 impl Failback {
     pub async fn run(self, kafka: &mut Session, kagami: &mut Session) -> Result<(), Failure> {
         let mirrors = Box::pin(mirrors_of(kagami)).await?;
-        let (mirror, exists) = Box::pin(mirror_to(kafka, &mirrors, self.mirror.clone())).await?;
+        let mut meant = Box::pin(self.meant_among_several(kafka, kagami, &mirrors)).await?;
+        // The topics of --topic and the risk of --force are for one mirror, which the operator must then name.
+        if meant.len() < 2 || self.selection.is_some() || self.force {
+            let named = self.mirror.clone().or(meant.pop().filter(|_| meant.is_empty()));
+            return Box::pin(self.push(kafka, kagami, &mirrors, named)).await;
+        }
+        let mut outcomes = Outcomes::default();
+        for mirror in meant {
+            heading(&mirror);
+            kafka.renew();
+            kagami.renew();
+            let result = Box::pin(self.push(kafka, kagami, &mirrors, Some(mirror.clone()))).await;
+            outcomes.add(&mirror, result);
+        }
+        outcomes.end()
+    }
+
+    /// Empty unless several mirrors copy from Kafka, and the operator has named none.
+    async fn meant_among_several(
+        &self,
+        kafka: &mut Session,
+        kagami: &mut Session,
+        mirrors: &[ListedMirror],
+    ) -> Result<Vec<String>, Failure> {
+        let (kafka_id, mut meant) = (cluster_id(kafka).await?, Vec::new());
+        let fitting = Vec::from_iter(mirrors.iter().filter(|one| copies_from(one, &kafka_id, kafka.site())));
+        if self.mirror.is_some() || fitting.len() < 2 {
+            return Ok(meant);
+        }
+        let is_meant = |look: MirrorLook| match &self.selection {
+            Some(selection) => {
+                !selection.choose(look.partitions.iter().map(|one| one.topic.as_str())).is_empty()
+            }
+            None => {
+                look.head.drill.is_none()
+                    && look.partitions.iter().any(|one| one.writable || one.failover_accepted)
+            }
+        };
+        for name in fitting.into_iter().map(|mirror| mirror.mirror_name.to_string()) {
+            // A mirror whose state is not known stays in, so that its refusal is seen.
+            if Box::pin(look_at(kagami, &name, NO_CUTS)).await.ok().is_none_or(is_meant) {
+                meant.push(name);
+            } else if self.selection.is_none() {
+                println!("Mirror {name} has not failed over, so it is left out.");
+            }
+        }
+        Ok(meant)
+    }
+
+    async fn push(
+        &self,
+        kafka: &mut Session,
+        kagami: &mut Session,
+        mirrors: &[ListedMirror],
+        named: Option<String>,
+    ) -> Result<(), Failure> {
+        let (mirror, exists) = Box::pin(mirror_to(kafka, mirrors, named.clone())).await?;
         let start = Box::pin(self.start(kafka, kagami, &mirror, exists)).await?;
         let name = kafka.site().name();
         let mut shown = Shown::new(name, true);
@@ -80,7 +141,7 @@ impl Failback {
         let (partitions, took) = (watched.preview(kagami).partitions(), began.elapsed());
         output::fields(json!({ "pushing": partitions, "took_ms": took.as_millis() as u64 }));
         println!("{} PUSHING after {}.", words::count(partitions, "partition"), words::duration(took));
-        let choice = self.mirror.as_ref().map(|name| format!(" --mirror {}", words::quoted(name)));
+        let choice = named.map(|name| format!(" {}", words::flag("--mirror", &name)));
         let home = output::next(format!(
             "kagami mirror switchover {} {}{}",
             kafka.site().flags(),
@@ -204,16 +265,7 @@ pub async fn cancel_push(
 ) -> Result<(), Failure> {
     let mirrors = Box::pin(mirrors_of(kagami)).await?;
     // A lost Kafka is a reason to cancel, so Kafka is asked only if its addresses do not tell the mirror.
-    let leads_there = |mirror: &&ListedMirror| {
-        let source = target::parse(&mirror.source_bootstrap, "the source", false);
-        source.is_ok_and(|addresses| kafka.site().has_one_of(&addresses))
-    };
-    // Two mirrors can know one Kafka by different addresses.
-    let ids =
-        Vec::from_iter(mirrors.iter().filter(leads_there).filter_map(|one| one.source_cluster_id.as_ref()));
-    let has_same_source =
-        |one: &ListedMirror| one.source_cluster_id.as_ref().is_some_and(|id| ids.contains(&id));
-    let fitting = Vec::from_iter(mirrors.iter().filter(|one| leads_there(one) || has_same_source(one)));
+    let fitting = mirrors_from(&mirrors, &kafka.site().bootstrap());
     let mirror = match (given, &fitting[..]) {
         (Some(name), _) => name,
         (None, [only]) => only.mirror_name.to_string(),

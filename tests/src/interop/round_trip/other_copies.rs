@@ -2,6 +2,8 @@
 
 use anyhow::{Context, Result, ensure};
 use common::config::topic::copying::FENCE;
+use protocol::ErrorCode;
+use protocol::record_batch::BatchBuilder;
 use serde_json::Value;
 
 use super::trip::{FAIL_BACK, FAIL_OVER, GO_HOME, LEAVE};
@@ -9,11 +11,14 @@ use super::{Case, Kafka, LIMIT, Side, Trip};
 use crate::cluster::ClusterSpec;
 use crate::eventually::eventually;
 use crate::interop::mirroring::{self, caught_up};
+use crate::json_schema;
+use crate::transactional::batch_of;
 
 pub(super) fn cases() -> Vec<Case> {
     cases![
         a_third_site_follows_production_from_kafka_and_back_by_its_advice,
         two_mirrors_of_one_kafka_leave_and_go_home_apart,
+        two_mirrors_of_one_kafka_fail_over_and_back_with_one_command_each_way,
         a_mirror_at_kafka_is_refused_also_in_a_dry_run
     ]
 }
@@ -129,6 +134,41 @@ async fn two_mirrors_of_one_kafka_leave_and_go_home_apart(kafka: Kafka) -> Resul
             ensure!(rows[0]["mirror"] == mirror, "{rows:?}");
             await_same(&trip.paris, &trip.berlin, topic).await?;
         }
+    }
+    Ok(())
+}
+
+async fn two_mirrors_of_one_kafka_fail_over_and_back_with_one_command_each_way(kafka: Kafka) -> Result<()> {
+    let trip = Trip::start(&kafka).await?;
+    let (pay, shop) = (trip.topic("pay", 1, &[]).await?, trip.topic("shop", 1, &[]).await?);
+    for (mirror, topic) in [("pay", pay), ("shop", shop)] {
+        trip.paris.write(topic, 0, "old", 3).await?;
+        trip.succeed(&format!("mirror create {mirror} --cluster berlin --source paris --topic {topic}"))
+            .await?;
+        await_same(&trip.paris, &trip.berlin, topic).await?;
+    }
+    let page = trip.sites.kagami(&format!("{FAIL_OVER} --source paris --fence-source")).await?;
+    ensure!(page.contains("open it when `kagami status` shows the fence"), "{page}");
+    for topic in [pay, shop] {
+        // An application that is let in only now has lost the race at its first try.
+        let fence = format!("A fence at paris refuses writes to {topic}");
+        trip.sites.run_until("status --cluster berlin", |told| told.output.contains(&fence)).await?;
+        let late = batch_of(BatchBuilder::new(), &["late".to_owned()]);
+        let produced = trip.paris.client().produce(topic, 0, late).await?;
+        ensure!(produced.error_code == ErrorCode::MessageTooLarge.code(), "{produced:?}");
+        trip.berlin.write(topic, 0, "new", 2).await?;
+    }
+
+    let of_topic = trip.fail_back(&format!("--topic {shop} --dry-run")).await?;
+    ensure!(of_topic["mirror"] == "shop", "{of_topic}");
+    trip.succeed("mirror failback --cluster paris --from berlin --dry-run").await?;
+    let pushed = trip.fail_back("").await?;
+    json_schema::check("mirror failback", &pushed);
+    for (place, topic) in [pay, shop].into_iter().enumerate() {
+        ensure!(pushed["per_mirror"][place]["pushing"] == 1, "{pushed}");
+        let home = pushed["next"][place].as_str().and_then(|line| line.strip_prefix("kagami "));
+        trip.succeed(&format!("{} --yes", home.context("no advice")?)).await?;
+        ensure!(trip.paris.write(topic, 0, "home", 1).await? == 5, "Kafka lacks records of {topic}");
     }
     Ok(())
 }
