@@ -121,7 +121,9 @@ impl Switchover {
             Some(running) if !consent.dry_run => running,
             _ => {
                 if consent.dry_run || consent.will_ask() {
-                    let agreed = Box::pin(self.preview_and_ask(&request, consent)).await?;
+                    let Some(agreed) = Box::pin(self.preview_and_ask(&request, consent)).await? else {
+                        return Ok(());
+                    };
                     request.consent.up_to = Some(agreed.loss);
                 }
                 if consent.dry_run {
@@ -152,14 +154,34 @@ impl Switchover {
         request
     }
 
+    /// The cluster accepts a switchover to Kafka without topics, because it may repeat one that has ended.
+    fn moves_nothing(&self, watched: &Watched) -> bool {
+        self.kind == Kind::SwitchoverToKafka
+            && watched.told.progress.state == State::Done
+            && watched.told.topics.is_empty()
+    }
+
+    fn tell_that_nothing_moves(&self) {
+        let (mirror, kafka) = (&self.mirror, self.kafka.name());
+        println!(
+            "No topic moves, and nothing was changed: mirror {mirror} pushes no topic to {kafka}. The topics that it \
+             copies have their production at {kafka} already."
+        );
+    }
+
+    /// `None`: nothing would move.
     async fn preview_and_ask(
         &mut self,
         request: &StartMirrorOperationRequest,
         consent: Consent,
-    ) -> Result<Preview, Failure> {
+    ) -> Result<Option<Preview>, Failure> {
         let checked = Box::pin(Watched::dry_run(&mut self.kagami, request)).await?;
         self.shown.update(&checked, &self.kagami);
         checked.outcome()?;
+        if self.moves_nothing(&checked) {
+            self.tell_that_nothing_moves();
+            return Ok(None);
+        }
         let (old, new) = self.sides();
         let (topics, new) = (words::count(checked.topics().len(), "topic"), new.name().to_owned());
         println!("The writes to {topics} move from {} to {new}.", old.name());
@@ -174,7 +196,9 @@ impl Switchover {
             let checked = Box::pin(Watched::dry_run(kagami, request)).await?;
             checked.outcome().map(|()| checked.preview(kagami))
         };
-        Box::pin(consent.ask(&mut self.kagami, ("this cluster's name", &new), preview, look_again)).await
+        Box::pin(consent.ask(&mut self.kagami, ("this cluster's name", &new), preview, look_again))
+            .await
+            .map(Some)
     }
 
     /// The cluster ends the pause by itself, so the command outwaits that pause.
@@ -246,7 +270,8 @@ impl Switchover {
 
     async fn show_steps(&mut self, watched: &Watched) {
         let preview = watched.preview(&self.kagami);
-        while self.steps_done < steps_done(self.kind, &watched.told.progress) {
+        while !self.moves_nothing(watched) && self.steps_done < steps_done(self.kind, &watched.told.progress)
+        {
             self.steps_done += 1;
             // Apache Kafka does not report which of its listeners are for applications.
             let servers = match (self.steps_done, self.kind) {
@@ -309,6 +334,11 @@ impl Switchover {
         let (standing, partitions) = Box::pin(waiting).await?;
         let cuts = Cuts::of(&partitions);
         output::fields(json!({ "reverse_mirror": self.mirror, "older_files": cuts.older.as_value() }));
+        if self.moves_nothing(watched) {
+            output::fields(json!({ "steps_done": 5 }));
+            self.tell_that_nothing_moves();
+            return Ok(());
+        }
         for (label, text) in cuts.rows_of_lacking(kafka) {
             println!("{label} at {}: {text}", kagami.name());
         }

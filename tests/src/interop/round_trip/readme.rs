@@ -7,9 +7,11 @@ use common::network::ports::unused_ports;
 use protocol::ErrorCode;
 use protocol::record_batch::BatchBuilder;
 
-use super::{LIMIT, NEWEST, Side, shared_kafka};
+use super::{LIMIT, NEWEST, Side};
+use crate::cluster::ClusterSpec;
 use crate::group_offset::GroupOffset;
 use crate::json_schema;
+use crate::kafka::RealKafka;
 use crate::process::Outcome;
 use crate::sites::Sites;
 use crate::transactional::{Producer, Version, batch_of, read_to_end};
@@ -18,19 +20,24 @@ const HEADING: &str = "## Mirror your own Kafka";
 const QUESTION: &str = "to go on (";
 
 pub async fn run() -> Result<()> {
-    let (_running, kafka) = shared_kafka(NEWEST).await?;
+    let with_acls = ClusterSpec::new(0, 1)
+        .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
+        .with("super.users", "User:ANONYMOUS");
+    let kafka = RealKafka::start_as(NEWEST, &with_acls).await?;
     let topic: &str = format!("orders-{}", std::process::id()).leak();
-    let (paris, group) = (Side::new(&kafka.bootstrap), GroupOffset { group: topic, topic });
+    let (paris, group) = (Side::new(&kafka.bootstrap()), GroupOffset { group: topic, topic });
     paris.client().create_topic(topic, 2, -1, &[]).await?;
     paris.write(topic, 0, "first", 10).await?;
     group.commit(&paris, 4, -1).await?;
 
     let (sites, port) = (Sites::without_clusters()?, unused_ports(3)?);
+    let acl = format!("--principal User:shop --operation read --topic {topic}");
+    sites.kagami(&format!("acl add --bootstrap-server {} {acl}", paris.bootstrap)).await?;
     let berlin = Side::new(&format!("127.0.0.1:{port}"));
     let lines = example()?.into_iter().map(|line| {
         line.replace("$kafka", &paris.bootstrap).replace("$here", &berlin.bootstrap).replace("orders", topic)
     });
-    let [dev, create, status, leave, fail_back, go_home]: [String; 6] =
+    let [dev, create, skip_acls, status, leave, fail_back, go_home]: [String; 7] =
         Vec::from_iter(lines).try_into().ok().context("the example has other commands")?;
     let data = sites.directory().join("data");
     let mut dev = sites.spawn(&format!("{dev} --directory {} --port {port}", data.display()))?;
@@ -39,7 +46,12 @@ pub async fn run() -> Result<()> {
     let addresses = (paris.bootstrap.as_str(), berlin.bootstrap.as_str());
     try_swapped(&sites, &create, addresses).await?;
     sites.kagami(&create).await?;
+    sites.kagami(&skip_acls).await?;
     sites.kagami(&status).await?;
+    for flag in ["--dry-run", "--yes"] {
+        let early = sites.kagami(&format!("{go_home} {flag}")).await?;
+        ensure!(early.contains("No topic moves") && !early.contains("Clients may move"), "{early}");
+    }
 
     try_swapped(&sites, &leave, addresses).await?;
     let shown = answer(&sites, &leave).await?;
