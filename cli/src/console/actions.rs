@@ -15,8 +15,8 @@ use serde::Deserialize;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
-use super::pages::address;
-use super::pages::failover::{Done, Run};
+use super::pages::failover::{Done, Run, name_to_type};
+use super::pages::{address, mirrors_in};
 use super::reading::source_name;
 use super::server::refusal;
 use super::view::View;
@@ -64,8 +64,10 @@ pub async fn act(
         return refusal(StatusCode::NOT_FOUND, "This console has no such cluster.");
     };
     let next_page = match &*action.verb {
-        "failover" if action.typed == action.mirror => begin_failover(&visitor.view, watched, &action).await,
-        "failover" => Err(Failure::refused("The typed name is not the mirror's name. Nothing was changed.")),
+        "failover" if action.typed == name_to_type(&action.cluster, &action.mirror) => {
+            begin_failover(&visitor.view, watched, &action).await
+        }
+        "failover" => Err(Failure::refused("The typed name is wrong. Nothing was changed.")),
         "pause" | "resume" => Box::pin(pause_or_resume(watched, &action)).await,
         _ => return refusal(StatusCode::NOT_FOUND, "This console has no such action."),
     };
@@ -90,13 +92,10 @@ async fn pause_or_resume(watched: &Watched, action: &Action) -> Result<String, F
 /// The failover has a task of its own, so that it goes on when the browser goes away. A second click joins it,
 /// unless it chooses differently: that is how an operator frees a failover that waits for replicas.
 async fn begin_failover(view: &Arc<View>, watched: &Watched, action: &Action) -> Result<String, Failure> {
-    if !watched.seen().last_known.contains_key(&action.mirror) {
-        return Err(Failure::refused(format!(
-            "{} has not reported a mirror {}.",
-            action.cluster, action.mirror
-        )));
+    let mirrors = mirrors_in(&action.mirror);
+    if let Some(unknown) = mirrors.iter().find(|mirror| !watched.seen().last_known.contains_key(*mirror)) {
+        return Err(Failure::refused(format!("{} has not reported a mirror {unknown}.", action.cluster)));
     }
-    let key = (action.cluster.clone(), action.mirror.clone());
     let choices = Choices {
         fence_source: action.fence_source,
         fewer_replicas: action.accept_fewer_replicas,
@@ -104,7 +103,11 @@ async fn begin_failover(view: &Arc<View>, watched: &Watched, action: &Action) ->
     };
     let joins = |run: &Run| run.end.is_none() && run.choices == choices;
     let mut failovers = view.failovers.lock().await;
-    if !failovers.get(&key).is_some_and(|run| joins(&run.borrow())) {
+    for mirror in mirrors {
+        let key = (action.cluster.clone(), mirror);
+        if failovers.get(&key).is_some_and(|run| joins(&run.borrow())) {
+            continue;
+        }
         let (run, shown) = watch::channel(Run { choices, ..Run::default() });
         failovers.insert(key.clone(), shown);
         let work = Box::pin(fail_over(view.clone(), key, choices, run));

@@ -58,11 +58,15 @@ pub fn page<'a>(
                 pages::history::report(&answer, wish.number, failover::source_at)?
             }
             "/runbook" => pages::runbook::page(&runbook::text(&wish.name)?),
-            "/failover" => preview(view.cluster(&wish.cluster)?, wish, token).await,
+            "/failover" => preview(view.cluster(&wish.cluster)?, wish, token).await?,
             "/progress" => {
-                let key = (wish.cluster.clone(), wish.mirror.clone());
-                let run = view.failovers.lock().await.get(&key)?.borrow().clone();
-                pages::failover::progress(wish, &run, now_ms())
+                let failovers = view.failovers.lock().await;
+                let mut runs = Vec::new();
+                for mirror in pages::mirrors_in(&wish.mirror) {
+                    let run = failovers.get(&(wish.cluster.clone(), mirror.clone()))?.borrow().clone();
+                    runs.push((mirror, run));
+                }
+                pages::failover::progress(wish, &runs, now_ms())
             }
             _ => return None,
         })
@@ -137,19 +141,34 @@ pub fn source_name(watched: &Watched, mirror: &str) -> String {
     seen.last_known.get(mirror).map_or("the source", |found| found.source_name()).to_owned()
 }
 
-async fn preview(watched: &Watched, wish: &Wish, token: Option<&str>) -> Page {
-    let source = source_name(watched, &wish.mirror);
+async fn preview(watched: &Watched, wish: &Wish, token: Option<&str>) -> Option<Page> {
+    let mirrors = pages::mirrors_in(&wish.mirror);
+    let (source, are_several) = (source_name(watched, mirrors.first()?), mirrors.len() > 1);
+    let mut asked = Vec::new();
+    for mirror in mirrors {
+        // Each name costs a connection, so a list may hold only mirrors that exist.
+        if are_several && !watched.seen().last_known.contains_key(&mirror) {
+            return None;
+        }
+        asked.push(outlook(watched, mirror));
+    }
+    let outlooks = join_all(asked).await;
+    Some(pages::failover::question(wish, &source, &outlooks, token, now_ms()))
+}
+
+async fn outlook(watched: &Watched, mirror: String) -> (String, Result<Outlook, String>) {
+    let source = source_name(watched, &mirror);
     let asked = async {
         let mut session = watched.answering_session(PREVIEW_LIMIT).await?;
-        let preview = failover::preview(&mut session, &wish.mirror, &Selection::all()).await;
+        let preview = failover::preview(&mut session, &mirror, &Selection::all()).await;
         preview.map(|preview| (preview, session.are_controllers()))
     };
     let outlook = asked.await.map_err(|why| why.to_string()).map(|(preview, is_from_controllers)| Outlook {
         is_from_controllers,
         needs_witness: preview.claim.needs_witness,
         source: preview.source_lines(&source),
-        headline: preview.headline(&source, &wish.cluster),
+        headline: preview.headline(&source, watched.site.name()),
         rows: [preview.rows(&source), preview.client_rows(&source)].concat(),
     });
-    pages::failover::question(wish, &source, &outlook, token, now_ms())
+    (mirror, outlook)
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use kagami_report::status::Status;
 use kagami_report::status::mirror::{Condition, MirrorStatus};
 use kagami_report::status::report::{Node, Role};
+use protocol::mirror::mirror_commands::HistoryEntry;
 use protocol::mirror::operations::DescribedOperation;
 
 use super::chart::Series;
@@ -26,6 +27,14 @@ pub enum Contact {
     Refused,
 }
 
+/// How the topics of a mirror have become writable. `None`: the cluster has not told that.
+#[derive(Clone)]
+pub struct Takeover {
+    pub entry: Option<HistoryEntry>,
+    /// For the applications.
+    pub bootstrap: Option<String>,
+}
+
 #[derive(Clone)]
 pub struct Seen {
     /// Only of the newest look.
@@ -42,6 +51,7 @@ pub struct Seen {
     pub series: BTreeMap<String, Series>,
     /// When each failed-over mirror made its topics writable. `None`: the history does not tell.
     pub released_ms: BTreeMap<String, Option<i64>>,
+    pub takeovers: BTreeMap<String, Takeover>,
     /// When `unfence` last opened this cluster by force, for each name of a mirror at another cluster.
     pub reopened_ms: BTreeMap<String, i64>,
     /// By the cluster id of each source that has answered the console.
@@ -61,6 +71,7 @@ impl Seen {
             controllers: Vec::new(),
             series: BTreeMap::new(),
             released_ms: BTreeMap::new(),
+            takeovers: BTreeMap::new(),
             reopened_ms: BTreeMap::new(),
             products: BTreeMap::new(),
             operations: Ok(Vec::new()),
@@ -132,6 +143,7 @@ impl Seen {
             }
         }
         self.released_ms.retain(|name, _| failed_over(&status).any(|mirror| mirror.name == *name));
+        self.takeovers.retain(|name, _| self.released_ms.contains_key(name));
         (self.status, self.contact) = (status, contact);
     }
 

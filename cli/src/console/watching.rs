@@ -9,15 +9,17 @@ use kagami_report::status::Status;
 use kagami_report::status::finding::{Finding, Severity};
 use kagami_report::status::mirror::MirrorStatus;
 use protocol::mirror::describe_mirrors::DescribedMirror;
+use protocol::mirror::mirror_commands::HistoryEntry;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
-use super::seen::{Contact, Seen, answering_brokers, failed_over};
+use super::seen::{Contact, Seen, Takeover, answering_brokers, failed_over};
 use super::surveys::Surveys;
 use super::view::View;
-use crate::admin::history::read_if_kept;
+use crate::admin::history::{is_release, read_if_kept};
 use crate::admin::metadata::cluster_id;
 use crate::failure::Failure;
+use crate::mirror::clients;
 use crate::mirror::history_order::history;
 use crate::session::Session;
 use crate::site::Site;
@@ -132,12 +134,24 @@ impl Watched {
             return;
         };
         let Ok(mut session) = self.session(LIMIT) else { return };
-        let released_ms = match Box::pin(history::last_release_ms(&mut session, &name)).await {
+        let entries = match Box::pin(read_if_kept(&mut session, Some(&name))).await {
             Err(Failure::TimedOut(_)) => return,
-            told => told.ok().flatten(),
+            told => told.unwrap_or_default(),
         };
+        // Each look copies the entry, so it loses its long list of topics.
+        let entry = entries
+            .iter()
+            .rfind(|entry| is_release(entry))
+            .map(|last| HistoryEntry { released: None, ..last.told.clone() });
+        session.renew();
+        let bootstrap = Box::pin(clients::bootstrap_servers(&mut session)).await;
+        if bootstrap.is_none() && session.time_left().is_zero() {
+            return;
+        }
         self.seen.send_modify(|seen| {
-            Arc::make_mut(seen).released_ms.insert(name, released_ms);
+            let seen = Arc::make_mut(seen);
+            seen.takeovers.insert(name.clone(), Takeover { entry, bootstrap });
+            seen.released_ms.insert(name, history::last_change_of_sides_ms(entries));
         });
     }
 

@@ -1,6 +1,7 @@
 //! `kagami console` as a client without JavaScript sees it. The scenario `console` uses a browser.
 
 mod outage;
+mod several_mirrors;
 mod sign_in;
 
 use std::fs;

@@ -120,6 +120,17 @@ pub async fn groups_and_commands_fit_a_source_that_runs_kafka() -> Result<()> {
     await_page(&address, "/groups", "0 of 1 group. Not arrived: 1.").await.map(drop)
 }
 
+pub async fn two_mirrors_in_a_browser() -> Result<()> {
+    let (sites, paris, _berlin) = mirrored(ClusterSpec::new(1, 1), 6).await?;
+    Client::new(&paris.bootstrap()).create_topic("payments", 2, 1, &[]).await?;
+    sites.kagami("mirror create pay --cluster berlin --source paris --topic payments").await?;
+    let (_console, address) = console(&sites, "--cluster paris").await?;
+    let mut browser = Command::new(script("interop/browser.sh"));
+    browser.args(["console-mirrors.js", &address, &paris.pid(1)?.to_string()]);
+    browser.arg(script("../target/console-screenshots"));
+    process::run("the browser", browser, Duration::from_secs(360)).await?.success("the browser").map(drop)
+}
+
 pub async fn cases_32_33_35_in_a_browser() -> Result<()> {
     let (sites, paris, berlin) = mirrored(ClusterSpec::new(1, 1), 6).await?;
     sites.kagami("mirror drill --cluster berlin --for 1s --yes").await?;

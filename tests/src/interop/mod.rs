@@ -193,6 +193,7 @@ fn release_scenarios() -> Vec<Scenario> {
         "logins-key-server", 180, Shared, logins::key_server::run, "a listener follows the keys at a JWKS URL through a rotation and an outage";
         "monitoring", 240, Whole, monitoring::case_37_prometheus_takes_alerts_and_dashboard, "Prometheus scrapes two clusters: alerts fire and end, a short stall fires none, and the dashboard has data";
         "console", 420, Shared, console::cases_32_33_35_in_a_browser, "the console in Chromium with axe-core; screenshots in target/console-screenshots";
+        "console-mirrors", 420, Shared, console::two_mirrors_in_a_browser, "in Chromium, two mirrors fit on one screen, and fail over together";
         "console-outage", 420, Shared, console::a_visitor_fails_over_while_the_brokers_hang, "in Chromium, a visitor signs in, sees the last known state, and fails over with a fence through the controllers";
         "console-kafka", 240, Shared, console::groups_and_commands_fit_a_source_that_runs_kafka, "Kafka 4.4 as the source: its groups, and the commands that the console offers";
         "backup-rebuild", 1200, Whole, frameworks::backup::run, "a small machine backs up a secured Kafka 4.4 to MinIO, and both are lost: Streams and Connect go on at three rebuilt brokers, and then at a new Kafka; Maven fetches them";

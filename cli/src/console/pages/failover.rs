@@ -46,7 +46,13 @@ pub struct Done {
 }
 
 fn title(wish: &Wish) -> String {
-    format!("Fail over mirror {} at {}", wish.mirror, wish.cluster)
+    let noun = if wish.mirror.contains(',') { "mirrors" } else { "mirror" };
+    format!("Fail over {noun} {} at {}", wish.mirror.replace(',', ", "), wish.cluster)
+}
+
+/// Several mirrors are confirmed with the name of their cluster.
+pub fn name_to_type<'a>(cluster: &'a str, mirrors: &'a str) -> &'a str {
+    if mirrors.contains(',') { cluster } else { mirrors }
 }
 
 /// The field has the name of the command's flag, which the findings recommend.
@@ -59,17 +65,18 @@ fn choice(field: &str, title: &str, effect: &str) -> Markup {
     }
 }
 
+/// Each preview comes with the name of its mirror. Nobody fails over a mirror without its preview.
 pub fn question(
     wish: &Wish,
     source: &str,
-    outlook: &Result<Outlook, String>,
+    outlooks: &[(String, Result<Outlook, String>)],
     token: Option<&str>,
     now_ms: i64,
 ) -> Page {
     let fence = format!(
-        "This stops the clients that still write to {source}: once it is reachable, it refuses their writes until a \
-         failback or an undo. The failover does not wait for that. At {source}, the mirror's user needs ALTER_CONFIGS \
-         on the topics, and ALTER on the mirror if {source} runs Kagami."
+        "Once {source} is reachable and fenced, it refuses writes until a failback or an undo. Producers that retry \
+         can be faster, so start it closed to applications. The failover does not wait for the fence. At {source}, the \
+         mirror's user needs ALTER_CONFIGS on the topics, and ALTER on the mirror if {source} runs Kagami."
     );
     let fewer = "Only if brokers of this cluster are down: finish the failover, and accept writes, with the replicas \
                  that are left. One more failure can then lose acknowledged records.";
@@ -77,42 +84,56 @@ pub fn question(
         "Only if the witness does not grant the failover: {source} may continue alone, so both clusters can accept \
          writes. First make sure that it stays down, or that no client reaches it."
     );
+    let name = name_to_type(&wish.cluster, &wish.mirror);
+    let is_complete = outlooks.iter().all(|(_, outlook)| outlook.is_ok());
     let controls = html! {
         (choice("fence_source", &format!("Fence {source}"), &fence))
         (choice("accept_fewer_replicas", "Accept fewer replicas", fewer))
-        @if outlook.as_ref().is_ok_and(|outlook| outlook.needs_witness) {
+        @if outlooks.iter().any(|(_, outlook)| outlook.as_ref().is_ok_and(|outlook| outlook.needs_witness)) {
             (choice("accept_two_writers", "Accept two writers", &two_writers))
         }
         label {
-            span { "Type " strong { (wish.mirror) } " to go on" }
-            input name="typed" data-expect=(wish.mirror) autocomplete="off" autocapitalize="off" required;
+            span { "Type " strong { (name) } " to go on" }
+            input name="typed" data-expect=(name) autocomplete="off" autocapitalize="off" required;
         }
         button.danger { "Fail over" }
         a href="/" { "Cancel" }
     };
     let content = html! {
         div.card.narrow {
-            div.padded {
-                @match outlook {
-                    Ok(outlook) => {
-                        @if outlook.is_from_controllers {
-                            p.notice { (marked(Tone::Warning, FROM_CONTROLLERS)) }
+            @for (mirror, outlook) in outlooks {
+                div.padded {
+                    @if outlooks.len() > 1 {
+                        p.row.apart {
+                            span { "Mirror " strong { (mirror) } }
+                            @let alone = address("/failover", &[("cluster", &wish.cluster), ("mirror", mirror)]);
+                            a href=(alone) { "Only this mirror …" }
                         }
-                        @if !outlook.source.is_empty() {
-                            div.notice { @for line in &outlook.source { p { (runbook::inline(line)) } } }
-                        }
-                        h2 { (outlook.headline) }
-                        (facts(&outlook.rows))
                     }
-                    Err(why) => { p { (marked(Tone::Bad, &format!("No preview: {why}."))) } }
+                    @match outlook {
+                        Ok(outlook) => {
+                            @if outlook.is_from_controllers {
+                                p.notice { (marked(Tone::Warning, FROM_CONTROLLERS)) }
+                            }
+                            @if !outlook.source.is_empty() {
+                                div.notice { @for line in &outlook.source { p { (runbook::inline(line)) } } }
+                            }
+                            h2 { (outlook.headline) }
+                            (facts(&outlook.rows))
+                        }
+                        Err(why) => { p { (marked(Tone::Bad, &format!("No preview: {why}."))) } }
+                    }
                 }
             }
-            @if let Some(token) = token.filter(|_| outlook.is_ok()) {
+            @if !is_complete && outlooks.len() > 1 {
+                p.padded { "A preview is missing, so fail over the other mirrors one by one." }
+            }
+            @if let Some(token) = token.filter(|_| is_complete) {
                 div.padded.outlook { (form(token, "failover", &wish.cluster, &wish.mirror, controls)) }
             }
         }
     };
-    Page { has_input: outlook.is_ok(), ..Page::new(&title(wish), Some(now_ms), content) }
+    Page { has_input: is_complete, ..Page::new(&title(wish), Some(now_ms), content) }
 }
 
 fn kept(keeping: Keeping) -> &'static str {
@@ -129,8 +150,8 @@ fn fence(done: &Done, was_chosen: bool, again: &str) -> Markup {
     html! {
         p {
             @if done.fences_source {
-                "The cluster tries to fence " (source) " as soon as it answers. If that fails, "
-                a href="/" { "the status" } " has a finding."
+                "The cluster tries to fence " (source) " when it answers. Producers can be faster, so keep it "
+                "closed to applications until " a href="/" { "the status" } " no longer warns that it is not fenced."
             } @else if was_chosen {
                 (marked(Tone::Warning, &format!(
                     "NOT FENCED: this cluster can fence {source} only after its upgrade is finished. Keep the clients away from {source}."
@@ -143,17 +164,36 @@ fn fence(done: &Done, was_chosen: bool, again: &str) -> Markup {
     }
 }
 
-pub fn progress(wish: &Wish, run: &Run, now_ms: i64) -> Page {
+/// Each run comes with the name of its mirror.
+pub fn progress(wish: &Wish, runs: &[(String, Run)], now_ms: i64) -> Page {
+    let done = runs.iter().filter(|(_, run)| matches!(run.end, Some(Ok(_)))).count();
+    let has_failed = runs.iter().any(|(_, run)| matches!(run.end, Some(Err(_))));
+    let tone = if has_failed {
+        Tone::Bad
+    } else if done == runs.len() {
+        Tone::Good
+    } else {
+        Tone::Note
+    };
+    let content = html! {
+        @if runs.len() > 1 { p.headline { (marked(tone, &format!("{done} of {} mirrors done", runs.len()))) } }
+        @for (mirror, run) in runs { (card(&wish.cluster, mirror, run)) }
+    };
+    Page::new(&title(wish), Some(now_ms), content)
+}
+
+fn card(cluster: &str, mirror: &str, run: &Run) -> Markup {
     let (tone, headline) = match &run.end {
         None => (Tone::Note, "The failover runs".to_owned()),
         Some(Ok(done)) => (Tone::Good, format!("Done after {}", duration(done.took))),
         Some(Err(_)) => (Tone::Bad, "The failover is not done".to_owned()),
     };
-    let groups = address("/groups", &[("cluster", &wish.cluster), ("mirror", &wish.mirror)]);
-    let again = address("/failover", &[("cluster", &wish.cluster), ("mirror", &wish.mirror)]);
-    let content = html! {
+    let groups = address("/groups", &[("cluster", cluster), ("mirror", mirror)]);
+    let again = address("/failover", &[("cluster", cluster), ("mirror", mirror)]);
+    html! {
         div.card.narrow {
             div.padded {
+                p.label { "Mirror " strong { (mirror) } }
                 p.headline aria-live="polite" aria-atomic="true" { (marked(tone, &headline)) }
                 @if let Some((writable, all)) = run.writable {
                     p { (number(writable)) " of " (count(all, "partition")) " writable" }
@@ -188,6 +228,5 @@ pub fn progress(wish: &Wish, run: &Run, now_ms: i64) -> Page {
                 }
             }
         }
-    };
-    Page::new(&title(wish), Some(now_ms), content)
+    }
 }

@@ -9,19 +9,26 @@ use crate::console::seen::{Contact, Seen};
 use crate::status::headline;
 use crate::words::{clock, duration_ms};
 
+/// Whether a failover could change something.
+pub fn may_copy(mirror: &MirrorStatus) -> bool {
+    !mirror.is_known || mirror.read_only().next().is_some() || mirror.described.drill.is_some()
+}
+
+pub fn not_known(here: &str) -> String {
+    format!("NOT KNOWN: no broker of {here} reports")
+}
+
 pub fn lead(seen: &Seen, mirror: &MirrorStatus, may_act: bool) -> Markup {
     let (here, now_ms) = (&seen.status.access.name, seen.status.at_ms);
     let mut rows =
         vec![("state then", headline::headline(mirror)), ("partitions then", headline::counts(mirror))];
     rows.retain(|(_, text)| !text.is_empty());
-    let may_copy =
-        !mirror.is_known || mirror.read_only().next().is_some() || mirror.described.drill.is_some();
     let preview = address("/failover", &[("cluster", here), ("mirror", &mirror.name)]);
     html! {
         div.padded {
             h2.label { "Mirror " strong { (mirror.name) } " · " (mirror.source_name()) " → " (here) }
             p.headline aria-live="polite" aria-atomic="true" {
-                (marked(Tone::Warning, &format!("NOT KNOWN: no broker of {here} reports")))
+                (marked(Tone::Warning, &not_known(here)))
             }
             @if mirror.is_known {
                 p.figure { "Last known " (duration_ms((now_ms - mirror.at_ms).max(0))) " ago, at " (clock(mirror.at_ms, now_ms)) }
@@ -30,7 +37,7 @@ pub fn lead(seen: &Seen, mirror: &MirrorStatus, may_act: bool) -> Markup {
                 p { "The controllers list this mirror. No earlier state is known." }
             }
         }
-        @if may_copy {
+        @if may_copy(mirror) {
             div.padded.outlook {
                 h3 { "If you fail over now" }
                 @if seen.contact == Contact::Controllers {

@@ -10,6 +10,9 @@ mod last_known;
 pub mod now;
 pub mod partitions;
 pub mod runbook;
+mod summary;
+
+use std::collections::BTreeSet;
 
 use kagami_report::status::command::{Access, Command};
 use kagami_report::status::finding::{Finding, SHOWN, Severity};
@@ -86,6 +89,17 @@ pub struct Wish {
     pub name: String,
     pub page: usize,
     pub number: i64,
+}
+
+impl Wish {
+    fn chooses(&self, cluster: &str, mirror: &str) -> bool {
+        self.cluster == cluster && self.mirror == mirror
+    }
+}
+
+/// A failover can take several mirrors. Commas part their names.
+pub fn mirrors_in(list: &str) -> Vec<String> {
+    BTreeSet::from_iter(list.split(',')).into_iter().map(str::to_owned).collect()
 }
 
 /// The rows of one cluster, or why the cluster could not be asked.

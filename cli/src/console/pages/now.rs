@@ -1,4 +1,4 @@
-//! PURE: the first page, with one block for each mirror.
+//! PURE: the first page. Several mirrors get a row each, and only the chosen one gets its block.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use protocol::mirror::synchronous::SyncState;
 
 use super::{
     NOT_KNOWN, Next, Page, Tone, Wish, address, answers, clusters, commands, facts, form, last_known,
-    list_of_findings, look, marked,
+    list_of_findings, look, marked, summary,
 };
 use crate::console::chart::{self, LONG, SHORT, Span};
 use crate::console::seen::{Contact, Product, Seen, failed_over};
@@ -20,19 +20,24 @@ use crate::mirror::failover::claim::Claim;
 use crate::status::headline;
 use crate::words::{clock, count, quoted};
 
-const SPANS: [(Span, &str, &str); 2] = [(SHORT, "15 minutes", "/"), (LONG, "24 hours", "/?span=day")];
+const SPANS: [(Span, &str, &str); 2] = [(SHORT, "15 minutes", ""), (LONG, "24 hours", "day")];
 const PAUSES: [(u16, &str); 3] = [(15, "for 15 minutes"), (120, "for 2 hours"), (0, "without end")];
 
 /// `token` is `None` if the console is read-only.
 pub fn page(all: &[Arc<Seen>], wish: &Wish, token: Option<&str>) -> Page {
     let span = if wish.span == "day" { LONG } else { SHORT };
     let mut mirrors: Vec<_> =
-        all.iter().flat_map(|seen| seen.last_known.values().map(move |mirror| (seen, mirror))).collect();
-    // Not by tone: a block must not move away under the reader's hand.
+        all.iter().flat_map(|seen| seen.last_known.values().map(move |mirror| (&**seen, mirror))).collect();
+    // Not by tone: a row must not move away under the reader's hand.
     mirrors.sort_by_key(|(_, mirror)| Reverse(mirror.read_only().next().is_some()));
+    let are_several = mirrors.len() > 1;
+    let opened = mirrors
+        .iter()
+        .filter(|(seen, mirror)| !are_several || wish.chooses(&seen.status.access.name, &mirror.name));
     let content = html! {
         div.stack {
-            @for (seen, mirror) in &mirrors {
+            @if are_several { (summary::shown(&mirrors, wish, token.is_some())) }
+            @for (seen, mirror) in opened {
                 @if seen.is_current(&mirror.name) { (block(all, seen, mirror, span, token)) } @else {
                     section.card.mirror.warning {
                         div.lead { (last_known::lead(seen, mirror, token.is_some())) }
@@ -61,7 +66,7 @@ pub fn page(all: &[Arc<Seen>], wish: &Wish, token: Option<&str>) -> Page {
 fn block(all: &[Arc<Seen>], seen: &Seen, mirror: &MirrorStatus, span: Span, token: Option<&str>) -> Markup {
     let (here, tone) = (&seen.status.access, tone(mirror));
     let findings = mirror.findings(here);
-    let has_outlook = mirror.read_only().next().is_some() || mirror.described.drill.is_some();
+    let has_outlook = last_known::may_copy(mirror);
     let mut next = Next::of_findings(&findings, here);
     // A change of sides needs the brokers.
     let product = seen.product_of(mirror).filter(|_| seen.contact == Contact::Brokers);
@@ -81,6 +86,7 @@ fn block(all: &[Arc<Seen>], seen: &Seen, mirror: &MirrorStatus, span: Span, toke
                     h2.label { "Mirror " strong { (mirror.name) } " · " (mirror.source_name()) " → " (here.name) }
                     p.headline aria-live="polite" aria-atomic="true" { (marked(tone, &headline::headline(mirror))) }
                     p.figure { (headline::figure(mirror).unwrap_or_default()) }
+                    div { (summary::takeover(seen, mirror)) }
                     div { @for sentence in headline::sentences(mirror) { p { (sentence) } } }
                 }
                 @if has_outlook { (outlook(mirror, here, token)) }
@@ -114,13 +120,15 @@ fn block(all: &[Arc<Seen>], seen: &Seen, mirror: &MirrorStatus, span: Span, toke
 }
 
 fn lag(seen: &Seen, mirror: &MirrorStatus, span: Span) -> Markup {
+    let here = seen.status.access.name.as_str();
     html! {
         @if let Some(series) = seen.series.get(&mirror.name).filter(|_| mirror.read_only().next().is_some()) {
             div.padded {
                 div.row.apart {
                     h3 { "Time behind the source" }
                     span.row {
-                        @for (choice, name, path) in SPANS {
+                        @for (choice, name, word) in SPANS {
+                            @let path = address("/", &[("cluster", here), ("mirror", &mirror.name), ("span", word)]);
                             a href=(path) aria-current=[(choice == span).then_some("true")] { (name) }
                         }
                     }
@@ -131,7 +139,7 @@ fn lag(seen: &Seen, mirror: &MirrorStatus, span: Span) -> Markup {
     }
 }
 
-fn tone(mirror: &MirrorStatus) -> Tone {
+pub(super) fn tone(mirror: &MirrorStatus) -> Tone {
     use Condition::{Copying, Failed, NotCopied, NotReady, PushFailed, SourceSilent};
     match (mirror.is_healthy(), mirror.condition()) {
         (true, Copying) => Tone::Good,

@@ -1,10 +1,12 @@
 use std::sync::Arc;
 
 use kagami_report::status::Status;
+use kagami_report::status::production::Production;
+use protocol::mirror::mirror_commands::HistoryEntry;
 
 use super::*;
 use crate::admin::gather::DescribedPartition;
-use crate::console::seen::{Contact, Product, Seen};
+use crate::console::seen::{Contact, Product, Seen, Takeover};
 use crate::status::tests::{disaster, failed_over, names};
 
 /// What a reader sees.
@@ -67,12 +69,33 @@ fn only_the_newest_change_of_sides_gets_a_failback() {
         // Berlin copies from paris already.
         (vec![Arc::new(Seen::new(disaster("too short"))), side("paris", "berlin", Some(1))], [false, false]),
     ];
-    let page = words(&now::page(&reopened("dr", 2), &Wish::default(), None));
+    let blocks = |all: &[Arc<Seen>]| {
+        let wish = |cluster: &str| Wish { cluster: cluster.into(), mirror: "dr".into(), ..Wish::default() };
+        ["berlin", "paris"].map(|cluster| words(&now::page(all, &wish(cluster), None))).concat()
+    };
+    let page = blocks(&reopened("dr", 2));
     assert!(page.contains("failback --cluster paris --from berlin --mirror dr --dry-run"), "{page}");
     for (all, offered) in rows {
-        let page = words(&now::page(&all, &Wish::default(), None));
+        let page = blocks(&all);
         let is_offered = |at| page.contains(&format!("failback --cluster {at}"));
         assert_eq!(["paris", "berlin"].map(is_offered), offered, "{page}");
+    }
+}
+
+#[test]
+fn a_failover_names_its_user_as_text_and_calls_clients_only_to_production() {
+    let mut seen = Seen::new(failed_over("berlin", "paris"));
+    let entry =
+        Some(HistoryEntry { verb: "remove".into(), principal: "<b>`a`".into(), ..Default::default() });
+    seen.takeovers.insert("dr".to_owned(), Takeover { entry, bootstrap: None });
+    let mut mirror = seen.status.mirrors[0].clone();
+    for (production, calls) in
+        [(Production::ThisCluster { has_standby: false }, true), (Production::BothClaimIt, false)]
+    {
+        mirror.production = production;
+        let html = summary::takeover(&seen, &mirror).into_string();
+        assert!(html.contains("failover was started at 1970-01-01 00:00:00 UTC by &lt;b&gt;`a`."), "{html}");
+        assert_eq!(html.contains("Clients must connect to berlin."), calls, "{html}");
     }
 }
 
@@ -145,6 +168,7 @@ fn partitions_are_filtered_and_come_a_hundred_a_page() {
 
 #[test]
 fn nobody_fails_over_without_a_preview() {
-    let page = failover::question(&Wish::default(), "paris", &Err("timed out".into()), Some("token"), 0);
+    let outlooks = [("dr".to_owned(), Err("timed out".to_owned()))];
+    let page = failover::question(&Wish::default(), "paris", &outlooks, Some("token"), 0);
     assert!(!page.main().into_string().contains("<form"));
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use common::metadata::commands::{DURING_FAILBACK, UNFENCE};
 use protocol::mirror::mirror_commands::HistoryEntry;
 
-use crate::admin::history::{Entry, is_release, read, read_if_kept, surely_released};
+use crate::admin::history::{Entry, is_release, read_if_kept, surely_released};
 use crate::failure::Failure;
 use crate::session::Session;
 
@@ -19,12 +19,9 @@ pub(super) fn is_reopening(entry: &Entry) -> bool {
     &*entry.told.verb == UNFENCE && !surely_released(&entry.told).is_empty()
 }
 
-/// When a command last made topics of the mirror writable. `None` also if that may have been no change of sides.
-pub async fn last_release_ms(session: &mut Session, mirror: &str) -> Result<Option<i64>, Failure> {
-    Ok(last_change_of_sides_ms(read(session, Some(mirror)).await?))
-}
-
-fn last_change_of_sides_ms(entries: Vec<Entry>) -> Option<i64> {
+/// When a command last made topics of these entries' mirror writable. `None` also if that may have been no change of
+/// sides.
+pub fn last_change_of_sides_ms(entries: Vec<Entry>) -> Option<i64> {
     let last = entries.into_iter().rfind(is_release)?.told;
     (!was_during_failback(&last)).then_some(last.at_ms)
 }

@@ -1,0 +1,94 @@
+//! PURE: one row for each mirror, and what an operator must know first after a failover.
+
+use std::collections::BTreeMap;
+
+use kagami_mirror::witness::ACTOR;
+use kagami_report::status::mirror::{Condition, MirrorStatus};
+use kagami_report::status::production::Production;
+use kagami_report::vocabulary::history_verb;
+use maud::{Markup, html};
+
+use super::last_known::{may_copy, not_known};
+use super::now::tone;
+use super::{Tone, Wish, address, marked, table};
+use crate::console::seen::{Seen, Takeover};
+use crate::status::headline;
+use crate::words::{clock, count};
+
+pub fn shown(mirrors: &[(&Seen, &MirrorStatus)], wish: &Wish, may_act: bool) -> Markup {
+    let mut by_source: BTreeMap<(&str, &str), Vec<&MirrorStatus>> = BTreeMap::new();
+    for &(seen, mirror) in mirrors {
+        if let Some(id) = mirror.described.source_cluster_id.as_deref().filter(|_| may_copy(mirror)) {
+            by_source.entry((seen.status.access.name.as_str(), id)).or_default().push(mirror);
+        }
+    }
+    by_source.retain(|_, of_source| of_source.len() > 1);
+    let verb = if may_act { "Fail over" } else { "Preview" };
+    let rows = html! { @for (seen, mirror) in mirrors { (row(seen, mirror, wish, verb)) } };
+    html! {
+        section.card {
+            (table("Mirrors", &["Mirror", "Direction", "State", "Partitions", "Failover"], rows))
+            div.padded.row {
+                @for ((here, _), of_source) in &by_source {
+                    @let names = Vec::from_iter(of_source.iter().map(|mirror| mirror.name.as_str())).join(",");
+                    @let is_urgent = of_source.iter().any(|mirror| mirror.condition() == Condition::SourceSilent);
+                    @let preview = address("/failover", &[("cluster", *here), ("mirror", names.as_str())]);
+                    a.button.danger[is_urgent && may_act] href=(preview) {
+                        (verb) " all " (of_source.len()) " mirrors of " (of_source[0].source_name()) " …"
+                    }
+                }
+                span.quiet { "Choose a mirror to see its findings, its readiness check and its commands." }
+            }
+        }
+    }
+}
+
+fn row(seen: &Seen, mirror: &MirrorStatus, wish: &Wish, verb: &str) -> Markup {
+    let (here, is_current) = (&seen.status.access, seen.is_current(&mirror.name));
+    let query = [("cluster", here.name.as_str()), ("mirror", mirror.name.as_str())];
+    let chosen = wish.chooses(&here.name, &mirror.name).then_some("true");
+    let findings = mirror.findings(here);
+    let worst = findings.iter().min_by_key(|found| std::cmp::Reverse(found.severity));
+    let label = count(findings.len(), "finding") + if findings.len() > 1 { ", the most serious" } else { "" };
+    html! {
+        tr {
+            th scope="row" { a href=(address("/", &query)) aria-current=[chosen] { (mirror.name) } }
+            td { (mirror.source_name()) " → " (here.name) }
+            td.wraps {
+                @if is_current {
+                    strong { (marked(tone(mirror), &headline::headline(mirror))) }
+                    @if let Some(figure) = headline::figure(mirror) { " · " (figure) }
+                    (takeover(seen, mirror))
+                    @if let Some(found) = worst { p.quiet { (label) ": " (found.problem) "." } }
+                } @else {
+                    strong { (marked(Tone::Warning, &not_known(&here.name))) }
+                }
+            }
+            td { @if is_current { (headline::counts(mirror)) } }
+            td { @if may_copy(mirror) { a href=(address("/failover", &query)) { (verb) " …" } } }
+        }
+    }
+}
+
+/// Only the role calls clients, because writable topics may be left over from an earlier change of sides.
+pub fn takeover(seen: &Seen, mirror: &MirrorStatus) -> Markup {
+    let Some(Takeover { entry, bootstrap }) = seen.takeovers.get(&mirror.name) else { return html! {} };
+    let is_production = matches!(mirror.production, Production::ThisCluster { .. });
+    html! {
+        @if let Some(entry) = entry {
+            @let who = if entry.principal.as_str() == ACTOR { "the witness" } else { entry.principal.as_str() };
+            p {
+                "The " (history_verb(&entry.verb)) " was started at " (clock(entry.at_ms, mirror.at_ms)) " by " (who)
+                @if entry.from_console { ", in the console" } "."
+            }
+        } @else {
+            p { "The history does not tell when the topics became writable, or who did that." }
+        }
+        @if is_production {
+            p {
+                "Clients must connect to " (seen.status.access.name)
+                @if let Some(servers) = bootstrap { ": " code { "bootstrap.servers=" (servers) } } @else { "." }
+            }
+        }
+    }
+}

@@ -1,0 +1,42 @@
+//! The console with two mirrors of one source.
+
+use kagami_tests::cluster::ClusterSpec;
+use kagami_tests::dance::teams::Company;
+
+use super::*;
+use crate::recovery::whole_source::TEAMS;
+
+#[tokio::test]
+async fn two_mirrors_get_a_row_each_and_one_failover_that_the_rows_then_tell_of() -> Result<()> {
+    let _room = slots::take(&[&ClusterSpec::new(2, 2)]).await?;
+    let company = Company::start(&TEAMS).await?;
+    let visitor = Visitor::at(&company.sites, "").await?;
+    let page = visitor.await_page("/", "Fail over all 2 mirrors of paris").await?;
+    ensure!(page.matches("paris → berlin").count() == 2 && !page.contains("Readiness check"), "{page}");
+    visitor.await_page("/?cluster=berlin&mirror=shop", "Readiness of shop at berlin").await?;
+    assert_eq!(visitor.get("/failover?cluster=berlin&mirror=pay,other").await?.status, 404);
+
+    let both = "cluster=berlin&mirror=pay%2Cshop";
+    ensure!(page.contains(&format!("/failover?{}", both.replace('&', "&amp;"))), "{page}");
+    let preview = visitor.await_page(&format!("/failover?{both}"), "to go on").await?;
+    ensure!(preview.matches("The failover makes").count() == 2, "{preview}");
+    let token = between(&preview, r#"name="token" value=""#, "\"")?;
+    let headers = [visitor.host.as_str(), visitor.cookie.as_str(), FORM];
+    for (typed, status) in [("pay", 409), ("berlin", 303)] {
+        let form = format!("{both}&verb=failover&token={token}&typed={typed}");
+        assert_eq!(http::send(&visitor.address, "POST /act", &headers, &form, LIMIT).await?.status, status);
+    }
+    visitor.await_page(&format!("/progress?{both}"), "2 of 2 mirrors done").await?;
+
+    let told = [
+        "The failover was started at",
+        "UTC by User:ANONYMOUS, in the console.",
+        "Clients must connect to berlin: <code>bootstrap.servers=",
+    ];
+    eventually("both rows tell of the failover", LIMIT, || async {
+        let page = visitor.get("/").await?.body;
+        ensure!(told.iter().all(|text| page.matches(text).count() == 2), "{page}");
+        Ok(Some(()))
+    })
+    .await
+}
