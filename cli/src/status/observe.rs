@@ -7,6 +7,7 @@ use std::time::Duration;
 use common::client::{ClientError, Connection, Dialer, Staggered, find_current};
 use common::config::HostPort;
 use common::metadata::features::METADATA_FEATURE;
+use common::network::resolver::Deadline;
 use common::process::clock::{Clock, SystemClock};
 use common::process::concurrent::join_all;
 use common::service::api_versions::{PROGRAM_VERSION_TAG, STATUS_SOFTWARE};
@@ -25,7 +26,6 @@ use protocol::mirror::describe_mirrors::DescribedMirror;
 use protocol::mirror::list_mirrors::ListMirrorsRequest;
 use protocol::{ApiKey, ApiRequest};
 use tokio::sync::Mutex;
-use tokio::time::{Instant, timeout_at};
 
 use crate::admin::metadata::cluster_id;
 use crate::failure::Failure;
@@ -53,7 +53,7 @@ pub struct Observer {
     site: Site,
     dialer: Dialer,
     limit: Duration,
-    deadline: Instant,
+    deadline: Deadline,
     /// The address that answered last stands first.
     addresses: Vec<String>,
     idle: Mutex<BTreeMap<String, Vec<Connection>>>,
@@ -73,7 +73,7 @@ impl Observer {
             site: site.clone(),
             dialer: Dialer { security: site.security()?, ..Dialer::new("kagami") },
             limit,
-            deadline: Instant::now(),
+            deadline: Deadline::after(limit),
             addresses: site.addresses().addresses.clone(),
             idle: Mutex::default(),
             distrusting: Mutex::default(),
@@ -91,7 +91,7 @@ impl Observer {
         {
             self.dialer.security = security;
         }
-        self.deadline = Instant::now() + self.limit;
+        self.deadline = Deadline::after(self.limit);
         let are_controllers = self.site.addresses().are_controllers;
         let seen = match are_controllers {
             true => Box::pin(self.see_through_controllers()).await,
@@ -230,7 +230,7 @@ impl Observer {
         address: &str,
         work: impl Future<Output = Result<T, ClientError>>,
     ) -> Asked<T> {
-        let ended = timeout_at(self.deadline, work).await.map_err(|_| format!("{address}: timed out"))?;
+        let ended = self.deadline.limit(work).await.ok_or_else(|| format!("{address}: timed out"))?;
         let refusal = match &ended {
             Err(error @ ClientError::Tls { .. }) => Some((Handshake::Tls, error.to_string())),
             Err(error @ ClientError::Login { .. }) => Some((Handshake::Authentication, error.to_string())),

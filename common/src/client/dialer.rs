@@ -15,7 +15,6 @@ use super::login::Applicant;
 use super::reach::{Reach, host_of, resolve};
 use super::security::Security;
 use crate::network::Stream;
-use crate::security::tls::HandshakeError;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timeouts {
@@ -112,12 +111,13 @@ impl Dialer {
 
     async fn encrypt(&self, address: &str, socket: TcpStream) -> Result<Stream, ClientError> {
         let Some(tls) = &self.security.tls else { return Ok(Stream::Plain(socket)) };
-        let handshake = timeout(self.timeouts.connect, tls.connect(host_of(address), socket)).await;
+        let handshake = timeout(self.timeouts.connect, tls.dial(host_of(address), socket)).await;
         let (address, api) = (address.to_owned(), "the TLS handshake");
         match handshake {
             Ok(Ok(stream)) => Ok(stream),
-            Ok(Err(HandshakeError::Refused(reason))) => Err(ClientError::Tls { address, reason }),
-            Ok(Err(HandshakeError::Io(_))) => Err(ClientError::Closed { address, api }),
+            Ok(Err(error)) => {
+                Err(ClientError::of_tls(&address, &error).unwrap_or(ClientError::Closed { address, api }))
+            }
             Err(_) => Err(ClientError::Timeout { address, api, timeout: self.timeouts.connect }),
         }
     }

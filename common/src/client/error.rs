@@ -14,7 +14,7 @@ use crate::security::tls;
 
 #[derive(Debug, Error)]
 pub enum ClientError {
-    #[error("cannot resolve {address}: {source}; check the host name")]
+    #[error("cannot resolve {address}: {source}; check the host name and the name servers")]
     Resolve { address: String, source: io::Error },
 
     #[error("cannot connect to {address}: {source}; check that a broker listens there")]

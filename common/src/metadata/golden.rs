@@ -357,6 +357,7 @@ fn samples() -> Vec<MetadataRecord> {
                     replaces: Some(witness::Term(10)),
                     was_on: true,
                 }),
+                recent_lifts: 2,
             })),
         },
         R::InSync {

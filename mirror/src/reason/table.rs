@@ -272,6 +272,11 @@ reason_codes! {
         problem "the source is unreachable"
         so "Nothing is copied. A failover would lose whatever the source has accepted since its last answer."
         fix "if the source still runs, restore the network link. If it is lost, fail over." runbook "source-lost",
+    SourceTakesNoWrites "source_takes_no_writes" Alerts Cluster
+        "production cannot take writes, because the source has lost replicas" level 6
+        so "For more than 30 s, these partitions have refused producers with acks=all. This cluster does not take over \
+            by itself while the source answers, so an operator has to decide."
+        fix "bring back the brokers of the source, or fail over.",
     SourceDenies "source_denies" Fails Current "the source denies the mirror access to a topic"
         so "The source runs, but these topics are not copied. Either no ACL allows the mirror's user to READ them, or \
             an ACL denies it."

@@ -48,7 +48,7 @@ structure! {
         120 => include_tier: bool,
         /// A broker answers with nothing but `tier.topics`, for the topics of these names.
         121 => tiered_topics: Option<Vec<StrBytes>>,
-        /// For a client with CLUSTER_ACTION, a broker answers with nothing but `source_answered_ms_ago` of this mirror.
+        /// For a client with CLUSTER_ACTION, a broker answers only with `source_answered_ms_ago` and `handover`.
         149 => source_contact_of: Option<StrBytes>,
         /// Each mirror has `past_retention`.
         153 => include_past_retention: bool,
@@ -87,6 +87,8 @@ structure! {
         128 => evidence: Option<Vec<super::evidence::DescribedEvidence>>,
         /// Since any broker of the source last answered this broker. -1: never, or not asked for.
         149 => source_answered_ms_ago: i64 = -1,
+        /// For `source_contact_of`. Null: the broker has none, or is older.
+        150 => handover: Option<Box<super::synchronous::DescribedHandover>>,
     }
 
     pub struct DescribedMirror {

@@ -38,7 +38,8 @@ fn explained(code: ReasonCode) -> Finding {
 impl MirrorStatus {
     /// `here` is the cluster of the mirror.
     pub fn findings(&self, here: &Access) -> Vec<Finding> {
-        [self.of_role.clone(), self.own_findings(here)].concat()
+        let all = self.of_role.iter().cloned().chain(self.own_findings(here));
+        all.map(|found| found.for_standby_file(here)).collect()
     }
 
     pub(super) fn own_findings(&self, here: &Access) -> Vec<Finding> {

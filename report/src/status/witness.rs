@@ -52,7 +52,8 @@ fn cause_and_advice(state: ArmingState) -> Option<(&'static str, &'static str)> 
         ),
         PatternsNotCovered => (
             "the source does not wait for each topic that fits the mirror's patterns",
-            "make all topics synchronous, and fix each finding about a topic that is not copied.",
+            "fix each finding about a topic that is not copied. At the source, the mirror's user also needs READ and \
+             ALTER on each name that the patterns match.",
         ),
         CannotFence => (
             "a failover could not fence the source",
@@ -152,12 +153,22 @@ impl MirrorStatus {
         if !arming.only_observes {
             finding.severity = Severity::Attention;
         }
+        // Without its only topic, a mirror is not in sync.
+        let is_uncovered = matches!(arming.state, PatternsNotCovered | CannotFence)
+            || (arming.state == NotInSync && self.sync.topics.is_empty());
+        let replaced = self.verdict.topics_with(ReasonCode::SourceReplaced);
+        if is_uncovered && !replaced.is_empty() {
+            let why =
+                "the source has recreated a topic, and the old copy keeps the new topic from being copied";
+            let finding = finding.detail(why).of_topics(replaced);
+            return Some(self.with_ways_out_of_deletion(finding, ReasonCode::SourceReplaced).with_runbook());
+        }
         finding.remedy.extend(match arming.state {
-            AsynchronousTopic | PatternsNotCovered => {
+            AsynchronousTopic => {
                 let alter = self.command("alter").option("--config", &format!("{TOPICS}=.*"));
                 Some(alter.with("--dry-run").to("checks that the source can wait for all topics"))
             }
-            MayLoseRecords | CannotFence | WindowEnded => {
+            MayLoseRecords | PatternsNotCovered | CannotFence | WindowEnded => {
                 let failover = self.command("failover").with("--all --fence-source --dry-run");
                 Some(failover.to("shows the preview of the failover"))
             }

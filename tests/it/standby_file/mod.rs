@@ -1,5 +1,6 @@
 //! `kagami standby render` and `up`, and the scripts that `render` writes.
 
+mod apply;
 mod authentication;
 mod install;
 mod released;

@@ -1,9 +1,11 @@
 //! Automatic failover. Berlin is the strict copy of paris, and a bucket is the witness of both.
 
+mod arming;
 mod disarming;
 mod documented;
 pub mod fixture;
 mod lifting;
+mod name_server;
 mod operators;
 mod outage;
 mod sick_source;

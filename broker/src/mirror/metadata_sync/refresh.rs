@@ -537,6 +537,9 @@ impl Refresh {
             let settled_for = association(&image, name).filter(|_| is_settled);
             let keeps_older = settings.has_own_retention(name) || of_source.is_some();
             let mut reasons = configs::reasons(name, source, here, &plan, keeps_older, &tools);
+            if keeps_older && is_excluded("retention.bytes") {
+                reasons.extend(configs::size_limit(name, source, here));
+            }
             reasons.extend(fenced_by_another(&self.mirror, name, source));
             memory.compared.insert(name.clone(), Compared { settled_for, reasons, at: Instant::now() });
             let replicas = listing.topics.get(name).map_or(0, |there| there.replication_factor());

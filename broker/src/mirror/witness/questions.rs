@@ -19,7 +19,7 @@ use crate::mirror::Mirroring;
 use crate::mirror::deps::SourceConnection;
 use crate::mirror::source::client::unexpected;
 use crate::mirror::source::{SourceClient, SourceSettings};
-use crate::mirror::state::{FailureKind, SourceFailure};
+use crate::mirror::state::SourceFailure;
 
 const INTERVAL: Duration = millis(QUESTION_INTERVAL_MS);
 const LARGEST_ANSWER_BYTES: usize = 1 << 20;
@@ -114,16 +114,17 @@ impl<'a> Line<'a> {
         Line { client, address, idle: Mutex::new(None) }
     }
 
-    /// A broker that refuses the user is alive. Another cluster at its address is no answer.
+    /// A broker that refuses the user is alive. A stranger or another cluster at its address is no answer.
     async fn is_alive(&self, mirroring: &Mirroring, present: Agreement) -> bool {
         let (mirror, folder) = (&self.client.mirror, present.settings.folder);
         let unanswered_ms = mirroring.lookout(mirror, |lookout, _| lookout.silence.unanswered_ms());
         let answer = match self.ask(mirroring, StandbyQuestion { unanswered_ms, ..Default::default() }).await
         {
             Ok(response) => response.answer,
-            Err(SourceFailure::Failed(reason)) if reason.kind == FailureKind::Authentication => None,
+            Err(SourceFailure::Failed(reason)) if reason.is_sign_of_life => None,
             Err(_) => return false,
         };
+        mirroring.witness.note_source(folder, &self.address, answer.as_ref());
         mirroring.lookout(mirror, |lookout, now_ms| {
             lookout.note_answer(now_ms);
             if answer.is_some_and(|answer| answer.anchored_folder.as_u128() == folder.0) {

@@ -23,6 +23,8 @@ pub struct Witness {
     known: Mutex<BTreeMap<Folder, Known>>,
     /// A trial that is repeated for this folder creates no further object.
     checked: Mutex<Option<Folder>>,
+    /// A race finds that fault only by chance, so a repeated attempt must not get a new chance to miss it.
+    has_seen_two_winners: Mutex<bool>,
 }
 
 /// Probes overlap, so each counts for the time at which it began.
@@ -45,7 +47,8 @@ struct Known {
 impl Witness {
     /// The times of each view are the `steady_ms` of this clock.
     pub fn new(store: Option<Store>, clock: Arc<dyn Clock>) -> Witness {
-        Witness { bucket: store.map(Bucket), clock, known: Mutex::default(), checked: Mutex::default() }
+        let (known, checked, has_seen_two_winners) = Default::default();
+        Witness { bucket: store.map(Bucket), clock, known, checked, has_seen_two_winners }
     }
 
     pub fn view(&self, agreement: &Agreement) -> WitnessView {
@@ -125,7 +128,12 @@ impl Witness {
     /// W6, W13: only a store that refuses a second creation gets an anchor.
     pub async fn create_anchor(&self) -> Result<Folder, WitnessError> {
         let bucket = self.bucket()?;
-        bucket.check().await?;
+        if *self.has_seen_two_winners.lock() {
+            return Err(WitnessError::TwoWinners);
+        }
+        let checked = bucket.check().await;
+        *self.has_seen_two_winners.lock() |= checked == Err(WitnessError::TwoWinners);
+        checked?;
         bucket.create_anchor().await
     }
 
@@ -139,7 +147,7 @@ impl Witness {
         }
         let is_checked = *self.checked.lock() == Some(folder);
         if !is_checked {
-            bucket.check().await?;
+            bucket.check_requests().await?;
             *self.checked.lock() = Some(folder);
         }
         Ok(true)

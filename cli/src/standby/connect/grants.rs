@@ -77,6 +77,7 @@ impl Coverage {
                         on(Describe, Resource::Cluster),
                         on(DescribeConfigs, Resource::Cluster),
                         on(Describe, Resource::Group(WILDCARD)),
+                        on(DescribeConfigs, Resource::Group(WILDCARD)),
                         on(Read, Resource::Topic(OFFSETS_TOPIC)),
                     ];
                     let watch = on(Describe, Resource::Topic(WILDCARD));
@@ -231,7 +232,7 @@ mod tests {
             "DESCRIBE on topics that begin with eu-",
             "READ, DESCRIBE_CONFIGS on topic eu-1",
             "READ, DESCRIBE_CONFIGS on topics that begin with pay",
-            "DESCRIBE on all groups",
+            "DESCRIBE, DESCRIBE_CONFIGS on all groups",
             "DESCRIBE, DESCRIBE_CONFIGS on the cluster",
         ];
         assert_eq!(texts(wanted("eu-[0-9]+,pay.*", &[Grant::Copy])), expected);
@@ -265,7 +266,7 @@ mod tests {
         let expected = [
             "READ, DESCRIBE_CONFIGS on topic eu-1",
             "READ, DESCRIBE_CONFIGS on topics that begin with pay",
-            "DESCRIBE on group g",
+            "DESCRIBE, DESCRIBE_CONFIGS on group g",
         ];
         assert_eq!(
             texts(without_first_acls(wanted("eu-.*,pay.*", &[Grant::Copy]), &existing.into())),

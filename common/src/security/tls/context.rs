@@ -80,6 +80,12 @@ impl TlsContext {
         host: &str,
         socket: TcpStream,
     ) -> BoxFuture<'static, Result<Stream, HandshakeError>> {
+        let dialing = self.dial(host, socket);
+        Box::pin(async move { dialing.await.map_err(HandshakeError::from) })
+    }
+
+    /// As `connect`, for a caller that decides by the error of rustls.
+    pub fn dial(&self, host: &str, socket: TcpStream) -> BoxFuture<'static, std::io::Result<Stream>> {
         Box::pin(handshake::connect(self.0.current.load().client.clone(), host.to_owned(), socket))
     }
 

@@ -45,6 +45,10 @@ mutations! {
     WinnerIgnoresAnswer,
     /// W4: the time in which a broker was frozen is no silence
     FrozenTimeIsSilence,
+    /// W4: a peer that cannot prove that it is the source is no answer
+    StrangerIsAnswer,
+    /// W4: a refusal of the mirror's user is an answer
+    RefusedUserIsSilence,
     /// W5: the standby replaces a term that has an object
     SpentTermStays,
     /// W5: the term stays while an operator's failover claims it
@@ -113,6 +117,10 @@ mutations! {
     RestoreKeepsProof,
     /// W13: the status shows a lost witness
     StatusIgnoresWitness,
+    /// W13: the standby's status shows that the source has lost the witness
+    SourceOutageIsHidden,
+    /// W13: the standby stays armed while the source lacks the witness
+    SourceOutageDisarms,
     /// W13: the standby is armed only if the source has read the same anchor
     StandbyProbesAlone,
     /// W13: the store must refuse a second creation

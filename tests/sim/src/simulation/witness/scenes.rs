@@ -1,5 +1,7 @@
 //! Orders of events that promise a certain result, or that a storm would seldom reach. Each begins with an armed pair.
 
+mod sick_source;
+
 use common::metadata::witness::Mode;
 use kagami_mirror::witness::handover::Admission;
 use kagami_mirror::witness::operators::Assurance;
@@ -32,6 +34,10 @@ const SCENES: &[Scene] = &[
     ("the source loses its quorum, and then the link", World::source_dies_slowly),
     ("the source returns while the standby claims", World::source_returns_during_claim),
     ("the source is sick, but answers", World::source_still_answers),
+    ("a stranger answers for the lost source", World::stranger_answers),
+    ("the source has a new CA", World::source_has_new_ca),
+    ("the source refuses the mirror's user", World::source_refuses_user),
+    ("the source loses the witness, and dies later", World::source_loses_witness_and_dies),
     ("the link and the witness are lost", World::link_and_witness_are_lost),
     ("the store's answers are lost", World::answers_of_store_are_lost),
     ("the bucket is emptied after a lift", World::bucket_is_emptied),

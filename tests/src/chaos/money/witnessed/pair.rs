@@ -3,14 +3,12 @@
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
-use common::mirror_state::MIRROR_STATE_TOPIC;
+use anyhow::Result;
 use serde_json::Value;
 use tokio::task::{JoinSet, spawn_blocking};
 
 use super::faults::Series;
 use crate::bootstrap_listeners;
-use crate::client::Client;
 use crate::cluster::{Cluster, ClusterSpec};
 use crate::ports::named_cluster_host;
 use crate::proxy::Link;
@@ -155,13 +153,6 @@ impl Pair {
             self.sites.kagami(&format!("status --cluster {} --wait", NAMES[site])).await?;
         }
         Ok(())
-    }
-
-    /// Of the mirror.
-    pub async fn coordinator(&self, site: Site) -> Result<i32> {
-        let topic = Client::new(&self.clusters[site].bootstrap()).topic(MIRROR_STATE_TOPIC).await?;
-        let leader = topic.partitions.first().map(|partition| partition.leader_id.0);
-        leader.filter(|id| *id >= 0).context("the mirror has no coordinator")
     }
 
     /// `Null`: the site does not answer.

@@ -58,8 +58,6 @@ struct Story<'a> {
     probes: Probes,
     /// When the standby was last armed.
     wins: Wins,
-    /// So many wins of the source are older than the mirror's coordinator.
-    forgotten_lifts: usize,
     random: Random,
     tally: Tally,
 }
@@ -105,7 +103,6 @@ impl<'a> Story<'a> {
             bank,
             left_behind: None,
             wins: Wins::default(),
-            forgotten_lifts: 0,
             random: Random::new(seed),
             tally: Tally::default(),
         };
@@ -160,12 +157,7 @@ impl<'a> Story<'a> {
     async fn take(&mut self, step: Step, first: Site, served: &mut String) -> Result<bool> {
         let site = |role| if role == Role::Production { first } else { 1 - first };
         match step {
-            Step::Kill(role) => {
-                self.pair.kill(site(role))?;
-                if role == Role::Standby {
-                    self.forgotten_lifts = self.wins.source;
-                }
-            }
+            Step::Kill(role) => self.pair.kill(site(role))?,
             Step::Freeze(role) => self.pair.freeze(site(role))?,
             Step::Revive(role) => self.pair.revive(site(role))?,
             Step::LoseNode(role) => {
@@ -266,7 +258,6 @@ impl<'a> Story<'a> {
         seen.extend(&bank.shared.books.borrow().bookings);
         let lost = seen.iter().find(|booking| !books.bookings.contains(*booking));
         ensure!(lost.is_none(), "{old} has acknowledged or served {lost:?}, and {new} took over without it");
-        self.forgotten_lifts = self.pair.wins().await?.source;
         let line = format!("mirror failback --cluster {old} --mirror dr --from {new} --yes");
         self.pair.sites.run_until(&line, |outcome| outcome.code == 0).await.map(drop)
     }
@@ -287,13 +278,9 @@ impl<'a> Story<'a> {
                 Box::pin(self.await_service(&[standby], &mut String::new())).await?;
             } else if !is_armed(&status) {
                 steady = None;
-                // After a second lift the copy waits for a stable minute. A new coordinator knows only the last lift.
-                if skips_stable_minute
-                    && wins.source >= self.forgotten_lifts + 2
-                    && let Ok(coordinator) = self.pair.coordinator(standby).await
-                {
-                    self.pair.restart(standby, coordinator).await?;
-                    self.forgotten_lifts = wins.source - 1;
+                let reason = status["mirrors"][0]["sync"]["reason"]["text"].as_str().unwrap_or_default();
+                if skips_stable_minute && reason.contains("twice within ten minutes") {
+                    self.skip_stable_minute(NAMES[standby]).await?;
                 }
             } else if let Some((_, since)) = steady.filter(|(before, _)| *before == wins) {
                 if asked.duration_since(since) >= STEADY
@@ -308,6 +295,20 @@ impl<'a> Story<'a> {
             }
             sleep(POLL).await;
         }
+    }
+
+    /// A standby that only observes rejoins at once.
+    async fn skip_stable_minute(&self, standby: &str) -> Result<()> {
+        for mode in ["observe", "on"] {
+            let line = format!(
+                "mirror alter --cluster {standby} --mirror dr --config mirror.automatic.failover={mode}"
+            );
+            self.pair.sites.run_until(&line, |outcome| outcome.code == 0).await?;
+            if mode == "observe" {
+                await_status(&self.pair.sites, standby, is_armed).await?;
+            }
+        }
+        Ok(())
     }
 
     /// `first` and `wins` are from the time when the round `began`.
