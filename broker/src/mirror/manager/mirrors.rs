@@ -403,7 +403,7 @@ impl Mirrors {
         let configs = Some(sync.differences.lock().checked.clone());
         let role = mirror.role.as_ref().map(|role| role.findings.lock().checked.clone());
         let acls = sync.acls_job.as_ref().map(|_| sync.acls_report.lock().tried.clone());
-        let offsets = sync.offsets_job.as_ref().map(|_| sync.offsets_report.lock().tried.clone());
+        let offsets = sync.offsets_job.as_ref().map(|_| sync.offsets_report.lock().checked.clone());
         let access = sync.access.checked();
         drop(running);
         let jobs = [

@@ -68,6 +68,8 @@ const SEARCH_PAUSE_MS: i64 = 500;
 const LONGEST_SEARCH_PAUSE_MS: i64 = 10_000;
 const SEARCH_PATIENCE: Duration = Duration::from_secs(2);
 const PAUSE_PER_SEARCH_TIME: i64 = 200;
+/// The verdict waits for the first offsets of a new topic, so a round that has missed them is repeated soon.
+const NEW_TOPIC_PAUSE: Duration = Duration::from_secs(1);
 const RENEWALS_PER_RETENTION: i64 = 4;
 
 pub struct OffsetSync {
@@ -124,13 +126,15 @@ impl SyncJob for OffsetSync {
         memory.has_broken_off = round.is_err();
         let ended_ms = self.clock.steady_ms();
         let mut report = self.report.lock();
-        (report.tried, report.refusal) = (tried, refusal);
+        report.refusal = refusal;
+        let is_cut_short = matches!(round, Ok(None)) && report.awaited_since_ms.is_some();
         report.is_waiting &= round.as_ref().is_err_and(|why| report.obstacle.as_ref() == Some(why));
         match round {
             Ok(Some(round)) => report.round_ended(round, began_ms, ended_ms),
             Ok(None) => report.obstacle = None,
             Err(why) => report.obstacle = Some(why),
         }
+        report.note_topics(tried, is_cut_short);
         let mirror = &self.client.mirror;
         match (&report.obstacle, memory.pace.is_failing()) {
             (Some(why), false) => warn!(%mirror, %why, "not all group offsets are copied"),
@@ -157,7 +161,11 @@ impl SyncJob for OffsetSync {
     }
 
     fn longest_pause(&self, memory: &Memory) -> Duration {
-        memory.pace.pause(Duration::from_millis(self.config.sync_interval_ms.unsigned_abs().into()))
+        let pause =
+            memory.pace.pause(Duration::from_millis(self.config.sync_interval_ms.unsigned_abs().into()));
+        let is_awaited =
+            self.report.lock().checked.lacks_a_topic(&self.metadata.image(), &self.client.mirror);
+        if is_awaited { pause.min(NEW_TOPIC_PAUSE) } else { pause }
     }
 }
 

@@ -118,6 +118,8 @@ pub struct Report {
     pub hurried: usize,
     /// The topics of the newest round that has ended.
     pub tried: Checked,
+    /// The topics for whose first offsets the verdict does not wait.
+    pub checked: Checked,
 }
 
 impl Report {
@@ -134,6 +136,15 @@ impl Report {
             self.awaited_since_ms = Some(began_ms);
         }
         self.newest = Some(round);
+    }
+
+    /// A round that has failed, or was cut short, may have left a new topic without its offsets. Before the first
+    /// full round, the verdict waits for the whole mirror and names no topic.
+    pub fn note_topics(&mut self, tried: Checked, is_cut_short: bool) {
+        if self.full_round_ms.is_none() || (self.obstacle.is_none() && !is_cut_short) {
+            self.checked = tried.clone();
+        }
+        self.tried = tried;
     }
 
     /// With the id of each group. After a change of sides, such a group would read records again.
