@@ -867,6 +867,11 @@ reason_codes! {
     LeaderImpaired "leader_impaired" Fails Failover "a leader cannot work, and no in-sync replica can take over"
         so "A failover cannot finish, and producers could not write after it."
         fix "remove the cause named above, or bring back another replica." runbook "failover-waits",
+    BrokersRefuse "brokers_refuse" Fails Failover "some brokers refuse another broker"
+        so "That broker cannot replicate their partitions or reach their coordinators, so new topics may be copied \
+            only in part."
+        fix "allow its principal CLUSTER_ACTION on the cluster, which needs no restart. Then add it to super.users of \
+            all nodes, and restart them one at a time. For a standby's file, `kagami standby apply` does the rest.",
     QuorumCannotWrite "quorum_cannot_write" Fails Failover "too few controllers have a working disk with free space"
         so "A majority of the controllers must store a failover, so it might not finish."
         fix "add space to these disks, or repair them. Remove none of the controllers' files." runbook "disk-full",
