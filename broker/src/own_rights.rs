@@ -1,13 +1,21 @@
 //! Brokers are clients of each other, so an authorizer can lock them out. Each broker checks its own rights.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use common::config::BrokerConfig;
+use common::ids::BrokerId;
 use common::metadata::MetadataImage;
-use common::security::acl::{Acls, Asker, CLUSTER_NAME, Filter, Operation, Policy, Resource, ResourceType};
+use common::security::acl::{
+    Acl, Acls, Asker, CLUSTER_NAME, Filter, Operation, Policy, Resource, ResourceType,
+};
 use common::security::tls::{ClientAuth, TlsContext};
 use common::service::Principal;
+use common::words::some_of;
+use kagami_mirror::acl_command;
+use kagami_mirror::reason::{Reason, ReasonCode};
+use parking_lot::Mutex;
 use protocol::StrBytes;
 use tokio::sync::watch;
 use tracing::{error, info};
@@ -25,6 +33,8 @@ pub struct OwnRights {
     pub policy: Policy,
     /// The name under which other brokers know this broker. `None`: no mapping rule fits its certificate.
     principal: Option<String>,
+    /// The other brokers that deny this broker CLUSTER_ACTION.
+    pub refused_by: Mutex<BTreeSet<BrokerId>>,
 }
 
 impl OwnRights {
@@ -42,7 +52,23 @@ impl OwnRights {
             }
             (None, _) => Some(Principal::anonymous().name().to_owned()),
         };
-        Some(Arc::new(OwnRights { policy, principal: name.map(|name| format!("User:{name}")) }))
+        let principal = name.map(|name| format!("User:{name}"));
+        Some(Arc::new(OwnRights { policy, principal, refused_by: Mutex::default() }))
+    }
+
+    /// The ACL works at once. A change of `super.users` needs restarts, whose safe stops would wait for this broker.
+    pub fn refusal(&self, me: BrokerId, shows_principal: bool) -> Option<Reason> {
+        let others = self.refused_by.lock().clone();
+        let noun = match others.len() {
+            0 => return None,
+            1 => "broker",
+            _ => "brokers",
+        };
+        let principal = self.principal.as_deref().filter(|_| shows_principal);
+        let acl = principal.map(|it| Acl::allow(it, Operation::ClusterAction, Resource::Cluster));
+        let detail = format!("broker {me} lacks CLUSTER_ACTION at {noun} {}", some_of(&others));
+        let command = acl.and_then(|acl| acl_command::command("add", &acl));
+        Some(Reason { command, ..Reason::new(ReasonCode::BrokersRefuse, detail) })
     }
 
     pub fn is_super_user(&self) -> bool {

@@ -16,6 +16,7 @@ mod metrics;
 mod mirror_metrics;
 mod mirroring;
 mod opening;
+mod peer_rights;
 mod serving;
 mod subscribers;
 mod tier_metrics;
@@ -374,6 +375,13 @@ impl BrokerServer {
             lag_time_max_ms: u64::try_from(config.replica_lag_time_max_ms).unwrap_or(0),
         };
         listeners.spawn("health", health.run(listeners.shutdown_token()));
+        if let Some(own) = own_rights.clone() {
+            let (watching, shutdown) =
+                (peer_rights::watch(own, mirroring.clone()), listeners.shutdown_token());
+            listeners.spawn("peer-rights", async move {
+                shutdown.run_until_cancelled(watching).await;
+            });
+        }
         let addresses = bound.addresses();
         serve_listeners(&config, bound, context, &metrics, &listeners);
         let status = StatusPages {

@@ -57,6 +57,7 @@ impl Mirroring {
         }
         found.extend(self.manager.pushers().reasons(name));
         found.extend(hindrance::of_mirror(image, name));
+        found.extend(self.manager.mirrors().refusal_by_peers(sees(Resource::Cluster)));
         found.extend(self.too_few_brokers_for_transactions(image, name));
         found.extend(self.push_findings.reasons(name, sees));
         found.extend(self.manager.mirrors().setting_reasons(name, image, sees(Resource::Cluster)));

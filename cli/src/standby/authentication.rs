@@ -11,7 +11,6 @@ use common::process::properties_file;
 use common::security::sasl::{Jaas, Mechanism};
 use serde::Deserialize;
 
-use super::folder::ADMIN;
 use super::keys::read_truststore;
 use crate::failure::Failure;
 
@@ -120,10 +119,8 @@ impl Authentication {
         Ok(contents)
     }
 
-    /// The value of `authorizer.reserved.principals`. `None`: the file adds no way to authenticate.
-    pub fn reserved_principals(&self) -> Option<String> {
-        let has_any = self.certificates.is_some() || self.plain.is_some() || self.oauth.is_some();
-        has_any.then(|| format!("User:{ADMIN};User:CN=broker-{{id}};User:CN=controller-{{id}}"))
+    pub fn is_empty(&self) -> bool {
+        self.certificates.is_none() && self.plain.is_none() && self.oauth.is_none()
     }
 
     /// The keys for PLAIN and OAuth at these listeners. They replace the mechanisms in a broker's `other` keys.

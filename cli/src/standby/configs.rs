@@ -2,11 +2,12 @@
 
 use common::config::security::reserved;
 use common::config::{HostPort, Properties, remote_store};
+use common::security::node_name::NodeName;
 
 use super::authentication::Contents;
 use super::file::{Bucket, Purpose, Standby};
 use super::folder::ADMIN;
-use super::nodes::{self, Node, Role};
+use super::nodes::{self, MOST_BROKERS, Node, Role};
 use crate::toml_file::config_text;
 
 pub const SUPER_USERS: &str = "super.users";
@@ -85,8 +86,9 @@ pub fn of_node(
         keys.overlay(sasl.unwrap_or_default());
     }
     // Unless the brokers are super users, the mirror copies no ACLs: a copied DENY could lock them out.
-    let brokers = nodes::each(nodes, Role::Broker, |broker| format!("User:CN={}", broker.name()));
-    keys.set(SUPER_USERS, [super_users(standby), brokers].concat().join(";"));
+    // All possible brokers are listed, so that a new broker needs no restart of the others (ADR 164).
+    let brokers = (1..=MOST_BROKERS).map(|id| format!("User:CN={}", NodeName::Broker(id.into())));
+    keys.set(SUPER_USERS, Vec::from_iter(super_users(standby).into_iter().chain(brokers)).join(";"));
     keys
 }
 
@@ -98,10 +100,11 @@ pub fn chosen(standby: &Standby, role: Role) -> Properties {
     let mut keys = Properties::new();
     if role == Role::Broker {
         keys.set("sasl.enabled.mechanisms", MECHANISMS);
-        if let Some(principals) = standby.authentication.reserved_principals() {
+        if has_outside_names(standby) {
             // The chart's Jobs, and the command in its pods, have a certificate of this name.
             let of_chart = if standby.kubernetes.is_some() { ";User:CN=admin" } else { "" };
-            keys.set(reserved::KEY, format!("{principals}{of_chart}"));
+            let of_nodes = "User:CN=broker-{id};User:CN=controller-{id}";
+            keys.set(reserved::KEY, format!("User:{ADMIN};{of_nodes}{of_chart}"));
         }
     }
     match role {
@@ -113,6 +116,14 @@ pub fn chosen(standby: &Standby, role: Role) -> Properties {
     let own = shared.chain(standby.own_keys(role)).filter(|(key, _)| *key != SUPER_USERS);
     keys.overlay(own.filter_map(|(key, value)| Some((key, config_text(key, value).ok()?))).collect());
     keys
+}
+
+/// Whether a client can get its name elsewhere than from the standby's own SCRAM users.
+fn has_outside_names(standby: &Standby) -> bool {
+    let lists = standby.broker.iter().filter(|(key, _)| key.ends_with("sasl.enabled.mechanisms"));
+    let mut mechanisms = lists.filter_map(|(key, list)| config_text(key, list).ok());
+    !standby.authentication.is_empty()
+        || mechanisms.any(|list| list.split(',').any(|name| !name.trim().starts_with("SCRAM-")))
 }
 
 /// Beside the brokers.
@@ -171,7 +182,9 @@ fn membership(nodes: &[Node], role: Role) -> Properties {
     keys.set("controller.quorum.auto.join.enable", "true");
     // On a shared machine, systemd starts the broker only once the controller is ready. Each would wait for the other.
     if !brokers.iter().any(|host| controllers.contains(host)) {
-        let ids = nodes::each(nodes, Role::Broker, |node| node.id.to_string());
+        let mut ids = nodes::each(nodes, Role::Broker, |node| node.id.to_string());
+        // A further broker must not change the controllers' files. If it has metadata, its report still counts.
+        ids.truncate(3);
         keys.set("controller.quorum.founding.brokers", ids.join(","));
     }
     keys

@@ -45,6 +45,9 @@ pub struct Machines {
     /// One for each broker, or none.
     #[serde(default)]
     pub racks: Vec<String>,
+    /// Nodes with host names listen at IPv6 addresses too.
+    #[serde(default)]
+    pub ipv6: bool,
 }
 
 #[derive(Deserialize)]

@@ -14,7 +14,7 @@ use super::authentication::Contents;
 use super::configs::{self, MIN_IN_SYNC, OF_MACHINE, PACKAGE, REPLICAS, SHARED, SUPER_USERS, VOTERS};
 use super::file::{Bucket, Grant, Kubernetes, Machines, PURPOSES, Standby};
 use super::folder::TRIAL_SUFFIX;
-use super::nodes::{self, Node, Role};
+use super::nodes::{self, MOST_BROKERS, Node, Role};
 use crate::toml_file::{Mistake, config_text};
 
 /// The place for keys that the standby's file refuses. No later `render` or install touches it.
@@ -22,8 +22,6 @@ pub const SECOND_FILE: &str = "a second --config file of the node, or into the c
 /// The chart allows no longer name for a release.
 const LONGEST_NAME: usize = 40;
 const MOST_CONTROLLERS: usize = 9;
-/// The next broker would have the id of the first controller.
-const MOST_BROKERS: usize = 100;
 /// The certificates, the client file and the other nodes rely on these keys.
 const DERIVED: [&str; 15] = [
     "node.id",
@@ -113,7 +111,11 @@ fn is_host(host: &str) -> bool {
 fn check_counts(controllers: usize, brokers: usize) -> Result<(), Mistake> {
     let is_quorum = controllers % 2 == 1 && controllers <= MOST_CONTROLLERS;
     require(is_quorum, &["controllers"], "a standby has 1, 3, 5, 7 or 9 controllers")?;
-    require((1..=MOST_BROKERS).contains(&brokers), &["brokers"], "a standby has 1 to 100 brokers")
+    require(
+        (1..=usize::from(MOST_BROKERS)).contains(&brokers),
+        &["brokers"],
+        "a standby has 1 to 100 brokers",
+    )
 }
 
 fn check_machines(machines: &Machines) -> Result<(), Mistake> {
@@ -410,6 +412,38 @@ mod tests {
         }
     }
 
+    /// The keys of each node. `machines` is the table `[nodes]`, and `own` goes into `[broker]`.
+    fn rendered(machines: &str, own: &str) -> Vec<Properties> {
+        let standby = Standby::parse(&format!("name = 'berlin'\n{machines}\n{REST}\n{own}")).unwrap();
+        let (nodes, contents) = (nodes::of(&standby), Contents::unread());
+        nodes.iter().map(|node| configs::of_node(&standby, &nodes, node, &PACKAGE, &contents)).collect()
+    }
+
+    #[test]
+    fn a_fourth_broker_changes_no_other_node() {
+        assert_eq!(rendered(&NODES.replace("::3'", "::3', 'b4'"), "")[..6], rendered(NODES, "")[..]);
+    }
+
+    #[test]
+    fn a_mechanism_among_the_own_keys_reserves_the_names_of_the_nodes() {
+        let own = "'sasl.enabled.mechanisms' = 'SCRAM-SHA-512,OAUTHBEARER'\n\
+            'sasl.oauthbearer.jwks.endpoint.url' = 'file:/keys.json'\n\
+            'sasl.oauthbearer.expected.issuer' = 'company'\n'sasl.oauthbearer.expected.audience' = 'kafka'";
+        assert!(reserved::ReservedUsers::of_file(&rendered(NODES, own)[3]).contains("CN=broker-9"));
+        assert_eq!(
+            rendered(NODES, "'sasl.enabled.mechanisms' = 'SCRAM-SHA-512'")[3].get(reserved::KEY),
+            None
+        );
+    }
+
+    #[test]
+    fn with_ipv6_only_the_nodes_with_host_names_listen_elsewhere() {
+        let nodes = rendered(&format!("{NODES}\nipv6 = true"), "");
+        assert_eq!(nodes[0].get("quorum.listener"), Some("[::]:9094"));
+        assert_eq!(nodes[3].get("listeners"), Some("INTERNAL://[::]:9091,CLIENTS://[::]:9092"));
+        assert_eq!(nodes[4..], rendered(NODES, "")[4..]);
+    }
+
     #[test]
     fn each_broker_gets_the_rack_at_its_place() {
         let standby =
@@ -431,7 +465,8 @@ mod tests {
         for node in &nodes {
             let keys = configs::of_node(&standby, &nodes, node, &PACKAGE, &Contents::unread());
             let users = "User:kagami-admin;User:anna;User:CN=broker-1;User:CN=broker-2;User:CN=broker-3";
-            assert_eq!(keys.get(SUPER_USERS), Some(users));
+            let all = keys.get(SUPER_USERS).unwrap();
+            assert!(all.starts_with(users) && all.ends_with(";User:CN=broker-100"), "{all}");
             assert_eq!(keys.get("allow.everyone.if.no.acl.found"), Some("true"));
         }
     }

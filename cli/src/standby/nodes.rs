@@ -50,8 +50,12 @@ pub struct Node {
     pub for_clients: HostPort,
     /// Further names for the certificate.
     pub aliases: Vec<String>,
+    /// The address that stands for all addresses of the machine.
+    any_address: &'static str,
 }
 
+/// The next broker would have the id of the first controller.
+pub const MOST_BROKERS: u16 = 100;
 pub const HTTP_PORT: u16 = 9095;
 const CERTIFICATE_PORT: u16 = 9096;
 
@@ -65,7 +69,8 @@ impl Node {
                 Ports { clients: 9092, nodes: 9091, metrics: 9492, http: None, certificates: None }
             }
         };
-        Node { role, id, for_clients: HostPort::new(&host, ports.clients), host, ports, aliases: Vec::new() }
+        let for_clients = HostPort::new(&host, ports.clients);
+        Node { role, id, for_clients, host, ports, aliases: Vec::new(), any_address: "0.0.0.0" }
     }
 
     /// The names are those that the chart gives to its pods and Services.
@@ -120,7 +125,7 @@ impl Node {
     /// On its own machine, a host name often leads to a loopback address, which no other node could reach.
     pub fn socket(&self, port: u16) -> HostPort {
         let is_exact = is_loopback(&self.host) || self.host.parse::<IpAddr>().is_ok();
-        if is_exact { self.address(port) } else { HostPort::new("0.0.0.0", port) }
+        if is_exact { self.address(port) } else { HostPort::new(self.any_address, port) }
     }
 }
 
@@ -134,7 +139,10 @@ pub fn of(standby: &Standby) -> Vec<Node> {
     for role in Role::BOTH {
         let ids = role.first_id()..u16::MAX;
         if let Some(machines) = &standby.nodes {
-            nodes.extend(ids.zip(machines.hosts(role)).map(|(id, host)| Node::new(role, id, host.clone())));
+            for (id, host) in ids.zip(machines.hosts(role)) {
+                let node = Node::new(role, id, host.clone());
+                nodes.push(if machines.ipv6 { Node { any_address: "::", ..node } } else { node });
+            }
         } else if let Some(kubernetes) = &standby.kubernetes {
             nodes.extend(
                 ids.take(kubernetes.count(role)).map(|id| Node::pod(role, id, &standby.name, kubernetes)),

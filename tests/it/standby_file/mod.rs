@@ -2,6 +2,7 @@
 
 mod authentication;
 mod install;
+mod new_broker;
 mod released;
 mod render;
 mod trial;

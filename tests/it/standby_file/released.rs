@@ -23,10 +23,13 @@ async fn install_and_render_again(commit: &str) -> Result<()> {
     let _addresses = lock_addresses(&format!("standby-{commit}")).await?;
     let station = Workstation(TempDir::new()?);
     station.run(&format!("tar -xzmf '{}' --no-same-owner", file(commit, "standby.tar.gz").display())).await?;
-    let unchanged = "berlin/keys berlin/*/*.properties berlin/*/install.sh clusters";
+    let unchanged = "berlin/keys clusters";
     let before = station.checksums(unchanged).await?;
     station.run(&format!("cp -a berlin released; {RENDER}")).await?;
     assert_eq!(station.checksums(unchanged).await?, before);
+    // Version 0.5.0 listed only the brokers of the file as super users. Nothing else may change in a node's keys.
+    let keys = |folder| format!("cat {folder}/*/*.properties | sed -E 's/(;User:CN=broker-[0-9]+)+$//'");
+    assert_eq!(station.run(&keys("berlin")).await?, station.run(&keys("released")).await?);
 
     // The stored certificates of the nodes expire, so the release's folder gets new ones from its own CA.
     station.run(&format!("{RENDER} --renew; mv berlin today; mv released berlin")).await?;

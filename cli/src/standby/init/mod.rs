@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf, absolute};
 use std::time::Duration;
 
 use clap::Args;
+use common::config::mirror::topics::{EXCLUDE, StandingPatterns};
 use serde_json::json;
 
 use self::survey::Survey;
@@ -67,8 +68,9 @@ pub async fn run(arguments: InitArguments) -> Result<(), Failure> {
     let mut kafka = Box::pin(Kafka::open(&choices.source, bootstrap, "--bootstrap-server", timeout)).await?;
     selection.require_matches(kafka.topic_names(), &format!("of {}", choices.source_name))?;
     let chosen = selection.choose(kafka.topic_names());
-    let others =
-        Vec::from_iter(kafka.topic_names().filter(|name| !name.starts_with("__") && !chosen.contains(*name)));
+    let of_clients = kafka.metadata.topics.iter().filter(|topic| !topic.is_internal);
+    let names = of_clients.filter_map(|topic| Some(topic.name.as_ref()?.as_str()));
+    let others = Vec::from_iter(names.filter(|name| !chosen.contains(*name)));
     println!(
         "{} has {} and {}. The mirror will copy {}.",
         choices.source_name,
@@ -80,6 +82,15 @@ pub async fn run(arguments: InitArguments) -> Result<(), Failure> {
             format!("{}, and not {}", words::number(chosen.len()), words::some_of(&others))
         },
     );
+    let patterns = StandingPatterns::parse(&choices.topic.join(","), "");
+    let skipped =
+        words::some_of(others.iter().filter(|name| patterns.as_ref().is_some_and(|it| it.leaves_out(name))));
+    if !skipped.is_empty() {
+        println!(
+            "A pattern skips the names that begin with __: {skipped}. The standby is not ready until the file names \
+             each in `topics`, or in \"{EXCLUDE}\" of `config`."
+        );
+    }
     let mut survey = Box::pin(Survey::make(&mut kafka, &chosen)).await;
     survey.drop_refused_settings(&text_with(&[], false));
     screen::show(&survey, if choices.brokers.is_empty() { 3 } else { choices.brokers.len() });

@@ -121,7 +121,7 @@ mod tests {
         let file = "name = 'berlin'\n[nodes]\ncontrollers = ['m']\nbrokers = ['m']\n\
             [source]\nname = 'paris'\nadmin = 'a'\nallow = []\n[mirrors.dr]\nsource = 'paris'\n";
         let parsed = |tables: &str| Standby::parse(&format!("{file}{tables}")).unwrap().authentication;
-        assert_eq!(parsed(&proposed).reserved_principals(), None, "{proposed}");
+        assert!(parsed(&proposed).is_empty(), "{proposed}");
 
         let mut active = parsed(&proposed.replace("\n# If", "\n## If").replace("\n# ", "\n"));
         assert_eq!(active.paths_mut().count(), 2, "{proposed}");

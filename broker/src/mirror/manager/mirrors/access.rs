@@ -147,6 +147,10 @@ impl Mirrors {
         found.into_iter().map(shown).collect()
     }
 
+    pub fn refusal_by_peers(&self, may_describe_cluster: bool) -> Option<Reason> {
+        self.config.own_rights.as_ref()?.refusal(self.config.broker, may_describe_cluster)
+    }
+
     /// The findings about users and ACLs that an unreachable source does not explain.
     pub fn lasting_access_findings(&self, name: &str, image: &MetadataImage) -> Vec<ReasonCode> {
         let refused = all_clients_refused(image, name, self.config.own_rights.as_deref());

@@ -1,0 +1,51 @@
+//! Each broker has its own `super.users`, so only a request shows whether another broker accepts this one (ADR 164).
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::ids::BrokerId;
+use common::process::concurrent::join_all;
+use protocol::Response;
+use protocol::mirror::DescribeMirrorsRequest;
+
+use crate::mirror::Mirroring;
+use crate::own_rights::OwnRights;
+
+const PAUSE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(3);
+/// Below this level, a broker may be too old to know the question.
+const LEVEL: i16 = 4;
+
+/// Only the readiness check of a mirror shows the result, so a cluster without a mirror asks nothing.
+pub(super) async fn watch(own: Arc<OwnRights>, mirroring: Arc<Mirroring>) {
+    loop {
+        let image = mirroring.cache.image();
+        let is_wanted = !image.mirrors.is_empty() && image.metadata_level() >= LEVEL;
+        let mut asking = Vec::new();
+        for (id, broker) in image.brokers.iter() {
+            if is_wanted && *id != mirroring.broker && broker.is_active() {
+                asking.push(ask(&mirroring, *id));
+            }
+        }
+        let mut refusing = BTreeSet::new();
+        for (id, accepts) in join_all(asking).await {
+            // A broker that does not answer has not changed its mind.
+            if !accepts.unwrap_or_else(|| !own.refused_by.lock().contains(&id)) {
+                refusing.insert(id);
+            }
+        }
+        *own.refused_by.lock() = refusing;
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+/// Only a client with CLUSTER_ACTION gets a version. Any other gets the empty list of topics, and no denial is logged.
+async fn ask(mirroring: &Mirroring, broker: BrokerId) -> (BrokerId, Option<bool>) {
+    let request =
+        DescribeMirrorsRequest { version_only: true, tiered_topics: Some(Vec::new()), ..Default::default() };
+    match mirroring.peers.call(broker, request.into(), TIMEOUT).await {
+        Ok(Response::DescribeMirrors(answer)) => (broker, Some(!answer.version.is_empty())),
+        _ => (broker, None),
+    }
+}
