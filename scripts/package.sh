@@ -34,7 +34,10 @@ for program in "${programs[@]}"; do
   objcopy --only-keep-debug "$built/$program" "$symbols"
   objcopy --strip-all -R .comment --add-gnu-debuglink="$symbols" "$built/$program" "$root/usr/bin/$program"
 done
-cp -r "$parts/etc" "$root"
+# These files are no conffiles, about whose edits dpkg would ask in an upgrade. postinst copies them to /etc.
+mkdir -p "$share/kagami" "$root"/etc/{default,kagami/clusters}
+cp -r "$parts/etc" "$share/kagami"
+install -D -t "$root/usr/libexec/kagami" "$parts/await-mounts"
 cp "$parts"/systemd/* "$root/lib/systemd/system"
 install -D -m 644 -t "$share/kagami/monitoring" "$tree"/scripts/monitoring/{alerts.yml,dashboard.json}
 cp -r "$tree"/docs/* "$parts/debian/copyright" "$share/doc/kagami"
@@ -70,13 +73,12 @@ Description: Kafka-protocol brokers with built-in mirroring
  This package holds the broker, the controller and the operator's command.
 END
 install -m 755 "$parts"/debian/{postinst,prerm,postrm} "$root/DEBIAN"
-find "$root/etc" -type f -printf '/etc/%P\n' | sort >"$root/DEBIAN/conffiles"
 (cd "$root" && find usr lib -type f -print0 | sort -z | xargs -0 md5sum >DEBIAN/md5sums)
 package=$out/kagami_$version-1_$architecture.deb
 dpkg-deb --root-owner-group "${compression[@]}" --build "$root" "$package" >/dev/null
 
 mkdir "$name"
-mv "$root"/{usr/*,etc,lib} "$name"
+mv "$share/kagami/etc" "$root"/{usr/*,lib} "$name"
 cp "$tree/LICENSE" "$name"
 for folder in "$name" "$name-symbols"; do
   tar --owner=0 --group=0 --sort=name -c "$folder" | gzip -n "-$gzip_level" >"$out/$folder.tar.gz"

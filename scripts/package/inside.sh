@@ -8,7 +8,9 @@ trap 'echo "failed in line $LINENO: $BASH_COMMAND" >&9; tail -n 15 /tmp/*.log >&
 [ -f /older.deb ] || { echo "inside.sh: run check.sh instead" >&2; exit 1; }
 
 as_kagami() { setpriv --reuid kagami --regid kagami --clear-groups "$@"; }
-commands() { sed -n "s/^$2=-\?//p" "/lib/systemd/system/kagami-$1.service" | sed 's/%%/%/g; s/\$\$/$/g'; }
+commands() {
+  sed -n "/await-mounts/d; s/^$2=-\?//p" "/lib/systemd/system/kagami-$1.service" | sed 's/%%/%/g; s/\$\$/$/g'
+}
 run() { as_kagami sh -ec ". /etc/default/kagami; $(commands "$@")"; }
 start() {
   local program arguments
