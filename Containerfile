@@ -1,12 +1,13 @@
 # Builds Kagami from source: docker build --file Containerfile --tag kagami .
 FROM rust:1.95-slim-bookworm AS build
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends dpkg-dev libclang-dev libkrb5-dev python3
+    && apt-get install -y --no-install-recommends dpkg-dev libclang-dev libkrb5-dev pkg-config python3
 WORKDIR /source
 COPY . .
 ARG KAGAMI_MAINTAINER
-RUN cargo build --profile dist --locked \
-    && scripts/kerberos.sh target/dist \
+# The small crate comes first, because only it needs system libraries.
+RUN scripts/kerberos.sh target/dist \
+    && cargo build --profile dist --locked \
     && scripts/package.sh --fast target/dist /package \
     && rm -rf target
 

@@ -34,8 +34,9 @@ fi
 helm=$(command -v helm) || helm=$("$tree/scripts/kubernetes/tools.sh")/helm
 
 if [ $# = 0 ]; then
-    cargo build --profile dist --locked --manifest-path "$tree/Cargo.toml"
+    # The small crate comes first, because only it needs system libraries.
     "$tree/scripts/kerberos.sh" "$programs"
+    cargo build --profile dist --locked --manifest-path "$tree/Cargo.toml"
 fi
 for program in "$programs"/kagami{,-broker,-controller}; do
     [ "$("$program" --version | cut -d ' ' -f 2)" = "$version" ] ||

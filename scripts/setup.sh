@@ -22,7 +22,7 @@ python3 -c 'import ensurepip, venv' >/dev/null 2>&1 || missing+=(python3-venv)
 # For the console, the alerts, Kerberos and the package. What these packages recommend is large, and no test needs it.
 for need in chromium:chromium chromedriver:chromium-driver promtool:prometheus debootstrap:debootstrap \
   lintian:lintian systemd-analyze:systemd dpkg-shlibdeps:dpkg-dev ip:iproute2 buildah:buildah \
-  socat:socat jq:jq pgrep:procps \
+  socat:socat jq:jq pgrep:procps pkg-config:pkg-config ssh:openssh-client \
   krb5kdc:krb5-kdc kadmin.local:krb5-admin-server krb5-config:libkrb5-dev; do
   PATH=$PATH:/usr/sbin command -v "${need%:*}" >/dev/null 2>&1 || bare+=("${need#*:}")
 done

@@ -25,7 +25,8 @@ jobs:
       - uses: actions/checkout@v5
         with: {persist-credentials: false}
       - uses: mamba-org/setup-micromamba@v2
-      - run: apt-get update && apt-get install -y --no-install-recommends dpkg-dev libclang-dev libkrb5-dev python3
+      - run: apt-get update
+      - run: apt-get install -y --no-install-recommends dpkg-dev libclang-dev libkrb5-dev pkg-config python3
       - run: scripts/release.sh
         env:
           KAGAMI_TAG: ${{ github.ref_name }}

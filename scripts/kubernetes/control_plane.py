@@ -47,6 +47,8 @@ def start(folder: Path) -> Api:
     (folder / "kubeconfig").write_text(json.dumps(kubeconfig))
     os.environ["KUBECONFIG"] = str(folder / "kubeconfig")
 
+    # etcd 3.4 does not start on arm64 without this, and ignores it on amd64.
+    os.environ["ETCD_UNSUPPORTED_ARCH"] = "arm64"
     launch(
         "etcd",
         f"""--data-dir etcd --listen-client-urls {client} --advertise-client-urls {client} --listen-peer-urls {peer}
