@@ -7,7 +7,9 @@ use std::sync::Arc;
 use common::config::BrokerConfig;
 use common::ids::BrokerId;
 use common::metadata::MetadataImage;
-use common::security::acl::{Acl, Acls, Asker, CLUSTER_NAME, Filter, Operation, Policy, Resource, ResourceType};
+use common::security::acl::{
+    Acl, Acls, Asker, CLUSTER_NAME, Filter, Operation, Policy, Resource, ResourceType,
+};
 use common::security::tls::{ClientAuth, TlsContext};
 use common::service::Principal;
 use common::words::some_of;

@@ -376,7 +376,8 @@ impl BrokerServer {
         };
         listeners.spawn("health", health.run(listeners.shutdown_token()));
         if let Some(own) = own_rights.clone() {
-            let (watching, shutdown) = (peer_rights::watch(own, mirroring.clone()), listeners.shutdown_token());
+            let (watching, shutdown) =
+                (peer_rights::watch(own, mirroring.clone()), listeners.shutdown_token());
             listeners.spawn("peer-rights", async move {
                 shutdown.run_until_cancelled(watching).await;
             });

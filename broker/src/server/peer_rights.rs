@@ -36,7 +36,6 @@ pub(super) async fn watch(own: Arc<OwnRights>, mirroring: Arc<Mirroring>) {
             }
         }
         *own.refused_by.lock() = refusing;
-        drop(image);
         tokio::time::sleep(PAUSE).await;
     }
 }

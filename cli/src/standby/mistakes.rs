@@ -111,7 +111,11 @@ fn is_host(host: &str) -> bool {
 fn check_counts(controllers: usize, brokers: usize) -> Result<(), Mistake> {
     let is_quorum = controllers % 2 == 1 && controllers <= MOST_CONTROLLERS;
     require(is_quorum, &["controllers"], "a standby has 1, 3, 5, 7 or 9 controllers")?;
-    require((1..=usize::from(MOST_BROKERS)).contains(&brokers), &["brokers"], "a standby has 1 to 100 brokers")
+    require(
+        (1..=usize::from(MOST_BROKERS)).contains(&brokers),
+        &["brokers"],
+        "a standby has 1 to 100 brokers",
+    )
 }
 
 fn check_machines(machines: &Machines) -> Result<(), Mistake> {
@@ -426,7 +430,10 @@ mod tests {
             'sasl.oauthbearer.jwks.endpoint.url' = 'file:/keys.json'\n\
             'sasl.oauthbearer.expected.issuer' = 'company'\n'sasl.oauthbearer.expected.audience' = 'kafka'";
         assert!(reserved::ReservedUsers::of_file(&rendered(NODES, own)[3]).contains("CN=broker-9"));
-        assert_eq!(rendered(NODES, "'sasl.enabled.mechanisms' = 'SCRAM-SHA-512'")[3].get(reserved::KEY), None);
+        assert_eq!(
+            rendered(NODES, "'sasl.enabled.mechanisms' = 'SCRAM-SHA-512'")[3].get(reserved::KEY),
+            None
+        );
     }
 
     #[test]

@@ -83,7 +83,8 @@ pub async fn run(arguments: InitArguments) -> Result<(), Failure> {
         },
     );
     let patterns = StandingPatterns::parse(&choices.topic.join(","), "");
-    let skipped = words::some_of(others.iter().filter(|name| patterns.as_ref().is_some_and(|it| it.leaves_out(name))));
+    let skipped =
+        words::some_of(others.iter().filter(|name| patterns.as_ref().is_some_and(|it| it.leaves_out(name))));
     if !skipped.is_empty() {
         println!(
             "A pattern skips the names that begin with __: {skipped}. The standby is not ready until the file names \
