@@ -12,6 +12,8 @@ use crate::mirror::source::metadata::{SourceMetadata, SourcePartition};
 
 /// Longer than an election.
 const LASTING: Duration = Duration::from_secs(30);
+/// A topic that stops for one missing replica is set up to stop in each restart of a broker. This is longer than that.
+const LASTING_FOR_ONE_REPLICA: Duration = Duration::from_secs(300);
 
 #[derive(Default)]
 pub struct SourceWrites {
@@ -21,10 +23,11 @@ pub struct SourceWrites {
     blocked_since: BTreeMap<(Arc<str>, i32), Instant>,
 }
 
-/// One missing replica never counts. A topic that stops for that is set up to stop in each restart of a broker.
-fn is_blocked(partition: &SourcePartition, min_isr: usize) -> bool {
+/// For how long the partition may refuse writes without a finding. `None`: it takes writes, or lacks no replica.
+fn patience(partition: &SourcePartition, min_isr: usize) -> Option<Duration> {
     let working = partition.leader.map_or(0, |_| partition.in_sync);
-    working < min_isr && working + 2 <= partition.replicas
+    let missing = partition.replicas.saturating_sub(working);
+    (working < min_isr && missing > 0).then_some(if missing == 1 { LASTING_FOR_ONE_REPLICA } else { LASTING })
 }
 
 impl SourceWrites {
@@ -41,11 +44,12 @@ impl SourceWrites {
         for topic in copied.iter().filter_map(|name| listing.topics.get(name)) {
             let (min_isr, mut lasting) =
                 (self.min_isr.get(&topic.name).copied().unwrap_or(1), BTreeMap::new());
-            for (index, partition) in topic.partitions.iter().filter(|(_, it)| is_blocked(it, min_isr)) {
+            for (index, partition) in &topic.partitions {
+                let Some(patience) = patience(partition, min_isr) else { continue };
                 let key = (topic.name.clone(), *index);
                 let since = before.get(&key).copied().unwrap_or(now);
                 self.blocked_since.insert(key, since);
-                if now.duration_since(since) >= LASTING {
+                if now.duration_since(since) >= patience {
                     lasting.insert(*index, partition);
                 }
             }
@@ -100,17 +104,19 @@ mod tests {
     }
 
     #[test]
-    fn only_a_lasting_loss_of_several_replicas_of_one_partition_is_reported() {
+    fn a_loss_of_replicas_is_reported_only_if_it_outlasts_a_restart() {
         let too_few = "partition 0 has 1 of the 2 in-sync replicas that it needs (and 1 more)";
         assert_eq!(details(3, 2, &[[1, 1]; 3]), [too_few]);
         assert_eq!(details(3, 1, &[[1, 0]; 3]), ["partition 1 has no leader"]);
+        assert_eq!(details(2, 2, &[[1, 1]; 16]), [too_few]);
+        assert_eq!(details(1, 1, &[[1, 0]; 16]), ["partition 1 has no leader"]);
         for (what, found) in [
             ("too short", details(3, 2, &[[1, 1]; 2])),
             ("repaired", details(3, 2, &[[1, 1], [1, 1], [1, 1], [2, 2]])),
             ("a rolling restart", details(3, 2, &[[1, 2], [1, 1], [2, 1], [1, 2]])),
-            ("needs all replicas", details(3, 3, &[[2, 2]; 3])),
-            ("needs more replicas than it has", details(1, 2, &[[1, 1]; 3])),
-            ("its only replica restarts", details(1, 1, &[[0, 0]; 3])),
+            ("needs all replicas", details(3, 3, &[[2, 2]; 15])),
+            ("needs more replicas than it has", details(1, 2, &[[1, 1]; 16])),
+            ("its only replica restarts", details(1, 1, &[[0, 0]; 15])),
         ] {
             assert!(found.is_empty(), "{what}: {found:?}");
         }
