@@ -18,6 +18,8 @@ use super::plan::{Difference, Group, Plan, Position, Positions, Topics, requests
 use super::renewals::Renewals;
 use super::report::{Cause, Report, Round};
 use crate::coordinator::testing::{self, ME, TOPIC};
+use crate::mirror::metadata_sync::checked::Checked;
+use crate::mirror::metadata_sync::topics::mirrored;
 use crate::mirror::source::{SourceMetadata, SourcePartition, SourceTopic};
 
 const WAIT_MAX_MS: i64 = 300_000;
@@ -243,6 +245,34 @@ fn a_round_with_a_failure_is_not_full() {
     let told = report.described(100);
     assert_eq!((told.full_round_began_ms_ago, told.full_round_ended_ms_ago), (90, 80));
     assert_eq!(told.obstacle.as_deref(), Some("silent"));
+}
+
+#[test]
+fn the_verdict_waits_for_a_new_topic_until_a_round_with_that_topic_is_full() {
+    let mut image = MetadataImage::clone(&testing::image(INPUT.topic_id, &[(ME, 0)]));
+    let resource = ConfigResource { resource_type: ConfigResourceType::Topic, name: TOPIC.into() };
+    let added = MetadataRecord::Config { resource, key: "mirror.name".into(), value: Some("m".into()) };
+    let (term, offset, records) = (image.term, image.offset.next(), vec![added]);
+    let batch = MetadataBatch { term, offset, predecessor_term: term, timestamp_ms: 0, records };
+    image.apply(&batch, &mut MetadataDelta::default()).unwrap();
+    for (what, has_had_full_round, failure, is_cut_short, waits) in [
+        ("a full round", true, None, false, false),
+        ("a failed round", true, Some("loading"), false, true),
+        ("a round that was cut short", true, None, true, true),
+        ("the whole mirror waits", false, Some("loading"), false, false),
+    ] {
+        let mut report = Report::default();
+        if has_had_full_round {
+            report.round_ended(Round::default(), 10, 20);
+        }
+        report.obstacle = failure.map(str::to_owned);
+        report.note_topics(Checked::of(mirrored(&image, "m")), is_cut_short);
+        assert_eq!(report.checked.lacks_a_topic(&image, "m"), waits, "{what}");
+        assert!(
+            !report.tried.lacks_a_topic(&image, "m"),
+            "{what}: each change of the metadata would wake the job"
+        );
+    }
 }
 
 #[test]
