@@ -5,7 +5,7 @@ use protocol::mirror::roles::{DescribedRole, Role};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Production {
-    /// No broker has told a role, or the role names a third site.
+    /// No broker has reported a role, or the role names a third site.
     #[default]
     Unknown,
     /// This cluster is the standby.
@@ -13,7 +13,7 @@ pub enum Production {
     ThisCluster {
         has_standby: bool,
     },
-    /// The source has told this cluster that it has taken over.
+    /// The source has notified this cluster that it has taken over.
     SourceByNotice,
     /// The source has taken over, and only the topics show that, as below metadata level 4.
     SourceByTopics,

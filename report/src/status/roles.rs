@@ -100,7 +100,7 @@ impl ClusterReport {
 
     fn is_mirror_from(&self, mirror: &str, cluster_id: &str) -> bool {
         let mut answers = self.mirrors.get(mirror).into_iter().flatten();
-        answers.any(|told| told.mirror.source_cluster_id.as_deref() == Some(cluster_id))
+        answers.any(|part| part.mirror.source_cluster_id.as_deref() == Some(cluster_id))
     }
 
     pub(super) fn unfence_preview(&self, role: &DescribedRole) -> Command {

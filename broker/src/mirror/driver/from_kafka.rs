@@ -51,42 +51,44 @@ async fn ask_kafka(
     question: Question,
     answers: &mut Answers,
 ) {
-    fn told<T>(answer: Result<T, impl ToString>) -> Option<Result<T, String>> {
+    fn as_answer<T>(answer: Result<T, impl ToString>) -> Option<Result<T, String>> {
         Some(answer.map_err(|why| printable(&why.to_string())))
     }
     let topics: Vec<Arc<str>> = operation.topics.iter().map(|topic| topic.name.as_str().into()).collect();
     match question {
         Question::Here(_) => {}
         Question::IsKafka => {
-            answers.is_kafka = told(client.serves(ApiKey::LastMirroredOffsets).await.map(|serves| !serves));
+            answers.is_kafka =
+                as_answer(client.serves(ApiKey::LastMirroredOffsets).await.map(|serves| !serves));
         }
-        Question::IsTooOld => answers.is_too_old = told(client.is_too_old_to_fence().await),
+        Question::IsTooOld => answers.is_too_old = as_answer(client.is_too_old_to_fence().await),
         Question::Configs => {
             let keys = FENCE.map(|(key, _)| key);
-            answers.configs = told(configs::read_configs(client, &topics, &keys).await);
+            answers.configs = as_answer(configs::read_configs(client, &topics, &keys).await);
         }
-        Question::Rights => answers.rights = told(configs::missing_rights(client, &topics).await),
-        Question::Look { probes } => answers.look = told(configs::look(client, &topics, probes).await),
+        Question::Rights => answers.rights = as_answer(configs::missing_rights(client, &topics).await),
+        Question::Look { probes } => answers.look = as_answer(configs::look(client, &topics, probes).await),
         Question::EpochEnds => {
             let copies = answers.here.copy_ends.clone().unwrap_or_default();
-            answers.epoch_ends = told(configs::epoch_ends(client, &topics, &copies).await);
+            answers.epoch_ends = as_answer(configs::epoch_ends(client, &topics, &copies).await);
         }
         Question::AllTopics => {
-            answers.all_topics = told(client.metadata(None).await.map(|listing| listed_topics(&listing)));
+            answers.all_topics =
+                as_answer(client.metadata(None).await.map(|listing| listed_topics(&listing)));
         }
         Question::LateTopics => {
             let listed = answers.all_topics.as_ref().and_then(|all| all.as_deref().ok()).unwrap_or_default();
             let (late, keys) = (copied_late_topics(operation, image, listed), FENCE.map(|(key, _)| key));
             answers.late_topics = match configs::read_configs(client, &late, &keys).await {
                 Ok(shown) => {
-                    told(configs::missing_rights(client, &late).await.map(|missing| (shown, missing)))
+                    as_answer(configs::missing_rights(client, &late).await.map(|missing| (shown, missing)))
                 }
-                Err(why) => told(Err(why)),
+                Err(why) => as_answer(Err(why)),
             };
         }
         Question::SecondLook => {
             fault::point("switchover.second_look", &operation.mirror).await;
-            answers.second_look = told(configs::look(client, &topics, true).await);
+            answers.second_look = as_answer(configs::look(client, &topics, true).await);
         }
     }
     answers.accepted_probes = client.accepted_probes.lock().clone();

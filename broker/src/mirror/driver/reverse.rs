@@ -33,7 +33,7 @@ pub enum PartnerAnswer {
     SourceIsKafka,
 }
 
-/// `None`: the other cluster has not answered, or has not begun its half of the switchover.
+/// `None`: the other cluster has not answered, or has not begun its operation of the switchover.
 pub async fn ask(
     mirroring: &Mirroring,
     operation: &MirrorOperation,
@@ -54,9 +54,9 @@ async fn find_partner(
     let Some(source) = Box::pin(pairs::ask(client, operation.id, topics)).await? else {
         return Ok(Some(PartnerAnswer::SourceIsKafka));
     };
-    // Only the other half knows what "all topics" means.
-    let needs_half = operation.kind == Kind::SwitchoverSource && operation.is_all && !operation.validate_only;
-    if needs_half && source.other_half.is_none() {
+    // Only the other cluster's operation knows what "all topics" means.
+    let needs_peer = operation.kind == Kind::SwitchoverSource && operation.is_all && !operation.validate_only;
+    if needs_peer && source.other_half.is_none() {
         return Ok(None);
     }
     Ok(Some(match guard::check(operation, image, &source.mirrors, source.other_half.as_deref()) {

@@ -34,7 +34,7 @@ use crate::mirror::state::SourceFailure;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
-/// Of a standby whose source fails. A source that starts waits three times as long for it.
+/// The longest pause of a standby whose source fails. A source that starts waits three times as long for it.
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 /// An older source lists all its mirrors for each question.
 const INTERVAL_OF_OLDER_SOURCE: Duration = Duration::from_secs(5);
@@ -75,9 +75,9 @@ async fn keep_asking(driver: Arc<Driver>, mirror: Arc<str>) {
         }
         let asked = news(mirroring, &image, &mirror);
         fault::point("mirror.role.tell", &mirror).await;
-        let told = Box::pin(exchange(mirroring, &driver.controller, &client, &image, &[], PATIENCE)).await;
-        failures = if told.is_ok() { 0 } else { failures.saturating_add(1) };
-        let pause = match told {
+        let outcome = Box::pin(exchange(mirroring, &driver.controller, &client, &image, &[], PATIENCE)).await;
+        failures = if outcome.is_ok() { 0 } else { failures.saturating_add(1) };
+        let pause = match outcome {
             Ok(PeerKind::KeepsRoles) => INTERVAL,
             Ok(_) => INTERVAL_OF_OLDER_SOURCE,
             Err(why) => {
@@ -132,9 +132,9 @@ pub async fn before_addition(
     }
     joining.extend(others);
     let Some(client) = mirroring.manager.source(mirror, &image) else { return };
-    let told =
+    let outcome =
         Box::pin(exchange(mirroring, controller, &client, &image, &joining, PATIENCE_BEFORE_ADDITION)).await;
-    if let Err(why) = told {
+    if let Err(why) = outcome {
         debug!(mirror, %why, "the source has not told its role");
     }
 }

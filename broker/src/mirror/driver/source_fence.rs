@@ -220,8 +220,8 @@ impl Fencer {
         let answer = Box::pin(self.ask(client, &seen, true)).await?;
         let trouble = answer.as_ref().map_or_else(String::clone, trouble_in);
         let answer = answer.ok();
-        let done = answer.as_ref().filter(|told| trouble.is_empty() && told.unlifted == 0);
-        let done = done.map(|told| told.all_fences);
+        let done = answer.as_ref().filter(|response| trouble.is_empty() && response.unlifted == 0);
+        let done = done.map(|response| response.all_fences);
         let found = SourceFenceReport { answer, ..finding(&seen, SourceKind::Kagami, &trouble) };
         if self.tell(&seen, found, Vec::new()).await {
             *delivery = done.map(|all_fences| Delivery {

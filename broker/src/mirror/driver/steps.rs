@@ -20,20 +20,20 @@ use crate::mirror::metadata_sync::findings::printable;
 
 /// The leaders usually end an operation sooner, and then nobody needs to know what they wait for.
 const ASK_LEADERS_AFTER: Duration = Duration::from_secs(5);
-/// Each new reason costs a commit, so a short wait tells none, and a long wait tells few.
-const TELLS_AFTER: Duration = Duration::from_millis(500);
+/// Each new reason costs a commit, so a short wait reports none, and a long wait reports few.
+const REPORTS_AFTER: Duration = Duration::from_millis(500);
 const LONGEST_PARTNER_PATIENCE: Duration = Duration::from_secs(60);
 
 pub enum Turn {
     Propose(Box<StepProposal>),
-    /// `None`: the operation already tells what it waits for.
+    /// `None`: the operation already shows what it waits for.
     Wait(Option<Reason>),
 }
 
 /// The module of `kagami_mirror::operation` that decides a step.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Rules {
-    /// Also of the last step of any other kind, in which only the leaders have work left.
+    /// These also decide the last step of any other kind, in which only the leaders have work left.
     Plain,
     Switchover,
     FromKafka,
@@ -138,7 +138,7 @@ impl<'a> Steps<'a> {
 /// Ends with the operation.
 pub(super) async fn drive(driver: &Driver, id: Uuid) {
     let mut steps = Steps::new(driver);
-    let (mut moved_at, mut told_at) = (Instant::now(), Instant::now());
+    let (mut moved_at, mut reported_at) = (Instant::now(), Instant::now());
     while let Some((rules, step)) = driver.operation(id).map(|seen| (Rules::of(&seen), seen.progress.step)) {
         match (rules, step) {
             (Rules::Plain, Step::Checking) => {}
@@ -166,7 +166,7 @@ pub(super) async fn drive(driver: &Driver, id: Uuid) {
             Turn::Propose(proposal) => {
                 fault::point("switchover.before", place(&proposal)).await;
                 let Err((_, why)) = Box::pin(driver.propose(*proposal)).await else {
-                    (moved_at, told_at) = (Instant::now(), Instant::now());
+                    (moved_at, reported_at) = (Instant::now(), Instant::now());
                     continue;
                 };
                 Some(Reason::new(ReasonCode::NotKnown, format!("the controller has not taken a step: {why}")))
@@ -177,10 +177,10 @@ pub(super) async fn drive(driver: &Driver, id: Uuid) {
         }
         // A switchover to Kafka that goes back keeps its cause.
         if let Some(reason) = waits_for.filter(|_| (rules, step) != (Rules::ToKafka, Step::Cancelling))
-            && told_at.elapsed() > TELLS_AFTER.max(moved_at.elapsed() / 10)
+            && reported_at.elapsed() > REPORTS_AFTER.max(moved_at.elapsed() / 10)
         {
-            Box::pin(tell(driver, operation, reason)).await;
-            told_at = Instant::now();
+            Box::pin(report_reason(driver, operation, reason)).await;
+            reported_at = Instant::now();
         }
         sleep(rules.pause(step, moved_at.elapsed())).await;
     }
@@ -195,11 +195,11 @@ fn place(proposal: &StepProposal) -> String {
     }
 }
 
-async fn tell(driver: &Driver, operation: &MirrorOperation, reason: Reason) {
+async fn report_reason(driver: &Driver, operation: &MirrorOperation, reason: Reason) {
     let mut proposal = operation.proposal();
     proposal.progress.reason = Some(Reason { detail: printable(&reason.detail), ..reason }.described());
     if proposal.progress != operation.progress {
-        // If this fails, a later turn tells the reason.
+        // If this fails, a later turn reports the reason.
         let _ = driver.propose(proposal).await;
     }
 }

@@ -330,8 +330,11 @@ impl Job {
         // Read before the age, so that no round seems younger than it is.
         let now_ms = self.mirroring.clock.steady_ms();
         let offsets_round_began_ms = if client.settings().groups.is_some() {
-            let told = self.mirroring.manager.mirrors().group_offsets(&self.mirror);
-            told.map(|told| told.full_round_began_ms_ago).filter(|ago| *ago >= 0).map(|ago| now_ms - ago)
+            let offsets = self.mirroring.manager.mirrors().group_offsets(&self.mirror);
+            offsets
+                .map(|offsets| offsets.full_round_began_ms_ago)
+                .filter(|ago| *ago >= 0)
+                .map(|ago| now_ms - ago)
         } else {
             Some(i64::MAX)
         };
@@ -359,15 +362,15 @@ impl Job {
         for leader in leaders(image, request) {
             calls.push(self.mirroring.peers.call(leader, question.clone().into(), PEER_PATIENCE));
         }
-        let mut told = Vec::new();
+        let mut reported = Vec::new();
         for answer in join_all(calls).await {
             if let Ok(Response::DescribeMirrors(mut answer)) = answer
                 && let Some(sync) = answer.mirrors.pop().and_then(|mirror| mirror.sync)
             {
-                told.extend(sync.progress.into_iter().map(|topic| (sync.request_id, topic)));
+                reported.extend(sync.progress.into_iter().map(|topic| (sync.request_id, topic)));
             }
         }
-        told
+        reported
     }
 
     /// A round that begins in the same millisecond does not count. So the second call asks again, and later calls do
@@ -383,7 +386,8 @@ impl Job {
             self.offsets_asked = Some((request_id, next_ms));
             mirrors.hurry_group_offsets(&self.mirror);
         }
-        let is_open = mirrors.group_offsets(&self.mirror).is_some_and(|told| told.open_transaction.is_some());
+        let is_open =
+            mirrors.group_offsets(&self.mirror).is_some_and(|offsets| offsets.open_transaction.is_some());
         let why = if is_open { "waits for an open transaction" } else { "has not ended" };
         Reason::new(ReasonCode::SyncJoining, format!("a full round of group offsets {why}"))
     }

@@ -275,9 +275,8 @@ impl Findings {
         }
     }
 
-    /// `told` has the source's own mirrors.
-    pub fn note_skipped(&mut self, image: &MetadataImage, mirror: &str, told: &[DescribedMirror]) {
-        let skipped = told
+    pub fn note_skipped(&mut self, image: &MetadataImage, mirror: &str, source_mirrors: &[DescribedMirror]) {
+        let skipped = source_mirrors
             .iter()
             .filter(|there| there.patterns_active)
             .flat_map(|there| &there.skipped_topics)
@@ -316,18 +315,18 @@ impl Findings {
         }
     }
 
-    /// `chained` are the topics that the source only copies, and `told` has the answer of each of its brokers. Only
-    /// codes come over: the source's sentences are not trusted.
+    /// `chained` are the topics that the source only copies, and `source_mirrors` has the answer of each of its
+    /// brokers. Only codes come over: the source's sentences are not trusted.
     pub fn note_chain(
         &mut self,
         chained: &[Arc<TopicImage>],
-        told: Option<&[DescribedMirror]>,
+        source_mirrors: Option<&[DescribedMirror]>,
         own_cluster_id: &str,
     ) {
         let mut mirror_of: HashMap<&str, &DescribedMirror> = HashMap::new();
         let mut failures: HashMap<(&str, Option<&str>), BTreeSet<ReasonCode>> = HashMap::new();
         let mut started_late: HashSet<&str> = HashSet::new();
-        for mirror in told.unwrap_or_default() {
+        for mirror in source_mirrors.unwrap_or_default() {
             let starts =
                 mirror.readiness.iter().flatten().filter(|it| *it.code == *ReasonCode::StartPoint.name());
             started_late.extend(starts.filter_map(|reason| reason.topic.as_deref()));
@@ -347,7 +346,7 @@ impl Findings {
         let unchecked =
             |why| Some(Reason::new(ReasonCode::NotChecked, format!("the source is itself a copy, {why}")));
         let judge = |topic: &str| {
-            if told.is_none() {
+            if source_mirrors.is_none() {
                 return Some(Reason::new(ReasonCode::SourceNotReady, "one of its brokers does not answer"));
             }
             let Some(mirror) = mirror_of.get(topic) else {

@@ -77,8 +77,8 @@ pub async fn look(client: &SourceClient, image: &MetadataImage, stage: Stage) ->
     Ok(Seen { at_source, ends, here, stage })
 }
 
-/// Of the other cluster's mirrors that copy this cluster. An operator needs to exclude a topic only at one site.
-/// Also gives the topics that the other cluster has restored as the standby.
+/// Gives the exclusions of the other cluster's mirrors that copy this cluster, so that an operator needs to exclude a
+/// topic only at one site. Also gives the topics that the other cluster has restored as the standby.
 async fn exclusions(
     client: &SourceClient,
 ) -> Result<(Vec<StandingPatterns>, HashSet<TopicId>), SourceFailure> {
@@ -111,7 +111,7 @@ async fn copies_among(client: &SourceClient, image: &MetadataImage, topics: &[Li
     let asked = Vec::from_iter(topics.iter().map(first));
     let answers = position::ask(client, &asked).await;
     let copies = topics.iter().zip(answers).filter(|(topic, answer)| match answer {
-        Ok(told) => matches!(told.last_mirrored, LastMirrored::NotWritable { .. }),
+        Ok(recorded) => matches!(recorded.last_mirrored, LastMirrored::NotWritable { .. }),
         Err(_) => image.deleted_topics.contains(topic.id),
     });
     copies.map(|(topic, _)| topic.id).collect()

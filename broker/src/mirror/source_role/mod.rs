@@ -138,8 +138,8 @@ impl RoleWatch {
         self.findings.lock().forget(&gone);
         // A source that was formatted anew refuses each question about its earlier topics, which would end this look.
         let asked = Vec::from_iter(topics.iter().filter(|topic| !gone.contains(&topic.id)).cloned());
-        let Roles { copies, untold } = roles_at_source(client, &asked).await?;
-        topics.retain(|topic| topic.is_failover_accepted() || !untold.contains(&topic.id));
+        let Roles { copies, unanswered } = roles_at_source(client, &asked).await?;
+        topics.retain(|topic| topic.is_failover_accepted() || !unanswered.contains(&topic.id));
         let checked = Checked::of(&topics);
         let (mut released, mut chained): (Vec<_>, Vec<_>) =
             topics.into_iter().partition(|topic| topic.is_failover_accepted());
@@ -218,10 +218,10 @@ async fn gone_at_source(
 struct Roles {
     /// The topics that are read-only at the source, or in a drill there.
     copies: HashSet<TopicId>,
-    untold: HashSet<TopicId>,
+    unanswered: HashSet<TopicId>,
 }
 
-/// A mirror takes whole topics, so one partition tells. LastMirroredOffsets needs no right on the source's mirrors.
+/// A mirror takes whole topics, so one partition is enough. LastMirroredOffsets needs no permission on mirrors.
 async fn roles_at_source(client: &SourceClient, topics: &[Arc<TopicImage>]) -> Result<Roles, SourceFailure> {
     if !client.serves(ApiKey::LastMirroredOffsets).await? {
         return Ok(Roles::default());
@@ -237,24 +237,24 @@ async fn roles_at_source(client: &SourceClient, topics: &[Arc<TopicImage>]) -> R
     };
     let asked: Vec<Asked> = topics.iter().map(first).collect();
     let answers = position::ask(client, &asked).await;
-    let is_untold = |answer: &Result<position::Recorded, SourceFailure>| {
+    let is_unanswered = |answer: &Result<position::Recorded, SourceFailure>| {
         answer.as_ref().is_err_and(|failure| !failure.is_drill())
     };
-    if let Some(Err(failure)) = answers.first().filter(|_| answers.iter().all(is_untold)) {
+    if let Some(Err(failure)) = answers.first().filter(|_| answers.iter().all(is_unanswered)) {
         return Err(failure.clone());
     }
-    let mut untold = HashSet::new();
+    let mut unanswered = HashSet::new();
     for (one, answer) in asked.iter().zip(answers) {
-        if is_untold(&answer) {
-            untold.insert(one.id.topic_id);
+        if is_unanswered(&answer) {
+            unanswered.insert(one.id.topic_id);
         } else if answer
             .ok()
-            .is_none_or(|told| matches!(told.last_mirrored, LastMirrored::NotWritable { .. }))
+            .is_none_or(|recorded| matches!(recorded.last_mirrored, LastMirrored::NotWritable { .. }))
         {
             copies.insert(one.id.topic_id);
         }
     }
-    Ok(Roles { copies, untold })
+    Ok(Roles { copies, unanswered })
 }
 
 fn mirrors_of(response: Response) -> Result<Vec<DescribedMirror>, SourceFailure> {
@@ -275,7 +275,7 @@ async fn verdicts(client: &SourceClient) -> Result<Vec<DescribedMirror>, SourceF
     Ok(try_join_all(asked).await?.concat())
 }
 
-/// The high watermarks that the source tells.
+/// The high watermarks that the source reports.
 async fn ends_of(
     client: &SourceClient,
     topics: &[Arc<TopicImage>],
@@ -321,9 +321,10 @@ async fn ends_at_leaders(
         let Response::ListOffsets(answer) = answer else { return Err(unexpected("ListOffsets")) };
         for topic in answer.topics {
             let Some(&id) = ids.get(topic.name.as_str()) else { continue };
-            let told = topic.partitions.iter().filter(|one| one.error_code == 0);
-            found
-                .extend(told.map(|one| (TopicIdPartition::new(id, one.partition_index), Offset(one.offset))));
+            let answered = topic.partitions.iter().filter(|one| one.error_code == 0);
+            found.extend(
+                answered.map(|one| (TopicIdPartition::new(id, one.partition_index), Offset(one.offset))),
+            );
         }
     }
     Ok(found)

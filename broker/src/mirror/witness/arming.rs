@@ -73,10 +73,13 @@ impl Mirroring {
             let duty = coordinator_of(&image, mirror).filter(|_| image.metadata_level() >= HANDOVER_LEVEL);
             match duty.map(|(coordinator, _)| coordinator) {
                 Some(coordinator) if coordinator != self.broker => {
-                    if let Some(told) = self.ask_peer(coordinator, mirror).await.and_then(|it| it.handover)
+                    if let Some(handover) =
+                        self.ask_peer(coordinator, mirror).await.and_then(|it| it.handover)
                         && duty == coordinator_of(&self.cache.image(), mirror)
                     {
-                        self.lookout(mirror, |it, now_ms| it.take_handover(image, &told, asked_ms, now_ms));
+                        self.lookout(mirror, |it, now_ms| {
+                            it.take_handover(image, &handover, asked_ms, now_ms)
+                        });
                     }
                 }
                 _ => {

@@ -30,7 +30,7 @@ const fn millis(ms: i64) -> Duration {
     Duration::from_millis(ms.unsigned_abs())
 }
 
-/// The term in which this cluster watches the source. A question also tells the source that this is still its standby.
+/// The sync period in which this cluster watches the source. A question also shows the source that its standby lives.
 pub fn watched(image: &MetadataImage, mirror: &str) -> Option<Agreement> {
     let request = image.synchronous.requests.get(mirror)?;
     request.agreement().filter(|_| !request.topics.is_empty() && !has_failed_over(image, request))
@@ -77,7 +77,7 @@ async fn follow_brokers(mirroring: &Arc<Mirroring>, client: &Arc<SourceClient>) 
     }
 }
 
-/// The way to one broker of the source.
+/// The connection to one broker of the source.
 pub(super) struct Line<'a> {
     client: &'a SourceClient,
     address: String,

@@ -19,7 +19,7 @@ use crate::tier::store::Store;
 pub struct Witness {
     bucket: Option<Bucket>,
     clock: Arc<dyn Clock>,
-    /// By folder, so that a new term does not look like a lost witness.
+    /// By folder, so that a new sync period does not look like a lost witness.
     known: Mutex<BTreeMap<Folder, Known>>,
     /// A trial that is repeated for this folder creates no further object.
     checked: Mutex<Option<Folder>>,
@@ -32,7 +32,7 @@ pub struct Witness {
 struct Known {
     probed_ms: Option<i64>,
     anchor_read_ms: Option<i64>,
-    /// Of the newest probe.
+    /// Why the newest probe has failed.
     error: Option<WitnessError>,
     winners: BTreeMap<Term, Side>,
     /// Why this broker could not claim, even if its probes work.
@@ -52,14 +52,14 @@ impl Witness {
     }
 
     pub fn view(&self, agreement: &Agreement) -> WitnessView {
-        let (mut view, term) = (WitnessView::default(), agreement.term);
+        let (mut view, sync_period) = (WitnessView::default(), agreement.term);
         if let Some(known) = self.known.lock().get(&agreement.settings.folder)
             && let Some(read_ms) = known.anchor_read_ms
         {
             // A witness at which the broker cannot claim counts as unreachable, but it can still tell of a loss.
             let began_ms = read_ms - known.write_error.as_ref().map_or(0, |_| agreement.settings.timeout_ms);
-            let owner = known.winners.get(&term).copied();
-            view.note(agreement, Reading { term, began_ms, owner, has_anchor: true });
+            let owner = known.winners.get(&sync_period).copied();
+            view.note(agreement, Reading { term: sync_period, began_ms, owner, has_anchor: true });
         }
         view
     }
@@ -112,7 +112,7 @@ impl Witness {
         self.probe(agreement).await
     }
 
-    /// Gives the winner of the term, if this probe or an earlier one has read it.
+    /// Gives the winner of the sync period, if this probe or an earlier one has read it.
     pub async fn probe(&self, agreement: &Agreement) -> Option<Side> {
         let began_ms = self.clock.steady_ms();
         self.known.lock().entry(agreement.settings.folder).or_default().usable_ms.get_or_insert(began_ms);
@@ -164,7 +164,7 @@ impl Witness {
 
     pub(super) fn forget_all_but(&self, present: &[Agreement]) {
         self.known.lock().retain(|folder, known| {
-            known.winners.retain(|term, _| present.iter().any(|agreement| agreement.term == *term));
+            known.winners.retain(|period, _| present.iter().any(|agreement| agreement.term == *period));
             present.iter().any(|agreement| agreement.settings.folder == *folder)
         });
     }
@@ -175,14 +175,14 @@ impl Witness {
 }
 
 impl Known {
-    fn note(&mut self, term: Term, began_ms: i64, outcome: Result<Option<Side>, WitnessError>) {
+    fn note(&mut self, sync_period: Term, began_ms: i64, outcome: Result<Option<Side>, WitnessError>) {
         if let Ok(owner) = outcome {
             self.anchor_read_ms = self.anchor_read_ms.max(Some(began_ms));
             if self.write_error.is_none() {
                 self.usable_ms = self.usable_ms.max(Some(began_ms));
             }
             if let Some(side) = owner {
-                self.winners.entry(term).or_insert(side);
+                self.winners.entry(sync_period).or_insert(side);
             }
         }
         if Some(began_ms) < self.probed_ms {

@@ -93,7 +93,7 @@ impl Takeover {
 
     /// Returns whether nothing is left to do in this outage.
     async fn attempt(&self, armed: &Agreement, proposal: &WitnessProposal) -> Result<bool, String> {
-        let (mirror, term) = (&self.mirror, armed.term);
+        let (mirror, sync_period) = (&self.mirror, armed.term);
         // The channel repeats a proposal while the quorum is down, and the source may answer meanwhile.
         let answer = tokio::select! {
             answer = self.controller.propose(proposal.proposal()) => answer?,
@@ -108,7 +108,7 @@ impl Takeover {
         if proposal.step == Step::Claim && self.is_due(proposal) {
             let winner = self.mirroring.witness.claim(armed, Side::Standby).await;
             let has_won = winner.ok_or("the witness has not decided the claim")? == Side::Standby;
-            warn!(%mirror, %term, has_won, "the source is unreachable, so this cluster has claimed the failover");
+            warn!(%mirror, term = %sync_period, has_won, "the source is unreachable, so this cluster has claimed the failover");
             fault::point("mirror.witness.standby.claimed", mirror).await;
         }
         Ok(proposal.step != Step::Claim)

@@ -26,8 +26,8 @@ const LIFT_PATIENCE: Duration = Duration::from_secs(3);
 struct Run<'a> {
     pair: &'a mut Pair,
     topics: &'a [TopicStanding],
-    /// Of the source and of the copy.
-    halves: [(MirrorOperation, Memory); 2],
+    /// The operation of the source, and that of the copy.
+    operations: [(MirrorOperation, Memory); 2],
     began: Instant,
     with_groups: bool,
     configs: Comparison,
@@ -48,17 +48,17 @@ pub async fn hand_over(
     let (began, max_pause) = (Instant::now(), pair.arguments.max_pause);
     pair.go_on_for(max_pause + LIFT_PATIENCE);
     let waits_for = "the source has not confirmed the fence".to_owned();
-    // Step 1 has made the checks of both halves.
-    let halves =
+    // Step 1 has made the checks of both operations.
+    let operations =
         [(Kind::SwitchoverSource, Step::Fenced), (Kind::SwitchoverCopy, Step::Ready)].map(|(kind, step)| {
-            let mut half = MirrorOperation { kind, ..Default::default() };
-            (half.progress.step, half.options.move_clients) = (step, pair.arguments.move_clients);
-            (half, Memory::default())
+            let mut operation = MirrorOperation { kind, ..Default::default() };
+            (operation.progress.step, operation.options.move_clients) = (step, pair.arguments.move_clients);
+            (operation, Memory::default())
         });
     let mut run = Run {
         pair,
         topics,
-        halves,
+        operations,
         began,
         with_groups,
         configs,
@@ -119,10 +119,10 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Gives both halves their turns until the copy has come to that step.
+    /// Gives both operations their turns until the copy has come to that step.
     async fn until(&mut self, step: Step) -> Result<(), Stop> {
         let mut progress = terminal::Progress::begin();
-        while self.halves[Side::Copy as usize].0.progress.step != step {
+        while self.operations[Side::Copy as usize].0.progress.step != step {
             let there = self.pair.look(Side::Source, named(self.topics)).await?;
             let standings = [there, self.pair.look(Side::Copy, named(self.topics)).await?];
             let has_moved = Box::pin(self.turn(Side::Copy, &standings)).await?
@@ -136,23 +136,23 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// False: the half waits.
+    /// Returns false if that side's operation waits.
     async fn turn(&mut self, side: Side, standings: &[Vec<TopicStanding>; 2]) -> Result<bool, Stop> {
         let (own, other) = (side as usize, 1 - side as usize);
         let ids = [self.pair.source_id.clone(), self.pair.copy_id.clone()];
-        let operation = self.halves[own].0.clone();
+        let operation = self.operations[own].0.clone();
         let (cluster_id, peer_id) = (ids[own].clone(), ids[other].clone());
         let half =
             Half { operation: &operation, topics: standings[own].clone(), cluster_id, peer_id, image: None };
         let mut answers = Answers::default();
         let proposal = loop {
             let now = Instant::now();
-            match half.next(&answers, &mut self.halves[own].1, (now - self.began).as_millis() as i64) {
+            match half.next(&answers, &mut self.operations[own].1, (now - self.began).as_millis() as i64) {
                 Next::Ask(Question::Peer) => {
                     answers.peer = Some(Ok(SwitchoverView {
                         cluster_id: ids[other].clone(),
                         topics: standings[other].clone(),
-                        progress: Some(self.halves[other].0.progress.clone()),
+                        progress: Some(self.operations[other].0.progress.clone()),
                         ..Default::default()
                     }));
                 }
@@ -184,7 +184,7 @@ impl Run<'_> {
         if let Some(request) = proposal.fence {
             self.alter(side, request).await?;
         }
-        self.halves[own].0.progress = proposal.progress;
+        self.operations[own].0.progress = proposal.progress;
         Ok(true)
     }
 

@@ -34,11 +34,11 @@ pub async fn await_release(
         let partitions = describe_all(&mut pair.copy, Some(&pair.mirror)).await;
         if let Ok(partitions) = &partitions {
             let mut waiting =
-                partitions.iter().filter(|told| !told.writable && names.contains(&told.topic)).peekable();
+                partitions.iter().filter(|one| !one.writable && names.contains(&one.topic)).peekable();
             if waiting.peek().is_none() {
                 break;
             }
-            left = words::some_of(waiting.map(|told| format!("{}-{}", told.topic, told.partition)));
+            left = words::some_of(waiting.map(|one| format!("{}-{}", one.topic, one.partition)));
         }
         if pair.copy.time_left().is_zero() {
             let why = format!(

@@ -124,7 +124,7 @@ pub async fn warn_of_what_stays(pair: &mut Pair, moved: &BTreeSet<String>) -> Re
     for warning in warnings_of_staying(&staying, &partitions, &source, &copy) {
         eprintln!("warning: {warning}");
     }
-    let left_alone = reports.group_offsets.into_values().flat_map(|told| told.left_alone);
+    let left_alone = reports.group_offsets.into_values().flat_map(|offsets| offsets.left_alone);
     let groups: Vec<String> = left_alone
         .filter(|group| group.cause.as_str() != "excluded")
         .map(|group| group.group_id.to_string())

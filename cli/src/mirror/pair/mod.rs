@@ -127,7 +127,7 @@ impl Pair {
         })
     }
 
-    /// Of the source and of the copy.
+    /// The source's name, and the copy's.
     pub fn names(&self) -> (String, String) {
         (self.source.site().name().to_owned(), self.copy.site().name().to_owned())
     }
@@ -325,8 +325,8 @@ pub async fn require_normal_mode(session: &mut Session, mirror: &str) -> Result<
         .call(DescribeMirrorsRequest { mirror_names, summary_only: true, ..Default::default() })
         .await?;
     let (state, verb) = match response.mirrors.first() {
-        Some(told) if told.pause.is_some() => ("is paused", "resume"),
-        Some(told) if told.drill.is_some() => ("is in a drill", "failover --all --undo"),
+        Some(described) if described.pause.is_some() => ("is paused", "resume"),
+        Some(described) if described.drill.is_some() => ("is in a drill", "failover --all --undo"),
         _ => return Ok(()),
     };
     // The other cluster may have chosen this name.
@@ -362,13 +362,14 @@ mod tests {
 
     #[test]
     fn a_denial_is_no_sign_of_a_source_without_fences() {
-        let told = |code: ErrorCode| Ok(AlterFenceResponse { error_code: code.code(), ..Default::default() });
+        let response =
+            |code: ErrorCode| Ok(AlterFenceResponse { error_code: code.code(), ..Default::default() });
         for (answer, lacks_api, expected) in [
             (Err(Failure::refused("no such API")), true, true),
-            (told(ErrorCode::UnsupportedVersion), false, true),
-            (told(ErrorCode::None), false, false),
-            (told(ErrorCode::MirrorAuthorizationFailed), false, false),
-            (told(ErrorCode::TopicAuthorizationFailed), false, false),
+            (response(ErrorCode::UnsupportedVersion), false, true),
+            (response(ErrorCode::None), false, false),
+            (response(ErrorCode::MirrorAuthorizationFailed), false, false),
+            (response(ErrorCode::TopicAuthorizationFailed), false, false),
             (Err(Failure::refused("wrong password")), false, false),
             (Err(Failure::timed_out("no answer")), false, false),
         ] {

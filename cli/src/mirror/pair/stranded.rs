@@ -57,8 +57,8 @@ async fn other_mirrors(
 ) -> Result<BTreeMap<Uuid, ListedMirror>, Failure> {
     let mut gone =
         BTreeSet::from_iter(here.iter().filter(|topic| topic.partitions > 0).map(|topic| topic.topic_id));
-    for told in describe_all(&mut pair.copy, Some(&pair.mirror)).await? {
-        gone.remove(&told.topic_id);
+    for partition in describe_all(&mut pair.copy, Some(&pair.mirror)).await? {
+        gone.remove(&partition.topic_id);
     }
     // An ordinary switchover needs no right on other mirrors.
     if gone.is_empty() {
@@ -66,9 +66,12 @@ async fn other_mirrors(
     }
     let mirrors = list_mirrors(&mut pair.copy).await?;
     let mut partitions = describe_all(&mut pair.copy, None).await?;
-    partitions.retain(|told| told.mirror != pair.mirror && gone.remove(&told.topic_id));
+    partitions.retain(|partition| partition.mirror != pair.mirror && gone.remove(&partition.topic_id));
     let named = |name: &str| mirrors.iter().find(|listed| *listed.mirror_name == *name).cloned();
-    Ok(partitions.iter().filter_map(|told| Some((told.topic_id, named(&told.mirror)?))).collect())
+    Ok(partitions
+        .iter()
+        .filter_map(|partition| Some((partition.topic_id, named(&partition.mirror)?)))
+        .collect())
 }
 
 /// Only a permanent fence counts: each other fence lifts itself.

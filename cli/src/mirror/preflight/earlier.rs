@@ -59,16 +59,17 @@ async fn unless_copy_took_over_last(
              run: {status}"
         ));
     }
-    let told = Box::pin(direction::ask(&mut pair.copy, &pair.mirror, &Default::default(), topics)).await;
-    let told = told.unwrap_or_default();
-    if !told.topics(Direction::Forked).is_empty() {
+    let directions =
+        Box::pin(direction::ask(&mut pair.copy, &pair.mirror, &Default::default(), topics)).await;
+    let directions = directions.unwrap_or_default();
+    if !directions.topics(Direction::Forked).is_empty() {
         return Some(not_known(FORKS));
     }
     let mut found = taken_over_here(&at_source, &at_copy, topics, |_| true);
     for by_history in [&mut found.later_here, &mut found.doubtful, &mut found.unknown] {
-        by_history.retain(|topic| !told.decides(topic));
+        by_history.retain(|topic| !directions.decides(topic));
     }
-    found.later_here.extend(told.topics(Direction::Onward));
+    found.later_here.extend(directions.topics(Direction::Onward));
     if is_in_doubt(&found, if_unknown) {
         let why = if found.doubtful.is_empty() { "a history lacks the release of a topic" } else { DOUBTS };
         return Some(not_known(why));

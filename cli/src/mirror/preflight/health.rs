@@ -77,9 +77,9 @@ async fn report_of_offsets(pair: &mut Pair) -> Option<GroupOffsets> {
 }
 
 /// A longer `--max-pause` helps only a round that waits.
-fn no_full_round(told: &GroupOffsets) -> String {
-    let obstacle = told.obstacle.as_deref();
-    let code = sentences::obstacle_code(told);
+fn no_full_round(offsets: &GroupOffsets) -> String {
+    let obstacle = offsets.obstacle.as_deref();
+    let code = sentences::obstacle_code(offsets);
     let cause = obstacle.map(|why| format!(": {}", printable(why))).unwrap_or_default();
     let advice = if obstacle.is_none() || code == Some(ReasonCode::WaitsForRecords) {
         ". If a transaction at the source is still open, give a longer --max-pause"
@@ -89,10 +89,10 @@ fn no_full_round(told: &GroupOffsets) -> String {
     format!("no complete sync of group offsets ends{cause}{advice}")
 }
 
-fn trouble(told: &DescribedPartition) -> Option<String> {
-    (told.state != MirrorState::Mirroring.name() || told.lag < 0).then(|| {
-        let reason = told.reason.as_deref().unwrap_or("its lag is not known");
-        format!("{}-{} is {}: {reason}", told.topic, told.partition, told.state)
+fn trouble(partition: &DescribedPartition) -> Option<String> {
+    (partition.state != MirrorState::Mirroring.name() || partition.lag < 0).then(|| {
+        let reason = partition.reason.as_deref().unwrap_or("its lag is not known");
+        format!("{}-{} is {}: {reason}", partition.topic, partition.partition, partition.state)
     })
 }
 

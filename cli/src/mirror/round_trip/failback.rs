@@ -36,7 +36,7 @@ pub(super) const ALWAYS: i8 = 2;
 pub struct Failback {
     pub mirror: Option<String>,
     pub selection: Option<Selection>,
-    /// Of a mirror that the command creates.
+    /// The configs of the mirror, if the command creates it.
     pub configs: BTreeMap<String, String>,
     pub no_padding: bool,
     pub no_salvage: bool,

@@ -21,7 +21,7 @@ use crate::{output, words};
 const COLUMNS: [&str; 7] = ["topic", "partitions", "to push", "kept there", "repairs", "padding", "shift"];
 
 pub struct Preview {
-    told: KafkaPreview,
+    stored: KafkaPreview,
     /// What the topics at Kagami would lose as copies, beyond their pushed records.
     pub loss: Vec<PartitionLoss>,
     kagami: Access,
@@ -30,18 +30,18 @@ pub struct Preview {
 impl Preview {
     /// Only the command knows how its user reaches `kagami`.
     pub fn new(progress: &Progress, kagami: &Site) -> Preview {
-        let mut told = progress.preview.clone().unwrap_or_default();
-        told.changes.append(&mut told.carried);
-        for command in told.notes.iter_mut().filter_map(|note| note.reason.command.as_mut()) {
+        let mut stored = progress.preview.clone().unwrap_or_default();
+        stored.changes.append(&mut stored.carried);
+        for command in stored.notes.iter_mut().filter_map(|note| note.reason.command.as_mut()) {
             *command = text(&kagami.access().fill(command));
         }
         // In later steps the loss also has the cut of the pushed records.
         let loss = progress.loss.clone().filter(|_| progress.step == Step::Checking).unwrap_or_default();
-        Preview { told, loss, kagami: kagami.access() }
+        Preview { stored, loss, kagami: kagami.access() }
     }
 
     pub fn pause_ms(&self) -> Option<i64> {
-        not_negative(self.told.pause_ms)
+        not_negative(self.stored.pause_ms)
     }
 
     pub fn not_carried_over(&self) -> usize {
@@ -49,28 +49,28 @@ impl Preview {
             Some(ReasonCode::AclsDiffer) => reason.command.is_some(),
             other => other == Some(ReasonCode::NotCarriedOver),
         };
-        self.told.notes.iter().map(|note| &note.reason).filter(is_left).count()
+        self.stored.notes.iter().map(|note| &note.reason).filter(is_left).count()
     }
 
     pub fn partitions(&self) -> i64 {
-        self.told.topics.iter().map(|topic| i64::from(topic.partitions)).sum()
+        self.stored.topics.iter().map(|topic| i64::from(topic.partitions)).sum()
     }
 
     pub fn table(&self) -> Option<String> {
         let known = |count: i64| not_negative(count).map_or("not known".to_owned(), words::number);
-        let rows = self.told.topics.iter().map(|topic| {
+        let rows = self.stored.topics.iter().map(|topic| {
             let counts =
                 [topic.partitions.into(), topic.to_push, topic.kept_there, topic.repairs, topic.pads];
             let name = std::iter::once(topic.name.to_string());
             name.chain(counts.map(known)).chain([shift_range(topic)]).collect()
         });
-        (!self.told.topics.is_empty()).then(|| output::table(&COLUMNS, rows.collect()))
+        (!self.stored.topics.is_empty()).then(|| output::table(&COLUMNS, rows.collect()))
     }
 
     /// Leaves out no change, however many there are.
     pub fn changes(&self, kafka: &str) -> Option<String> {
         let row = |change: &KafkaChange| (label(change.kind), printable(&subject(change)));
-        let rows: Vec<_> = self.told.changes.iter().map(row).collect();
+        let rows: Vec<_> = self.stored.changes.iter().map(row).collect();
         (!rows.is_empty()).then(|| format!("Written or changed at {kafka}:\n{}", lines(&rows)))
     }
 
@@ -87,7 +87,7 @@ impl Preview {
             }
             lines(&Vec::from_iter([(label, sentence(reason))].into_iter().chain(command)))
         };
-        let whole = self.told.topics.iter().filter(|topic| topic.is_copied_whole).map(|topic| {
+        let whole = self.stored.topics.iter().filter(|topic| topic.is_copied_whole).map(|topic| {
             let why = "cannot continue from its log in Kagami, for example because it has another topic id \
                        at Kafka. Kagami's brokers save the records that Kafka lacks, delete that log, and \
                        copy the whole topic from Kafka";
@@ -96,7 +96,7 @@ impl Preview {
         let losses = Losses::of_list(&self.loss);
         let lost =
             losses.described().map(|(_, what)| lines(&[("deleted here", printable(&format!("the {what}")))]));
-        self.told.notes.iter().map(|told| note(&told.reason)).chain(whole).chain(lost).collect()
+        self.stored.notes.iter().map(|one| note(&one.reason)).chain(whole).chain(lost).collect()
     }
 
     /// `orders-3 +5` for each partition whose offsets move.
@@ -105,21 +105,21 @@ impl Preview {
             let moved = topic.shifts.iter().enumerate().filter(|(_, shift)| **shift != 0);
             moved.map(|(index, shift)| format!("{}-{index} {shift:+}", topic.name.as_str())).collect()
         };
-        self.told.topics.iter().flat_map(of_topic).collect()
+        self.stored.topics.iter().flat_map(of_topic).collect()
     }
 
     pub fn as_value(&self) -> Value {
-        let topics = self.told.topics.iter().map(|topic| {
+        let topics = self.stored.topics.iter().map(|topic| {
             json!({
                 "topic": topic.name.as_str(), "partitions": topic.partitions, "to_push": not_negative(topic.to_push),
                 "kept_there": not_negative(topic.kept_there), "repairs": not_negative(topic.repairs),
                 "pads": not_negative(topic.pads), "shifts": topic.shifts, "copied_whole": topic.is_copied_whole,
             })
         });
-        let changes = self.told.changes.iter().map(|change| {
+        let changes = self.stored.changes.iter().map(|change| {
             json!({ "kind": change.kind.name(), "name": change.name.as_str(), "text": change.text.as_str() })
         });
-        let notes = self.told.notes.iter().map(|note| &note.reason).map(|reason| {
+        let notes = self.stored.notes.iter().map(|note| &note.reason).map(|reason| {
             json!({
                 "code": reason.code.as_str(), "fails": reason.fails, "topic": reason.topic.as_deref(),
                 "text": reason.text.as_str(), "command": reason.command.as_deref(), "more": reason.more,
@@ -137,7 +137,7 @@ impl AtStake for Preview {
     fn stakes(&self) -> Stakes {
         let mut stakes = Stakes::default();
         stakes.planned = Losses::of_list(&self.loss);
-        for change in &self.told.changes {
+        for change in &self.stored.changes {
             let what = match change.kind {
                 ChangeKind::Records | ChangeKind::Pads | ChangeKind::GroupOffsets => continue,
                 ChangeKind::Repairs | ChangeKind::Tombstones => change.name.to_string(),
@@ -145,7 +145,7 @@ impl AtStake for Preview {
             };
             stakes.fact(format!("it did not show the {} for {what}", label(change.kind)));
         }
-        for topic in &self.told.topics {
+        for topic in &self.stored.topics {
             let name = topic.name.as_str();
             stakes.fact(format!("it did not show the topic {name}"));
             let tail = not_negative(topic.kept_there).map(|records| 0..records);
@@ -203,7 +203,7 @@ mod tests {
             |kind: &ChangeKind| KafkaChange { kind: *kind, name: text("orders"), text: text("a\nb") };
         let changes = kinds.iter().map(change).collect();
         Preview {
-            told: KafkaPreview { topics: vec![topic], changes, ..Default::default() },
+            stored: KafkaPreview { topics: vec![topic], changes, ..Default::default() },
             kagami: Access::default(),
             loss: Vec::new(),
         }

@@ -386,7 +386,7 @@ impl Switchover {
     }
 }
 
-/// Of the steps check, fence, drain and hand over.
+/// How many of the steps check, fence, drain and hand over are done.
 fn steps_done(kind: Kind, progress: &Progress) -> usize {
     let drains = progress.reason.as_ref().is_some_and(|reason| *reason.code == *ReasonCode::Draining.name());
     match (progress.step, kind) {

@@ -150,11 +150,12 @@ fn preview_request(pair: &Pair, topics: &[TopicStanding], way_back: &WayBack) ->
 
 async fn count_older(source: &mut Session, request: &Request) -> Result<Older, Failure> {
     match Box::pin(preview::ask(source, request)).await {
-        Ok(told) => {
-            tell!(Switchover { plan: preview::value(request, &told, &source.site().access()) });
-            let lacks_room = told.obstacles().filter(|one| code(&one.reason) == Some(ReasonCode::DiskFull));
+        Ok(previewed) => {
+            tell!(Switchover { plan: preview::value(request, &previewed, &source.site().access()) });
+            let lacks_room =
+                previewed.obstacles().filter(|one| code(&one.reason) == Some(ReasonCode::DiskFull));
             preview::require_none(request, lacks_room, &source.site().access())?;
-            Ok(Older::of(&told.plan))
+            Ok(Older::of(&previewed.plan))
         }
         Err(Failure::Refused(_)) => Ok(Older::unknown()),
         Err(failure) => Err(failure),

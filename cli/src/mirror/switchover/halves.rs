@@ -40,7 +40,7 @@ pub enum Found {
     Nothing,
     /// Another command is between its two starts, or has died there.
     OnlyCopy(Uuid),
-    /// The source has ended its half, and the copy has not read that yet.
+    /// The source has ended its operation, and the copy has not read that yet.
     Leftover(Uuid),
     Running(Uuid),
 }
@@ -51,9 +51,9 @@ pub async fn find(pair: &mut Pair) -> Result<Found, Failure> {
     }
     let (at_copy, at_source) =
         (list(&mut pair.copy, Some(&pair.mirror)).await?, list(&mut pair.source, None).await?);
-    let runs = |half: &DescribedOperation| half.progress.state == State::Running;
-    let mut halves = at_copy.iter().filter(|half| half.kind == Kind::SwitchoverCopy);
-    let found = halves.find_map(|copy| match at_source.iter().find(|source| source.id == copy.id) {
+    let runs = |one: &DescribedOperation| one.progress.state == State::Running;
+    let mut switchovers = at_copy.iter().filter(|one| one.kind == Kind::SwitchoverCopy);
+    let found = switchovers.find_map(|copy| match at_source.iter().find(|source| source.id == copy.id) {
         Some(source) if runs(source) => Some(Found::Running(copy.id)),
         Some(_) => runs(copy).then_some(Found::Leftover(copy.id)),
         None => runs(copy).then_some(Found::OnlyCopy(copy.id)),
@@ -67,16 +67,16 @@ fn why(progress: &Progress) -> String {
 
 /// Waits for the end, or for one of these steps.
 async fn await_end(session: &mut Session, id: Uuid, or_steps: &[Step]) -> Result<Progress, Failure> {
-    let mut half = Watched::of(session, id).await?;
-    half.until(session, or_steps).await?;
-    Ok(half.told.progress)
+    let mut watched = Watched::of(session, id).await?;
+    watched.until(session, or_steps).await?;
+    Ok(watched.told.progress)
 }
 
-/// Ends when the half has ended without a change of sides.
+/// Ends when the operation has ended without a change of sides.
 pub async fn cancel(session: &mut Session, id: Uuid) -> Result<(), Failure> {
-    let mut half = operation::cancel(session, id).await?;
-    half.until(session, &[Step::Preparing]).await?;
-    match half.step() {
+    let mut watched = operation::cancel(session, id).await?;
+    watched.until(session, &[Step::Preparing]).await?;
+    match watched.step() {
         Step::Releasing | Step::Preparing => Err(Failure::refused("the copy has taken over already")),
         _ => Ok(()),
     }
@@ -90,7 +90,7 @@ struct Watch<'a> {
     id: Uuid,
     /// The last moment at which the source surely took writes.
     open_at: Option<Instant>,
-    /// The time that the start of the source's half has taken. No answer of the source should be older.
+    /// The time that the start of the source's operation has taken. No answer of the source should be older.
     round_trip: Duration,
     /// The copy's `done` means that its leaders accept writes. Older controllers do not ask the leaders.
     is_done_confirmed: bool,
@@ -130,7 +130,7 @@ impl Watch<'_> {
             cancel(&mut self.pair.copy, id).await?;
         }
         if matches!(found, Found::Nothing | Found::Leftover(_))
-            && let Err(failure) = Box::pin(self.start_half(Side::Copy)).await
+            && let Err(failure) = Box::pin(self.start_at(Side::Copy)).await
         {
             // Another command may have been first.
             found = Box::pin(find(self.pair)).await?;
@@ -146,7 +146,7 @@ impl Watch<'_> {
         }
         let began = Instant::now();
         self.open_at = Some(began);
-        let started = Box::pin(self.start_half(Side::Source)).await;
+        let started = Box::pin(self.start_at(Side::Source)).await;
         self.round_trip = began.elapsed();
         if started.is_err() {
             // The start may still arrive. Without its partner it fences nothing.
@@ -156,7 +156,7 @@ impl Watch<'_> {
         started
     }
 
-    async fn start_half(&mut self, side: Side) -> Result<(), Failure> {
+    async fn start_at(&mut self, side: Side) -> Result<(), Failure> {
         let Pair { arguments, source, copy, mirror, command, agreed_loss, .. } = &mut *self.pair;
         let consent = OperationConsent {
             delete_older_records: arguments.older.delete_older_records,
@@ -185,8 +185,8 @@ impl Watch<'_> {
             ..Default::default()
         };
         let name = session.site().name().to_owned();
-        let told = Box::pin(session.change(&name, request)).await?.response;
-        Failure::check(&name, told.error_code, told.error_message.as_deref())
+        let response = Box::pin(session.change(&name, request)).await?.response;
+        Failure::check(&name, response.error_code, response.error_message.as_deref())
     }
 
     async fn drain(&mut self, with_groups: bool) -> Result<(), Failure> {
@@ -201,8 +201,8 @@ impl Watch<'_> {
         Ok(())
     }
 
-    /// `is_reached` gets the progress of the source and of the copy. The source's half takes each step that the command
-    /// waits for. So the command waits there, and only glances at the copy.
+    /// `is_reached` gets the progress of the source and of the copy. The source's operation takes each step that the
+    /// command waits for. So the command waits there, and only glances at the copy.
     async fn until(&mut self, is_reached: fn(&Progress, &Progress) -> bool) -> Result<(), Failure> {
         let mut at_source = Watched::of(&mut self.pair.source, self.id).await?;
         let (mut shown, mut waits_for) = (terminal::Progress::begin(), None);
@@ -216,20 +216,19 @@ impl Watch<'_> {
                 terminal::clear_progress();
                 return Ok(());
             }
-            // One half often only points to the other half.
-            let mut halves = [&source, &copy];
-            halves.sort_by_key(|half| {
+            // One side's reason often only points to the other side.
+            let mut both = [&source, &copy];
+            both.sort_by_key(|side| {
                 matches!(
-                    half.reason.as_ref().and_then(code),
+                    side.reason.as_ref().and_then(code),
                     Some(ReasonCode::PeerGaveUp | ReasonCode::WaitsForPeer)
                 )
             });
-            match halves.iter().find(|half| matches!(half.state, State::Failed | State::Cancelled)) {
-                Some(half) if has_fenced(&source) => break Failure::timed_out(why(half)),
-                Some(half) => return Err(Failure::refused(why(half))),
+            match both.iter().find(|side| matches!(side.state, State::Failed | State::Cancelled)) {
+                Some(side) if has_fenced(&source) => break Failure::timed_out(why(side)),
+                Some(side) => return Err(Failure::refused(why(side))),
                 None => {
-                    waits_for =
-                        halves.iter().find_map(|half| half.reason.as_ref()).map(sentence).or(waits_for)
+                    waits_for = both.iter().find_map(|side| side.reason.as_ref()).map(sentence).or(waits_for)
                 }
             }
             if let Some(reason) = &waits_for {
@@ -259,7 +258,7 @@ impl Watch<'_> {
         if at_copy.is_err()
             && Watched::of(&mut self.pair.copy, self.id)
                 .await
-                .is_ok_and(|half| half.step() == Step::Releasing)
+                .is_ok_and(|watched| watched.step() == Step::Releasing)
         {
             eprintln!("kagami: the hand-over has begun, so the switchover goes on");
             return Ok(());
@@ -308,15 +307,15 @@ impl Watch<'_> {
         Box::pin(finish::tell_end(self.pair, &self.topics, self.way_back, result)).await
     }
 
-    /// Step 5 waits for the topics that have really moved. If the copy does not tell them, it waits for those of step 1.
+    /// Step 5 waits for the topics that have really moved. If the copy does not list them, it waits for those of step 1.
     async fn follow_topics(&mut self) {
-        let Ok(half) = Watched::of(&mut self.pair.copy, self.id).await else { return };
+        let Ok(at_copy) = Watched::of(&mut self.pair.copy, self.id).await else { return };
         let (before, moved) =
-            (BTreeSet::from_iter(topic_names(&self.topics)), BTreeSet::from_iter(half.topics()));
+            (BTreeSet::from_iter(topic_names(&self.topics)), BTreeSet::from_iter(at_copy.topics()));
         if before == moved {
             return;
         }
-        let named = half.told.topics.into_iter().map(|topic| TopicToFence {
+        let named = at_copy.told.topics.into_iter().map(|topic| TopicToFence {
             name: TopicName(topic.name),
             topic_id: topic.topic_id,
             ..Default::default()

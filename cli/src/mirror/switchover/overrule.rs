@@ -26,10 +26,10 @@ pub struct Overruling<'a> {
 pub(super) async fn roles(session: &mut Session) -> Result<Vec<DescribedRole>, Failure> {
     let ask_brokers = session.site().addresses().are_controllers;
     let request = DescribeMirrorsRequest { summary_only: true, ask_brokers, ..Default::default() };
-    let told = Box::pin(session.call(request)).await?;
+    let response = Box::pin(session.call(request)).await?;
     let of_brokers =
-        told.cluster.into_iter().flat_map(|cluster| cluster.brokers).find_map(|broker| broker.site);
-    Ok(told.site.or(of_brokers).unwrap_or_default().roles)
+        response.cluster.into_iter().flat_map(|cluster| cluster.brokers).find_map(|broker| broker.site);
+    Ok(response.site.or(of_brokers).unwrap_or_default().roles)
 }
 
 impl Overruling<'_> {

@@ -181,25 +181,25 @@ async fn ask_peer(listed: &ListedFence, here_id: &StrBytes, patience: Duration) 
     sites.dedup_by_key(|site| site.reference());
     let answers = join_all(sites.into_iter().map(|site| ask_site(site, listed, here_id, patience))).await;
     // The answers are of different moments, so the most dangerous answer counts.
-    let told = answers.into_iter().min_by_key(|peer| match peer {
+    let gravest = answers.into_iter().min_by_key(|peer| match peer {
         Peer::TakenOver => 0,
         Peer::Lacks(..) => 1,
         Peer::Copy(_) => 2,
         Peer::NotKnown(_) => 3,
     });
-    told.unwrap_or_else(|| {
+    gravest.unwrap_or_else(|| {
         Peer::NotKnown(format!("This command did not ask: it has no usable file {name}.properties"))
     })
 }
 
 async fn ask_site(peer: Site, listed: &ListedFence, here_id: &StrBytes, patience: Duration) -> Peer {
     let look = async { send(&mut peer.session(patience)?, request(FenceAction::Look, listed)).await };
-    let told = look.await;
-    match told {
-        Ok(told) if told.cluster_id != listed.fence.peer_cluster_id => {
+    let answer = look.await;
+    match answer {
+        Ok(answer) if answer.cluster_id != listed.fence.peer_cluster_id => {
             Peer::NotKnown("Another cluster answers at its address".to_owned())
         }
-        Ok(told) => Peer::judge(peer, &told.topics, here_id),
+        Ok(answer) => Peer::judge(peer, &answer.topics, here_id),
         Err(Failure::Refused(why)) => Peer::NotKnown(format!("That cluster refuses the question ({why})")),
         Err(failure) => Peer::NotKnown(format!("This command got no answer ({failure})")),
     }
@@ -259,8 +259,8 @@ async fn withdraw(
     let (peer_name, peer_cluster_id) = (text(here), here_id.clone());
     let mut there = peer.session(patience)?;
     // Another copy of these topics must keep its own switchover, so the check comes before the change.
-    let told = there.call(MetadataRequest::default().with_topics(Some(Vec::new()))).await?;
-    if told.cluster_id.as_ref() != Some(&listed.fence.peer_cluster_id) {
+    let metadata = there.call(MetadataRequest::default().with_topics(Some(Vec::new()))).await?;
+    if metadata.cluster_id.as_ref() != Some(&listed.fence.peer_cluster_id) {
         return Err(Failure::refused(format!("another cluster answers at the address of {}", peer.name())));
     }
     send(&mut there, AlterFenceRequest { peer_cluster_id, peer_name, ..withdrawal }).await.map(drop)
@@ -417,7 +417,7 @@ pub async fn unfence(arguments: UnfenceArguments) -> Result<(), Failure> {
             match Box::pin(ask_peer(listed, &here_id, PEER_PATIENCE)).await {
                 // If the other cluster has answered before, the withdrawal asks again, and with more patience.
                 Peer::NotKnown(_) => {}
-                told => *peer = told,
+                answer => *peer = answer,
             }
             require_no_risk(session.site(), listed, peer, force)?;
         }
@@ -441,8 +441,8 @@ pub async fn unfence(arguments: UnfenceArguments) -> Result<(), Failure> {
                 Err(failure) if force => {
                     // A cluster that refuses does answer now, and its reason may be a take-over.
                     if matches!(failure, Failure::Refused(_)) {
-                        let told = Box::pin(ask_peer(listed, &here_id, patience)).await;
-                        require_no_risk(session.site(), listed, &told, force)?;
+                        let newest = Box::pin(ask_peer(listed, &here_id, patience)).await;
+                        require_no_risk(session.site(), listed, &newest, force)?;
                     }
                     let doubt = match listed.fence.ticket == FAILOVER_TICKET {
                         true => "may still be production",

@@ -65,7 +65,7 @@ pub async fn switch(pair: &mut Pair) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Gives what the leaders of the copy told when the logs were equal.
+/// Gives what the leaders of the copy reported when the logs were equal.
 async fn drain(pair: &mut Pair, topics: &[TopicStanding]) -> Result<Ends, Failure> {
     let (source, _) = pair.names();
     Box::pin(require_open_source(pair, topics)).await?;
@@ -178,8 +178,8 @@ async fn hand_over(pair: &mut Pair, topics: &[TopicStanding], compared: Option<E
     };
     let (records, ended) =
         (words::count(missing, "record"), if missing == 0 { Ended::Done } else { Ended::Failed });
-    let told = format!("{records}, and what {source} takes later");
-    pair.command.ended(&mut pair.copy, &pair.mirror, ended, took, &told).await;
+    let loss = format!("{records}, and what {source} takes later");
+    pair.command.ended(&mut pair.copy, &pair.mirror, ended, took, &loss).await;
     if missing == 0 {
         return Ok(());
     }
@@ -211,13 +211,13 @@ async fn source_ends(pair: &mut Pair, topics: &[TopicStanding]) -> Result<Ends, 
     }
     let listed =
         metadata.topics.iter().filter(|topic| topic.name.as_ref().is_some_and(|name| names.contains(name)));
-    let (told, here) = (ends.partitions.len(), partition_count(topics));
+    let (reported, here) = (ends.partitions.len(), partition_count(topics));
     let there: usize = listed.map(|topic| topic.partitions.len()).sum();
-    if told == there && there as i64 == here {
+    if reported == there && there as i64 == here {
         return Ok(ends);
     }
     Err(Failure::refused(format!(
-        "the copy has {here} partitions. The source has {there}, and told the ends of {told}"
+        "the copy has {here} partitions. The source has {there}, and told the ends of {reported}"
     )))
 }
 

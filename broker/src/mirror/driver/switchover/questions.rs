@@ -29,7 +29,7 @@ const ADDRESSES_LAST: Duration = Duration::from_secs(1);
 
 pub struct Questions<'a> {
     driver: &'a Driver,
-    /// Of the other cluster's brokers, and when that cluster told them.
+    /// When the other cluster last listed its brokers, and their addresses.
     addresses: Option<(Instant, Vec<String>)>,
 }
 
@@ -44,8 +44,8 @@ impl<'a> Questions<'a> {
             Question::Ends(Side::Source) if operation.kind == Kind::SwitchoverCopy => {
                 let request =
                     DescribeDrainRequest { switchover: Some(Default::default()), ..ends_of(operation) };
-                let told = self.ask_there(operation, request).await;
-                answers.source_ends = Some(Ends::from_iter(told.unwrap_or_default()));
+                let responses = self.ask_there(operation, request).await;
+                answers.source_ends = Some(Ends::from_iter(responses.unwrap_or_default()));
             }
             Question::Ends(Side::Source) => answers.source_ends = Some(self.ends_here(operation).await),
             Question::Ends(Side::Copy) => answers.copy_ends = Some(self.ends_here(operation).await),
@@ -75,10 +75,12 @@ impl<'a> Questions<'a> {
         };
         let switchover =
             Some(SwitchoverQuestion { id: operation.id, kind, topics: operation.topics.clone() });
-        let told =
+        let responses =
             self.ask_there(operation, DescribeDrainRequest { switchover, ..Default::default() }).await?;
-        let newest =
-            told.into_iter().filter_map(|answer| answer.switchover).max_by_key(|view| view.metadata_offset);
+        let newest = responses
+            .into_iter()
+            .filter_map(|answer| answer.switchover)
+            .max_by_key(|view| view.metadata_offset);
         newest.ok_or_else(|| {
             "its brokers are too old for operations; use `kagami mirror switchover`".to_owned()
         })
@@ -91,7 +93,7 @@ impl<'a> Questions<'a> {
         request: DescribeDrainRequest,
     ) -> Result<Vec<DescribeDrainResponse>, String> {
         let client = self.client(operation)?;
-        if self.addresses.as_ref().is_none_or(|(told_at, _)| told_at.elapsed() > ADDRESSES_LAST) {
+        if self.addresses.as_ref().is_none_or(|(listed_at, _)| listed_at.elapsed() > ADDRESSES_LAST) {
             let brokers = client.metadata(Some(&[])).await.map_err(|why| why.to_string())?.brokers;
             let addresses = brokers.values().map(|(host, port)| format!("{host}:{port}")).collect();
             self.addresses = Some((Instant::now(), addresses));

@@ -34,8 +34,9 @@ pub async fn require(
     if !mirrors.require_credentials(mirror, within_ms, operation.options.accept_differences) {
         lacking = Some("the mirror has not copied the newest SCRAM credentials".to_owned());
     }
-    let has_offsets =
-        mirrors.group_offsets(mirror).is_some_and(|told| checks::has_round_of_offsets(&told, within_ms));
+    let has_offsets = mirrors
+        .group_offsets(mirror)
+        .is_some_and(|offsets| checks::has_round_of_offsets(&offsets, within_ms));
     if !has_offsets && client.settings().groups.is_some() {
         mirrors.hurry_group_offsets(mirror);
         lacking = Some(checks::NO_ROUND_OF_OFFSETS.to_owned());
@@ -64,8 +65,8 @@ async fn require_configs(
             Err(why) => return Err(why.to_string()),
         };
         for name in &names {
-            let Some(told) =
-                results.iter().find(|told| *told.resource_name == **name && told.error_code == 0)
+            let Some(at_source) =
+                results.iter().find(|result| *result.resource_name == **name && result.error_code == 0)
             else {
                 if operation.options.accept_differences {
                     continue;
@@ -75,7 +76,7 @@ async fn require_configs(
             here.own =
                 image.config(ConfigResourceType::Topic, name).map(|own| (**own).clone()).unwrap_or_default();
             if let Some(key) =
-                checks::differing_key(&described_before(&image, &operation.mirror, told), &here, |key| {
+                checks::differing_key(&described_before(&image, &operation.mirror, at_source), &here, |key| {
                     settings.excludes_for(name, key)
                 })
             {

@@ -81,11 +81,11 @@ async fn set_configs(
                 keys.iter().map(|(_, key, value)| (StrBytes::from(*key), value.clone().map(StrBytes::from)));
             (topic.clone(), Vec::from_iter(keys))
         }));
-        let told =
+        let answered =
             outcomes(client.call(alteration(&writes, false)).await.map_err(refusal)?.0).map_err(refusal)?;
         let mut taken = Vec::new();
         for (topic, keys) in some {
-            let Some(code) = told.get(&**topic) else { continue };
+            let Some(code) = answered.get(&**topic) else { continue };
             for (place, key, value) in keys {
                 codes.note(*place, *code);
                 taken.extend(
@@ -161,9 +161,9 @@ async fn delete_records(
         };
         let topics = Vec::from_iter(topics.into_iter().map(topic));
         let request = DeleteRecordsRequest::default().with_topics(topics).with_timeout_ms(DELETION_MS);
-        for told in Node::Source(client, &address).ask(request).await.map_err(silent)?.topics {
-            let Some((place, _)) = wanted.get(told.name.as_str()) else { continue };
-            told.partitions.iter().for_each(|one| codes.note(*place, ErrorCode::from_peer(one.error_code)));
+        for result in Node::Source(client, &address).ask(request).await.map_err(silent)?.topics {
+            let Some((place, _)) = wanted.get(result.name.as_str()) else { continue };
+            result.partitions.iter().for_each(|one| codes.note(*place, ErrorCode::from_peer(one.error_code)));
         }
     }
     Ok(())
@@ -207,9 +207,9 @@ async fn delete_groups(
         let names = Vec::from_iter(groups.keys().map(|group| GroupId((*group).to_owned().into())));
         for some in names.chunks(ITEMS_IN_A_REQUEST) {
             let request = DeleteGroupsRequest::default().with_groups_names(some.to_vec());
-            for told in Node::Source(client, coordinator).ask(request).await.map_err(silent)?.results {
-                let Some(place) = groups.get(told.group_id.as_str()) else { continue };
-                codes.note(*place, is_gone(told.error_code));
+            for result in Node::Source(client, coordinator).ask(request).await.map_err(silent)?.results {
+                let Some(place) = groups.get(result.group_id.as_str()) else { continue };
+                codes.note(*place, is_gone(result.error_code));
             }
         }
     }
@@ -233,7 +233,7 @@ async fn change_acls(
             }
         }
         for some in wanted.chunks(ITEMS_IN_A_REQUEST) {
-            let told = if adds {
+            let error_codes = if adds {
                 let creations = Vec::from_iter(some.iter().map(|(_, acl)| acl.creation()));
                 let answer = ask(client, CreateAclsRequest::default().with_creations(creations)).await?;
                 Vec::from_iter(answer.results.iter().map(|result| result.error_code))
@@ -246,7 +246,7 @@ async fn change_acls(
                 }))
             };
             some.iter()
-                .zip(told)
+                .zip(error_codes)
                 .for_each(|((place, _), code)| codes.note(*place, ErrorCode::from_peer(code)));
         }
     }

@@ -264,11 +264,11 @@ impl PushSync {
         if here.copied.is_empty() {
             return Ok(Vec::new());
         }
-        let mut told = standings::of_leaders(&mirroring.peers, &image, &self.mirror, true).await;
+        let mut pushed = standings::of_leaders(&mirroring.peers, &image, &self.mirror, true).await;
         // The map of a failed push can describe records that Kafka no longer has.
-        told.retain(|_, standing| standing.is_pushing);
-        self.hold_stretches(here, &told).await;
-        let refused = round.write(here, &told, &Logs::new(), ledger).await?.into_iter();
+        pushed.retain(|_, standing| standing.is_pushing);
+        self.hold_stretches(here, &pushed).await;
+        let refused = round.write(here, &pushed, &Logs::new(), ledger).await?.into_iter();
         let refused = refused.filter(|(_, why)| why.reason.code != ReasonCode::GroupHasMembers);
         Ok(refused
             .map(|(group, why)| of_group(group, why.reason.code, &format!(": {}", why.reason.detail)))
@@ -276,9 +276,9 @@ impl PushSync {
     }
 
     /// If this fails, a group may read records again, and skips none.
-    async fn hold_stretches(&self, here: &Here, told: &Standings) {
+    async fn hold_stretches(&self, here: &Here, pushed: &Standings) {
         let mut held = Vec::new();
-        for (id, _) in told.iter().filter(|(_, one)| one.push.map.len() > HOLDS_STRETCHES_FROM) {
+        for (id, _) in pushed.iter().filter(|(_, one)| one.push.map.len() > HOLDS_STRETCHES_FROM) {
             let offsets = here.copied.iter().filter_map(|(_, positions)| Some(positions.get(id)?.offset.0));
             let key =
                 StateKey { mirror: self.mirror.clone(), topic_id: id.topic_id, partition: id.partition };

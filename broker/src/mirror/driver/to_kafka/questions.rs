@@ -209,8 +209,8 @@ impl Questions<'_> {
         let _alone = mirroring.push_findings.begin_round(mirror).await;
         let round = Round { peers: &mirroring.peers, client: &client, image: self.image, topics: &topics };
         let mut here = round.read(false).await?;
-        let told = standings::of_leaders(&mirroring.peers, self.image, mirror, true).await;
-        let is_mapped = |id| told.get(id).is_some_and(|one| !one.push.map.is_empty());
+        let pushed = standings::of_leaders(&mirroring.peers, self.image, mirror, true).await;
+        let is_mapped = |id| pushed.get(id).is_some_and(|one| !one.push.map.is_empty());
         if !here.copied.iter().flat_map(|(_, positions)| positions.keys()).all(is_mapped) {
             return Err(passing(Reason::new(
                 ReasonCode::GroupNotPushed,
@@ -225,7 +225,7 @@ impl Questions<'_> {
             here.keep_below_start(&logs);
         }
         self.require_current()?;
-        let refused = round.write(&here, &told, &logs, &mut Ledger::default()).await?;
+        let refused = round.write(&here, &pushed, &logs, &mut Ledger::default()).await?;
         refused.into_iter().map(|(_, why)| why).min_by_key(Refusal::may_pass).map_or(Ok(()), Err)
     }
 

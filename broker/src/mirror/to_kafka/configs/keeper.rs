@@ -116,19 +116,19 @@ fn keys(entries: &[Entry]) -> Vec<&str> {
 
 /// What the brokers show that know the topic. An error: no broker does.
 fn shown<'a>(views: &'a Views, topic: &str) -> Result<Vec<&'a Shown>, ErrorCode> {
-    let told = || views.values().map(|view| view.get(topic));
-    let shown = Vec::from_iter(told().filter_map(|told| told?.as_ref().ok()));
+    let answers = || views.values().map(|view| view.get(topic));
+    let shown = Vec::from_iter(answers().filter_map(|answer| answer?.as_ref().ok()));
     if !shown.is_empty() {
         return Ok(shown);
     }
-    let error_of = |told: Option<&Result<Shown, ErrorCode>>| {
-        told.and_then(|told| told.as_ref().err().copied()).unwrap_or(ErrorCode::UnknownServerError)
+    let error_of = |answer: Option<&Result<Shown, ErrorCode>>| {
+        answer.and_then(|answer| answer.as_ref().err().copied()).unwrap_or(ErrorCode::UnknownServerError)
     };
-    let other = told().map(error_of).find(|error| *error != ErrorCode::UnknownTopicOrPartition);
+    let other = answers().map(error_of).find(|error| *error != ErrorCode::UnknownTopicOrPartition);
     Err(other.unwrap_or(ErrorCode::UnknownTopicOrPartition))
 }
 
-/// Each new sentence would be a record, so the first sentence of a version stays until Kafka tells an error code.
+/// Each new sentence would be a record, so the first sentence of a version stays until Kafka sends an error code.
 fn complaint((topic, borrowed): &Entry, error: Result<ErrorCode, &SourceFailure>) -> Option<BorrowChange> {
     let trouble = match error {
         Ok(ErrorCode::TopicAuthorizationFailed) => {
@@ -202,7 +202,7 @@ impl Keeper {
             };
             let attempt = self.attempts.get(topic).filter(|attempt| attempt.version == borrowed.version);
             let outcome = attempt.and_then(|attempt| attempt.outcome);
-            // A login that may not give back a fence which it could not set has nothing left to do.
+            // A user that may not give back a fence which it could not set has nothing left to do.
             let is_written = matches!(outcome, Some(ErrorCode::None | ErrorCode::TopicAuthorizationFailed));
             let wanted = writes(borrowed, &shown);
             if wanted.is_empty() || (is_written && shown.iter().all(|shown| shown.has_reached(borrowed))) {
@@ -246,11 +246,11 @@ impl Keeper {
         fault::point("borrowed.write", &self.mirror).await;
         let began = Instant::now();
         let answer = Box::pin(self.client.call_at(address, requests::alteration(&writes, false))).await;
-        let told = answer.and_then(|(response, _)| requests::outcomes(response));
+        let by_topic = answer.and_then(|(response, _)| requests::outcomes(response));
         let (at, is_prompt) = (Instant::now(), began.elapsed() < PATIENCE);
         for (entry, (topic, keys)) in entries.iter().zip(&writes) {
             let (borrowed, outcome) =
-                (&entry.1, told.as_ref().ok().and_then(|told| told.get(&**topic).copied()));
+                (&entry.1, by_topic.as_ref().ok().and_then(|codes| codes.get(&**topic).copied()));
             info!(mirror = %self.mirror, %topic, ?keys, ?outcome, "topic configs at Kafka are changed");
             self.attempts.insert(topic.clone(), Attempt { version: borrowed.version, at, outcome });
             if !borrowed.is_being_given_back() {
@@ -278,7 +278,7 @@ impl Keeper {
                 self.report(again).await;
             }
         }
-        told.map(drop)
+        by_topic.map(drop)
     }
 
     /// Tells the controller when somebody else changes a borrowed key. That change stays: it may be the operator, who

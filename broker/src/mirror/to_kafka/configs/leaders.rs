@@ -122,20 +122,24 @@ async fn probe(
         return Err(unexpected("Produce"));
     };
     // An answer names a topic by its id, or in older versions by its name.
-    let mut told = HashMap::new();
+    let mut by_partition = HashMap::new();
     for topic in &answer.responses {
         for one in &topic.partition_responses {
-            told.insert((topic.name.as_str(), topic.topic_id, one.index), one);
+            by_partition.insert((topic.name.as_str(), topic.topic_id, one.index), one);
         }
     }
     let error_of = |led: &Led| {
         let keys = [(&*led.topic, Uuid::nil(), led.id.partition), ("", id_there(led), led.id.partition)];
-        let told = keys.iter().find_map(|key| told.get(key)).ok_or_else(|| led.failure(None))?;
-        if told.error_code == 0 {
+        let result = keys.iter().find_map(|key| by_partition.get(key)).ok_or_else(|| led.failure(None))?;
+        if result.error_code == 0 {
             let (topic, partition) = (led.topic.clone(), led.id.partition);
-            client.accepted_probes.lock().push(AcceptedProbe { topic, partition, offset: told.base_offset });
+            client.accepted_probes.lock().push(AcceptedProbe {
+                topic,
+                partition,
+                offset: result.base_offset,
+            });
         }
-        Ok(ErrorCode::from_peer(told.error_code))
+        Ok(ErrorCode::from_peer(result.error_code))
     };
     let errors = Vec::from_iter(partitions.iter().map(error_of));
     require_none_accepted()?;
@@ -164,11 +168,12 @@ async fn latest(
     let Response::ListOffsets(answer) = client.call_at(address, request.into()).await?.0 else {
         return Err(unexpected("ListOffsets"));
     };
-    let mut told = HashMap::new();
+    let mut by_partition = HashMap::new();
     for topic in &answer.topics {
-        told.extend(topic.partitions.iter().map(|one| ((topic.name.as_str(), one.partition_index), one)));
+        by_partition
+            .extend(topic.partitions.iter().map(|one| ((topic.name.as_str(), one.partition_index), one)));
     }
-    let offset_of = |led: &Led| match told.get(&(&*led.topic, led.id.partition)) {
+    let offset_of = |led: &Led| match by_partition.get(&(&*led.topic, led.id.partition)) {
         Some(one) if one.error_code == 0 && one.offset >= 0 => Ok(one.offset),
         other => Err(led.failure(other.map(|one| ErrorCode::from_peer(one.error_code)))),
     };
@@ -293,9 +298,9 @@ pub async fn missing_rights(
     let fence = Vec::from_iter(FENCE.map(|(key, value)| (StrBytes::from(key), Some(StrBytes::from(value)))));
     for chunk in topics.chunks(TOPICS_IN_A_REQUEST) {
         let writes = Vec::from_iter(chunk.iter().map(|topic| (topic.clone(), fence.clone())));
-        let told = outcomes(Box::pin(client.call(alteration(&writes, true))).await?.0)?;
+        let by_topic = outcomes(Box::pin(client.call(alteration(&writes, true))).await?.0)?;
         for topic in chunk {
-            match told.get(&**topic).copied() {
+            match by_topic.get(&**topic).copied() {
                 Some(ErrorCode::None | ErrorCode::UnknownTopicOrPartition) => {}
                 Some(ErrorCode::TopicAuthorizationFailed) => missing.push((topic.clone(), "ALTER_CONFIGS")),
                 Some(ErrorCode::PolicyViolation) => {

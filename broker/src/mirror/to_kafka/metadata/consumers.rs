@@ -13,7 +13,7 @@ use super::not_known;
 use crate::coordinator::Peers;
 use crate::mirror::metadata_sync::offsets::node::Node;
 
-/// Fails unless each broker has told that can serve a consumer or coordinates groups.
+/// Fails unless each broker that can serve a consumer or coordinates groups has answered.
 pub async fn at_brokers(
     peers: &Peers,
     image: &MetadataImage,
@@ -36,9 +36,9 @@ pub async fn at_brokers(
     let calls = Vec::from_iter(brokers.iter().map(|broker| Node::Here(peers, *broker).ask(request.clone())));
     let mut parts = Vec::new();
     for (broker, answer) in brokers.into_iter().zip(join_all(calls).await) {
-        let told = answer.ok().and_then(|answer| answer.mirrors.into_iter().next()?.consumers);
+        let reported = answer.ok().and_then(|answer| answer.mirrors.into_iter().next()?.consumers);
         parts.extend(
-            told.ok_or_else(|| not_known(format!("broker {broker} has not reported its consumers")))?,
+            reported.ok_or_else(|| not_known(format!("broker {broker} has not reported its consumers")))?,
         );
     }
     Ok(parts)

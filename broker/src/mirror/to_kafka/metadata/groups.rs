@@ -174,22 +174,22 @@ impl Round<'_> {
         Ok(groups)
     }
 
-    /// `told` has the maps, and is newer than `here`. An offset that is not pushed yet becomes the end of what is pushed,
+    /// `pushed` has the maps, and is newer than `here`. An offset that is not pushed yet becomes the end of the push,
     /// so no offset arrives before its records (ADR 25). No offset stays below a log start in `logs`.
     /// Gives the groups that Kafka has not taken.
     pub async fn write(
         self,
         here: &Here,
-        told: &Standings,
+        pushed: &Standings,
         logs: &Logs,
         ledger: &mut Ledger,
     ) -> Result<Vec<(Arc<str>, Refusal)>, Refusal> {
         let (mut due, mut known) = (Vec::new(), HashMap::new());
         for (group, positions) in &here.copied {
-            let writes = translated(positions, told, logs);
+            let writes = translated(positions, pushed, logs);
             // Kafka can have lost its offsets before a repeated failback.
             let starts =
-                Vec::from_iter(writes.iter().map(|(id, _)| told.get(id).map(|one| one.push.push_id)));
+                Vec::from_iter(writes.iter().map(|(id, _)| pushed.get(id).map(|one| one.push.push_id)));
             let hash = ledger.hasher.hash_one((&writes, starts));
             if writes.is_empty() || ledger.hashes.get(&group.id) == Some(&hash) {
                 known.insert(group.id.clone(), hash);
@@ -238,12 +238,12 @@ impl Round<'_> {
         let mut found = HashMap::new();
         for keys in groups.chunks(KEYS_IN_A_REQUEST) {
             let request = FindCoordinatorRequest::default().with_coordinator_keys(keys.to_vec());
-            for told in ask(self.client, request).await?.coordinators {
-                let address = match ErrorCode::from_peer(told.error_code) {
-                    ErrorCode::None => Ok(format!("{}:{}", told.host.as_str(), told.port)),
+            for located in ask(self.client, request).await?.coordinators {
+                let address = match ErrorCode::from_peer(located.error_code) {
+                    ErrorCode::None => Ok(format!("{}:{}", located.host.as_str(), located.port)),
                     error => Err(error),
                 };
-                found.insert(told.key, address);
+                found.insert(located.key, address);
             }
         }
         Ok(found)
@@ -322,12 +322,13 @@ impl Round<'_> {
             let Response::OffsetCommit(answer) = response else {
                 return Err(silent("it gave another answer"));
             };
-            let told = answer.topics.iter().flat_map(|topic| &topic.partitions).map(|one| one.error_code);
-            let told = Vec::from_iter(told);
-            if told.len() < commit.topics.iter().map(|topic| topic.partitions.len()).sum() {
+            let error_codes =
+                answer.topics.iter().flat_map(|topic| &topic.partitions).map(|one| one.error_code);
+            let error_codes = Vec::from_iter(error_codes);
+            if error_codes.len() < commit.topics.iter().map(|topic| topic.partitions.len()).sum() {
                 return Err(silent("its answer leaves an offset out"));
             }
-            codes.push(ErrorCode::from_peer(told.into_iter().find(|code| *code != 0).unwrap_or(0)));
+            codes.push(ErrorCode::from_peer(error_codes.into_iter().find(|code| *code != 0).unwrap_or(0)));
         }
         Ok(())
     }
@@ -352,11 +353,11 @@ async fn read_at(
     Ok(found)
 }
 
-/// A partition whose leader has told no map is left out. Below Kafka's log start a consumer would follow its
+/// A partition whose leader has reported no map is left out. Below Kafka's log start a consumer would follow its
 /// `auto.offset.reset`, and could skip all records that are left (ADR 79).
-fn translated(positions: &Positions, told: &Standings, logs: &Logs) -> Vec<(TopicIdPartition, Position)> {
+fn translated(positions: &Positions, pushed: &Standings, logs: &Logs) -> Vec<(TopicIdPartition, Position)> {
     let at_kafka = |(id, position): (&TopicIdPartition, &Position)| {
-        let map = &told.get(id).filter(|one| !one.push.map.is_empty())?.push.map;
+        let map = &pushed.get(id).filter(|one| !one.push.map.is_empty())?.push.map;
         let offset = translate(map, position.offset.0).max(logs.get(id).map_or(0, |log| log.start_at_kafka));
         Some((*id, Position::at(Offset(offset), position.metadata.clone())))
     };

@@ -65,7 +65,7 @@ pub async fn logs(round: Round<'_>) -> Result<Logs, Refusal> {
     for (address, partitions) in &led_there {
         there.push(log_starts(Node::Source(client, address), partitions));
     }
-    let (here, there, mut told) = tokio::join!(
+    let (here, there, mut pushed) = tokio::join!(
         try_join_all(here),
         try_join_all(there),
         standings::of_leaders(peers, image, &client.mirror, true)
@@ -73,7 +73,7 @@ pub async fn logs(round: Round<'_>) -> Result<Logs, Refusal> {
     let there = HashMap::<_, _>::from_iter(there?.into_iter().flatten());
     let log = |(named, start): (Named, i64)| {
         let id = TopicIdPartition::new(image.topic(&named.0)?.id, named.1);
-        let push = told.remove(&id).map(|one| one.push).filter(|push| !push.map.is_empty())?;
+        let push = pushed.remove(&id).map(|one| one.push).filter(|push| !push.map.is_empty())?;
         Some((
             id,
             Log {

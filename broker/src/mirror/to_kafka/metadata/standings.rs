@@ -37,12 +37,12 @@ pub async fn of_leaders(
         let Ok(Response::DescribeMirrors(answer)) = answer else { continue };
         for topic in answer.mirrors.into_iter().flat_map(|mirror| mirror.topics) {
             let Some(push) = image.pushes.get(&TopicId(topic.topic_id)) else { continue };
-            for told in topic.partitions {
-                let id = TopicIdPartition::new(TopicId(topic.topic_id), told.partition_index);
+            for detail in topic.partitions {
+                let id = TopicIdPartition::new(TopicId(topic.topic_id), detail.partition_index);
                 let is_leader =
                     image.partition(id).is_some_and(|known| known.registration.leader == Some(leader));
                 let start_id = push.start_of(id.partition).id;
-                let current = standing(told).filter(|one| is_leader && one.push.push_id == start_id);
+                let current = standing(detail).filter(|one| is_leader && one.push.push_id == start_id);
                 standings.extend(current.map(|one| (id, one)));
             }
         }
@@ -50,14 +50,14 @@ pub async fn of_leaders(
     standings
 }
 
-fn standing(told: PartitionDetail) -> Option<PushStanding> {
-    let code = codes_of(&told).first().copied().unwrap_or(ReasonCode::NotPushing);
+fn standing(detail: PartitionDetail) -> Option<PushStanding> {
+    let code = codes_of(&detail).first().copied().unwrap_or(ReasonCode::NotPushing);
     let reason =
-        told.reason.as_deref().map(|sentence| Reason::new(code, sentences::detail_in(sentence, code)));
+        detail.reason.as_deref().map(|sentence| Reason::new(code, sentences::detail_in(sentence, code)));
     Some(PushStanding {
-        is_pushing: told.state.as_str() == PUSHING,
-        has_failed: told.state.as_str() == MirrorState::Failed.name(),
+        is_pushing: detail.state.as_str() == PUSHING,
+        has_failed: detail.state.as_str() == MirrorState::Failed.name(),
         reason,
-        push: told.push?,
+        push: detail.push?,
     })
 }

@@ -33,17 +33,18 @@ pub async fn list(client: &SourceClient, names: &[Arc<str>]) -> Result<KafkaTopi
     let answer =
         ask(client, metadata::request(Some(names)).with_include_topic_authorized_operations(true)).await?;
     client.identity().check(answer.cluster_id.as_deref()).map_err(refusal)?;
-    let told = answer.topics.iter().filter_map(|topic| Some((topic.name.as_ref()?.0.as_str(), topic)));
-    let (told, mut topics) = (HashMap::<_, _>::from_iter(told), KafkaTopics::new());
+    let by_name = answer.topics.iter().filter_map(|topic| Some((topic.name.as_ref()?.0.as_str(), topic)));
+    let (by_name, mut topics) = (HashMap::<_, _>::from_iter(by_name), KafkaTopics::new());
     for name in names {
-        let told = told.get(&**name).ok_or_else(|| not_known(format!("Kafka leaves topic {name} out")))?;
-        let rights = told.topic_authorized_operations;
+        let described =
+            by_name.get(&**name).ok_or_else(|| not_known(format!("Kafka leaves topic {name} out")))?;
+        let rights = described.topic_authorized_operations;
         let needed = [Operation::Read, Operation::Write, Operation::DescribeConfigs, Operation::AlterConfigs];
         let is_lacking = |right: &Operation| rights != i32::MIN && rights & (1 << right.code()) == 0;
-        let topic = match ErrorCode::from_peer(told.error_code) {
+        let topic = match ErrorCode::from_peer(described.error_code) {
             ErrorCode::None | ErrorCode::UnknownTopicOrPartition => KafkaTopic {
-                id: told.topic_id,
-                partitions: i32::try_from(told.partitions.len()).unwrap_or(i32::MAX),
+                id: described.topic_id,
+                partitions: i32::try_from(described.partitions.len()).unwrap_or(i32::MAX),
                 lacks: needed.into_iter().filter(is_lacking).collect(),
                 lacks_delete: is_lacking(&Operation::Delete),
                 configs: None,
@@ -113,10 +114,13 @@ pub async fn create(
             .with_topics(some.iter().copied().map(creatable).collect())
             .with_timeout_ms(CREATION_MS)
             .with_validate_only(validate_only);
-        for told in ask(client, request).await?.topics {
-            let configs = told.configs.into_iter().flatten();
+        for answered in ask(client, request).await?.topics {
+            let configs = answered.configs.into_iter().flatten();
             let configs = configs.filter_map(|one| Some((one.name.to_string(), printable(&one.value?))));
-            results.insert(told.name.0, (told.error_code, told.error_message, ConfigMap::from_iter(configs)));
+            results.insert(
+                answered.name.0,
+                (answered.error_code, answered.error_message, ConfigMap::from_iter(configs)),
+            );
         }
     }
     for some in growing.chunks(TOPICS_IN_A_REQUEST) {
@@ -124,13 +128,13 @@ pub async fn create(
             .with_topics(some.iter().copied().map(grown).collect())
             .with_timeout_ms(CREATION_MS)
             .with_validate_only(validate_only);
-        for told in ask(client, request).await?.results {
-            results.insert(told.name.0, (told.error_code, told.error_message, ConfigMap::new()));
+        for answered in ask(client, request).await?.results {
+            results.insert(answered.name.0, (answered.error_code, answered.error_message, ConfigMap::new()));
         }
     }
     let result = |creation: &Creation| {
-        let told = results.remove(&topic_name(&creation.name).0);
-        let (code, message, configs) = told.ok_or_else(|| not_known("Kafka leaves a topic out"))?;
+        let answered = results.remove(&topic_name(&creation.name).0);
+        let (code, message, configs) = answered.ok_or_else(|| not_known("Kafka leaves a topic out"))?;
         outcome(creation, code, message.as_deref()).map(|()| configs)
     };
     Ok(wanted.iter().map(result).collect())
@@ -141,9 +145,9 @@ pub async fn may_pad(client: &SourceClient, topic: &str) -> Result<bool, Refusal
     let nowhere = WritableTxnMarkerTopic { name: topic_name(topic), partition_indexes: vec![NO_PARTITION] };
     let marker = WritableTxnMarker { topics: vec![nowhere], ..Default::default() };
     let answer = ask(client, WriteTxnMarkersRequest { markers: vec![marker] }).await?;
-    let mut told =
+    let mut results =
         answer.markers.iter().flat_map(|marker| &marker.topics).flat_map(|topic| &topic.partitions);
-    Ok(told.all(|partition| partition.error_code != ErrorCode::ClusterAuthorizationFailed.code()))
+    Ok(results.all(|partition| partition.error_code != ErrorCode::ClusterAuthorizationFailed.code()))
 }
 
 /// The inner error says why Kafka does not tell them.

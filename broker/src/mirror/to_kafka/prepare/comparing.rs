@@ -26,7 +26,7 @@ const GIVEN_UP: &str = "the comparison was given up";
 pub struct Comparing {
     pub client: Arc<SourceClient>,
     pub log: Arc<SharedLog>,
-    /// Of the push. Empty: not known.
+    /// Where the push has put each offset at Kafka. It is empty if that is not known.
     pub map: Vec<Stretch>,
 }
 
@@ -35,7 +35,7 @@ impl Comparing {
         Box::new(move |tail| self.lacking(tail, i64::MAX).boxed())
     }
 
-    /// Of the records below `end` that the cut of `tail` takes. If the future is dropped, the reading ends.
+    /// Finds what Kafka lacks of the records below `end` that the cut of `tail` takes. Dropping it ends the reading.
     pub async fn lacking(self, tail: Tail, end: i64) -> Result<Parts, String> {
         let Comparing { client, log, map } = self;
         let mut kafka = KafkaLog { client: &client, log: log.clone(), found: None };

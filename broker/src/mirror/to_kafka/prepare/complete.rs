@@ -67,7 +67,7 @@ fn lack_in_log(here: &Here, kafka_start: i64) -> Option<String> {
     differs.then(|| "the copy differed from Kafka before the failover".to_owned())
 }
 
-/// `None`: no leader has recorded what Kafka told last.
+/// `None`: no leader has recorded what Kafka reported last.
 async fn had_caught_up(states: &MirrorStateService, here: &Here) -> Result<Option<bool>, Refusal> {
     let (Some(copy), partition) = (&here.topic.mirror, here.partition.id().partition) else {
         return Ok(None);

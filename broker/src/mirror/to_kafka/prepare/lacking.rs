@@ -35,7 +35,7 @@ fn digest_into(digests: &mut VecDeque<(i64, u64)>, batch: &Batch<'_>) -> bool {
 /// Kafka's committed records, in their order. Each of them stands for at most one record here.
 struct AtKafka<'a> {
     read: ReadAtKafka<'a>,
-    /// Of the newest chunk. `None`: the log has ended.
+    /// The offsets of the newest chunk. `None`: the log has ended.
     offsets: Option<Range<i64>>,
     batches: VecDeque<Bytes>,
     records: VecDeque<(i64, u64)>,

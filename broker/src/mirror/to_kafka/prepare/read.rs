@@ -26,7 +26,7 @@ pub struct Place {
     pub address: String,
     pub node_id: i32,
     pub at: At,
-    /// Zero: not told.
+    /// Zero if Kafka has reported no id.
     pub topic_id: TopicId,
     shrinking: Shrinking,
 }
@@ -89,13 +89,13 @@ pub async fn bounds(client: &SourceClient, places: &[&Place], bound: Bound) -> V
         Ok(_) => return vec![Err(not_answered(unexpected("ListOffsets"))); places.len()],
         Err(failure) => return vec![Err(not_answered(failure)); places.len()],
     };
-    let mut told = HashMap::new();
+    let mut by_partition = HashMap::new();
     for topic in &answer.topics {
         for one in &topic.partitions {
-            told.insert((topic.name.as_str(), one.partition_index), (one.error_code, one.offset));
+            by_partition.insert((topic.name.as_str(), one.partition_index), (one.error_code, one.offset));
         }
     }
-    let found = places.iter().map(|place| match told.get(&(&*place.at.topic, place.at.partition)) {
+    let found = places.iter().map(|place| match by_partition.get(&(&*place.at.topic, place.at.partition)) {
         Some(&(0, offset)) if (0..=HIGHEST_OFFSET).contains(&offset) => Ok(offset),
         Some(&(code, _)) => Err(not_known(format!("ListOffsets at Kafka: {}", error_name(code)))),
         None => Err(not_known("ListOffsets at Kafka leaves the partition out")),

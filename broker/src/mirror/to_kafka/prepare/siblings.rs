@@ -104,9 +104,9 @@ async fn describe(
     index: i32,
     from: i64,
 ) -> Result<DescribedPartition, Refusal> {
-    let mut untold = None;
-    let told = copies.describe(topic, vec![(index, from)], &mut untold).await.pop();
-    told.ok_or_else(|| {
-        not_known(untold.unwrap_or_else(|| format!("partition {index} in Kagami is not described")))
+    let mut why_missing = None;
+    let described = copies.describe(topic, vec![(index, from)], &mut why_missing).await.pop();
+    described.ok_or_else(|| {
+        not_known(why_missing.unwrap_or_else(|| format!("partition {index} in Kagami is not described")))
     })
 }

@@ -8,7 +8,7 @@ pub fn repair_epoch(earlier: Option<&PushRecord>) -> i16 {
     earlier.map_or(0, |earlier| earlier.window.producer_epoch.saturating_add(2))
 }
 
-/// Of a walk up to Kafka's log end.
+/// What a walk over the batch headers up to Kafka's log end has found.
 #[derive(Clone, Debug, Default)]
 pub struct Sighting {
     /// -1: no push has a producer yet.
@@ -28,7 +28,7 @@ pub struct Sighting {
     /// The first offsets of batches with records that the push cannot keep as its own.
     pub first_foreign: Option<i64>,
     pub last_foreign: Option<i64>,
-    /// Of all batches from the first foreign one on.
+    /// The size of all batches from the first foreign one on.
     pub tail_bytes: i64,
     pub highest_epoch: Option<i16>,
     /// `None`: Kafka has no repair of this epoch.
@@ -129,7 +129,7 @@ pub fn cut_map(map: &[Stretch], end: i64) -> Vec<Stretch> {
     kept.map(|stretch| Stretch { to: stretch.to.min(end), ..stretch.clone() }).collect()
 }
 
-/// Of a walk through offsets that Kafka has confirmed. A restored Kafka can have given them to other batches.
+/// Checks the batches at offsets that Kafka has confirmed. A restored Kafka can have given them to other batches.
 #[derive(Clone, Debug)]
 pub struct Confirmed {
     earlier: PushRecord,

@@ -215,8 +215,8 @@ impl<'a> Writer<'a> {
             else {
                 return Err(not_answered(unexpected("Produce")));
             };
-            let told = answer.responses.iter().flat_map(|topic| &topic.partition_responses);
-            accepted("a repair", told.map(|one| one.error_code).next())?;
+            let results = answer.responses.iter().flat_map(|topic| &topic.partition_responses);
+            accepted("a repair", results.map(|one| one.error_code).next())?;
         }
         Ok(())
     }

@@ -13,7 +13,7 @@ use crate::mirror::source::reader::{Obstacle, Read};
 /// What stays the same for one leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Terms {
-    /// Of the partition's `PushStart`.
+    /// The id of the partition's `PushStart`.
     pub push_id: i64,
     pub producer_id: i64,
     pub leader_epoch: LeaderEpoch,
@@ -145,7 +145,7 @@ pub struct Prepared {
     pub first_offset: i64,
     pub kafka_end: i64,
     pub shift: i64,
-    /// Of the first window. The repairs have the epoch below it.
+    /// The epoch of the first window. The repairs have the epoch below it.
     pub producer_epoch: i16,
     /// What earlier starts of this push have moved.
     pub map: Vec<Stretch>,
@@ -156,7 +156,7 @@ pub struct Prepared {
     pub safe_since_ms: Option<i64>,
 }
 
-/// Of a batch at Kafka.
+/// The header of a batch at Kafka.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
     pub base_offset: i64,

@@ -10,7 +10,7 @@ use common::process::clock::Clock;
 use parking_lot::{Mutex, RwLock};
 
 const MOST_CLIENT_ID_CHARS: usize = 100;
-/// Of one topic. A client chooses the name of its mirror.
+/// The copies that are remembered for one topic need a limit, because a client chooses the name of its mirror.
 const MOST_COPIES: usize = 16;
 
 pub struct Fetches {

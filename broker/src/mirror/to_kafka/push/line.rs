@@ -109,12 +109,12 @@ async fn tell_leaders(client: Arc<SourceClient>, mut questions: Gathering<Partit
     while let Some(gathered) = questions.next().await {
         let (partitions, replies): (Vec<Partition>, Vec<_>) = gathered.into_iter().unzip();
         let topics = Vec::from_iter(BTreeSet::from_iter(partitions.iter().map(|(topic, _)| topic.clone())));
-        let told = client.metadata(Some(&topics)).await;
+        let listing = client.metadata(Some(&topics)).await;
         let leaders = partitions.iter().map(|(topic, id)| {
-            let told = told.as_ref().map_err(Clone::clone)?;
+            let listing = listing.as_ref().map_err(Clone::clone)?;
             // Without a recorded id, the name has to do.
-            let any = told.topics.get(topic).and_then(|found| found.id).filter(|_| id.topic_id.is_zero());
-            told.leader_of(topic, TopicIdPartition::new(any.unwrap_or(id.topic_id), id.partition))
+            let any = listing.topics.get(topic).and_then(|found| found.id).filter(|_| id.topic_id.is_zero());
+            listing.leader_of(topic, TopicIdPartition::new(any.unwrap_or(id.topic_id), id.partition))
         });
         gather::reply(replies, leaders.map(|leader| leader.map_err(reason_of)));
     }

@@ -48,7 +48,7 @@ enum Phase {
     Loading,
     Preparing,
     Storing(Then),
-    /// Until Kafka's high watermark reaches a log end that it has told.
+    /// Until Kafka's high watermark reaches a log end that it has reported.
     Settling {
         log_end: i64,
     },
@@ -123,7 +123,7 @@ impl Push {
         self.level_ms.max(self.safe_since_ms.unwrap_or(i64::MIN))
     }
 
-    /// `now_ms` is of the wall clock.
+    /// `now_ms` comes from the wall clock.
     pub fn step(&mut self, event: Event, now_ms: i64) -> Action {
         match (std::mem::replace(&mut self.phase, Phase::Stopped), event) {
             (Phase::Stopped, _) => Action::Stop,
@@ -139,8 +139,8 @@ impl Push {
                 self.stored = Some(Arc::new(self.record.clone()));
                 self.go_on(then, now_ms)
             }
-            (Phase::Settling { log_end: told }, Event::Ends { log_start, log_end, high_watermark }) => {
-                self.ends(log_start, told.min(log_end), high_watermark)
+            (Phase::Settling { log_end: awaited }, Event::Ends { log_start, log_end, high_watermark }) => {
+                self.ends(log_start, awaited.min(log_end), high_watermark)
             }
             (Phase::Scanning { scan, until }, Event::Headers(headers)) if !headers.is_empty() => {
                 self.headers(scan, until, &headers)
@@ -158,8 +158,8 @@ impl Push {
                 }
                 let of_batches =
                     steps.iter().zip(&answers).filter(|(step, _)| matches!(step, Step::Batch { .. }));
-                let told = of_batches.filter_map(|(_, answer)| answer.ok());
-                if !told.eq(base_offsets.iter().copied()) || high_watermark != record.window.kafka_end {
+                let assigned = of_batches.filter_map(|(_, answer)| answer.ok());
+                if !assigned.eq(base_offsets.iter().copied()) || high_watermark != record.window.kafka_end {
                     return self.set_back(None);
                 }
                 self.confirmed(*record, !base_offsets.is_empty(), now_ms)

@@ -31,7 +31,7 @@ use crate::mirror::state::StoreError;
 type Access = (StateKey, PushAccess);
 
 pub struct Pushers {
-    /// Of all pushed topics, because followers serve consumers too.
+    /// Covers all pushed topics, because followers serve consumers too.
     pub fetches: Fetches,
     broker: BrokerId,
     runtime: Handle,
@@ -47,7 +47,7 @@ pub(super) struct Shared {
     pub records: Asking<Access, Option<StoredPush>>,
 }
 
-/// What a task tells of itself.
+/// What a task reports about itself.
 #[derive(Clone, Default)]
 pub(super) struct Standing {
     pub record: Option<Arc<PushRecord>>,
@@ -202,7 +202,7 @@ impl Pushers {
         Some((log_end.0 - standing.record.as_ref()?.window.from).max(0))
     }
 
-    /// Adds the push to what the leader tells of a partition.
+    /// Adds the push to what the leader reports about a partition.
     pub fn describe(&self, id: TopicIdPartition, with_map: bool, detail: &mut PartitionDetail) {
         let found = self
             .running
@@ -243,14 +243,14 @@ impl Pushers {
     /// The mirror, the state and the lag of each partition whose push is not stopped.
     pub fn running(&self) -> Vec<(Arc<str>, &'static str, Option<i64>)> {
         let running = self.running.lock();
-        let told = running.iter().filter(|(_, one)| one.wanted.mode != Mode::Stopped).map(|(id, one)| {
+        let states = running.iter().filter(|(_, one)| one.wanted.mode != Mode::Stopped).map(|(id, one)| {
             let standing = one.standing.lock().clone();
             (one.wanted.mirror.clone(), standing.state(one.wanted.mode).0, self.lag(*id, &standing))
         });
-        told.collect()
+        states.collect()
     }
 
-    /// For the verdict. The partitions of a topic share one reason for each code.
+    /// For the readiness check. The partitions of a topic share one reason for each code.
     pub fn reasons(&self, mirror: &str) -> Vec<Reason> {
         let (running, now_ms) = (self.running.lock(), self.shared.deps.clock.now_ms());
         let mut reasons = BTreeMap::new();

@@ -27,7 +27,7 @@ const BUSY_STEPS: usize = 8;
 const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
 const CONSUMER: i32 = -1;
-/// This replica id is told the log end, and not the high watermark.
+/// With this replica id, ListOffsets returns the log end, and not the high watermark.
 const DEBUGGING_REPLICA: i32 = -2;
 
 #[derive(Clone, Debug)]
@@ -241,17 +241,18 @@ impl Row {
         let mut offsets = vec![[left_out; 3]; self.jobs.len()];
         let mut fetched = HashMap::new();
         for (purpose, response) in self.purposes.iter().zip(&responses) {
-            let told = told(response).into_iter().filter_map(|(key, told)| Some((*job_of.get(&key)?, told)));
-            let told: HashMap<usize, _> = told.collect();
+            let by_job =
+                results_in(response).into_iter().filter_map(|(key, one)| Some((*job_of.get(&key)?, one)));
+            let by_job: HashMap<usize, _> = by_job.collect();
             match (purpose, response) {
                 (Purpose::Steps(steps), _) => {
                     for (job, step) in steps {
                         let answer = &mut self.answers[*job][*step];
-                        *answer = answer.and(told.get(job).copied().unwrap_or(left_out));
+                        *answer = answer.and(by_job.get(job).copied().unwrap_or(left_out));
                     }
                 }
                 (Purpose::Offsets(which), _) => {
-                    told.into_iter().for_each(|(job, told)| offsets[job][*which] = told)
+                    by_job.into_iter().for_each(|(job, offset)| offsets[job][*which] = offset)
                 }
                 (Purpose::Fetch(job), Response::Fetch(answer)) => _ = fetched.insert(*job, answer),
                 (Purpose::Fetch(_), _) => {}
@@ -283,15 +284,15 @@ impl Row {
     }
 }
 
-type Told<'a> = ((&'a str, i32), Result<i64, ErrorCode>);
+type PartitionResult<'a> = ((&'a str, i32), Result<i64, ErrorCode>);
 
-fn told(response: &Response) -> Vec<Told<'_>> {
-    let mut told = Vec::new();
+fn results_in(response: &Response) -> Vec<PartitionResult<'_>> {
+    let mut results = Vec::new();
     match response {
         Response::Produce(answer) => {
             for topic in &answer.responses {
                 let partitions = topic.partition_responses.iter();
-                told.extend(
+                results.extend(
                     partitions.map(|one| {
                         ((topic.name.as_str(), one.index), outcome(one.error_code, one.base_offset))
                     }),
@@ -301,7 +302,7 @@ fn told(response: &Response) -> Vec<Told<'_>> {
         Response::WriteTxnMarkers(answer) => {
             for topic in answer.markers.iter().flat_map(|marker| &marker.topics) {
                 let partitions = topic.partitions.iter();
-                told.extend(
+                results.extend(
                     partitions
                         .map(|one| ((topic.name.as_str(), one.partition_index), outcome(one.error_code, 0))),
                 );
@@ -310,12 +311,12 @@ fn told(response: &Response) -> Vec<Told<'_>> {
         Response::ListOffsets(answer) => {
             for topic in &answer.topics {
                 let partitions = topic.partitions.iter();
-                told.extend(partitions.map(|one| {
+                results.extend(partitions.map(|one| {
                     ((topic.name.as_str(), one.partition_index), outcome(one.error_code, one.offset))
                 }));
             }
         }
         _ => {}
     }
-    told
+    results
 }
