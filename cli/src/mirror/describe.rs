@@ -1,4 +1,4 @@
-//! list and describe.
+//! `kagami mirror list` and `describe`: the mirrors, and the state, offsets and lag of their partitions.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! `--wait`: shows what is left, until nothing is.
+//! `--wait`: shows the partitions that have not reached the wanted state, until none is left.
 
 use protocol::mirror::cut_detail::NO_CUTS;
 

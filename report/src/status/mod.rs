@@ -1,5 +1,16 @@
-//! PURE: one status for the command, the console and the HTTP API (ADR 84). Each of them fills a [`ClusterReport`], and
-//! displays the [`Status`] that follows from it.
+//! PURE: one status for the command, the console and the HTTP API (ADR 84).
+//!
+//! No node knows the whole cluster, and some nodes may not answer. So each interface fills a [`ClusterReport`] with the
+//! answers that it got, and displays the [`Status`] that follows from it. A *reason* is a broker's coded statement of a
+//! problem. A *finding* says it for an operator: what is wrong, what follows, and what to do. The *verdict* is the
+//! readiness check, and its *evidence* shows that a check has run lately.
+//!
+//! - `report` is the input. `mirror` and `verdict` join the brokers' parts, and `result` decides what is healthy.
+//! - `cluster` and `mirror_findings` make each `finding`, with a suggested `command`. Other files cover one subject
+//!   each.
+//!
+//! Missing evidence is shown as unknown, never as good. A mirror's findings only explain the result, and cannot change
+//! it.
 
 mod cluster;
 pub mod command;

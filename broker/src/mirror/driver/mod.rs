@@ -1,5 +1,16 @@
-//! Runs the operations of the mirrors that this broker coordinates (ADR 58). `kagami_mirror::operation` decides. The
-//! driver keeps nothing that the next coordinator would need.
+//! Runs the operations of the mirrors that this broker coordinates (ADR 58).
+//!
+//! An *operation*, such as a failback or a switchover, is stored in the metadata log, so it outlasts the command that
+//! started it. Most need facts from the other cluster, to which controllers never connect. So a broker *drives* it. In
+//! each *turn*, the pure rules of `kagami_mirror::operation` ask *questions*, and the driver fetches the answers. The
+//! rules then wait, or propose the next step, which the controller commits together with its effect.
+//!
+//! - `steps` is the loop. It takes the answers from `plain`, `switchover`, `from_kafka` or `to_kafka`, by the kind of
+//!   the operation. Before a failback or a switchover, `reverse` finds the other cluster's mirror of the same topics.
+//! - Other jobs of the coordinator live here too. `role` exchanges the sites' roles, `source_fence` makes an old source
+//!   refuse writes, and `synchronous` asks the source to wait for the copy.
+//!
+//! The driver keeps nothing that the next coordinator would need, so another broker can continue at any step.
 
 mod from_kafka;
 pub mod plain;

@@ -1,6 +1,13 @@
-//! Mirror fetchers: one task and one connection for each (slot, broker of the source, mirror), apart
-//! from the fetchers between this cluster's own replicas and with a byte budget of their own
-//! (rules.md#mirror-runtime).
+//! Mirror fetchers copy the source's batches unchanged into the partitions that this broker leads.
+//!
+//! There is one task and one connection for each slot number, source broker and mirror. They are apart from the
+//! fetchers between this cluster's replicas, so a slow source cannot delay replication (rules.md#mirror-runtime).
+//!
+//! - `manager` assigns partitions to fetchers. Each `worker` fetches and appends, and has a `slot` for each partition.
+//! - `session`, `stream`, `size`, `budget` and `throttle` shape the requests. `answer`, `joint`, `named` and `cleaning`
+//!   check what arrives. `confirmer` and `confirming` confirm the records of synchronous topics to the source.
+//!
+//! A fetcher truncates nothing, and looks for no leader. It hands such cases back to the partition's state machine.
 
 pub mod answer;
 pub mod budget;

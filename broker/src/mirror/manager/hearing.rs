@@ -1,4 +1,4 @@
-//! What the source told last goes from `Lag` into the state record, and from the record to the next leader's `Lag`.
+//! Stores the source's last reported offsets from `Lag` in the state record, and restores them for the next leader.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What an Add would cut here: the questions of PREPARING, asked before anything is changed.
+//! Counts what `mirror add` would truncate here. It asks the questions of PREPARING, and changes nothing.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The effect `Salvage`.
+//! Carries out the effect `Salvage`: the records that a truncation would remove are saved to a file first.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! PURE: what the operator is told of the configs of the source's topics.
+//! PURE: what the operator reads about the configs of the source's topics.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,15 @@
-//! The refresh of a mirror: topics, partitions, configs, group offsets and ACLs brought in line with the source, by
-//! the mirror's coordinator alone. The differences are computed by pure code.
+//! The *sync jobs*, which copy what belongs to no single partition: topics, configs, group offsets, ACLs and users.
+//!
+//! The mirror's coordinator polls the source for these. In each *cycle* or *round*, a job asks the source, computes the
+//! differences in pure code, and has them stored. `runner` repeats each job.
+//!
+//! - `refresh` copies topics, partitions and configs, as `topics` decides. `agreement` confirms a deletion first.
+//! - `offsets`, `acls` and `credentials` copy group offsets, ACLs and SCRAM users. `access` surveys users and features,
+//!   and copies quotas. `writer_epochs` copies the record of which cluster has accepted a topic's writes when.
+//! - `findings`, `coverage`, `configs`, `waiting`, `checked`, `last_success` and `failed_changes` keep what the jobs
+//!   have seen, for the readiness check (the *verdict*) and for `mirror describe`.
+//!
+//! A failed or refused question never counts as an empty answer, so it deletes nothing (rules.md#could-not-ask).
 
 pub mod access;
 pub mod acls;

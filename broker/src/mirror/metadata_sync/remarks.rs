@@ -1,5 +1,5 @@
-//! PURE: what is said of a refresh. A source that sets what this cluster does not take is refused the same in
-//! each cycle, every few seconds; it is worth a line when it begins and when it changes.
+//! PURE: which results of a refresh are logged. A config that this cluster does not accept is refused again in each
+//! cycle, every few seconds. So it gets a line only when the refusal begins or changes.
 
 use std::collections::HashSet;
 

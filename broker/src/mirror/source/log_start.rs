@@ -1,4 +1,4 @@
-//! What the source has told about its log start and its retention (ADR 76).
+//! What the source has reported about its log start and its retention (ADR 76).
 
 use std::collections::HashMap;
 use std::sync::Arc;

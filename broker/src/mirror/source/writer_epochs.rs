@@ -1,4 +1,4 @@
-//! The chains of writers that the source tells (ADR 60).
+//! Asks the source for each topic's chain of writer epochs, which shows which cluster took over last (ADR 60).
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! PURE: what the source's answers say of its role.
+//! PURE: remembers what the source has answered about its role, and turns that into reasons for the readiness check.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! After a change of sides: the fitting topics that only the old site has (rules.md#patterns-are-covered). Each of the
-//! two sites looks for them, because the other may have deleted its mirror.
+//! Finds the topics that match the mirror's patterns, but that only the old site has after a change of sides
+//! (rules.md#patterns-are-covered). Both sites look for them, because the other may have deleted its mirror.
 
 use std::collections::{HashMap, HashSet};
 

@@ -1,5 +1,5 @@
-//! A fence lets transactions end. So a refused writer that aborts makes a log at Kafka grow by a marker, which is no
-//! record.
+//! Finds out whether a log at the old source has grown only by transaction markers. A fence lets transactions end, so a
+//! refused writer that aborts still adds a marker, which is no lost record.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,5 +1,15 @@
-//! Whether the source has the role that this cluster expects (ADR 57). The source of a copy should take the writes, or
-//! be a ready copy itself. After a failover, the old source should take no writes. The mirror's coordinator asks.
+//! Checks that the source has the role that this cluster expects (ADR 57).
+//!
+//! A failover does not need the source, so producers may still write there. And a copy can be up to date with a source
+//! that is itself only a stale copy. So the mirror's coordinator runs `RoleWatch`, which asks:
+//!
+//! - For a copied topic: does the source accept the writes, or is it at least a ready copy (a *chain*)?
+//! - For a topic that has failed over (is *released*): has the old source's log grown beyond the offset of the release?
+//!
+//! `markers` discounts growth that is only transaction markers, and `left_behind` finds topics that only the old site
+//! has. `findings` turns the answers into reasons for the readiness check.
+//!
+//! This job only observes, and after an error its earlier findings stay. `driver::role` exchanges the stored roles.
 
 mod findings;
 mod left_behind;

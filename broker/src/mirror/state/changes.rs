@@ -1,4 +1,4 @@
-//! The image went on, or time did.
+//! How a partition's state machine reacts when the metadata changes, or when time passes.
 
 use common::ids::LeaderEpoch;
 use common::mirror_state::MirrorState;

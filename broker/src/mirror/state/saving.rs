@@ -1,4 +1,4 @@
-//! What is made durable, and what is shown.
+//! What a partition's state machine stores in `__mirror_state`, and what it shows of itself.
 
 use common::mirror_state::{MirrorState, SourceGone};
 

@@ -1,4 +1,4 @@
-//! Asks the source's controller about its hold for a mirror.
+//! Asks the source's controller about its hold for a mirror: the accepted request to wait for this copy.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! Whether the coordinator of a mirror would fail over by itself. The status and the claim use this one answer.
-//! The other brokers keep it as a handover, for the time when one of them is the coordinator (W14).
+//! Whether the standby is armed. The status and the claim use this one answer. The other brokers keep the coordinator's
+//! answer as a *handover*, so that one of them can still fail over if the outage also takes the coordinator (W14).
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! W13: each broker reads the witness four times in each timeout. While no mirror uses a witness, no timer runs.
+//! Each broker reads the witness four times in each timeout, to learn who has won and whether the bucket works (W13).
 
 use std::sync::Arc;
 use std::time::Duration;

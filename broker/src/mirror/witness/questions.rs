@@ -1,4 +1,4 @@
-//! Each broker of the standby asks each broker of the source whether it is alive (W4).
+//! Each broker of the standby asks each broker of the source whether it is alive. One answer prevents a failover (W4).
 
 use std::collections::HashMap;
 use std::sync::Arc;

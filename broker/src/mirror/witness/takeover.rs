@@ -1,4 +1,4 @@
-//! The job of a mirror's coordinator that claims the term and fails over when the source stays silent (W4, W9).
+//! The coordinator's job that claims the sync period and fails over when the source stays unreachable (W4, W9).
 
 use std::sync::Arc;
 use std::time::Duration;

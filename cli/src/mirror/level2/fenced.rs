@@ -1,4 +1,4 @@
-//! Steps 2 to 4 if a cluster stores no operations: the command runs both halves, and lifts the fence if they fail.
+//! Steps 2 to 4 if a cluster stores no operations: the command acts for both sides, and lifts the fence on a failure.
 
 use std::time::Duration;
 

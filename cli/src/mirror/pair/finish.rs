@@ -1,4 +1,4 @@
-//! What the command waits for and tells in steps 4 and 5.
+//! The end of a switchover: waits until the copy is writable and the old source copies it, and prints the result.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The topics that a switchover leaves at the source.
+//! Warns of the topics that a switchover does not move, and that therefore stay at the old source.
 
 use std::collections::BTreeSet;
 

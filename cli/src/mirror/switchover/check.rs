@@ -1,4 +1,4 @@
-//! Step 1: all that can be found out before the writes stop.
+//! Step 1 of a switchover: all checks that can be made before the writes stop.
 
 use kagami_mirror::loss::Losses;
 use kagami_mirror::reason::ReasonCode;

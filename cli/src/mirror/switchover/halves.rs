@@ -1,4 +1,4 @@
-//! Steps 2 to 5 if both clusters store operations: the command starts a half at each cluster, and only watches.
+//! Steps 2 to 5 if both clusters store operations: the command starts one at each cluster, and only watches them.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -307,7 +307,7 @@ impl Watch<'_> {
         Box::pin(finish::tell_end(self.pair, &self.topics, self.way_back, result)).await
     }
 
-    /// Step 5 waits for the topics that have really moved. If the copy does not list them, it waits for those of step 1.
+    /// Step 5 waits for the topics that have moved. If the copy does not list them, it waits for those of step 1.
     async fn follow_topics(&mut self) {
         let Ok(at_copy) = Watched::of(&mut self.pair.copy, self.id).await else { return };
         let (before, moved) =

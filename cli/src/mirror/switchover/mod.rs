@@ -1,4 +1,16 @@
-//! switchover: source and copy change roles, and no acknowledged record is lost (docs/run/failover/switchover.md).
+//! `kagami mirror switchover`: source and copy exchange their roles (docs/run/failover/switchover.md).
+//!
+//! The command prints five steps. (1) It checks that the copy could take over. (2) The source *fences* its topics: it
+//! refuses writes. (3) The copy catches up. (4) The copy stores a *ticket* for one takeover, the source *seals* its
+//! fence, which makes it permanent, and the copy becomes writable. (5) The old source becomes a copy in the reverse
+//! mirror (`WayBack`). Until the seal, the source lifts its fence by itself after `--max-pause`.
+//!
+//! - `check` is step 1. In `halves`, the command then starts one stored operation at each cluster, and only watches.
+//!   `by_command` takes the steps itself where no operation does. `super::round_trip` covers Apache Kafka.
+//! - `writers_stopped` works without a fence. `cancel` and `unfence` lift a permanent fence, and `overrule` makes a
+//!   cluster production again that has no fence.
+//!
+//! Behind a fence no acknowledged record is lost, and at most one cluster accepts writes, unless an operator forces it.
 
 mod by_command;
 mod cancel;

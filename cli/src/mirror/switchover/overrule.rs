@@ -1,4 +1,4 @@
-//! `unfence --force` without a fence: this cluster is production again, although another site has told it of a
+//! `unfence --force` without a fence: this cluster is production again, although another site has notified it of a
 //! failover, or although it was rebuilt from a restore point. The cluster decides (ADR 89, ADR 134).
 
 use kagami_mirror::role::naming::Naming;

@@ -1,4 +1,14 @@
-//! Answers the questions of one half of a switchover, or of an unfence. `kagami_mirror::operation::switchover` decides.
+//! Drives this cluster's side of a switchover between two Kagami clusters, or an unfence.
+//!
+//! The clusters share no transaction. So a switchover is two operations with one id, one at each cluster, and each
+//! reads the other's progress through its own mirror. The source *fences* its topics: it refuses writes. When logs,
+//! configs and group offsets are equal, the copy stores a *ticket*, which allows one takeover. The source then *seals*
+//! the fence, which makes it permanent and names that ticket. The copy reads the seal, and takes over.
+//!
+//! `Half`, in `kagami_mirror::operation::switchover`, decides one side's next step. `questions` asks the brokers of
+//! both clusters for it, and `rounds` waits for the sync jobs.
+//!
+//! Each cluster changes only its own metadata, and at most one of them accepts writes, unless an operator forces it.
 
 pub(super) mod questions;
 pub(super) mod rounds;

@@ -1,4 +1,4 @@
-//! Asks the brokers of both clusters what a switchover has to know. The other cluster is only read.
+//! Asks the brokers of both clusters for the facts that a switchover needs. The other cluster is only read.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The one step that changes configs, log starts, groups and ACLs at Kafka for good (ADR 80).
+//! Carries changes of configs, log starts, groups and ACLs over to Kafka, at the end of a switchover to it (ADR 80).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

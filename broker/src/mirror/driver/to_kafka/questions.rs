@@ -1,4 +1,4 @@
-//! Asks Kafka and the brokers here what the way home has to know.
+//! Asks Kafka and this cluster's brokers for the facts that a failback or a switchover to Kafka needs.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,6 +1,16 @@
-//! Copies the offsets of the source's groups, in rounds (docs/run/mirror/group-offsets.md). A round reads the
-//! groups that are due in both clusters, waits until the records before the source's offsets are here, and writes
-//! what differs.
+//! Copies the offsets of the source's groups (docs/run/mirror/group-offsets.md, docs/development/offset-sync.md).
+//!
+//! Offsets are equal in both clusters, so they need no translation. But if an application's offset arrived before the
+//! results that it wrote, a failover would lose those results. So a *round* reads the groups in both clusters, waits
+//! until the copy has the records that the source had by then, and writes what differs. After a *full* round, all
+//! commits from before its beginning are here. A switchover and the readiness check rely on full rounds.
+//!
+//! - `ledger` chooses the groups to read, with the `hints` that `tail` reads from `__consumer_offsets`.
+//! - `source` and `here` ask the two clusters through `node`, and `coordinators` drops answers of deposed coordinators.
+//! - `barrier` waits for the records, `plan` decides what to write, and `renewals` rewrites offsets before they expire.
+//! - `pace` times the rounds, and `report` describes them. `horizon` is a job of its own.
+//!
+//! A copied offset is never above the copy's last stable offset, and no round deletes an offset.
 
 mod barrier;
 mod coordinators;

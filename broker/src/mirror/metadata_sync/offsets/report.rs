@@ -1,4 +1,4 @@
-//! PURE: what `kagami mirror describe` tells of the rounds.
+//! PURE: what `kagami mirror describe` shows of the rounds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,5 +1,13 @@
-//! Brings the topic configs at Apache Kafka to the state that the controller has recorded (ADR 70). The mirror's
-//! coordinator does that, whether or not an operation runs.
+//! Changes topic configs at Apache Kafka for a while, and restores them (ADR 70).
+//!
+//! Kafka has no fence, so a switchover sets configs under which Kafka refuses every record. A push can need other
+//! values too. Such configs are *borrowed*, and *given back* when their old values are restored. Kafka changes configs
+//! without a condition, so a request can arrive late, and any process can die between two requests.
+//!
+//! The mirror's coordinator runs one `keeper`, whether or not an operation runs. It brings Kafka to the recorded state
+//! through `requests`. `leaders` checks whether Kafka's leaders really refuse writes.
+//!
+//! The controller records the wanted and the old values before Kafka is changed, so any broker can restore them.
 
 mod keeper;
 mod leaders;

@@ -1,4 +1,4 @@
-//! Who still reads the pushed topics here.
+//! Asks this cluster's brokers which consumers still read the pushed topics here.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Rounds of group offsets that run backwards: from the groups here, through the maps of the push, to Kafka.
+//! Copies the offsets of this cluster's groups to Kafka in rounds, translated by the maps of the push.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{BuildHasher, RandomState};

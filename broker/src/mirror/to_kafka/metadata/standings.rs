@@ -1,4 +1,4 @@
-//! How far the leaders here have pushed.
+//! Asks this cluster's leaders how far they have pushed, and for their maps of offsets.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

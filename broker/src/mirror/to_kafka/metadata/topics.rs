@@ -1,4 +1,4 @@
-//! The topics of a push at Kafka, and the rights of the mirror's login there.
+//! Reads, creates and grows the topics of a push at Kafka, and checks the permissions of the mirror's user there.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What waits here for its push, by the headers of the batches.
+//! Measures what a partition still has to push, from the headers of its batches.
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -1,8 +1,17 @@
 //! What a leader finds out about Apache Kafka, and does there, before it pushes (ADR 72).
 //!
-//! `position` finds where the push begins, and what only Kafka has: its tail. `survey` tells that for a preview, and
-//! `beginning` saves the tail and appends the repairs of a compacted topic. `served` checks the pushed records before a
-//! cut here, and `lacking` finds those of them that need a salvage file.
+//! After a failover both logs are equal up to some offset. Behind it Kafka may have a *tail*: records that were never
+//! copied. The tail stays, and the pushed records follow it. In a compacted topic an old value could then win for ever,
+//! so the leader first appends *repairs*: this cluster's newest record of each such key, or a tombstone.
+//!
+//! - `position` finds where the push begins, from the headers that `sighting` interprets. `survey` answers a preview
+//!   with it and with `backlog`, and `jobs` lets that work outlast one request.
+//! - `beginning` saves the tail to a salvage file and appends the repairs, through `write`. `repair` finds them with
+//!   `keys`, `siblings` and `age`, and `complete` checks that the copy may repair at all. `read` yields each `chunk`.
+//! - Before a switchover truncates the pushed records here, `served` checks that Kafka still serves them. `comparing`
+//!   and `lacking` find those that need a salvage file.
+//!
+//! Each attempt begins by reading Kafka's log, so any leader can continue after a crash.
 
 mod age;
 mod backlog;

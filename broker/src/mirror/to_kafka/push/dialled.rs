@@ -1,4 +1,4 @@
-//! The lines of a push that runs in the command, where there is no mirror and no client of a source (ADR 158).
+//! The connections of a push that runs in `kagami restore`, which has no mirror and no client of a source (ADR 158).
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! PURE: what the machine of a push asks for, and what it is told. Each action gets exactly one event: its own, or
-//! `Trouble`.
+//! PURE: the actions that the state machine of a push asks for, and the events that answer them. Each action gets
+//! exactly one event: its own, or `Trouble`.
 
 use common::ids::{LeaderEpoch, Offset};
 use kagami_mirror::reason::{Reason, ReasonCode};

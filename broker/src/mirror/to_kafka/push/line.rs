@@ -1,4 +1,4 @@
-//! The ways from this broker to one Kafka: who leads there, and the connections that the partitions share.
+//! This broker's connections to one Kafka cluster, which the pushed partitions share, and the search for their leaders.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Weak};

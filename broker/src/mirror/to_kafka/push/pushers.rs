@@ -1,4 +1,4 @@
-//! Runs a task for each partition that this broker leads and the image wants pushed, and tells how they stand.
+//! Runs a task for each partition that this broker leads and must push, and reports the state and the lag of each.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Weak};

@@ -18,7 +18,7 @@ const PADS_IN_A_ROW: i64 = 65_536;
 pub struct Queue {
     jobs: Gathering<Job, Done>,
     waiting: Vec<(Job, Reply<Done>)>,
-    /// The busy partitions among the jobs that were gathered last. Each of them must store a window before it comes back.
+    /// The busy partitions among the jobs that were gathered last. Each must store a window before it comes back.
     busy: HashSet<(Arc<str>, i32)>,
 }
 
