@@ -1,5 +1,15 @@
-//! Whether the source has the role that this cluster expects (ADR 57). The source of a copy should take the writes, or
-//! be a ready copy itself. After a failover, the old source should take no writes. The mirror's coordinator asks.
+//! Checks that the source has the role that this cluster expects (ADR 57).
+//!
+//! A failover does not need the source, so producers may still write there. And a copy can be up to date with a source
+//! that is itself only a stale copy. So the mirror's coordinator runs `RoleWatch`, which asks:
+//!
+//! - For a copied topic: does the source accept the writes, or is it at least a ready copy (a *chain*)?
+//! - For a topic that has failed over (is *released*): has the old source's log grown beyond the offset of the release?
+//!
+//! `markers` discounts growth that is only transaction markers, and `left_behind` finds topics that only the old site
+//! has. `findings` turns the answers into reasons for the readiness check.
+//!
+//! This job only observes, and after an error its earlier findings stay. `driver::role` exchanges the stored roles.
 
 mod findings;
 mod left_behind;
@@ -138,8 +148,8 @@ impl RoleWatch {
         self.findings.lock().forget(&gone);
         // A source that was formatted anew refuses each question about its earlier topics, which would end this look.
         let asked = Vec::from_iter(topics.iter().filter(|topic| !gone.contains(&topic.id)).cloned());
-        let Roles { copies, untold } = roles_at_source(client, &asked).await?;
-        topics.retain(|topic| topic.is_failover_accepted() || !untold.contains(&topic.id));
+        let Roles { copies, unanswered } = roles_at_source(client, &asked).await?;
+        topics.retain(|topic| topic.is_failover_accepted() || !unanswered.contains(&topic.id));
         let checked = Checked::of(&topics);
         let (mut released, mut chained): (Vec<_>, Vec<_>) =
             topics.into_iter().partition(|topic| topic.is_failover_accepted());
@@ -218,10 +228,10 @@ async fn gone_at_source(
 struct Roles {
     /// The topics that are read-only at the source, or in a drill there.
     copies: HashSet<TopicId>,
-    untold: HashSet<TopicId>,
+    unanswered: HashSet<TopicId>,
 }
 
-/// A mirror takes whole topics, so one partition tells. LastMirroredOffsets needs no right on the source's mirrors.
+/// A mirror takes whole topics, so one partition is enough. LastMirroredOffsets needs no permission on mirrors.
 async fn roles_at_source(client: &SourceClient, topics: &[Arc<TopicImage>]) -> Result<Roles, SourceFailure> {
     if !client.serves(ApiKey::LastMirroredOffsets).await? {
         return Ok(Roles::default());
@@ -237,24 +247,24 @@ async fn roles_at_source(client: &SourceClient, topics: &[Arc<TopicImage>]) -> R
     };
     let asked: Vec<Asked> = topics.iter().map(first).collect();
     let answers = position::ask(client, &asked).await;
-    let is_untold = |answer: &Result<position::Recorded, SourceFailure>| {
+    let is_unanswered = |answer: &Result<position::Recorded, SourceFailure>| {
         answer.as_ref().is_err_and(|failure| !failure.is_drill())
     };
-    if let Some(Err(failure)) = answers.first().filter(|_| answers.iter().all(is_untold)) {
+    if let Some(Err(failure)) = answers.first().filter(|_| answers.iter().all(is_unanswered)) {
         return Err(failure.clone());
     }
-    let mut untold = HashSet::new();
+    let mut unanswered = HashSet::new();
     for (one, answer) in asked.iter().zip(answers) {
-        if is_untold(&answer) {
-            untold.insert(one.id.topic_id);
+        if is_unanswered(&answer) {
+            unanswered.insert(one.id.topic_id);
         } else if answer
             .ok()
-            .is_none_or(|told| matches!(told.last_mirrored, LastMirrored::NotWritable { .. }))
+            .is_none_or(|recorded| matches!(recorded.last_mirrored, LastMirrored::NotWritable { .. }))
         {
             copies.insert(one.id.topic_id);
         }
     }
-    Ok(Roles { copies, untold })
+    Ok(Roles { copies, unanswered })
 }
 
 fn mirrors_of(response: Response) -> Result<Vec<DescribedMirror>, SourceFailure> {
@@ -275,7 +285,7 @@ async fn verdicts(client: &SourceClient) -> Result<Vec<DescribedMirror>, SourceF
     Ok(try_join_all(asked).await?.concat())
 }
 
-/// The high watermarks that the source tells.
+/// The high watermarks that the source reports.
 async fn ends_of(
     client: &SourceClient,
     topics: &[Arc<TopicImage>],
@@ -321,9 +331,10 @@ async fn ends_at_leaders(
         let Response::ListOffsets(answer) = answer else { return Err(unexpected("ListOffsets")) };
         for topic in answer.topics {
             let Some(&id) = ids.get(topic.name.as_str()) else { continue };
-            let told = topic.partitions.iter().filter(|one| one.error_code == 0);
-            found
-                .extend(told.map(|one| (TopicIdPartition::new(id, one.partition_index), Offset(one.offset))));
+            let answered = topic.partitions.iter().filter(|one| one.error_code == 0);
+            found.extend(
+                answered.map(|one| (TopicIdPartition::new(id, one.partition_index), Offset(one.offset))),
+            );
         }
     }
     Ok(found)

@@ -1,5 +1,5 @@
-//! Whether the coordinator of a mirror would fail over by itself. The status and the claim use this one answer.
-//! The other brokers keep it as a handover, for the time when one of them is the coordinator (W14).
+//! Whether the standby is armed. The status and the claim use this one answer. The other brokers keep the coordinator's
+//! answer as a *handover*, so that one of them can still fail over if the outage also takes the coordinator (W14).
 
 use std::time::Duration;
 
@@ -73,10 +73,13 @@ impl Mirroring {
             let duty = coordinator_of(&image, mirror).filter(|_| image.metadata_level() >= HANDOVER_LEVEL);
             match duty.map(|(coordinator, _)| coordinator) {
                 Some(coordinator) if coordinator != self.broker => {
-                    if let Some(told) = self.ask_peer(coordinator, mirror).await.and_then(|it| it.handover)
+                    if let Some(handover) =
+                        self.ask_peer(coordinator, mirror).await.and_then(|it| it.handover)
                         && duty == coordinator_of(&self.cache.image(), mirror)
                     {
-                        self.lookout(mirror, |it, now_ms| it.take_handover(image, &told, asked_ms, now_ms));
+                        self.lookout(mirror, |it, now_ms| {
+                            it.take_handover(image, &handover, asked_ms, now_ms)
+                        });
                     }
                 }
                 _ => {
