@@ -1,5 +1,18 @@
-//! What a replica lacks, and when it copies that again (rules.md#replaced-when-whole). Its *upstream* is the log that
-//! it follows: the leader of a follower, or the source of a mirror partition's leader.
+//! The repair of logs: what a replica lacks, and how it gets that again while it keeps serving.
+//!
+//! Kafka's replication only appends. But a replica can also have a *hole* from a damaged file, or lack *older* records
+//! that its upstream has. A compacted log can be *stale*: it may have missed a tombstone or a marker. The *upstream* is
+//! the log that a replica follows: the leader, or for a mirror's leader the source. A *donor* is a log that can give
+//! the records. A *refill* builds a whole new log beside the old one, and then swaps the two. If the bucket has lost
+//! objects, a *bucket repair* uploads their records again. The metadata records call that a `Mend`.
+//!
+//! This file keeps each replica's state, and computes what it `Lacks`. `task` tries each `donor` in turn, and `attempt`
+//! runs one refill with `log::refill`. `start_points` and `undone_start` tell missing older records from deleted ones,
+//! and `stuck_followers` finds a corrupt batch at the leader. For tiered logs, `examining` and `unreadable` check the
+//! objects, `tiered` chooses the repair, `mend` uploads, and `first_upload` holds the tier back until a refill is done.
+//!
+//! The invariant: a log serves until a whole log with the same end is on disk (rules.md#replaced-when-whole). So a
+//! failed repair loses nothing.
 
 mod attempt;
 pub mod donor;

@@ -1,4 +1,4 @@
-//! PURE: the metadata and a log name a batch by the same fields.
+//! PURE: converts between the metadata's `Mark` and a log's `BatchMark`, which identify a batch by the same fields.
 
 use common::metadata::tier::Mark;
 

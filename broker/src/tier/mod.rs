@@ -1,14 +1,19 @@
-//! Logs in an object store (ADR 104). The metadata log alone says which objects form a log, and objects never change.
+//! Logs in an object store (ADR 104). The bucket lets a log outgrow the disks, and is the cluster's backup.
 //!
-//! - `store`: the calls of an S3 server, on the tier's own runtime.
-//! - `paths`, `format` and `owner_object`: the names and the bytes in the bucket.
-//! - `serving` and `listings`: which object of a run serves which offsets. `inventory`: what a leader has listed.
-//! - `objects`: uploads and reads of a log's objects, within the broker's memory and rates.
-//! - `reader`: reads of evicted offsets, for all readers of a log. `sampler`: the test reads.
-//! - `proposer` and `ownership`: what a broker asks the controller, and whether the bucket is this cluster's.
-//! - `chains`: the backups of compacted logs.
-//! - `points`: restore points, and the sweep. `moment`: where a point ends each log.
-//! - `past_retention`: the records of a point that a rebuilt cluster would delete at once.
+//! A leader uploads batches as *objects*. Those of one leader epoch form a folder, a *run*. The metadata log lists a
+//! partition's *ranges*, each of which says which run serves which offsets. The last range ends at the *remote end*,
+//! and the *mark* identifies its last batch. A replica *evicts* the segments that the bucket has. All runs lie in the
+//! folder of an *owner*, an id that a cluster draws anew after each recovery.
+//!
+//! `store` calls S3, and `paths`, `format` and `owner_object` define the names and the bytes. `objects` uploads and
+//! reads within the broker's memory and rates, and finds an offset's object with `listings` and `serving`. `reader`
+//! serves evicted offsets. `proposer` asks the controller to commit a change, and `ownership` checks that the bucket is
+//! this cluster's. `sampler`, `examination` and `rollback` look for lost objects. `points` has the restore points and
+//! the sweep, `moment` decides where a point ends each log, and `chains` backs up compacted logs. The tasks of each
+//! partition are in `replica::tiered`.
+//!
+//! The invariant: the metadata log alone says which objects form a log, and an object never changes. So a late upload
+//! of a deposed leader is only waste, which the sweep deletes.
 
 pub mod base_note;
 mod batch_search;

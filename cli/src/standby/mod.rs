@@ -1,4 +1,13 @@
 //! `kagami standby`: from one file to a secured standby for Apache Kafka.
+//!
+//! A standby needs keys, certificates, users, ACLs and node configs that all agree. So the operator edits one TOML
+//! file, and the rest is derived from it, into the standby's *folder*. A *trial* runs the nodes on this machine.
+//!
+//! `init` surveys Kafka and writes the `file`, which `mistakes` checks. `render` makes the folder from `nodes`,
+//! `configs`, `keys`, and `machines` or `helm`. `up` runs the trial, and `connect` creates the users, ACLs and mirrors.
+//! `apply` brings real machines in line with the file.
+//!
+//! The invariant: `render`, `connect` and `apply` can be repeated. They do only what is missing, and keep the keys.
 
 mod apply;
 mod authentication;

@@ -1,4 +1,6 @@
-//! PURE: what two sites with a witness agree on, and when that changes (W1, W5, W9 and W12 of ADR 149).
+//! PURE: what two sites with a witness agree on (ADR 149, rules W1, W5, W9 and W12). In each *sync period* the witness
+//! grants either a failover, or that the source continues alone. A new period begins when the standby's proof of being
+//! in sync ends. The standby sends an `Offer`, and the source stores it as `Held`.
 
 use std::fmt;
 

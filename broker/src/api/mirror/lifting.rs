@@ -1,4 +1,5 @@
-//! A leader at the source claims the term when its standby is lost, and has the hold lifted after a win (ADR 149, W3).
+//! When the standby stops answering, a leader at the source asks the witness whether it may continue alone. If it may,
+//! the controller *lifts* the hold, which ends the wait for the copy (W3 of ADR 149).
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,14 @@
-//! Running clients follow a change of sides: which clients this broker sends away, and where it lets them in (ADR 69).
+//! Lets running clients follow a failover or a switchover to the other cluster, without a restart (ADR 69).
+//!
+//! Applications list a *bootstrap listener* of each cluster. It is open only where production runs, answers only a
+//! client's first questions, and *hands out* an ordinary listener. When production moves, the broker *sends clients
+//! away* with errors that make them bootstrap again.
+//!
+//! `pair` keeps the state of the two listeners, and `probes` tests it. `Moving::departure` decides what a client may no
+//! longer use, and `refusals` makes the answers. `standing_back` does the same while a witness may have let the standby
+//! take over. `changing`, `client_listeners` and `consumers` give the facts for a change that is under way.
+//!
+//! The invariant: a client that is sent away gets only errors that it retries, so a producer drops no record for them.
 
 mod changing;
 pub(super) mod client_listeners;

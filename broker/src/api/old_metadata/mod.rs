@@ -1,5 +1,14 @@
-//! A broker that has lost its controllers still has its last metadata. Applications must lose no record to that
-//! metadata, and must find the other brokers (ADR 95).
+//! Protects applications from a broker that has lost its controllers, and so answers from old metadata (ADR 95).
+//!
+//! Such a broker may have missed a failover. It would refuse writes with READ_ONLY_TOPIC, which is *final*: producers
+//! do not retry it, and drop their records. A broker is *left behind* if the cluster goes on without it. It must tell
+//! that from an outage of the whole quorum, during which all brokers go on serving.
+//!
+//! `final_refusals` confirms a refusal with the quorum. `isolation` judges what the other brokers answer, and
+//! `left_behind` asks them, and sends applications there.
+//!
+//! The invariant: a final refusal rests on metadata that was confirmed after the request
+//! (rules.md#refusals-are-current).
 
 mod final_refusals;
 mod isolation;

@@ -1,4 +1,4 @@
-//! DescribeRestorePoints.
+//! DescribeRestorePoints: lists the points of the bucket, from which an operator chooses one to restore.
 
 use common::metadata::tier::Owner;
 use common::service::Call;

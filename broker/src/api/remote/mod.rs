@@ -1,4 +1,13 @@
-//! Restore points, restores and adoption (ADR 109). Any broker answers the operator, and `keeper` is the work of one.
+//! The requests about restore points, and the job that writes these points (ADR 109).
+//!
+//! Controllers never call the store. So any broker reads the bucket for the operator, and proposes the result.
+//! `tier::points` explains restore points, owners, adoption and the sweep.
+//!
+//! `keeper` runs on one broker, where it writes the points and sweeps, and `read_back` checks the newest point. For a
+//! restore, `find_point` chooses the point. `restore_topic` then uses the other `restore_*` files, and `restore_groups`
+//! has the coordinators commit offsets through `assist_restore`. `adopt_owner` takes over an earlier owner's folder.
+//!
+//! The invariant: a restore creates a new topic or commits offsets, and never changes the records of an existing topic.
 
 mod adopt_owner;
 mod assist_restore;

@@ -1,7 +1,15 @@
-//! Finding damage in a log, remembering which offsets it affects, and repairing it.
+//! Finds damage in a log, remembers which offsets it affects, and builds the log again.
 //!
-//! `recovery` checks a log after an unclean stop, `scrub` checks it while the broker runs, and the `manifest` shows that
-//! a file is gone. `refill` builds the log again from another replica or from the source.
+//! Disks corrupt batches and lose files, and a copy that nobody reads would not show that before a failover. A *rotten*
+//! batch fails its CRC. A *missing range* has offsets that the log should hold, but cannot give. A *donor* is another
+//! log that has them: a replica, or the source of a mirror.
+//!
+//! `recovery` checks a log after an unclean stop, and `damaged_tail` saves what it cuts off. `scrub` reads all batches
+//! while the broker runs. The `manifest` shows that a file is gone, and keeps the findings of `missing`,
+//! `remote_losses` and `difference`. `lost` and `lost_end` mark a log that has lost its end. `findings` alerts
+//! `replica::repair`, which chooses a donor and runs a `refill`: a whole new log beside the old one.
+//!
+//! The invariant: damage is never taken for a deletion. It stays recorded until it is repaired or given up visibly.
 
 pub(super) mod damaged_tail;
 pub(super) mod difference;

@@ -1,7 +1,14 @@
-//! What a log does for a tier (ADR 102). The log knows no store and no metadata: its owner tells it plain values.
+//! What a log does for the remote tier (ADR 102). It knows no store and no metadata, and gets plain values from its
+//! replica.
 //!
-//! `base` is what a log needs of the batches that its disk lacks. `evict` and `attach` write a base, `standing`
-//! compares the log with the mark, and `upload` reads for an object. `pinned` does so in a compacted log.
+//! A log *evicts* the segments that the bucket has, and *attaches* by beginning an empty log behind the bucket's
+//! batches. Either way its disk lacks batches on which the producer state and the leader epochs depend. The *base* is
+//! the file that keeps this state. The *mark* identifies the last uploaded batch.
+//!
+//! `upload` reads the batches of an object, and `pinned` does so in a compacted log. `standing` compares the log with
+//! the mark. `evict` and `attach` write the `base`.
+//!
+//! The invariant: the base is durable before a segment goes, so a start never takes evicted records for lost ones.
 
 pub(super) mod attach;
 pub(super) mod base;

@@ -1,8 +1,13 @@
-//! How the replicas of a tiered log live through elections and cuts (rules.md#tier-attach, ADR 107).
+//! Keeps the replicas of a tiered log in line with the bucket through elections and cuts (ADR 107).
 //!
-//! `decisions` has the rules. `takeover` withholds the role of a new leader until its log is in line with the tier, and
-//! `lost_markers` ends the transactions that no coordinator will end. `task` repeats the `steps` that need the store or
-//! the controller. `cut_mark` reads what a cut into the bucket has to bring. `loading` brings a compacted log back.
+//! A replica can lack the last uploaded batch, the *mark*, as after a lost disk or an unclean election. The bucket then
+//! counts, and the replica *attaches*: it drops its log, and begins an empty one at the end of the uploaded offsets.
+//!
+//! `decisions` has the rules. `takeover` withholds a new leader's role, while `task` repeats the `steps` that need the
+//! store or the controller. `lost_markers` ends the transactions that no coordinator will end. `cut_mark` reads the new
+//! mark for a cut into the bucket, and `loading` brings a compacted log back from its backup.
+//!
+//! The invariant: no leader serves before its log continues the history in the bucket (rules.md#tier-attach).
 
 mod cut_mark;
 mod decisions;

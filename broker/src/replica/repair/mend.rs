@@ -1,5 +1,14 @@
-//! A leader uploads lost or older offsets into a second run, and one commit puts that run in their place (ADR 110). It
-//! runs on a thread that may block.
+//! A bucket repair: the leader uploads records that the bucket has lost, or older records of a mirror's source (ADR
+//! 110).
+//!
+//! Objects never change, so the records go into a second *run*, a new folder of objects. One commit then makes that run
+//! serve their offsets. The metadata calls this commit a `Mend`. A *donor* is a log that has the records.
+//!
+//! This file chooses the offsets and commits, on a thread that may block. `supply` reads the batches from the leader's
+//! log, another replica or the source, and `run` builds and uploads the objects.
+//!
+//! The invariant: readers see no new object before the commit, and the source is a donor only after it has shown the
+//! same neighbouring batch as this log (rules.md#tier-mend).
 
 mod run;
 mod supply;

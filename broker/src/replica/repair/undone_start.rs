@@ -1,5 +1,6 @@
-//! Replicas refill older records one after the other. If a replica is elected before its refill, its log start is no
-//! order to delete (rules.md#one-log-start). The followers keep their older records, and offer them to that leader.
+//! A refill can lower a log start, and replicas refill one after the other. If one is elected before its refill, its
+//! higher log start must not delete the followers' older records (rules.md#one-log-start). They keep these records, and
+//! offer them to that leader.
 
 use common::ids::*;
 

@@ -1,5 +1,6 @@
-//! A recovery can forget commits on which replicas have evicted. The offsets between the remote end and the local start
-//! are then a missing range, and never a new log start. The note in the log's base still knows their objects.
+//! A recovery of the controllers can forget uploads whose segments the replicas have already evicted. The offsets
+//! between the remote end and the first local segment then count as missing, and never as deleted. The log's base file
+//! still names their objects, so the leader proposes them again.
 
 use std::sync::Arc;
 

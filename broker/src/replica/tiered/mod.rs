@@ -1,11 +1,15 @@
-//! A replica of a tiered log. The metadata tells it the tier, its leader uploads, and each replica evicts.
+//! A replica of a tiered log: its leader uploads to the bucket, and each replica *evicts*, which means that it deletes
+//! the local segments that the bucket has. `crate::tier` explains runs, ranges, the remote end and the mark.
 //!
-//! - `lead`: the leader's task. It runs `uploader`, `starts` and `survey` side by side.
-//! - `sight`, `object` and `plan`: what the uploader sees, the steps that it takes, and its decisions.
-//! - `eviction`: the broker's task for all replicas. `confirming`: what a replica checks before it drops records.
-//! - `gap`: uploads that a recovery has forgotten. `unsaved`: records that no restore point has yet.
-//! - `point_end`: where a restore point ends the log.
-//! - `chain`: the backup of a compacted log, which stays whole on the disks.
+//! The leader's task, `lead`, runs three jobs under one leader epoch. `uploader` looks at the partition (`sight`),
+//! decides (`plan`), and then reads, sends and commits each `object`. `starts` commits the log start, and `survey`
+//! learns the ranges' size and age for retention. `point_end` uploads up to the moment of a restore point, and `chain`
+//! backs up a compacted log. On each replica, `eviction` deletes segments after `confirming` has seen their objects,
+//! and `pressure` handles a disk that fills up. `gap` brings back commits that a recovery of the controllers has
+//! forgotten. `facts`, `summary` and `unsaved` serve the status.
+//!
+//! The invariant: a replica evicts only what the metadata has committed and the bucket has just shown
+//! (rules.md#tier-eviction). An eviction never moves the log start.
 
 mod chain;
 mod confirming;

@@ -1,4 +1,13 @@
-//! The backups of compacted logs (rules.md#tier-chains, ADR 137). They consist of the tier's runs and objects.
+//! The backups of compacted logs (ADR 137).
+//!
+//! A compacted log cannot be tiered: an object could keep a value whose tombstone the cleaner has removed from the
+//! disk. So the log stays whole on the disks, and the bucket gets a *chain*: one upload of the whole log, and then the
+//! later batches. A chain consists of the tier's runs and objects, but no consumer reads it.
+//!
+//! `rules` decides whether a leader continues its chain or begins a new one, and `turns` limits the uploads. `verdict`
+//! judges the test reads, and `counting` counts tombstones. The leader's task is in `replica::tiered::chain`.
+//!
+//! The invariant: a chain has the last committed value of each key (rules.md#tier-chains).
 
 pub mod counting;
 pub mod rules;

@@ -1,8 +1,13 @@
-//! PURE: a restore point is one moment (rules.md#tier-moment, ADR 136).
+//! PURE: makes a restore point show all logs at one time (ADR 136).
 //!
-//! - `progress`: where a point ends one partition, and up to when that end is complete.
-//! - `timing`: how long the writer waits, and when a leader uploads for it.
-//! - `snapshot`: which logs a point holds, and their ends in its metadata.
+//! Each partition uploads at its own pace, so the ends of the uploads would mix different times. So the writer of a
+//! point fixes a *moment*. Each leader *notes* its log end then, and uploads up to there. A partition whose uploads
+//! fall short is *late*.
+//!
+//! `timing` says how long the writer waits, and when a leader uploads for it. `progress` follows the notes of one
+//! partition, and `snapshot` writes the ends into the point's metadata.
+//!
+//! The invariant: a point ends each partition at its log end of the moment, or calls it late (rules.md#tier-moment).
 
 mod progress;
 mod snapshot;

@@ -1,13 +1,18 @@
 //! Restore points, and the sweep that they guide (ADR 109). Nothing here needs a running cluster.
 //!
-//! - `format` and `compression`: the bytes of a point. `writing` makes them, and `reading` gets them from the bucket.
-//! - `history`: what the points have of a topic. `ends` and `offsets`: where a restored topic and its groups stand.
-//! - `sweep` decides what may go, and `sweeping` deletes it. `folders` looks at the owners of a bucket.
-//! - `catalog`: all points of the bucket, listed or not. `anchor`: when an unlisted one is safe from the sweep.
-//! - `forgotten` and `audit`: the records that only unused objects still have. `release`: the note of an adoption.
-//! - `rehearsals`: the owners whose records the cluster does not miss. `unlisted`: the losses that a sweep notices.
-//! - `rebuild`: the point from which a whole cluster comes back.
-//! - `wipes`: the topics that have lost most of their records since an earlier point.
+//! Only the metadata says which objects form a log. So a broker regularly writes a *restore point* into the bucket: a
+//! snapshot of the metadata, with the groups' offsets. A point is *listed* while the metadata names it. The *sweep*
+//! deletes the objects that neither a kept point nor an open run needs. After a recovery the cluster writes under a new
+//! *owner*, and sweeps an earlier owner's folder only after an operator has *adopted* it. That folder may hold
+//! *forgotten* records, which were uploaded but are missing from the recovered metadata.
+//!
+//! `writing` makes a point from `format` and `compression`, `reading` gets it back, and `catalog` and `folders` find
+//! all points. To restore a topic, `history` suggests a point, `ends` finds where the partitions end, and `offsets`
+//! places the groups. `rebuild` does so for a whole cluster, and `wipes` notices mass deletions. `sweep` decides what
+//! may go, and `sweeping` deletes it. `forgotten`, `audit`, `rehearsals` and `release` judge the folders of other
+//! owners.
+//!
+//! The invariant: only the sweep deletes a log's objects, and never one that a kept point needs (rules.md#tier-sweep).
 
 pub mod anchor;
 pub mod audit;

@@ -1,13 +1,14 @@
-//! Reads of evicted offsets (ADR 108). A log asks under its lock, so each answer comes from memory. What is not there
-//! is read by a task on the tier's runtime, and waits for its reader.
+//! Reads the offsets that a replica has evicted to the bucket (ADR 108).
 //!
-//! - `history`: what the objects of one log say. Each call is one try. `base`: what a replica needs to attach.
-//! - `confirmation`: whether the bucket has some offsets right now.
-//! - `partition`: the `RemoteLog` of one partition, with its pieces and its read-ahead.
-//! - `load` reads one piece, and `batches` finds an offset in it.
-//! - `aborts`: which trailers a reader of committed data needs. `aborted`: the same question without a log.
-//! - `test_read`: a read that no consumer has asked for.
-//! - `entry` and `lease`: a read and its result, and how long they stay.
+//! A log reads under its lock, and must not wait for the store there. So each answer comes from memory. If the bytes
+//! are not there, the log hears "not now", and a task on the tier's runtime loads a *piece*: some blocks of one object.
+//! The piece waits in memory for its reader, until its *lease* ends.
+//!
+//! `partition` is the `RemoteLog` of one partition, with its pieces and its read-ahead. `load` reads a piece, `batches`
+//! finds an offset in it, and `entry` and `lease` keep it. `history` has the single questions to a log's objects, and
+//! `base`, `confirmation` and `test_read` build on them. `aborts` and `aborted` find the aborted transactions.
+//!
+//! The invariant: "cannot read now" is an answer of its own, and never means "no records" (rules.md#tier-reader).
 
 mod aborted;
 mod aborts;

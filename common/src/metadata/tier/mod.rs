@@ -1,4 +1,15 @@
 //! PURE: which objects of the bucket form a log, who owns them, and which restore points are listed (ADR 103).
+//!
+//! A bucket cannot fence a deposed leader, so uploads count only when the metadata log has committed them. A *run* is a
+//! folder of objects from one leader epoch, and a *range* says which offsets a run serves. The last range ends at the
+//! *remote end*, and the *mark* identifies its last batch. An *owner* names the folder of a cluster's runs. A *restore
+//! point* is a snapshot of the metadata in the bucket. A `Mend` is a bucket repair, which replaces lost objects.
+//!
+//! `partition` has a log's ranges, and `packed` their short form. `chain` has the backup of a compacted log, and
+//! `owners` the owners and the points. `proposal` and `restore` are what brokers send to the controller's
+//! `control::tier`.
+//!
+//! The invariant: a partition's ranges reach from its log start to its remote end without a gap.
 
 mod chain;
 mod owners;

@@ -1,4 +1,4 @@
-//! AlterFence.
+//! AlterFence: sets, seals or lifts the fence with which a switchover stops the writes to topics.
 
 use common::service::Call;
 use protocol::mirror::{AlterFenceRequest, AlterFenceResponse};

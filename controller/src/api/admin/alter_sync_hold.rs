@@ -1,4 +1,4 @@
-//! AlterSyncHold.
+//! AlterSyncHold: a synchronous copy asks this cluster to wait for it, or an operator ends that wait.
 
 use common::security::acl::{Operation, Resource};
 use common::service::Call;

@@ -1,4 +1,14 @@
-//! The rules of tiered logs (ADR 103). Controllers never call the store: brokers read it, and propose what they found.
+//! Decides what brokers propose about tiered logs and restore points (ADR 103).
+//!
+//! Controllers never call the store. Brokers read and write it, and propose what they have done or found. Their
+//! metadata may be old, so a proposal names the state on which it was decided, such as the leader epoch and the remote
+//! end. `common::metadata::tier` explains runs, ranges and owners.
+//!
+//! `propose` hands each item to `partition` (a leader's uploads), `chain` (compacted logs), `owners` (folders of the
+//! bucket), `points` (the list of restore points) or `restore` (a new topic). `configs` checks topic configs.
+//!
+//! The invariant: only a partition's present leader adds uploads, and only to a run of its epoch
+//! (rules.md#tier-upload).
 
 pub mod chain;
 pub mod configs;

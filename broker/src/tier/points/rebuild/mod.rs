@@ -1,4 +1,14 @@
-//! Reads the restore point from which a cluster is rebuilt (ADR 133). It only lists and gets objects.
+//! Reads the restore point from which a lost cluster is rebuilt (ADR 133), when only the bucket is left.
+//!
+//! A restore point is a snapshot of the metadata, which names the objects of each log. The bucket has one folder of
+//! points for each *owner*, and each rebuild, recovery or rehearsal adds an owner. The bucket may also be an incomplete
+//! copy.
+//!
+//! `choice` picks the owner and the point. `losses` compares that point's logs with the bucket, and `whole_point` looks
+//! for an older point that lacks nothing. `defaults` keeps the old brokers' topic defaults, and `groups` places the
+//! saved offsets. The controller's `control::rebuild` makes the new metadata from the result.
+//!
+//! The invariant: this code only lists and gets objects, so it cannot harm an original cluster that still runs.
 
 pub mod choice;
 pub mod defaults;

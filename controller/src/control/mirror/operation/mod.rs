@@ -1,4 +1,17 @@
-//! The life of a stored operation: its start, the steps that its driver proposes, and its end (ADR 58).
+//! The life of a stored operation, such as a failover, a failback or a switchover (ADR 58).
+//!
+//! These changes take several steps, and must finish although their client or a node dies. So an *operation* is a
+//! metadata record. Its *driver* is the broker that coordinates the mirror: it asks the other cluster, and proposes
+//! each step. A switchover is two operations with one id, one in each cluster, and each reads the other's progress. The
+//! source fences its topics, the copy confirms that it has all records, the source makes the fence permanent, and the
+//! copy takes over. `sides` explains the fences.
+//!
+//! `request` validates a request, `conflicts` and `limits` admit it, and `store` writes its record. This file starts,
+//! advances, cancels and ends it, and `kinds` has what differs for each kind. `changes`, `switchover` and `to_kafka`
+//! are shared by several kinds. `joining_topics` and `inheritance` handle new topics and the reverse mirror's configs.
+//!
+//! The invariant: a step is committed together with its effect, and only if it follows the operation's present
+//! revision. So a deposed driver changes nothing (rules.md#operations-finish).
 
 pub mod changes;
 mod conflicts;

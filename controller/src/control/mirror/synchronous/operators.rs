@@ -1,4 +1,5 @@
-//! PURE: what a manual failover and `unsync --force` may do with the result of their claim (W8).
+//! PURE: a manual failover and `unsync --force` also claim the sync period at the witness. Without a win both sites
+//! could accept writes, so the operator must consent (W8 of ADR 149).
 
 use std::collections::HashSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The witness's part of requests and holds (W1, W5 and W12 of ADR 149).
+//! When a request or a hold begins a new sync period, and which periods the source accepts (W1, W5 and W12 of ADR 149).
 
 use common::config::mirror::synchronous::{AUTOMATIC_FAILOVER, SyncSettings, automatic_failover_of};
 use common::metadata::synchronous::{SyncHold, SyncMode, SyncRequest};

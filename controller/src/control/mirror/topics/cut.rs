@@ -1,4 +1,5 @@
-//! Cuts (rules.md#cut-is-a-record) and epoch raises (rules.md#byte-identical).
+//! Commits a leader's order to truncate (rules.md#cut-is-a-record), and raises a partition's leader epoch before it
+//! copies batches of a higher one (rules.md#byte-identical).
 
 use common::ids::*;
 use common::metadata::image::{PartitionImage, TopicImage};

@@ -1,4 +1,4 @@
-//! At the source: the intent to claim a term, and the lift after a win (W3).
+//! At the source: commits the intent to claim a sync period, and ends the wait for the standby after a win (W3).
 
 use std::sync::Arc;
 
