@@ -55,7 +55,7 @@ pub struct MirrorSource {
 #[derive(Default)]
 pub(super) struct Repair {
     missed: Option<MissedCleaning>,
-    /// The leader under which the upstream has told its log start, and that log start.
+    /// The leader under which the upstream has reported its log start, and that log start.
     upstream: Option<(BrokerId, Offset)>,
     behind: stuck_followers::Behind,
     source: Option<MirrorSource>,
@@ -180,9 +180,9 @@ impl Partition {
         inner.repair.upstream = self.settled_leader(inner).zip(Some(start).filter(|start| start.0 >= 0));
     }
 
-    /// To be called before the append of the records that have come with `told`.
-    pub fn note_missed_cleaning(&self, told: MissedCleaning) -> Result<(), LogError> {
-        self.take_note(&mut self.lock(), told)
+    /// To be called before the append of the records that have come with `reported`.
+    pub fn note_missed_cleaning(&self, reported: MissedCleaning) -> Result<(), LogError> {
+        self.take_note(&mut self.lock(), reported)
     }
 
     /// Before a follower appends `records`. If it was behind for long, a gap in them may have held a tombstone.
@@ -214,8 +214,8 @@ impl Partition {
         self.take_note(inner, MissedCleaning::stale_below(leader_high_watermark))
     }
 
-    fn take_note(&self, inner: &mut Inner, told: MissedCleaning) -> Result<(), LogError> {
-        let missed = told.passed_to(inner.repair.missed, inner.log.read().is_empty());
+    fn take_note(&self, inner: &mut Inner, reported: MissedCleaning) -> Result<(), LogError> {
+        let missed = reported.passed_to(inner.repair.missed, inner.log.read().is_empty());
         if inner.repair.missed != Some(missed) {
             inner.log.reporting(inner.log.read().store_missed_cleaning(missed))?;
             if missed.is_stale {
@@ -248,10 +248,10 @@ impl Partition {
     }
 
     /// Only the leader compares, so a follower takes its word.
-    pub(super) fn follow_difference(&self, told: Option<Difference>) {
+    pub(super) fn follow_difference(&self, reported: Option<Difference>) {
         let mut inner = self.lock();
         if !inner.state.is_leader() {
-            self.set_difference(&mut inner, told);
+            self.set_difference(&mut inner, reported);
         }
     }
 

@@ -31,7 +31,7 @@ impl Pace {
 
 #[derive(Default)]
 pub struct Inventory {
-    /// The sizes of the listed ranges. A mend can split the range of a run.
+    /// The sizes of the listed ranges. A bucket repair can split the range of a run.
     sizes: HashMap<Run, Vec<(Range<Offset>, u64)>>,
     turn: Option<Instant>,
 }

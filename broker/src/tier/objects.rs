@@ -31,7 +31,7 @@ use super::throttle::Throttle;
 const TAIL_BYTES: u64 = 128 << 10;
 /// An operator may put a lost object back.
 const GAP_BELIEVED_MS: u64 = 30_000;
-/// Of one listing. Only objects that overlap make it longer than a page or two.
+/// The limit of one listing. Only objects that overlap make a listing longer than a page or two.
 const MOST_LISTED: usize = 20_000;
 /// A leap that finds no object tries again from so many times farther back.
 const LEAP_GROWTH: i64 = 64;
@@ -85,7 +85,6 @@ impl ObjectError {
     }
 }
 
-/// Of one listing.
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Question {
     run: Run,

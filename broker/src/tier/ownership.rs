@@ -21,7 +21,7 @@ use super::proposer::{ProposalError, Proposer};
 use super::store::{Store, StoreError};
 use crate::metadata::MetadataCache;
 
-/// Of one check. Its calls may wait behind others.
+/// The calls of a check may wait behind others.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
 /// For a broker that starts. The controller answers no proposal while the broker is fenced.
 const START_PATIENCE: Duration = Duration::from_secs(30);
@@ -70,7 +70,7 @@ pub struct OwnerStatus {
     pub check: OwnerCheck,
     /// Since when the check has been of this variant. Another problem does not begin the time anew.
     pub since: Instant,
-    /// Of a check of the owner or of an upload. It stays when the store works again.
+    /// It comes from a check of the owner or from an upload. It stays when the store works again.
     pub last_store_error: Option<(StoreError, Instant)>,
 }
 

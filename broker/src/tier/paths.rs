@@ -88,11 +88,11 @@ pub struct ObjectName {
     pub first: Offset,
     /// Exclusive.
     pub end: Offset,
-    /// Of the leader that uploaded the object. Its batches may have other epochs.
+    /// The epoch of the leader that uploaded the object. Its batches may have other epochs.
     pub epoch: LeaderEpoch,
     /// `NO_TIMESTAMP` if no batch has a time from 1970 on.
     pub newest_timestamp_ms: i64,
-    /// Of the trailer, which holds the CRCs of all blocks.
+    /// The CRC of the trailer, which holds the CRCs of all blocks.
     pub crc: u32,
 }
 

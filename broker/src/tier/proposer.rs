@@ -15,7 +15,7 @@ use crate::metadata::{ControllerChannel, MetadataCache, TierAnswer, TierRefusal}
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
-/// Of one call. A larger proposal goes alone.
+/// The limit of one call. A larger proposal goes alone.
 const MOST_BYTES: usize = 256 << 10;
 /// The record of a small proposal can repeat all ranges of its partition, and a call's records must fit into one batch.
 const MOST_PROPOSALS: usize = 1_000;

@@ -56,7 +56,7 @@ pub struct SiteRole {
     pub confirmed_at: MetadataOffset,
     /// A site whose notice has lost, and that has not given up its claim.
     pub rival: Option<Arc<str>>,
-    /// Of the role `Superseded`.
+    /// The notice that has led to the role `Superseded`.
     pub notice: Option<Notice>,
     /// Before its present cause this site took over, and it has not become a copy since.
     pub took_over_earlier: bool,
@@ -72,7 +72,7 @@ pub struct Notice {
     pub address: Arc<str>,
     /// This site was production, and the sender has no open bootstrap listener yet.
     pub keeps_listener: bool,
-    /// The topics here that the sender has taken over. `None`: it has not told them yet.
+    /// The topics here that the sender has taken over. `None`: it has not named them yet.
     pub topics: Option<Arc<Vec<TopicId>>>,
 }
 

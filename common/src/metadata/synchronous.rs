@@ -45,7 +45,7 @@ pub struct InSync {
     pub topics: BTreeMap<TopicId, Association>,
     /// The source has shown that it holds each topic that fits the patterns of the request, also a future one.
     pub covers_patterns: bool,
-    /// The term of that request. The proof ends with it.
+    /// The sync period of that request. The proof ends with it.
     pub witness: Option<Agreement>,
 }
 
@@ -55,7 +55,7 @@ pub struct SyncHold {
     pub copy_cluster_id: Arc<str>,
     /// The mirror at the copy.
     pub mirror: Arc<str>,
-    /// Of the request.
+    /// The id of the accepted request.
     pub id: i64,
     pub mode: SyncMode,
     pub timeout_ms: i32,
@@ -69,7 +69,7 @@ pub struct SyncHold {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct HeldPatterns {
     pub wanted: SyncPatterns,
-    /// Of the request. It must be allowed to hold the new topic.
+    /// The sender of the request, who must be allowed to hold the new topic.
     pub principal: String,
     pub address: String,
     /// When the hold got these patterns. If those of two holds fit a topic, the older ones take it.
@@ -103,7 +103,7 @@ pub struct Lift {
     pub id: i64,
     /// An operator has asked for it.
     pub is_forced: bool,
-    /// The source has won the term of the hold at the witness.
+    /// The source has won the sync period of the hold at the witness.
     pub is_granted: bool,
 }
 
@@ -129,7 +129,7 @@ pub struct Synchronous {
 }
 
 impl SyncRequest {
-    /// The term, if its mode is `observe` or `on`.
+    /// The sync period, if its mode is `observe` or `on`.
     pub fn agreement(&self) -> Option<Agreement> {
         self.witness.map(|offer| offer.agreement).filter(Agreement::uses_witness)
     }
@@ -147,7 +147,7 @@ impl HeldTopic {
 }
 
 impl SyncHold {
-    /// The term, if its mode is `observe` or `on` and the hold has topics.
+    /// The sync period, if its mode is `observe` or `on` and the hold has topics.
     pub fn agreement(&self) -> Option<Agreement> {
         self.witness.map(|held| held.agreement).filter(|it| it.uses_witness() && !self.topics.is_empty())
     }

@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use super::fields::{Field, FieldError, Reader, Writer, codes, fields};
 
-/// The first level of `kagami.metadata.version` that stores a term.
+/// The first level of `kagami.metadata.version` that stores a sync period.
 pub const WITNESS_LEVEL: i16 = 5;
 
 /// From this level on the standby stores its count of lifts, and all its brokers know the rules W14 to W16.
@@ -21,7 +21,7 @@ const SHORTEST_HEAD_START_MS: i64 = 2_000;
 /// Each broker of the standby asks each broker of the source this often, also one that leads nothing.
 pub const QUESTION_INTERVAL_MS: i64 = 500;
 
-/// It is random, because a restored quorum would repeat a counter.
+/// The id of a sync period, and no term of Raft. It is random, because a restored quorum would repeat a counter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Term(pub u128);
 
@@ -69,7 +69,7 @@ impl Settings {
     }
 }
 
-/// Requests, holds and proofs carry it. The settings of a term never change.
+/// Requests, holds and proofs carry it. The settings of a sync period never change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Agreement {
     pub term: Term,
@@ -109,9 +109,9 @@ impl Agreement {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Offer {
     pub agreement: Agreement,
-    /// The term that the source was last known to hold.
+    /// The sync period that the source was last known to hold.
     pub replaces: Option<Term>,
-    /// The source may still hold an earlier term with the mode `on`.
+    /// The source may still hold an earlier sync period with the mode `on`.
     pub was_on: bool,
 }
 
@@ -122,12 +122,12 @@ pub struct Renewal {
     pub ends_proof: bool,
     /// It is false in the batch of an undo or a failback.
     pub has_failed_over: bool,
-    /// The source has just shown a hold with this term.
+    /// The source has just shown a hold with this sync period.
     pub held: Option<Term>,
 }
 
 impl Offer {
-    /// W1, W5. If the term changes, the proof must end in the same batch.
+    /// W1, W5. If the sync period changes, the proof must end in the same batch.
     pub fn renewed(self, renewal: Renewal, fresh: Term) -> Offer {
         let needs_term = renewal.ends_proof || renewal.settings != self.agreement.settings;
         if renewal.has_failed_over || !needs_term {
@@ -144,7 +144,7 @@ impl Offer {
         Offer { replaces: Some(self.agreement.term), was_on: false, ..self }
     }
 
-    /// W1: whether a source with this term may accept the request. After a restore, a higher id is not always newer.
+    /// W1: whether a source in this sync period may accept the request. After a restore, a higher id may be older.
     pub fn follows(&self, held: Term) -> bool {
         held == self.agreement.term || Some(held) == self.replaces
     }
@@ -174,7 +174,7 @@ pub struct Held {
 }
 
 impl Held {
-    /// W12: the standby may be in a later term. No request from before the restore follows the fresh one.
+    /// W12: the standby may be in a later sync period. No request from before the restore follows the fresh one.
     pub fn restored(self, fresh: Term) -> Held {
         Held { agreement: Agreement { term: fresh, ..self.agreement }, is_restored: true }
     }

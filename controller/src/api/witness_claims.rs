@@ -1,5 +1,5 @@
 //! Lets the brokers claim the witness for an operator's request, before the controller decides on it (W8 of ADR 149).
-//! A claim spends its term, so only a request that would otherwise pass may make one.
+//! A claim spends its sync period, so only a request that would otherwise pass may make one.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ const PATIENCE: Duration = Duration::from_millis(CLAIM_PATIENCE_MS.unsigned_abs(
 pub struct ClaimingFailovers(RwLock<()>);
 
 impl ClaimingFailovers {
-    /// W5: the coordinator can find an operator's claim, and its report must not end the term before that failover.
+    /// W5: the coordinator can find an operator's claim. Its report must not end the sync period before that failover.
     pub async fn await_decided(&self) {
         fault::point("witness.term.spent", "any").await;
         drop(self.0.write().await);

@@ -143,7 +143,7 @@ structure! {
         mode: AutomaticFailover,
         folder: Uuid,
         timeout_ms: i32,
-        /// In a request: the term that the source was last known to hold. Zero: none.
+        /// In a request: the sync period that the source was last known to hold. Zero: none.
         replaces: Uuid,
         /// In a hold: the source was restored, and has accepted no request since.
         is_restored: bool,
@@ -183,7 +183,7 @@ structure! {
         2 => blocked_topics: Vec<StrBytes>,
         /// Null: the request had none, or the source is below metadata level 5.
         3 => witness: Option<WitnessTerm>,
-        /// The source has won the term before the lift.
+        /// The source has won the sync period before the lift.
         4 => is_lift_granted: bool,
         /// Null: automatic failover is off, or a controller answers.
         10 => watch: Option<DescribedWatch>,

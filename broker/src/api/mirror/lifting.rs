@@ -25,7 +25,7 @@ const CONTROLLER_PATIENCE: Duration = Duration::from_secs(5);
 /// While no hold has a witness, no timer runs.
 pub async fn keep_contending(broker: &BrokerContext) {
     let mut images = broker.metadata.watch();
-    // The terms whose present outage is in the history.
+    // The sync periods whose present outage is in the history.
     let mut observed = BTreeSet::new();
     while images.wait_for(|image| has_witness(image)).await.is_ok() {
         let holds = Vec::from_iter(broker.metadata.image().synchronous.holds.values().cloned());
@@ -57,7 +57,7 @@ struct Contender<'a> {
 }
 
 impl Contender<'_> {
-    /// By the newest metadata, because the term can end or the standby can return during each call.
+    /// By the newest metadata, because the sync period can end or the standby can return during each call.
     fn step(&self) -> Step {
         let (broker, mirroring) = (self.broker, &self.broker.mirroring);
         let image = review(broker);

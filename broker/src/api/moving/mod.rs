@@ -104,7 +104,6 @@ impl Moving {
         self.pairs.iter().find(|pair| pair.config.name == name)
     }
 
-    /// Of the ordinary listener that the client is connected to.
     fn pair_of(&self, call: &Call) -> Option<&Arc<ListenerPair>> {
         self.pairs.iter().find(|pair| *pair.config.hands_out == *call.session.caller.listener)
     }

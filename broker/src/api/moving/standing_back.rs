@@ -134,7 +134,7 @@ pub fn review(broker: &BrokerContext) -> Arc<MetadataImage> {
             refused.push(hold);
         }
         if !is_unfenced {
-            // A broker that starts replays the terms of earlier failovers.
+            // A broker that starts replays the sync periods of earlier failovers.
             watched.cause = old.cause;
         } else if watched.cause != old.cause {
             log_change(&hold.mirror, watched.cause);

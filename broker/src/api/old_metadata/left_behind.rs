@@ -24,7 +24,7 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 /// Longer than an election of the controllers takes.
 const CONTROLLER_SILENCE: Duration = Duration::from_millis(1_500);
 const BROKER_PATIENCE: Duration = Duration::from_secs(1);
-/// Of one look. Without a quorum all brokers look, perhaps for hours.
+/// The limit of one look. Without a quorum all brokers look, perhaps for hours.
 const MOST_ASKED: usize = 3;
 /// So long after an unconfirmed refusal, its producer counts as waiting.
 const PRODUCERS_WAIT: Duration = Duration::from_secs(30);

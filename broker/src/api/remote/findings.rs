@@ -19,7 +19,7 @@ use crate::tier::points::catalog::Catalog;
 use crate::tier::points::folders::{catalog, is_adopted};
 use crate::tier::points::rehearsals::{earlier_backups, is_known, without_rehearsals};
 
-/// Of one folder.
+/// The limit applies to each folder.
 const MOST_TOPICS: usize = 100;
 const IN_NO_POINT: &str = "No command restores them. To keep them, download the objects of that folder, and read \
                            them with `kagami topic dump`";

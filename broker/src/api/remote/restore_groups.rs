@@ -24,7 +24,7 @@ use crate::tier::points::offsets::{Targets, Unfit};
 use crate::tier::points::reading::StoredPoint;
 
 const MOST_NAMED: usize = 10_000;
-/// Of one request to a coordinator.
+/// The limits of one request to a coordinator.
 const BATCH_GROUPS: usize = 1_000;
 const BATCH_BYTES: usize = 1 << 20;
 const COORDINATOR_PATIENCE: Duration = Duration::from_secs(20);

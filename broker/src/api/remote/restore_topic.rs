@@ -145,11 +145,11 @@ fn acls(
 
 fn would_be_empty(
     request: &RestoreTopicRequest,
-    told: &RestoreTopicResponse,
+    preview: &RestoreTopicResponse,
     point: MetadataOffset,
 ) -> Refusal {
-    let (topic, older) = (request.topic.as_str(), told.older.as_deref().unwrap_or_default());
-    if let Some(missing) = told.missing.first() {
+    let (topic, older) = (request.topic.as_str(), preview.older.as_deref().unwrap_or_default());
+    if let Some(missing) = preview.missing.first() {
         let why = format!(
             "{topic} would come back empty, because the bucket has lost objects in {}. If a leader has uploaded these \
              records again, a later restore point has them",
@@ -165,7 +165,7 @@ fn would_be_empty(
         };
         return no_records(topic, point, &limit);
     }
-    let behind = match ends_with_older(request, told) {
+    let behind = match ends_with_older(request, preview) {
         Some(ends) => format!(
             "At least {} would stay behind these ends. To restore them, give the end offsets {ends}",
             count(total(older.iter().map(|it| it.records)), "older record")

@@ -1,4 +1,4 @@
-//! The offsets in which `verify` has found a difference that no new copy mends. The manifest keeps them, and Fetch
+//! The offsets in which `verify` has found a difference that no new copy repairs. The manifest keeps them, and Fetch
 //! answers carry them to the followers, so the finding outlives the leader.
 
 use common::ids::Offset;

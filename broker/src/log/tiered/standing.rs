@@ -66,8 +66,8 @@ impl Log {
 
     /// If the local log is empty, this batch stands for its last batch.
     pub(in crate::log) fn mark_of_empty_log(&self) -> Option<BatchMark> {
-        let told =
+        let tier_mark =
             self.tier.and_then(|tier| tier.mark).filter(|mark| mark.end_offset().0 == self.evicted_end);
-        self.evicted_mark.or(told).filter(|_| self.end_of_batches() == self.evicted_end)
+        self.evicted_mark.or(tier_mark).filter(|_| self.end_of_batches() == self.evicted_end)
     }
 }

@@ -29,7 +29,7 @@ struct Load {
 }
 
 impl ReplicaManager {
-    /// Of the whole cluster. The metadata names a leader for these partitions, so nothing else shows that they wait.
+    /// Covers the whole cluster. These partitions have a leader in the metadata, so nothing else shows that they wait.
     pub fn loading_topics(&self) -> Vec<Reason> {
         let (image, mut topics) = (self.image(), BTreeMap::<TopicId, (usize, u64)>::new());
         for (id, state) in image.tiers.chains.iter().filter(|(_, state)| state.awaits_load) {

@@ -230,8 +230,8 @@ enum Trouble {
 }
 
 impl ReplicaManager {
-    /// Of the replicas that wait in vain: one finding for all that wait for the store, and one for those that cannot
-    /// save their records. Each unreadable chain needs its own decision, so it gets its own finding.
+    /// Reports the replicas that wait in vain: one finding for all that wait for the store, and one for those that
+    /// cannot save their records. Each unreadable chain needs its own decision, so it gets its own finding.
     pub(in crate::replica) fn attach_findings(&self, replicas: &[Arc<Partition>]) -> Vec<Reason> {
         let troubles = replicas.iter().filter_map(|replica| replica.attach_trouble());
         let (of_salvage, of_store): (Vec<_>, Vec<_>) =

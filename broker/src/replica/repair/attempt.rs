@@ -181,9 +181,9 @@ impl Attempt<'_> {
             partition.donor_start(&inner, &self.log.read()).filter(|_| own_start == old_start);
         let start = upstream_start.map_or(own_start, |start| start.min(own_start));
         let missed = inner.missed_cleaning(&self.log.read());
-        let is_mended = self.lacks.is_stale && missed == self.missed;
+        let is_fresh_again = self.lacks.is_stale && missed == self.missed;
         let missed =
-            missed.map(|missed| MissedCleaning { is_stale: missed.is_stale && !is_mended, ..missed });
+            missed.map(|missed| MissedCleaning { is_stale: missed.is_stale && !is_fresh_again, ..missed });
         inner.log = match refill.swap(&manager.log_manager, start, missed) {
             Ok(log) => log,
             Err(error) => {
@@ -195,7 +195,7 @@ impl Attempt<'_> {
         };
         let log_start = inner.log.read().log_start_offset();
         (inner.repair.missed, inner.repair.older) = (missed, Older::Unseen);
-        if is_mended && inner.state.is_leader() {
+        if is_fresh_again && inner.state.is_leader() {
             partition.set_difference(&mut inner, None);
         }
         if log_start < own_start && inner.state.is_leader() {

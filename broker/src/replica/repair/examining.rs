@@ -39,10 +39,10 @@ pub(super) struct Examiner {
     move_waits: bool,
     move_allowed_until_ms: Option<i64>,
     /// A follower that moves away has not heard of a loss, and would delete what may be the last copy.
-    is_loss_untold: bool,
+    is_loss_unheard: bool,
     /// With the time of its next check.
     unreadable: Option<(Unreadable, i64)>,
-    /// Of the ranges at the last examination. Another run may be the mend.
+    /// The runs of the ranges at the last examination. A new run may have repaired a loss.
     runs: Vec<RunId>,
     again_at_ms: i64,
     retry_at_ms: i64,
@@ -151,8 +151,8 @@ impl Inner {
     pub(in crate::replica) fn obstacle_to_moving_away(&self, steady_ms: i64) -> Option<MoveObstacle> {
         let examiner = &self.repair.examiner;
         let is_listed = examiner.move_allowed_until_ms >= Some(steady_ms);
-        let is_untold = examiner.is_loss_untold && !self.log.read().remote_losses().is_empty();
-        if is_untold || ((is_listed || examiner.move_waits) && self.has_what_bucket_lost()) {
+        let is_unheard = examiner.is_loss_unheard && !self.log.read().remote_losses().is_empty();
+        if is_unheard || ((is_listed || examiner.move_waits) && self.has_what_bucket_lost()) {
             return Some(MoveObstacle::LostObject);
         }
         (examiner.move_waits && !is_listed).then_some(MoveObstacle::AwaitsStore)
@@ -244,7 +244,7 @@ impl Partition {
         has_changed
     }
 
-    /// A truncation, a mend or a deletion may have come between.
+    /// A truncation, a bucket repair or a deletion may have come between.
     fn take_losses(&self, inner: &mut Inner, found: &Findings) {
         let known = inner.log.read().remote_losses();
         let is_unjudged = |lost: &&Range<Offset>| {
@@ -275,7 +275,7 @@ impl ReplicaManager {
         self.ask_leaders(|examiner| examiner.takes_samples = true);
     }
 
-    /// So the leaders mend what a restored store lacks while a disk or the source still has it.
+    /// So the leaders upload again what a restored store lacks while a disk or the source still has it.
     pub(super) fn list_after_rollbacks(self: &Arc<Self>) {
         let (manager, token) = (Arc::downgrade(self), self.tasks.shutdown_token());
         let tiering = self.context.config.tiering.clone();
@@ -351,7 +351,7 @@ impl ReplicaManager {
                 }
                 let examiner = &mut partition.lock().repair.examiner;
                 examiner.move_allowed_until_ms = have_heard.then_some(now_ms + MOVE_ALLOWED_FOR_MS);
-                examiner.is_loss_untold = !have_heard;
+                examiner.is_loss_unheard = !have_heard;
             }
         }
     }

@@ -20,7 +20,7 @@ impl Partition {
         // A follower offers its older records in a fetch.
         let has_asked_all = inner.state.leads_with_its_isr()
             && !(inner.mirroring && awaits_source && self.upstream_start(inner).is_none());
-        // The source's older records may not fit on the disk. A mend can add them to the bucket later.
+        // The source's older records may not fit on the disk. A bucket repair can add them to the bucket later.
         let gives_up = repair.source.is_some()
             && repair.failure.as_ref().is_some_and(|failure| failure.count >= super::AWAITED_ATTEMPTS - 1);
         repair.is_running

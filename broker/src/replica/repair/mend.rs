@@ -22,7 +22,7 @@ use common::metadata::tier::{MendCommit, PartitionTier, TierChange};
 use common::process::fault;
 use tracing::info;
 
-use self::run::{MendRun, Uploaded};
+use self::run::{RepairRun, Uploaded};
 use self::supply::Supply;
 use super::Older;
 use super::attempt::Attempt;
@@ -36,7 +36,7 @@ use crate::tier::reader::history::History;
 const COMMITS: usize = 3;
 const WAIT: Duration = Duration::from_millis(200);
 
-pub(super) struct Mend<'a> {
+pub(super) struct BucketRepair<'a> {
     /// Its donor is the source, if `has_source`.
     pub attempt: Attempt<'a>,
     pub has_source: bool,
@@ -48,8 +48,8 @@ fn failure(why: impl ToString) -> RefillError {
     RefillError::Donor(why.to_string())
 }
 
-impl Mend<'_> {
-    /// A stretch without a donor does not keep the later ones from their mend.
+impl BucketRepair<'_> {
+    /// If no donor has a lost range, the repair goes on with the next range, and fails afterwards.
     pub(super) fn replace_losses(&self) -> Result<(), RefillError> {
         let mut result = Ok(());
         for offsets in self.lost_objects()? {
@@ -86,7 +86,7 @@ impl Mend<'_> {
         if from >= end {
             return Ok(());
         }
-        // The local log does not know the transactions of older records that a mend has added.
+        // The local log does not know the transactions of older records that a repair has added.
         let producers = match from == tier.log_start {
             true => Ok(ProducerState::at(from)),
             false => {
@@ -113,7 +113,7 @@ impl Mend<'_> {
     fn upload_again(&self, producers: ProducerState, end: Offset) -> Result<(), RefillError> {
         let (from, partition) = (producers.end_offset, self.attempt.partition);
         let (mut run, mut supply, mut result) =
-            (MendRun::new(self, producers), Supply::of_all(self, end), Ok(()));
+            (RepairRun::new(self, producers), Supply::of_all(self, end), Ok(()));
         while run.end() < end && result.is_ok() {
             let at = run.end();
             match supply.next(at..end) {
@@ -160,7 +160,7 @@ impl Mend<'_> {
         }
         let mut source = Supply::of_source(self, old_start);
         let seam = source.check_neighbour()?.base_offset.min(old_start);
-        let mut run = MendRun::new(self, ProducerState::at(from));
+        let mut run = RepairRun::new(self, ProducerState::at(from));
         while run.end() < seam {
             run.push(source.next(run.end()..seam)?)?;
         }

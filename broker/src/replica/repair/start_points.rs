@@ -8,12 +8,11 @@ use kagami_mirror::reason::{Reason, ReasonCode};
 
 use crate::replica::partition::Partition;
 
-/// Of a mirror partition that this broker leads.
 #[derive(Clone, Copy, Default)]
 pub struct StartPoints {
     own: Option<Offset>,
     of_source: SourceStarts,
-    /// As the source has told it since the fetcher began.
+    /// As the source has reported it since the fetcher began.
     source_log_start: Option<Offset>,
     /// The source's log start that has last made the mirror ask for `of_source` again.
     asked_at: Option<Offset>,

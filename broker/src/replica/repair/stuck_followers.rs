@@ -12,7 +12,7 @@ pub(super) const CHECKED_BYTES: usize = 8 << 20;
 pub(super) type Behind = Vec<(Offset, bool)>;
 
 impl Partition {
-    /// The offsets at which a follower has stood still since the last call. Each offset is told once.
+    /// The offsets at which a follower has stood still since the last call. Each offset is returned once.
     pub(super) fn newly_stuck_at(&self) -> Vec<Offset> {
         let mut inner = self.lock_for_job();
         let before = std::mem::take(&mut inner.repair.behind);

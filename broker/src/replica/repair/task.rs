@@ -118,8 +118,8 @@ impl ReplicaManager {
 
     /// The bucket comes first, because the disk may be its donor.
     fn repair_both_tiers(&self, partition: &Partition, stop: &CancellationToken) -> Result<(), String> {
-        let mended = self.mend_bucket(partition, stop);
-        self.try_donors(partition, stop).and(mended)
+        let of_bucket = self.repair_bucket(partition, stop);
+        self.try_donors(partition, stop).and(of_bucket)
     }
 
     fn try_donors(&self, partition: &Partition, stop: &CancellationToken) -> Result<(), String> {
@@ -154,7 +154,7 @@ impl ReplicaManager {
         Err(if failures.is_empty() { "no other log can give them".to_owned() } else { failures.join(", ") })
     }
 
-    /// Each donor with what it can mend. Any member of the ISR can fill a hole. The rest takes the upstream.
+    /// Each donor with what it can repair. Any member of the ISR can fill a hole. The rest takes the upstream.
     fn donors(&self, partition: &Partition, inner: &Inner, lacks: Lacks) -> Vec<(Arc<dyn Donor>, Lacks)> {
         let replica = |broker| self.fetchers.donor(broker, partition.id(), inner.state.leader_epoch());
         let (local, mut donors) = (self.context.local, Vec::new());

@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use super::Lacks;
 use super::attempt::Attempt;
 use super::donor::NoDonor;
-use super::mend::Mend;
+use super::mend::BucketRepair;
 use crate::log::refill::{Mending, Refill, RefillError, RefillPlan};
 use crate::log::{LocalBase, Standing};
 use crate::replica::{Partition, ReplicaManager};
@@ -27,10 +27,10 @@ impl ReplicaManager {
             loop {
                 let report = tokio::select! {
                     () = token.cancelled() => return,
-                    told = damage.recv() => told.map(|Damage { id, run, offsets, reason }| {
+                    received = damage.recv() => received.map(|Damage { id, run, offsets, reason }| {
                         (id, offsets.start, Unread::Damaged { run, offsets, reason })
                     }),
-                    told = failures.recv() => told.map(|FailedRead { id, at, unread }| (id, at, unread)),
+                    received = failures.recv() => received.map(|FailedRead { id, at, unread }| (id, at, unread)),
                 };
                 match (report, manager.upgrade()) {
                     (Ok((id, at, unread)), Some(manager)) => {
@@ -47,7 +47,11 @@ impl ReplicaManager {
     }
 
     /// Blocks. Uploads what the bucket has lost, or else the source's older records.
-    pub(super) fn mend_bucket(&self, partition: &Partition, stop: &CancellationToken) -> Result<(), String> {
+    pub(super) fn repair_bucket(
+        &self,
+        partition: &Partition,
+        stop: &CancellationToken,
+    ) -> Result<(), String> {
         let inner = partition.lock();
         let (log, under) = (inner.log.clone(), inner.state.leader_epoch());
         let lacks = partition.lacks(&inner, self.context.steady_ms());
@@ -75,12 +79,12 @@ impl ReplicaManager {
             donor: &*donor,
             stop,
         };
-        let mend = Mend { attempt, has_source, replicas, objects };
-        let mended = match lacks.older.filter(|_| !lacks.has_remote_losses) {
-            Some(older) => mend.add_older_records(older),
-            None => mend.replace_losses(),
+        let repair = BucketRepair { attempt, has_source, replicas, objects };
+        let repaired = match lacks.older.filter(|_| !lacks.has_remote_losses) {
+            Some(older) => repair.add_older_records(older),
+            None => repair.replace_losses(),
         };
-        mended.map_err(|error| error.to_string())
+        repaired.map_err(|error| error.to_string())
     }
 
     /// The members of the ISR come first. But a follower that has fallen behind may have the last copy, and it cannot

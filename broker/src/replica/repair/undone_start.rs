@@ -14,8 +14,8 @@ fn flip(start: Offset) -> Offset {
     Offset((-2_i64).saturating_sub(start.0))
 }
 
-fn offered(told: Offset) -> Option<Offset> {
-    (told.0 < -1).then(|| flip(told))
+fn offered(reported: Offset) -> Option<Offset> {
+    (reported.0 < -1).then(|| flip(reported))
 }
 
 impl Inner {
@@ -31,10 +31,10 @@ impl Inner {
         }
     }
 
-    /// The log start in this leader's answer to a follower that has told `told`. To decline an offer, the leader names
-    /// the follower's own start once. With the next answer, the follower sees the log start move.
-    pub(in crate::replica) fn start_for_follower(&self, log: &Log, told: Offset) -> Offset {
-        offered(told).filter(|_| self.has_decided_start(log)).unwrap_or(log.log_start_offset())
+    /// The log start in this leader's answer to a follower that has sent `reported`. To decline an offer, the leader
+    /// names the follower's own start once. With the next answer, the follower sees the log start move.
+    pub(in crate::replica) fn start_for_follower(&self, log: &Log, reported: Offset) -> Offset {
+        offered(reported).filter(|_| self.has_decided_start(log)).unwrap_or(log.log_start_offset())
     }
 
     /// Whether this leader knows that the records below its log start shall be gone.

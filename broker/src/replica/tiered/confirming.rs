@@ -9,7 +9,7 @@ use crate::tier::reader::confirmation::Confirmed;
 use crate::tier::reader::history::{History, Unread};
 
 impl Partition {
-    /// See `History::confirm`. What stands in the way becomes a finding, and a loss leads to a mend.
+    /// See `History::confirm`. What stands in the way becomes a finding, and a loss leads to a bucket repair.
     pub(in crate::replica) async fn confirm_objects(
         &self,
         history: History<'_>,

@@ -220,7 +220,7 @@ impl Partition {
             return Err(NotDue::UntilNextChange);
         }
         let (tier, mark) = evictable(synced, &applied, self.id).ok_or(NotDue::TryAgain)?;
-        // After a mend, the snapshot may still name the objects that were lost.
+        // After a bucket repair, the snapshot may still name the objects that were lost.
         let ranges = tier.ranges_within(local_start, tier.remote_end);
         let is_settled = matches!(inner.state.role(), Role::Leader(_) | Role::Follower { .. })
             && inner.compares_for.is_none()
@@ -228,7 +228,7 @@ impl Partition {
             && inner
                 .tier
                 .as_ref()
-                .is_some_and(|told| told.ranges_within(local_start, tier.remote_end) == ranges);
+                .is_some_and(|present| present.ranges_within(local_start, tier.remote_end) == ranges);
         if !is_settled || inner.state.high_watermark() < tier.remote_end {
             return Err(NotDue::TryAgain);
         }

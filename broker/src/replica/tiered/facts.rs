@@ -64,7 +64,7 @@ pub struct TierFacts {
 pub struct UploadFacts {
     /// `None`: unknown.
     pub remote_bytes: Option<u64>,
-    /// Of the batches from the remote end to the log end. `None`: unknown.
+    /// The size of the batches from the remote end to the log end. `None`: unknown.
     pub lag_bytes: Option<u64>,
     /// How long the oldest of them has waited at this broker. 0 if none waits.
     pub lag_ms: i64,

@@ -101,7 +101,7 @@ impl Tiered {
 /// because it may not know the transactions that began below it. If it leads, it commits that start.
 pub(super) fn own_start(log: &Log, tier: &PartitionTier) -> Option<Offset> {
     let own = log.log_start_offset();
-    // A mend of older records ends above the log start that it undoes.
+    // A bucket repair that adds older records ends above the log start that it undoes.
     let is_undone = own < tier.older_end.min(tier.remote_end);
     (own > tier.log_start && !is_undone && !log.has_guessed_start()).then_some(own)
 }
@@ -135,14 +135,14 @@ impl Partition {
     pub(super) fn tell_tier(&self, inner: &mut Inner) {
         let Some(tier) = inner.tier.clone().filter(|_| !inner.offline) else { return };
         let remote = self.tiering().reader.as_ref().map(|reader| reader.log(self.id, &tier));
-        let told = {
+        let has_raised_start = {
             let mut log = inner.log.write();
             if remote.is_some() {
                 log.set_remote(remote);
             }
             tell_log(&mut log, &tier)
         };
-        match told {
+        match has_raised_start {
             Ok(false) => self.notify_changed(),
             Ok(true) => {
                 let log_start_offset = inner.log.read().log_start_offset();

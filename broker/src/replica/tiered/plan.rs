@@ -21,9 +21,9 @@ pub(super) struct Conditions {
     pub owner: Result<(), OwnerProblem>,
     pub has_ranges: bool,
     pub compacts: bool,
-    /// `Some(None)`: the topic has lost `compact`, and no leader has told the offset yet.
+    /// `Some(None)`: the topic has lost `compact`, and no leader has reported the offset yet.
     pub cleaned_below: Option<Option<Offset>>,
-    /// Of this replica's own cleaner.
+    /// How far this replica's own cleaner has come.
     pub compacted_end: Offset,
     pub log_start: Offset,
     pub local_start: Offset,

@@ -92,7 +92,7 @@ impl Partition {
             if !is_reached && kept.wish.as_mut().is_some_and(|wish| wish.advance(last_stable, now_ms)) {
                 leading.wake();
             }
-            // The uploader may have told a newer end meanwhile.
+            // The uploader may have reported a newer end meanwhile.
             kept.open_at = kept.open_at.max(leading.for_points.open_at.take());
             leading.for_points = kept;
         }

@@ -27,7 +27,7 @@ pub(super) struct Sight {
 }
 
 impl Sight {
-    /// Of the batches that the next objects can take. `None`: unknown.
+    /// The size of the batches that the next objects can take. `None`: unknown.
     pub fn waiting_bytes(&self, from: Offset) -> Result<Option<u64>, Stall> {
         match UploadSource::begin(&self.log, from).map_err(Failure::from) {
             Ok(source) => Ok(bytes_between(&self.log.read(), from, source.offsets().end)),

@@ -27,7 +27,7 @@ impl Inner {
         let own = self.tier.as_ref().and_then(|tier| own_start(&self.log.read(), tier));
         let committed = self.tier.as_ref().map(|tier| tier.log_start);
         let wanted = &mut self.tiered.leading.as_mut()?.wanted_start;
-        // A mend may lower the start later, and the wish must not undo that.
+        // A bucket repair may lower the start later, and the wish must not undo that.
         wanted.take_if(|wanted| Some(*wanted) <= committed);
         own.max(*wanted)
     }

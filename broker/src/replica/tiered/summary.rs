@@ -89,7 +89,7 @@ impl ReplicaManager {
         self.tiering().ownership.status().check != OwnerCheck::Unneeded
     }
 
-    /// Of those among `replicas` that are tiered. It wakes none of them.
+    /// Sums up the tiered ones among `replicas`. It wakes none of them.
     pub fn tier_summary(&self, replicas: impl IntoIterator<Item = Arc<Partition>>) -> TierSummary {
         let (mut summary, mut parts, mut longest) = (TierSummary::default(), Vec::new(), BTreeMap::new());
         let mut refusal = None;

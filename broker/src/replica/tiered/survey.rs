@@ -142,7 +142,7 @@ impl Lead {
         let start =
             on_disk(self.tiering(), find).await?.map_err(|error| Stall::Unreadable(error.to_string()))?;
         self.if_serving(|inner| {
-            // A mend may have added older records, which nobody has judged yet.
+            // A bucket repair may have added older records, which nobody has judged yet.
             if inner.tier.as_ref().is_none_or(|now| now.log_start >= tier.log_start)
                 && self.partition.may_move_log_start(inner, start, None)
             {
@@ -152,7 +152,7 @@ impl Lead {
         Ok(())
     }
 
-    /// A mend has lowered the log start, and only the objects know the epochs of the older records.
+    /// A bucket repair has lowered the log start, and only the objects know the epochs of the older records.
     async fn take_older_epochs(
         &self,
         objects: &Objects,

@@ -20,7 +20,7 @@ use super::sight::Sight;
 use crate::log::Tier;
 use crate::tier::store::{Pauses, StoreError};
 
-/// Of one partition. The memory for uploads may allow fewer.
+/// The limit applies to each partition. The memory for uploads may allow fewer.
 const PUTS_AT_ONCE: usize = 8;
 /// While the controller commits nothing, the uploads stop after so many objects.
 const MOST_UNCOMMITTED: usize = 1_024;
@@ -51,7 +51,7 @@ impl Retry {
 pub(super) struct Uploader {
     lead: Lead,
     began_ms: i64,
-    /// Of all objects below.
+    /// All objects in the following fields belong to this run.
     run: Option<Run>,
     chain: Chain<Stored>,
     predecessor: Option<Predecessor>,

@@ -13,7 +13,7 @@ pub struct LeaderLog {
     pub log_start: Offset,
     /// Uploads end here, and not at the last stable offset, because a cleaner relies on the markers between the two.
     pub high_watermark: Offset,
-    /// Of this replica's own cleaner.
+    /// How far this replica's own cleaner has come.
     pub compacted_end: Offset,
     /// The log end at the election or after a refill. The cleaner of another replica may have relied on all below it.
     pub inherited_end: Offset,

@@ -44,7 +44,7 @@ pub struct ObjectBuilder {
     producers: ProducerState,
     parts: Vec<Bytes>,
     blocks: Vec<Block>,
-    /// Of the last block.
+    /// The checksum of the last block.
     digest: Digest,
     aborted: Vec<AbortedTransaction>,
     last_batch: Option<BatchMark>,

@@ -63,7 +63,7 @@ impl Producers {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trailer {
     pub offsets: Range<Offset>,
-    /// Of the leader that uploaded the object.
+    /// The epoch of the leader that uploaded the object.
     pub epoch: LeaderEpoch,
     /// At least one.
     pub blocks: Vec<Block>,

@@ -6,7 +6,7 @@ use common::metadata::tier::Mark;
 
 /// A partition is late unless it is complete up to less than this time before the point's moment.
 const LATE_MS: i64 = 1_000;
-/// Of a partition whose uploads stay behind. Fewer notes only make its time coarser.
+/// The limit for a partition whose uploads stay behind. Fewer notes only make its time coarser.
 const MOST_WAITING_NOTES: usize = 16;
 
 /// When the topic was created, and the partition's newest cut. While both stay, the uploaded records stay too.
@@ -80,7 +80,7 @@ pub struct InSnapshot {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ending {
     pub end: Offset,
-    /// The last batch, if the leader has told it.
+    /// The last batch, if the leader has reported it.
     pub mark: Option<Mark>,
     pub committed: Vec<Offset>,
     pub complete_ms: Option<i64>,

@@ -17,7 +17,7 @@ use crate::tier::paths::run_folder;
 use crate::tier::serving::RemoteObject;
 use crate::tier::store::StoreError;
 
-/// Of one read while transactions or records are counted.
+/// The size of one read while transactions or records are counted.
 pub(super) const PIECE_BYTES: u64 = 4 << 20;
 /// A restore or a rebuild lists about so many pages, because an operator waits for it (ADR 140).
 const MOST_PAGES: usize = 2_000;
@@ -36,7 +36,7 @@ pub enum WantedEnd {
 
 #[derive(Debug)]
 pub struct Survey {
-    /// Of the offsets that were checked.
+    /// Counts only the offsets that were checked.
     pub size_bytes: u64,
     /// So many of the restored offsets were not compared with a listing.
     pub unchecked_offsets: i64,
@@ -65,7 +65,6 @@ impl Opened {
     }
 }
 
-/// Of the batches that end within these offsets.
 fn headers(bytes: &[u8], offsets: Range<Offset>) -> Vec<BatchHeader> {
     let all = batches(bytes).map_while(Result::ok).map(|batch| batch.header);
     all.filter(|header| offsets.contains(&Offset(header.last_offset()))).collect()

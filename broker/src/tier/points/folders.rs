@@ -62,7 +62,7 @@ async fn catalog_of(store: &Store, owners: Vec<Owner>) -> Result<Catalog, StoreE
     Ok(catalog)
 }
 
-/// Of this cluster id. It also asks for the owners that the metadata knows, whatever the listing of the folders says.
+/// The points of this cluster id. It also asks for the owners that only the metadata knows, and no listing shows.
 pub async fn catalog(store: &Store, image: &MetadataImage) -> Result<Catalog, StoreError> {
     let Some(cluster_id) = image.cluster_id.as_deref() else { return Ok(Catalog::default()) };
     let mut owners = owners_of(store, cluster_id).await?;
@@ -71,7 +71,7 @@ pub async fn catalog(store: &Store, image: &MetadataImage) -> Result<Catalog, St
     catalog_of(store, owners).await
 }
 
-/// Of all cluster ids, without the owners that have no point.
+/// The points of all cluster ids, without the owners that have no point.
 pub(super) async fn whole_catalog(store: &Store) -> Result<Catalog, StoreError> {
     let mut owners = Vec::new();
     for cluster in folders_in(store, "").await? {
@@ -87,16 +87,16 @@ pub async fn describe_bucket(
     store: &Store,
     topic: Option<&str>,
 ) -> Result<DescribeRestorePointsResponse, StoreError> {
-    let mut told = DescribeRestorePointsResponse::default();
+    let mut response = DescribeRestorePointsResponse::default();
     for cluster in folders_in(store, "").await? {
         let catalog = catalog_of(store, owners_of(store, cluster.trim_end_matches('/')).await?).await?;
-        told.points.extend(describe_catalog(store, &catalog, topic, None).await?);
+        response.points.extend(describe_catalog(store, &catalog, topic, None).await?);
         for owner in catalog.0.keys() {
             let cluster_id = owner.cluster_id.to_string().into();
-            told.owners.push(DescribedOwner { cluster_id, id: owner.id.0, ..Default::default() });
+            response.owners.push(DescribedOwner { cluster_id, id: owner.id.0, ..Default::default() });
         }
     }
-    Ok(told)
+    Ok(response)
 }
 
 async fn if_present(store: &Store, key: &str, most_bytes: usize) -> Result<Option<Bytes>, StoreError> {
@@ -170,7 +170,7 @@ pub struct Silence {
     pub needed_ms: i64,
 }
 
-/// Of each other owner that has a point. `interval_ms` is this broker's.
+/// Looks at each other owner that has a point. `interval_ms` is this broker's.
 pub async fn silences(
     store: &Store,
     catalog: &Catalog,

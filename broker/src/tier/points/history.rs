@@ -12,9 +12,9 @@ use protocol::restore::{DescribedMoment, DescribedPoint, LackingPartition, Span,
 use super::format::{PointName, Summary, TieredTopic};
 use super::wipes::{counts_of, is_deleted_at_source};
 
-/// Of one answer. Beyond that, only the suggested point tells its partitions.
+/// The limit of one answer. Beyond that, only the suggested point lists its partitions.
 const MOST_SPANS: usize = 200_000;
-/// Of the partitions of one point that are late or lack results.
+/// A point names at most so many partitions that are late or lack results.
 const MOST_NAMED: usize = 100;
 
 pub struct History {
@@ -130,7 +130,7 @@ impl History {
         self.points.push(DescribedPoint { id, owner, time_ms, trouble, ..Default::default() });
     }
 
-    fn told(&mut self, place: usize) -> Option<&mut TopicInPoint> {
+    fn topic_at(&mut self, place: usize) -> Option<&mut TopicInPoint> {
         self.points[place].topic.as_mut()
     }
 
@@ -143,8 +143,8 @@ impl History {
             let Some((place, saved)) = earlier.get(&loss.whole_point.0).filter(|_| loss.is_wipe) else {
                 continue;
             };
-            if let Some(told) = self.told(*place) {
-                told.is_last_whole = true;
+            if let Some(entry) = self.topic_at(*place) {
+                entry.is_last_whole = true;
             }
             self.last_whole = Some((*place, saved.clone()));
         }
@@ -156,8 +156,8 @@ impl History {
         let Some((place, previous)) = self.previous.take() else { return };
         let deleted = deleted_between(&previous.saved, next.map(|next| &next.saved));
         let tombstones = tombstones_between(&previous, next);
-        if let Some(told) = self.told(place) {
-            (told.deleted_afterwards, told.tombstones_afterwards) = (deleted, tombstones.unwrap_or(-1));
+        if let Some(entry) = self.topic_at(place) {
+            (entry.deleted_afterwards, entry.tombstones_afterwards) = (deleted, tombstones.unwrap_or(-1));
         }
         let lost = deleted.saturating_add(tombstones.unwrap_or(0));
         if lost >= self.largest.as_ref().map_or(1, |(_, _, largest)| *largest) {
@@ -176,17 +176,17 @@ impl History {
             None => newest.is_deleted_at_source,
         });
         let orphan = orphan.map(|(place, newest)| (*place, newest.saved.clone()));
-        if let Some(told) = orphan.as_ref().and_then(|(place, _)| self.told(*place)) {
-            told.is_deleted_at_source = true;
+        if let Some(entry) = orphan.as_ref().and_then(|(place, _)| self.topic_at(*place)) {
+            entry.is_deleted_at_source = true;
         }
         if now.is_some() {
             self.compare(present.as_ref());
         }
         let largest = self.largest.take().map(|(place, saved, _)| (place, saved));
         if let Some((place, saved)) = self.last_whole.take().or(orphan).or(largest)
-            && let Some(told) = self.told(place)
+            && let Some(entry) = self.topic_at(place)
         {
-            (told.is_suggested, told.partitions) = (true, Some(spans(&saved)));
+            (entry.is_suggested, entry.partitions) = (true, Some(spans(&saved)));
         }
         self.points
     }

@@ -277,7 +277,7 @@ async fn describe(
     Ok(history.finish(now))
 }
 
-/// `now`: the metadata of the running cluster. Without it, all points are told, owner by owner.
+/// `now`: the metadata of the running cluster. Without it, all points are described, owner by owner.
 pub async fn describe_catalog(
     store: &Store,
     catalog: &Catalog,

@@ -37,7 +37,6 @@ pub async fn earlier_backups(
     Ok(found)
 }
 
-/// Of the owner's newest readable point.
 async fn newest_snapshot(
     store: &Store,
     catalog: &Catalog,

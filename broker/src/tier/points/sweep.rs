@@ -92,7 +92,7 @@ impl Needed {
 pub struct Sweep {
     kept: BTreeSet<PointName>,
     oldest: PointName,
-    /// Of the oldest kept point. An adoption shows there one window later.
+    /// They come from the oldest kept point. An adoption shows there one window later.
     lists: Lists,
     /// The caller adds the needs of each kept point.
     pub needed: Needed,

@@ -24,7 +24,7 @@ use crate::tier::objects::Objects;
 use crate::tier::paths::{PROBES, Place, owner_folder, place_of, points_folder};
 use crate::tier::store::{Page, Store, StoreError};
 
-/// Of one sweep, beside its deletions and its reads of points.
+/// The limit of one sweep, beside its deletions and its reads of points.
 pub const MOST_REQUESTS: u64 = 15_000;
 /// A restart repeats at most so many pages.
 const PAGES_BETWEEN_SAVES: u64 = 100;

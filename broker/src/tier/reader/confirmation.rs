@@ -11,7 +11,7 @@ use super::history::{History, Served, Unread};
 use crate::tier::serving::Piece;
 
 const OBJECTS_AT_ONCE: usize = 4;
-/// Of each call. A segment can have thousands of objects, and one throttled call must not waste all the others.
+/// Calls are repeated: a segment can have thousands of objects, and one throttled call must not waste all the others.
 const TRIES: usize = 3;
 
 pub struct Confirmed {
@@ -22,8 +22,8 @@ pub struct Confirmed {
 }
 
 impl History<'_> {
-    /// Lists the objects with those of the offsets that lie in the ranges, and reads the trailer of each. It stops early
-    /// when `is_enough` accepts the end that it has reached.
+    /// Lists the objects with those of the offsets that lie in the ranges, and reads the trailer of each. It stops
+    /// early when `is_enough` accepts the end that it has reached.
     pub async fn confirm(&self, offsets: Range<Offset>, is_enough: impl Fn(Offset) -> bool) -> Confirmed {
         let mut end = offsets.start.max(self.tier.log_start);
         while let Some(range) = self.tier.range_at(end).filter(|_| end < offsets.end) {

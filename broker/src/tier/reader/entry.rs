@@ -10,13 +10,13 @@ use super::history::Unread;
 use super::lease::{Lease, Pressure, Use};
 use crate::log::{NotNow, RemoteError};
 
-/// From the first reader that was told. An operator may put a lost object back, or restore an archived one.
+/// Counts from the first reader that got the failure. An operator may put a lost or archived object back.
 const FAILURE_BELIEVED_MS: u64 = 2_000;
 
 pub(super) struct Entry<T> {
     work: Work<T>,
     pub lease: Lease,
-    /// Of `Reader::entries`.
+    /// A permit of `Reader::entries`.
     pub place: OwnedSemaphorePermit,
     further_places: Vec<OwnedSemaphorePermit>,
 }
@@ -80,7 +80,7 @@ impl<T> Entry<T> {
     }
 
     pub fn has_ended(&self, pressure: Pressure, now_ms: u64) -> bool {
-        let is_doubted = |told_ms: u64| now_ms.saturating_sub(told_ms) >= FAILURE_BELIEVED_MS;
+        let is_doubted = |given_ms: u64| now_ms.saturating_sub(given_ms) >= FAILURE_BELIEVED_MS;
         self.lease.has_ended(pressure, now_ms)
             || (matches!(self.work, Work::Failed(_)) && self.lease.first_given_ms().is_some_and(is_doubted))
     }

@@ -29,7 +29,7 @@ pub(super) struct Load {
     pub id: TopicIdPartition,
     pub tier: Arc<PartitionTier>,
     pub from: Offset,
-    /// Of `Reader::loads_ahead`. Such a load tries once, and does not wait for memory.
+    /// A permit of `Reader::loads_ahead`. Such a load tries once, and does not wait for memory.
     pub turn_ahead: Option<OwnedSemaphorePermit>,
 }
 

@@ -43,7 +43,7 @@ use super::memory::Shares;
 use super::objects::Objects;
 use crate::log::RemoteLog;
 
-/// Of one request for batches.
+/// The size of one request for batches.
 const PIECE_BYTES: u64 = 4 << 20;
 /// What one place of `Reader::entries` stands for.
 const PLACE_BYTES: usize = 2 << 10;
@@ -55,7 +55,7 @@ const TIDY_EVERY: Duration = Duration::from_millis(50);
 const WARN_EVERY_MS: u64 = 60_000;
 const UNHEARD_REPORTS: usize = 256;
 
-/// A read has met a lost or damaged object. It is told again as long as somebody asks for these offsets.
+/// A read has met a lost or damaged object. It is reported again as long as somebody asks for these offsets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Damage {
     pub id: TopicIdPartition,
@@ -64,7 +64,7 @@ pub struct Damage {
     pub reason: String,
 }
 
-/// A read has failed, but nothing shows a loss. It is told again as long as somebody asks for this offset.
+/// A read has failed, but nothing shows a loss. It is reported again as long as somebody asks for this offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FailedRead {
     pub id: TopicIdPartition,
@@ -116,8 +116,8 @@ impl Reader {
         })
     }
 
-    /// For `Log::set_remote`, at each change of the tier. After a cut or a mend the result starts empty, and all that
-    /// was read before goes with the earlier result.
+    /// For `Log::set_remote`, at each change of the tier. After a cut or a bucket repair the result starts empty, and
+    /// all that was read before goes with the earlier result.
     pub fn log(self: &Arc<Self>, id: TopicIdPartition, tier: &Arc<PartitionTier>) -> Arc<dyn RemoteLog> {
         let mut logs = self.logs.lock();
         if let Some(known) = logs.get(&id).and_then(Weak::upgrade)

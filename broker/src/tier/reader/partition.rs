@@ -1,5 +1,5 @@
 //! The remote tier of one partition, as its log sees it. All that it holds belongs to one history: after a cut or a
-//! mend, the log gets another `PartitionReader`.
+//! bucket repair, the log gets another `PartitionReader`.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -25,7 +25,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::error::StoreError;
 
-/// Of each connection. It also limits the head of an answer.
+/// Each connection has such a buffer. It also limits the head of an answer.
 const BUFFER_BYTES: usize = 128 << 10;
 const LONGEST_REFUSAL_BYTES: usize = 64 << 10;
 /// The time-out is counted in looks, so a pause of this process does not count against the store.

@@ -41,7 +41,7 @@ pub struct Tiers {
     /// An entry begins with the first proposal of a leader, and stays until the topic is deleted.
     pub partitions: imbl::OrdMap<TopicIdPartition, Arc<PartitionTier>>,
     /// Partitions that have lost `compact`: their replicas may differ below this offset. `None`: the leader has not
-    /// told the offset yet.
+    /// reported the offset yet.
     pub cleaned_below: imbl::OrdMap<TopicIdPartition, Option<Offset>>,
     /// The highest number that a run has got.
     pub last_run: Option<RunId>,

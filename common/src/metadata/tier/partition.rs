@@ -91,7 +91,7 @@ pub struct PartitionTier {
     /// The last batch of the ranges. `None`: there is no range.
     pub mark: Option<Mark>,
     pub open_run: Option<OpenRun>,
-    /// The second open run, which the sweep spares whole.
+    /// The open run of a bucket repair, which the sweep spares whole.
     pub mend_run: Option<OpenRun>,
     /// Older records were added, and only the objects know their transactions. So a replica that applies a cut below
     /// this offset attaches. 0: none were added.

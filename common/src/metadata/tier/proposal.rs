@@ -107,7 +107,7 @@ pub struct MendCommit {
     pub log_start: Offset,
     pub from: Offset,
     pub end: Offset,
-    /// The last batch of the mend.
+    /// The last batch of the repair.
     pub mark: Mark,
 }
 

@@ -41,9 +41,9 @@ pub async fn handle(
     let is_notice = request.action == RoleAction::Notice;
     match Box::pin(answer(call, context, request)).await {
         Ok(response) => {
-            let told = &response.answer;
-            if is_notice && told.is_stored && told.role != Role::Standby {
-                context.claims.0.lock().insert(told.mirror_name.to_string(), Instant::now());
+            let answer = &response.answer;
+            if is_notice && answer.is_stored && answer.role != Role::Standby {
+                context.claims.0.lock().insert(answer.mirror_name.to_string(), Instant::now());
             }
             response
         }

@@ -24,9 +24,9 @@ pub fn delete_mirror(image: &MetadataImage, name: &str) -> Result<ControllerResu
     // Without its mirror, an operation could neither lift its fence nor copy back.
     let needs_mirror =
         |kind| switchover::runs(kind) || to_kafka::runs(kind) || kind == Kind::SwitchoverFromKafka;
-    if let Some(half) = image.operations.running().find(|one| *one.mirror == *name && needs_mirror(one.kind))
+    if let Some(found) = image.operations.running().find(|one| *one.mirror == *name && needs_mirror(one.kind))
     {
-        let why = format!("the {} {} needs mirror '{name}'. Cancel it first", half.kind.name(), half.id);
+        let why = format!("the {} {} needs mirror '{name}'. Cancel it first", found.kind.name(), found.id);
         return refuse(ErrorCode::InvalidRequest, why);
     }
     if image.pushes_of(name).any(|(_, push)| push.is_running()) {

@@ -30,7 +30,7 @@ pub struct Layout {
     /// `None`: each topic keeps its own, and a copy gets that of its source if that is higher.
     pub replication_factor: Option<i16>,
     pub controllers: Vec<i32>,
-    /// Of the new controller's file.
+    /// It comes from the new controller's file.
     pub min_insync_replicas: i32,
 }
 

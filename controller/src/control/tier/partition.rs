@@ -1,4 +1,4 @@
-//! What a leader may change in the tier of its partition: runs, commits, the log start, mends and cuts.
+//! What a leader may change in the tier of its partition: runs, commits, the log start, repairs and cuts.
 
 use std::sync::Arc;
 
@@ -48,8 +48,8 @@ pub fn change(
         TierChange::LowerLogStart { old_log_start, log_start } => {
             led.lower_log_start(*old_log_start, *log_start)
         }
-        TierChange::OpenMend => led.open_mend(),
-        TierChange::Mend { mend } => led.mend(mend),
+        TierChange::OpenMend => led.open_repair_run(),
+        TierChange::Mend { mend } => led.commit_repair(mend),
         TierChange::Extend { ranges, mark } => led.extend(ranges, *mark),
         TierChange::CleanedBelow { log_end } => led.cleaned_below(*log_end),
         TierChange::Chain { change } => chain::change(image, id, leader, change, led.new_run()),
@@ -224,11 +224,11 @@ impl Led<'_> {
         self.set(PartitionTier::empty(log_start))
     }
 
-    fn open_mend(&self) -> Decided {
+    fn open_repair_run(&self) -> Decided {
         self.set(PartitionTier { mend_run: Some(self.new_run()?), ..self.tier()?.clone() })
     }
 
-    fn mend(&self, mend: &MendCommit) -> Decided {
+    fn commit_repair(&self, mend: &MendCommit) -> Decided {
         let MendCommit { run, log_start, from, end, mark } = *mend;
         let old = self.tier()?;
         let Some(run) = old.mend_run_of(self.leader_epoch).filter(|open| open.number == run) else {
@@ -287,7 +287,7 @@ impl Led<'_> {
     fn cleaned_below(&self, log_end: Offset) -> Decided {
         check_offset(log_end)?;
         let TopicIdPartition { topic_id, partition } = self.id;
-        let told = MetadataRecord::CleanedBelow { topic_id, partition, offset: Some(log_end) };
-        Ok(Vec::from_iter((self.image.tiers.cleaned_below.get(&self.id) == Some(&None)).then_some(told)))
+        let cleaned = MetadataRecord::CleanedBelow { topic_id, partition, offset: Some(log_end) };
+        Ok(Vec::from_iter((self.image.tiers.cleaned_below.get(&self.id) == Some(&None)).then_some(cleaned)))
     }
 }

@@ -31,7 +31,7 @@ pub(super) struct Moments<'a> {
     progress: HashMap<TopicIdPartition, Progress>,
 }
 
-/// What the leaders have told for one point.
+/// What the leaders have reported for one point.
 pub(super) struct Observations {
     /// No noted end has a record from after this time.
     moment_ms: i64,

@@ -1,26 +1,26 @@
-//! The objects of one mend. The run is opened only for the first of them, so a mend without a donor writes no metadata.
+//! The objects of one bucket repair. Only the first opens the run, so a repair without a donor writes no metadata.
 
 use bytes::Bytes;
 use common::ids::*;
 use common::metadata::tier::{Mark, Run, TierChange};
 use protocol::record_batch::batches;
 
-use super::{Mend, failure};
+use super::{BucketRepair, failure};
 use crate::log::ProducerState;
 use crate::log::refill::{RefillError, STEP_BYTES};
 use crate::tier::format::{BuiltObject, ObjectBuilder};
 use crate::tier::marks::mark_of;
 use crate::tier::memory::Reservation;
 
-/// A failed upload loses all earlier objects of the mend.
+/// A failed upload loses all earlier objects of the repair.
 const TRIES: usize = 3;
 
-pub(super) struct MendRun<'a> {
-    mend: &'a Mend<'a>,
+pub(super) struct RepairRun<'a> {
+    repair: &'a BucketRepair<'a>,
     /// Behind the uploaded objects.
     producers: ProducerState,
     building: Option<(ObjectBuilder, Reservation)>,
-    /// Of the batches below the log start, whose epochs the log does not know.
+    /// The epochs of the batches below the log start, which the log does not know.
     older_epochs: Vec<(LeaderEpoch, Offset)>,
     uploaded: Option<Uploaded>,
 }
@@ -31,10 +31,10 @@ pub(super) struct Uploaded {
     pub mark: Mark,
 }
 
-impl<'a> MendRun<'a> {
+impl<'a> RepairRun<'a> {
     /// The run begins at the `end_offset` of `producers`.
-    pub(super) fn new(mend: &'a Mend<'a>, producers: ProducerState) -> MendRun<'a> {
-        MendRun { mend, producers, building: None, older_epochs: Vec::new(), uploaded: None }
+    pub(super) fn new(repair: &'a BucketRepair<'a>, producers: ProducerState) -> RepairRun<'a> {
+        RepairRun { repair, producers, building: None, older_epochs: Vec::new(), uploaded: None }
     }
 
     pub(super) fn end(&self) -> Offset {
@@ -47,14 +47,14 @@ impl<'a> MendRun<'a> {
 
     pub(super) fn push(&mut self, records: Bytes) -> Result<(), RefillError> {
         self.note_older_epochs(&records)?;
-        let object_bytes = self.mend.attempt.partition.tiering().object_bytes;
+        let object_bytes = self.repair.attempt.partition.tiering().object_bytes;
         let (mut builder, memory) = match self.building.take() {
             Some(building) => building,
             None => {
-                let reserving = self.mend.objects.upload_memory().reserve(object_bytes + STEP_BYTES as u64);
+                let reserving = self.repair.objects.upload_memory().reserve(object_bytes + STEP_BYTES as u64);
                 (
                     ObjectBuilder::new(self.end(), self.producers.clone()),
-                    self.mend.attempt.wait_for(reserving)?,
+                    self.repair.attempt.wait_for(reserving)?,
                 )
             }
         };
@@ -65,7 +65,7 @@ impl<'a> MendRun<'a> {
     }
 
     fn note_older_epochs(&mut self, records: &[u8]) -> Result<(), RefillError> {
-        let (log, first) = (self.mend.attempt.log.read(), self.end());
+        let (log, first) = (self.repair.attempt.log.read(), self.end());
         for header in batches(records).map_while(Result::ok).map(|batch| batch.header) {
             let (epoch, start) = (LeaderEpoch(header.leader_epoch), Offset(header.base_offset).max(first));
             if start >= log.log_start_offset() {
@@ -83,7 +83,7 @@ impl<'a> MendRun<'a> {
     /// Uploads the batches that wait, and gives their memory back.
     pub(super) fn flush(&mut self) -> Result<(), RefillError> {
         let Some((builder, _memory)) = self.building.take() else { return Ok(()) };
-        let attempt = &self.mend.attempt;
+        let attempt = &self.repair.attempt;
         let (mut epochs, newest_older) =
             (self.older_epochs.clone(), self.older_epochs.last().map(|last| last.0));
         let expiration_ms = {
@@ -112,16 +112,16 @@ impl<'a> MendRun<'a> {
     }
 
     fn open(&self) -> Result<Run, RefillError> {
-        self.mend.propose(TierChange::OpenMend)?;
-        self.mend.tier()?.mend_run_of(self.mend.attempt.under).cloned().ok_or(RefillError::Changed)
+        self.repair.propose(TierChange::OpenMend)?;
+        self.repair.tier()?.mend_run_of(self.repair.attempt.under).cloned().ok_or(RefillError::Changed)
     }
 
     fn upload(&self, run: &Run, built: &BuiltObject) -> Result<(), RefillError> {
-        let Mend { attempt, objects, .. } = self.mend;
+        let BucketRepair { attempt, objects, .. } = self.repair;
         let (mut pauses, mut tries) = (objects.store().pauses(), 0);
         loop {
             // After the batches were read, so that a deposed leader puts no newer records into the run.
-            self.mend.tier()?;
+            self.repair.tier()?;
             attempt.manager.tiering().ownership.check(&attempt.manager.image()).map_err(failure)?;
             tries += 1;
             match attempt.wait_for(objects.upload(run, built))? {

@@ -1,4 +1,4 @@
-//! Where the batches of a mend come from. A donor gives as long as it can, and then the next one is asked.
+//! Where the batches of a bucket repair come from. A donor gives as long as it can, and then the next one is asked.
 
 use std::fmt;
 use std::ops::Range;
@@ -7,7 +7,7 @@ use bytes::Bytes;
 use common::ids::*;
 use protocol::record_batch::{batches, check_crc};
 
-use super::{Mend, failure};
+use super::{BucketRepair, failure};
 use crate::log::refill::{RefillError, STEP_BYTES, shows_cleaning};
 use crate::log::{BatchMark, ReadError, patiently_blocking};
 use crate::replica::repair::donor::Donor;
@@ -32,7 +32,7 @@ impl fmt::Display for Origin<'_> {
 }
 
 pub(super) struct Supply<'a> {
-    mend: &'a Mend<'a>,
+    repair: &'a BucketRepair<'a>,
     origins: Vec<Origin<'a>>,
     /// The source has yet to show that it has this log's batch at this offset.
     unchecked: Option<Offset>,
@@ -40,19 +40,19 @@ pub(super) struct Supply<'a> {
 
 impl<'a> Supply<'a> {
     /// For offsets below `end`.
-    pub(super) fn of_all(mend: &'a Mend<'a>, end: Offset) -> Supply<'a> {
+    pub(super) fn of_all(repair: &'a BucketRepair<'a>, end: Offset) -> Supply<'a> {
         let mut origins = vec![Origin::OwnLog];
-        origins.extend(mend.replicas.iter().map(|replica| Origin::Replica(&**replica)));
-        origins.extend(mend.has_source.then_some(Origin::Source));
-        Supply { mend, origins, unchecked: Some(end) }
+        origins.extend(repair.replicas.iter().map(|replica| Origin::Replica(&**replica)));
+        origins.extend(repair.has_source.then_some(Origin::Source));
+        Supply { repair, origins, unchecked: Some(end) }
     }
 
-    pub(super) fn of_source(mend: &'a Mend<'a>, end: Offset) -> Supply<'a> {
-        Supply { mend, origins: vec![Origin::Source], unchecked: Some(end) }
+    pub(super) fn of_source(repair: &'a BucketRepair<'a>, end: Offset) -> Supply<'a> {
+        Supply { repair, origins: vec![Origin::Source], unchecked: Some(end) }
     }
 
-    pub(super) fn of_own_log(mend: &'a Mend<'a>) -> Supply<'a> {
-        Supply { mend, origins: vec![Origin::OwnLog], unchecked: None }
+    pub(super) fn of_own_log(repair: &'a BucketRepair<'a>) -> Supply<'a> {
+        Supply { repair, origins: vec![Origin::OwnLog], unchecked: None }
     }
 
     /// At least one sound batch, from the one that holds the first of the offsets. None reaches beyond them.
@@ -60,9 +60,9 @@ impl<'a> Supply<'a> {
         let mut failures = Vec::new();
         for _ in 0..self.origins.len() {
             let origin = self.origins[0];
-            self.mend.tier()?;
+            self.repair.tier()?;
             match self.take(origin, &offsets) {
-                Ok(records) => return self.mend.attempt.throttle(records.len()).map(|()| records),
+                Ok(records) => return self.repair.attempt.throttle(records.len()).map(|()| records),
                 Err(error) => failures.push(format!("from {origin}: {error}")),
             }
             self.origins.rotate_left(1);
@@ -72,12 +72,12 @@ impl<'a> Supply<'a> {
 
     /// An equal batch proves that all batches before it are equal too (ADR 14). Returns that batch.
     pub(super) fn check_neighbour(&mut self) -> Result<BatchMark, RefillError> {
-        let (tier, end) = (self.mend.tier()?, self.unchecked.ok_or(RefillError::Changed)?);
+        let (tier, end) = (self.repair.tier()?, self.unchecked.ok_or(RefillError::Changed)?);
         let own = match tier.mark.filter(|_| end >= tier.remote_end) {
             Some(mark) => batch_mark(mark),
             None => first_batch(&self.read_own(end, 1)?, end)?,
         };
-        let theirs = first_batch(&self.mend.attempt.read(own.last_offset, 1)?.records, own.last_offset)?;
+        let theirs = first_batch(&self.repair.attempt.read(own.last_offset, 1)?.records, own.last_offset)?;
         if !own.may_be(&theirs, false) {
             return Err(RefillError::Differs(own.base_offset));
         }
@@ -86,18 +86,18 @@ impl<'a> Supply<'a> {
     }
 
     fn take(&mut self, origin: Origin<'_>, offsets: &Range<Offset>) -> Result<Bytes, RefillError> {
-        let (mend, from) = (self.mend, offsets.start);
+        let (repair, from) = (self.repair, offsets.start);
         let records = match origin {
             Origin::OwnLog => self.read_own(from, STEP_BYTES)?,
-            Origin::Replica(replica) => mend.attempt.read_from(replica, from, STEP_BYTES)?.records,
+            Origin::Replica(replica) => repair.attempt.read_from(replica, from, STEP_BYTES)?.records,
             Origin::Source => {
                 if self.unchecked.is_some() {
                     self.check_neighbour()?;
                 }
-                mend.attempt.read(from, STEP_BYTES)?.records
+                repair.attempt.read(from, STEP_BYTES)?.records
             }
         };
-        let (log, mut taken, mut next) = (mend.attempt.log.read(), Vec::new(), from);
+        let (log, mut taken, mut next) = (repair.attempt.log.read(), Vec::new(), from);
         for batch in batches(&records).map_while(Result::ok) {
             let mark = BatchMark::from(&batch.header);
             if mark.last_offset < from {
@@ -124,7 +124,7 @@ impl<'a> Supply<'a> {
     }
 
     fn read_own(&self, from: Offset, max_bytes: usize) -> Result<Bytes, RefillError> {
-        let attempt = &self.mend.attempt;
+        let attempt = &self.repair.attempt;
         let read = || attempt.log.read().read(from, max_bytes, Offset(i64::MAX), true);
         match patiently_blocking(&|| attempt.stop.is_cancelled(), read) {
             Ok(Some(slice)) => slice.read().map_err(failure),

@@ -29,7 +29,7 @@ struct Pinned {
     may_have_gaps: bool,
     /// Where the records begin that no earlier chain had.
     new_from: Offset,
-    /// Of the objects that the bucket has so far.
+    /// Covers the objects that the bucket has so far.
     commit: ChainCommit,
 }
 

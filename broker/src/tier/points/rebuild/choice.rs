@@ -53,7 +53,7 @@ pub struct Backup {
     pub newest: PointName,
     /// Its adoption still counts.
     pub adopter: Option<OwnerId>,
-    /// Of `newest`. It is empty if no point can be read.
+    /// What `newest` holds. It is empty if no point can be read.
     pub content: Content,
 }
 
@@ -64,7 +64,7 @@ pub struct Content {
     pub offsets: i64,
     /// The earlier owners, the oldest first.
     pub ancestors: Vec<Owner>,
-    /// Of each ancestor, the newest point in the bucket that belongs to this history.
+    /// For each ancestor, the newest point in the bucket that belongs to this history.
     pub inherited: Vec<PointName>,
     /// The point from which the cluster was rebuilt, if no log has grown since.
     pub idle_since: Option<MetadataOffset>,

@@ -16,9 +16,9 @@ use crate::tier::points::ends::{Survey, WantedEnd, pages_each, survey};
 use crate::tier::store::Store;
 
 const PARTITIONS_AT_ONCE: usize = 64;
-/// Of the damaged places at the end of one log.
+/// A log may end before at most so many damaged places.
 const MOST_PASSED: usize = 100;
-/// Of one log. Among thousands of requests, some fail.
+/// The limit applies to each log. Among thousands of requests, some fail.
 const MOST_RETRIES: usize = 2;
 
 /// The offsets that the point names, and that will not come back.

@@ -1,4 +1,4 @@
-//! The other cluster has told the keys that a reverse mirror inherits, and it is not trusted (ADR 86). So each key is
+//! The other cluster has sent the keys that a reverse mirror inherits, and it is not trusted (ADR 86). So each key is
 //! checked as if the client that has started the operation had set it.
 
 use common::config::mirror::synchronous::AUTOMATIC_FAILOVER;
@@ -31,7 +31,7 @@ pub(super) fn vet(deciding: &Deciding<'_>, operation: &mut MirrorOperation) -> V
         address: operation.address.clone(),
         ..Default::default()
     };
-    let (told, mut records) = (std::mem::take(&mut inheritance.configs), Vec::new());
+    let (offered, mut records) = (std::mem::take(&mut inheritance.configs), Vec::new());
     let warning = |config: &MirrorConfig, error: &ControlError| {
         let why = String::from_iter(error.message.chars().take(LONGEST_CAUSE));
         kept(mirror, &config.name, config.value.as_deref(), &why)
@@ -40,7 +40,7 @@ pub(super) fn vet(deciding: &Deciding<'_>, operation: &mut MirrorOperation) -> V
         // An operator may have set a key since the driver has read them.
         let is_meant =
             |config: &&MirrorConfig| family.contains(&config.name.as_str()) && heir.takes(&config.name, &own);
-        let mut wanted = Vec::from_iter(told.iter().filter(is_meant).cloned());
+        let mut wanted = Vec::from_iter(offered.iter().filter(is_meant).cloned());
         if wanted.is_empty() {
             continue;
         }

@@ -111,23 +111,23 @@ pub(super) fn with_refusals(
 fn obstacle(
     image: &MetadataImage,
     settings: &ControlSettings,
-    half: &MirrorOperation,
+    switchover: &MirrorOperation,
     topic: &TopicImage,
 ) -> Option<&'static str> {
     let is_busy = image.fences.contains_key(&topic.id)
         || image.drilled_by(topic).is_some()
         || !can_be_fenced(image, topic)
-        || require_held_only_for_source(image, topic, &half.mirror).is_err();
+        || require_held_only_for_source(image, topic, &switchover.mirror).is_err();
     if is_busy {
         return Some("it has another switchover, a drill, a push or another synchronous copy");
     }
-    (!is_permitted(image, settings, half, listed(topic)))
+    (!is_permitted(image, settings, switchover, listed(topic)))
         .then_some("the user who has started the switchover lacks a permission on it")
 }
 
-fn add(half: &mut MirrorOperation, late: Vec<OperationTopic>) {
-    half.topics.extend(late.iter().cloned());
-    if let Some(coverage) = &mut half.progress.coverage {
+fn add(switchover: &mut MirrorOperation, late: Vec<OperationTopic>) {
+    switchover.topics.extend(late.iter().cloned());
+    if let Some(coverage) = &mut switchover.progress.coverage {
         coverage.late.extend(late);
     }
 }
@@ -136,31 +136,32 @@ fn add(half: &mut MirrorOperation, late: Vec<OperationTopic>) {
 pub(super) fn widen_fence(
     image: &MetadataImage,
     settings: &ControlSettings,
-    half: &mut MirrorOperation,
+    switchover: &mut MirrorOperation,
     change: Option<&mut AlterFenceRequest>,
 ) {
-    let Some(request) = change.filter(|request| half.is_running() && request.action == FenceAction::Set)
+    let Some(request) =
+        change.filter(|request| switchover.is_running() && request.action == FenceAction::Set)
     else {
         return;
     };
-    let (Some(patterns), own) = (patterns_of(half), ids(&half.topics)) else { return };
+    let (Some(patterns), own) = (patterns_of(switchover), ids(&switchover.topics)) else { return };
     let late = fitting_at_source(image, &patterns)
         .into_iter()
-        .filter(|topic| !own.contains(&topic.id.0) && obstacle(image, settings, half, topic).is_none());
+        .filter(|topic| !own.contains(&topic.id.0) && obstacle(image, settings, switchover, topic).is_none());
     let late = Vec::from_iter(late.map(listed));
     request.topics.extend(named(&standings(image, &late)));
-    add(half, late);
+    add(switchover, late);
 }
 
 /// At the source, in the commit of the first seal: the late topics that stay take writes again.
 pub(super) fn free_unsealed(
     image: &MetadataImage,
     before: &MirrorOperation,
-    half: &MirrorOperation,
+    switchover: &MirrorOperation,
 ) -> Vec<MetadataRecord> {
-    let seals = (before.progress.step, half.progress.step) == (Step::Fenced, Step::Sealed);
+    let seals = (before.progress.step, switchover.progress.step) == (Step::Fenced, Step::Sealed);
     let Some(coverage) = before.progress.coverage.as_ref().filter(|_| seals) else { return Vec::new() };
-    let sealed = ids(&half.topics);
+    let sealed = ids(&switchover.topics);
     let staying = coverage.late.iter().filter(|topic| !sealed.contains(&topic.topic_id));
     lifted(staying.map(|topic| TopicId(topic.topic_id)).filter(|id| image.fences.contains_key(id)))
 }
@@ -182,17 +183,17 @@ pub(super) fn forget_vanished(
         .collect()
 }
 
-/// The halves at this source that cover patterns, and have set their fence.
+/// The switchovers at this source that cover patterns, and have set their fence.
 pub fn fencing(image: &MetadataImage) -> impl Iterator<Item = &MirrorOperation> {
-    image.operations.running().map(|half| &**half).filter(|half| {
-        half.kind == Kind::SwitchoverSource
-            && half.progress.coverage.is_some()
-            && matches!(half.progress.step, Step::Fenced | Step::Sealed | Step::Cancelling)
+    image.operations.running().map(|switchover| &**switchover).filter(|switchover| {
+        switchover.kind == Kind::SwitchoverSource
+            && switchover.progress.coverage.is_some()
+            && matches!(switchover.progress.step, Step::Fenced | Step::Sealed | Step::Cancelling)
     })
 }
 
-/// At the source, for a batch that creates or deletes topics. `after` has that batch. A change of a half gives it a new
-/// revision, so the controller refuses a seal that was decided before.
+/// At the source, for a batch that creates or deletes topics. `after` has that batch. A change of a switchover gives it
+/// a new revision, so the controller refuses a seal that was decided before.
 pub fn follow(
     image: &MetadataImage,
     after: &MetadataImage,
@@ -205,7 +206,7 @@ pub fn follow(
     for running in fencing(image) {
         let exists = |topic: &OperationTopic| after.topic_by_id(TopicId(topic.topic_id)).is_some();
         let fence = running.topics.iter().find_map(|topic| after.fences.get(&TopicId(topic.topic_id)));
-        // Without its fence the half is about to fail.
+        // Without its fence the switchover is about to fail.
         let (Some(fence), Some(patterns)) = (fence, patterns_of(running)) else { continue };
         let new = Vec::from_iter(free.extract_if(.., |topic| {
             fits_at_source(&patterns, topic) && obstacle(after, settings, running, topic).is_none()
@@ -223,41 +224,46 @@ pub fn follow(
                 continue;
             }
         }
-        let mut half = running.clone();
-        half.topics.retain(exists);
-        if let Some(coverage) = &mut half.progress.coverage {
+        let mut switchover = running.clone();
+        switchover.topics.retain(exists);
+        if let Some(coverage) = &mut switchover.progress.coverage {
             coverage.late.retain(exists);
         }
         if joins {
-            let fenced = half.topics.iter().map(|topic| TopicId(topic.topic_id));
+            let fenced = switchover.topics.iter().map(|topic| TopicId(topic.topic_id));
             let fenced =
                 fenced.filter(|id| after.fences.get(id) == Some(fence)).chain(new.iter().map(|it| it.id));
             records.extend(fenced.map(|id| set(id, Fence { version, ..fence.clone() })));
-            add(&mut half, new.iter().map(|topic| listed(topic)).collect());
+            add(&mut switchover, new.iter().map(|topic| listed(topic)).collect());
         }
-        records.extend(store(image, &mut half, wall_ms));
+        records.extend(store(image, &mut switchover, wall_ms));
     }
     records
 }
 
 /// At the source, in the commit that makes its topics copies: the plan names each fitting topic that stays.
-pub(super) fn name_staying(image: &MetadataImage, settings: &ControlSettings, half: &mut MirrorOperation) {
-    let is_due = half.progress.step == Step::Preparing;
-    let Some(patterns) = patterns_of(half).filter(|_| is_due) else { return };
-    let (moved, waiting) = (ids(&half.topics), HashSet::<TopicId>::from_iter(waiting(image, half)));
+pub(super) fn name_staying(
+    image: &MetadataImage,
+    settings: &ControlSettings,
+    switchover: &mut MirrorOperation,
+) {
+    let is_due = switchover.progress.step == Step::Preparing;
+    let Some(patterns) = patterns_of(switchover).filter(|_| is_due) else { return };
+    let (moved, waiting) =
+        (ids(&switchover.topics), HashSet::<TopicId>::from_iter(waiting(image, switchover)));
     let staying =
         fitting_at_source(image, &patterns).into_iter().filter(|topic| !moved.contains(&topic.id.0));
     let staying = Vec::from_iter(staying.map(|topic| {
         let why = match waiting.contains(&topic.id) {
             true => "it was created too late in the switchover",
-            false => obstacle(image, settings, half, topic)
+            false => obstacle(image, settings, switchover, topic)
                 .unwrap_or("the other cluster has not taken it, or it would have lost records as a copy"),
         };
         let reason = Reason::new(ReasonCode::TopicStays, why).of_topic(topic.name.clone());
         PreviewReason { reason: reason.described(), may_pass: false }
     }));
-    let mut plan = half.progress.plan.take().unwrap_or_default();
-    // The check before the fence has named each topic that the half lacked then.
+    let mut plan = switchover.progress.plan.take().unwrap_or_default();
+    // The check before the fence has named each topic that the switchover lacked then.
     plan.reasons.retain(|one| {
         let topic = one.reason.topic.as_deref().and_then(|name| image.topic(name));
         *one.reason.code != *ReasonCode::TopicStays.name()
@@ -265,7 +271,7 @@ pub(super) fn name_staying(image: &MetadataImage, settings: &ControlSettings, ha
     });
     plan.reasons = [staying, plan.reasons].concat();
     let left_out = plan.left_out;
-    half.progress.plan = stored(image, plan).map(|mut plan| {
+    switchover.progress.plan = stored(image, plan).map(|mut plan| {
         plan.left_out = plan.left_out.saturating_add(left_out);
         plan
     });

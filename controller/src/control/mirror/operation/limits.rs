@@ -8,7 +8,7 @@ use protocol::ErrorCode;
 
 use crate::control::result::{ControlError, refuse};
 
-/// Of one class, for each mirror.
+/// The limit applies to each class of each mirror.
 const MOST_RUNNING: usize = 100;
 /// `MOST_RUNNING` is limit enough for operations up to this size.
 const SMALL_BYTES: usize = 64 << 10;

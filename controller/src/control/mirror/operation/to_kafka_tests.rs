@@ -54,7 +54,7 @@ struct World {
     no_padding: bool,
     coordinator_answers: bool,
     operations: u128,
-    /// Of both partitions here. Kafka's logs begin at 0.
+    /// Both partitions begin there in this cluster. Kafka's logs begin at 0.
     log_start: i64,
     policy: Option<Policy>,
     /// If the mirror copies groups, Kafka has an offset of the group `g`.

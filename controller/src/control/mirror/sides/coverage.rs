@@ -22,8 +22,10 @@ pub fn is_at_copy(operation: &MirrorOperation) -> bool {
 /// At the copy. Such a switchover takes the whole mirror, also if a topic has come too late for it.
 pub fn covers_patterns(image: &MetadataImage, mirror: &str) -> bool {
     let mut own = image.operations.running().filter(|running| *running.mirror == *mirror);
-    own.any(|half| {
-        is_at_copy(half) && half.progress.coverage.is_some() && half.progress.step != Step::Releasing
+    own.any(|switchover| {
+        is_at_copy(switchover)
+            && switchover.progress.coverage.is_some()
+            && switchover.progress.step != Step::Releasing
     })
 }
 
@@ -32,8 +34,9 @@ pub fn lifted(topics: impl Iterator<Item = TopicId>) -> Vec<MetadataRecord> {
 }
 
 /// The topics that have come too late to move. No other fence is closing without an end.
-pub fn waiting(image: &MetadataImage, half: &MirrorOperation) -> Vec<TopicId> {
-    let (Some(patterns), Some(mirror)) = (patterns_of(half), image.mirrors.get(&half.mirror)) else {
+pub fn waiting(image: &MetadataImage, switchover: &MirrorOperation) -> Vec<TopicId> {
+    let (Some(patterns), Some(mirror)) = (patterns_of(switchover), image.mirrors.get(&switchover.mirror))
+    else {
         return Vec::new();
     };
     let waiting = image.fences.iter().filter(|(id, fence)| {
@@ -44,13 +47,13 @@ pub fn waiting(image: &MetadataImage, half: &MirrorOperation) -> Vec<TopicId> {
     waiting.map(|(id, _)| *id).collect()
 }
 
-/// For each record of a half at the source. When it has ended, or has made its topics copies, no other topic waits.
-pub fn free_waiting(image: &MetadataImage, half: &MirrorOperation) -> Vec<MetadataRecord> {
-    let is_over = !half.is_running() || half.progress.step == Step::Preparing;
-    if half.kind != Kind::SwitchoverSource || half.validate_only || !is_over {
+/// For each record of a switchover at the source. Once it has ended, or made its topics copies, no other topic waits.
+pub fn free_waiting(image: &MetadataImage, switchover: &MirrorOperation) -> Vec<MetadataRecord> {
+    let is_over = !switchover.is_running() || switchover.progress.step == Step::Preparing;
+    if switchover.kind != Kind::SwitchoverSource || switchover.validate_only || !is_over {
         return Vec::new();
     }
-    lifted(waiting(image, half).into_iter())
+    lifted(waiting(image, switchover).into_iter())
 }
 
 /// At the end of an operation. If the copy may have taken over, the patterns stay stopped until a failback.

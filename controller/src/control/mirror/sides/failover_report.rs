@@ -68,28 +68,28 @@ impl Due {
     }
 
     /// The brokers tell nothing of this failover once the mirror is deleted, or the topic is a copy again.
-    fn can_be_told(&self, topic: &TopicImage) -> bool {
+    fn can_be_reported(&self, topic: &TopicImage) -> bool {
         self.image.mirrors.contains_key(self.mirror())
             && topic.mirror.as_ref().is_some_and(|of| of.removed && *of.mirror == *self.mirror())
     }
 
-    /// The ages in `answers` count from `asked_ms`. False: a leader has not told its part, and may do so later.
+    /// The ages in `answers` count from `asked_ms`. False: a leader has not reported its part, and may do so later.
     pub fn facts(&self, answers: &Answers, asked_ms: i64) -> (Facts, bool) {
-        let mut told = HashMap::new();
+        let mut reports = HashMap::new();
         for (broker, mirror) in answers {
             for topic in &mirror.topics {
                 let own = topic.partitions.iter().filter(|one| one.leader_id.0 == *broker && one.writable);
-                told.extend(own.map(|one| ((TopicId(topic.topic_id), one.partition_index), one)));
+                reports.extend(own.map(|one| ((TopicId(topic.topic_id), one.partition_index), one)));
             }
         }
         let (topics, mut partitions, mut is_whole) = (self.topics(), Vec::new(), true);
         for topic in &topics {
-            let can_be_told = self.can_be_told(topic);
+            let can_be_reported = self.can_be_reported(topic);
             for index in (0..).take(topic.partitions.len()) {
-                let told = told.get(&(topic.id, index)).filter(|_| can_be_told);
-                is_whole &= told.is_some() || !can_be_told;
-                partitions.push(match told {
-                    Some(told) => PartitionFacts::of(&topic.name, told, asked_ms),
+                let reported = reports.get(&(topic.id, index)).filter(|_| can_be_reported);
+                is_whole &= reported.is_some() || !can_be_reported;
+                partitions.push(match reported {
+                    Some(reported) => PartitionFacts::of(&topic.name, reported, asked_ms),
                     None => PartitionFacts {
                         topic: topic.name.to_string(),
                         partition: index,
@@ -108,9 +108,9 @@ impl Due {
             partitions,
             absent_topics: self.absent_topics(),
             metadata: copied_metadata(
-                syncs.map(|told| &told.group_offsets),
-                syncs.map(|told| &told.acls),
-                asked_ms.saturating_sub(syncs.map_or(0, |told| told.noted_ms_ago)),
+                syncs.map(|noted| &noted.group_offsets),
+                syncs.map(|noted| &noted.acls),
+                asked_ms.saturating_sub(syncs.map_or(0, |noted| noted.noted_ms_ago)),
             ),
             sync: self.sync(&topics),
             made_drill_final: self.entries.iter().any(|entry| entry.effect == Effect::MakesDrillFinal),
@@ -137,7 +137,7 @@ impl Due {
         let (image, ids) = (self.image(), HashSet::<TopicId>::from_iter(topics.iter().map(|topic| topic.id)));
         let operation =
             image.operations.get(self.entries[0].id).filter(|stored| stored.progress.state == State::Done);
-        let told = match operation {
+        let claim = match operation {
             Some(operation) => operation.progress.sync.clone(),
             None => failover_claim(image, self.mirror(), |topic| ids.contains(&topic.id)),
         };
@@ -145,7 +145,7 @@ impl Due {
         let settled = topics.iter().filter(|topic| image.decided(topic).is_some());
         let request = image.synchronous.requests.get(self.mirror());
         SyncFacts {
-            told,
+            told: claim,
             moment: if has_ended || operation.is_some() { Moment::Done } else { Moment::Unfinished },
             no_settle: false,
             is_fallback: request.is_some_and(|request| request.mode == SyncMode::Fallback),
@@ -172,7 +172,7 @@ impl Due {
 fn oldest_syncs<'a>(answers: &'a Answers, topics: &[&TopicImage]) -> Option<&'a SyncsAtFailover> {
     let ids = BTreeSet::from_iter(topics.iter().map(|topic| topic.id.0));
     let all = answers.iter().flat_map(|(_, mirror)| &mirror.syncs_at_failovers);
-    let fitting = Vec::from_iter(all.filter(|told| told.topic_ids.iter().any(|id| ids.contains(id))));
-    let covered = BTreeSet::from_iter(fitting.iter().flat_map(|told| &told.topic_ids).copied());
-    fitting.into_iter().max_by_key(|told| told.noted_ms_ago).filter(|_| covered.is_superset(&ids))
+    let fitting = Vec::from_iter(all.filter(|noted| noted.topic_ids.iter().any(|id| ids.contains(id))));
+    let covered = BTreeSet::from_iter(fitting.iter().flat_map(|noted| &noted.topic_ids).copied());
+    fitting.into_iter().max_by_key(|noted| noted.noted_ms_ago).filter(|_| covered.is_superset(&ids))
 }

@@ -16,7 +16,7 @@ use crate::control::ControlError;
 /// How the asking cluster identifies itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Asker {
-    /// Told its cluster id: releases from that cluster count.
+    /// The asker has sent its cluster id: releases from that cluster count.
     Cluster(String),
     /// As in the KIP: by the name of a mirror, which stands for that mirror's source.
     MirrorName(String),

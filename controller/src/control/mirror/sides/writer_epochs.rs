@@ -16,8 +16,8 @@ fn keeps_chains(image: &MetadataImage) -> bool {
 }
 
 /// A topic takes its source's chain in the `batch` with its last PREPARING cut, and follows that chain from then on.
-pub fn adopted(image: &MetadataImage, batch: &[MetadataRecord], told: SourceChains) -> Vec<MetadataRecord> {
-    if told.is_empty() || !keeps_chains(image) {
+pub fn adopted(image: &MetadataImage, batch: &[MetadataRecord], chains: SourceChains) -> Vec<MetadataRecord> {
+    if chains.is_empty() || !keeps_chains(image) {
         return Vec::new();
     }
     let cut_now = batch.iter().filter_map(|record| match record {
@@ -27,7 +27,7 @@ pub fn adopted(image: &MetadataImage, batch: &[MetadataRecord], told: SourceChai
         _ => None,
     });
     let cut_now: HashSet<(TopicId, i32)> = cut_now.collect();
-    let records = told.into_iter().filter_map(|((topic_id, association), chain)| {
+    let records = chains.into_iter().filter_map(|((topic_id, association), chain)| {
         let topic = image.topic_by_id(topic_id)?;
         let is_copy = topic.mirror.as_ref().is_some_and(|of| of.association == association && !of.removed)
             && (0..).zip(&topic.partitions).all(|(index, partition)| {

@@ -17,7 +17,7 @@ use kagami_mirror::fitting::{COVERAGE_LEVEL, patterns_of_request};
 
 use super::hold::pruned;
 use super::request::{Proof, renewed, wanted_topics};
-use super::terms::{NextTerm, restored};
+use super::terms::{NextPeriod, restored};
 use crate::control::mirror::lookup::replayed;
 
 /// They have the journals, and the group offsets that a journal has given up.
@@ -46,7 +46,7 @@ struct Touched<'a> {
 }
 
 /// The records that belong in one batch with `records`. `image` is the image before that batch.
-/// `fresh` is random, for a request or a hold that needs a new term.
+/// `fresh` is random, for a request or a hold that needs a new sync period.
 pub fn follow(image: &MetadataImage, records: &[MetadataRecord], fresh: Term) -> Vec<MetadataRecord> {
     let mut touched = Touched::default();
     for record in records {
@@ -62,7 +62,7 @@ pub fn follow(image: &MetadataImage, records: &[MetadataRecord], fresh: Term) ->
         following.extend(restored(&after, fresh));
     }
     for (mirror, change) in &touched.mirrors {
-        following.extend(of_mirror(&after, mirror, change, NextTerm::new(fresh)));
+        following.extend(of_mirror(&after, mirror, change, NextPeriod::new(fresh)));
     }
     if following.iter().any(|record| matches!(record, MetadataRecord::SyncRequest { .. })) {
         following.extend(small_segments(&after));
@@ -164,7 +164,7 @@ fn of_mirror(
     after: &MetadataImage,
     mirror: &str,
     change: &Change<'_>,
-    next_term: NextTerm,
+    next_period: NextPeriod,
 ) -> Vec<MetadataRecord> {
     let Some(mirror) = after.mirrors.get(mirror).map(|known| &known.name) else { return Vec::new() };
     let settings = SyncSettings::of(after, mirror);
@@ -185,10 +185,10 @@ fn of_mirror(
         wanted_topics(&mut request, mirror, &settings, changed.map(Arc::as_ref))
     };
     request.patterns = patterns_of_request(after, mirror, &request);
-    let keeps_term = next_term.offer(after, mirror, &request, false) == request.witness;
-    if old == Some(&request) && keeps_term && !change.ends_proof && !change.deletes_topic {
+    let keeps_period = next_period.offer(after, mirror, &request, false) == request.witness;
+    if old == Some(&request) && keeps_period && !change.ends_proof && !change.deletes_topic {
         return Vec::new();
     }
     let proof = if is_undone || change.ends_proof { Proof::Ends } else { Proof::Stays };
-    renewed(after, mirror, request, after.offset.0, proof, next_term)
+    renewed(after, mirror, request, after.offset.0, proof, next_period)
 }

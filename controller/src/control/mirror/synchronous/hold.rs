@@ -414,7 +414,7 @@ pub fn lift_after_timeout(
     Vec::from_iter(hold.map(|hold| stored(SyncHold { lift, ..SyncHold::clone(hold) })))
 }
 
-/// Of these topics, a hold gives up those that are deleted, or are copies here in all partitions. A cluster that
+/// A hold gives up the changed topics that are deleted, or are copies here in all partitions. A cluster that
 /// has become the copy is no longer production, so the hold also gives up its patterns.
 pub(super) fn pruned(image: &MetadataImage, changed: &BTreeSet<TopicId>) -> Vec<MetadataRecord> {
     let pruned = image.synchronous.holds.values().filter_map(|hold| {

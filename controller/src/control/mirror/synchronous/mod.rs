@@ -2,8 +2,8 @@
 //!
 //! The two clusters share no metadata, so each stores its own part. The copy stores a *request* that the source shall
 //! wait, and the source accepts it as a *hold*. When the copy has caught up under that hold, it stores a *proof* of
-//! being in sync. A *lift* lets the source continue alone. With a witness, all three carry the id of a *sync period* (a
-//! `Term`), which ends with the proof. In a failover, a *settlement* decides the transactions that are still open.
+//! being in sync. With a witness, all three carry the id of a *sync period* (a `Term`), which ends with the proof. A
+//! *lift* lets the source continue alone. In a failover, a *settlement* decides the transactions that are still open.
 //!
 //! At the copy, `request` keeps the request and the proof, and `settle` the settlement. At the source, `hold` accepts
 //! and lifts, and `new_topics` extends a hold. `follow` adjusts all this in the batch of any other change, and

@@ -59,10 +59,10 @@ pub fn tell_pattern_state(
     settings: &ControlSettings,
     answer: &mut AlterSyncHoldResponse,
 ) {
-    if let Some(told) = answer.hold.as_mut().filter(|_| image.metadata_level() >= COVERAGE_LEVEL)
-        && let Some(hold) = image.sync_hold(&told.copy_cluster_id, &told.mirror_name)
+    if let Some(described) = answer.hold.as_mut().filter(|_| image.metadata_level() >= COVERAGE_LEVEL)
+        && let Some(hold) = image.sync_hold(&described.copy_cluster_id, &described.mirror_name)
     {
-        told.pattern_state = match &hold.patterns {
+        described.pattern_state = match &hold.patterns {
             None => PatternState::Missing,
             Some(patterns) if covers(image, settings, hold, patterns) => PatternState::Covered,
             Some(_) => PatternState::Partial,

@@ -33,7 +33,7 @@ pub fn risk_of_failover<'a>(
     let offer = image.synchronous.requests.get(mirror)?.witness?;
     let named = HashSet::<&str>::from_iter(topics);
     let proof = claimable(image, mirror);
-    let won = claimed.filter(|(_, winner)| *winner == Side::Standby).map(|(term, _)| term);
+    let won = claimed.filter(|(_, winner)| *winner == Side::Standby).map(|(period, _)| period);
     if !risks_two_writers(&offer, proof, won)
         || !needs_witness(image, mirror, |topic| named.contains(&*topic.name))
     {
@@ -115,7 +115,7 @@ pub fn admit_unsync(
         (_, true) => Assurance::StandbyIsDisarmed,
         (_, false) => Assurance::Nothing,
     };
-    let winner = claimed.filter(|(term, _)| *term == held.agreement.term).map(|(_, winner)| winner);
+    let winner = claimed.filter(|(period, _)| *period == held.agreement.term).map(|(_, winner)| winner);
     if may_unsync(&held, winner, assurance) {
         return Ok(winner == Some(Side::Source));
     }

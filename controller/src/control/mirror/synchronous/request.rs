@@ -16,7 +16,7 @@ use kagami_mirror::witness::standby::Rejoining;
 use kagami_mirror::witness::takeover::standby_of;
 use kagami_mirror::witness::terms::needs_anchor;
 
-use super::terms::NextTerm;
+use super::terms::NextPeriod;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Proof {
@@ -59,7 +59,7 @@ pub(super) fn renewed(
     request: SyncRequest,
     least_id: i64,
     proof: Proof,
-    next_term: NextTerm,
+    next_period: NextPeriod,
 ) -> Vec<MetadataRecord> {
     let id = least_id.max(request.id.saturating_add(1));
     let request = SyncRequest { id, is_accepted: false, ..request };
@@ -76,8 +76,8 @@ pub(super) fn renewed(
             (!kept.topics.is_empty()).then(|| Arc::new(kept))
         });
     let ends_proof = proof == Proof::Ends || (old.is_some() && kept.is_none());
-    let witness = next_term.offer(image, mirror, &request, ends_proof);
-    // W1: a proof and its term end together.
+    let witness = next_period.offer(image, mirror, &request, ends_proof);
+    // W1: a proof and its sync period end together.
     let kept = kept.filter(|kept| is_weakened || kept.witness == witness.map(|offer| offer.agreement));
     let counts_lifts = image.metadata_level() >= HANDOVER_LEVEL
         && witness.is_some_and(|offer| offer.agreement.uses_witness());
@@ -97,7 +97,7 @@ fn stored(mirror: &Arc<str>, request: SyncRequest) -> MetadataRecord {
 pub fn report(image: &MetadataImage, mirror: &str, report: SyncReport, fresh: Term) -> Vec<MetadataRecord> {
     let known = image.mirrors.get(mirror).filter(|_| image.metadata_level() >= SYNCHRONOUS_LEVEL);
     let Some(mirror) = known.map(|known| &known.name) else { return Vec::new() };
-    let (next_id, next_term) = (image.offset.next().0, NextTerm::new(fresh));
+    let (next_id, next_period) = (image.offset.next().0, NextPeriod::new(fresh));
     match (report, image.synchronous.requests.get(mirror).map(Arc::as_ref)) {
         (SyncReport::Accepted { request_id }, Some(newest)) if request_id == newest.id => {
             Vec::from_iter(accepted(mirror, newest))
@@ -111,15 +111,15 @@ pub fn report(image: &MetadataImage, mirror: &str, report: SyncReport, fresh: Te
             if newest.is_accepted || image.synchronous.in_sync.contains_key(mirror) {
                 request.recent_lifts = Rejoining::counted(request.recent_lifts);
             }
-            renewed(image, mirror, request, next_id, Proof::Ends, next_term)
+            renewed(image, mirror, request, next_id, Proof::Ends, next_period)
         }
         (SyncReport::HoldLost { request_id, hold_id, term }, newest)
             if request_id == newest.map(|one| one.id) =>
         {
             // After a restore the source may know higher ids than this log does.
             let least_id = hold_id.map_or(next_id, |id| next_id.max(id.saturating_add(1)));
-            let next_term = NextTerm { held: term, ..next_term };
-            renewed(image, mirror, newest.cloned().unwrap_or_default(), least_id, Proof::Ends, next_term)
+            let next_period = NextPeriod { held: term, ..next_period };
+            renewed(image, mirror, newest.cloned().unwrap_or_default(), least_id, Proof::Ends, next_period)
         }
         (SyncReport::Covered { request_id, is_covered }, Some(newest)) if request_id == newest.id => {
             let old = image.synchronous.in_sync.get(mirror).filter(|old| {
@@ -134,18 +134,18 @@ pub fn report(image: &MetadataImage, mirror: &str, report: SyncReport, fresh: Te
         (SyncReport::AskAgain { request_id }, Some(newest)) if request_id == newest.id => {
             let request =
                 SyncRequest { patterns: patterns_of_request(image, mirror, newest), ..newest.clone() };
-            renewed(image, mirror, request, next_id, Proof::Narrows, next_term)
+            renewed(image, mirror, request, next_id, Proof::Narrows, next_period)
         }
         (SyncReport::Anchored { request_id, folder }, Some(newest))
             if request_id == newest.id && needs_anchor(image, mirror) =>
         {
-            let next_term = NextTerm { folder: Some(folder), ..next_term };
-            renewed(image, mirror, newest.clone(), next_id, Proof::Ends, next_term)
+            let next_period = NextPeriod { folder: Some(folder), ..next_period };
+            renewed(image, mirror, newest.clone(), next_id, Proof::Ends, next_period)
         }
         (SyncReport::Spent { request_id }, Some(newest))
             if request_id == newest.id && standby_of(image, mirror, newest).gives_up_spent_term() =>
         {
-            renewed(image, mirror, newest.clone(), next_id, Proof::Ends, next_term)
+            renewed(image, mirror, newest.clone(), next_id, Proof::Ends, next_period)
         }
         (SyncReport::LiftsExpired { request_id }, Some(newest)) if request_id == newest.id => {
             vec![stored(mirror, SyncRequest { recent_lifts: 0, ..newest.clone() })]

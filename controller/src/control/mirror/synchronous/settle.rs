@@ -48,9 +48,9 @@ fn records(
             (Some(proposed), None) => proposed.clone(),
             // Groups may have the offsets of the first step's commits.
             (Some(proposed), Some(first)) if !proposed.awaits_offsets => {
-                if let Some(told) = image.settlements.transactions.get(mirror) {
+                if let Some(kept) = image.settlements.transactions.get(mirror) {
                     let groups_in_use = transactions.groups_in_use;
-                    transactions = SettledTransactions { groups_in_use, ..SettledTransactions::clone(told) };
+                    transactions = SettledTransactions { groups_in_use, ..SettledTransactions::clone(kept) };
                 }
                 SettledTopic { commits: first.commits.clone(), ..proposed.clone() }
             }

@@ -20,19 +20,19 @@ pub fn fresh(random: &mut dyn Randomness) -> Term {
     Term(random.topic_id().0.as_u128())
 }
 
-/// What the next term of a request is made of, if the request needs one.
+/// What the next sync period of a request is made of, if the request needs one.
 #[derive(Clone, Copy)]
-pub(super) struct NextTerm {
+pub(super) struct NextPeriod {
     pub fresh: Term,
-    /// The source has just shown a hold with this term.
+    /// The source has just shown a hold with this sync period.
     pub held: Option<Term>,
     /// The coordinator has just created the anchor of this folder.
     pub folder: Option<Folder>,
 }
 
-impl NextTerm {
-    pub fn new(fresh: Term) -> NextTerm {
-        NextTerm { fresh, held: None, folder: None }
+impl NextPeriod {
+    pub fn new(fresh: Term) -> NextPeriod {
+        NextPeriod { fresh, held: None, folder: None }
     }
 
     /// W1, W5. The mode stays `off` until there is a folder, and `off` forgets the folder.
@@ -74,7 +74,7 @@ pub fn require_eligible(
     refusal_of_mirror(image, mirror, settings).map_or(Ok(()), |why| refuse(ErrorCode::InvalidConfig, why))
 }
 
-/// What the source stores of a request. Below the level, it can only leave out a term whose mode is `off`.
+/// What the source stores of a request. Below the level, it can only leave out a sync period whose mode is `off`.
 pub(super) fn held(
     image: &MetadataImage,
     request: &AlterSyncHoldRequest,
@@ -104,14 +104,14 @@ pub(super) fn restored(image: &MetadataImage, fresh: Term) -> Vec<MetadataRecord
     restored.collect()
 }
 
-/// W1: whether the request may replace this hold. The term no longer matters once neither has a topic.
+/// W1: whether the request may replace this hold. The sync period no longer matters once neither has a topic.
 pub(super) fn follows(wanted: &WantedHold, old: &SyncHold) -> bool {
     let Some(held) = old.witness else { return true };
     match wanted.witness.as_ref().map(Offer::of_wire) {
         Some(offer) => {
             offer.follows(held.agreement.term) || (old.topics.is_empty() && wanted.topics.is_empty())
         }
-        // A copy below the level can name no term.
+        // A copy below the level can name no sync period.
         None => old.agreement().is_none(),
     }
 }

@@ -18,18 +18,18 @@ pub(super) fn decide(
     deciding: &Deciding<'_>,
     proposal: &WitnessProposal,
 ) -> Result<Vec<MetadataRecord>, ControlError> {
-    let (image, term) = (deciding.image, proposal.term);
+    let (image, period) = (deciding.image, proposal.term);
     let hold = image.sync_hold(&proposal.copy_cluster_id, &proposal.mirror);
     let Some((hold, source)) = hold.and_then(|hold| Some((hold, source_of(image, hold)?))) else {
         return refuse(ErrorCode::UnknownMirror, "this cluster has no such hold with a witness");
     };
     let present = source.held.agreement;
     match proposal.step {
-        Step::Observe if present.settings.mode == Mode::Observe && present.term == term => {
+        Step::Observe if present.settings.mode == Mode::Observe && present.term == period => {
             Ok(entries::observed(deciding, proposal))
         }
-        Step::Claim if source.may_lift(term) => Ok(entries::intent(deciding, proposal)),
-        Step::Act if source.may_lift(term) => {
+        Step::Claim if source.may_lift(period) => Ok(entries::intent(deciding, proposal)),
+        Step::Act if source.may_lift(period) => {
             let lift = Some(Lift { id: image.offset.next().0, is_forced: false, is_granted: true });
             let detail = format!("continues without cluster {}", hold.copy_cluster_id);
             let mut records = entries::done(deciding, proposal, "unsync", &detail);
@@ -38,7 +38,9 @@ pub(super) fn decide(
             });
             Ok(records)
         }
-        _ => refuse(ErrorCode::PolicyViolation, format!("this cluster may not lift the hold in term {term}")),
+        _ => {
+            refuse(ErrorCode::PolicyViolation, format!("this cluster may not lift the hold in term {period}"))
+        }
     }
 }
 

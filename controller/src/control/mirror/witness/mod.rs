@@ -10,7 +10,8 @@
 //! has its quorum. After a win it proposes the act. `lift` decides both steps at the source, and `takeover` at the
 //! standby. `entries` writes the history. The conditions are in `kagami_mirror::witness`.
 //!
-//! The invariant: a win counts only in its own sync period, so the witness never makes both sites writable.
+//! The invariant: a win counts only in its own sync period. So once the standby has won, the source acknowledges no
+//! acks=all write alone, unless an operator overrules.
 
 mod entries;
 mod lift;

@@ -1,4 +1,4 @@
-//! The copy's half of a switchover. It takes over when it has all records of the fenced source.
+//! A switchover at the copy. It takes over when it has all records of the fenced source.
 
 use common::metadata::image::TopicImage;
 use common::metadata::operations::MirrorOperation;

@@ -22,7 +22,7 @@ use crate::control::mirror::state_topic::needed_state_topic;
 use crate::control::mirror::to_kafka::borrowed_configs;
 use crate::control::result::ControlError;
 
-/// Beside its longest pause. Whoever mends a broker hours later must not stop the writes at Kafka by that.
+/// Beside its longest pause. Whoever repairs a broker hours later must not stop the writes at Kafka by that.
 const LONGEST_CHECK_MS: i64 = 600_000;
 
 pub struct SwitchoverFromKafka;

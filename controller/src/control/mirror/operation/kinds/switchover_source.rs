@@ -1,4 +1,4 @@
-//! The source's half of a switchover. It fences its topics, and makes them copies when the other cluster has taken over.
+//! A switchover at the source. It fences its topics, and makes them copies when the other cluster has taken over.
 
 use common::config::mirror::topics::has_active_patterns;
 use common::metadata::mirror_mode::MirrorMode;

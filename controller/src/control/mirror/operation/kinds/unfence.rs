@@ -35,7 +35,7 @@ impl Procedure for Unfence {
         let is_fenced = |topic: &TopicImage| is_fenced_for(image, &name, topic);
         let mut records =
             switchover::start(deciding, operation, "fenced for the source of this mirror", is_fenced)?;
-        records.extend(cancel_halves(deciding, operation, may)?);
+        records.extend(cancel_switchovers(deciding, operation, may)?);
         Ok(records)
     }
 
@@ -59,32 +59,32 @@ fn is_fenced_for(image: &MetadataImage, mirror: &str, topic: &TopicImage) -> boo
 
 /// The copy withdraws its ticket when it reads that the source gives up. That opens all topics of the switchover, so the
 /// unfence needs the rights of a cancel.
-fn cancel_halves(
+fn cancel_switchovers(
     deciding: &Deciding<'_>,
     unfence: &MirrorOperation,
     may: May<'_>,
 ) -> Result<Vec<MetadataRecord>, Refusal> {
     let (image, mut records) = (deciding.image, Vec::new());
     let ids = HashSet::<_>::from_iter(unfence.topics.iter().map(|topic| topic.topic_id));
-    let halves = image.operations.running().filter(|half| {
-        half.kind == Kind::SwitchoverSource
-            && !half.validate_only
-            && half.progress.step != Step::Cancelling
-            && half.topics.iter().any(|topic| ids.contains(&topic.topic_id))
+    let switchovers = image.operations.running().filter(|other| {
+        other.kind == Kind::SwitchoverSource
+            && !other.validate_only
+            && other.progress.step != Step::Cancelling
+            && other.topics.iter().any(|topic| ids.contains(&topic.topic_id))
     });
-    for half in halves {
-        let why = |lacking: &str| format!("an unfence cancels the whole switchover {}: {lacking}", half.id);
-        if !may(Operation::Alter, Resource::Mirror(&half.mirror)) {
+    for other in switchovers {
+        let why = |lacking: &str| format!("an unfence cancels the whole switchover {}: {lacking}", other.id);
+        if !may(Operation::Alter, Resource::Mirror(&other.mirror)) {
             return Err(Refusal::new(
                 ErrorCode::MirrorAuthorizationFailed,
                 why("this needs ALTER on its mirror"),
             ));
         }
-        require_rights(image, half, may).map_err(|error| Refusal::new(error.code, why(&error.message)))?;
+        require_rights(image, other, may).map_err(|error| Refusal::new(error.code, why(&error.message)))?;
         if !unfence.validate_only {
-            let mut half = MirrorOperation::clone(half);
-            records.extend(switchover::cancel(image, &mut half, deciding.wall_ms)?);
-            records.extend(store(image, &mut half, deciding.wall_ms));
+            let mut other = MirrorOperation::clone(other);
+            records.extend(switchover::cancel(image, &mut other, deciding.wall_ms)?);
+            records.extend(store(image, &mut other, deciding.wall_ms));
         }
     }
     Ok(records)

@@ -1,4 +1,4 @@
-//! When a term begins and ends, and which mirrors may have one.
+//! When a sync period begins and ends, and which mirrors may have one.
 
 use common::config::mirror::synchronous::AUTOMATIC_FAILOVER;
 use common::metadata::features::METADATA_FEATURE;
@@ -28,7 +28,7 @@ fn offered(id: i64, term: u128, replaces: Option<Term>) -> WantedHold {
     WantedHold { witness: Some(offer.to_wire()), ..wanted(id, SyncMode::Strict, &["c"]) }
 }
 
-/// It holds `c` under the request 10, in the term 1.
+/// It holds `c` under the request 10, in the sync period 1.
 fn source() -> Cluster {
     let mut source = Cluster::new();
     assert_eq!(source.ask(offered(10, 1, None)), ErrorCode::None);
