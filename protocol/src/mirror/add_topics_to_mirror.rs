@@ -7,6 +7,18 @@ use uuid::Uuid;
 
 use crate::wire::structure;
 
+/// Whether an Add is a failback, and for which topics it may then truncate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FailbackPolicy {
+    NoFailback = -1,
+    /// The chains of writers must show that the source took over last.
+    SourceTookOverLast = 0,
+    /// Topics without a chain of writers pass too.
+    AlsoUnrecorded = 1,
+    /// All topics pass (`--force`).
+    Forced = 2,
+}
+
 structure! {
     pub struct AddTopicsToMirrorRequest {
         topics: Vec<TopicState>,
@@ -31,8 +43,7 @@ structure! {
         7 => prepares_for: StrBytes,
         /// The answer of PlanMirror to which a person has agreed. The flags then allow no more than that plan deletes.
         8 => shown: Option<Vec<super::plan_mirror::PlannedTopic>>,
-        /// The request is a failback. 0: the source must have taken over last. 1: topics without a chain of writers pass
-        /// too. 2: all topics pass (`--force`). -1: no failback. Only the broker that takes the request reads this field.
+        /// The code of a [`FailbackPolicy`]. Only the broker that takes the request reads this field.
         40 => failback: i8 = -1,
     }
 
@@ -63,6 +74,20 @@ structure! {
 }
 
 impl AddTopicsToMirrorRequest {
+    /// An unknown positive code gets the strictest policy.
+    pub fn failback_policy(&self) -> FailbackPolicy {
+        match self.failback {
+            i8::MIN..=-1 => FailbackPolicy::NoFailback,
+            1 => FailbackPolicy::AlsoUnrecorded,
+            2 => FailbackPolicy::Forced,
+            _ => FailbackPolicy::SourceTookOverLast,
+        }
+    }
+
+    pub fn is_failback(&self) -> bool {
+        self.failback_policy() != FailbackPolicy::NoFailback
+    }
+
     /// A switchover has `__mirror_state` created before its fence, so that its last step needs no new topic.
     pub fn only_prepares(&self) -> bool {
         self.topics.is_empty() && !self.command.id.is_nil()

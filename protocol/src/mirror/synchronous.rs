@@ -109,7 +109,7 @@ structure! {
         command: CommandNote,
     }
     tagged {
-        /// 1: lift although the copy has taken over. -1: the client is older than this field.
+        /// The code of a [`DespiteFailover`].
         89 => despite_failover: i8 = -1,
         /// Lift although the witness gives no result, because the standby cannot fail over by itself (ADR 149).
         149 => standby_is_disarmed: bool,
@@ -308,5 +308,24 @@ structure! {
         0 => covers_patterns: bool,
         /// The failover has not begun, and `nothing_lost` holds only if it wins at the witness.
         1 => needs_witness: bool,
+    }
+}
+
+/// Whether an operator lets the source continue alone although the copy has taken over.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DespiteFailover {
+    /// The client is older than the field.
+    NotSent = -1,
+    No = 0,
+    Yes = 1,
+}
+
+impl AlterSyncHoldRequest {
+    pub fn despite_failover(&self) -> DespiteFailover {
+        match self.despite_failover {
+            i8::MIN..=-1 => DespiteFailover::NotSent,
+            1 => DespiteFailover::Yes,
+            _ => DespiteFailover::No,
+        }
     }
 }

@@ -87,7 +87,7 @@ fn to_plan(
         let is_writable = (0..).zip(&topic.partitions).all(|(index, _)| topic.is_writable(index));
         // The consent also lets the partitions cut that wait in the mirror.
         let is_compared =
-            if stands { request.failback >= 0 || is_unexplained_cut(request) } else { is_writable };
+            if stands { request.is_failback() || is_unexplained_cut(request) } else { is_writable };
         if !is_same || !is_compared {
             // Refused, or only marked, by the controller.
             continue;

@@ -3,7 +3,7 @@
 use common::security::acl::{Operation, Resource};
 use common::service::Call;
 use kagami_mirror::witness::claims::Side;
-use protocol::mirror::synchronous::HoldAction;
+use protocol::mirror::synchronous::{DespiteFailover, HoldAction};
 use protocol::mirror::{AlterSyncHoldRequest, AlterSyncHoldResponse};
 
 use super::{commands, failure};
@@ -25,11 +25,11 @@ pub async fn handle(
 ) -> AlterSyncHoldResponse {
     // The command of an older release asks the copy by itself, and cannot send its flag (ADR 54). It knows no witness,
     // so it must not overrule one.
-    if request.despite_failover < 0
+    if request.despite_failover() == DespiteFailover::NotSent
         && call.header.client_id.as_deref() == Some("kagami")
         && !has_witness(context, &request.mirror_name)
     {
-        request.despite_failover = 1;
+        request.despite_failover = DespiteFailover::Yes as i8;
     }
     let (asker, client) = (commands::noted_asker(call, &request.command), call.clone());
     // DESCRIBE only filters the answer, so its denial is no line of the audit log.

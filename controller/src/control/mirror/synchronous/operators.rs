@@ -16,6 +16,7 @@ use kagami_mirror::witness::operators::{Assurance, may_unsync, risks_two_writers
 use protocol::ErrorCode;
 use protocol::mirror::AlterSyncHoldRequest;
 use protocol::mirror::preview::PreviewReason;
+use protocol::mirror::synchronous::DespiteFailover;
 
 use crate::control::mirror::history;
 use crate::control::result::{ControlError, refuse};
@@ -110,8 +111,8 @@ pub fn admit_unsync(
     let Some(held) = contested(hold).filter(|_| !request.validate_only) else {
         return Ok(hold.lift.is_some_and(|lift| lift.is_granted));
     };
-    let assurance = match (request.despite_failover, request.standby_is_disarmed) {
-        (1, _) => Assurance::DespiteFailover,
+    let assurance = match (request.despite_failover(), request.standby_is_disarmed) {
+        (DespiteFailover::Yes, _) => Assurance::DespiteFailover,
         (_, true) => Assurance::StandbyIsDisarmed,
         (_, false) => Assurance::Nothing,
     };
