@@ -10,7 +10,6 @@ const NEVER: i16 = i16::MAX;
 /// another version 8 may come upstream.
 pub const CLIENT_SOFTWARE_NAME: &str = "kagami";
 
-/// Highest version of CreateTopics that is Kafka's.
 const CREATE_TOPICS_KAFKA_MAX_VERSION: i16 = 7;
 
 macro_rules! apis {

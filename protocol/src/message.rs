@@ -89,7 +89,6 @@ macro_rules! messages {
             $($name($request),)*
         }
 
-        /// The response to it.
         #[derive(Clone, Debug, PartialEq)]
         pub enum Response {
             $($name($response),)*

@@ -13,7 +13,6 @@ use crate::error::{DecodeError, EncodeError};
 use crate::message::{Codec, Decoded, Kafka};
 use crate::wire::Reader;
 
-/// From this version on a topic is named by its id.
 const FIRST_VERSION_WITH_TOPIC_ID: i16 = 13;
 /// Topics and partitions together. An empty entry has a few bytes, but its answer takes hundreds of bytes of memory.
 const MAX_ENTRIES: u32 = 1 << 18;

@@ -200,7 +200,6 @@ impl ProducerState {
         self.producers.get(&producer_id)
     }
 
-    /// The remembered batch that `batch` repeats.
     pub fn duplicate_of(&self, batch: &ProducerBatch) -> Option<RememberedBatch> {
         let entry = self.producers.get(&batch.producer_id)?;
         if entry.producer_epoch != batch.producer_epoch || batch.content != BatchContent::Data {

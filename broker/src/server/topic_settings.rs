@@ -74,7 +74,6 @@ pub fn resolver(config: Arc<BrokerConfig>) -> ResolveTopicSettings {
     })
 }
 
-/// This broker's replication throttles.
 pub fn replication_rates(config: Arc<BrokerConfig>) -> ResolveReplicationRates {
     Arc::new(move |image| {
         let level = |name: &str| image.config(ConfigResourceType::Broker, name).map(|configs| &**configs);

@@ -15,7 +15,6 @@ use super::steps::{self, Change, Given, Step, VERSION_2};
 /// Of one transactional id. The oldest goes first.
 const MOST_REFUSED_COMMITS: usize = 16;
 
-/// InitProducerId.
 pub fn init(
     image: &MetadataImage,
     known: Option<&Transaction>,

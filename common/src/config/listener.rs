@@ -247,7 +247,6 @@ pub(super) fn parse_voters(value: &str) -> Result<Vec<QuorumVoter>, ConfigError>
     Ok(voters)
 }
 
-/// Parses a single `host:port`.
 pub(super) fn parse_address(key: &str, value: &str) -> Result<HostPort, ConfigError> {
     value.parse().map_err(|BadAddress| ConfigError::invalid(key, value, "allowed is host:port"))
 }

@@ -57,7 +57,6 @@ pub struct Resolved {
 /// Dynamic configurations of one resource, as the metadata image holds them.
 pub(super) type Values = BTreeMap<String, String>;
 
-/// The levels of a broker.
 #[derive(Clone, Copy)]
 pub(super) struct BrokerLevels<'a> {
     pub broker: Option<&'a Values>,

@@ -204,7 +204,6 @@ impl ApiContext {
     }
 }
 
-/// The sender of a broker's request.
 fn sender(broker_id: i32, broker_epoch: i64) -> Sender {
     Sender { broker_id: BrokerId(broker_id), broker_epoch: BrokerEpoch(broker_epoch) }
 }

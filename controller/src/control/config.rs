@@ -121,7 +121,6 @@ const SUBTRACT: i8 = 3;
 /// One result for each resource, in the order of the request.
 pub type AlterResults = Vec<Result<(), ControlError>>;
 
-/// IncrementalAlterConfigs.
 pub fn incremental_alter(
     image: &MetadataImage,
     settings: &ControlSettings,

@@ -39,7 +39,6 @@ impl ElectionType {
     }
 }
 
-/// The outcomes for one topic's partitions.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ElectedTopic {
     pub topic: String,

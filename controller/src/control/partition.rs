@@ -181,7 +181,6 @@ pub fn leads_any(image: &MetadataImage, broker: BrokerId) -> bool {
         .any(|topic| topic.partitions.iter().any(|partition| partition.registration.leader == Some(broker)))
 }
 
-/// A leader's proposal for one partition's ISR.
 #[derive(Clone, Debug, PartialEq)]
 pub struct IsrProposal {
     pub topic_id: TopicId,

@@ -25,7 +25,6 @@ pub struct NewPartitions {
     pub assignments: Option<Vec<Vec<BrokerId>>>,
 }
 
-/// CreatePartitions.
 pub fn create_partitions(
     image: &MetadataImage,
     topics: &[NewPartitions],

@@ -44,7 +44,6 @@ pub struct ProducerIdBlock {
     pub count: i32,
 }
 
-/// AllocateProducerIds.
 pub fn allocate(
     image: &MetadataImage,
     settings: &ControlSettings,

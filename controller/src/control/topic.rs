@@ -389,7 +389,6 @@ pub enum TopicRef {
 /// What was deleted.
 pub type Deleted = (Arc<str>, TopicId);
 
-/// DeleteTopics.
 pub fn delete_topics(
     image: &MetadataImage,
     topics: &[TopicRef],

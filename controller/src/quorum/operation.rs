@@ -125,7 +125,6 @@ impl Operation {
     }
 }
 
-/// The system's random numbers.
 pub struct SystemRandomness;
 
 impl Randomness for SystemRandomness {

@@ -60,7 +60,6 @@ impl Memory {
         }
     }
 
-    /// Cached entries in `start..end`.
     pub fn cached(&self, start: u64, end: u64) -> Vec<Entry> {
         let tail_index = self.tail_index();
         let skip = start.saturating_sub(tail_index) as usize;

@@ -55,7 +55,6 @@ pub(in crate::log) fn aside_name(name: &str, suffix: &str) -> String {
     format!("{}{tail}", &name[..keep])
 }
 
-/// The topic and partition of a directory's name.
 pub(in crate::log) fn parse_name(name: &str) -> Option<TopicPartition> {
     let (topic, partition) = name.rsplit_once('-')?;
     if topic.is_empty() || !partition.bytes().all(|byte| byte.is_ascii_digit()) {

@@ -17,7 +17,6 @@ const JOIN_WAIT_MS: i64 = 1_000;
 /// The log start that a follower with a hole tells. The leader sends no consumer there, and keeps it out of the ISR.
 pub const DAMAGED_LOG_START: Offset = Offset(i64::MAX);
 
-/// A follower's fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FollowerFetch {
     pub broker_id: BrokerId,
@@ -53,7 +52,6 @@ struct FollowerProgress {
     log_start_offset: Option<Offset>,
     last_caught_up_ms: i64,
     last_fetch_ms: i64,
-    /// The leader's log end at that fetch.
     leader_end_at_last_fetch: Offset,
     fetched_under: Option<LeaderEpoch>,
     broker_epoch: Option<BrokerEpoch>,

@@ -7,7 +7,6 @@ use common::metadata::tier::{Chain, ChainBase, Owner};
 /// A restore needs two requests for each object.
 const MOST_LATER_OBJECTS: u32 = 1_000;
 
-/// The leader's log at one moment.
 #[derive(Clone, Copy, Debug)]
 pub struct LeaderLog {
     pub log_start: Offset,

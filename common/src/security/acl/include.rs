@@ -24,7 +24,6 @@ impl Acl {
         }
     }
 
-    /// The placeholder on this one topic, for an ACL that fits the topic.
     pub fn placeholder_on(&self, topic: &str) -> Acl {
         Acl {
             resource_type: ResourceType::Topic,

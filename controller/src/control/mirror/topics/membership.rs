@@ -66,7 +66,6 @@ pub fn add_topics(
     all_or_nothing(topics, |topic| add_topic(image, topic, allowed))
 }
 
-/// RemoveTopicsFromMirror.
 pub fn remove_topics(
     image: &MetadataImage,
     mirror: &str,
