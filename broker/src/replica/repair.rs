@@ -1,5 +1,18 @@
-//! What a replica lacks, and when it copies that again (rules.md#replaced-when-whole). Its *upstream* is the log that
-//! it follows: the leader of a follower, or the source of a mirror partition's leader.
+//! The repair of logs: what a replica lacks, and how it gets that again while it keeps serving.
+//!
+//! Kafka's replication only appends. But a replica can also have a *hole* from a damaged file, or lack *older* records
+//! that its upstream has. A compacted log can be *stale*: it may have missed a tombstone or a marker. The *upstream* is
+//! the log that a replica follows: the leader, or for a mirror's leader the source. A *donor* is a log that can give
+//! the records. A *refill* builds a whole new log beside the old one, and then swaps the two. If the bucket has lost
+//! objects, a *bucket repair* uploads their records again. The metadata records call that a `Mend`.
+//!
+//! This file keeps each replica's state, and computes what it `Lacks`. `task` tries each `donor` in turn, and `attempt`
+//! runs one refill with `log::refill`. `start_points` and `undone_start` tell missing older records from deleted ones,
+//! and `stuck_followers` finds a corrupt batch at the leader. For tiered logs, `examining` and `unreadable` check the
+//! objects, `tiered` chooses the repair, `mend` uploads, and `first_upload` holds the tier back until a refill is done.
+//!
+//! The invariant: a log serves until a whole log with the same end is on disk (rules.md#replaced-when-whole). So a
+//! failed repair loses nothing.
 
 mod attempt;
 pub mod donor;
@@ -42,7 +55,7 @@ pub struct MirrorSource {
 #[derive(Default)]
 pub(super) struct Repair {
     missed: Option<MissedCleaning>,
-    /// The leader under which the upstream has told its log start, and that log start.
+    /// The leader under which the upstream has reported its log start, and that log start.
     upstream: Option<(BrokerId, Offset)>,
     behind: stuck_followers::Behind,
     source: Option<MirrorSource>,
@@ -167,9 +180,9 @@ impl Partition {
         inner.repair.upstream = self.settled_leader(inner).zip(Some(start).filter(|start| start.0 >= 0));
     }
 
-    /// To be called before the append of the records that have come with `told`.
-    pub fn note_missed_cleaning(&self, told: MissedCleaning) -> Result<(), LogError> {
-        self.take_note(&mut self.lock(), told)
+    /// To be called before the append of the records that have come with `reported`.
+    pub fn note_missed_cleaning(&self, reported: MissedCleaning) -> Result<(), LogError> {
+        self.take_note(&mut self.lock(), reported)
     }
 
     /// Before a follower appends `records`. If it was behind for long, a gap in them may have held a tombstone.
@@ -201,8 +214,8 @@ impl Partition {
         self.take_note(inner, MissedCleaning::stale_below(leader_high_watermark))
     }
 
-    fn take_note(&self, inner: &mut Inner, told: MissedCleaning) -> Result<(), LogError> {
-        let missed = told.passed_to(inner.repair.missed, inner.log.read().is_empty());
+    fn take_note(&self, inner: &mut Inner, reported: MissedCleaning) -> Result<(), LogError> {
+        let missed = reported.passed_to(inner.repair.missed, inner.log.read().is_empty());
         if inner.repair.missed != Some(missed) {
             inner.log.reporting(inner.log.read().store_missed_cleaning(missed))?;
             if missed.is_stale {
@@ -235,10 +248,10 @@ impl Partition {
     }
 
     /// Only the leader compares, so a follower takes its word.
-    pub(super) fn follow_difference(&self, told: Option<Difference>) {
+    pub(super) fn follow_difference(&self, reported: Option<Difference>) {
         let mut inner = self.lock();
         if !inner.state.is_leader() {
-            self.set_difference(&mut inner, told);
+            self.set_difference(&mut inner, reported);
         }
     }
 

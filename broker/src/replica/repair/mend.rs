@@ -1,5 +1,14 @@
-//! A leader uploads lost or older offsets into a second run, and one commit puts that run in their place (ADR 110). It
-//! runs on a thread that may block.
+//! A bucket repair: the leader uploads records that the bucket has lost, or older records of a mirror's source (ADR
+//! 110).
+//!
+//! Objects never change, so the records go into a second *run*, a new folder of objects. One commit then makes that run
+//! serve their offsets. The metadata calls this commit a `Mend`. A *donor* is a log that has the records.
+//!
+//! This file chooses the offsets and commits, on a thread that may block. `supply` reads the batches from the leader's
+//! log, another replica or the source, and `run` builds and uploads the objects.
+//!
+//! The invariant: readers see no new object before the commit, and the source is a donor only after it has shown the
+//! same neighbouring batch as this log (rules.md#tier-mend).
 
 mod run;
 mod supply;
@@ -13,7 +22,7 @@ use common::metadata::tier::{MendCommit, PartitionTier, TierChange};
 use common::process::fault;
 use tracing::info;
 
-use self::run::{MendRun, Uploaded};
+use self::run::{RepairRun, Uploaded};
 use self::supply::Supply;
 use super::Older;
 use super::attempt::Attempt;
@@ -27,7 +36,7 @@ use crate::tier::reader::history::History;
 const COMMITS: usize = 3;
 const WAIT: Duration = Duration::from_millis(200);
 
-pub(super) struct Mend<'a> {
+pub(super) struct BucketRepair<'a> {
     /// Its donor is the source, if `has_source`.
     pub attempt: Attempt<'a>,
     pub has_source: bool,
@@ -39,8 +48,8 @@ fn failure(why: impl ToString) -> RefillError {
     RefillError::Donor(why.to_string())
 }
 
-impl Mend<'_> {
-    /// A stretch without a donor does not keep the later ones from their mend.
+impl BucketRepair<'_> {
+    /// If no donor has a lost range, the repair goes on with the next range, and fails afterwards.
     pub(super) fn replace_losses(&self) -> Result<(), RefillError> {
         let mut result = Ok(());
         for offsets in self.lost_objects()? {
@@ -77,7 +86,7 @@ impl Mend<'_> {
         if from >= end {
             return Ok(());
         }
-        // The local log does not know the transactions of older records that a mend has added.
+        // The local log does not know the transactions of older records that a repair has added.
         let producers = match from == tier.log_start {
             true => Ok(ProducerState::at(from)),
             false => {
@@ -104,7 +113,7 @@ impl Mend<'_> {
     fn upload_again(&self, producers: ProducerState, end: Offset) -> Result<(), RefillError> {
         let (from, partition) = (producers.end_offset, self.attempt.partition);
         let (mut run, mut supply, mut result) =
-            (MendRun::new(self, producers), Supply::of_all(self, end), Ok(()));
+            (RepairRun::new(self, producers), Supply::of_all(self, end), Ok(()));
         while run.end() < end && result.is_ok() {
             let at = run.end();
             match supply.next(at..end) {
@@ -151,7 +160,7 @@ impl Mend<'_> {
         }
         let mut source = Supply::of_source(self, old_start);
         let seam = source.check_neighbour()?.base_offset.min(old_start);
-        let mut run = MendRun::new(self, ProducerState::at(from));
+        let mut run = RepairRun::new(self, ProducerState::at(from));
         while run.end() < seam {
             run.push(source.next(run.end()..seam)?)?;
         }

@@ -1,5 +1,6 @@
-//! Replicas refill older records one after the other. If a replica is elected before its refill, its log start is no
-//! order to delete (rules.md#one-log-start). The followers keep their older records, and offer them to that leader.
+//! A refill can lower a log start, and replicas refill one after the other. If one is elected before its refill, its
+//! higher log start must not delete the followers' older records (rules.md#one-log-start). They keep these records, and
+//! offer them to that leader.
 
 use common::ids::*;
 
@@ -13,8 +14,8 @@ fn flip(start: Offset) -> Offset {
     Offset((-2_i64).saturating_sub(start.0))
 }
 
-fn offered(told: Offset) -> Option<Offset> {
-    (told.0 < -1).then(|| flip(told))
+fn offered(reported: Offset) -> Option<Offset> {
+    (reported.0 < -1).then(|| flip(reported))
 }
 
 impl Inner {
@@ -30,10 +31,10 @@ impl Inner {
         }
     }
 
-    /// The log start in this leader's answer to a follower that has told `told`. To decline an offer, the leader names
-    /// the follower's own start once. With the next answer, the follower sees the log start move.
-    pub(in crate::replica) fn start_for_follower(&self, log: &Log, told: Offset) -> Offset {
-        offered(told).filter(|_| self.has_decided_start(log)).unwrap_or(log.log_start_offset())
+    /// The log start in this leader's answer to a follower that has sent `reported`. To decline an offer, the leader
+    /// names the follower's own start once. With the next answer, the follower sees the log start move.
+    pub(in crate::replica) fn start_for_follower(&self, log: &Log, reported: Offset) -> Offset {
+        offered(reported).filter(|_| self.has_decided_start(log)).unwrap_or(log.log_start_offset())
     }
 
     /// Whether this leader knows that the records below its log start shall be gone.

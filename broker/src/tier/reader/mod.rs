@@ -1,13 +1,14 @@
-//! Reads of evicted offsets (ADR 108). A log asks under its lock, so each answer comes from memory. What is not there
-//! is read by a task on the tier's runtime, and waits for its reader.
+//! Reads the offsets that a replica has evicted to the bucket (ADR 108).
 //!
-//! - `history`: what the objects of one log say. Each call is one try. `base`: what a replica needs to attach.
-//! - `confirmation`: whether the bucket has some offsets right now.
-//! - `partition`: the `RemoteLog` of one partition, with its pieces and its read-ahead.
-//! - `load` reads one piece, and `batches` finds an offset in it.
-//! - `aborts`: which trailers a reader of committed data needs. `aborted`: the same question without a log.
-//! - `test_read`: a read that no consumer has asked for.
-//! - `entry` and `lease`: a read and its result, and how long they stay.
+//! A log reads under its lock, and must not wait for the store there. So each answer comes from memory. If the bytes
+//! are not there, the log hears "not now", and a task on the tier's runtime loads a *piece*: some blocks of one object.
+//! The piece waits in memory for its reader, until its *lease* ends.
+//!
+//! `partition` is the `RemoteLog` of one partition, with its pieces and its read-ahead. `load` reads a piece, `batches`
+//! finds an offset in it, and `entry` and `lease` keep it. `history` has the single questions to a log's objects, and
+//! `base`, `confirmation` and `test_read` build on them. `aborts` and `aborted` find the aborted transactions.
+//!
+//! The invariant: "cannot read now" is an answer of its own, and never means "no records" (rules.md#tier-reader).
 
 mod aborted;
 mod aborts;
@@ -42,7 +43,7 @@ use super::memory::Shares;
 use super::objects::Objects;
 use crate::log::RemoteLog;
 
-/// Of one request for batches.
+/// The size of one request for batches.
 const PIECE_BYTES: u64 = 4 << 20;
 /// What one place of `Reader::entries` stands for.
 const PLACE_BYTES: usize = 2 << 10;
@@ -54,7 +55,7 @@ const TIDY_EVERY: Duration = Duration::from_millis(50);
 const WARN_EVERY_MS: u64 = 60_000;
 const UNHEARD_REPORTS: usize = 256;
 
-/// A read has met a lost or damaged object. It is told again as long as somebody asks for these offsets.
+/// A read has met a lost or damaged object. It is reported again as long as somebody asks for these offsets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Damage {
     pub id: TopicIdPartition,
@@ -63,7 +64,7 @@ pub struct Damage {
     pub reason: String,
 }
 
-/// A read has failed, but nothing shows a loss. It is told again as long as somebody asks for this offset.
+/// A read has failed, but nothing shows a loss. It is reported again as long as somebody asks for this offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FailedRead {
     pub id: TopicIdPartition,
@@ -115,8 +116,8 @@ impl Reader {
         })
     }
 
-    /// For `Log::set_remote`, at each change of the tier. After a cut or a mend the result starts empty, and all that
-    /// was read before goes with the earlier result.
+    /// For `Log::set_remote`, at each change of the tier. After a cut or a bucket repair the result starts empty, and
+    /// all that was read before goes with the earlier result.
     pub fn log(self: &Arc<Self>, id: TopicIdPartition, tier: &Arc<PartitionTier>) -> Arc<dyn RemoteLog> {
         let mut logs = self.logs.lock();
         if let Some(known) = logs.get(&id).and_then(Weak::upgrade)

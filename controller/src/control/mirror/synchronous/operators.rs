@@ -1,4 +1,5 @@
-//! PURE: what a manual failover and `unsync --force` may do with the result of their claim (W8).
+//! PURE: a manual failover and `unsync --force` also claim the sync period at the witness. Without a win both sites
+//! could accept writes, so the operator must consent (W8 of ADR 149).
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -15,6 +16,7 @@ use kagami_mirror::witness::operators::{Assurance, may_unsync, risks_two_writers
 use protocol::ErrorCode;
 use protocol::mirror::AlterSyncHoldRequest;
 use protocol::mirror::preview::PreviewReason;
+use protocol::mirror::synchronous::DespiteFailover;
 
 use crate::control::mirror::history;
 use crate::control::result::{ControlError, refuse};
@@ -32,7 +34,7 @@ pub fn risk_of_failover<'a>(
     let offer = image.synchronous.requests.get(mirror)?.witness?;
     let named = HashSet::<&str>::from_iter(topics);
     let proof = claimable(image, mirror);
-    let won = claimed.filter(|(_, winner)| *winner == Side::Standby).map(|(term, _)| term);
+    let won = claimed.filter(|(_, winner)| *winner == Side::Standby).map(|(period, _)| period);
     if !risks_two_writers(&offer, proof, won)
         || !needs_witness(image, mirror, |topic| named.contains(&*topic.name))
     {
@@ -109,12 +111,12 @@ pub fn admit_unsync(
     let Some(held) = contested(hold).filter(|_| !request.validate_only) else {
         return Ok(hold.lift.is_some_and(|lift| lift.is_granted));
     };
-    let assurance = match (request.despite_failover, request.standby_is_disarmed) {
-        (1, _) => Assurance::DespiteFailover,
+    let assurance = match (request.despite_failover(), request.standby_is_disarmed) {
+        (DespiteFailover::Yes, _) => Assurance::DespiteFailover,
         (_, true) => Assurance::StandbyIsDisarmed,
         (_, false) => Assurance::Nothing,
     };
-    let winner = claimed.filter(|(term, _)| *term == held.agreement.term).map(|(_, winner)| winner);
+    let winner = claimed.filter(|(period, _)| *period == held.agreement.term).map(|(_, winner)| winner);
     if may_unsync(&held, winner, assurance) {
         return Ok(winner == Some(Side::Source));
     }
