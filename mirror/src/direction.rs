@@ -132,7 +132,7 @@ pub fn mark_refused(topic: &mut PlannedTopic, force: Force) {
 /// The Add may cut, and does not tell what it is for. Only an undo and the command's `add` cut against the direction on
 /// purpose.
 pub fn is_unexplained_cut(request: &AddTopicsToMirrorRequest) -> bool {
-    request.delete_local_records && request.failback < 0 && request.command.verb.is_empty()
+    request.delete_local_records && !request.is_failback() && request.command.verb.is_empty()
 }
 
 /// The command of an earlier release marks its failback only in its note, and cannot tell of `--force`. So only what is
@@ -146,7 +146,7 @@ pub fn mark_refused_addition(request: &AddTopicsToMirrorRequest, plan: &mut [Pla
             Direction::NotTold => is_unexplained,
             _ => false,
         };
-        if request.failback >= 0 || is_stopped {
+        if request.is_failback() || is_stopped {
             mark_refused(topic, Force::from_code(request.failback));
         }
     }

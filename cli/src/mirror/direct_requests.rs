@@ -53,7 +53,11 @@ pub async fn send(session: &mut Session, operation: Operation) -> Result<(), Fai
                 recopy: consent.recopy,
                 delete_local_records: consent.delete_local_records && kind != Kind::Undo,
                 undo: kind == Kind::Undo,
-                failback: if kind == Kind::Failback { options.force } else { -1 },
+                failback: if kind == Kind::Failback {
+                    options.force
+                } else {
+                    add::FailbackPolicy::NoFailback as i8
+                },
                 no_salvage: consent.no_salvage,
                 delete_older_records: consent.delete_older_records,
                 shown,
