@@ -1,42 +1,28 @@
-//! The rules of mirroring that brokers, controllers and the command share. Only `gate` and `group_survey::client` know
-//! of connections. All other modules are pure.
+//! The rules of mirroring that brokers, controllers and the command share. Only `handlers` and
+//! `status::group_survey::client` know of connections. All other modules are pure.
+//!
+//! Each module uses only those below it in this table, which tests/it/structure.rs checks.
+//!
+//! | module | subject |
+//! | --- | --- |
+//! | [`handlers`] | what a client may ask of a mirror, and may see of it |
+//! | [`operation`] | the steps of a failover, a failback, a switchover and each other stored operation |
+//! | [`synchronous`] | a source that waits for its copy, and automatic failover with a witness |
+//! | [`status`] | the state of a copy: readiness, verification, and the report of a failover |
+//! | [`compatibility`] | whether the source's clients and settings would work in this cluster |
+//! | [`sides`] | which of two clusters takes the writes |
+//! | [`topics`] | the topics and partitions of one mirror |
+//! | [`reason`] | the codes, sentences and suggested commands of all findings |
 
-pub mod access;
-pub mod acl_command;
-pub mod answers;
-pub mod borrowing;
-pub mod broker_settings;
-pub mod direction;
-pub mod evidence;
-pub mod expiry;
-pub mod fitting;
-pub mod gate;
-pub mod group_survey;
-pub mod hindrance;
-pub mod kafka_tools;
-pub mod loss;
-pub mod older_clients;
+pub mod compatibility;
+pub mod handlers;
+mod old_paths;
 pub mod operation;
-pub mod pairs;
-pub mod partitions;
-pub mod past_retention;
-pub mod pause;
-pub mod preview;
-pub mod readiness;
 pub mod reason;
-pub mod rebuilt;
-pub mod report;
-pub mod reverse;
-pub mod role;
-pub mod salvage_room;
-pub mod skipped;
-pub mod source_check;
-pub mod source_fence;
-pub mod sources;
-pub mod stand_in;
-pub mod summary;
+pub mod sides;
+pub mod status;
 pub mod synchronous;
-pub mod third_site;
-pub mod verification;
-pub mod withheld;
-pub mod witness;
+pub mod topics;
+
+#[doc(hidden)]
+pub use self::old_paths::*;

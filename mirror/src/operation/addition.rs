@@ -17,9 +17,9 @@ use super::end::{first_uncut, unprepared};
 use super::{
     Observed, Question, Stop, cut_kind, kinds, plan_of, require_none, shown, source_change, with_lack_of_room,
 };
-use crate::direction::{self, Force};
-use crate::loss::{Consent, Loss, LossKind, LossKinds, Losses};
+use crate::operation::loss::{Consent, Loss, LossKind, LossKinds, Losses};
 use crate::reason::{Reason, ReasonCode, Refusal};
+use crate::sides::direction::{self, Force};
 
 pub(super) fn check(
     operation: &MirrorOperation,

@@ -11,7 +11,7 @@ use protocol::ErrorCode;
 use protocol::mirror::reason::DescribedReason;
 
 use crate::reason::{Reason, ReasonCode};
-use crate::role;
+use crate::sides::role;
 use crate::synchronous::settling::obstacle;
 
 fn waits_for_leader(code: ReasonCode, topic: &TopicImage, index: usize) -> Reason {
@@ -66,9 +66,9 @@ pub fn unprepared(operation: &MirrorOperation, image: &MetadataImage) -> Option<
         Some(Reason::new(ReasonCode::WaitsForPeer, why))
     };
     uncut
-        .or_else(|| crate::borrowing::unreturned(operation, image))
+        .or_else(|| crate::sides::borrowed_configs::unreturned(operation, image))
         .or_else(unwithdrawn)
-        .or_else(|| crate::source_fence::unlifted(operation, image))
+        .or_else(|| crate::sides::source_fence::unlifted(operation, image))
 }
 
 /// Why the topics will never all be copies.

@@ -11,10 +11,10 @@ use protocol::mirror::patterns::{Coverage, TopicFilter};
 use protocol::mirror::preview::PreviewReason;
 
 use super::{Next, Observed, Question, Stop};
-use crate::fitting::{COVERAGE_LEVEL, Fit, Fitting, fitting_at_source};
-use crate::preview::warning;
+use crate::operation::dry_run::warning;
+use crate::operation::reverse_configs::keys_of;
 use crate::reason::ReasonCode;
-use crate::reverse::keys_of;
+use crate::sides::covered_topics::{COVERAGE_LEVEL, Fit, Fitting, fitting_at_source};
 
 /// The patterns that the reverse mirror will have. A preview names those that its client is going to set.
 fn filter(operation: &MirrorOperation, image: &MetadataImage) -> Option<TopicFilter> {

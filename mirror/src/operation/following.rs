@@ -14,7 +14,7 @@ use protocol::mirror::operations::StepProposal;
 use protocol::mirror::plan_mirror::PlannedTopic;
 
 use super::{Observed, Stop, kinds, plan_of, refusals, require_none};
-use crate::loss::Losses;
+use crate::operation::loss::Losses;
 use crate::reason::{Reason, ReasonCode, Refusal};
 
 pub const EXCLUDE: &str = "mirror.topic.properties.exclude";

@@ -2,14 +2,19 @@
 //! that coordinates the mirror takes the steps that need the source.
 
 pub mod addition;
+pub mod dry_run;
 mod end;
 mod failback;
 pub mod following;
 pub mod from_kafka;
+pub mod loss;
 mod release;
+pub mod reverse_configs;
+pub mod salvage_room;
 pub mod source_change;
 pub mod switchover;
 mod synchronous;
+pub mod tested_topics;
 #[cfg(test)]
 mod tests;
 pub mod to_kafka;
@@ -25,11 +30,10 @@ use protocol::mirror::plan_mirror::{PlannedTopic, TopicToPlan};
 use protocol::mirror::preview::{PreviewReason, PreviewSummary};
 use protocol::mirror::synchronous::WantedHold;
 
+use self::dry_run::{Preview, of_switchover, stored, summary};
 pub use self::end::{awaits_cut_of, settled, unprepared, unreleased};
-use super::loss::{LossKind, LossKinds, Losses};
-use super::preview::{Preview, of_switchover, stored, summary};
-use super::reason::{Reason, Refusal};
-use super::salvage_room;
+use self::loss::{LossKind, LossKinds, Losses};
+use crate::reason::{Reason, Refusal};
 
 /// A check that waited for days would delete records when nobody expects it any more.
 const PATIENCE_MS: i64 = 30_000;

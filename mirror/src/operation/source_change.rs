@@ -11,8 +11,8 @@ use protocol::ErrorCode;
 use protocol::mirror::plan_mirror::PlannedTopic;
 
 use super::end::first_uncut;
-use crate::direction::{self, FORKS, Force};
 use crate::reason::{Reason, ReasonCode, Refusal};
+use crate::sides::direction::{self, FORKS, Force};
 
 pub const SOURCE_CHANGE_LEVEL: i16 = 4;
 

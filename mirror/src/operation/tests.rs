@@ -44,7 +44,7 @@ fn an_alter_to_a_synchronous_mode_fails_only_if_the_source_refuses() {
 
 #[test]
 fn a_change_of_source_goes_only_to_a_successor_unless_it_is_forced() {
-    use crate::direction::{Direction, Force};
+    use crate::sides::direction::{Direction, Force};
     let refusal = |direction: Direction, force: Force| {
         let mut operation = MirrorOperation { kind: Kind::ChangeSource, ..Default::default() };
         operation.options.force = force.code();

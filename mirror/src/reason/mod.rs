@@ -1,5 +1,8 @@
 //! PURE: why a copy differs from its source, or waits. Programs decide by the code, and people read the sentence.
 
+pub mod acl_command;
+pub mod evidence;
+pub mod kafka_tools;
 pub mod sentences;
 mod table;
 
@@ -10,9 +13,9 @@ use protocol::ErrorCode;
 use protocol::mirror::plan_mirror::{PlannedPartition, PlannedTopic};
 use protocol::mirror::reason::{DescribedReason, ReasonArguments};
 
+use self::evidence::Question;
 pub use self::sentences::{codes_in, codes_of};
 pub use self::table::{ReasonCode, Row};
-use crate::evidence::Question;
 
 /// What a reason means for the verdict on readiness.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,7 +1,7 @@
 //! PURE: all that is fixed for each reason code (ADR 129). docs/reference/reasons.md is generated from this table.
 
 use super::Severity;
-use crate::evidence::Question;
+use crate::reason::evidence::Question;
 
 /// `so`, `fix` and `runbook` can be empty. The reasons with which an operation waits or ends explain themselves in
 /// their details.

@@ -11,7 +11,7 @@ use common::metadata::start_points::ChosenStarts;
 use common::metadata::synchronous::SyncMode;
 use protocol::mirror::synchronous::FailoverClaim;
 
-use crate::witness::manual::needs_witness;
+use crate::synchronous::witness::manual::needs_witness;
 
 /// `None`: the failover moves no synchronous topic. A claim that is true names only the proven topics, so it leaves out
 /// a topic that is still joining.

@@ -9,6 +9,7 @@ pub mod status;
 pub mod step;
 #[cfg(test)]
 mod tests;
+pub mod witness;
 
 use std::collections::BTreeMap;
 

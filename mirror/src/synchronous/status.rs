@@ -17,8 +17,8 @@ use super::arming::{ArmingStatus, WatchStatus, described_arming};
 use super::claim::failover_claim;
 use super::copies;
 use super::step::is_joining;
-use crate::readiness::of_partition;
 use crate::reason::{Reason, ReasonCode};
+use crate::status::readiness::of_partition;
 
 /// By the metadata alone, so never `Unknown`.
 pub fn state_of(image: &MetadataImage, mirror: &str) -> SyncState {

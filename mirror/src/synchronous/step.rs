@@ -19,9 +19,9 @@ use uuid::Uuid;
 
 use super::copies;
 use super::report::SyncReport;
-use crate::fitting::{Fit, Fitting, patterns_of_request};
 use crate::reason::{Reason, ReasonCode};
-use crate::witness::terms::has_failed_over;
+use crate::sides::covered_topics::{Fit, Fitting, patterns_of_request};
+use crate::synchronous::witness::sync_period::has_failed_over;
 
 /// What the source's controller has answered.
 #[derive(Clone, Debug, PartialEq)]

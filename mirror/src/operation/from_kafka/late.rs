@@ -13,10 +13,10 @@ use protocol::mirror::borrowed::BorrowChange;
 use protocol::mirror::operations::{PreviewNote, StepProposal};
 
 use super::{Answers, Leaving, MOST_TOPICS, Next, Question, STILL_MS, Turn, of_kafka, preview};
-use crate::borrowing::{take_fence, tools_for_source};
-use crate::fitting::{Fit, Fitting};
 use crate::operation::switchover::standings;
 use crate::reason::{Reason, ReasonCode};
+use crate::sides::borrowed_configs::{take_fence, tools_for_source};
+use crate::sides::covered_topics::{Fit, Fitting};
 
 /// Kafka chooses the number of its topics, and the notes must fit in a record.
 const MOST_NAMED: usize = 1_000;

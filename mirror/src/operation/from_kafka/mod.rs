@@ -33,8 +33,8 @@ pub use self::late::copied_late_topics;
 pub use self::look::{KafkaPartition, KafkaTopic, Look};
 pub use self::probe::AcceptedProbe;
 use super::switchover::{self, Ends, Hindrance, Side, checks, named, standings};
-use crate::borrowing::{self, Shown};
 use crate::reason::{Reason, ReasonCode};
+use crate::sides::borrowed_configs::{self, Shown};
 
 /// The preview names each topic, and must fit in a record.
 pub const MOST_TOPICS: usize = 10_000;
@@ -235,7 +235,7 @@ impl<'a> Leaving<'a> {
         if *of_kafka(&answers.is_too_old, Question::IsTooOld)? {
             let why = format!(
                 "{}. Stop all producers at Kafka, and use --writers-stopped",
-                borrowing::TOO_OLD_TO_FENCE
+                borrowed_configs::TOO_OLD_TO_FENCE
             );
             return Err(self.fail(Reason::new(ReasonCode::Refused, why), None));
         }
@@ -343,7 +343,7 @@ impl<'a> Leaving<'a> {
     fn fences(&self, answers: &Answers) -> Turn<Vec<BorrowChange>> {
         let configs = of_kafka(&answers.configs, Question::Configs)?;
         let fence = |topic: &str| match configs.get(topic) {
-            Some(Ok(shown)) => Ok(borrowing::take_fence(topic, &shown.before(self.borrowed(topic)))),
+            Some(Ok(shown)) => Ok(borrowed_configs::take_fence(topic, &shown.before(self.borrowed(topic)))),
             told => {
                 let why = told.and_then(|told| told.as_ref().err()).map_or("no answer", |code| code.name());
                 Err(Next::Wait(Reason::new(ReasonCode::ConfigsUnreadable, why).of_topic(topic)))
@@ -353,7 +353,11 @@ impl<'a> Leaving<'a> {
     }
 
     fn preview(&self, fences: &[BorrowChange]) -> KafkaPreview {
-        preview::of(&self.topics, fences, &borrowing::tools_for_source(self.image, &self.operation.mirror))
+        preview::of(
+            &self.topics,
+            fences,
+            &borrowed_configs::tools_for_source(self.image, &self.operation.mirror),
+        )
     }
 
     /// The round comes before the fence. Behind the fence, an application can commit input whose output is refused.
@@ -444,7 +448,7 @@ impl<'a> Leaving<'a> {
         let mut seals = Vec::new();
         for topic in self.names() {
             match self.borrowed(topic).filter(|fence| fence.is_fence() && fence.stage != BorrowStage::Lost) {
-                Some(fence) => seals.push(borrowing::about(topic, fence, BorrowAction::Seal)),
+                Some(fence) => seals.push(borrowed_configs::about(topic, fence, BorrowAction::Seal)),
                 None => {
                     return Err(self.fail(
                         lost("somebody has lifted it at Kafka, so producers can write there again")
@@ -454,7 +458,7 @@ impl<'a> Leaving<'a> {
                 }
             }
         }
-        match borrowing::unsettled(self.image, &self.operation.mirror, self.names()) {
+        match borrowed_configs::unsettled(self.image, &self.operation.mirror, self.names()) {
             Some(reason) => Err(Next::Wait(reason)),
             None => Ok((ticket, seals)),
         }
@@ -484,7 +488,8 @@ impl<'a> Leaving<'a> {
         match (progress.step, reason) {
             (Step::Fenced, _) => {
                 progress.step = Step::Cancelling;
-                let lift = |topic| BorrowChange { purpose: Purpose::Fence, ..borrowing::give_back(topic) };
+                let lift =
+                    |topic| BorrowChange { purpose: Purpose::Fence, ..borrowed_configs::give_back(topic) };
                 proposal.borrow = self.names().map(lift).collect();
             }
             (_, Some(_)) => {

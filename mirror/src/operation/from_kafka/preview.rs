@@ -5,9 +5,9 @@ use protocol::mirror::borrowed::{BorrowChange, BorrowedKey};
 use protocol::mirror::operations::{ChangeKind, KafkaChange, KafkaPreview, PreviewNote, PreviewedTopic};
 use protocol::mirror::reason::DescribedReason;
 
-use crate::borrowing::lift_command;
-use crate::kafka_tools::KafkaTools;
+use crate::reason::kafka_tools::KafkaTools;
 use crate::reason::{Reason, ReasonCode};
+use crate::sides::borrowed_configs::lift_command;
 
 /// `fences` has the old values, in the order of `topics`.
 pub(super) fn of(topics: &[TopicStanding], fences: &[BorrowChange], tools: &KafkaTools) -> KafkaPreview {
@@ -84,7 +84,7 @@ mod tests {
 
     #[test]
     fn each_fenced_topic_gets_the_command_that_lifts_its_fence() {
-        let fence = crate::borrowing::take_fence("orders", &Default::default());
+        let fence = crate::sides::borrowed_configs::take_fence("orders", &Default::default());
         let tools = KafkaTools { bootstrap: "paris:9092".to_owned(), ..KafkaTools::default() };
         let told = of(&[TopicStanding::default()], &[fence], &tools).notes.remove(0).reason;
         assert_eq!(told.code.as_str(), ReasonCode::KafkaStaysFenced.name());

@@ -17,9 +17,9 @@ use uuid::Uuid;
 use super::copy::ticket_of;
 use super::source::{require_counted, way_back};
 use super::{Answers, Half, Memory, Next, Turn};
-use crate::fitting::{COVERAGE_LEVEL, Fit, Fitting, means_whole_mirror};
-use crate::loss::Losses;
+use crate::operation::loss::Losses;
 use crate::reason::{Reason, ReasonCode};
+use crate::sides::covered_topics::{COVERAGE_LEVEL, Fit, Fitting, means_whole_mirror};
 
 fn coverage_of(peer: &SwitchoverView) -> Option<&Coverage> {
     peer.progress.as_ref()?.coverage.as_ref()

@@ -14,10 +14,10 @@ use super::{
     Answers, AtCopy, Half, Hindrance, MOVE_CLIENTS_MS, Memory, Next, Question, SETTLES_MS, Side, Turn,
 };
 use super::{answer, fence_for, given_up, listed, wait};
-use crate::loss::{LossKind, Losses};
+use crate::operation::loss::{LossKind, Losses};
+use crate::operation::salvage_room;
 use crate::operation::{kinds, shown};
 use crate::reason::{Reason, ReasonCode, Refusal};
-use crate::salvage_room;
 
 /// The topics behind one fence.
 pub(super) struct Held<'a> {

@@ -9,7 +9,7 @@ use protocol::mirror::alter_fence::{DescribedFence, LONGEST_NAME, LastMirror, To
 use protocol::mirror::describe_drain::{SwitchoverQuestion, SwitchoverView};
 use protocol::mirror::patterns::Coverage;
 
-use crate::role::last_mirror;
+use crate::sides::role::last_mirror;
 
 fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())

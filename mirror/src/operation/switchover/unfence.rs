@@ -7,8 +7,8 @@ use common::metadata::synchronous::{SyncHold, SyncMode};
 use protocol::mirror::alter_fence::{FenceAction, FenceStage};
 
 use super::{Answers, Half, Next, SETTLES_MS, Turn};
-use crate::direction::Force;
 use crate::reason::{Reason, ReasonCode};
+use crate::sides::direction::Force;
 
 /// The copy is probably lost, and the producers wait.
 const FORCED_PATIENCE_MS: i64 = 3_000;

@@ -14,11 +14,11 @@ use protocol::mirror::push_state::{DescribedPush, Stretch, TopicConsumers};
 use uuid::Uuid;
 
 use super::Difference;
-use crate::access::admission::Admission;
-use crate::borrowing::Shown;
-use crate::kafka_tools::KafkaTools;
+use crate::compatibility::access::admission::Admission;
 use crate::operation::switchover::Ends;
+use crate::reason::kafka_tools::KafkaTools;
 use crate::reason::{Reason, Refusal};
+use crate::sides::borrowed_configs::Shown;
 
 /// Each question has its field in [`Answers`], and is about the topics of the operation.
 #[derive(Clone, Debug, PartialEq)]

@@ -9,8 +9,8 @@ use common::metadata::pushes::TopicPush;
 use common::metadata::roles::Role;
 
 use super::is_sealed;
-use crate::direction::Force;
-use crate::role::role_of;
+use crate::sides::direction::Force;
+use crate::sides::role::role_of;
 
 pub struct Choice<'a> {
     image: &'a MetadataImage,

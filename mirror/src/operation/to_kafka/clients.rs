@@ -6,8 +6,8 @@ use common::security::acl::{Acl, ResourceType};
 
 use super::preview::Preview;
 use super::{Answers, Homeward, Question, Turn, answer};
-use crate::access::clients::{Comparison, Side, before_return, indexed, scram_users};
-use crate::access::users::Topics;
+use crate::compatibility::access::clients::{Comparison, Side, before_return, indexed, scram_users};
+use crate::compatibility::access::users::Topics;
 use crate::reason::{Reason, ReasonCode};
 
 impl Homeward<'_> {

@@ -19,10 +19,10 @@ use super::{
     Answers, Choice, Groups, Homeward, KafkaTopic, KafkaTopics, Memory, Question, Standings, Turn, answer,
     partitions, passing, refusals, require_none,
 };
-use crate::borrowing::is_fence_size;
 use crate::operation::kinds;
+use crate::operation::salvage_room;
 use crate::reason::{Reason, ReasonCode, Refusal};
-use crate::salvage_room;
+use crate::sides::borrowed_configs::is_fence_size;
 
 /// Of the keys that get a tombstone, in all topics together.
 const KEY_BYTES: usize = 1 << 20;

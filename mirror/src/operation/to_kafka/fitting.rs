@@ -11,7 +11,7 @@ use common::metadata::record::ConfigResourceType;
 use protocol::mirror::borrowed::BorrowChange;
 
 use super::{Creation, Homeward, KafkaTopic, KafkaTopics};
-use crate::borrowing::{Shown, take};
+use crate::sides::borrowed_configs::{Shown, take};
 
 const CODEC: &str = "compression.type";
 const TIMESTAMP_TYPE: &str = "message.timestamp.type";

@@ -32,8 +32,8 @@ pub use self::choice::{Choice, joining};
 pub use self::fitting::{growth, keys_at_kafka};
 use self::preview::Preview;
 pub use self::switchover::is_sealed;
-use crate::borrowing::{give_back, unsettled};
 use crate::reason::{Reason, ReasonCode, Refusal};
+use crate::sides::borrowed_configs::{give_back, unsettled};
 
 /// A check that waited for days would act when nobody expects it any more.
 const PATIENCE_MS: i64 = 30_000;

@@ -6,7 +6,7 @@ use protocol::ErrorCode;
 use protocol::mirror::operations::{ChangeKind, KafkaChange, KafkaPreview, PreviewNote, PreviewedTopic};
 
 use super::{Groups, Rules, STOP_MEMBERS, Turn, passing, require_none};
-use crate::kafka_tools::KafkaTools;
+use crate::reason::kafka_tools::KafkaTools;
 use crate::reason::{Reason, ReasonCode, Refusal};
 
 /// Of the changes, and again of the notes. The record of an operation must fit in a batch.

@@ -9,8 +9,8 @@ use uuid::Uuid;
 
 use super::{Answers, Homeward, Memory, Question, Turn, answer, refusals, require_none};
 use crate::operation::kinds;
+use crate::operation::salvage_room;
 use crate::reason::Refusal;
-use crate::salvage_room;
 
 impl Homeward<'_> {
     /// The leaders read the logs only if they lack the room to save all. `whole`: the topics that are copied whole.

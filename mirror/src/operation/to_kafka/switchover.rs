@@ -23,7 +23,7 @@ use super::{
     Answers, Choice, Homeward, Memory, Question, Standings, Turn, answer, partitions, passing, refusals,
     require_none,
 };
-use crate::loss::{LossKind, Losses};
+use crate::operation::loss::{LossKind, Losses};
 use crate::operation::switchover::{Hindrance, named, standings};
 use crate::operation::{kinds, shown};
 use crate::reason::{Reason, ReasonCode, Refusal};

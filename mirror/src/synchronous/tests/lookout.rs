@@ -7,9 +7,9 @@ use protocol::mirror::commits::{CommitOffset, DecidedCommit};
 
 use super::*;
 use crate::synchronous::journal::Journal;
-use crate::witness::claims::{Reading, Side, Step, WitnessView};
-use crate::witness::lookout::{Lookout, UNSURVEYED};
-use crate::witness::standby::{Finding, Unarmed, WINDOW_MS};
+use crate::synchronous::witness::claims::{Reading, Side, Step, WitnessView};
+use crate::synchronous::witness::lookout::{Lookout, UNSURVEYED};
+use crate::synchronous::witness::standby::{Finding, Unarmed, WINDOW_MS};
 
 const ON: Settings = Settings { mode: Mode::On, folder: Folder(9), timeout_ms: 2_000 };
 const PRESENT: Agreement = Agreement { term: Term(1), settings: ON };

@@ -9,8 +9,8 @@ use common::security::acl::{Acl, Include, Origin, Pattern, Permission, ResourceT
 
 use super::super::{Answers, Homeward, Question, Rules, Turn, answer};
 use super::{Difference, Item, Left, Plan};
-use crate::access::clients::is_same_user;
-use crate::acl_command::removal;
+use crate::compatibility::access::clients::is_same_user;
+use crate::reason::acl_command::removal;
 use crate::reason::{Reason, ReasonCode};
 
 /// Of each side, among the ACLs that no flag would carry.

@@ -10,8 +10,8 @@ use common::security::acl::Operation;
 
 use super::super::{Homeward, KafkaTopic, Rules, keys_at_kafka};
 use super::{Difference, Item, Left};
-use crate::borrowing::Shown;
 use crate::reason::{Reason, ReasonCode};
+use crate::sides::borrowed_configs::Shown;
 
 const EXCLUDED: &str = "The key is in mirror.topic.properties.exclude";
 const IS_FENCE: &str = "With this value Kafka would refuse all records";

@@ -20,7 +20,7 @@ use protocol::mirror::plan_mirror::PlannedTopic;
 
 use super::preview::Preview;
 use super::{Answers, Homeward, KafkaTopics, Question, Rules, Turn, answer};
-use crate::loss::Losses;
+use crate::operation::loss::Losses;
 use crate::reason::Reason;
 
 /// One change at Kafka. A repetition does no harm.

@@ -7,7 +7,7 @@ use protocol::mirror::operations::{ChangeKind, KafkaChange, KafkaPreview};
 
 use super::super::preview::{Preview, on_resource};
 use super::{Difference, Item, Left, Plan};
-use crate::kafka_tools::KafkaTools;
+use crate::reason::kafka_tools::KafkaTools;
 use crate::reason::{Reason, ReasonCode};
 
 /// The changes of a preview.

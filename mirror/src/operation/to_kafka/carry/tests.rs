@@ -10,7 +10,7 @@ use super::acls::{Mention, effect_on_others, may_concern_mirror, mention, why_no
 use super::configs::{names_excluded, stricter_keys};
 use super::records::Sides;
 use super::{Difference, Item, Left, Plan};
-use crate::borrowing::Shown;
+use crate::sides::borrowed_configs::Shown;
 
 /// Both logs were equal below offset 20. Gives the new log start at Kafka, and the log start that is only named.
 fn deletion(never_had: i64, tail: i64, kafka_start: i64, start: i64) -> (Option<i64>, Option<i64>) {

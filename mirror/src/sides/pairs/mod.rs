@@ -1,0 +1,69 @@
+//! PURE: each mirror has at most one reverse mirror at its source (rules.md#pairs-stay-apart, ADR 122).
+//!
+//! | who | decides with | what |
+//! | --- | --- | --- |
+//! | the node that answers ListMirrors | [`choice::answer`] | which mirror is the reverse mirror of a peer's mirror |
+//! | the driver of a failback or a switchover | [`guard::check`] | that the operation stays within one pair |
+//! | the mirror's coordinator | [`merged::reasons`] | which pairs are merged already, and how to part them |
+
+pub mod choice;
+pub mod guard;
+pub mod merged;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use common::metadata::pairs::PAIRS_LEVEL;
+use common::names::is_valid_topic_name;
+use protocol::mirror::alter_fence::TopicStanding;
+
+use crate::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
+
+/// The source's mirrors that copy from this cluster, or have taken over from it.
+#[derive(Clone, Debug, Default)]
+pub struct SourceMirrors {
+    /// Those that have topics, as far as the mirror's user may see them.
+    pub names: BTreeSet<String>,
+    /// Their failover has not made the source production.
+    pub detached: BTreeSet<String>,
+    /// By the topic's name. It has only topics for which this cluster has asked.
+    pub topics: BTreeMap<String, SourceTopic>,
+}
+
+#[derive(Clone, Debug)]
+pub struct SourceTopic {
+    pub mirror: String,
+    pub is_writable: bool,
+}
+
+impl SourceMirrors {
+    /// The source is not trusted, and its names end in commands.
+    pub fn note(&mut self, topic: &str, mirror: &str, is_writable: bool) {
+        if is_valid_topic_name(mirror) {
+            self.topics.insert(topic.to_owned(), SourceTopic { mirror: mirror.to_owned(), is_writable });
+        }
+    }
+
+    pub fn note_standings(&mut self, own_cluster_id: &str, standings: &[TopicStanding]) {
+        for topic in standings {
+            if let Some(last) =
+                topic.last_mirror.as_ref().filter(|last| *last.source_cluster_id == *own_cluster_id)
+            {
+                self.note(topic.name.as_str(), &last.name, topic.released);
+                self.detached.extend(last.is_detached.then(|| last.name.to_string()));
+            }
+        }
+    }
+
+    fn mirror_of(&self, topic: &str) -> Option<&str> {
+        self.topics.get(topic).map(|topic| topic.mirror.as_str())
+    }
+}
+
+/// Below that level, a role is stored under the names of its mirrors alone.
+fn shared_name(name: &str) -> Reason {
+    let detail = format!(
+        "both clusters have a mirror '{name}', each for other topics. That needs metadata level {PAIRS_LEVEL}, so run \
+         `kagami quorum upgrade` at both"
+    );
+    Reason::new(ReasonCode::PairsMerged, detail).mended_by(format!("kagami quorum upgrade {CLUSTER_FLAGS}"))
+}
