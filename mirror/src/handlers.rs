@@ -1,4 +1,5 @@
-//! The rules for mirrors that the handlers of brokers and of controllers share.
+//! What the request handlers of brokers and of controllers share: the permissions that a request about a mirror needs,
+//! and the parts of an answer that a client may not see.
 
 use common::config::mirror::deleted_topics::retention_ms;
 use common::config::mirror::topics::{has_active_patterns, stopped_patterns};

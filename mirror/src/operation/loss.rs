@@ -83,7 +83,7 @@ pub struct CutLoss {
     pub kind: LossKind,
     /// `None`: not known.
     pub offsets: Option<OffsetRange>,
-    /// Of the last record. After another cut, other records can have the same offsets. `None`: not told.
+    /// The epoch of the last record. After another cut, other records can have the same offsets. `None`: unknown.
     pub last_epoch: Option<LeaderEpoch>,
 }
 
@@ -170,12 +170,12 @@ impl Loss {
 /// What an operator lets one partition lose.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Consent {
-    /// Of a timer, and of a request without a flag.
+    /// A timer, or a request without a flag, agrees to no loss.
     #[default]
     Nothing,
-    /// Of a typed answer: no more than the preview has shown. A person who accepts "not known" accepts any amount.
+    /// A typed answer covers no more than the preview has shown. Whoever accepts "not known" accepts any amount.
     UpTo(LossKinds, Arc<Loss>),
-    /// Of flags without a question.
+    /// Flags without a question cover any amount.
     Any(LossKinds),
 }
 
@@ -227,12 +227,12 @@ impl Consent {
 pub struct Losses(BTreeMap<TopicIdPartition, (Arc<str>, Loss)>);
 
 impl Losses {
-    /// Of topics that become copies. The leaders have planned cuts of this kind.
+    /// The losses of topics that become copies. The leaders have planned cuts of this kind.
     pub fn of_addition(plan: &[PlannedTopic], cut: LossKind) -> Losses {
         Losses::of(plan, Some(cut))
     }
 
-    /// Of copies that take the log start and the configs of their source, and cut nothing.
+    /// The losses of copies that take the log start and the configs of their source, and cut nothing.
     pub fn of_following(plan: &[PlannedTopic]) -> Losses {
         Losses::of(plan, None)
     }

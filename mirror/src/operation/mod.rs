@@ -1,5 +1,17 @@
-//! PURE: what an operation does next (ADR 58). The controller takes each step that needs only the image. The broker
-//! that coordinates the mirror takes the steps that need the source.
+//! PURE: what an operation does next (ADR 58).
+//!
+//! A failover or a failback has several steps, and must finish even if the command that began it dies. So the cluster
+//! stores it as an *operation*. The controller takes each step that needs only the image. The broker that coordinates
+//! the mirror, the *driver*, takes those that need the source. It calls [`next`], and then asks a question, proposes a
+//! step, or waits. A *consent* is the operator's agreement to the *loss*: what the step would delete.
+//!
+//! - `addition`, `failback`, `source_change`, `following`, `release` and `synchronous` check one kind of change each.
+//!   `end` says when the leaders have finished it.
+//! - `switchover`, `from_kafka` and `to_kafka` have their own steps.
+//! - `loss` compares a loss with a consent, `salvage_room` checks that truncated records can be saved, and `dry_run`
+//!   sums up a preview. `reverse_configs` sets up a reverse mirror, and `tested_topics` hides a drill from third sites.
+//!
+//! Invariant: a check changes nothing, and a step deletes only what the consent covers. A preview runs the same checks.
 
 pub mod addition;
 pub mod dry_run;

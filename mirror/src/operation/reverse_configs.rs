@@ -50,7 +50,7 @@ fn keys() -> impl Iterator<Item = &'static str> {
     FAMILIES.iter().copied().flatten().copied()
 }
 
-/// Of a mirror's configs, those that a reverse mirror can inherit. None of them is a secret.
+/// The configs of a mirror that a reverse mirror can inherit. None of them is a secret.
 pub fn inheritable<'a>(configs: impl IntoIterator<Item = (&'a str, &'a str)>) -> Keys {
     let known = configs.into_iter().filter(|(key, _)| keys().any(|known| known == *key));
     known.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()

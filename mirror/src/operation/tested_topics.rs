@@ -1,4 +1,5 @@
-//! PURE: what a cluster keeps from the mirrors of third clusters, because a test has written it (ADR 92).
+//! PURE: what a cluster withholds from the mirrors of third clusters, because a test has written it (ADR 92). A drill
+//! writes to the copies, and its undo truncates those records. A third cluster that had copied them would diverge.
 
 use bytes::Bytes;
 use common::config::mirror::TRUE_OFFSETS_LEVEL;

@@ -1,4 +1,14 @@
-//! PURE: why a copy differs from its source, or waits. Programs decide by the code, and people read the sentence.
+//! PURE: why a copy differs from its source, or waits (ADR 129).
+//!
+//! One cause can appear in a partition's state, in a refusal and in the readiness check, and on nodes of different
+//! releases. So each cause is a *reason*: a fixed code, a detail, and perhaps a command that repairs it. Programs
+//! decide by the code, and people read the sentence.
+//!
+//! - `table` has all that is fixed for each code. `evidence` has the questions of the readiness check.
+//! - `acl_command` and `kafka_tools` write the suggested commands.
+//! - `sentences` finds the codes in stored records and in the answers of older nodes.
+//!
+//! Invariant: no other module reads our own sentences, so their wording cannot change a decision elsewhere.
 
 pub mod acl_command;
 pub mod evidence;
@@ -17,7 +27,7 @@ use self::evidence::Question;
 pub use self::sentences::{codes_in, codes_of};
 pub use self::table::{ReasonCode, Row};
 
-/// What a reason means for the verdict on readiness.
+/// What a reason means for the readiness check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
     /// Data is missing or wrong, or that is not known.
@@ -139,11 +149,11 @@ pub struct Reason {
     pub argument: Option<Box<ReasonArgument>>,
 }
 
-/// In a mending command: the addresses of this cluster, for Kafka's tools.
+/// In a suggested command: the addresses of this cluster, for Kafka's tools.
 pub const BOOTSTRAP: &str = "$BOOTSTRAP";
-/// In a mending command: the flags with which `kagami` reaches this cluster.
+/// In a suggested command: the flags with which `kagami` reaches this cluster.
 pub const CLUSTER_FLAGS: &str = "$CLUSTER_FLAGS";
-/// In a mending command: the source, as long as the user's name for it is not known.
+/// In a suggested command: the source, as long as the user's name for it is not known.
 pub const SOURCE_NAME: &str = "SOURCE";
 
 impl Reason {

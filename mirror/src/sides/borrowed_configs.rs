@@ -1,4 +1,6 @@
-//! PURE: what a mirror writes to the topic configs of Apache Kafka, and what it reads from them (ADR 70).
+//! PURE: the topic configs that a mirror changes at Apache Kafka (ADR 70). Kafka has no fence, so a tiny
+//! `max.message.bytes` makes it refuse writes, and a push needs wider limits. The mirror *borrows* such a key: it
+//! records the old value, so that it can give that value back.
 
 #[cfg(test)]
 mod tests;

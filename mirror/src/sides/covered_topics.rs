@@ -1,5 +1,6 @@
-//! PURE: which topics fit a mirror (rules.md#patterns-are-covered). A topic fits if the mirror's patterns would add it.
-//! The switchovers, the strict hold and its claim, the failback and the watch over the old site all ask here.
+//! PURE: which topics fit a mirror (rules.md#patterns-are-covered). A topic *fits* if the mirror's patterns would add
+//! it. A switchover, a strict hold or a failback of a whole mirror must also cover fitting topics that have no copy
+//! yet. All of them ask here, so that they agree.
 //!
 //! The source knows only the patterns, and asks [`fits_at_source`]. The copy knows what stands in the way, and asks
 //! [`Fitting::of`].

@@ -1,4 +1,5 @@
-//! PURE: whether a failback goes from the cluster that took over last to the other cluster (ADR 60).
+//! PURE: whether a failback goes from the cluster that took over last to the other cluster (ADR 60). In the wrong
+//! direction it would truncate the newest records. Each topic's chain of writers shows the order of the takeovers.
 
 use common::ids::MetadataOffset;
 use common::metadata::MetadataImage;
@@ -17,7 +18,7 @@ const LONGEST_CLUSTER_ID: usize = 128;
 pub const FORKS: &str = "a failback was given up, a fence was lifted by force, two copies took over, or a quorum \
                          was restored";
 
-/// Of a topic that would become a copy here. The numbers stand in plans.
+/// The direction of a topic that would become a copy here. The numbers stand in plans.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
     /// A cluster has no chain, or took over before it had a chain. An older broker tells this for all topics.

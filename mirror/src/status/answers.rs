@@ -88,7 +88,7 @@ impl MissingEvidence {
 pub struct Answer {
     pub question: Question,
     pub outcome: Outcome,
-    /// Of all reasons of this question, including those that only warn or cast doubt on its evidence.
+    /// The codes of all reasons of this question, including those that only warn or cast doubt on its evidence.
     pub codes: BTreeSet<ReasonCode>,
     /// The reasons that make the outcome `no` or `unknown`.
     pub causes: BTreeSet<ReasonCode>,
@@ -116,7 +116,7 @@ impl Answer {
         }
     }
 
-    /// Of the oldest evidence. `None`: there is none, or some of it has never been seen.
+    /// The age of the oldest evidence. `None`: there is none, or some of it has never been seen.
     pub fn age_ms(&self) -> Option<i64> {
         let ages = self.evidence.values().map(|observation| match observation {
             Observation::Seen { age_ms, .. } => Some(*age_ms),

@@ -1,5 +1,5 @@
-//! PURE: which brokers keep a failover from finishing, and why (ADR 96). The metadata alone tells it, so a waiting
-//! operation, a partition and the readiness check all give the same reason.
+//! PURE: which brokers keep a failover from finishing, and why (ADR 96). This follows from the metadata alone, so a
+//! waiting operation, a partition and the readiness check all give the same reason.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -90,7 +90,7 @@ impl<'a> Hindrances<'a> {
         Hindrances { image, of_states: first(MIRROR_STATE_TOPIC), of_offsets: first(OFFSETS_TOPIC) }
     }
 
-    /// Of a partition whose failover or preparation has not ended.
+    /// What holds up a partition whose failover or preparation has not ended.
     fn of_waiting(&self, topic: &TopicImage, registration: &PartitionRegistration) -> Option<Reason> {
         let own = of_partition(self.image, registration, min_isr(self.image, &topic.name));
         own.map(|reason| reason.of_topic(topic.name.clone()))

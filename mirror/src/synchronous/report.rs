@@ -22,7 +22,7 @@ pub enum SyncReport {
     AskAgain { request_id: i64 },
     /// This new folder of the witness has an anchor, and the source has read it.
     Anchored { request_id: i64, folder: Folder },
-    /// The source's controller shows the hold without a lift, but the term has an object at the witness.
+    /// The source's controller shows the hold without a lift, but the sync period has an object at the witness.
     Spent { request_id: i64 },
     /// The coordinator has seen ten minutes without a lift.
     LiftsExpired { request_id: i64 },

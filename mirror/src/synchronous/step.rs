@@ -36,13 +36,13 @@ pub struct Seen {
     /// By a steady clock, after the leaders have answered.
     pub now_ms: i64,
     pub source: Source,
-    /// Of this cluster's leaders, each with the request that the leader knew.
+    /// The progress of this cluster's leaders, each with the request that the leader knew.
     pub leaders: Vec<(i64, TopicProgress)>,
     /// The source may have partitions that the copy lacks yet.
     pub source_partitions: BTreeMap<TopicId, i32>,
     /// Under this hold, each transaction coordinator of the source has completed the commits from before the hold.
     pub older_commits_ended: Option<i64>,
-    /// Of the newest full round of group offsets. `i64::MAX`: the mirror copies no groups.
+    /// The age of the newest full round of group offsets. `i64::MAX`: the mirror copies no groups.
     pub offsets_round_began_ms: Option<i64>,
 }
 
@@ -90,8 +90,9 @@ impl Coordinator {
             Source::CannotHold(_) => None,
         };
         let (request, hold_id) = (image.synchronous.requests.get(mirror), hold.map(|hold| hold.id));
-        let term = hold.and_then(|hold| hold.witness.as_ref()).map(|wire| Agreement::of_wire(wire).term);
-        let lost = Next::Report(SyncReport::HoldLost { request_id: request.map(|it| it.id), hold_id, term });
+        let period = hold.and_then(|hold| hold.witness.as_ref()).map(|wire| Agreement::of_wire(wire).term);
+        let lost =
+            Next::Report(SyncReport::HoldLost { request_id: request.map(|it| it.id), hold_id, term: period });
         let Some(request) = request.filter(|request| needs_source(image, request)) else {
             // Either cluster may have been restored to an earlier time.
             let waits = hold.is_some_and(|hold| !hold.topics.is_empty() || hold.hidden_topics > 0);
@@ -99,15 +100,15 @@ impl Coordinator {
         };
         let request_id = request.id;
         let own = hold.filter(|hold| hold.id == request_id && hold.mode == request.mode);
-        if own.is_some() && !request.is_accepted && term.is_none() && request.agreement().is_some() {
+        if own.is_some() && !request.is_accepted && period.is_none() && request.agreement().is_some() {
             let detail = format!(
                 "its version knows no witness. Set {AUTOMATIC_FAILOVER}=off until you have upgraded the source"
             );
             return Next::Wait(Reason::new(ReasonCode::SyncRefused, detail));
         }
-        // A restored source keeps the id of its hold, but not the term. An old source stores no term for `off`.
+        // A restored source keeps its hold's id, but not the sync period. An old source stores no period for `off`.
         let offered = request.witness.map(|offer| offer.agreement.term);
-        let own = own.filter(|_| term == offered || (term.is_none() && request.agreement().is_none()));
+        let own = own.filter(|_| period == offered || (period.is_none() && request.agreement().is_none()));
         if own.is_none() && (request.is_accepted || hold_id >= Some(request_id)) {
             return lost;
         }
@@ -119,12 +120,12 @@ impl Coordinator {
             Some(_) if own.is_some() && request.mode != SyncMode::Off => return lost,
             _ => {}
         }
-        // W1: the source accepts only a request that names its term. W5: after a failover, no request will.
-        let must_name = |term| match request.witness {
-            Some(offer) => !offer.follows(term),
+        // W1: the source accepts only a request that names its sync period. W5: after a failover, no request will.
+        let must_name = |period| match request.witness {
+            Some(offer) => !offer.follows(period),
             None => image.metadata_level() >= WITNESS_LEVEL,
         };
-        if term.is_some_and(must_name) && !has_failed_over(image, request) {
+        if period.is_some_and(must_name) && !has_failed_over(image, request) {
             return lost;
         }
         let held = hold.map(by_id).unwrap_or_default();
@@ -180,7 +181,7 @@ impl Coordinator {
                 let at_start =
                     |topic: &TopicImage| held.get(&topic.id).map_or(0, |it| it.partitions_at_start);
                 let topics = copies(image, &request.topics).map(|topic| (topic, at_start(topic)));
-                if let missing @ 1.. = count_missing(topics, request, seen, |told| &told.caught_up) {
+                if let missing @ 1.. = count_missing(topics, request, seen, |progress| &progress.caught_up) {
                     return joining("have not confirmed all that the source had", missing);
                 }
                 if seen.older_commits_ended != Some(request.id) {
@@ -283,7 +284,7 @@ fn unsent(image: &MetadataImage, mirror: &str, request: &SyncRequest, seen: &See
         let there = seen.source_partitions.get(&topic.id).copied().unwrap_or(0);
         (topic, there.max(topic.partitions.len() as i32))
     });
-    match count_missing(new, request, seen, |told| &told.close_behind) {
+    match count_missing(new, request, seen, |progress| &progress.close_behind) {
         missing @ 1.. => joining("are not close behind the source yet", missing),
         _ => {
             // The copy gives up its claim before it lets the source go.
@@ -343,8 +344,8 @@ fn count_missing<'a>(
     list: impl Fn(&TopicProgress) -> &Vec<i32>,
 ) -> i64 {
     let mut listed: BTreeMap<TopicId, BTreeSet<i32>> = BTreeMap::new();
-    for (_, told) in seen.leaders.iter().filter(|(id, _)| *id == request.id) {
-        listed.entry(TopicId(told.topic_id)).or_default().extend(list(told));
+    for (_, progress) in seen.leaders.iter().filter(|(id, _)| *id == request.id) {
+        listed.entry(TopicId(progress.topic_id)).or_default().extend(list(progress));
     }
     let missing = topics.map(|(topic, count)| {
         let count = count.max(0);

@@ -16,7 +16,7 @@ use crate::reason::{CLUSTER_FLAGS, Reason, ReasonCode, SEPARATOR};
 const STEPS: i64 = 20;
 const SHORTEST_STEP_MS: i64 = 1_000;
 const LONGEST_STEP_MS: i64 = 3_600_000;
-/// Of a topic's name, so that the suffix of a restored topic still fits.
+/// The limit for a topic's name, so that the suffix of a restored topic still fits.
 const LONGEST_STEM: usize = 230;
 
 /// The rule of one mirror that has the key.

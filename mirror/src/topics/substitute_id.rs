@@ -1,4 +1,5 @@
-//! PURE: the id of a copy whose source tells no topic ids (ADR 65).
+//! PURE: the id of a copy whose source is too old to report topic ids (ADR 65). A copy normally has the id of its
+//! source topic. This id *stands in* for it, and is a hash, so that all who copy the topic agree on it.
 
 use common::ids::TopicId;
 use ring::digest::{Context, SHA256};

@@ -18,7 +18,7 @@ const OAUTH: &str = "OAUTHBEARER";
 pub(super) const SUBJECT_CLAIM: &str = "sasl.oauthbearer.sub.claim.name";
 /// The mapping rule that leaves the subject of a certificate as it is.
 pub(super) const DEFAULT_RULES: &str = "DEFAULT";
-/// Of listeners, and of the mechanisms of each. The source chooses their number.
+/// The limit for listeners, and for the mechanisms of each. The source chooses their number.
 const MOST_READ: usize = 16;
 
 /// How a listener learns the principal of a client.
@@ -111,7 +111,7 @@ pub struct Listener {
     pub is_for_clients: bool,
 }
 
-/// Of a broker, without those of the controllers.
+/// A broker's listeners, without those of the controllers.
 pub fn listeners(configs: &Properties) -> Vec<Listener> {
     let all = Settings::bare(configs);
     let name_in = |entry: &str| entry.split(':').next().unwrap_or_default().trim().to_ascii_uppercase();

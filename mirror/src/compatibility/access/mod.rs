@@ -35,7 +35,7 @@ const SHOWN_CHARACTERS: usize = 80;
 pub struct Here<'a> {
     pub image: &'a MetadataImage,
     pub mirror: &'a str,
-    /// Of the mirror. They may be sealed.
+    /// The mirror's configs. They may be sealed.
     pub configs: &'a ConfigMap,
     /// By any listener of this broker.
     pub offered: &'a [Mechanism],

@@ -19,7 +19,7 @@ use crate::compatibility::access::{NAMED, counted, shown};
 
 /// One record of the metadata log holds the configs of all these groups.
 const MOST_GROUPS: usize = 500;
-/// Of a group id, and of a value.
+/// The limit for a group id, and for a value.
 const LONGEST_TEXT: usize = 255;
 /// For each group. One such key is enough to warn of that group.
 const MOST_UNKNOWN_KEYS: usize = 3;

@@ -69,13 +69,13 @@ pub fn request(broker: i32) -> DescribeConfigsRequest {
 }
 
 impl Settings {
-    /// Of a broker of this cluster, with its properties file.
+    /// The settings of a broker of this cluster, with its properties file.
     pub fn of_broker(image: &MetadataImage, broker: BrokerId, file: &Properties) -> Settings {
         let level = |name: &str| image.config(ConfigResourceType::Broker, name).map(|configs| &**configs);
         Settings::of_levels(level(&broker.to_string()), level(""), file)
     }
 
-    /// Of a controller, which has no dynamic values for the keys that it reads.
+    /// The settings of a controller, which has no dynamic values for the keys that it reads.
     pub fn of_file(file: &Properties) -> Settings {
         Settings::of_levels(None, None, file)
     }

@@ -1,13 +1,19 @@
-//! PURE: a switchover from Apache Kafka (ADR 70). Kafka runs no half of it, so this cluster fences Kafka's topics with
-//! borrowed configs, compares the logs, and takes over.
+//! PURE: a switchover from Apache Kafka that loses no record (ADR 70).
+//!
+//! Kafka knows no switchover, so this cluster takes all steps. It *fences* Kafka's topics with *borrowed* configs,
+//! which make Kafka refuse writes, and whose old values are recorded. It then compares the logs, and takes over. The
+//! *ticket* allows that one takeover, and keeps older offset syncs from writing.
 //!
 //! | step | what holds |
 //! | --- | --- |
 //! | `Checking` | nothing has changed |
-//! | `Ready` | the ticket is recorded, and then the last round of group offsets runs |
+//! | `Ready` | the ticket is recorded, and then the last sync of group offsets runs |
 //! | `Fenced` | the fence is recorded, and no group offset is copied any more |
 //! | `Releasing` | the copy has taken over, and the fence is permanent |
 //! | `Cancelling` | the brokers lift the fence. With a reason, the operation then fails |
+//!
+//! `look` says whether Kafka's logs can still grow, `probe` limits the test writes to the fence, `late` handles new
+//! topics, and `preview` lists the changes at Kafka. The copy takes over only when the fenced logs are equal.
 
 mod late;
 mod look;

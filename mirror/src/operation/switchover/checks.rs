@@ -22,7 +22,7 @@ pub fn obstacle_at_source(source: &TopicStanding, copy: &TopicStanding) -> Optio
     obstacles.into_iter().find(|(holds, _)| *holds).map(|(_, why)| why)
 }
 
-/// Of one reason of the verdict on readiness.
+/// Whether this reason of the readiness check stops a switchover of the topics that `moves` accepts.
 pub fn stops_switchover(reason: &DescribedReason, moves: impl Fn(&str) -> bool) -> bool {
     use ReasonCode::*;
     match (reason.topic.as_deref(), ReasonCode::from_name(&reason.code)) {
@@ -36,7 +36,7 @@ pub fn stops_switchover(reason: &DescribedReason, moves: impl Fn(&str) -> bool) 
         ) => false,
         // Before `--writers-stopped`, an operator may have set the same fence by hand.
         (Some(_), Some(SourceSuperseded)) => false,
-        // The way back counts these records, and asks for their own consent.
+        // The plan of the reverse mirror counts these records, and asks for their own consent.
         (_, Some(StartsAboveSource)) => false,
         // The copy lacks nothing, but as production it would bring deleted records back.
         (_, Some(DeletedRecordsKept)) => true,
@@ -45,8 +45,8 @@ pub fn stops_switchover(reason: &DescribedReason, moves: impl Fn(&str) -> bool) 
     }
 }
 
-/// A key that the mirror is going to change. If the sides changed before that, the mirror back would put the old value
-/// on both sides.
+/// A key that the mirror is going to change. If the sides changed before that, the reverse mirror would put the old
+/// value on both sides.
 pub fn differing_key(
     source: &DescribedTopic,
     copy: &DescribedTopic,
@@ -58,8 +58,8 @@ pub fn differing_key(
 
 pub const NO_ROUND_OF_OFFSETS: &str = "no sync of group offsets has been complete";
 
-pub fn has_round_of_offsets(told: &GroupOffsets, within_ms: i64) -> bool {
-    (0..within_ms).contains(&told.full_round_began_ms_ago)
+pub fn has_round_of_offsets(offsets: &GroupOffsets, within_ms: i64) -> bool {
+    (0..within_ms).contains(&offsets.full_round_began_ms_ago)
 }
 
 #[derive(Debug)]
@@ -71,11 +71,11 @@ pub enum AclVerdict {
 }
 
 /// Only a round that began in the last `passed_ms` counts.
-pub fn judge_acls(told: Option<&AclReport>, passed_ms: i64) -> AclVerdict {
-    let Some(told) = told else { return AclVerdict::Wait("no broker has told of the ACLs".to_owned()) };
-    let is_new = (0..passed_ms).contains(&told.tried_ms_ago);
-    match (told.obstacle.as_deref(), &told.round) {
-        _ if told.is_off => AclVerdict::Done,
+pub fn judge_acls(report: Option<&AclReport>, passed_ms: i64) -> AclVerdict {
+    let Some(report) = report else { return AclVerdict::Wait("no broker has told of the ACLs".to_owned()) };
+    let is_new = (0..passed_ms).contains(&report.tried_ms_ago);
+    match (report.obstacle.as_deref(), &report.round) {
+        _ if report.is_off => AclVerdict::Done,
         // Many sources have no authorizer, or do not show their ACLs to the mirror.
         (Some(why), None) if is_new => AclVerdict::Warn(format!("the mirror copies no ACLs: {why}")),
         (Some(why), _) => AclVerdict::Wait(format!("the mirror has not copied the newest ACLs: {why}")),

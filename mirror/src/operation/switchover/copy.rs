@@ -1,4 +1,4 @@
-//! PURE: the half of the copy. It compares the logs, confirms a ticket, and takes over when the source has sealed it.
+//! PURE: the copy's steps. It compares the logs, stores a ticket, and takes over when the source has sealed it.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,7 @@ pub(super) const ROUNDS_PATIENCE_MS: i64 = 60_000;
 pub(super) struct Comparison {
     fence_version: i64,
     copy_ends: Ends,
-    /// Since then, the source's coordinators have told that no transaction is unfinished.
+    /// Since then, the source's coordinators have reported that no transaction is unfinished.
     is_settled: bool,
     /// The ticket, and when the wait for the last rounds began.
     ticket_seen: Option<(i64, i64)>,
@@ -98,10 +98,10 @@ impl Half<'_> {
             let mut verdict = answer(&answers.verdict, Question::Verdict)?.iter();
             let obstacle =
                 verdict.find(|reason| checks::stops_switchover(reason, |name| names.contains(name)));
-            if let Some(told) = obstacle.filter(|_| !options.accept_differences) {
-                // The details can name ACLs and groups, for which a client needs further rights.
-                let words = ReasonCode::from_name(&told.code).map_or("", ReasonCode::text);
-                let topic = told.topic.as_deref().map(Into::into);
+            if let Some(finding) = obstacle.filter(|_| !options.accept_differences) {
+                // The details can name ACLs and groups, for which a client needs further permissions.
+                let words = ReasonCode::from_name(&finding.code).map_or("", ReasonCode::text);
+                let topic = finding.topic.as_deref().map(Into::into);
                 return Err(Next::Wait(Reason { topic, ..Reason::new(ReasonCode::NotReady, words) }));
             }
             // A release needs enough replicas. Without this check the writes would stop in vain.

@@ -74,9 +74,9 @@ impl Ends {
     /// If two brokers say that they lead a partition, the newer leader counts.
     pub fn add(&mut self, answer: DescribeDrainResponse) {
         self.has_transactions |= answer.has_transactions;
-        for (index, told) in answer.transaction_coordinators.into_iter().enumerate() {
-            let known = self.coordinators.entry(index).or_insert(told);
-            *known = told.max(*known);
+        for (index, reported) in answer.transaction_coordinators.into_iter().enumerate() {
+            let known = self.coordinators.entry(index).or_insert(reported);
+            *known = reported.max(*known);
         }
         for end in answer.partitions {
             let key = (end.topic_id, end.partition_index);

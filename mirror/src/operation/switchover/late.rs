@@ -25,7 +25,7 @@ fn coverage_of(peer: &SwitchoverView) -> Option<&Coverage> {
     peer.progress.as_ref()?.coverage.as_ref()
 }
 
-/// Of the copy's topics that the source's half lacks. The source adds a fitting one with its fence.
+/// `lacking` are the copy's topics that the source's operation lacks. The source adds a fitting one with its fence.
 pub(super) fn first_outside_patterns<'a>(
     source: &SwitchoverView,
     lacking: impl Iterator<Item = &'a TopicStanding>,
@@ -83,8 +83,8 @@ impl Half<'_> {
         }
     }
 
-    /// At the copy. Passes when this half has each topic of the source's half that it can take, and no other topic.
-    /// `there` is how the topics of this half stand at the source.
+    /// At the copy. Passes when this side has each topic of the source's side that it can take, and no other topic.
+    /// `there` is how the topics of this side stand at the source.
     pub(super) fn follow_topics_of_source(
         &self,
         source: &SwitchoverView,

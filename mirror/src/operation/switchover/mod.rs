@@ -1,8 +1,19 @@
-//! PURE: a switchover is two operations with one id (ADR 37 and 59). Each half changes only its own cluster, and reads
-//! the other cluster. The brokers, the command below level 3, and the simulation all run [`Half::next`].
+//! PURE: a planned switchover between two Kagami clusters, which loses no record (ADR 37 and 59).
 //!
-//! Any time may pass between two steps, and what a half has read may be old. So each step that cannot be taken back
-//! names the fence or the ticket on which it was decided.
+//! The clusters share no transaction and no clock. So a switchover is two operations with one id. Each *side* changes
+//! only its own cluster, and reads the other. The source *fences* its topics, so that they refuse writes. When logs,
+//! configs and group offsets are equal, the copy stores a *ticket*, which allows one takeover. The source then *seals*
+//! the fence: it makes the fence permanent, and names that ticket. The copy reads the seal, and takes over.
+//!
+//! The *driver*, which is the mirror's coordinator, calls [`Half::next`] for one side. So do the simulation, and the
+//! command below metadata level 3.
+//!
+//! - `source` and `copy` have the steps of the two sides. `standing` is what each side shows to the other.
+//! - `checks` must pass before the sides change, and `drain` compares the logs behind the fence.
+//! - `late` handles topics that appear meanwhile. `unfence` reopens a source whose switchover cannot end.
+//!
+//! Invariant: at most one cluster accepts writes, unless an operator forces an unfence. What a side has read may be
+//! old, so each step that cannot be taken back names the fence or the ticket on which it was decided.
 
 pub mod checks;
 mod copy;
@@ -29,11 +40,11 @@ pub use self::standing::{AtCopy, fence_for, listed, named, peer_name, standing, 
 use crate::reason::{Reason, ReasonCode};
 
 pub const DEFAULT_PAUSE_MS: i64 = 30_000;
-/// For so long the old source sends its clients to their bootstrap address.
+/// How long the old source sends its clients to their bootstrap address.
 pub const MOVE_CLIENTS_MS: i64 = 600_000;
 /// After an election or a restart, a healthy cluster needs a moment until it passes a check.
 const SETTLES_MS: i64 = 15_000;
-/// So long a half waits to meet the other half. Whoever mends a link days later must not move production by that.
+/// How long a side waits for the other side to begin. Repairing a network link days later must not move production.
 const ALONE_MS: i64 = 600_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,7 +53,6 @@ pub enum Side {
     Copy,
 }
 
-/// The kinds whose steps are in this module.
 pub fn runs(kind: Kind) -> bool {
     matches!(kind, Kind::SwitchoverSource | Kind::SwitchoverCopy | Kind::Unfence)
 }
@@ -95,14 +105,14 @@ impl Memory {
     }
 }
 
-/// One operation, and its own cluster at one moment.
+/// One side of a switchover: its operation, and its own cluster at one moment.
 pub struct Half<'a> {
     pub operation: &'a MirrorOperation,
     pub topics: Vec<TopicStanding>,
     pub cluster_id: StrBytes,
     /// Empty until the mirror has had its first contact.
     pub peer_id: StrBytes,
-    /// `None`: the command runs this half, and covers no patterns.
+    /// `None`: the command runs this side, and covers no patterns.
     pub image: Option<&'a MetadataImage>,
 }
 
@@ -117,7 +127,7 @@ fn wait(code: ReasonCode, detail: impl ToString) -> Next {
     Next::Wait(Reason::new(code, detail.to_string()))
 }
 
-/// `None`: the other half goes on, or has not begun.
+/// `None`: the other side goes on, or has not begun.
 fn given_up(peer: &SwitchoverView) -> Option<State> {
     match peer.progress.as_ref().map(|progress| (progress.state, progress.step))? {
         (State::Cancelled, _) | (_, Step::Cancelling) => Some(State::Cancelled),
@@ -140,7 +150,7 @@ impl<'a> Half<'a> {
     }
 
     /// After a question, call again with its answer. After a proposal or a wait, begin with no answers.
-    /// `now_ms` is of a steady clock, and is read after the last answer.
+    /// `now_ms` comes from a steady clock, and is read after the last answer.
     pub fn next(&self, answers: &Answers, memory: &mut Memory, now_ms: i64) -> Next {
         let turn = match (self.operation.kind, self.operation.progress.step) {
             // The controller ends these two steps.

@@ -1,4 +1,4 @@
-//! PURE: the half of the source. It stops the writes, seals the ticket that the copy has confirmed, and becomes a copy.
+//! PURE: the source's steps. It stops the writes, seals the ticket that the copy has confirmed, and becomes a copy.
 
 use std::collections::BTreeSet;
 
@@ -108,7 +108,7 @@ impl Half<'_> {
             };
             return self.within(memory.checked_for_ms(now_ms), SETTLES_MS, check);
         }
-        // A link that returns after hours must not stop the writes on the word of an old check.
+        // A link that returns after hours must not stop the writes because of an old check.
         let patience_ms = ROUNDS_PATIENCE_MS.max(self.operation.options.duration_ms) + 2 * SETTLES_MS;
         if has_topics && now_ms - *memory.ready_since_ms.get_or_insert(now_ms) > patience_ms {
             let reason = Reason::new(ReasonCode::WaitsForPeer, "the copy has not told of its checks in time");
@@ -134,7 +134,7 @@ impl Half<'_> {
         }
     }
 
-    /// The list only shrinks here, so the other cluster cannot fence a topic on which the asker has no right.
+    /// The list only shrinks here, so the other cluster cannot fence a topic on which the asker has no permission.
     fn choose_topics(&self, copy: &SwitchoverView) -> StepProposal {
         let moved = BTreeSet::from_iter(&copy.moved);
         let copied = copy.topics.iter().filter(|topic| AtCopy::of(topic, &self.cluster_id) == AtCopy::Copied);
@@ -154,7 +154,7 @@ impl Half<'_> {
         proposal
     }
 
-    /// The copy is still read-only, so the plan tells only of older records and of configs.
+    /// The copy is still read-only, so the plan covers only older records and of configs.
     fn check_way_back(&self, answers: &Answers, passed: StepProposal) -> Turn {
         let is_open =
             |topic: &&TopicStanding| topic.released && topic.fence.is_none() && topic.drilled_by.is_none();

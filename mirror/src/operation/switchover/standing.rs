@@ -1,4 +1,4 @@
-//! PURE: how the topics of a switchover stand in one cluster.
+//! PURE: the state of a switchover's topics in one cluster, and the view of it that the other side reads.
 
 use common::metadata::MetadataImage;
 use common::metadata::fences::Fence;
@@ -59,12 +59,12 @@ pub fn view(
         names_last_mirrors: true,
         ..Default::default()
     };
-    if let Some(half) =
-        image.operations.get(asked.id).filter(|half| half.kind == asked.kind && !half.validate_only)
+    if let Some(own) =
+        image.operations.get(asked.id).filter(|own| own.kind == asked.kind && !own.validate_only)
     {
-        view.moved = half.topics.iter().filter(is_shown).map(|topic| topic.topic_id).collect();
+        view.moved = own.topics.iter().filter(is_shown).map(|topic| topic.topic_id).collect();
         if !view.moved.is_empty() {
-            view.mirror_name = text(&half.mirror);
+            view.mirror_name = text(&own.mirror);
             view.progress = Some(Progress {
                 reason: None,
                 loss: None,
@@ -72,12 +72,12 @@ pub fn view(
                 sync: None,
                 plan: None,
                 inheritance: None,
-                coverage: half.progress.coverage.as_ref().map(|coverage| Coverage {
+                coverage: own.progress.coverage.as_ref().map(|coverage| Coverage {
                     patterns: coverage.patterns.clone(),
                     late: coverage.late.iter().filter(is_shown).cloned().collect(),
                     refused: Vec::new(),
                 }),
-                ..half.progress
+                ..own.progress
             });
         }
     }

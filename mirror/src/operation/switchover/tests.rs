@@ -46,7 +46,7 @@ fn told(cluster: &'static str, topic: TopicStanding, metadata_offset: i64) -> An
     Answers { peer: Some(Ok(view)), way_back: Some(Ok(Vec::new())), ..Default::default() }
 }
 
-/// What the half proposes: its state, its step and its change of the fence. `None`: it asks or waits.
+/// What the side proposes: its state, its step and its change of the fence. `None`: it asks or waits.
 fn decide(
     (kind, step): (Kind, Step),
     topic: TopicStanding,

@@ -1,4 +1,4 @@
-//! PURE: what the driver finds out for the way home, or does at Kafka.
+//! PURE: what the driver is asked to find out or to do at Kafka, and its answers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -61,36 +61,36 @@ pub enum Question {
 }
 
 /// `None`: not asked yet.
-type Told<T> = Option<Result<T, Refusal>>;
+type Answer<T> = Option<Result<T, Refusal>>;
 
 #[derive(Debug, Default)]
 pub struct Answers {
-    pub kafka: Told<KafkaTopics>,
+    pub kafka: Answer<KafkaTopics>,
     /// For each creation, in their order: the configs of a new topic.
-    pub created: Told<Vec<Result<ConfigMap, Refusal>>>,
-    pub may_pad: Told<bool>,
-    pub standings: Told<Standings>,
-    pub groups: Told<Groups>,
+    pub created: Answer<Vec<Result<ConfigMap, Refusal>>>,
+    pub may_pad: Answer<bool>,
+    pub standings: Answer<Standings>,
+    pub groups: Answer<Groups>,
     /// The parts of all brokers, for all pushed topics of the mirror.
-    pub consumers: Told<Vec<TopicConsumers>>,
-    pub round: Told<()>,
-    /// An error says why Kafka does not tell them.
-    pub acls: Told<Result<BTreeSet<Acl>, String>>,
-    pub may_change_acls: Told<bool>,
-    pub admissions: Told<Admissions>,
-    pub topic_names: Told<BTreeSet<Arc<str>>>,
-    pub rules: Told<Rules>,
-    pub logs: Told<Logs>,
-    pub group_sides: Told<GroupSides>,
+    pub consumers: Answer<Vec<TopicConsumers>>,
+    pub round: Answer<()>,
+    /// An error says why Kafka does not list the ACLs.
+    pub acls: Answer<Result<BTreeSet<Acl>, String>>,
+    pub may_change_acls: Answer<bool>,
+    pub admissions: Answer<Admissions>,
+    pub topic_names: Answer<BTreeSet<Arc<str>>>,
+    pub rules: Answer<Rules>,
+    pub logs: Answer<Logs>,
+    pub group_sides: Answer<GroupSides>,
     /// For each difference, in their order. No error among them would pass by itself.
-    pub carried: Told<Vec<ErrorCode>>,
-    pub ends: Told<Ends>,
-    pub survey: Told<Vec<PlannedTopic>>,
-    pub served: Told<Vec<PlannedTopic>>,
-    pub way_back: Told<Vec<PlannedTopic>>,
-    pub room: Told<Vec<PlannedTopic>>,
-    pub exact_room: Told<Vec<PlannedTopic>>,
-    pub saved: Told<Vec<PlannedTopic>>,
+    pub carried: Answer<Vec<ErrorCode>>,
+    pub ends: Answer<Ends>,
+    pub survey: Answer<Vec<PlannedTopic>>,
+    pub served: Answer<Vec<PlannedTopic>>,
+    pub way_back: Answer<Vec<PlannedTopic>>,
+    pub room: Answer<Vec<PlannedTopic>>,
+    pub exact_room: Answer<Vec<PlannedTopic>>,
+    pub saved: Answer<Vec<PlannedTopic>>,
 }
 
 #[derive(Debug, Default)]
@@ -110,7 +110,7 @@ pub struct KafkaTopic {
     pub id: Uuid,
     /// 0: Kafka lacks the topic, or hides it.
     pub partitions: i32,
-    /// The rights that the mirror's login does not have.
+    /// The permissions that the mirror's user lacks.
     pub lacks: Vec<Operation>,
     /// A push does not need that permission.
     pub lacks_delete: bool,
@@ -129,7 +129,7 @@ pub struct Creation {
     pub configs: ConfigMap,
 }
 
-/// The partitions whose leaders have told of their present start.
+/// The partitions whose leaders have reported their present start.
 pub type Standings = BTreeMap<TopicIdPartition, PushStanding>;
 
 #[derive(Clone, Debug, Default)]
@@ -143,7 +143,7 @@ pub struct PushStanding {
 
 #[derive(Debug, Default)]
 pub struct Groups {
-    /// Those that the mirror's filter chooses, and that have offsets in the topics.
+    /// The groups that the mirror's filter chooses, and that have offsets in the topics.
     pub copied: Vec<GroupHere>,
     /// The other groups with such offsets, each with the cause.
     pub left: Vec<(Arc<str>, &'static str)>,
@@ -203,7 +203,7 @@ pub struct GroupAtKafka {
     /// Its address.
     pub coordinator: String,
     pub has_members: bool,
-    /// Its partitions, in all topics. `None`: not asked for, or not told.
+    /// Its partitions, in all topics. `None`: not asked for, or not reported.
     pub offsets: Option<BTreeSet<(Arc<str>, i32)>>,
     pub lacks_delete: bool,
 }

@@ -1,4 +1,4 @@
-//! PURE: which topics go home, if the operator names none.
+//! PURE: which topics a failback or a switchover takes to Kafka, if the operator names none.
 
 use common::config::mirror::topics::StandingPatterns;
 use common::ids::MetadataOffset;
@@ -42,7 +42,7 @@ impl<'a> Choice<'a> {
         Choice { image, mirror, patterns: StandingPatterns::configured(image, mirror), model, moved_at }
     }
 
-    /// Also if the push has stopped.
+    /// A push that has stopped counts too.
     pub fn is_pushed(&self, topic: &TopicImage) -> bool {
         self.image.pushes.get(&topic.id).is_some_and(|push| *push.mirror == *self.mirror)
     }

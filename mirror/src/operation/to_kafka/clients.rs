@@ -11,7 +11,7 @@ use crate::compatibility::access::users::Topics;
 use crate::reason::{Reason, ReasonCode};
 
 impl Homeward<'_> {
-    /// As the ACLs that stay behind, these clients get notes, and do not stop the switchover.
+    /// These clients get notes and do not stop the switchover, like the ACLs that are not carried over.
     pub(super) fn name_refused_clients(&self, answers: &Answers, preview: &mut Preview) -> Turn {
         let (rules, listed) = (self.rules(answers)?, answer(&answers.acls, || Question::Acls)?);
         let admissions = answer(&answers.admissions, || Question::Admissions)?;

@@ -13,7 +13,7 @@ use crate::reason::{Reason, ReasonCode, Refusal};
 
 /// A topic without a fetch for so long has no consumer. An idle fetch of franz-go waits 5 s.
 const QUIET_MS: i64 = 6_000;
-/// So long after the check began, a fetch can still be the last one of a consumer that has stopped.
+/// Within this time after the check began, a fetch can still be the last one of a consumer that has stopped.
 const LAST_FETCH_MS: i64 = 2_000;
 const WAY_OUT: &str = "Stop them, and start them again at Kafka after the switchover. A member that was \
                        killed counts until its session time-out. With --force they go on, and can skip or \
@@ -21,7 +21,7 @@ const WAY_OUT: &str = "Stop them, and start them again at Kafka after the switch
 const FOLLOW: &str = "They stop copying when this cluster truncates the pushed records. Their `kagami status` then \
                       prints the `kagami mirror change-source` that makes them follow Kafka";
 
-/// What all brokers tell of one topic.
+/// What all brokers report about the consumers of one topic.
 #[derive(Default)]
 struct Reading<'a> {
     groups: BTreeSet<&'a str>,
@@ -37,9 +37,9 @@ impl Homeward<'_> {
         self.operation.options.force != 0
     }
 
-    fn readings<'b>(&self, told: &'b [TopicConsumers]) -> Vec<(&TopicImage, Reading<'b>)> {
+    fn readings<'b>(&self, reports: &'b [TopicConsumers]) -> Vec<(&TopicImage, Reading<'b>)> {
         let mut by_topic = BTreeMap::<_, Reading<'b>>::new();
-        for part in told {
+        for part in reports {
             let reading = by_topic.entry(part.topic_id).or_default();
             reading.groups.extend(part.groups.iter().map(|group| group.as_str()));
             reading.copies.extend(part.copies.iter().map(|copy| copy.as_str()));
@@ -57,8 +57,8 @@ impl Homeward<'_> {
 
     /// `waited_ms`: since the check began.
     pub(super) fn name_consumers(&self, answers: &Answers, waited_ms: i64, preview: &mut Preview) -> Turn {
-        let told = match answers.consumers.as_ref().ok_or(super::Stop::Ask(Question::Consumers))? {
-            Ok(told) => told,
+        let reports = match answers.consumers.as_ref().ok_or(super::Stop::Ask(Question::Consumers))? {
+            Ok(reports) => reports,
             Err(refusal) if self.is_forced() => {
                 let detail = format!("whether consumers still read from Kagami: {}", refusal.reason.detail);
                 preview.warn(Reason::new(ReasonCode::NotChecked, detail));
@@ -66,7 +66,7 @@ impl Homeward<'_> {
             }
             Err(refusal) => return Err(refusal.clone().into()),
         };
-        let readings = self.readings(told);
+        let readings = self.readings(reports);
         let copies = BTreeSet::from_iter(readings.iter().flat_map(|(_, reading)| &reading.copies));
         if !copies.is_empty() {
             preview.warn(Reason::new(ReasonCode::CopiesMustFollow, format!("{}. {FOLLOW}", some_of(copies))));

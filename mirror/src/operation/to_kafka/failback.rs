@@ -1,4 +1,4 @@
-//! PURE: a failback to Kafka. It checks, makes Kafka fit, and records where each partition's push begins.
+//! PURE: a failback to Kafka. It checks, prepares Kafka's topics, and records where each partition's push begins.
 
 use std::collections::{HashMap, HashSet};
 
@@ -24,9 +24,9 @@ use crate::operation::salvage_room;
 use crate::reason::{Reason, ReasonCode, Refusal};
 use crate::sides::borrowed_configs::is_fence_size;
 
-/// Of the keys that get a tombstone, in all topics together.
+/// The limit for the keys that get a tombstone, in all topics together.
 const KEY_BYTES: usize = 1 << 20;
-/// Of the topics that stay here.
+/// How many of the topics that stay in this cluster a preview names.
 const NAMED_TOPICS: usize = 1_000;
 /// From this rate on in one partition, a busy Kafka may replicate the pads too slowly (ADR 114).
 const MANY_TRANSACTIONS_PER_SECOND: i64 = 20;
@@ -54,9 +54,9 @@ fn borrowings(preview: &mut Preview, topic: &str, wanted: Wanted, old: impl Fn(&
 }
 
 impl Homeward<'_> {
-    /// Such a partition keeps its start, whatever its sisters need.
-    fn goes_on(&self, id: TopicIdPartition, told: &Standings) -> bool {
-        self.image.running_push(id.topic_id).is_some() && told.get(&id).is_some_and(|one| !one.has_failed)
+    /// A partition whose push is running keeps its start, even if others of its topic need a new one.
+    fn goes_on(&self, id: TopicIdPartition, states: &Standings) -> bool {
+        self.image.running_push(id.topic_id).is_some() && states.get(&id).is_some_and(|one| !one.has_failed)
     }
 
     fn standings<'b>(&self, answers: &'b Answers) -> Turn<&'b Standings> {
@@ -78,18 +78,19 @@ impl Homeward<'_> {
         Box::new(PlanMirrorRequest { push, ..self.plan_of(topics) })
     }
 
-    fn survey<'b>(&self, answers: &'b Answers, told: &Standings) -> Turn<&'b [PlannedTopic]> {
-        let beginning = || self.topics().filter(|topic| !partitions(topic).all(|id| self.goes_on(id, told)));
+    fn survey<'b>(&self, answers: &'b Answers, states: &Standings) -> Turn<&'b [PlannedTopic]> {
+        let beginning =
+            || self.topics().filter(|topic| !partitions(topic).all(|id| self.goes_on(id, states)));
         if beginning().next().is_none() {
             return Ok(&[]);
         }
         Ok(answer(&answers.survey, || Question::Survey(self.asking(PushAsk::Survey, beginning())))?)
     }
 
-    fn survey_refusals(&self, survey: &[PlannedTopic], told: &Standings) -> Vec<Refusal> {
+    fn survey_refusals(&self, survey: &[PlannedTopic], states: &Standings) -> Vec<Refusal> {
         let of = |topic: &PlannedTopic| {
             refusals(topic, |index| {
-                !self.goes_on(TopicIdPartition::new(TopicId(topic.topic_id), index), told)
+                !self.goes_on(TopicIdPartition::new(TopicId(topic.topic_id), index), states)
             })
         };
         survey.iter().filter_map(of).collect()
@@ -154,17 +155,17 @@ impl Homeward<'_> {
             self.topics().for_each(|topic| preview.topic(uncounted(topic)));
             return preview.judge(&mut proposal.progress.preview);
         }
-        let told = self.standings(answers)?;
-        let survey = self.survey(answers, told)?;
-        self.survey_refusals(survey, told).into_iter().for_each(|refusal| preview.refuse(refusal));
+        let states = self.standings(answers)?;
+        let survey = self.survey(answers, states)?;
+        self.survey_refusals(survey, states).into_iter().for_each(|refusal| preview.refuse(refusal));
         for refusal in
             salvage_room::refusals(self.operation.kind, kinds(self.operation), &Vec::from_iter(survey))
         {
             preview.refuse(refusal);
         }
         let mut surveyed = by_partition(survey);
-        surveyed.retain(|id, _| !self.goes_on(*id, told));
-        self.topics().for_each(|topic| self.preview_records(topic, &surveyed, told, &mut preview));
+        surveyed.retain(|id, _| !self.goes_on(*id, states));
+        self.topics().for_each(|topic| self.preview_records(topic, &surveyed, states, &mut preview));
         self.name_readers_of_tails(groups, &surveyed, &mut preview);
         self.name_topics_that_stay(&mut preview);
         preview.judge(&mut proposal.progress.preview)?;
@@ -250,11 +251,11 @@ impl Homeward<'_> {
         &self,
         topic: &TopicImage,
         surveyed: &Surveyed<'_>,
-        told: &Standings,
+        states: &Standings,
         preview: &mut Preview,
     ) {
         let running = |id: TopicIdPartition| {
-            let push = &told.get(&id).filter(|_| self.goes_on(id, told))?.push;
+            let push = &states.get(&id).filter(|_| self.goes_on(id, states))?.push;
             let holes = if push.lag == 0 { 0 } else { -1 };
             Some(PlannedPush { to_push: push.lag, holes, shift: push.shift, ..Default::default() })
         };
@@ -428,23 +429,23 @@ impl Homeward<'_> {
         let mut longer = self.plan_longer_retention(kafka, rules);
         longer.apply(answers)?;
         self.report_applied(&longer, rules, &mut proposal.progress.preview);
-        let told = self.standings(answers)?;
+        let states = self.standings(answers)?;
         let remembered = memory.survey.take();
         let survey = match &remembered {
             Some(survey) => survey,
-            None => self.survey(answers, told)?,
+            None => self.survey(answers, states)?,
         };
-        require_none(self.survey_refusals(survey, told))?;
+        require_none(self.survey_refusals(survey, states))?;
         let surveyed = by_partition(survey);
         // A push that goes on takes the options of this failback.
         for topic in self.topics() {
             let recorded = self.image.pushes.get(&topic.id);
-            let kafka_topic_id = match partitions(topic).all(|id| self.goes_on(id, told)) {
+            let kafka_topic_id = match partitions(topic).all(|id| self.goes_on(id, states)) {
                 true => recorded.map(|push| push.kafka_topic_id),
                 false => kafka.get(&topic.name).map(|there| there.id),
             };
             let start = |id: TopicIdPartition| {
-                let new = if self.goes_on(id, told) { None } else { surveyed.get(&id)?.start.clone() };
+                let new = if self.goes_on(id, states) { None } else { surveyed.get(&id)?.start.clone() };
                 new.map(|start| PushStart { id: -1, ..start })
                     .or_else(|| Some(recorded?.start_of(id.partition)))
             };
@@ -465,9 +466,9 @@ impl Homeward<'_> {
     }
 
     /// The first partition that does not push.
-    pub(super) fn not_pushing(&self, topic: &TopicImage, told: &Standings) -> Option<Refusal> {
+    pub(super) fn not_pushing(&self, topic: &TopicImage, states: &Standings) -> Option<Refusal> {
         let refusal = |id: TopicIdPartition| {
-            let standing = told.get(&id);
+            let standing = states.get(&id);
             if standing.is_some_and(|one| one.is_pushing) {
                 return None;
             }
@@ -482,18 +483,18 @@ impl Homeward<'_> {
     }
 
     pub(super) fn await_start(&self, answers: &Answers, proposal: &mut StepProposal) -> Turn {
-        let told = answer(&answers.standings, || Question::Standings)?;
-        require_none(self.topics().filter_map(|topic| self.not_pushing(topic, told)))?;
-        self.note_shifts(told, proposal);
+        let states = answer(&answers.standings, || Question::Standings)?;
+        require_none(self.topics().filter_map(|topic| self.not_pushing(topic, states)))?;
+        self.note_shifts(states, proposal);
         proposal.progress.state = State::Done;
         Ok(())
     }
 
-    /// Kafka's answers have the last word on the shifts.
-    pub(super) fn note_shifts(&self, told: &Standings, proposal: &mut StepProposal) {
+    /// The shifts that the leaders report from Kafka's answers replace those of the preview.
+    pub(super) fn note_shifts(&self, states: &Standings, proposal: &mut StepProposal) {
         for shown in proposal.progress.preview.iter_mut().flat_map(|preview| &mut preview.topics) {
             let Some(topic) = self.image.topic(shown.name.as_str()) else { continue };
-            let shifts = partitions(topic).map(|id| Some(told.get(&id)?.push.shift));
+            let shifts = partitions(topic).map(|id| Some(states.get(&id)?.push.shift));
             if let Some(shifts) = shifts.collect() {
                 shown.shifts = shifts;
             }

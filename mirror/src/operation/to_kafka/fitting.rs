@@ -96,7 +96,7 @@ impl Homeward<'_> {
         wanted
     }
 
-    /// As Kafka would show the topic without the mirror's changes.
+    /// The topic's configs as Kafka would show them without the mirror's changes.
     pub(super) fn unchanged(&self, topic: &TopicImage, there: &KafkaTopic) -> Option<Shown> {
         let borrowed = self.image.borrowed.get(&self.operation.mirror, &topic.name);
         there.configs.as_ref().map(|shown| shown.before(borrowed))

@@ -1,5 +1,20 @@
-//! PURE: the way home to Apache Kafka (ADR 72). A failback begins the push, and a switchover ends it. Kafka runs no
-//! half of its own, so each step is one record here.
+//! PURE: failing back and switching over to Apache Kafka (ADR 72).
+//!
+//! Kafka cannot copy from Kagami. So after a failover, Kagami's leaders *push* their committed records to Kafka, as
+//! producers. A failback starts the push, which can run for weeks, and a switchover ends it. *Pads* are abort markers
+//! that fill the offsets without a committed record. The *shift* is how far a record's offset at Kafka lies from its
+//! offset here. Topic configs that the push changes at Kafka are *borrowed*, and restored at the end.
+//!
+//! The mirror's coordinator, the *driver*, calls [`Homeward::next`], and then asks a question, proposes a step, or
+//! waits. Kafka stores nothing of the operation, so each step is one record in this cluster.
+//!
+//! - `answers` has the questions, `choice` picks the topics, and `preview` gathers the changes and the obstacles.
+//! - `failback` starts the push, after `fitting` has planned the topics, partitions and configs that Kafka needs.
+//! - `switchover` *fences* the topics here, so that they refuse writes, and drains the push. `carry` brings the other
+//!   changes to Kafka. The *seal* then makes the fence permanent. `consumers`, `clients` and `room` are its checks.
+//!
+//! Invariant: the check changes nothing. Before the seal a switchover can be taken back, and clients move only after
+//! it, when Kafka has all that was pushed.
 
 mod answers;
 mod carry;
@@ -44,7 +59,6 @@ const FAILBACK_PATIENCE_MS: i64 = 900_000;
 pub const STOP_MEMBERS: &str = "stop them first. Members that have gone without leaving, or that a restarted Kafka remembers, end with their \
      session time-out";
 
-/// The kinds whose steps are in this module.
 pub fn runs(kind: Kind) -> bool {
     matches!(kind, Kind::FailbackToKafka | Kind::SwitchoverToKafka | Kind::CancelPush)
 }
@@ -70,7 +84,7 @@ pub struct Memory {
     mark: Option<(i64, Vec<(TopicIdPartition, i64)>)>,
 }
 
-/// One operation, and this cluster at one moment.
+/// A failback or a switchover to Kafka: its operation, and this cluster at one moment.
 pub struct Homeward<'a> {
     pub operation: &'a MirrorOperation,
     pub image: &'a MetadataImage,
@@ -78,7 +92,6 @@ pub struct Homeward<'a> {
     pub defaults: &'a ConfigMap,
 }
 
-/// Why a step is not taken.
 enum Stop {
     Ask(Question),
     Refused(Refusal),
@@ -106,7 +119,7 @@ pub fn passing(reason: Reason) -> Refusal {
 fn answer<T>(known: &Option<Result<T, Refusal>>, question: impl FnOnce() -> Question) -> Turn<&T> {
     match known {
         None => Err(Stop::Ask(question())),
-        Some(told) => told.as_ref().map_err(|refusal| refusal.clone().into()),
+        Some(result) => result.as_ref().map_err(|refusal| refusal.clone().into()),
     }
 }
 
@@ -129,7 +142,7 @@ fn partitions(topic: &TopicImage) -> impl Iterator<Item = TopicIdPartition> + us
 
 impl<'a> Homeward<'a> {
     /// After a question, call again with its answer. After a proposal or a wait, begin with no answers.
-    /// `now_ms` is of a steady clock.
+    /// `now_ms` comes from a steady clock.
     pub fn next(&self, answers: &Answers, memory: &mut Memory, now_ms: i64) -> Next {
         let (kind, step) = (self.operation.kind, self.operation.progress.step);
         memory.step_since_ms.take_if(|(before, _)| *before != step);
@@ -181,7 +194,7 @@ impl<'a> Homeward<'a> {
         Next::Propose(Box::new(self.give_up(State::Failed, failed)))
     }
 
-    /// Those that still exist.
+    /// The topics of the operation that still exist.
     fn topics(&self) -> impl Iterator<Item = &'a TopicImage> + use<'a> {
         let image = self.image;
         let ids = self.operation.topics.iter().map(|topic| TopicId(topic.topic_id));
@@ -227,9 +240,9 @@ impl<'a> Homeward<'a> {
     }
 
     fn await_stop(&self, answers: &Answers, proposal: &mut StepProposal) -> Turn {
-        let told = answer(&answers.standings, || Question::Standings)?;
+        let states = answer(&answers.standings, || Question::Standings)?;
         let sends = |topic: &&TopicImage| {
-            partitions(topic).any(|id| told.get(&id).is_some_and(|standing| standing.is_pushing))
+            partitions(topic).any(|id| states.get(&id).is_some_and(|standing| standing.is_pushing))
         };
         if let Some(topic) = self.topics().find(sends) {
             let reason = Reason::new(ReasonCode::NotKnown, "a leader has not stopped pushing yet");

@@ -9,13 +9,13 @@ use super::{Groups, Rules, STOP_MEMBERS, Turn, passing, require_none};
 use crate::reason::kafka_tools::KafkaTools;
 use crate::reason::{Reason, ReasonCode, Refusal};
 
-/// Of the changes, and again of the notes. The record of an operation must fit in a batch.
+/// The limit for the changes, and again for the notes. The record of an operation must fit in a batch.
 const MOST_BYTES: usize = 2 << 20;
 
 #[derive(Default)]
 pub(super) struct Preview {
     pub tools: KafkaTools,
-    told: KafkaPreview,
+    gathered: KafkaPreview,
     obstacles: Vec<Refusal>,
     change_bytes: usize,
     note_bytes: usize,
@@ -58,7 +58,7 @@ impl Preview {
     }
 
     pub fn topic(&mut self, topic: PreviewedTopic) {
-        self.told.topics.push(topic);
+        self.gathered.topics.push(topic);
     }
 
     pub fn change(&mut self, kind: ChangeKind, name: &str, text: String) {
@@ -72,8 +72,8 @@ impl Preview {
             ChangeKind::DeleteRecords
             | ChangeKind::DeleteGroup
             | ChangeKind::AddAcl
-            | ChangeKind::RemoveAcl => &mut self.told.carried,
-            _ => &mut self.told.changes,
+            | ChangeKind::RemoveAcl => &mut self.gathered.carried,
+            _ => &mut self.gathered.changes,
         };
         list.push(KafkaChange { kind, name, text });
     }
@@ -87,7 +87,7 @@ impl Preview {
             self.left_out += 1;
             return;
         }
-        self.told.notes.push(PreviewNote { reason, group: group.map(|group| group.to_owned().into()) });
+        self.gathered.notes.push(PreviewNote { reason, group: group.map(|group| group.to_owned().into()) });
     }
 
     pub fn warn(&mut self, reason: Reason) {
@@ -103,12 +103,12 @@ impl Preview {
         self.obstacles.push(refusal);
     }
 
-    /// Without a note.
+    /// Records the obstacle, and adds no note.
     pub fn obstruct(&mut self, refusal: Refusal) {
         self.obstacles.push(refusal);
     }
 
-    /// With the command that gives it to the mirror's user.
+    /// The reason has the command that gives the permission to the mirror's user.
     pub fn missing_permission(&self, operation: Operation, resource: Resource<'_>) -> Reason {
         let topic = if let Resource::Topic(name) = resource { Some(name.into()) } else { None };
         let reason = Reason::new(ReasonCode::KafkaRightMissing, on_resource(operation, resource));
@@ -159,12 +159,12 @@ impl Preview {
         if self.left_out > 0 {
             let detail = format!("the preview is too long, and leaves out {} lines", self.left_out);
             let reason = Reason::new(ReasonCode::NotChecked, detail).described();
-            self.told.notes.push(PreviewNote { reason, group: None });
+            self.gathered.notes.push(PreviewNote { reason, group: None });
         }
-        self.told
+        self.gathered
     }
 
-    /// Also an operation that fails shows its preview.
+    /// The preview is stored even if the operation fails.
     pub fn judge(mut self, shown: &mut Option<KafkaPreview>) -> Turn {
         let obstacles = std::mem::take(&mut self.obstacles);
         *shown = Some(self.finished());

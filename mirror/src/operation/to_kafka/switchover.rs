@@ -48,7 +48,6 @@ fn needs_whole_copy(topic: &PlannedTopic) -> bool {
 
 /// How the topics become copies again.
 struct WayBack {
-    /// The plan of the topics that are cut.
     cut: Vec<PlannedTopic>,
     replaced: HashSet<Uuid>,
 }
@@ -62,7 +61,7 @@ impl Homeward<'_> {
         proposal: &mut StepProposal,
     ) -> Turn {
         let (kafka, mut preview) = (self.kafka(answers)?, Preview::new(self.rules(answers)?));
-        let told = answer(&answers.standings, || Question::Standings)?;
+        let states = answer(&answers.standings, || Question::Standings)?;
         let choice = Choice::of(self.image, &self.operation.mirror);
         for topic in self.topics() {
             let absent = |why| {
@@ -71,7 +70,7 @@ impl Homeward<'_> {
             };
             match self.image.running_push(topic.id) {
                 Some(_) => {
-                    self.not_pushing(topic, told).into_iter().for_each(|refusal| preview.refuse(refusal))
+                    self.not_pushing(topic, states).into_iter().for_each(|refusal| preview.refuse(refusal))
                 }
                 None if choice.joins(topic) => preview.wait(absent(
                     "matches the mirror's patterns, but is not pushed yet. To see why, run the \
@@ -99,11 +98,11 @@ impl Homeward<'_> {
             self.topics().for_each(|topic| preview.topic(uncounted(topic)));
             return preview.judge(&mut proposal.progress.preview);
         }
-        self.require_level(told, memory, now_ms)?;
+        self.require_level(states, memory, now_ms)?;
         self.require_served(answers, PushAsk::Served)?;
         let way_back = self.way_back(answers)?;
         for topic in self.topics() {
-            let pushes = || partitions(topic).filter_map(|id| told.get(&id)).map(|one| &one.push);
+            let pushes = || partitions(topic).filter_map(|id| states.get(&id)).map(|one| &one.push);
             preview.topic(PreviewedTopic {
                 to_push: pushes().map(|push| push.lag.max(0)).sum(),
                 shifts: pushes().map(|push| push.shift).collect(),
@@ -144,21 +143,21 @@ impl Homeward<'_> {
     }
 
     /// The push is nearly level if it needs at most half of the longest pause for what was here at one moment.
-    pub(super) fn require_level(&self, told: &Standings, memory: &mut Memory, now_ms: i64) -> Turn {
+    pub(super) fn require_level(&self, states: &Standings, memory: &mut Memory, now_ms: i64) -> Turn {
         let allowed_ms = self.operation.options.duration_ms / 2;
         memory.mark.take_if(|(at_ms, ends)| !ends.is_empty() && now_ms - *at_ms > allowed_ms);
         let (_, ends) = memory.mark.get_or_insert_with(|| {
-            let end = |id| told.get(&id).map(|one| (id, one.push.pushed_offset + one.push.lag.max(0)));
+            let end = |id| states.get(&id).map(|one| (id, one.push.pushed_offset + one.push.lag.max(0)));
             (now_ms, self.topics().flat_map(partitions).filter_map(end).collect())
         });
-        ends.retain(|(id, end)| told.get(id).is_none_or(|one| one.push.pushed_offset < *end));
+        ends.retain(|(id, end)| states.get(id).is_none_or(|one| one.push.pushed_offset < *end));
         let Some((id, _)) = ends.first() else { return Ok(()) };
-        Err(passing(self.behind(ReasonCode::PushBehind, *id, told)).into())
+        Err(passing(self.behind(ReasonCode::PushBehind, *id, states)).into())
     }
 
-    fn behind(&self, code: ReasonCode, id: TopicIdPartition, told: &Standings) -> Reason {
+    fn behind(&self, code: ReasonCode, id: TopicIdPartition, states: &Standings) -> Reason {
         let name = self.image.topic_by_id(id.topic_id).map(|topic| topic.name.clone()).unwrap_or_default();
-        let why = match told.get(&id) {
+        let why = match states.get(&id) {
             Some(one) => one.reason.as_ref().map_or_else(
                 || format!("Kafka has not confirmed the last {} offsets", one.push.lag.max(0)),
                 ToString::to_string,
@@ -174,7 +173,7 @@ impl Homeward<'_> {
     }
 
     fn way_back(&self, answers: &Answers) -> Turn<WayBack> {
-        // A copy of a source without ids keeps its stand-in, and the client tells that id for Kafka's topic.
+        // A copy of a source without ids keeps its substitute id, and the client reports that id for Kafka's topic.
         let is_same = |topic: &&TopicImage| {
             self.image
                 .pushes
@@ -196,7 +195,7 @@ impl Homeward<'_> {
         Ok(WayBack { cut, replaced })
     }
 
-    /// For a topic that is copied whole, although the push has not sent all of it to Kafka (ADR 138).
+    /// The refusal for a topic that is copied whole, although the push has not sent all of it to Kafka (ADR 138).
     fn losing_history(&self, topic: &str) -> Option<Refusal> {
         (self.has_own_retention(topic) && !self.operation.consent.delete_older_records).then(|| {
             let detail = format!(
@@ -235,7 +234,7 @@ impl Homeward<'_> {
         fences.and_then(|fences| fences.first().copied()).ok_or_else(|| reason().into())
     }
 
-    /// With `fence`: for the topics behind it.
+    /// If `fence` is given, the request names only the topics behind it.
     fn change(&self, action: FenceAction, fence: Option<&Fence>) -> AlterFenceRequest {
         let mut topics = standings(self.image, &self.operation.topics);
         topics.retain(|topic| fence.is_none() || self.image.fences.get(&TopicId(topic.topic_id)) == fence);
@@ -268,16 +267,16 @@ impl Homeward<'_> {
             proposal.fence = Some(self.change(action, Some(fence)));
             return Ok(());
         }
-        let told = answer(&answers.standings, || Question::Standings)?;
-        require_none(self.topics().filter_map(|topic| self.not_pushing(topic, told)))?;
+        let states = answer(&answers.standings, || Question::Standings)?;
+        require_none(self.topics().filter_map(|topic| self.not_pushing(topic, states)))?;
         let is_drained = |id: &TopicIdPartition| {
-            let both = told.get(id).zip(ends.partitions.get(&(id.topic_id.0, id.partition)));
+            let both = states.get(id).zip(ends.partitions.get(&(id.topic_id.0, id.partition)));
             both.is_some_and(|(one, end)| one.push.is_drained && one.push.pushed_offset == end.log_end_offset)
         };
         if let Some(id) = self.topics().flat_map(partitions).find(|id| !is_drained(id)) {
-            return Err(passing(self.behind(ReasonCode::Draining, id, told)).into());
+            return Err(passing(self.behind(ReasonCode::Draining, id, states)).into());
         }
-        self.note_shifts(told, proposal);
+        self.note_shifts(states, proposal);
         self.return_configs(&mut Preview::default(), proposal);
         if proposal.borrow.is_empty() {
             return self.seal(answers, proposal);

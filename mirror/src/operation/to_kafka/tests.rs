@@ -172,8 +172,8 @@ fn a_failback_names_the_other_topics_unless_they_are_internal() {
 
 #[test]
 fn a_switchover_names_the_clusters_that_copy_its_topics() {
-    let told = TopicConsumers { topic_id: ORDERS.0, copies: vec!["rome".into()], ..Default::default() };
-    let answers = Answers { consumers: Some(Ok(vec![told])), ..Default::default() };
+    let reported = TopicConsumers { topic_id: ORDERS.0, copies: vec!["rome".into()], ..Default::default() };
+    let answers = Answers { consumers: Some(Ok(vec![reported])), ..Default::default() };
     assert_eq!(Site::new().notes_of_consumers(&answers), Some(vec![ReasonCode::CopiesMustFollow]));
 }
 
@@ -214,8 +214,8 @@ fn a_switchover_waits_until_the_push_needs_at_most_half_of_the_pause() {
     for (now_ms, pushed_offset, waits) in [(0, 0, true), (1_001, 10, true), (2_001, 20, false)] {
         let mut standing = PushStanding::default();
         (standing.push.pushed_offset, standing.push.lag) = (pushed_offset, 10);
-        let told = super::Standings::from([(TopicIdPartition::new(ORDERS, 0), standing)]);
-        let turn = site.homeward().require_level(&told, &mut memory, now_ms);
+        let reported = super::Standings::from([(TopicIdPartition::new(ORDERS, 0), standing)]);
+        let turn = site.homeward().require_level(&reported, &mut memory, now_ms);
         let is_behind = matches!(turn, Err(Stop::Refused(why)) if why.reason.code == ReasonCode::PushBehind);
         assert_eq!(is_behind, waits, "at {now_ms}");
     }

@@ -1,10 +1,14 @@
 //! PURE: each mirror has at most one reverse mirror at its source (rules.md#pairs-stay-apart, ADR 122).
 //!
-//! | who | decides with | what |
-//! | --- | --- | --- |
-//! | the node that answers ListMirrors | [`choice::answer`] | which mirror is the reverse mirror of a peer's mirror |
-//! | the driver of a failback or a switchover | [`guard::check`] | that the operation stays within one pair |
-//! | the mirror's coordinator | [`merged::reasons`] | which pairs are merged already, and how to part them |
+//! Two clusters can have several mirrors between them, each with its own patterns, mode and role. A mirror and its
+//! reverse mirror form a *pair*, and each is the other's *partner*. If a failback put the topics of two mirrors into
+//! one reverse mirror, the pairs would be *merged*, and the next failover of one would move the other's topics too.
+//!
+//! - `choice` picks the reverse mirror for a peer's mirror. The node that answers ListMirrors calls it.
+//! - `guard` keeps a failback or a switchover within one pair.
+//! - `merged` reports pairs that are merged already, and how to separate them.
+//!
+//! Invariant: no failback or switchover merges two pairs unless an operator forces it.
 
 pub mod choice;
 pub mod guard;

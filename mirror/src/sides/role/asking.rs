@@ -111,8 +111,8 @@ pub fn heard(image: &MetadataImage, mirror: &str, response: AlterSiteRoleRespons
     }
 }
 
-/// Of a source that cannot tell its role. `first_mirror` is its mirror that has copied from here, and whether that
-/// mirror still copies.
+/// The answer that stands in for a source that cannot report its role. `first_mirror` is its mirror that has copied
+/// from here, and whether that mirror still copies.
 pub fn inferred_answer(
     image: &MetadataImage,
     mirror: &str,
@@ -164,7 +164,7 @@ pub fn store(image: &MetadataImage, mirror: &str, mut heard: HeardRole) -> Vec<M
     let changed = asked_as.and_then(|role| {
         let (mut new, answer) = (role.clone(), &heard.answer);
         new.has_failed_back |= role.cause == Cause::TakeOver && answer.role == Role::Standby;
-        // A superseded site sends no confirmation, so only its answer tells that it has given up its claim.
+        // A superseded site sends no confirmation, so only its answer shows that it has given up its claim.
         new.rival.take_if(|rival| **rival == *answer.cluster_id && answer.role != Role::Production);
         (new != *role).then_some(new)
     });

@@ -56,7 +56,7 @@ enum Event<'a> {
 
 fn event<'a>(before: &'a MetadataImage, record: &'a MetadataRecord) -> Option<Event<'a>> {
     match record {
-        // A lower number only tells the end of an earlier entry.
+        // A lower number only marks the end of an earlier entry.
         MetadataRecord::MirrorCommand { command } if command.number >= before.commands.next_number() => {
             match command.verb.as_str() {
                 "switchover" if is_release("switchover", command.released.as_deref()) => {
@@ -75,7 +75,7 @@ fn event<'a>(before: &'a MetadataImage, record: &'a MetadataRecord) -> Option<Ev
                 before.operations.get(operation.id).is_some_and(|old| old.progress.step == Step::Sealed);
             let is_whole = match operation.progress.role_change {
                 RoleChange::Untold => means_whole_mirror(operation),
-                told => told == RoleChange::Moves,
+                decided => decided == RoleChange::Moves,
             };
             (is_whole && !was_sealed && !operation.validate_only).then_some(Event::Seal(operation))
         }
@@ -270,7 +270,7 @@ impl Batch<'_> {
         let (after, mirror) = (self.after, entry.mirror.as_str());
         let has_taken = entry.released.as_ref().is_some_and(|released| !released.is_empty());
         let was_agreed =
-            after.operations.get(entry.id).is_some_and(|half| half.progress.role_change == RoleChange::Moves);
+            after.operations.get(entry.id).is_some_and(|side| side.progress.role_change == RoleChange::Moves);
         if !was_agreed && copies(after, mirror).next().is_some() {
             return Vec::new();
         }
@@ -280,7 +280,7 @@ impl Batch<'_> {
                 taken_over(after, mirror).next().is_some()
             }
             _ if !has_taken => false,
-            // A few topics have come home to the site that was production all the time.
+            // A few topics have failed back to the site that was production all the time.
             (Role::Production, Cause::First | Cause::Return) => {
                 !self.is_stored(role) || self.source_is_production(mirror)
             }
@@ -330,12 +330,12 @@ impl Batch<'_> {
         let takes_back_last = taken_over(after, mirror).next().is_none()
             && (repeats_undo || taken_over(before, mirror).next().is_some());
         let stays =
-            after.operations.get(entry.id).is_some_and(|half| half.progress.role_change == RoleChange::Stays);
-        // The word of the other half outweighs a guess about a source that has not answered yet.
+            after.operations.get(entry.id).is_some_and(|side| side.progress.role_change == RoleChange::Stays);
+        // What the other side of the switchover has decided outweighs a guess about a source that has not answered yet.
         let is_production =
             self.source_is_production(mirror) && (!stays || heard_by(after, mirror).is_some());
         let peer = source_of(after, mirror);
-        let is_told_of = |role: &SiteRole| {
+        let is_named_in_notice = |role: &SiteRole| {
             let mut topics = role.notice.iter().filter_map(|notice| notice.topics.as_deref()).flatten();
             *role.peer_cluster_id == *peer && topics.any(|id| given_up.contains(id))
         };
@@ -347,7 +347,7 @@ impl Batch<'_> {
         let is_new = fails_back && ends.remote.is_none() && living(before, mirror).next().is_none();
         let namesake = before.roles.of_remote(peer, mirror).filter(|_| is_new).map(SiteRole::key);
         let is_also = |role: &SiteRole| {
-            is_told_of(role)
+            is_named_in_notice(role)
                 || self.moves_with(role, &given_up, ends)
                 || namesake == Some(role.key())
                 || (fails_back && *role.name == *mirror && before.roles.is_merged(role))
@@ -428,7 +428,7 @@ impl Batch<'_> {
         if after.fences.values().any(is_left) {
             return Vec::new();
         }
-        // Only a lifting without the word of the copy begins a new epoch of writers.
+        // Only a lifting without the copy's agreement begins a new epoch of writers.
         let is_forced =
             self.records.iter().any(|record| matches!(record, MetadataRecord::WriterChain { .. }));
         let sealed = self

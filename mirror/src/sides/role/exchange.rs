@@ -274,7 +274,7 @@ fn overruled(
         );
         return Err(Refusal::new(ErrorCode::PolicyViolation, why));
     }
-    // A site that has taken over goes on to tell its old source.
+    // A site that has taken over keeps sending notices to its old source.
     let cause = if old.cause == Cause::TakeOver { Cause::TakeOver } else { Cause::Return };
     let new = changed(old, Role::Production, cause, next_generation(image, old), image.offset.next());
     Ok(Some(affirmed(image, new)))
@@ -299,7 +299,7 @@ pub fn overruled_in_advance(image: &MetadataImage, hold: &SyncHold) -> Option<Me
     (new.role == Role::Production).then(|| new.record())
 }
 
-/// For a third site, which may know the topics under another name of the mirror.
+/// The successors that are named to a third site, which may know the topics under another name of the mirror.
 fn successors(
     image: &MetadataImage,
     request: &AlterSiteRoleRequest,

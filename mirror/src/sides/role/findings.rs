@@ -1,4 +1,4 @@
-//! PURE: what one broker tells of the roles of its cluster, and what they mean for the readiness check of a mirror.
+//! PURE: the roles of a cluster as one broker reports them, and what they mean for the readiness check of a mirror.
 
 use common::metadata::MetadataImage;
 use common::metadata::pairs::PAIRS_LEVEL;
@@ -77,7 +77,7 @@ pub fn other_successor<'a>(image: &'a MetadataImage, mirror: &str) -> Option<&'a
     heard_by(image, mirror)?.successor.as_ref().filter(|one| *one.cluster_id != *own_id(image))
 }
 
-/// Another cluster has told the address, so it must pass neither for a flag nor for shell code.
+/// The address comes from another cluster, so it must pass neither for a flag nor for shell code.
 pub fn source_superseded(mirror: &str, successor: &str, address: &str) -> Reason {
     let from = flag("--from", if address.is_empty() { "NAME" } else { address });
     let mirror = flag("--mirror", mirror);
@@ -189,7 +189,7 @@ fn obstacle_to_notice(image: &MetadataImage, mirror: &str, has_listener: bool) -
     let name = answer.mirror_name.as_str();
     let why = match (answer.listener, answer.kind) {
         (PeerListener::Absent, _) | (_, PeerKind::Kafka) => return None,
-        // An older program does not tell its listeners. Sites usually have the same.
+        // An older release does not report its listeners. Sites usually have the same.
         (PeerListener::NotTold | PeerListener::OtherName, _) if !has_listener => return None,
         (_, PeerKind::Older) => format!("the source is below metadata level {ROLES_LEVEL}"),
         (PeerListener::OtherName, _) => {
@@ -202,7 +202,7 @@ fn obstacle_to_notice(image: &MetadataImage, mirror: &str, has_listener: bool) -
     Some(Reason::new(ReasonCode::SourceStaysOpen, why))
 }
 
-/// Such as a later wave of a migration, or a topic that was failed over alone.
+/// Reports topics that do not follow the role: a later wave of a migration, or a topic that was failed over alone.
 fn of_other_topics(image: &MetadataImage, mirror: &str, role: &SiteRole) -> Vec<Reason> {
     let (mut names, detail) = match role.role {
         Role::Production => (

@@ -23,14 +23,14 @@ fn mirror_in_force<'a>(image: &'a MetadataImage, listener: &'a ListenerFacts) ->
     if !image.mirrors.keys().any(|mirror| may_stand_in(mirror)) {
         return named;
     }
-    let halves = image.operations.running().filter(|half| half.kind == Kind::SwitchoverSource);
+    let switchovers = image.operations.running().filter(|it| it.kind == Kind::SwitchoverSource);
     let given_up = image.topics.by_id.values().filter_map(|topic| {
         let copy = topic.mirror.as_ref().filter(|of| !of.removed)?;
         let chain = image.writer_chain(topic);
         let (_, earlier) = chain.split_last()?;
         earlier.iter().any(|epoch| image.is_own_epoch(epoch)).then_some(&*copy.mirror)
     });
-    let mut mirrors = halves.map(|half| &*half.mirror).chain(given_up);
+    let mut mirrors = switchovers.map(|it| &*it.mirror).chain(given_up);
     let has_listener = |mirror: &str| listener.all_mirrors.iter().any(|other| other.as_str() == mirror);
     mirrors.find(|mirror| may_stand_in(mirror) && !has_listener(mirror)).unwrap_or(named)
 }
@@ -138,7 +138,7 @@ fn is_handed_over(image: &MetadataImage, mirror: &str) -> bool {
     let peer = image.mirrors.get(mirror).and_then(|known| known.source_cluster_id.as_deref());
     let is_sealed =
         |fence: &Fence| fence.stage == FenceStage::Permanent && Some(&*fence.peer_cluster_id) == peer;
-    let halves = || image.operations.running().filter(|half| half.kind == Kind::SwitchoverSource);
+    let switchovers = || image.operations.running().filter(|it| it.kind == Kind::SwitchoverSource);
     image.fences.values().any(is_sealed)
-        && (halves().next().is_none() || halves().any(|half| *half.mirror == *mirror))
+        && (switchovers().next().is_none() || switchovers().any(|it| *it.mirror == *mirror))
 }

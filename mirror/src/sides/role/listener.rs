@@ -11,7 +11,7 @@ use super::{copies, heard_by, inference, keeps_roles, living, mirrors_of, role_o
 use crate::sides::rebuilt::may_claim;
 use crate::sides::source_fence::receiving::is_fenced_by_successor;
 
-/// Of a broker that starts, in the order of `listeners`.
+/// What a starting broker knows of its bootstrap listeners, in the order of `listeners`.
 pub fn facts(listeners: &[BootstrapListener], cluster_id: &str) -> Vec<ListenerFacts> {
     let facts = |listener: &BootstrapListener| ListenerFacts {
         mirror_name: text(&listener.mirror),
@@ -137,7 +137,7 @@ pub fn is_wait_over(image: &MetadataImage, listener: &ListenerFacts, epoch: Brok
     listener.has_waited || !keeps_roles(image) || followed(image, listener).is_some_and(is_over)
 }
 
-/// For a broker that is unfenced under `epoch`.
+/// The listener's state at a broker that is unfenced under `epoch`.
 pub fn state(image: &MetadataImage, listener: &ListenerFacts, epoch: BrokerEpoch) -> ListenerState {
     after_wait(by_role(image, listener), is_wait_over(image, listener, epoch))
 }
@@ -192,7 +192,7 @@ pub fn for_peer(image: &MetadataImage, listeners: &[ListenerFacts], role: &SiteR
     }
 }
 
-/// Whether this site has an open listener for a mirror of its own, as a notice tells it.
+/// Whether this site has an open listener for a mirror of its own, as a notice reports it.
 pub fn is_open_for(image: &MetadataImage, listeners: &[ListenerFacts], mirror: &str) -> bool {
     let Some(role) = image.roles.of_local(mirror) else { return false };
     listeners.iter().any(|one| serves(image, one, role) && by_role(image, one) == ListenerState::Open)

@@ -74,7 +74,7 @@ impl<'a> Lookup<'a> {
         AskedPair { role, is_stored: stored.is_some(), partner: None }
     }
 
-    /// Version 0.4.0 does not tell which name belongs to which site.
+    /// Version 0.4.0 does not say which name belongs to which site.
     fn both_names(&self) -> [Option<&'a str>; 2] {
         [Some(self.request.mirror_name.as_str()), self.request.reverse_name.as_deref()]
     }
@@ -106,7 +106,7 @@ impl<'a> Lookup<'a> {
         fitting.map(|(mirror, _)| mirror).min_by_key(|mirror| !has_name(mirror))
     }
 
-    /// The asker's word counts only where no topic decides, as at a site that was formatted anew.
+    /// What the asker reports counts only where no topic decides, as at a site that was formatted anew.
     fn named_mirror(&self) -> Option<&'a str> {
         let named = match &self.request.asking {
             Some(asking) => asking.partner.as_deref(),
@@ -122,7 +122,7 @@ impl<'a> Lookup<'a> {
         let is_source = !self.samples.is_empty() && self.samples.iter().all(|topic| topic.mirror.is_none());
         match self.request.asking.as_ref().map(|asking| asking.first_source.as_seen_by_peer()) {
             None | Some(FirstSource::Unknown) if is_source => FirstSource::ThisCluster,
-            told => told.unwrap_or_default(),
+            reported => reported.unwrap_or_default(),
         }
     }
 

@@ -1,13 +1,18 @@
 //! PURE: which site is production for a mirror and its reverse mirror (ADR 89).
 //!
-//! | who | decides with | what |
-//! | --- | --- | --- |
-//! | the controller, for each batch | [`change::follow`] | which event gives which role and generation |
-//! | the mirror's coordinator | [`asking::request`], [`asking::heard`] | what it asks its source, and what it keeps |
-//! | its controller | [`asking::store`] | the records of an answer |
-//! | the controller of the source | [`lookup::of_request`] | the pair to which the asking mirror belongs |
-//! | the controller of the source | [`exchange::judge`] | a notice, its withdrawal, a confirmation, an overruling |
-//! | each broker | [`listener::state`], [`listener::records`] | whether a listener is open, and what is due for it |
+//! A source that returns after a failover still believes that it is production, and would attract clients. So each site
+//! stores a *role* for each *pair* of a mirror and its reverse mirror: `production`, `standby` or `superseded`. A
+//! *generation* orders the roles of both sites without a clock. A site that has taken over sends a *notice* to its old
+//! source, which is superseded if the notice has the higher generation. An undo *withdraws* the notice, and an operator
+//! can *overrule* it. A *bootstrap listener* is a port for clients that is open only at production.
+//!
+//! - `change` derives the role from each batch of the controller. `inference` stands in while no role is stored.
+//! - `asking` is what a mirror's coordinator sends to its source about once a second, and keeps of the answer.
+//! - At that source, `lookup` finds the pair, and `exchange` judges the request. `naming` finds a pair by a name.
+//! - `listener` opens and closes the bootstrap listeners, and `findings` reports roles to the readiness check.
+//!
+//! Invariant: a role changes in the same commit as the topics that cause the change. An answer never changes the role
+//! of the site that has asked, and no role can refuse or delay a failover.
 
 pub mod asking;
 pub mod change;
@@ -25,7 +30,7 @@ use protocol::StrBytes;
 
 /// Another cluster chooses a generation, and it must stay exact in a JSON number.
 pub const HIGHEST_GENERATION: i64 = 1 << 52;
-/// So many topics lead to a role whose names the other site does not know.
+/// How many topics a request names, so that the other site finds the pair even if it does not know the mirror's name.
 pub const MOST_SAMPLES: usize = 100;
 
 pub fn keeps_roles(image: &MetadataImage) -> bool {
@@ -119,7 +124,7 @@ pub fn last_mirror<'a>(image: &'a MetadataImage, topic: &'a TopicImage) -> Optio
     }
 }
 
-/// Of this site's record, and of all that the mirror's source has shown (rules.md#generations).
+/// The highest generation in this site's record, and in all that the mirror's source has shown (rules.md#generations).
 pub fn highest_generation(image: &MetadataImage, role: &SiteRole) -> i64 {
     let heard = role.local_names().filter_map(|name| image.roles.heard.get(name));
     heard.map(|heard| heard.highest_generation).fold(role.generation, i64::max)

@@ -1,11 +1,15 @@
 //! PURE: a failover fences its old source as soon as that source answers (ADR 90).
 //!
-//! | who | decides with | what |
-//! | --- | --- | --- |
-//! | the controller of the new site | [`order`] | the record of the order, from the failover to its end |
-//! | the mirror's coordinator | [`request`], [`due_at_kafka`] | what the source is asked for |
-//! | the controller of a Kagami source | [`receiving::judge`] | which fences it sets and lifts |
-//! | the readiness check | [`reasons`] | what is not fenced, and why |
+//! A source that returns after a failover would accept writes that the new site never gets. With `--fence-source`, the
+//! failover stores an *order*: the topics, the source's cluster id and a generation. The mirror's coordinator then
+//! keeps trying to *fence* these topics at the source, so that they refuse writes. An undo lifts the fence.
+//!
+//! - `order` keeps the record of the order, at the controller of the new site.
+//! - [`request`] and [`due_at_kafka`] say what the coordinator asks of a Kagami source, or of Apache Kafka.
+//! - `receiving` decides which fences a Kagami source sets and lifts.
+//! - [`reasons`] tells the readiness check what is not fenced, and why.
+//!
+//! Invariant: a failover never waits for its fence, and a late order does not fence a source that has taken over again.
 
 pub mod order;
 pub mod receiving;

@@ -22,7 +22,7 @@ use protocol::mirror::synchronous::FailoverClaim;
 use self::claim::{Conclusion, conclude};
 use self::facts::{Facts, PartitionFacts};
 
-/// Of each list of names or partitions.
+/// The limit for each list of names or partitions.
 const MOST_LISTED: usize = 1_000;
 const MOST_COMMITS: usize = 10_000;
 /// A partition that was last complete so long before another one has a time of its own.

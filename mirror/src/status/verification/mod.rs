@@ -64,7 +64,7 @@ pub fn chosen(
 /// One partition, as far as it is compared.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Compared {
-    /// Of all parts together; `unfinished` while there is more.
+    /// The result of all parts together. It is `unfinished` while there is more.
     pub result: VerifiedPartition,
     begun: bool,
     /// When it first failed, since it last got on.

@@ -1,4 +1,4 @@
-//! What the coordinator makes of the term of the source's hold.
+//! What the coordinator makes of the sync period of the source's hold.
 
 use common::metadata::witness::{Agreement, Folder, Mode, Offer, Settings, Term};
 
@@ -8,7 +8,7 @@ fn agreement(term: u128, mode: Mode) -> Agreement {
     Agreement { term: Term(term), settings: Settings { mode, folder: Folder(9), timeout_ms: 2_000 } }
 }
 
-/// The request has the term 2, which replaces the term 1.
+/// The request has the sync period 2, which replaces the sync period 1.
 fn offering(mode: Mode, is_accepted: bool) -> MetadataImage {
     let offer = Offer { agreement: agreement(2, mode), replaces: Some(Term(1)), was_on: false };
     copy(SyncRequest { witness: Some(offer), ..request(is_accepted) }, None)

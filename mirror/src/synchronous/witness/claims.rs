@@ -1,8 +1,8 @@
-//! PURE: what the objects in the bucket mean (W2, W6, W13).
+//! PURE: what the objects in the bucket mean: whether the witness is reachable, and who has won (W2, W6, W13).
 
 use common::metadata::witness::{Agreement, Folder, Mode, Term};
 
-/// The content of a claim. Each term has one source and one standby.
+/// The content of a claim. Each sync period has one source and one standby.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Side {
     Source,
@@ -21,7 +21,7 @@ pub fn creates_only_once(first: Creation, second: Creation) -> bool {
     (first, second) == (Creation::Created, Creation::Refused)
 }
 
-/// The result of a probe. It reads the object of the term, and after that answer the anchor.
+/// The result of a probe. It reads the object of the sync period, and after that answer the anchor.
 #[derive(Clone, Copy, Debug)]
 pub struct Reading {
     pub term: Term,
@@ -47,8 +47,8 @@ impl WitnessView {
         self.decided = self.winner(present.term).or(reading.owner).map(|side| (present.term, side));
     }
 
-    pub fn winner(&self, term: Term) -> Option<Side> {
-        self.decided.filter(|(decided, _)| *decided == term).map(|(_, side)| side)
+    pub fn winner(&self, period: Term) -> Option<Side> {
+        self.decided.filter(|(decided, _)| *decided == period).map(|(_, side)| side)
     }
 
     pub fn is_reachable(&self, present: &Agreement, now_ms: i64) -> bool {
@@ -76,7 +76,7 @@ pub enum Step {
     Act,
 }
 
-/// For a site whose time has come.
+/// The next step of a site that has waited long enough for the other site.
 pub(super) fn contend(side: Side, mode: Mode, winner: Option<Side>) -> Step {
     match (mode, winner) {
         (Mode::Observe, _) => Step::Observe,

@@ -14,8 +14,8 @@ use protocol::mirror::synchronous::WantedHold;
 use super::holds::source_of;
 use super::sync_period::has_failed_over;
 
-/// At the standby. A mirror that has not reached its source yet may be a reverse mirror, so this is asked again before
-/// the mirror gets its folder.
+/// Why the standby refuses these settings. A mirror that has not reached its source yet may be a reverse mirror, so
+/// this is asked again before the mirror gets its folder.
 pub fn refusal_of_mirror(image: &MetadataImage, mirror: &str, settings: &SyncSettings) -> Option<String> {
     let mode = settings.automatic_failover;
     let unfit = unfit(mode, settings.mode == SyncMode::Strict, settings.timeout_ms.into());
@@ -37,14 +37,14 @@ pub fn refusal_of_mirror(image: &MetadataImage, mirror: &str, settings: &SyncSet
     second_pair("this cluster", other_mirror, holds_with_on(image).find(|hold| !is_reversed(hold)))
 }
 
-/// At the source.
+/// Why the source refuses the offered settings.
 pub fn refusal_of_hold(
     image: &MetadataImage,
     request: &AlterSyncHoldRequest,
     wanted: &WantedHold,
     offered: &Settings,
 ) -> Option<String> {
-    // A standby that has failed over keeps its term, whatever becomes of its keys.
+    // A standby that has failed over keeps its sync period, whatever becomes of its keys.
     let asks_to_wait = request.validate_only || !wanted.topics.is_empty();
     let unfit = unfit(offered.mode, wanted.mode == SyncMode::Strict || !asks_to_wait, offered.timeout_ms);
     let peer = request.copy_cluster_id.as_str();

@@ -60,12 +60,12 @@ impl Handover {
 
     /// The age counts from the question, so a slow answer can only shorten the window. A broker that is itself cut off
     /// from the source also learns that the silence is shorter than it thought (W9).
-    pub fn receive(told: &DescribedHandover, silence: &mut Silence, asked_ms: i64, now_ms: i64) -> Handover {
-        let answered_ms = asked_ms.saturating_sub(told.answered_ms_ago.max(0));
-        if told.is_armed {
+    pub fn receive(wire: &DescribedHandover, silence: &mut Silence, asked_ms: i64, now_ms: i64) -> Handover {
+        let answered_ms = asked_ms.saturating_sub(wire.answered_ms_ago.max(0));
+        if wire.is_armed {
             silence.shorten(now_ms.saturating_sub(answered_ms), now_ms);
         }
-        Handover { term: Term(told.term.as_u128()), is_armed: told.is_armed, answered_ms }
+        Handover { term: Term(wire.term.as_u128()), is_armed: wire.is_armed, answered_ms }
     }
 
     fn is_open(&self, present: &Agreement, now_ms: i64) -> bool {

@@ -34,8 +34,8 @@ fn role_of<'a>(image: &'a MetadataImage, hold: &SyncHold) -> Option<&'a SiteRole
     image.roles.of_remote(&hold.copy_cluster_id, &hold.mirror)
 }
 
-/// A topic that the standby never copied keeps its hold through a failback. The lost term of that hold must not send
-/// the clients away when this site takes over again.
+/// A topic that the standby never copied keeps its hold through a failback. The lost sync period of that hold must not
+/// send the clients away when this site takes over again.
 fn is_left_over(hold: &SyncHold, role: &SiteRole) -> bool {
     // Production can take over single topics later, while its standby keeps copying the others.
     let is_copied = role.has_failed_back && hold.topics.values().any(|topic| topic.cause == HoldCause::Named);

@@ -1,5 +1,5 @@
-//! PURE: what one broker of the standby has seen of a mirror's source (W4, W5, W7, W12, W14 to W16). It is not
-//! stored.
+//! PURE: what one broker of the standby has seen of a mirror's source, and whether that arms it (W4, W5, W7, W12, W14
+//! to W16). It is not stored, because replicas can lose records in a restart.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -31,13 +31,13 @@ pub const UNSURVEYED: Finding = Finding::Reported(ReasonCode::NotKnown);
 #[derive(Clone, Debug)]
 pub struct Lookout {
     pub silence: Silence,
-    /// Of the last answer to this broker itself.
+    /// When the source last answered this broker itself.
     answered_ms: Option<i64>,
     /// W7: `arming` and `always_held` count only for this coordinator and epoch.
     duty: Option<(BrokerId, LeaderEpoch)>,
     arming: Arming,
     always_held: AlwaysHeld,
-    /// With the image that has the in-sync replicas of that time.
+    /// The last handover, with the image that has the in-sync replicas of that time.
     handover: Option<(Handover, Arc<MetadataImage>)>,
     rejoining: Rejoining,
     /// W11: by the last dry run, a group that is in use would lack the offsets of its transactions.
@@ -86,8 +86,8 @@ impl Lookout {
     }
 
     /// Whether the coordinator's round must ask the leaders, also if the copy is in sync.
-    pub fn awaits_leaders(&self, image: &MetadataImage, mirror: &str, term: Term) -> bool {
-        self.arming_in(image, mirror).caught_up != Some(term)
+    pub fn awaits_leaders(&self, image: &MetadataImage, mirror: &str, period: Term) -> bool {
+        self.arming_in(image, mirror).caught_up != Some(period)
     }
 
     /// Learns from a round of the coordinator, and returns what that round does in place of `next`.
@@ -120,24 +120,26 @@ impl Lookout {
                 && !has_failed_over(image, request)
         });
         self.always_held.note(proof, hold);
-        let Some(term) = hold.witness.as_ref().map(|wire| Agreement::of_wire(wire).term) else { return next };
+        let Some(period) = hold.witness.as_ref().map(|wire| Agreement::of_wire(wire).term) else {
+            return next;
+        };
         if hold.lift >= 0 && !hold.topics.is_empty() {
-            self.rejoining.note_lift(term, request.recent_lifts, seen.now_ms);
+            self.rejoining.note_lift(period, request.recent_lifts, seen.now_ms);
             let is_due =
                 has_failed_over(image, request) || self.rejoining.is_due(&present.settings, seen.now_ms);
             if matches!(next, Next::Send(_)) && !is_due {
                 return Next::Wait(Reason::new(ReasonCode::SyncJoining, AWAITS_STABLE_LINK));
             }
         }
-        if is_lost || hold.lift >= 0 || (hold.id, term) != (request.id, present.term) {
+        if is_lost || hold.lift >= 0 || (hold.id, period) != (request.id, present.term) {
             return next;
         }
-        self.arming.unlifted = Some(term);
+        self.arming.unlifted = Some(period);
         if is_surveyed && has_caught_up(image, request, seen) {
-            self.arming.caught_up = Some(term);
+            self.arming.caught_up = Some(period);
         }
         let is_spent = request.is_accepted
-            && witness.winner(term).is_some()
+            && witness.winner(period).is_some()
             && standby_of(image, mirror, request).gives_up_spent_term();
         let have_lifts_expired = self.rejoining.have_lifts_expired(request.lift_seen, seen.now_ms);
         let request_id = request.id;
@@ -172,12 +174,12 @@ impl Lookout {
     pub fn take_handover(
         &mut self,
         image: Arc<MetadataImage>,
-        told: &DescribedHandover,
+        wire: &DescribedHandover,
         asked_ms: i64,
         now_ms: i64,
     ) {
-        self.handover = Some((Handover::receive(told, &mut self.silence, asked_ms, now_ms), image));
-        // It is from an earlier time as the coordinator, and the handover covers it.
+        self.handover = Some((Handover::receive(wire, &mut self.silence, asked_ms, now_ms), image));
+        // This flag dates from when this broker was the coordinator, and the handover covers it.
         self.has_group_in_use = false;
     }
 
@@ -246,9 +248,9 @@ impl Lookout {
 /// reached a log end that the source has shown to it.
 fn has_caught_up(image: &MetadataImage, request: &SyncRequest, seen: &Seen) -> bool {
     let mut complete = HashSet::new();
-    for (_, told) in seen.leaders.iter().filter(|(id, _)| *id == request.id) {
-        let close: HashSet<_> = told.close_behind.iter().collect();
-        complete.extend(told.caught_up.iter().filter(|it| close.contains(it)).map(|it| (told.topic_id, *it)));
+    for (_, part) in seen.leaders.iter().filter(|(id, _)| *id == request.id) {
+        let close: HashSet<_> = part.close_behind.iter().collect();
+        complete.extend(part.caught_up.iter().filter(|it| close.contains(it)).map(|it| (part.topic_id, *it)));
     }
     !complete.is_empty()
         && copies(image, &request.topics).all(|topic| {

@@ -12,7 +12,7 @@ use super::operators::claim_of_failover;
 use super::sync_period::has_failed_over;
 use crate::synchronous::copies;
 
-/// The term that was claimed, and its winner. `None`: there was no claim, or it had no result.
+/// The sync period that was claimed, and its winner. `None`: there was no claim, or it had no result.
 pub type Claimed = Option<(Term, Side)>;
 
 /// Whether a failover makes topics writable with which the source may continue alone. A failover of other topics must
@@ -43,12 +43,12 @@ pub fn is_claim_outstanding(image: &MetadataImage, agreement: &Agreement) -> boo
     })
 }
 
-/// For a preview. While the link is down, only the witness can tell that the source has continued alone.
+/// A preview asks this. While the link is down, only the witness can show that the source has continued alone.
 pub fn may_win(proof: &Agreement, view: &WitnessView, now_ms: i64) -> bool {
     view.winner(proof.term).map_or(view.is_reachable(proof, now_ms), |winner| winner == Side::Standby)
 }
 
-/// It has the whole agreement, so that a broker with old metadata can claim too.
+/// The controller's order to claim. It has the whole agreement, so that a broker with old metadata can claim too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClaimOrder {
     pub agreement: Agreement,
@@ -57,9 +57,9 @@ pub struct ClaimOrder {
 
 impl ClaimOrder {
     pub fn to_wire(self) -> wire::WitnessClaim {
-        let Agreement { term, settings } = self.agreement;
+        let Agreement { term: period, settings } = self.agreement;
         wire::WitnessClaim {
-            term: Bytes::copy_from_slice(&term.0.to_be_bytes()),
+            term: Bytes::copy_from_slice(&period.0.to_be_bytes()),
             folder: Bytes::copy_from_slice(&settings.folder.0.to_be_bytes()),
             timeout_ms: settings.timeout_ms,
             is_standby: self.side == Side::Standby,
@@ -68,10 +68,10 @@ impl ClaimOrder {
 
     pub fn of_wire(wire: &wire::WitnessClaim) -> Option<ClaimOrder> {
         let number = |bytes: &[u8]| bytes.try_into().ok().map(u128::from_be_bytes);
-        let (term, folder) = (Term(number(&wire.term)?), Folder(number(&wire.folder)?));
+        let (period, folder) = (Term(number(&wire.term)?), Folder(number(&wire.folder)?));
         let settings = Settings { mode: Mode::On, folder, timeout_ms: wire.timeout_ms };
         let side = if wire.is_standby { Side::Standby } else { Side::Source };
-        Some(ClaimOrder { agreement: Agreement { term, settings }, side })
+        Some(ClaimOrder { agreement: Agreement { term: period, settings }, side })
     }
 }
 

@@ -22,17 +22,17 @@ pub struct NewTopic {
     pub was_always_held: bool,
 }
 
-/// For a request whose partitions have all caught up.
-pub fn needs_offset_sync(has_proof_in_term: bool, new_topics: impl IntoIterator<Item = NewTopic>) -> bool {
-    !has_proof_in_term || new_topics.into_iter().any(|topic| !topic.was_empty && !topic.was_always_held)
+/// Whether a request whose partitions have all caught up must still wait for a full offset sync.
+pub fn needs_offset_sync(has_proof_in_period: bool, new_topics: impl IntoIterator<Item = NewTopic>) -> bool {
+    !has_proof_in_period || new_topics.into_iter().any(|topic| !topic.was_empty && !topic.was_always_held)
 }
 
-/// The unproven topics that the patterns have put into the hold. The source tells that only until a request names them.
+/// The unproven topics that the patterns have put into the hold. The source reports that until a request names them.
 #[derive(Clone, Debug, Default)]
 pub(super) struct AlwaysHeld(HashSet<Uuid>);
 
 impl AlwaysHeld {
-    /// For each hold that the source shows.
+    /// Call it for each hold that the source reports.
     pub(super) fn note(&mut self, proof: Option<&InSync>, hold: &DescribedHold) {
         let before = std::mem::take(&mut self.0);
         let Some(proof) = proof.filter(|_| hold.lift < 0) else { return };
@@ -48,9 +48,9 @@ impl AlwaysHeld {
         hold: &DescribedHold,
         leaders: &[(i64, TopicProgress)],
     ) -> bool {
-        let told = leaders.iter().filter(|(id, _)| *id == request.id).map(|(_, told)| told);
+        let reports = leaders.iter().filter(|(id, _)| *id == request.id).map(|(_, it)| it);
         let empty: HashSet<(Uuid, i32)> =
-            told.flat_map(|told| told.empty.iter().map(|index| (told.topic_id, *index))).collect();
+            reports.flat_map(|it| it.empty.iter().map(|index| (it.topic_id, *index))).collect();
         let unproven = copies(image, &request.topics)
             .filter(|it| proof.is_none_or(|of| !of.topics.contains_key(&it.id)));
         let new_topics = unproven.map(|topic| {

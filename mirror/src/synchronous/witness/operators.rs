@@ -7,17 +7,17 @@ use super::claims::Side;
 /// A command waits this long for the result of its claim.
 pub const CLAIM_PATIENCE_MS: i64 = 2_000;
 
-/// Without a proof a win would mean nothing, because the source may hold another term.
+/// Without a proof a win would mean nothing, because the source may hold another sync period.
 pub fn claim_of_failover(proof: Option<Agreement>) -> Option<Agreement> {
     proof.filter(Agreement::is_on)
 }
 
-/// If so, the failover needs a consent to two writers, and does not report `nothing_lost`.
+/// A failover with this risk needs a consent to two writers, and does not report `nothing_lost`.
 pub fn risks_two_writers(offer: &Offer, proof: Option<Agreement>, won: Option<Term>) -> bool {
     offer.source_may_lift() && claim_of_failover(proof).is_none_or(|proof| Some(proof.term) != won)
 }
 
-/// The standby never contends for the term of a restored hold, so a win would mean nothing.
+/// The standby never contends for the sync period of a restored hold, so a win would mean nothing.
 pub fn claim_of_unsync(held: &Held) -> Option<Agreement> {
     Some(held.agreement).filter(|agreement| agreement.is_on() && !held.is_restored)
 }
@@ -31,7 +31,7 @@ pub enum Assurance {
     DespiteFailover,
 }
 
-/// `winner` is that of the hold's present term.
+/// `winner` is that of the hold's present sync period.
 pub fn may_unsync(held: &Held, winner: Option<Side>, assurance: Assurance) -> bool {
     match claim_of_unsync(held).and(winner) {
         Some(Side::Source) => true,

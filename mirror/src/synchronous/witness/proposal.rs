@@ -1,4 +1,4 @@
-//! PURE: what a broker asks of its own controller when its site contends for a term (W3, W4).
+//! PURE: what a broker asks of its own controller when its site contends for a sync period (W3, W4).
 
 use bytes::Bytes;
 use common::metadata::witness::Term;
@@ -11,7 +11,7 @@ const STEPS: [Step; 3] = [Step::Observe, Step::Claim, Step::Act];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WitnessProposal {
-    /// The mirror at the standby.
+    /// The mirror's name at the standby.
     pub mirror: String,
     /// The source needs it to find the hold.
     pub copy_cluster_id: String,

@@ -16,8 +16,8 @@ pub struct Source {
 
 impl Source {
     /// W3: the controller checks this for the intent, and again for the lift.
-    pub fn may_lift(&self, term: Term) -> bool {
-        self.is_free() && self.held.agreement.is_on() && self.held.agreement.term == term
+    pub fn may_lift(&self, period: Term) -> bool {
+        self.is_free() && self.held.agreement.is_on() && self.held.agreement.term == period
     }
 
     fn is_free(&self) -> bool {
@@ -29,7 +29,7 @@ impl Source {
 /// What one broker of the source knows of the standby. It is not stored.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct StandbyWatch {
-    term: Option<Term>,
+    period: Option<Term>,
     contact_ms: i64,
     is_isolated: bool,
 }
@@ -42,8 +42,8 @@ impl StandbyWatch {
 
     /// It comes before `step` and `stands_back`, and after each change of the hold.
     pub fn tick(&mut self, present: &Agreement, witness: &WitnessView, now_ms: i64) {
-        // W3: before this term, the standby may have had no reason to ask.
-        if self.term.replace(present.term) != Some(present.term) {
+        // W3: before this sync period, the standby may have had no reason to ask.
+        if self.period.replace(present.term) != Some(present.term) {
             self.contact_ms = now_ms;
         }
         // W10: the return of the witness alone does not end an isolation, because the standby may yet win.

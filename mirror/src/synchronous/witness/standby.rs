@@ -23,7 +23,7 @@ pub enum Finding {
 }
 
 impl Finding {
-    /// W11: a failover that locks applications out, or opens topics to everybody, needs a person's decision.
+    /// W11: a failover that locks applications out, or opens topics to everybody, needs an operator's decision.
     /// A reason with a metadata level never counts, because an upgrade must not disarm a witness.
     pub fn of_access(code: ReasonCode) -> Option<Finding> {
         use ReasonCode::{AclsNotCopied, NoAuthorizer, NotKnown, ResourceOpen, StandbyDenies, UsersMissing};
@@ -62,13 +62,13 @@ pub struct Standby {
 impl Standby {
     /// W4, W11: the controller checks this for the intent, and again for the failover, which orders the fence.
     /// W7: what a coordinator has seen ends with its epoch, because the replicas may have lost records since.
-    pub fn may_fail_over(&self, term: Term, is_present_coordinator: bool) -> bool {
+    pub fn may_fail_over(&self, period: Term, is_present_coordinator: bool) -> bool {
         is_present_coordinator
             && self.has_replicas
-            && self.proven().is_ok_and(|proof| proof.is_on() && proof.term == term)
+            && self.proven().is_ok_and(|proof| proof.is_on() && proof.term == period)
     }
 
-    /// W5: for a term that has an object, once the source's controller answers. An operator's failover needs its win.
+    /// W5: for a claimed sync period, once the source's controller answers. An operator's failover needs its win.
     pub fn gives_up_spent_term(&self) -> bool {
         !self.has_failed_over && !self.has_operation
     }
@@ -84,7 +84,7 @@ fn require(holds: bool, otherwise: Unarmed) -> Result<(), Unarmed> {
     if holds { Ok(()) } else { Err(otherwise) }
 }
 
-/// W7. The source has last answered at `answered_ms`.
+/// W7: whether the standby may still act on a silence that began at `answered_ms`.
 pub(super) fn is_within_window(proof: &Agreement, answered_ms: i64, now_ms: i64) -> bool {
     now_ms.saturating_sub(answered_ms) <= proof.settings.standby_wait_ms() + WINDOW_MS
 }
@@ -119,7 +119,7 @@ impl Silence {
         self.observed_ms = self.observed_ms.min(ago_ms);
     }
 
-    /// Each question carries it.
+    /// The standby sends this time with each question to the source.
     pub fn unanswered_ms(&self) -> i64 {
         (self.observed_ms - QUESTION_INTERVAL_MS).max(0)
     }
@@ -137,9 +137,9 @@ impl Silence {
 /// W7: what this coordinator has seen itself. A new one begins with nothing, but may have a handover (W14).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Arming {
-    /// Each partition has reached a log end that its source has shown in this term.
+    /// Each partition has reached a log end that its source has shown in this sync period.
     pub caught_up: Option<Term>,
-    /// The source's controller has shown the hold of this term without a lift.
+    /// The source's controller has shown the hold of this sync period without a lift.
     pub unlifted: Option<Term>,
     /// A broker of the source has read the anchor of this folder.
     pub shared_folder: Option<Folder>,
@@ -147,8 +147,8 @@ pub struct Arming {
 
 impl Arming {
     pub(super) fn complete(present: &Agreement) -> Arming {
-        let term = Some(present.term);
-        Arming { caught_up: term, unlifted: term, shared_folder: Some(present.settings.folder) }
+        let period = Some(present.term);
+        Arming { caught_up: period, unlifted: period, shared_folder: Some(present.settings.folder) }
     }
 
     /// The status and the claim use this one answer, so they cannot disagree.
@@ -190,10 +190,10 @@ impl Rejoining {
     }
 
     /// `recent_lifts` is the stored count, which is 0 below its metadata level.
-    pub fn note_lift(&mut self, term: Term, recent_lifts: i8, now_ms: i64) {
-        if self.last_lift.is_none_or(|(known, _)| known != term) {
+    pub fn note_lift(&mut self, period: Term, recent_lifts: i8, now_ms: i64) {
+        if self.last_lift.is_none_or(|(known, _)| known != period) {
             self.waits_since_ms = self.last_lift.filter(|(_, ms)| now_ms - ms < FLAPPING_MS).map(|_| now_ms);
-            self.last_lift = Some((term, now_ms));
+            self.last_lift = Some((period, now_ms));
         }
         if recent_lifts >= FLAPPING_LIFTS {
             self.waits_since_ms.get_or_insert(now_ms);

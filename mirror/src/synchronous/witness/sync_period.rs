@@ -1,4 +1,4 @@
-//! PURE: what the metadata of a standby says about its term (W1, W5, W6).
+//! PURE: what the metadata of a standby says about its sync period (W1, W5, W6).
 
 use common::config::mirror::synchronous::automatic_failover_of;
 use common::metadata::MetadataImage;

@@ -52,7 +52,7 @@ pub fn standby_of(image: &MetadataImage, mirror: &str, request: &SyncRequest) ->
     }
 }
 
-/// As `failover --all --fence-source`, without any consent. The controller gives it an id.
+/// The operation that `failover --all --fence-source` would start, without any consent. The controller gives it an id.
 pub fn failover_of(mirror: &str) -> MirrorOperation {
     MirrorOperation {
         mirror: mirror.into(),
@@ -64,7 +64,7 @@ pub fn failover_of(mirror: &str) -> MirrorOperation {
     }
 }
 
-/// W11: the first that a dry run would report. All come from stored facts, which no silence changes.
+/// W11: the first finding that a dry run would report. All come from stored facts, which no silence changes.
 pub fn finding_of(image: &MetadataImage, mirror: &str, request: &SyncRequest) -> Option<Finding> {
     let mut copied = image.topics.by_id.values().filter(|topic| {
         topic.is_copy_in(mirror) && topic.mirror.as_ref().is_some_and(|of| of.source_gone.is_none())

@@ -53,7 +53,7 @@ pub struct Comparison<'a> {
     pub from: Side<'a>,
     pub to: Side<'a>,
     pub topics: &'a Topics,
-    /// Of the mirror. They may be sealed.
+    /// The mirror's configs. They may be sealed.
     pub configs: &'a ConfigMap,
     pub mirror_principal: &'a str,
     /// Whether another step brings this ACL to the other cluster, or reports that it cannot.
@@ -106,7 +106,7 @@ impl<'a> Side<'a> {
 
 /// What a comparison works out once for all principals.
 struct Prepared {
-    /// Of the cluster to which the clients move.
+    /// The policy of the cluster to which the clients move.
     policy: Policy,
     groups: Option<MirrorGroups>,
     topics_per_acl: usize,

@@ -13,7 +13,7 @@ use crate::compatibility::access::clients::is_same_user;
 use crate::reason::acl_command::removal;
 use crate::reason::{Reason, ReasonCode};
 
-/// Of each side, among the ACLs that no flag would carry.
+/// How many ACLs of each cluster the plan names, among those that no flag would carry over.
 const MOST_NAMED: usize = 100;
 
 const NOT_CHOSEN: &str = "The mirror does not copy such ACLs";
@@ -27,7 +27,7 @@ const CLOSES_RESOURCE: &str = "It would be the first ACL on its resource at Kafk
 const OPENS_RESOURCE: &str = "Its resource may then have no ACL at Kafka. If Kafka has \
                               allow.everyone.if.no.acl.found=true, that opens the resource to all users";
 
-/// For an ACL that Kafka lacks. Only what an operator has created here, and Kafka never had, is new.
+/// Why an ACL that Kafka lacks is not new. It is new only if an operator created it here, and Kafka never had it.
 pub(super) fn why_not_new(origin: &Origin, mirror: &str) -> Option<&'static str> {
     if origin.has_mirror(mirror) {
         Some(DELETED_AT_KAFKA)
@@ -63,8 +63,8 @@ pub(super) fn mention(acl: &Acl, is_added: bool, is_deleted_here: bool, own: &st
     }
 }
 
-/// Kafka does not tell whether a resource without an ACL is open. So a change passes only if another ACL applies to all
-/// its resources, both before and after the switchover.
+/// Kafka does not report whether a resource without an ACL is open. So a change passes only if another ACL applies to
+/// all its resources, both before and after the switchover.
 pub(super) fn effect_on_others(
     acl: &Acl,
     is_added: bool,

@@ -1,5 +1,14 @@
-//! PURE: what has changed here beside the records, and what of it goes to Kafka (ADR 80). The check of a switchover
-//! shows the plan. The step before the seal makes the plan anew, and applies it.
+//! PURE: carries the changes that are not records over to Kafka, at the end of a switchover (ADR 80).
+//!
+//! While this cluster was production, operators changed configs and ACLs, and deleted records and groups. The push
+//! brings only new records, so these changes would be undone when the topics follow Kafka again. The *plan* lists each
+//! *difference* between the clusters. A difference is either *carried* over, or *left* with a reason.
+//!
+//! `configs`, `records`, `groups` and `acls` each find one kind of difference. `report` puts the plan into words. The
+//! check of a switchover shows the plan. The step before the seal makes the plan again, and applies it.
+//!
+//! Invariant: each change can be repeated without harm. A change that deletes data, shortens a retention or alters a
+//! permission needs the operator's consent, and the mirror does nothing at Kafka that its caller may not do here.
 
 mod acls;
 mod configs;
@@ -79,7 +88,7 @@ enum Left {
     ByRule(&'static str),
     NeedsLevel,
     NeedsConsent,
-    /// A person has answered to a preview that did not have it.
+    /// The operator has agreed to a preview that did not list it.
     NotShown,
     CallerLacksPermission,
     MirrorLacksPermission,
@@ -93,7 +102,7 @@ struct Item {
     text: String,
     /// It deletes data, shortens a retention or changes a permission.
     needs_consent: bool,
-    /// As far as Kafka tells beforehand.
+    /// This is only what Kafka reports before the change is tried.
     mirror_lacks_permission: bool,
     left: Option<Left>,
 }
@@ -178,7 +187,7 @@ impl Homeward<'_> {
         Ok(plan)
     }
 
-    /// For a failback. A push can run for weeks, and Kafka must keep the pushed records for as long as this cluster.
+    /// A failback raises the retention. A push can last weeks, and Kafka must keep its records as long as this cluster.
     pub(super) fn plan_longer_retention(&self, kafka: &KafkaTopics, rules: &Rules) -> Plan {
         let of_topic = |topic| Some(self.longer_retention(topic, kafka.get(&topic.name)?, rules));
         let mut items = Vec::from_iter(self.topics().filter_map(of_topic).flatten());
