@@ -1,13 +1,19 @@
-//! PURE: a switchover from Apache Kafka (ADR 70). Kafka runs no half of it, so this cluster fences Kafka's topics with
-//! borrowed configs, compares the logs, and takes over.
+//! PURE: a switchover from Apache Kafka that loses no record (ADR 70).
+//!
+//! Kafka knows no switchover, so this cluster takes all steps. It *fences* Kafka's topics with *borrowed* configs,
+//! which make Kafka refuse writes, and whose old values are recorded. It then compares the logs, and takes over. The
+//! *ticket* allows that one takeover, and keeps older offset syncs from writing.
 //!
 //! | step | what holds |
 //! | --- | --- |
 //! | `Checking` | nothing has changed |
-//! | `Ready` | the ticket is recorded, and then the last round of group offsets runs |
+//! | `Ready` | the ticket is recorded, and then the last sync of group offsets runs |
 //! | `Fenced` | the fence is recorded, and no group offset is copied any more |
 //! | `Releasing` | the copy has taken over, and the fence is permanent |
 //! | `Cancelling` | the brokers lift the fence. With a reason, the operation then fails |
+//!
+//! `look` says whether Kafka's logs can still grow, `probe` limits the test writes to the fence, `late` handles new
+//! topics, and `preview` lists the changes at Kafka. The copy takes over only when the fenced logs are equal.
 
 mod late;
 mod look;
@@ -33,8 +39,8 @@ pub use self::late::copied_late_topics;
 pub use self::look::{KafkaPartition, KafkaTopic, Look};
 pub use self::probe::AcceptedProbe;
 use super::switchover::{self, Ends, Hindrance, Side, checks, named, standings};
-use crate::borrowing::{self, Shown};
 use crate::reason::{Reason, ReasonCode};
+use crate::sides::borrowed_configs::{self, Shown};
 
 /// The preview names each topic, and must fit in a record.
 pub const MOST_TOPICS: usize = 10_000;
@@ -235,7 +241,7 @@ impl<'a> Leaving<'a> {
         if *of_kafka(&answers.is_too_old, Question::IsTooOld)? {
             let why = format!(
                 "{}. Stop all producers at Kafka, and use --writers-stopped",
-                borrowing::TOO_OLD_TO_FENCE
+                borrowed_configs::TOO_OLD_TO_FENCE
             );
             return Err(self.fail(Reason::new(ReasonCode::Refused, why), None));
         }
@@ -343,7 +349,7 @@ impl<'a> Leaving<'a> {
     fn fences(&self, answers: &Answers) -> Turn<Vec<BorrowChange>> {
         let configs = of_kafka(&answers.configs, Question::Configs)?;
         let fence = |topic: &str| match configs.get(topic) {
-            Some(Ok(shown)) => Ok(borrowing::take_fence(topic, &shown.before(self.borrowed(topic)))),
+            Some(Ok(shown)) => Ok(borrowed_configs::take_fence(topic, &shown.before(self.borrowed(topic)))),
             told => {
                 let why = told.and_then(|told| told.as_ref().err()).map_or("no answer", |code| code.name());
                 Err(Next::Wait(Reason::new(ReasonCode::ConfigsUnreadable, why).of_topic(topic)))
@@ -353,7 +359,11 @@ impl<'a> Leaving<'a> {
     }
 
     fn preview(&self, fences: &[BorrowChange]) -> KafkaPreview {
-        preview::of(&self.topics, fences, &borrowing::tools_for_source(self.image, &self.operation.mirror))
+        preview::of(
+            &self.topics,
+            fences,
+            &borrowed_configs::tools_for_source(self.image, &self.operation.mirror),
+        )
     }
 
     /// The round comes before the fence. Behind the fence, an application can commit input whose output is refused.
@@ -444,7 +454,7 @@ impl<'a> Leaving<'a> {
         let mut seals = Vec::new();
         for topic in self.names() {
             match self.borrowed(topic).filter(|fence| fence.is_fence() && fence.stage != BorrowStage::Lost) {
-                Some(fence) => seals.push(borrowing::about(topic, fence, BorrowAction::Seal)),
+                Some(fence) => seals.push(borrowed_configs::about(topic, fence, BorrowAction::Seal)),
                 None => {
                     return Err(self.fail(
                         lost("somebody has lifted it at Kafka, so producers can write there again")
@@ -454,7 +464,7 @@ impl<'a> Leaving<'a> {
                 }
             }
         }
-        match borrowing::unsettled(self.image, &self.operation.mirror, self.names()) {
+        match borrowed_configs::unsettled(self.image, &self.operation.mirror, self.names()) {
             Some(reason) => Err(Next::Wait(reason)),
             None => Ok((ticket, seals)),
         }
@@ -484,7 +494,8 @@ impl<'a> Leaving<'a> {
         match (progress.step, reason) {
             (Step::Fenced, _) => {
                 progress.step = Step::Cancelling;
-                let lift = |topic| BorrowChange { purpose: Purpose::Fence, ..borrowing::give_back(topic) };
+                let lift =
+                    |topic| BorrowChange { purpose: Purpose::Fence, ..borrowed_configs::give_back(topic) };
                 proposal.borrow = self.names().map(lift).collect();
             }
             (_, Some(_)) => {

@@ -11,7 +11,7 @@ use common::metadata::record::ConfigResourceType;
 use protocol::mirror::borrowed::BorrowChange;
 
 use super::{Creation, Homeward, KafkaTopic, KafkaTopics};
-use crate::borrowing::{Shown, take};
+use crate::sides::borrowed_configs::{Shown, take};
 
 const CODEC: &str = "compression.type";
 const TIMESTAMP_TYPE: &str = "message.timestamp.type";
@@ -96,7 +96,7 @@ impl Homeward<'_> {
         wanted
     }
 
-    /// As Kafka would show the topic without the mirror's changes.
+    /// The topic's configs as Kafka would show them without the mirror's changes.
     pub(super) fn unchanged(&self, topic: &TopicImage, there: &KafkaTopic) -> Option<Shown> {
         let borrowed = self.image.borrowed.get(&self.operation.mirror, &topic.name);
         there.configs.as_ref().map(|shown| shown.before(borrowed))
