@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use kagami_mirror::loss::{LossKinds, Losses};
+use kagami_mirror::operation::loss::{LossKinds, Losses};
 
 use crate::failure::Failure;
 use crate::words;

@@ -7,7 +7,7 @@ use common::metadata::MetadataImage;
 use common::metadata::commands::is_failover;
 use common::metadata::record::LeaderRecoveryState;
 use common::process::telemetry::{Metrics, Page};
-use kagami_mirror::witness::ACTOR;
+use kagami_mirror::synchronous::witness::ACTOR;
 
 use crate::api::ApiContext;
 

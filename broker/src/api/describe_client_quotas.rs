@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use common::metadata::MetadataImage;
 use common::metadata::quotas::{Entity, Name, Quota};
 use common::service::Call;
-use kagami_mirror::access::quotas::ASKER_TAG;
+use kagami_mirror::compatibility::access::quotas::ASKER_TAG;
 use protocol::ErrorCode;
 use protocol::messages::describe_client_quotas_response::{EntityData, EntryData, ValueData};
 use protocol::messages::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};

@@ -2,7 +2,7 @@
 
 use common::config::describe_response::{Describer, respond};
 use common::service::Call;
-use kagami_mirror::withheld::{tell_lowered_min_isr, withhold_configs};
+use kagami_mirror::operation::tested_topics::{tell_lowered_min_isr, withhold_configs};
 use protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 
 use super::BrokerContext;

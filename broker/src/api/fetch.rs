@@ -16,7 +16,7 @@ use common::names::{COPY_FOLLOWER_SUFFIX, MAX_TOPIC_NAME_LENGTH};
 use common::network::{Chunk, Share};
 use common::security::acl::{Operation, Resource};
 use common::service::{Answer, Call};
-use kagami_mirror::withheld::is_log_start_withheld;
+use kagami_mirror::operation::tested_topics::is_log_start_withheld;
 use protocol::ErrorCode;
 use protocol::fetch::{
     ANY_REPLICA_READER, Piece, RecordsPlaceholder, encode_fetch_response_frame, mark_streamed,

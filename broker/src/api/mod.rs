@@ -270,7 +270,7 @@ async fn answer(call: &Call, broker: &BrokerContext, request: Request) -> Option
         | R::RenewDelegationToken(_)
         | R::ExpireDelegationToken(_)
         | R::DescribeDelegationToken(_) => return delegation_tokens::refuse(call, &request),
-        R::DescribeAcls(request) => kagami_mirror::gate::describe_acls(call, &request).into(),
+        R::DescribeAcls(request) => kagami_mirror::handlers::describe_acls(call, &request).into(),
         R::DescribeCluster(request) => describe_cluster::handle(call, broker, request).await.into(),
         R::DescribeProducers(request) => describe_producers::handle(call, broker, request).await.into(),
         R::ListConfigResources(request) => list_config_resources::handle(call, broker, request).await.into(),

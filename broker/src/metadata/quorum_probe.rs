@@ -1,6 +1,6 @@
 //! PURE: what this broker has heard of the controllers' test writes. It outlasts an election (ADR 128).
 
-use kagami_mirror::evidence::Observation;
+use kagami_mirror::reason::evidence::Observation;
 use protocol::proto::controller::QuorumProbe;
 use protocol::proto::controller::quorum_probe::Outcome;
 

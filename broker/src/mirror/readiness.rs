@@ -1,4 +1,4 @@
-//! Gathers what this broker knows for the verdict on readiness. `kagami_mirror::readiness` judges.
+//! Gathers what this broker knows for the verdict on readiness. `kagami_mirror::status::readiness` judges.
 
 mod deletions;
 mod synchronous;
@@ -10,12 +10,12 @@ use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::mirror_state::MIRROR_STATE_TOPIC;
 use common::security::acl::Resource;
-use kagami_mirror::hindrance;
-use kagami_mirror::loss::held_pause;
-use kagami_mirror::readiness::{Facts, judge};
+use kagami_mirror::operation::loss::held_pause;
 use kagami_mirror::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
-use kagami_mirror::role;
-use kagami_mirror::source_fence;
+use kagami_mirror::sides::role;
+use kagami_mirror::sides::source_fence;
+use kagami_mirror::status::blocking_brokers;
+use kagami_mirror::status::readiness::{Facts, judge};
 use protocol::mirror::describe_mirrors::DescribedMirror;
 use protocol::mirror::reason::DescribedReason;
 
@@ -56,7 +56,7 @@ impl Mirroring {
             found.extend(self.manager.source(name, image).and_then(|client| client.older_requests()));
         }
         found.extend(self.manager.pushers().reasons(name));
-        found.extend(hindrance::of_mirror(image, name));
+        found.extend(blocking_brokers::of_mirror(image, name));
         found.extend(self.manager.mirrors().refusal_by_peers(sees(Resource::Cluster)));
         found.extend(self.too_few_brokers_for_transactions(image, name));
         found.extend(self.push_findings.reasons(name, sees));

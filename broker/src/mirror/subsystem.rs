@@ -8,7 +8,7 @@ use common::ids::*;
 use common::metadata::{MetadataDelta, MetadataImage};
 use common::mirror_state::MIRROR_STATE_TOPIC;
 use common::process::clock::Clock;
-use kagami_mirror::role::listener;
+use kagami_mirror::sides::role::listener;
 use protocol::mirror::roles::ListenerFacts;
 use tokio::runtime::Handle;
 

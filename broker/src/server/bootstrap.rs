@@ -14,7 +14,7 @@ use common::metadata::MetadataImage;
 use common::network::probe::Reception;
 use common::network::{self, Entrance, Limits};
 use common::service::Dispatcher;
-use kagami_mirror::role::listener;
+use kagami_mirror::sides::role::listener;
 use protocol::mirror::ControlMirrorRequest;
 use protocol::mirror::mirror_commands::action;
 use protocol::mirror::roles::ListenerState;

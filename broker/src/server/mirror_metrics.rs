@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use common::metadata::MetadataImage;
 use common::process::telemetry::Page;
-use kagami_mirror::answers::{Reporters, answers};
-use kagami_mirror::expiry::only_warns;
 use kagami_mirror::reason::Reason;
+use kagami_mirror::status::answers::{Reporters, answers};
+use kagami_mirror::topics::expiry::only_warns;
 use kagami_report::status::{fences, roles};
 use protocol::mirror::roles::{DescribedRole, DescribedSite, ListenerState, Role};
 use protocol::mirror::synchronous::SyncState;

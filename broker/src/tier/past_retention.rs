@@ -7,7 +7,7 @@ use common::ids::BrokerId;
 use common::metadata::MetadataImage;
 use common::metadata::tier::PartitionTier;
 use common::process::concurrent::join_all;
-use kagami_mirror::past_retention::{PastRetention, Share};
+use kagami_mirror::status::past_retention::{PastRetention, Share};
 use tokio::time::{Instant, timeout_at};
 
 use super::objects::{Objects, Rates};

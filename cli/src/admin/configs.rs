@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kagami_mirror::kafka_tools::KafkaTools;
+use kagami_mirror::reason::kafka_tools::KafkaTools;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};

@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use common::client::QUICK;
 use common::process::clock::{Clock, SystemClock};
-use kagami_mirror::partitions::{Answerer, Merged, hidden_topics};
-pub use kagami_mirror::partitions::{DescribedPartition, not_negative};
-use kagami_mirror::past_retention::PastRetention;
-use kagami_mirror::report::claim::with_settling;
+use kagami_mirror::status::failover_report::claim::with_settling;
+use kagami_mirror::status::past_retention::PastRetention;
 use kagami_mirror::synchronous::status::{SyncStatus, join_sync};
+use kagami_mirror::topics::partitions::{Answerer, Merged, hidden_topics};
+pub use kagami_mirror::topics::partitions::{DescribedPartition, not_negative};
 use kagami_report::status::mirror::listing_error;
 use protocol::messages::BrokerId;
 use protocol::mirror::cut_detail::{FAILOVER_PREVIEW, NO_CUTS};

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use common::metadata::features::METADATA_FEATURE;
 use common::metadata::operations::STORED_OPERATIONS_LEVEL;
-use kagami_mirror::borrowing::lift_command;
-use kagami_mirror::loss::{LossKind, Losses};
+use kagami_mirror::operation::loss::{LossKind, Losses};
 use kagami_mirror::reason::ReasonCode;
+use kagami_mirror::sides::borrowed_configs::lift_command;
 use protocol::messages::ApiVersionsRequest;
 use protocol::mirror::borrowed::Purpose;
 use protocol::mirror::operations::{DescribedOperation, Kind, OperationTopic, Progress, State, Step};

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use common::mirror_state::MirrorState;
-use kagami_mirror::pause::unconfirmed_leader;
 use kagami_mirror::reason::ReasonCode;
+use kagami_mirror::topics::pause::unconfirmed_leader;
 use protocol::mirror::DescribeMirrorOperationsRequest;
 use protocol::mirror::operations::{Progress, State};
 use tokio::time::{Instant, sleep};

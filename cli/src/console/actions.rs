@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use axum::{Extension, Form};
 use common::process::task::spawn_on;
 use common::security::Secret;
-use kagami_mirror::report::shown::sentence;
+use kagami_mirror::status::failover_report::shown::sentence;
 use serde::Deserialize;
 use tokio::runtime::Handle;
 use tokio::sync::watch;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kagami_mirror::group_survey::Survey;
+use kagami_mirror::status::group_survey::Survey;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 

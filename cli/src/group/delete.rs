@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use common::config::HostPort;
 use common::config::mirror::MirrorGroups;
-use kagami_mirror::group_survey::Survey;
+use kagami_mirror::status::group_survey::Survey;
 use protocol::ErrorCode;
 use protocol::messages::{DeleteGroupsRequest, FindCoordinatorRequest, GroupId};
 use serde_json::json;

@@ -8,8 +8,8 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use common::client::{Dialer, QUICK, Timeouts};
-use kagami_mirror::group_survey::client::{self as groups, Dialled};
-use kagami_mirror::group_survey::{Side, Survey, released};
+use kagami_mirror::status::group_survey::client::{self as groups, Dialled};
+use kagami_mirror::status::group_survey::{Side, Survey, released};
 use kagami_report::json;
 use protocol::ApiKey;
 use protocol::mirror::cut_detail::NO_CUTS;

@@ -1,6 +1,6 @@
 //! PURE: a survey as tables, which the command and the console share.
 
-use kagami_mirror::group_survey::{Arrival, Figure, Side, Survey};
+use kagami_mirror::status::group_survey::{Arrival, Figure, Side, Survey};
 
 use crate::admin::printable;
 use crate::words::{count, number};

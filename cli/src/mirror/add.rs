@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::Args;
 use common::names::is_valid_topic_name;
 use common::process::clock::{Clock, SystemClock};
-use kagami_mirror::preview::Preview;
+use kagami_mirror::operation::dry_run::Preview;
 use protocol::mirror::cut_detail::PREPARING_CUTS;
 use protocol::mirror::list_source_topics::{ListSourceTopicsRequest, SourceTopic};
 use protocol::mirror::operations::{Kind, OperationConsent};

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use common::config::mirror::synchronous::{AUTOMATIC_FAILOVER, MODE, TOPICS};
-use kagami_mirror::borrowing::lift_command;
+use kagami_mirror::sides::borrowed_configs::lift_command;
 use protocol::mirror::{DeleteMirrorRequest, DescribeMirrorsRequest};
 use serde_json::json;
 

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use common::metadata::commands::CommandResult;
-use kagami_mirror::report::shown::reports_in;
+use kagami_mirror::status::failover_report::shown::reports_in;
 use kagami_report::json;
 
 use crate::admin::history::{COLUMNS, read_with_reports};

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 
 use common::mirror_state::MirrorState;
+use kagami_mirror::operation::dry_run::{Preview, summary, unstored};
 use kagami_mirror::operation::following::{EXCLUDE, no_longer_excluded};
-use kagami_mirror::preview::{Preview, summary, unstored};
 use kagami_mirror::reason::{Reason, ReasonCode, Refusal};
 use protocol::messages::TopicName;
 use protocol::mirror::PreviewMirrorOperationRequest as Request;

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
-use kagami_mirror::loss::{LossKind, LossKinds, Losses};
+use kagami_mirror::operation::loss::{LossKind, LossKinds, Losses};
 use protocol::mirror::cut_detail::SavedOlder;
 use protocol::mirror::plan_mirror::PlannedTopic;
 use serde_json::{Value, json};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use kagami_mirror::pause::{has_copy, protects_nothing, require_copying};
+use kagami_mirror::topics::pause::{has_copy, protects_nothing, require_copying};
 use protocol::mirror::ControlMirrorRequest;
 use protocol::mirror::cut_detail::NO_CUTS;
 use protocol::mirror::mirror_commands::action;

@@ -1,6 +1,6 @@
 //! What an add would delete, partition by partition, in words.
 
-use kagami_mirror::preview::{Preview, counts};
+use kagami_mirror::operation::dry_run::{Preview, counts};
 use protocol::ErrorCode;
 use protocol::mirror::plan_mirror::PlannedTopic;
 use serde_json::{Value, json};

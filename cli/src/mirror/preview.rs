@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use common::ids::TopicId;
 use common::process::concurrent::join_all;
-use kagami_mirror::loss::{LossKind, Losses};
-use kagami_mirror::preview::{Preview, unstored};
+use kagami_mirror::operation::dry_run::{Preview, unstored};
+use kagami_mirror::operation::loss::{LossKind, Losses};
 use kagami_report::json;
 use kagami_report::preview::findings;
 use kagami_report::status::command::Access;

@@ -1,7 +1,7 @@
 //! remove: the older name of the failover. It asks no question, and waits only with `--wait`.
 
 use clap::Args;
-use kagami_mirror::report::shown::sentence;
+use kagami_mirror::status::failover_report::shown::sentence;
 use serde_json::json;
 use tokio::time::Instant;
 

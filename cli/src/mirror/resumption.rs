@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use common::words::flag;
-use kagami_mirror::preview::Preview;
+use kagami_mirror::operation::dry_run::Preview;
 use protocol::mirror::cut_detail::NO_CUTS;
 use protocol::mirror::operations::Kind;
 use protocol::mirror::plan_mirror::PlannedTopic;

@@ -1,12 +1,12 @@
 //! Hands the keys of the first mirror to the reverse mirror, with the operator's credentials.
-//! `kagami_mirror::reverse` decides which keys.
+//! `kagami_mirror::operation::reverse_configs` decides which keys.
 
 use std::collections::BTreeMap;
 
 use common::config::mirror::topics::{EXCLUDE, INCLUDE};
 use common::config::mirror::{acls, synchronous, users};
 use kagami_mirror::operation::following::EXCLUDE as EXCLUDED_CONFIGS;
-use kagami_mirror::reverse::{Heir, Keys, inheritable, modest};
+use kagami_mirror::operation::reverse_configs::{Heir, Keys, inheritable, modest};
 use protocol::mirror::cut_detail::NO_CUTS;
 use protocol::mirror::synchronous::SyncMode;
 

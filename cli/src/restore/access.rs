@@ -3,8 +3,8 @@
 use common::metadata::quotas::{Entity, Quota};
 use common::security::acl::Acl;
 use common::words::flag;
-use kagami_mirror::acl_command;
 use kagami_mirror::reason::CLUSTER_FLAGS;
+use kagami_mirror::reason::acl_command;
 use protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use protocol::messages::{AlterClientQuotasRequest, CreateAclsRequest};
 

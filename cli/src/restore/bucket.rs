@@ -366,7 +366,7 @@ fn take_access(snapshot: &MetadataImage, choice: &Choice, backup: &mut Backup) {
             backup.notes.push(("Not restored", text));
         }
         users.extend(gaps.users.missing.iter().map(|user| user.name.clone()));
-        let skipped = some_of(kagami_mirror::skipped::stored(snapshot, mirror));
+        let skipped = some_of(kagami_mirror::topics::skipped::stored(snapshot, mirror));
         if !skipped.is_empty() {
             backup
                 .notes

@@ -1,8 +1,8 @@
 //! PURE: how a mirror stands, in the few lines above its findings. The screen and the console show the same lines.
 
-use kagami_mirror::answers::{Answer, Outcome};
-use kagami_mirror::evidence::{EvidenceKind, Observation};
 use kagami_mirror::reason::ReasonCode;
+use kagami_mirror::reason::evidence::{EvidenceKind, Observation};
+use kagami_mirror::status::answers::{Answer, Outcome};
 use kagami_report::status::mirror::{Condition, Group, Kind, MirrorStatus};
 use kagami_report::status::{Handshake, Status};
 use protocol::mirror::borrowed::{BorrowStage, Purpose};

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use clap::Args;
 use common::client::QUICK;
-use kagami_mirror::evidence::{Observation, Question};
+use kagami_mirror::reason::evidence::{Observation, Question};
 use kagami_report::json::StatusPage;
 use kagami_report::status::Status;
 use kagami_report::status::mirror::Kind;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use common::config::topic::deleting;
 use common::process::clock::{Clock, SystemClock};
-use kagami_mirror::past_retention::{PastRetention, Share};
+use kagami_mirror::status::past_retention::{PastRetention, Share};
 use serde_json::json;
 
 use super::configs;

@@ -9,7 +9,9 @@ use std::time::Duration;
 use clap::Args;
 use common::client::QUICK;
 use common::process::concurrent::join_all;
-use kagami_mirror::verification::{Compared, Comparison, Id, PAUSE, chosen, leave_out_expiring, report};
+use kagami_mirror::status::verification::{
+    Compared, Comparison, Id, PAUSE, chosen, leave_out_expiring, report,
+};
 use kagami_report::json::VerifiedRow;
 use protocol::messages::MetadataResponse;
 use serde_json::Value;

@@ -1,6 +1,6 @@
 //! A comparison as a few sums, for the report of a drill.
 
-use kagami_mirror::verification::{Comparison, Id};
+use kagami_mirror::status::verification::{Comparison, Id};
 use tokio::time::Instant;
 
 use crate::failure::Failure;

@@ -1,5 +1,5 @@
 //! PURE: the order of `failover --fence-source`, which lasts until an undo or a failback (ADR 90).
-//! `kagami_mirror::source_fence` decides.
+//! `kagami_mirror::sides::source_fence` decides.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
 //! PURE: whether this cluster is production for a mirror, and what the sources of its mirrors say of themselves
-//! (ADR 89). `kagami_mirror::role` decides.
+//! (ADR 89). `kagami_mirror::sides::role` decides.
 
 use std::sync::Arc;
 

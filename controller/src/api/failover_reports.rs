@@ -9,7 +9,7 @@ use common::ids::BrokerId;
 use common::process::clock::{Clock, SystemClock};
 use common::process::concurrent::join_all;
 use common::process::fault;
-use kagami_mirror::report::facts::{Facts, add_commits, doubtful_topics, horizons};
+use kagami_mirror::status::failover_report::facts::{Facts, add_commits, doubtful_topics, horizons};
 use protocol::mirror::DescribeMirrorsRequest;
 use protocol::mirror::cut_detail::FAILOVER_CUTS;
 use protocol::mirror::describe_mirrors::TopicPartitions;

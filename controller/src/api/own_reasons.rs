@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use common::metadata::record::ConfigResourceType;
 use common::process::loaded_files;
-use kagami_mirror::broker_settings::findings::of_controller;
-use kagami_mirror::broker_settings::values::Settings;
+use kagami_mirror::compatibility::broker_settings::findings::of_controller;
+use kagami_mirror::compatibility::broker_settings::values::Settings;
 use kagami_mirror::reason::{Reason, ReasonCode};
 use protocol::quorum::encode_reasons;
 

@@ -9,9 +9,9 @@ use common::metadata::tier::Mark;
 use common::metadata::uncopied::UncopiedSettings;
 use common::mirror_state::SourceGone;
 use common::security::acl::Acl;
-use kagami_mirror::direction::chain_of;
+use kagami_mirror::sides::direction::chain_of;
 use kagami_mirror::synchronous::report::SyncReport;
-use kagami_mirror::witness::proposal::WitnessProposal;
+use kagami_mirror::synchronous::witness::proposal::WitnessProposal;
 use protocol::proto::controller as wire;
 use tonic::Status;
 

@@ -7,9 +7,9 @@ use common::metadata::witness::Agreement;
 use common::process::fault;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use kagami_mirror::witness::claims::Side;
-use kagami_mirror::witness::manual::{ClaimOrder, Claimed, claimable};
-use kagami_mirror::witness::operators::CLAIM_PATIENCE_MS;
+use kagami_mirror::synchronous::witness::claims::Side;
+use kagami_mirror::synchronous::witness::manual::{ClaimOrder, Claimed, claimable};
+use kagami_mirror::synchronous::witness::operators::CLAIM_PATIENCE_MS;
 use tokio::sync::{RwLock, RwLockReadGuard};
 
 use super::ApiContext;

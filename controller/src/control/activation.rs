@@ -3,7 +3,7 @@
 use common::ids::{LeaderEpoch, MetadataOffset, Term};
 use common::metadata::record::PartitionChange;
 use common::metadata::{MetadataImage, MetadataRecord, scram};
-use kagami_mirror::source_fence::order;
+use kagami_mirror::sides::source_fence::order;
 use raft_log::recovery::TERMS_SKIPPED;
 
 use super::partition::elect_leaderless;

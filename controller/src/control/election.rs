@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use common::ids::{BrokerId, TopicIdPartition};
 use common::metadata::image::TopicImage;
 use common::metadata::{MetadataImage, MetadataRecord};
-use kagami_mirror::witness::takeover::pinned_coordinators;
+use kagami_mirror::synchronous::witness::takeover::pinned_coordinators;
 use protocol::error_code::ErrorCode;
 
 use super::ControlError;

@@ -165,7 +165,7 @@ mod tests {
     use common::metadata::operations::{OperationTopic, Progress, Step};
     use common::metadata::record::{ConfigResourceType, PartitionChange, PartitionRegistration};
     use common::names::{OFFSETS_TOPIC, TRANSACTION_TOPIC};
-    use kagami_mirror::hindrance::{Hindrances, of_mirror};
+    use kagami_mirror::status::blocking_brokers::{Hindrances, of_mirror};
 
     use super::*;
     use crate::control::settings::MIN_INSYNC_REPLICAS_CONFIG;

@@ -106,7 +106,7 @@ fn a_broker_that_is_too_slow_to_report_is_not_blamed() {
 fn a_new_active_controller_keeps_an_impairment_and_a_fence_ends_it() {
     let (mut site, reports) = (Site::failing_over(), [full(), silent(&[]), silent(&[])]);
     assert_eq!(site.after(1_500, &reports), ["broker 1 has a full disk"]);
-    let reasons = kagami_mirror::hindrance::of_mirror(&site.image, "m");
+    let reasons = kagami_mirror::status::blocking_brokers::of_mirror(&site.image, "m");
     assert!(reasons.iter().any(|reason| reason.code.name() == "broker_impaired"), "{reasons:?}");
     site.health = Health::default();
     assert_eq!(site.after(60_000, &[]).len(), 1);

@@ -9,7 +9,7 @@ use common::metadata::image::ConfigMap;
 use common::metadata::record::ConfigResourceType;
 use common::metadata::scram::ScramCredential;
 use common::security::sasl::ScramHash;
-use kagami_mirror::access::siblings::Siblings;
+use kagami_mirror::compatibility::access::siblings::Siblings;
 use protocol::ErrorCode;
 use protocol::mirror::credentials::{
     CREDENTIALS_IN_A_REQUEST, ImportOutcome, ImportResult, ImportScramCredentialsRequest, StoredCredential,

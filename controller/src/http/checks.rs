@@ -7,7 +7,7 @@ use axum::Json;
 use axum::extract::{Extension, Path, Query};
 use common::config::mirror::topics::{EXCLUDE, INCLUDE, expressions};
 use common::process::concurrent::join_all;
-use kagami_mirror::source_check::{Facts, Grade, Row, leave_out, not_made};
+use kagami_mirror::compatibility::source_check::{Facts, Grade, Row, leave_out, not_made};
 use kagami_report::json::Check;
 use protocol::ApiKey;
 use protocol::mirror::create_mirror::MirrorConfig;

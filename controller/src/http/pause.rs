@@ -6,7 +6,7 @@ use axum::Json;
 use axum::extract::{Extension, Path};
 use axum::http::StatusCode;
 use common::words::rfc3339;
-use kagami_mirror::pause::{has_copy, protects_nothing, require_copying, unconfirmed_leader};
+use kagami_mirror::topics::pause::{has_copy, protects_nothing, require_copying, unconfirmed_leader};
 use protocol::ErrorCode;
 use protocol::mirror::mirror_commands::action;
 use protocol::mirror::operations::{Kind, StartMirrorOperationRequest};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::extract::{Extension, Path};
-use kagami_mirror::report::shown::{Keeping, entry_of, reports_in};
+use kagami_mirror::status::failover_report::shown::{Keeping, entry_of, reports_in};
 use kagami_report::json::FailoverReport;
 use protocol::ErrorCode;
 use protocol::mirror::{DescribeMirrorHistoryRequest, DescribeMirrorHistoryResponse};

@@ -4,7 +4,7 @@ use axum::Json;
 use axum::extract::Extension;
 use axum::http::StatusCode;
 use common::process::concurrent::join_all;
-use kagami_mirror::sources::mirrors_from;
+use kagami_mirror::sides::sources::mirrors_from;
 use protocol::mirror::{ListMirrorsRequest, operations as wire};
 use protocol::{ApiKey, ErrorCode};
 use serde::{Deserialize, Serialize};

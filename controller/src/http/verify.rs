@@ -13,7 +13,9 @@ use common::client::QUICK;
 use common::metadata::MetadataImage;
 use common::process::concurrent::join_all;
 use common::topic_patterns::TopicPatterns;
-use kagami_mirror::verification::{Compared, Comparison, Id, PAUSE, chosen, leave_out_expiring, report};
+use kagami_mirror::status::verification::{
+    Compared, Comparison, Id, PAUSE, chosen, leave_out_expiring, report,
+};
 use kagami_report::json::VerifiedRow;
 use protocol::message::decode_response_body;
 use protocol::mirror::VerifyMirrorResponse;

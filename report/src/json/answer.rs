@@ -1,7 +1,7 @@
 //! PURE: an answer of the readiness check as JSON.
 
-use kagami_mirror::answers;
-use kagami_mirror::partitions::not_negative;
+use kagami_mirror::status::answers;
+use kagami_mirror::topics::partitions::not_negative;
 use serde::Serialize;
 use utoipa::ToSchema;
 

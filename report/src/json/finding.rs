@@ -1,7 +1,7 @@
 //! Findings and reasons, and the results of the checks that consist of them.
 
 use common::metadata::operations::Kind;
-use kagami_mirror::source_check::Row;
+use kagami_mirror::compatibility::source_check::Row;
 use protocol::mirror::preview::{PreviewSummary, TopicCounts};
 use protocol::mirror::reason::DescribedReason;
 

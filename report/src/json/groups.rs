@@ -1,6 +1,6 @@
 //! The groups of this cluster beside those of a source.
 
-use kagami_mirror::group_survey::{self, Member, Position, Side, Survey};
+use kagami_mirror::status::group_survey::{self, Member, Position, Side, Survey};
 
 use super::shape::{one_of, shapes};
 

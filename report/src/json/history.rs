@@ -1,7 +1,7 @@
 //! The entries of the history, and the report of a failover.
 
 use common::words::rfc3339;
-use kagami_mirror::report::shown::{complete_ms, how_many, nothing_lost, undated};
+use kagami_mirror::status::failover_report::shown::{complete_ms, how_many, nothing_lost, undated};
 use protocol::mirror::failover_report as wire;
 use protocol::mirror::mirror_commands;
 use protocol::mirror::synchronous::FailoverClaim;

@@ -1,8 +1,8 @@
 //! The partitions of a mirror: their states with the reports of the sync jobs, and their comparison with the source.
 
 use common::words::rfc3339;
-use kagami_mirror::partitions::DescribedPartition;
-use kagami_mirror::verification::{Compared, Id};
+use kagami_mirror::status::verification::{Compared, Id};
+use kagami_mirror::topics::partitions::DescribedPartition;
 use protocol::mirror::describe_mirrors as wire;
 use protocol::mirror::push_state::DescribedPush;
 use protocol::mirror::transactions::AwaitedTransaction;

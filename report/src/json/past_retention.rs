@@ -1,6 +1,6 @@
 //! The records that retention deletes because of a failover, a rebuild or a new config.
 
-use kagami_mirror::past_retention::{self, Share};
+use kagami_mirror::status::past_retention::{self, Share};
 
 use super::shape::shapes;
 

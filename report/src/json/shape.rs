@@ -70,7 +70,7 @@ pub(super) fn string_among(values: &str) -> RefOr<Schema> {
 
 /// The protocol has a negative number for one that is not known.
 pub(super) fn known(number: impl Into<i64>) -> Option<i64> {
-    kagami_mirror::report::known(number.into())
+    kagami_mirror::status::failover_report::known(number.into())
 }
 
 pub(super) fn time(at_ms: i64) -> Option<String> {

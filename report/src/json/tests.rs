@@ -1,7 +1,7 @@
-use kagami_mirror::report::claim::{Moment, SyncFacts};
-use kagami_mirror::report::compose;
-use kagami_mirror::report::facts::{Facts, PartitionFacts};
-use kagami_mirror::report::shown::sentence;
+use kagami_mirror::status::failover_report::claim::{Moment, SyncFacts};
+use kagami_mirror::status::failover_report::compose;
+use kagami_mirror::status::failover_report::facts::{Facts, PartitionFacts};
+use kagami_mirror::status::failover_report::shown::sentence;
 use protocol::mirror::cut_detail::CutDetail;
 use protocol::mirror::describe_mirrors::AclReport;
 use protocol::mirror::mirror_commands;

@@ -1,5 +1,5 @@
 use common::metadata::operations::MirrorOperation;
-use kagami_mirror::preview::{Preview, counts};
+use kagami_mirror::operation::dry_run::{Preview, counts};
 use protocol::ErrorCode;
 use protocol::messages::TopicName;
 use protocol::mirror::cut_detail::CutDetail;

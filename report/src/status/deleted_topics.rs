@@ -4,8 +4,8 @@
 //! another name, which has no retention and leaves the mirror as it is. Only the brokers know whether the bucket has
 //! the topic, and then their reason has that command.
 
-use kagami_mirror::past_retention::UNLIMITED;
 use kagami_mirror::reason::ReasonCode;
+use kagami_mirror::status::past_retention::UNLIMITED;
 
 use super::command::Command;
 use super::finding::Finding;

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use common::mirror_state::MirrorState;
 use common::words::{clock, count, duration_ms, number};
-use kagami_mirror::answers::cannot_ask_source;
-use kagami_mirror::partitions::not_negative;
-use kagami_mirror::readiness::{BEHIND_MS, of_partition};
 use kagami_mirror::reason::sentences::{copies_no_groups, source_error_cause, source_error_code};
 use kagami_mirror::reason::{Reason, ReasonCode, codes_of};
-use kagami_mirror::summary::{NAMED, Spoken};
+use kagami_mirror::status::answers::cannot_ask_source;
+use kagami_mirror::status::readiness::{BEHIND_MS, of_partition};
 use kagami_mirror::synchronous::status::{SyncStatus, join_sync};
+use kagami_mirror::topics::partitions::not_negative;
+use kagami_mirror::topics::summary::{NAMED, Spoken};
 use protocol::mirror::alter_fence::{FenceStage, ListedFence};
 use protocol::mirror::describe_mirrors::{DescribedMirror, PartitionGroup, SkippedTopic};
 use protocol::mirror::push_state::PUSHING;

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::config::mirror::topics::INCLUDE;
 use common::words::{clock, count, some_of};
-use kagami_mirror::readiness::BEHIND_MS;
 use kagami_mirror::reason::sentences::copies_no_groups;
 use kagami_mirror::reason::{Reason, ReasonCode};
-use kagami_mirror::third_site::is_truncation;
+use kagami_mirror::sides::third_site::is_truncation;
+use kagami_mirror::status::readiness::BEHIND_MS;
 use protocol::mirror::reason::DescribedReason;
 use protocol::mirror::synchronous::SyncState;
 

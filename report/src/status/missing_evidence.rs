@@ -1,8 +1,8 @@
 //! PURE: the finding for evidence that is missing or too old.
 
-use kagami_mirror::answers::MissingEvidence;
-use kagami_mirror::evidence::EvidenceKind;
 use kagami_mirror::reason::ReasonCode;
+use kagami_mirror::reason::evidence::EvidenceKind;
+use kagami_mirror::status::answers::MissingEvidence;
 
 use super::command::Command;
 use super::finding::{Finding, Severity};

@@ -1,8 +1,8 @@
 //! PURE: the one rule for `healthy`: no answer needs attention, and the cluster itself is sound (ADR 128). The findings
 //! of a mirror only explain that result, so merging or hiding one cannot change an exit code.
 
-use kagami_mirror::answers::{Answer, Reporters, answers};
 use kagami_mirror::reason::{Reason, ReasonCode};
+use kagami_mirror::status::answers::{Answer, Reporters, answers};
 
 use super::Status;
 use super::finding::are_calm;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use common::words::some_of;
 use kagami_mirror::reason::{Reason, ReasonCode};
-use kagami_mirror::role::naming::Naming;
+use kagami_mirror::sides::role::naming::Naming;
 use protocol::mirror::alter_fence::ListedFence;
 use protocol::mirror::roles::{
     DescribedListener, DescribedRole, DescribedSite, FirstSource, ListenerState, Role,

@@ -1,19 +1,19 @@
 //! PURE: the readiness check of a mirror or a cluster, joined from the reasons and the evidence of all brokers.
-//! `kagami_mirror::answers` decides.
+//! `kagami_mirror::status::answers` decides.
 
 use std::collections::BTreeSet;
 
 use common::config::mirror::GROUPS_WAIT_EXCLUDE;
 use common::words::{number, quoted};
-use kagami_mirror::answers::{
-    Answer, MissingEvidence, Reporters, answers_of_mirror, harms_cluster, is_ready,
-};
-use kagami_mirror::evidence::Evidence;
-use kagami_mirror::readiness::shortened;
+use kagami_mirror::reason::evidence::Evidence;
 use kagami_mirror::reason::sentences::argument_of;
 use kagami_mirror::reason::{Reason, ReasonArgument, ReasonCode, is_note};
-use kagami_mirror::role::findings::source_superseded;
-use kagami_mirror::summary::NAMED;
+use kagami_mirror::sides::role::findings::source_superseded;
+use kagami_mirror::status::answers::{
+    Answer, MissingEvidence, Reporters, answers_of_mirror, harms_cluster, is_ready,
+};
+use kagami_mirror::status::readiness::shortened;
+use kagami_mirror::topics::summary::NAMED;
 use protocol::mirror::evidence::DescribedEvidence;
 use protocol::mirror::reason::DescribedReason;
 use protocol::mirror::transactions::AwaitedTransaction;

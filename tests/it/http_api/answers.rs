@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kagami_mirror::readiness::BEHIND_MS;
+use kagami_mirror::status::readiness::BEHIND_MS;
 
 use super::*;
 

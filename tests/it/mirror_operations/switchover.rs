@@ -214,7 +214,7 @@ async fn a_lost_copy_leaves_the_source_writable_after_the_pause_or_after_a_force
     await_progress(paris, 3, |told| told.reason.is_some()).await?;
     assert_eq!(paris.refusal(ORDERS, 0, batch(&["refused"])).await?, ErrorCode::NotEnoughReplicas);
     let mut forced = request(4, Kind::Unfence);
-    forced.options.force = kagami_mirror::direction::Force::Always.code();
+    forced.options.force = kagami_mirror::sides::direction::Force::Always.code();
     start(paris, forced).await?;
     await_end(paris, 4, State::Done).await?;
     sites.set_link_to(BERLIN, BROKER, Link::Open);

@@ -1,9 +1,9 @@
 //! Typed arguments stand beside the sentences that released programs read and send.
 
-use kagami_mirror::readiness::shortened;
 use kagami_mirror::reason::sentences::{argument_of, detail_of};
 use kagami_mirror::reason::{Reason, ReasonArgument, ReasonCode};
-use kagami_mirror::role::findings::{lacking_permission, source_superseded};
+use kagami_mirror::sides::role::findings::{lacking_permission, source_superseded};
+use kagami_mirror::status::readiness::shortened;
 use protocol::mirror::reason::DescribedReason;
 
 fn released_reasons() -> [Reason; 2] {

@@ -11,8 +11,8 @@ mod reference;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use kagami_mirror::readiness::BEHIND_MS;
 use kagami_mirror::reason::ReasonCode;
+use kagami_mirror::status::readiness::BEHIND_MS;
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::eventually::eventually;
 use kagami_tests::group_offset::GroupOffset;

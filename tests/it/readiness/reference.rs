@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
-use kagami_mirror::evidence::Question;
+use kagami_mirror::reason::evidence::Question;
 use kagami_mirror::reason::{ReasonCode, Row, Severity};
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/reasons.md");

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use kagami_mirror::reason::ReasonCode::{self, LimitNarrower, SettingDiffers};
-use kagami_mirror::witness::standby::Finding;
+use kagami_mirror::synchronous::witness::standby::Finding;
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::process::Outcome;
 use kagami_tests::transactional::{Producer, Version};

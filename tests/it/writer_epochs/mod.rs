@@ -3,8 +3,8 @@
 use anyhow::{Context, Result, ensure};
 use common::config::mirror::failback::TRUNCATION_ENABLE;
 use common::metadata::features::METADATA_FEATURE;
-use kagami_mirror::direction::Force;
 use kagami_mirror::reason::ReasonCode;
+use kagami_mirror::sides::direction::Force;
 use kagami_tests::client::{Client, text, topic_name};
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::eventually::eventually;

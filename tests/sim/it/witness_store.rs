@@ -11,7 +11,7 @@ use common::metadata::MetadataImage;
 use common::metadata::synchronous::SyncRequest;
 use common::metadata::witness::{Agreement, Mode, Offer, Settings, Term};
 use common::process::clock::ManualClock;
-use kagami_mirror::witness::claims::Side;
+use kagami_mirror::synchronous::witness::claims::Side;
 use kagami_tests::eventually::eventually;
 use kagami_tests::real_store::{Product, RealStore};
 use kagami_tests::s3::{Call, Fault, Rule, S3};

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use kagami_mirror::reverse::FAMILIES;
+use kagami_mirror::operation::reverse_configs::FAMILIES;
 use serde_json::{Map, Value, json};
 use tokio::time::sleep;
 use uuid::Uuid;

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, bail, ensure};
-use kagami_mirror::broker_settings::{class_of, values};
+use kagami_mirror::compatibility::broker_settings::{class_of, values};
 use protocol::messages::DescribeConfigsRequest;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
@@ -117,7 +117,7 @@ pub async fn each_key_is_classified(kafka: &RealKafka) -> Result<()> {
     let keys = Vec::from_iter(entries.iter().map(|entry| entry.name.as_str()));
     ensure!(keys.len() > 100, "Kafka has described only {keys:?}");
     let missing = Vec::from_iter(keys.into_iter().filter(|key| class_of(key).is_none()));
-    ensure!(missing.is_empty(), "mirror/src/broker_settings/table.rs lacks {missing:?}");
+    ensure!(missing.is_empty(), "mirror/src/compatibility/broker_settings/table.rs lacks {missing:?}");
     Ok(())
 }
 

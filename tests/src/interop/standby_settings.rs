@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use common::config::Properties;
 use common::config::broker::BROKER_CONFIGS;
-use kagami_mirror::broker_settings::carried_keys;
+use kagami_mirror::compatibility::broker_settings::carried_keys;
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::process::{Child, Command};

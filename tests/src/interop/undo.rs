@@ -1,7 +1,7 @@
 //! `failover --undo` with real Kafka as the source: a part of the scenarios of `mirror_kafka`.
 
 use anyhow::{Result, ensure};
-use kagami_mirror::direction::Direction;
+use kagami_mirror::sides::direction::Direction;
 use protocol::mirror::plan_mirror::{PlanMirrorRequest, TopicToPlan};
 use protocol::record_batch::BatchBuilder;
 use serde_json::Value;

@@ -41,7 +41,7 @@ pub async fn handle(call: &Call, broker: &BrokerContext, mut body: Bytes) -> Ans
         if let Err(denied) = gate::admit(call, &mut request.clone()) {
             return refusal(&request, version, denied.into());
         }
-        if let Some(denied) = kagami_mirror::gate::denied_addition(call, addition) {
+        if let Some(denied) = kagami_mirror::handlers::denied_addition(call, addition) {
             return Answer::Response(denied.into());
         }
         // The image decides which topics the broker compares. An old image can show a writable topic as a copy.

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use common::process::task::spawn_on;
 use common::security::acl::Resource;
 use common::service::{Call, forwarding, gate, repeats};
-use kagami_mirror::witness::manual::{ClaimOrder, answer_of};
+use kagami_mirror::synchronous::witness::manual::{ClaimOrder, answer_of};
 use protocol::messages::DescribeLogDirsRequest;
 use protocol::mirror::DescribeMirrorsResponse;
 use protocol::mirror::cluster_report::{BrokerReport, ClusterReport, DiskReport};

@@ -13,15 +13,15 @@ use common::mirror_state::MirrorState;
 use common::process::loaded_files;
 use common::security::acl::{Operation, Resource};
 use common::service::Call;
-use kagami_mirror::answers::{Answer, Reporters, answers_of_mirror, cannot_ask_source, is_ready};
-use kagami_mirror::evidence::Evidence;
-use kagami_mirror::expiry::Expiry;
-use kagami_mirror::gate::shown;
-use kagami_mirror::hindrance::Hindrances;
+use kagami_mirror::handlers::shown;
+use kagami_mirror::reason::evidence::Evidence;
 use kagami_mirror::reason::{Reason, ReasonCode};
-use kagami_mirror::rebuilt;
+use kagami_mirror::sides::rebuilt;
+use kagami_mirror::status::answers::{Answer, Reporters, answers_of_mirror, cannot_ask_source, is_ready};
+use kagami_mirror::status::blocking_brokers::Hindrances;
 use kagami_mirror::synchronous::settling::obstacle;
 use kagami_mirror::synchronous::status::{described_holds, join_sync};
+use kagami_mirror::topics::expiry::Expiry;
 use protocol::ErrorCode;
 use protocol::messages::{BrokerId as WireBroker, TopicName};
 use protocol::mirror::describe_mirrors::{DescribedMirror, PartitionDetail, TopicPartitions};
@@ -251,7 +251,7 @@ fn describe(
     described.acls = mirroring.manager.mirrors().acls(name);
     described.skipped_topics = mirroring.manager.mirrors().skipped_topics(name);
     if mirroring.states.coordinates_mirror(name) {
-        kagami_mirror::skipped::add_stored(image, name, &mut described.skipped_topics);
+        kagami_mirror::topics::skipped::add_stored(image, name, &mut described.skipped_topics);
     }
     let (now, expiry) = (mirroring.manager.now(), Expiry::of(image, name));
     let hindrances = Hindrances::of(image);

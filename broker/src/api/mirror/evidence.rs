@@ -1,9 +1,9 @@
 //! Collects what this broker has observed for the readiness check (ADR 128). It only reads what the jobs have noted.
 
 use common::metadata::MetadataImage;
-use kagami_mirror::evidence::{Evidence, EvidenceKind, Observation, Question};
-use kagami_mirror::readiness::BEHIND_MS;
-use kagami_mirror::summary::expires;
+use kagami_mirror::reason::evidence::{Evidence, EvidenceKind, Observation, Question};
+use kagami_mirror::status::readiness::BEHIND_MS;
+use kagami_mirror::topics::summary::expires;
 use protocol::mirror::describe_mirrors::DescribedMirror;
 
 use super::storage_evidence;

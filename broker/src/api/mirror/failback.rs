@@ -3,8 +3,8 @@
 use common::config::mirror::failback::has_standing_consent;
 use common::metadata::MetadataImage;
 use common::service::Call;
-use kagami_mirror::direction::Force;
-use kagami_mirror::gate::denied_addition;
+use kagami_mirror::handlers::denied_addition;
+use kagami_mirror::sides::direction::Force;
 use protocol::mirror::{AddTopicsToMirrorRequest, AddTopicsToMirrorResponse};
 
 use super::add_topics::refusal;

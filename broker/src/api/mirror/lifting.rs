@@ -7,9 +7,9 @@ use std::time::Duration;
 use common::metadata::synchronous::SyncHold;
 use common::metadata::witness::Agreement;
 use common::process::fault;
-use kagami_mirror::witness::claims::{Side, Step};
-use kagami_mirror::witness::holds::{has_leader, source_of};
-use kagami_mirror::witness::proposal::WitnessProposal;
+use kagami_mirror::synchronous::witness::claims::{Side, Step};
+use kagami_mirror::synchronous::witness::holds::{has_leader, source_of};
+use kagami_mirror::synchronous::witness::proposal::WitnessProposal;
 use tokio::time::sleep;
 use tracing::{debug, warn};
 

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use common::metadata::MetadataImage;
 use common::security::acl::Resource;
 use common::service::Call;
-use kagami_mirror::pairs::choice;
+use kagami_mirror::sides::pairs::choice;
 use protocol::mirror::list_mirrors::ListedMirror;
 use protocol::mirror::{ListMirrorsRequest, ListMirrorsResponse};
 

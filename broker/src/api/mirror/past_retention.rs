@@ -9,7 +9,7 @@ use common::metadata::image::TopicImage;
 use common::process::concurrent::spawn_blocking;
 use common::security::acl::Resource;
 use common::service::Call;
-use kagami_mirror::past_retention::{PastRetention, Share};
+use kagami_mirror::status::past_retention::{PastRetention, Share};
 use protocol::mirror::describe_mirrors::TopicPastRetention;
 
 use super::tier::ids;

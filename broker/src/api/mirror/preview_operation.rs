@@ -3,9 +3,9 @@
 use common::metadata::operations::Kind;
 use common::security::acl::Resource;
 use common::service::Call;
+use kagami_mirror::operation::dry_run::{Preview, unstored};
 use kagami_mirror::operation::{Observed, Question, preview, source_change};
-use kagami_mirror::pairs::guard;
-use kagami_mirror::preview::{Preview, unstored};
+use kagami_mirror::sides::pairs::guard;
 use protocol::ErrorCode;
 use protocol::mirror::{PlanMirrorRequest, PreviewMirrorOperationRequest, PreviewMirrorOperationResponse};
 use protocol::rights::{self, Verb};

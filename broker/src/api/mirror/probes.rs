@@ -2,7 +2,7 @@
 
 use common::config::bootstrap::BootstrapListener;
 use common::metadata::MetadataImage;
-use kagami_mirror::evidence::{Evidence, EvidenceKind, Observation};
+use kagami_mirror::reason::evidence::{Evidence, EvidenceKind, Observation};
 use kagami_mirror::reason::{Reason, ReasonCode};
 use protocol::mirror::reason::DescribedReason;
 

@@ -8,7 +8,7 @@ use common::metadata::MetadataImage;
 use common::metadata::mirror_mode::Overdue;
 use common::process::concurrent::join_all;
 use common::service::Call;
-use kagami_mirror::loss::{LossKind, LossKinds, Losses};
+use kagami_mirror::operation::loss::{LossKind, LossKinds, Losses};
 use protocol::ErrorCode;
 use protocol::messages::TopicName;
 use protocol::mirror::mirror_commands::action;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use common::metadata::MetadataImage;
-use kagami_mirror::answers::weakness;
-use kagami_mirror::evidence::{Evidence, EvidenceKind, Observation, ms};
+use kagami_mirror::reason::evidence::{Evidence, EvidenceKind, Observation, ms};
+use kagami_mirror::status::answers::weakness;
 
 use super::backup_coverage::has_chains;
 use super::tier::uploads;

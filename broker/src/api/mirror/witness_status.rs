@@ -6,9 +6,9 @@ use common::metadata::MetadataImage;
 use common::metadata::synchronous::SyncHold;
 use common::metadata::witness::Agreement;
 use kagami_mirror::synchronous::arming::described_arming;
-use kagami_mirror::witness::holds::source_of;
-use kagami_mirror::witness::manual::{claimable, may_win};
-use kagami_mirror::witness::outage::OUTAGE_LEVEL;
+use kagami_mirror::synchronous::witness::holds::source_of;
+use kagami_mirror::synchronous::witness::manual::{claimable, may_win};
+use kagami_mirror::synchronous::witness::outage::OUTAGE_LEVEL;
 use protocol::mirror::arming::{ArmingState, DescribedArming, DescribedWatch, StandBack, WitnessContact};
 use tokio::time::timeout;
 

@@ -1,4 +1,4 @@
-//! A bootstrap listener, and the ordinary listener that it hands out. `kagami_mirror::role::listener` decides.
+//! A bootstrap listener, and the ordinary listener that it hands out. `kagami_mirror::sides::role::listener` decides.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -9,8 +9,8 @@ use common::ids::{BrokerEpoch, MetadataOffset};
 use common::metadata::MetadataImage;
 use common::network::probe::Reception;
 use common::service::Session;
-use kagami_mirror::evidence::Observation;
-use kagami_mirror::role::{keeps_roles, listener};
+use kagami_mirror::reason::evidence::Observation;
+use kagami_mirror::sides::role::{keeps_roles, listener};
 use parking_lot::{Mutex, RwLock};
 use protocol::mirror::roles::{DescribedListener, ListenerFacts, ListenerState};
 use tokio::sync::Notify;

@@ -1,7 +1,7 @@
 //! PURE: compares what a bootstrap listener does with test connections with what it should do (ADR 128).
 
 use common::network::probe::Reception;
-use kagami_mirror::evidence::Observation;
+use kagami_mirror::reason::evidence::Observation;
 
 const LIMIT_MS: i64 = 30_000;
 const PAUSE_MS: u64 = 5_000;

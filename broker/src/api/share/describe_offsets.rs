@@ -8,7 +8,7 @@ use common::ids::*;
 use common::process::concurrent::join_all;
 use common::security::acl::{Operation, Resource};
 use common::service::Call;
-use kagami_mirror::withheld::are_records_withheld;
+use kagami_mirror::operation::tested_topics::are_records_withheld;
 use protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use protocol::messages::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponseGroup as Group, DescribeShareGroupOffsetsResponsePartition as Partition,

@@ -1,7 +1,7 @@
 //! What the scrub has seen, for the readiness check.
 
 use common::process::clock::{Clock, SystemClock};
-use kagami_mirror::evidence::Observation;
+use kagami_mirror::reason::evidence::Observation;
 
 use super::scrub_checkpoint::ScrubCheckpoint;
 

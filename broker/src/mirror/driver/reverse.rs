@@ -1,14 +1,16 @@
 //! The first step of a failback or a switchover at the old source: finds the other cluster's mirror of the pair, and reads
-//! its keys. `kagami_mirror::pairs` and `kagami_mirror::reverse` decide.
+//! its keys. `kagami_mirror::sides::pairs` and `kagami_mirror::operation::reverse_configs` decide.
 
 use std::time::Duration;
 
 use common::metadata::MetadataImage;
 use common::metadata::operations::{Kind, MirrorOperation, OperationTopic, State};
 use common::process::fault;
-use kagami_mirror::pairs::guard::{self, Pairing};
+use kagami_mirror::operation::reverse_configs::{
+    Heir, Keys, inheritable, inheritance, is_due, keys_of, without_keys,
+};
 use kagami_mirror::reason::Reason;
-use kagami_mirror::reverse::{Heir, Keys, inheritable, inheritance, is_due, keys_of, without_keys};
+use kagami_mirror::sides::pairs::guard::{self, Pairing};
 use protocol::mirror::DescribeMirrorsRequest;
 use protocol::mirror::operations::StepProposal;
 use protocol::{ErrorCode, Response};

@@ -1,5 +1,5 @@
 //! The job of a mirror's coordinator that tells the source this site's role, and reads the role of the source.
-//! `kagami_mirror::role::asking` decides (ADR 89).
+//! `kagami_mirror::sides::role::asking` decides (ADR 89).
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -11,8 +11,8 @@ use common::metadata::roles::{PeerKind, Role};
 use common::process::fault;
 use common::process::task::spawn_on;
 use kagami_mirror::reason::{ReasonCode, codes_of};
-use kagami_mirror::role::asking::{self, Asker};
-use kagami_mirror::role::{heard_by, keeps_roles, listener, role_of};
+use kagami_mirror::sides::role::asking::{self, Asker};
+use kagami_mirror::sides::role::{heard_by, keeps_roles, listener, role_of};
 use protocol::mirror::describe_mirrors::{DescribedMirror, PartitionDetail};
 use protocol::mirror::mirror_commands::action;
 use protocol::mirror::{

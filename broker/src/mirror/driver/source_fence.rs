@@ -1,5 +1,5 @@
-//! Carries out `failover --fence-source` (ADR 90). `kagami_mirror::source_fence` decides. At Apache Kafka this task
-//! only records the fence, and `mirror::to_kafka::configs` sets and lifts it.
+//! Carries out `failover --fence-source` (ADR 90). `kagami_mirror::sides::source_fence` decides. At Apache Kafka this
+//! task only records the fence, and `mirror::to_kafka::configs` sets and lifts it.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,8 +13,8 @@ use common::metadata::fence_orders::{FenceOrder, SourceKind};
 use common::process::task::spawn_on;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use kagami_mirror::borrowing::{TOO_OLD_TO_FENCE, take};
-use kagami_mirror::source_fence::{self, due_at_kafka, order, should_vouch, trouble_in};
+use kagami_mirror::sides::borrowed_configs::{TOO_OLD_TO_FENCE, take};
+use kagami_mirror::sides::source_fence::{self, due_at_kafka, order, should_vouch, trouble_in};
 use protocol::mirror::ControlMirrorRequest;
 use protocol::mirror::borrowed::BorrowChange;
 use protocol::mirror::mirror_commands::action;

@@ -20,7 +20,7 @@ use kagami_mirror::synchronous::status::state_of;
 use kagami_mirror::synchronous::step::{
     Coordinator, NewTopics, Next, Seen, Source, is_joining, needs_source,
 };
-use kagami_mirror::witness::terms::needs_anchor;
+use kagami_mirror::synchronous::witness::sync_period::needs_anchor;
 use protocol::mirror::DescribeMirrorsRequest;
 use protocol::mirror::synchronous::{SyncState, TopicProgress};
 use protocol::{ApiKey, Response};
@@ -219,7 +219,7 @@ impl Job {
     async fn look_for_forgotten_hold(&mut self, image: &MetadataImage) -> Option<Duration> {
         let mirroring = self.mirroring.clone();
         let mirrors = mirroring.manager.mirrors();
-        if kagami_mirror::rebuilt::awaits_sync_mode(image, &self.mirror)
+        if kagami_mirror::sides::rebuilt::awaits_sync_mode(image, &self.mirror)
             || !mirrors.differences(&self.mirror).is_some_and(|found| found.is_complete)
         {
             return Some(LONGEST_PAUSE);

@@ -7,7 +7,7 @@ use common::config::topic::copying::{
 };
 use common::config::topic::{deleting, validate_topic_config};
 use common::words::flag;
-use kagami_mirror::kafka_tools::KafkaTools;
+use kagami_mirror::reason::kafka_tools::KafkaTools;
 use kagami_mirror::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
 
 use super::findings::{printable, shell_word};

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kagami_mirror::readiness::is_config_warning;
 use kagami_mirror::reason::{Reason, ReasonCode};
+use kagami_mirror::status::readiness::is_config_warning;
 
 use super::checked::Checked;
 use super::last_success::LastSuccess;
@@ -117,7 +117,8 @@ mod tests {
         let warning =
             |detail, topic: usize| Reason::new(ReasonCode::ConfigDiffers, detail).of_topic(topic.to_string());
         let kept = bounded((0..50).map(|topic| warning("isr", topic)).chain([warning("retention", 99)]));
-        let shown = kagami_mirror::readiness::shortened(kept.iter().map(Reason::described).collect(), 3);
+        let shown =
+            kagami_mirror::status::readiness::shortened(kept.iter().map(Reason::described).collect(), 3);
         let shown = Vec::from_iter(shown.iter().map(|one| (one.text.rsplit(": ").next().unwrap(), one.more)));
         assert_eq!(shown, [("30 more", 0), ("isr", 19), ("retention", 0)]);
     }

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use kagami_mirror::evidence::{Observation, ms};
-use kagami_mirror::readiness::BEHIND_MS;
+use kagami_mirror::reason::evidence::{Observation, ms};
+use kagami_mirror::status::readiness::BEHIND_MS;
 use tokio::time::Instant;
 
 /// A job may miss two cycles, and then take as long as the records may lag.

@@ -1,12 +1,12 @@
-//! Counts the age of the copies whose topics the source has deleted. `kagami_mirror::expiry` has the rule.
+//! Counts the age of the copies whose topics the source has deleted. `kagami_mirror::topics::expiry` has the rule.
 
 use std::collections::BTreeMap;
 
 use common::ids::{Association, TopicId};
 use common::metadata::MetadataImage;
 use common::mirror_state::SourceGone;
-use kagami_mirror::expiry::{Expiry, only_warns};
 use kagami_mirror::reason::{Reason, ReasonCode};
+use kagami_mirror::topics::expiry::{Expiry, only_warns};
 use protocol::proto::controller::{ProposeMirrorRequest, propose_mirror_request as wire};
 use tokio::time::Instant;
 

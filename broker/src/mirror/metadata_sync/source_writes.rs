@@ -72,7 +72,7 @@ impl SourceWrites {
 
 #[cfg(test)]
 mod tests {
-    use kagami_mirror::witness::standby::Finding;
+    use kagami_mirror::synchronous::witness::standby::Finding;
 
     use super::*;
     use crate::mirror::source::metadata::SourceTopic;

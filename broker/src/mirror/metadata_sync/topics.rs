@@ -8,9 +8,9 @@ use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::mirror_state::SourceGone;
-pub use kagami_mirror::fitting::NEEDS_LEVEL;
-use kagami_mirror::fitting::why_skipped;
-use kagami_mirror::stand_in::STAND_IN_LEVEL;
+pub use kagami_mirror::sides::covered_topics::NEEDS_LEVEL;
+use kagami_mirror::sides::covered_topics::why_skipped;
+use kagami_mirror::topics::substitute_id::STAND_IN_LEVEL;
 use protocol::ErrorCode;
 
 use crate::mirror::source::{SourceMetadata, SourceTopic};

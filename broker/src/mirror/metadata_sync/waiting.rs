@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
-use kagami_mirror::skipped::MOST_SKIPPED;
+use kagami_mirror::topics::skipped::MOST_SKIPPED;
 use parking_lot::Mutex;
 use protocol::mirror::describe_mirrors::SkippedTopic;
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use common::ids::{Association, TopicId};
 use common::metadata::writer_epochs::{WRITER_EPOCHS_LEVEL, WriterEpoch};
-use kagami_mirror::direction::is_copy;
+use kagami_mirror::sides::direction::is_copy;
 use parking_lot::Mutex;
 use protocol::proto::controller::{ProposeMirrorRequest, propose_mirror_request as wire};
 use tracing::warn;

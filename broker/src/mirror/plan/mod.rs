@@ -19,7 +19,7 @@ use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::process::concurrent::{join_all, spawn_blocking};
 use common::process::task::spawn_on;
-use kagami_mirror::loss::{Consent, LossKind, LossKinds};
+use kagami_mirror::operation::loss::{Consent, LossKind, LossKinds};
 use kagami_mirror::operation::source_change::is_other_source;
 use kagami_mirror::reason::{ReasonCode, Refusal};
 use protocol::mirror::cut_detail::CutDetail;

@@ -3,7 +3,7 @@
 use common::ids::*;
 use common::metadata::deletions::{DELETIONS_LEVEL, WaitingDeletion};
 use common::metadata::image::TopicImage;
-use kagami_mirror::kafka_tools::delete_records_here;
+use kagami_mirror::reason::kafka_tools::delete_records_here;
 use kagami_mirror::reason::{Reason, ReasonCode};
 
 use crate::mirror::Mirroring;

@@ -14,13 +14,13 @@ use common::process::concurrent::spawn_blocking;
 use common::security::acl::{Acl, Filter, Operation, Policy, wire};
 use common::security::sasl::Mechanism;
 use futures::{StreamExt, stream};
-use kagami_mirror::access::admission::Admission;
-use kagami_mirror::access::clients::{Comparison, Side, indexed, scram_users};
-use kagami_mirror::access::mechanisms::mechanisms_for_clients;
-use kagami_mirror::access::quotas::{self, SourceQuotas};
-use kagami_mirror::access::users::{self, Permissions, Topics};
-use kagami_mirror::access::{Here, NAMED, counted, own, shown};
-use kagami_mirror::kafka_tools::KafkaTools;
+use kagami_mirror::compatibility::access::admission::Admission;
+use kagami_mirror::compatibility::access::clients::{Comparison, Side, indexed, scram_users};
+use kagami_mirror::compatibility::access::mechanisms::mechanisms_for_clients;
+use kagami_mirror::compatibility::access::quotas::{self, SourceQuotas};
+use kagami_mirror::compatibility::access::users::{self, Permissions, Topics};
+use kagami_mirror::compatibility::access::{Here, NAMED, counted, own, shown};
+use kagami_mirror::reason::kafka_tools::KafkaTools;
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use protocol::messages::{
     DescribeAclsResponse, DescribeDelegationTokenRequest, DescribeUserScramCredentialsRequest,

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use common::ids::*;
-use kagami_mirror::older_clients;
+use kagami_mirror::compatibility::older_clients;
 use kagami_mirror::operation::from_kafka::AcceptedProbe;
 use kagami_mirror::reason::Reason;
 use parking_lot::Mutex;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use common::ids::*;
-use kagami_mirror::stand_in::stand_in_id;
+use kagami_mirror::topics::substitute_id::stand_in_id;
 use protocol::ErrorCode;
 use protocol::StrBytes;
 use protocol::messages::metadata_request::MetadataRequestTopic;

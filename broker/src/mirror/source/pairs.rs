@@ -1,9 +1,9 @@
-//! Asks a Kagami source in which of its mirrors it has some topics. `kagami_mirror::pairs` decides.
+//! Asks a Kagami source in which of its mirrors it has some topics. `kagami_mirror::sides::pairs` decides.
 
 use std::collections::BTreeSet;
 
 use common::metadata::operations::{Kind, OperationTopic};
-use kagami_mirror::pairs::SourceMirrors;
+use kagami_mirror::sides::pairs::SourceMirrors;
 use protocol::mirror::describe_drain::SwitchoverQuestion;
 use protocol::mirror::{DescribeDrainRequest, DescribeMirrorsRequest, ListMirrorsRequest};
 use protocol::{ApiKey, Response};

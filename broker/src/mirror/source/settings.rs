@@ -11,7 +11,7 @@ use common::config::mirror::{
 use common::config::topic::deleting::is_retention;
 use common::metadata::image::ConfigMap;
 use common::process::concurrent::spawn_blocking;
-use kagami_mirror::kafka_tools::KafkaTools;
+use kagami_mirror::reason::kafka_tools::KafkaTools;
 use tokio::sync::OnceCell;
 
 use crate::mirror::state::{FailureKind, FailureReason, SourceFailure};

@@ -7,7 +7,7 @@ use common::ids::{TopicId, TopicIdPartition};
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::metadata::writer_epochs::{WRITER_EPOCHS_LEVEL, WriterChain, WriterEpoch};
-use kagami_mirror::direction::{Direction, chain_of, direction, is_copy};
+use kagami_mirror::sides::direction::{Direction, chain_of, direction, is_copy};
 use protocol::ApiKey;
 use protocol::mirror::LastMirroredOffsetsResponse;
 use protocol::mirror::plan_mirror::PlannedTopic;

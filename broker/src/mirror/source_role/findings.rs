@@ -9,11 +9,11 @@ use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::metadata::roles::{PeerKind, Role};
 use common::names::is_valid_topic_name;
-use kagami_mirror::borrowing;
-use kagami_mirror::pairs::SourceMirrors;
 use kagami_mirror::reason::{Reason, ReasonCode};
-use kagami_mirror::role::{copies, heard_by, role_of};
-use kagami_mirror::source_fence::is_ordered;
+use kagami_mirror::sides::borrowed_configs;
+use kagami_mirror::sides::pairs::SourceMirrors;
+use kagami_mirror::sides::role::{copies, heard_by, role_of};
+use kagami_mirror::sides::source_fence::is_ordered;
 use protocol::mirror::describe_mirrors::DescribedMirror;
 use uuid::Uuid;
 
@@ -230,7 +230,7 @@ impl Findings {
             .chain(self.silence_in_drill(drill_of(image, mirror), now_ms))
             .chain(skipped.cloned())
             .chain(self.left_behind.reasons(image, mirror, now_ms).into_iter().filter(|_| is_attached))
-            .chain(bounded(borrowing::reasons(image, mirror)))
+            .chain(bounded(borrowed_configs::reasons(image, mirror)))
             .collect()
     }
 

@@ -4,7 +4,7 @@ use common::ids::*;
 use common::metadata::record::CutKind;
 use common::mirror_state::MirrorState;
 use common::words::{flag, topic_flag};
-use kagami_mirror::loss::LossKind;
+use kagami_mirror::operation::loss::LossKind;
 
 use super::effect::{MirrorEffect, WaitCause};
 use super::event::{NotSaved, SourceBounds};

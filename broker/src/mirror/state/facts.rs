@@ -6,7 +6,7 @@ use common::ids::*;
 use common::metadata::image::{MetadataImage, TopicImage};
 use common::metadata::record::{Cut, LeaderRecoveryState, TopicMirror};
 use common::mirror_state::SourceGone;
-use kagami_mirror::loss::Consent;
+use kagami_mirror::operation::loss::Consent;
 
 use super::shared::{OwnRelease, releases_of};
 use super::starting::StartFacts;

@@ -4,7 +4,7 @@ use std::fmt;
 
 use common::ids::*;
 use common::metadata::record::{CutKind, OffsetRange};
-use kagami_mirror::loss::{Loss, LossKind};
+use kagami_mirror::operation::loss::{Loss, LossKind};
 use kagami_mirror::reason::ReasonCode;
 
 use super::cutting::PlannedCut;

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use kagami_mirror::reason::{Reason, ReasonCode};
-use kagami_mirror::witness::lookout::Lookout;
+use kagami_mirror::synchronous::witness::lookout::Lookout;
 use parking_lot::Mutex;
 
 use super::commit_lines::CommitLines;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use common::metadata::witness::{Agreement, Folder};
 use common::network::resolver::Deadline;
 use common::process::concurrent::join_all;
-use kagami_mirror::witness::claims::{Creation, Side, creates_only_once};
+use kagami_mirror::synchronous::witness::claims::{Creation, Side, creates_only_once};
 use uuid::Uuid;
 
 use super::error::WitnessError;

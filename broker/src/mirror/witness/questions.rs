@@ -8,7 +8,7 @@ use common::metadata::MetadataImage;
 use common::metadata::witness::{Agreement, QUESTION_INTERVAL_MS};
 use common::process::task::spawn_on;
 use futures::stream::{FuturesUnordered, StreamExt};
-use kagami_mirror::witness::terms::has_failed_over;
+use kagami_mirror::synchronous::witness::sync_period::has_failed_over;
 use parking_lot::Mutex;
 use protocol::mirror::synchronous::{ConfirmCopiesRequest, ConfirmCopiesResponse, StandbyQuestion};
 use protocol::{ApiKey, Request, Response};

@@ -10,7 +10,7 @@ use common::process::concurrent::join_all;
 use kagami_mirror::reason::{Reason, ReasonCode};
 use kagami_mirror::synchronous::report::SyncReport;
 use kagami_mirror::synchronous::step::trial;
-use kagami_mirror::witness::eligibility::refusal_of_mirror;
+use kagami_mirror::synchronous::witness::eligibility::refusal_of_mirror;
 use protocol::ErrorCode;
 use protocol::mirror::synchronous::{AnchorTrouble, ConfirmCopiesResponse, StandbyQuestion, WantedHold};
 use tokio::time::{sleep, timeout};

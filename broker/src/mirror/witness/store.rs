@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use common::metadata::witness::{Agreement, Folder, Term};
 use common::process::clock::Clock;
-use kagami_mirror::witness::claims::{Reading, Side, WitnessView};
-use kagami_mirror::witness::outage::{SourceOutage, lasting_ms};
+use kagami_mirror::synchronous::witness::claims::{Reading, Side, WitnessView};
+use kagami_mirror::synchronous::witness::outage::{SourceOutage, lasting_ms};
 use parking_lot::Mutex;
 use protocol::mirror::synchronous::{AnchorTrouble, SourceAnswer};
 use tracing::{info, warn};

@@ -7,9 +7,9 @@ use common::ids::BrokerId;
 use common::metadata::witness::{Agreement, QUESTION_INTERVAL_MS};
 use common::process::concurrent::join_all;
 use common::process::fault;
-use kagami_mirror::witness::claims::{Side, Step};
-use kagami_mirror::witness::proposal::WitnessProposal;
-use kagami_mirror::witness::takeover::coordinator_of;
+use kagami_mirror::synchronous::witness::claims::{Side, Step};
+use kagami_mirror::synchronous::witness::proposal::WitnessProposal;
+use kagami_mirror::synchronous::witness::takeover::coordinator_of;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 

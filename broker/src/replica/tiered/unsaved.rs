@@ -5,7 +5,7 @@ use std::cell::LazyCell;
 use common::ids::{MetadataOffset, Offset};
 use common::metadata::MetadataImage;
 use common::metadata::tier::PartitionTier;
-use kagami_mirror::evidence::Observation;
+use kagami_mirror::reason::evidence::Observation;
 
 use super::facts::Stall;
 use super::plan::Arrivals;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use common::process::clock::{Clock, SystemClock};
 use common::process::concurrent::spawn_blocking;
-use kagami_mirror::evidence::Observation;
+use kagami_mirror::reason::evidence::Observation;
 use tokio::sync::Notify;
 use tokio::task::JoinError;
 use tokio::time::sleep;

@@ -1,6 +1,6 @@
 //! PURE: the seven questions of the readiness check, with their answers.
 
-use kagami_mirror::answers::{Answer, Outcome};
+use kagami_mirror::status::answers::{Answer, Outcome};
 use maud::{Markup, html};
 
 use super::{Tone, marked, table};

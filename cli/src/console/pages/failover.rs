@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kagami_mirror::report::shown::Keeping;
+use kagami_mirror::status::failover_report::shown::Keeping;
 use maud::{Markup, html};
 use protocol::mirror::failover_report::FailoverReport;
 

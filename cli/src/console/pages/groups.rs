@@ -1,6 +1,6 @@
 //! PURE: the groups of a mirror on both sides, and one group with its partitions and members.
 
-use kagami_mirror::group_survey::{Arrival, Side, Survey};
+use kagami_mirror::status::group_survey::{Arrival, Side, Survey};
 use kagami_report::status::command::Access;
 use maud::{Markup, html};
 

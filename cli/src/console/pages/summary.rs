@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kagami_mirror::witness::ACTOR;
+use kagami_mirror::synchronous::witness::ACTOR;
 use kagami_report::status::mirror::{Condition, MirrorStatus};
 use kagami_report::status::production::Production;
 use kagami_report::vocabulary::history_verb;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kagami_mirror::source_check::{self as judge, Grade};
+use kagami_mirror::compatibility::source_check::{self as judge, Grade};
 use protocol::mirror::{CheckMirrorSourceRequest, CheckMirrorSourceResponse};
 
 use super::{Checks, accepted, check_source, reaches_source};

@@ -14,7 +14,7 @@ use common::process::concurrent::join_all;
 use common::security::is_secret_key;
 use common::security::sealing::SealError;
 use common::topic_patterns::PatternError;
-use kagami_mirror::source_check::{self as judge, Facts, Grade, Row};
+use kagami_mirror::compatibility::source_check::{self as judge, Facts, Grade, Row};
 use kagami_report::json;
 use protocol::messages::CreateTopicsRequest;
 use protocol::messages::create_topics_request::CreatableTopic;

@@ -313,7 +313,8 @@ impl Run {
             let done =
                 failover::fail_over(&mut self.session, &self.mirror, &self.topics, command, &mut |_| {})
                     .await?;
-            self.report.missing = Some(kagami_mirror::report::shown::sentence(&done.report()));
+            self.report.missing =
+                Some(kagami_mirror::status::failover_report::shown::sentence(&done.report()));
             done.standing.check()?;
             self.report.writable_after = Some(done.took);
         }

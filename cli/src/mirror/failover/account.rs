@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use common::client::QUICK;
-use kagami_mirror::report::claim::conclude;
-use kagami_mirror::report::facts::{Facts, add_commits, doubtful_topics, horizons};
-use kagami_mirror::report::shown::{Keeping, entry_of};
+use kagami_mirror::status::failover_report::claim::conclude;
+use kagami_mirror::status::failover_report::facts::{Facts, add_commits, doubtful_topics, horizons};
+use kagami_mirror::status::failover_report::shown::{Keeping, entry_of};
 use protocol::mirror::DescribeMirrorsRequest;
 use protocol::mirror::describe_mirrors::TopicPartitions;
 use protocol::mirror::failover_report::{FailoverReport, TornPartition};

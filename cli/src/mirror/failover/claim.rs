@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use kagami_mirror::report::claim::{Moment, SyncFacts, conclude};
-use kagami_mirror::report::known;
+use kagami_mirror::status::failover_report::claim::{Moment, SyncFacts, conclude};
+use kagami_mirror::status::failover_report::known;
 use kagami_mirror::synchronous::status::SyncStatus;
 use protocol::StrBytes;
 use protocol::mirror::DescribeMirrorOperationsRequest;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::mirror_state::MirrorState;
 use kagami_mirror::reason::{Reason, ReasonCode};
-use kagami_mirror::report::shown::{Keeping, how_many, nothing_lost};
+use kagami_mirror::status::failover_report::shown::{Keeping, how_many, nothing_lost};
 use kagami_report::status::finding::Finding;
 use kagami_report::status::production::Production;
 use protocol::mirror::reason::DescribedReason;
@@ -465,7 +465,7 @@ pub fn result(before: &Preview, account: &Account, places: &Places, history: &st
                 .to_owned(),
         );
     }
-    let (_, absent) = kagami_mirror::report::shown::partly_and_wholly_absent(report);
+    let (_, absent) = kagami_mirror::status::failover_report::shown::partly_and_wholly_absent(report);
     if how_many(&report.topics) + how_many(&absent) < before.topics.len() {
         page.push(
             "The other topics became writable at another time, so this report does not cover them."

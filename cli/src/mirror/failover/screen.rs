@@ -1,7 +1,7 @@
 //! PURE: the report of a failover in words. The preview, the result, the history and the console all use these rows.
 
-use kagami_mirror::report::known;
-use kagami_mirror::report::shown::{
+use kagami_mirror::status::failover_report::known;
+use kagami_mirror::status::failover_report::shown::{
     commits_in, how_many, nothing_lost, partly_and_wholly_absent, stopped_early, undated,
 };
 use protocol::StrBytes;

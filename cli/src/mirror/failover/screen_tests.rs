@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use kagami_mirror::reason::Reason;
-use kagami_mirror::report::facts::add_commits;
-use kagami_mirror::report::shown::Keeping;
+use kagami_mirror::status::failover_report::facts::add_commits;
+use kagami_mirror::status::failover_report::shown::Keeping;
 use kagami_mirror::synchronous::status::SyncStatus;
 use protocol::messages::TopicName;
 use protocol::mirror::commits::SettledTransactions;

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use common::metadata::commands::CommandResult;
-use kagami_mirror::report::shown::{self, Keeping};
+use kagami_mirror::status::failover_report::shown::{self, Keeping};
 use kagami_report::json::{FailoverReport, TornCommit};
 use serde_json::json;
 use tokio::time::Instant;

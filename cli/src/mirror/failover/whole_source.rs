@@ -1,7 +1,7 @@
 //! `failover --source`: an ordinary failover of each mirror of one source, all at the same time (ADR 162).
 
 use futures::future::join_all;
-use kagami_mirror::sources::mirrors_from;
+use kagami_mirror::sides::sources::mirrors_from;
 use tokio::sync::Mutex;
 
 use super::pages;

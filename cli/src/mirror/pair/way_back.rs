@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kagami_mirror::pairs::choice::{Relation, choose};
+use kagami_mirror::sides::pairs::choice::{Relation, choose};
 use protocol::mirror::ListMirrorsRequest;
 use protocol::mirror::list_mirrors::{ListedMirror, PeerMirror};
 

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use kagami_mirror::direction::{Direction, FORKS};
 use kagami_mirror::operation::switchover::named;
+use kagami_mirror::sides::direction::{Direction, FORKS};
 use protocol::mirror::alter_fence::TopicStanding;
 use protocol::mirror::operations::Kind;
 

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kagami_mirror::direction::{Direction, FORKS, Force};
+use kagami_mirror::sides::direction::{Direction, FORKS, Force};
 use protocol::mirror::cut_detail::NO_CUTS;
 use protocol::mirror::operations::Kind;
 

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use common::config::mirror::topics::{EXCLUDE, INCLUDE, StandingPatterns};
-use kagami_mirror::direction::Force;
-use kagami_mirror::pairs::guard::not_production;
 use kagami_mirror::reason::ReasonCode;
+use kagami_mirror::sides::direction::Force;
+use kagami_mirror::sides::pairs::guard::not_production;
 use protocol::ApiKey;
 use protocol::mirror::cut_detail::NO_CUTS;
 use protocol::mirror::list_mirrors::ListedMirror;

@@ -12,8 +12,8 @@ pub mod verb;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use kagami_mirror::direction::Force;
-use kagami_mirror::preview::Preview;
+use kagami_mirror::operation::dry_run::Preview;
+use kagami_mirror::sides::direction::Force;
 use protocol::mirror::cut_detail::{NO_CUTS, PREPARING_CUTS};
 use protocol::mirror::operations::{Kind, OperationConsent};
 use protocol::mirror::plan_mirror::PlannedTopic;

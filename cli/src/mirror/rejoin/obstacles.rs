@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use kagami_mirror::preview::Preview;
+use kagami_mirror::operation::dry_run::Preview;
 use kagami_mirror::reason::ReasonCode;
 use kagami_report::preview::recopy;
 use kagami_report::status::command::Access;
@@ -115,7 +115,7 @@ impl Obstacles<'_> {
 
 #[cfg(test)]
 mod tests {
-    use kagami_mirror::preview::unstored;
+    use kagami_mirror::operation::dry_run::unstored;
     use protocol::ErrorCode;
     use protocol::messages::TopicName;
     use protocol::mirror::plan_mirror::{PlannedPartition, PlannedTopic};

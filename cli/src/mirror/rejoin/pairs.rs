@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use kagami_mirror::preview::Preview;
+use kagami_mirror::operation::dry_run::Preview;
 use protocol::mirror::DescribeMirrorsRequest;
 use protocol::mirror::list_mirrors::PeerMirror;
 use protocol::mirror::roles::{DescribedRole, Role};

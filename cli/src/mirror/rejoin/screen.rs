@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use kagami_mirror::preview::{Preview, counts};
+use kagami_mirror::operation::dry_run::{Preview, counts};
 use protocol::mirror::operations::Kind;
 use protocol::mirror::plan_mirror::PlannedTopic;
 
@@ -101,7 +101,7 @@ impl Screen<'_> {
 
 #[cfg(test)]
 mod tests {
-    use kagami_mirror::preview::unstored;
+    use kagami_mirror::operation::dry_run::unstored;
     use kagami_report::status::command::Access;
     use protocol::messages::TopicName;
     use protocol::mirror::cut_detail::CutDetail;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kagami_mirror::operation::switchover::peer_name;
-use kagami_mirror::sources::mirrors_from;
+use kagami_mirror::sides::sources::mirrors_from;
 use protocol::mirror::cut_detail::NO_CUTS;
 use protocol::mirror::list_mirrors::ListedMirror;
 use protocol::mirror::operations::{Kind, OperationTopic, Step};

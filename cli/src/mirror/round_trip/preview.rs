@@ -1,6 +1,6 @@
 //! PURE: the cluster's preview of an operation with Apache Kafka, for people and for programs.
 
-use kagami_mirror::loss::Losses;
+use kagami_mirror::operation::loss::Losses;
 use kagami_mirror::reason::ReasonCode;
 use kagami_report::status::command::Access;
 use kagami_report::status::finding::Finding;

@@ -1,6 +1,6 @@
 //! Step 1 of a switchover: all checks that can be made before the writes stop.
 
-use kagami_mirror::loss::Losses;
+use kagami_mirror::operation::loss::Losses;
 use kagami_mirror::reason::ReasonCode;
 use protocol::mirror::alter_fence::TopicStanding;
 use protocol::mirror::operations::Kind;

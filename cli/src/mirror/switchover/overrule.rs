@@ -1,7 +1,7 @@
 //! `unfence --force` without a fence: this cluster is production again, although another site has notified it of a
 //! failover, or although it was rebuilt from a restore point. The cluster decides (ADR 89, ADR 134).
 
-use kagami_mirror::role::naming::Naming;
+use kagami_mirror::sides::role::naming::Naming;
 use protocol::mirror::alter_fence::ListedFence;
 use protocol::mirror::roles::{DescribedRole, Role, RoleAction};
 use protocol::mirror::{AlterSiteRoleRequest, DescribeMirrorsRequest};

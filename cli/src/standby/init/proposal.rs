@@ -4,7 +4,7 @@
 use common::config::{Properties, SecurityProtocol};
 use common::security::Settings;
 use common::security::sasl::Mechanism;
-use kagami_mirror::access::admission::{Listener, listeners};
+use kagami_mirror::compatibility::access::admission::{Listener, listeners};
 
 use super::text::string;
 use crate::standby::authentication::{MAPPING_RULES, MECHANISMS, OAUTH_KEYS};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use common::config::broker::BROKER_CONFIGS;
-use kagami_mirror::broker_settings::carried_over;
+use kagami_mirror::compatibility::broker_settings::carried_over;
 
 use super::text::string;
 

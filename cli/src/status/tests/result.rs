@@ -1,7 +1,7 @@
 //! How the answers and `healthy` follow from the reports.
 
-use kagami_mirror::answers::Outcome;
-use kagami_mirror::evidence::Question;
+use kagami_mirror::reason::evidence::Question;
+use kagami_mirror::status::answers::Outcome;
 use protocol::mirror::synchronous::DescribedHold;
 use protocol::mirror::transactions::RefusedCommits;
 

@@ -15,7 +15,7 @@ use common::metadata::record::ConfigResourceType;
 use common::words::{count, rfc3339, some_of, total};
 use controller::control::mirror::lookup::INTERNAL_TOPICS;
 use controller::control::settings::MIN_INSYNC_REPLICAS_CONFIG;
-use kagami_mirror::past_retention::PastRetention;
+use kagami_mirror::status::past_retention::PastRetention;
 use serde_json::{Value, json};
 
 use super::Plan;
@@ -123,7 +123,11 @@ impl Preview {
     /// The topics of a source that matched a mirror's patterns, and had no copy.
     fn missing(&self) -> Vec<String> {
         let snapshot = &self.found.snapshot;
-        snapshot.mirrors.keys().flat_map(|mirror| kagami_mirror::skipped::stored(snapshot, mirror)).collect()
+        snapshot
+            .mirrors
+            .keys()
+            .flat_map(|mirror| kagami_mirror::topics::skipped::stored(snapshot, mirror))
+            .collect()
     }
 
     /// The topic of each, with the id and the time of its last whole point, if the bucket still has that point.

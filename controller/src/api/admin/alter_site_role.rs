@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use common::security::acl::{Operation, Resource};
 use common::service::Call;
-use kagami_mirror::role::exchange::Circumstances;
-use kagami_mirror::role::lookup;
+use kagami_mirror::sides::role::exchange::Circumstances;
+use kagami_mirror::sides::role::lookup;
 use parking_lot::Mutex;
 use protocol::mirror::roles::{Role, RoleAction};
 use protocol::mirror::{

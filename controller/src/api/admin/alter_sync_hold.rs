@@ -2,7 +2,7 @@
 
 use common::security::acl::{Operation, Resource};
 use common::service::Call;
-use kagami_mirror::witness::claims::Side;
+use kagami_mirror::synchronous::witness::claims::Side;
 use protocol::mirror::synchronous::{DespiteFailover, HoldAction};
 use protocol::mirror::{AlterSyncHoldRequest, AlterSyncHoldResponse};
 

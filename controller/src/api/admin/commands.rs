@@ -11,8 +11,8 @@ use common::process::clock::{Clock, SystemClock};
 use common::security::acl::{Operation, Resource};
 use common::service::Call;
 use common::service::gate::Denied;
-use kagami_mirror::gate::hide_in_report;
-use kagami_mirror::report::shown::sentence;
+use kagami_mirror::handlers::hide_in_report;
+use kagami_mirror::status::failover_report::shown::sentence;
 use protocol::ErrorCode;
 use protocol::mirror::mirror_commands::{HistoryEntry, action};
 use protocol::mirror::{

@@ -10,7 +10,7 @@ use common::metadata::record::ConfigResourceType;
 use common::security::acl::{Operation, Resource};
 use common::service::Call;
 use common::service::gate::Denied;
-use kagami_mirror::gate::require_owner_of_id;
+use kagami_mirror::handlers::require_owner_of_id;
 use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
 use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};

@@ -7,7 +7,7 @@ use common::metadata::deletions::DELETIONS_LEVEL;
 use common::service::Call;
 use common::service::gate::Denied;
 use common::service::repeats::MOST_PARTITIONS;
-use kagami_mirror::direction::described;
+use kagami_mirror::sides::direction::described;
 use protocol::error_code::ErrorCode;
 use protocol::mirror::last_mirrored_offsets::{OffsetResponsePartition, OffsetResponseTopic, TopicState};
 use protocol::mirror::{LastMirroredOffsetsRequest, LastMirroredOffsetsResponse};

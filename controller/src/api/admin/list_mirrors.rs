@@ -6,7 +6,7 @@ use std::sync::Arc;
 use common::metadata::record::ConfigResourceType;
 use common::security::acl::Resource;
 use common::service::Call;
-use kagami_mirror::pairs::choice;
+use kagami_mirror::sides::pairs::choice;
 use protocol::error_code::ErrorCode;
 use protocol::mirror::list_mirrors::ListedMirror;
 use protocol::mirror::{ListMirrorsRequest, ListMirrorsResponse};

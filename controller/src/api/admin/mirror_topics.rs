@@ -4,9 +4,9 @@
 use common::ids::TopicId;
 use common::security::acl::{Operation, Resource};
 use common::service::Call;
-use kagami_mirror::gate::{denied_addition, denied_removal};
-use kagami_mirror::loss::{LossKind, LossKinds, Losses};
-use kagami_mirror::witness::manual::Claimed;
+use kagami_mirror::handlers::{denied_addition, denied_removal};
+use kagami_mirror::operation::loss::{LossKind, LossKinds, Losses};
+use kagami_mirror::synchronous::witness::manual::Claimed;
 use protocol::StrBytes;
 use protocol::error_code::ErrorCode;
 use protocol::messages::TopicName;

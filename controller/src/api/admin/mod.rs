@@ -106,7 +106,7 @@ async fn answer(call: &Call, context: &ApiContext, request: Request) -> Option<R
         R::ImportScramCredentials(request) => import_scram_credentials::handle(context, request).await.into(),
         R::CreateAcls(request) => acls::create(call, context, request).await.into(),
         R::DeleteAcls(request) => acls::delete(call, context, request).await.into(),
-        R::DescribeAcls(request) => kagami_mirror::gate::describe_acls(call, &request).into(),
+        R::DescribeAcls(request) => kagami_mirror::handlers::describe_acls(call, &request).into(),
         R::ElectLeaders(request) => elect_leaders::handle(call, context, request).await.into(),
         R::AlterPartitionReassignments(request) => reassignments::alter(call, context, request).await.into(),
         R::ListPartitionReassignments(request) => reassignments::list(call, context, request).await.into(),

@@ -2,7 +2,7 @@
 
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::mirror_state::MIRROR_STATE_TOPIC;
-use kagami_mirror::source_fence;
+use kagami_mirror::sides::source_fence;
 
 use super::operation::kinds::switchover_from_kafka;
 use super::operation::{self, Deciding};

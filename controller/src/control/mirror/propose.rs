@@ -196,7 +196,7 @@ pub fn propose(
                 Proposal::Deletion(request) => (record_deletions::requested(image, broker, request)?, None),
                 Proposal::FirstListing { mirror, topics } => (start_points::first_listing(image, mirror, topics), None),
                 Proposal::SkippedTopics { mirror, topics } => {
-                    (Vec::from_iter(kagami_mirror::skipped::record(image, mirror, topics)), None)
+                    (Vec::from_iter(kagami_mirror::topics::skipped::record(image, mirror, topics)), None)
                 }
                 Proposal::SyncReport { mirror, report } => {
                     if matches!(report, SyncReport::Anchored { .. }) {

@@ -7,7 +7,7 @@ use common::metadata::operations::{MirrorOperation, State};
 use common::metadata::roles::SiteRole;
 use common::metadata::{MetadataImage, MetadataRecord};
 use kagami_mirror::reason::{Reason, ReasonCode};
-use kagami_mirror::rebuilt::awaits_sync_mode;
+use kagami_mirror::sides::rebuilt::awaits_sync_mode;
 
 use super::history::{self, Asker};
 use super::lookup::replayed;

@@ -12,7 +12,7 @@ use common::metadata::operations::{MirrorOperation, State};
 use common::metadata::record::{ConfigResource, ConfigResourceType};
 use common::metadata::{MetadataImage, MetadataRecord};
 use kagami_mirror::reason::{Reason, ReasonCode};
-use kagami_mirror::source_fence::order;
+use kagami_mirror::sides::source_fence::order;
 
 use super::history::{self, Asker};
 use super::operation::store::store;

@@ -5,7 +5,7 @@ use common::metadata::operations::Kind;
 use common::metadata::pushes::{PushStage, TopicPush};
 use common::metadata::snapshot;
 use kagami_mirror::reason::Refusal;
-use kagami_mirror::role::asking;
+use kagami_mirror::sides::role::asking;
 use protocol::ErrorCode;
 use protocol::mirror::StartMirrorOperationRequest;
 use protocol::mirror::borrowed::{BorrowAction, BorrowChange};
@@ -139,5 +139,5 @@ fn a_clone_drops_the_automatic_failover_with_its_synchronous_mode() {
         set_config(&mut image, super::ConfigResourceType::Mirror, "m", key, Some(value));
     }
     set_id(&mut image, "clone");
-    assert!(kagami_mirror::reverse::keys_of(&image, "m").is_empty());
+    assert!(kagami_mirror::operation::reverse_configs::keys_of(&image, "m").is_empty());
 }

@@ -17,7 +17,7 @@ use common::metadata::{MetadataImage, MetadataRecord};
 use common::names::OFFSETS_TOPIC;
 use common::security::MasterKeys;
 use common::words::{count, some_of};
-use kagami_mirror::access::users::with_dropped;
+use kagami_mirror::compatibility::access::users::with_dropped;
 use thiserror::Error;
 
 pub use self::layout::Layout;

@@ -8,8 +8,8 @@ use common::metadata::snapshot;
 use common::metadata::tier::Owner;
 use common::security::acl::{Acl, Operation, Origin, Resource};
 use common::security::sasl::{Mechanism, ScramHash};
-use kagami_mirror::access::{Here, reasons};
-use kagami_mirror::kafka_tools::KafkaTools;
+use kagami_mirror::compatibility::access::{Here, reasons};
+use kagami_mirror::reason::kafka_tools::KafkaTools;
 
 use super::progress::{groups_committed, place_all};
 use super::*;

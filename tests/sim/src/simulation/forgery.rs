@@ -14,7 +14,7 @@ use common::mirror_state::MirrorState;
 use controller::control::broker::Sender;
 use controller::control::mirror::propose::Proposal;
 use controller::control::partition::IsrProposal;
-use kagami_mirror::loss::{Consent, LossKind};
+use kagami_mirror::operation::loss::{Consent, LossKind};
 
 use super::event::Node;
 use super::mutation::Mutation;

@@ -15,8 +15,8 @@ pub(super) mod rounds;
 
 use common::metadata::MetadataImage;
 use common::metadata::operations::{MirrorOperation, Step};
+use kagami_mirror::operation::dry_run::{of_switchover, stored};
 use kagami_mirror::operation::switchover::{Answers, Half, Memory, Next};
-use kagami_mirror::preview::{of_switchover, stored};
 use tokio::time::Instant;
 
 use self::questions::Questions;

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use common::metadata::operations::{Kind, MirrorOperation, Step};
 use common::process::concurrent::join_all;
+use kagami_mirror::operation::reverse_configs::excluded_keys;
 use kagami_mirror::operation::switchover::{Answers, Ends, Question, Side};
 use kagami_mirror::reason::{Reason, ReasonCode};
-use kagami_mirror::reverse::excluded_keys;
 use protocol::messages::TopicName;
 use protocol::mirror::describe_drain::{SwitchoverQuestion, SwitchoverView};
 use protocol::mirror::plan_mirror::{PlannedTopic, TopicToPlan};

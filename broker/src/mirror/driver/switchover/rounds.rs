@@ -6,8 +6,8 @@ use std::sync::Arc;
 use common::config::topic::copying::{self, DescribedTopic};
 use common::metadata::operations::MirrorOperation;
 use common::metadata::record::ConfigResourceType;
-use kagami_mirror::borrowing::described_before;
 use kagami_mirror::operation::switchover::checks::{self, AclVerdict};
+use kagami_mirror::sides::borrowed_configs::described_before;
 use protocol::Response;
 
 use crate::metadata::topic_config_sources;

@@ -9,14 +9,14 @@ use common::metadata::image::ConfigMap;
 use common::metadata::operations::MirrorOperation;
 use common::metadata::record::ConfigResourceType;
 use common::security::acl::Operation;
-use kagami_mirror::access::admission::Admission;
-use kagami_mirror::borrowing::bootstrap_of;
-use kagami_mirror::kafka_tools::KafkaTools;
+use kagami_mirror::compatibility::access::admission::Admission;
 use kagami_mirror::operation::to_kafka::{
     Admissions, Answers, Creation, Difference, GroupSides, Groups, KafkaTopic, KafkaTopics, Logs, Question,
     Rules, keys_at_kafka, passing,
 };
+use kagami_mirror::reason::kafka_tools::KafkaTools;
 use kagami_mirror::reason::{Reason, ReasonCode, Refusal};
+use kagami_mirror::sides::borrowed_configs::bootstrap_of;
 use protocol::mirror::PlanMirrorRequest;
 use protocol::mirror::plan_mirror::PlannedTopic;
 use protocol::{ApiKey, ErrorCode};

@@ -3,8 +3,8 @@
 use common::metadata::record::ConfigResourceType;
 use common::metadata::setting_gaps::SettingGaps;
 use common::metadata::{MetadataDelta, MetadataImage};
-use kagami_mirror::broker_settings::findings;
-use kagami_mirror::broker_settings::values::Settings;
+use kagami_mirror::compatibility::broker_settings::findings;
+use kagami_mirror::compatibility::broker_settings::values::Settings;
 use kagami_mirror::reason::{Reason, ReasonCode};
 
 use super::Mirrors;

@@ -1,7 +1,7 @@
 //! The evidence that the sync jobs of a mirror give to the readiness check (ADR 128).
 
-use kagami_mirror::evidence::{Evidence, EvidenceKind, Observation};
-use kagami_mirror::readiness::BEHIND_MS;
+use kagami_mirror::reason::evidence::{Evidence, EvidenceKind, Observation};
+use kagami_mirror::status::readiness::BEHIND_MS;
 use protocol::mirror::describe_mirrors::GroupOffsets;
 
 use super::Mirrors;

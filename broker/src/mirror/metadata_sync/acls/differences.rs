@@ -1,7 +1,7 @@
 //! PURE: the ACLs that differ between the clusters after a round, in words for the operator.
 
 use common::security::acl::{Acl, Pattern, Permission, ResourceType, WILDCARD};
-use kagami_mirror::acl_command::{command, removal};
+use kagami_mirror::reason::acl_command::{command, removal};
 use kagami_mirror::reason::{Reason, ReasonCode};
 
 /// The principal of an ACL that only closes its resource.

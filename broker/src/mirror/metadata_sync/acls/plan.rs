@@ -5,7 +5,7 @@ use std::ops::Bound;
 
 use common::config::mirror::acls::MirrorAcls;
 use common::security::acl::{Acl, Acls, Allowance, Permission, Policy, Resource, ResourceType, wire};
-use kagami_mirror::access::siblings::Siblings;
+use kagami_mirror::compatibility::access::siblings::Siblings;
 use kagami_mirror::reason::Reason;
 use protocol::ErrorCode;
 use protocol::messages::DescribeAclsResponse;

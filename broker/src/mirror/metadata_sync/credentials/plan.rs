@@ -10,7 +10,7 @@ use common::security::MasterKeys;
 use common::security::acl::Policy;
 use common::security::sasl::ScramHash;
 use common::words::{flag, is_invisible, some_of};
-use kagami_mirror::access::siblings::Siblings;
+use kagami_mirror::compatibility::access::siblings::Siblings;
 use kagami_mirror::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
 use protocol::mirror::ExportScramCredentialsResponse;
 use protocol::mirror::credentials::{CredentialName, ImportOutcome, ImportResult, StoredCredential};

@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 
 use common::ids::TopicId;
-use kagami_mirror::stand_in::{may_stand_in, stands_in};
+use kagami_mirror::topics::substitute_id::{may_stand_in, stands_in};
 use protocol::messages::MetadataResponse;
 use protocol::{Request, Response};
 use uuid::Uuid;

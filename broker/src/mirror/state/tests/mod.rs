@@ -15,7 +15,7 @@ mod time;
 use common::ids::*;
 use common::metadata::record::CutKind;
 use common::mirror_state::MirrorState;
-use kagami_mirror::loss::{Consent, LossKind, LossKinds};
+use kagami_mirror::operation::loss::{Consent, LossKind, LossKinds};
 use uuid::Uuid;
 
 use super::*;

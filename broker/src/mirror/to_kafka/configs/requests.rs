@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::process::concurrent::join_all;
-use kagami_mirror::borrowing::Shown;
 use kagami_mirror::operation::from_kafka::ShownTopics;
+use kagami_mirror::sides::borrowed_configs::Shown;
 use protocol::messages::IncrementalAlterConfigsRequest;
 use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use protocol::{ErrorCode, Request, Response, StrBytes};

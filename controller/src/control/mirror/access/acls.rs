@@ -7,7 +7,7 @@ use common::metadata::record::ConfigResourceType;
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::security::acl::wire::NO_AUTHORIZER;
 use common::security::acl::{Acl, Allowance, Include, Origin, Permission};
-use kagami_mirror::access::siblings::Siblings;
+use kagami_mirror::compatibility::access::siblings::Siblings;
 use protocol::ErrorCode;
 
 use crate::control::config::{AlterResource, AlterResults};

@@ -10,7 +10,7 @@ use common::metadata::image::ConfigMap;
 use common::metadata::record::ConfigResourceType;
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::security::acl::{Operation, Resource};
-use kagami_mirror::access::quotas::{MOST_CHANGES, MOST_COPIED, admits};
+use kagami_mirror::compatibility::access::quotas::{MOST_CHANGES, MOST_COPIED, admits};
 use protocol::ErrorCode;
 
 use super::group_configs;

@@ -5,7 +5,7 @@ use common::metadata::MetadataRecord;
 use common::metadata::operations::MirrorOperation;
 use common::metadata::record::ConfigResourceType;
 use common::security::acl::{Operation, Resource};
-use kagami_mirror::loss::{LossKinds, Losses};
+use kagami_mirror::operation::loss::{LossKinds, Losses};
 use kagami_mirror::operation::{kinds, shown};
 use kagami_mirror::reason::Refusal;
 use protocol::ErrorCode;

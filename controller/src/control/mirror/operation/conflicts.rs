@@ -7,8 +7,8 @@ use common::metadata::MetadataImage;
 use common::metadata::commands::is_release;
 use common::metadata::image::{MirrorImage, TopicImage};
 use common::metadata::operations::{Kind, MirrorOperation, Step};
-use kagami_mirror::direction::is_copy;
 use kagami_mirror::reason::{Reason, ReasonCode, Refusal};
+use kagami_mirror::sides::direction::is_copy;
 
 use super::joining_topics::joining;
 use crate::control::mirror::lookup::every_partition_writable;

@@ -3,9 +3,9 @@
 use common::metadata::MetadataRecord;
 use common::metadata::features::METADATA_FEATURE;
 use common::metadata::operations::{Kind, MirrorOperation, Step};
-use kagami_mirror::borrowing::Shown;
 use kagami_mirror::operation::from_kafka::{Answers, Look, Memory, Next, Question, give_up, next};
 use kagami_mirror::operation::switchover;
+use kagami_mirror::sides::borrowed_configs::Shown;
 use protocol::mirror::alter_fence::FenceAction;
 use protocol::mirror::operations::OperationTopic;
 

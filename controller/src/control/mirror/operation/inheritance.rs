@@ -5,7 +5,7 @@ use common::config::mirror::synchronous::AUTOMATIC_FAILOVER;
 use common::metadata::MetadataRecord;
 use common::metadata::operations::{Kind, MirrorOperation};
 use common::security::acl::{Operation, Resource};
-use kagami_mirror::reverse::{FAMILIES, Heir, kept, keys_of};
+use kagami_mirror::operation::reverse_configs::{FAMILIES, Heir, kept, keys_of};
 use protocol::ErrorCode;
 use protocol::mirror::create_mirror::MirrorConfig;
 

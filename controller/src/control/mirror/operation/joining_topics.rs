@@ -9,10 +9,12 @@ use common::metadata::fences::{Fence, FenceStage};
 use common::metadata::image::TopicImage;
 use common::metadata::operations::{Kind, MirrorOperation, OperationTopic, Step};
 use common::metadata::{MetadataImage, MetadataRecord};
-use kagami_mirror::fitting::{fits_at_source, fitting_at_source, means_whole_mirror, patterns_of_switchover};
+use kagami_mirror::operation::dry_run::stored;
 use kagami_mirror::operation::switchover::{named, standings};
-use kagami_mirror::preview::stored;
 use kagami_mirror::reason::{Reason, ReasonCode};
+use kagami_mirror::sides::covered_topics::{
+    fits_at_source, fitting_at_source, means_whole_mirror, patterns_of_switchover,
+};
 use protocol::mirror::AlterFenceRequest;
 use protocol::mirror::alter_fence::FenceAction;
 use protocol::mirror::operations::StepProposal;

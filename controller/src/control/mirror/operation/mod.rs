@@ -38,8 +38,8 @@ use common::metadata::operations::{Kind, MirrorOperation, STORED_OPERATIONS_LEVE
 use common::metadata::{MetadataImage, MetadataRecord};
 use kagami_mirror::operation::settled;
 use kagami_mirror::reason::{Reason, ReasonCode, Refusal};
-use kagami_mirror::role;
-use kagami_mirror::witness::manual::Claimed;
+use kagami_mirror::sides::role;
+use kagami_mirror::synchronous::witness::manual::Claimed;
 use protocol::ErrorCode;
 use protocol::mirror::operations::StepProposal;
 

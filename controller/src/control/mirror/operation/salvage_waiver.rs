@@ -5,8 +5,8 @@ use common::ids::TopicId;
 use common::metadata::image::TopicImage;
 use common::metadata::operations::{MirrorOperation, OperationTopic, State};
 use common::metadata::{MetadataImage, MetadataRecord};
-use kagami_mirror::loss::{LossKind, LossKinds};
 use kagami_mirror::operation::awaits_cut_of;
+use kagami_mirror::operation::loss::{LossKind, LossKinds};
 use kagami_mirror::reason::Refusal;
 
 use super::changes::{Addition, add, topic_states};

@@ -160,7 +160,7 @@ fn a_failover_in_the_middle_of_a_change_of_source_cuts_and_records_nothing() {
 #[test]
 fn a_third_cluster_gets_no_config_acl_or_log_start_of_a_drill() {
     use common::metadata::mirror_mode::{Drill, MirrorMode};
-    use kagami_mirror::withheld::*;
+    use kagami_mirror::operation::tested_topics::*;
     use protocol::messages::describe_configs_request::DescribeConfigsResource;
     use protocol::messages::{DescribeAclsResponse, DescribeConfigsRequest, DescribeConfigsResponse};
 

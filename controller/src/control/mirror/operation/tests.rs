@@ -262,7 +262,7 @@ fn a_switchover_that_keeps_the_sides_leaves_the_patterns_as_they_were() {
 #[test]
 fn a_reverse_mirror_inherits_only_what_the_caller_could_have_set() {
     use common::security::acl::{Acl, Operation, Origin, Policy};
-    use kagami_mirror::reverse::{Heir, Keys, inheritable, inheritance, keys_of};
+    use kagami_mirror::operation::reverse_configs::{Heir, Keys, inheritable, inheritance, keys_of};
 
     let mut image = mirrored(4);
     add_mirror(&mut image, "back", Some("copy"));

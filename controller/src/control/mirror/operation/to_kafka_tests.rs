@@ -16,12 +16,12 @@ use common::metadata::scram::ScramCredential;
 use common::metadata::snapshot;
 use common::security::acl::{Acl, Operation, Origin, Policy, Resource};
 use common::security::sasl::ScramHash;
-use kagami_mirror::borrowing::Shown;
 use kagami_mirror::operation::switchover::Ends;
 use kagami_mirror::operation::to_kafka::{
     Admissions, Answers, Difference, GroupAtKafka, GroupSides, Groups, Homeward, KafkaTopic, Log, Memory,
     Next, PushStanding, Question, Rules, joining,
 };
+use kagami_mirror::sides::borrowed_configs::Shown;
 use protocol::mirror::describe_drain::{KnownCoordinator, PartitionEnd};
 use protocol::mirror::operations::PushChange;
 use protocol::mirror::plan_mirror::{PlannedPartition, PlannedTopic};

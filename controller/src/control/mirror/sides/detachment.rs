@@ -9,7 +9,7 @@ use common::metadata::roles::Role;
 use common::metadata::synchronous::SyncMode;
 use common::metadata::{MetadataImage, MetadataRecord};
 use kagami_mirror::reason::{Reason, ReasonCode, Refusal};
-use kagami_mirror::role::role_of;
+use kagami_mirror::sides::role::role_of;
 use protocol::ErrorCode;
 
 use crate::control::mirror::lookup::{copied, known};

@@ -8,7 +8,7 @@ use common::metadata::deletions::OwnRetention;
 use common::metadata::image::{PartitionImage, TopicImage};
 use common::metadata::record::{CutKind, LeaderRecoveryState, OffsetRange, Release};
 use common::metadata::start_points::ChosenStarts;
-use kagami_mirror::withheld::are_records_withheld_from;
+use kagami_mirror::operation::tested_topics::are_records_withheld_from;
 use protocol::error_code::ErrorCode;
 
 use crate::control::ControlError;

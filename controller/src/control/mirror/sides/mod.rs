@@ -6,9 +6,10 @@
 //! records. The source then *seals* its fence, which makes it permanent, and the ticket allows one take-over. A topic's
 //! *chain of writers* lists the clusters that have accepted its writes, and so shows the direction of a failback.
 //!
-//! `role` stores what `kagami_mirror::role` decides. `fence` has the fences and tickets of a switchover, and `coverage`
-//! the topics that appear meanwhile. `source_fence` and `detachment` are options of a failover, and `failover_report`
-//! records its losses. `writer_epochs` and `last_mirrored` give a later failback its direction and its offsets.
+//! `role` stores what `kagami_mirror::sides::role` decides. `fence` has the fences and tickets of a switchover, and
+//! `coverage` the topics that appear meanwhile. `source_fence` and `detachment` are options of a failover, and
+//! `failover_report` records its losses. `writer_epochs` and `last_mirrored` give a later failback its direction and
+//! its offsets.
 //!
 //! The invariant: a switchover never leaves both sites writable (rules.md#one-writable-side). A failover can, because
 //! it must work without the source.

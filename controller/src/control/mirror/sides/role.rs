@@ -1,8 +1,8 @@
-//! The records of a site's role. `kagami_mirror::role` decides (ADR 89).
+//! The records of a site's role. `kagami_mirror::sides::role` decides (ADR 89).
 
 use common::metadata::{MetadataImage, MetadataRecord};
-use kagami_mirror::role::exchange::{Circumstances, Judged, judge};
-use kagami_mirror::role::{asking, change, listener, lookup, role_of};
+use kagami_mirror::sides::role::exchange::{Circumstances, Judged, judge};
+use kagami_mirror::sides::role::{asking, change, listener, lookup, role_of};
 use protocol::mirror::roles::RoleAction;
 use protocol::mirror::{AlterSiteRoleRequest, AlterSiteRoleResponse, ControlMirrorRequest};
 

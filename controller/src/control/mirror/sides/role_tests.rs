@@ -362,8 +362,11 @@ fn the_preview_of_a_fence_names_the_permission_that_the_source_has_last_denied()
             alter_role(&paris.image, &berlin.question(), &circumstances, &Asker::default(), 0).unwrap();
         let heard = asking::heard(&berlin.image, DR, decided.response);
         berlin.commit(asking::store(&berlin.image, DR, heard));
-        let told =
-            kagami_mirror::source_fence::order::warnings(&berlin.image, &half(Kind::Failover), &|_, _| true);
+        let told = kagami_mirror::sides::source_fence::order::warnings(
+            &berlin.image,
+            &half(Kind::Failover),
+            &|_, _| true,
+        );
         assert_eq!(told.len(), usize::from(words.is_some()));
         assert!(
             told.iter().zip(words).all(|(one, words)| !one.reason.fails && one.reason.text.contains(words))

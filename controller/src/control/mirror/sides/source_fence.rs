@@ -1,12 +1,12 @@
-//! The records of `failover --fence-source` at both sites. `kagami_mirror::source_fence` decides (ADR 90).
+//! The records of `failover --fence-source` at both sites. `kagami_mirror::sides::source_fence` decides (ADR 90).
 
 use std::collections::HashSet;
 
 use common::ids::BrokerEpoch;
 use common::metadata::borrowed::Purpose;
 use common::metadata::{MetadataImage, MetadataRecord};
-use kagami_mirror::role::keeps_roles;
-use kagami_mirror::source_fence::{due_at_kafka, order, receiving};
+use kagami_mirror::sides::role::keeps_roles;
+use kagami_mirror::sides::source_fence::{due_at_kafka, order, receiving};
 use protocol::mirror::borrowed::BorrowAction;
 use protocol::mirror::{AlterSiteRoleRequest, AlterSiteRoleResponse, ControlMirrorRequest};
 

@@ -13,7 +13,7 @@ use common::metadata::witness::Term;
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::mirror_state::{MIRROR_NAME_CONFIG, MIRROR_STATE_TOPIC};
 use common::names::OFFSETS_TOPIC;
-use kagami_mirror::fitting::{COVERAGE_LEVEL, patterns_of_request};
+use kagami_mirror::sides::covered_topics::{COVERAGE_LEVEL, patterns_of_request};
 
 use super::hold::pruned;
 use super::request::{Proof, renewed, wanted_topics};

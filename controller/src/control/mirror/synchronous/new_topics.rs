@@ -8,7 +8,7 @@ use common::ids::TopicId;
 use common::metadata::synchronous::{HeldPatterns, HeldTopic, HoldCause, SyncHold};
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::security::acl::{Operation, Resource};
-use kagami_mirror::fitting::{COVERAGE_LEVEL, Holding};
+use kagami_mirror::sides::covered_topics::{COVERAGE_LEVEL, Holding};
 use protocol::mirror::AlterSyncHoldResponse;
 use protocol::mirror::synchronous::PatternState;
 

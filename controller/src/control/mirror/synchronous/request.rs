@@ -8,13 +8,13 @@ use common::metadata::image::TopicImage;
 use common::metadata::synchronous::{InSync, SYNCHRONOUS_LEVEL, SyncMode, SyncRequest};
 use common::metadata::witness::{HANDOVER_LEVEL, Offer, Term};
 use common::metadata::{MetadataImage, MetadataRecord};
-use kagami_mirror::fitting::patterns_of_request;
+use kagami_mirror::sides::covered_topics::patterns_of_request;
 use kagami_mirror::synchronous::copies;
 use kagami_mirror::synchronous::report::SyncReport;
-use kagami_mirror::witness::manual::has_weakened_proof;
-use kagami_mirror::witness::standby::Rejoining;
-use kagami_mirror::witness::takeover::standby_of;
-use kagami_mirror::witness::terms::needs_anchor;
+use kagami_mirror::synchronous::witness::manual::has_weakened_proof;
+use kagami_mirror::synchronous::witness::standby::Rejoining;
+use kagami_mirror::synchronous::witness::sync_period::needs_anchor;
+use kagami_mirror::synchronous::witness::takeover::standby_of;
 
 use super::terms::NextPeriod;
 

@@ -6,8 +6,8 @@ use common::metadata::witness::{
     Agreement, Folder, Held, Mode, Offer, Renewal, Settings, Term, WITNESS_LEVEL,
 };
 use common::metadata::{MetadataImage, MetadataRecord};
-use kagami_mirror::witness::eligibility::{refusal_of_hold, refusal_of_mirror};
-use kagami_mirror::witness::terms::has_failed_over;
+use kagami_mirror::synchronous::witness::eligibility::{refusal_of_hold, refusal_of_mirror};
+use kagami_mirror::synchronous::witness::sync_period::has_failed_over;
 use protocol::ErrorCode;
 use protocol::mirror::AlterSyncHoldRequest;
 use protocol::mirror::synchronous::WantedHold;

@@ -6,8 +6,8 @@ use common::metadata::borrowed::{BorrowStage, BorrowedConfigs, BorrowedKey, Purp
 use common::metadata::image::TopicImage;
 use common::metadata::operations::{Kind, Step};
 use common::metadata::{MetadataImage, MetadataRecord};
-use kagami_mirror::borrowing::is_undone;
 use kagami_mirror::operation::to_kafka::Choice;
+use kagami_mirror::sides::borrowed_configs::is_undone;
 use protocol::ErrorCode;
 use protocol::mirror::borrowed::{BorrowAction, BorrowChange};
 
@@ -199,7 +199,7 @@ pub fn forget(image: &MetadataImage, mirror: &Arc<str>) -> Vec<MetadataRecord> {
 
 #[cfg(test)]
 mod tests {
-    use kagami_mirror::borrowing::{Shown, about, give_back, take, take_fence};
+    use kagami_mirror::sides::borrowed_configs::{Shown, about, give_back, take, take_fence};
 
     use super::*;
     use crate::control::testing::*;

@@ -5,7 +5,7 @@ use common::metadata::image::TopicImage;
 use common::metadata::mirror_mode::CONSENT_LEVEL;
 use common::metadata::record::{OffsetRange, TopicMirror};
 use common::metadata::{MetadataImage, MetadataRecord};
-use kagami_mirror::loss::{LossKinds, Losses};
+use kagami_mirror::operation::loss::{LossKinds, Losses};
 
 use super::membership::TopicState;
 
@@ -56,7 +56,7 @@ pub fn limits_of_topic(
 #[cfg(test)]
 mod tests {
     use common::metadata::features::METADATA_FEATURE;
-    use kagami_mirror::loss::LossKind::*;
+    use kagami_mirror::operation::loss::LossKind::*;
 
     use super::*;
     use crate::control::testing::*;

@@ -10,7 +10,7 @@ use common::metadata::image::TopicImage;
 use common::metadata::record::{ConfigResourceType, REFUSED_GROWTH_LEVEL, TopicMirror};
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::mirror_state::{MIRROR_NAME_CONFIG, SourceGone};
-use kagami_mirror::stand_in::{STAND_IN_LEVEL, may_stand_in};
+use kagami_mirror::topics::substitute_id::{STAND_IN_LEVEL, may_stand_in};
 use protocol::error_code::ErrorCode;
 
 use crate::control::partition_count::grow;

@@ -9,7 +9,7 @@ use common::metadata::image::TopicImage;
 use common::metadata::record::TopicMirror;
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::mirror_state::{MIRROR_NAME_CONFIG, REMOVED_SUFFIX};
-use kagami_mirror::loss::{LossKind, LossKinds};
+use kagami_mirror::operation::loss::{LossKind, LossKinds};
 use protocol::error_code::ErrorCode;
 
 use crate::control::mirror::lookup::{INTERNAL_TOPICS, every_partition_writable, validate_mirror_name};

@@ -8,7 +8,7 @@ use common::ids::{Association, TopicId};
 use common::metadata::operations::Kind;
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::security::acl::{Operation, Resource};
-use kagami_mirror::expiry::Expiry;
+use kagami_mirror::topics::expiry::Expiry;
 use protocol::ErrorCode;
 
 use crate::control::mirror::history;

@@ -53,7 +53,7 @@ pub fn counted(image: &MetadataImage, now_ms: i64, name: &str, found: Overdue) -
 #[cfg(test)]
 mod tests {
     use common::metadata::features::METADATA_FEATURE;
-    use kagami_mirror::loss::held_pause;
+    use kagami_mirror::operation::loss::held_pause;
 
     use super::*;
     use crate::control::mirror::topics::pause_and_drill::pause;

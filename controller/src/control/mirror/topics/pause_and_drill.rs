@@ -12,10 +12,10 @@ use common::metadata::fences::FenceStage;
 use common::metadata::image::{MirrorImage, TopicImage};
 use common::metadata::mirror_mode::{Drill, MirrorMode, Pause, refusal_in_pause};
 use common::metadata::{MetadataImage, MetadataRecord};
-use kagami_mirror::fitting::COVERAGE_LEVEL;
+use kagami_mirror::operation::reverse_configs::INHERITANCE_LEVEL;
 use kagami_mirror::reason::ReasonCode;
-use kagami_mirror::reverse::INHERITANCE_LEVEL;
-use kagami_mirror::role::taken_over;
+use kagami_mirror::sides::covered_topics::COVERAGE_LEVEL;
+use kagami_mirror::sides::role::taken_over;
 use protocol::ErrorCode;
 
 use super::membership::{TopicResults, TopicState};

@@ -2,9 +2,9 @@
 
 use common::metadata::MetadataRecord;
 use common::metadata::commands::MirrorCommand;
-use kagami_mirror::witness::ACTOR;
-use kagami_mirror::witness::claims::Side;
-use kagami_mirror::witness::proposal::WitnessProposal;
+use kagami_mirror::synchronous::witness::ACTOR;
+use kagami_mirror::synchronous::witness::claims::Side;
+use kagami_mirror::synchronous::witness::proposal::WitnessProposal;
 
 use crate::control::mirror::history::{self, Asker};
 use crate::control::mirror::operation::Deciding;

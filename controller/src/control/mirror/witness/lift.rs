@@ -5,9 +5,9 @@ use std::sync::Arc;
 use common::metadata::MetadataRecord;
 use common::metadata::synchronous::{Lift, SyncHold};
 use common::metadata::witness::Mode;
-use kagami_mirror::witness::claims::Step;
-use kagami_mirror::witness::holds::source_of;
-use kagami_mirror::witness::proposal::WitnessProposal;
+use kagami_mirror::synchronous::witness::claims::Step;
+use kagami_mirror::synchronous::witness::holds::source_of;
+use kagami_mirror::synchronous::witness::proposal::WitnessProposal;
 use protocol::ErrorCode;
 
 use super::entries;
@@ -53,7 +53,7 @@ mod tests {
     use common::metadata::roles::{Cause, Role, SiteRole};
     use common::metadata::synchronous::{HeldTopic, SyncMode};
     use common::metadata::witness::{Agreement, Folder, Held, Settings, Term};
-    use kagami_mirror::witness::claims::Side;
+    use kagami_mirror::synchronous::witness::claims::Side;
 
     use super::*;
     use crate::control::testing::*;

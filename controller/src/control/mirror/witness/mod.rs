@@ -8,7 +8,7 @@
 //!
 //! Only brokers call the witness. Before its claim, a broker has the *intent* committed here, which shows that the site
 //! has its quorum. After a win it proposes the act. `lift` decides both steps at the source, and `takeover` at the
-//! standby. `entries` writes the history. The conditions are in `kagami_mirror::witness`.
+//! standby. `entries` writes the history. The conditions are in `kagami_mirror::synchronous::witness`.
 //!
 //! The invariant: a win counts only in its own sync period. So once the standby has won, the source acknowledges no
 //! acks=all write alone, unless an operator overrules.
@@ -18,8 +18,8 @@ mod lift;
 mod takeover;
 
 use common::ids::BrokerId;
-use kagami_mirror::witness::claims::Side;
-use kagami_mirror::witness::proposal::WitnessProposal;
+use kagami_mirror::synchronous::witness::claims::Side;
+use kagami_mirror::synchronous::witness::proposal::WitnessProposal;
 
 use super::operation::Deciding;
 use crate::control::result::{ControlError, ControllerResult};

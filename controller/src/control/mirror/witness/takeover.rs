@@ -3,9 +3,9 @@
 use common::ids::{BrokerId, LeaderEpoch};
 use common::metadata::MetadataRecord;
 use common::metadata::witness::Mode;
-use kagami_mirror::witness::claims::{Side, Step};
-use kagami_mirror::witness::proposal::WitnessProposal;
-use kagami_mirror::witness::takeover::{coordinator_of, failover_of, finding_of, standby_of};
+use kagami_mirror::synchronous::witness::claims::{Side, Step};
+use kagami_mirror::synchronous::witness::proposal::WitnessProposal;
+use kagami_mirror::synchronous::witness::takeover::{coordinator_of, failover_of, finding_of, standby_of};
 use protocol::ErrorCode;
 
 use super::entries;

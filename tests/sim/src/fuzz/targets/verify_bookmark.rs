@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use controller::Bookmark;
-use kagami_mirror::verification::Comparison;
+use kagami_mirror::status::verification::Comparison;
 use protocol::message::decode_response_body;
 use protocol::mirror::VerifyMirrorResponse;
 use protocol::mirror::verify_mirror::VerifiedTopic;

@@ -4,7 +4,7 @@
 pub(super) mod site;
 
 use common::metadata::writer_epochs::WriterEpoch;
-use kagami_mirror::direction::{Direction, direction};
+use kagami_mirror::sides::direction::{Direction, direction};
 
 use super::Outcome;
 use super::mutation::mutations;

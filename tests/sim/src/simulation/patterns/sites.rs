@@ -16,7 +16,7 @@ use controller::control::ControlSettings;
 use controller::control::mirror::operation::{Deciding, settle, start};
 use controller::control::mirror::sides::fence::lift_expired;
 use controller::control::mirror::{synchronous, topic_events};
-use kagami_mirror::fitting::{Fit, Fitting, OldSource, unmoved};
+use kagami_mirror::sides::covered_topics::{Fit, Fitting, OldSource, unmoved};
 use uuid::Uuid;
 
 use super::{Mutation, Seed, require};

@@ -16,7 +16,7 @@ use controller::control::mirror::synchronous::new_topics::tell_pattern_state;
 use controller::control::mirror::synchronous::{alter_hold, report};
 use controller::control::mirror::topics::membership::TopicState;
 use controller::control::{ControlError, ControllerResult};
-use kagami_mirror::loss::LossKinds;
+use kagami_mirror::operation::loss::LossKinds;
 use kagami_mirror::synchronous::claim::failover_claim;
 use kagami_mirror::synchronous::report::SyncReport;
 use kagami_mirror::synchronous::step::{Coordinator, Next, Seen, Source};

@@ -8,8 +8,8 @@ use common::ids::{BrokerId, Offset};
 use common::metadata::MetadataImage;
 use common::metadata::image::ConfigMap;
 use common::mirror_state::MirrorState;
-use kagami_mirror::readiness::{Facts, judge};
 use kagami_mirror::reason::{Reason, ReasonCode};
+use kagami_mirror::status::readiness::{Facts, judge};
 use protocol::mirror::describe_mirrors::{DescribedMirror, PartitionDetail, TopicPartitions};
 use protocol::mirror::reason::DescribedReason;
 

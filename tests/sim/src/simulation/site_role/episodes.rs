@@ -6,7 +6,7 @@ use common::metadata::operations::{Kind, Step};
 use common::metadata::roles::{Role, RoleChange};
 use common::metadata::{MetadataImage, MetadataRecord};
 use controller::control::mirror::topics::membership::TopicState;
-use kagami_mirror::role::{asking, change};
+use kagami_mirror::sides::role::{asking, change};
 use kagami_tests::client::text;
 use protocol::mirror::AlterSiteRoleRequest;
 use protocol::mirror::alter_fence::FenceAction;

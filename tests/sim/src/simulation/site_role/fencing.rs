@@ -1,7 +1,7 @@
 //! `failover --fence-source` at a Kagami source (ADR 90).
 
 use common::metadata::operations::Kind;
-use kagami_mirror::source_fence::{self, order};
+use kagami_mirror::sides::source_fence::{self, order};
 use protocol::mirror::AlterSiteRoleRequest;
 use uuid::Uuid;
 

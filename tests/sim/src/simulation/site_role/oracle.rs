@@ -3,7 +3,7 @@
 use common::metadata::MetadataRecord;
 use common::metadata::roles::{Cause, Role};
 use controller::control::mirror::sides::role::{follow, noted};
-use kagami_mirror::role::{findings, inference, listener};
+use kagami_mirror::sides::role::{findings, inference, listener};
 use protocol::mirror::ControlMirrorRequest;
 use protocol::mirror::roles::ListenerState;
 

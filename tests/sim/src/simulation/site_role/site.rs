@@ -20,7 +20,7 @@ use controller::control::mirror::topics::membership::{
 use controller::control::mirror::topics::pause_and_drill::{after_addition, after_removal};
 use controller::control::restore::Remains;
 use controller::control::topic::topic_config;
-use kagami_mirror::role;
+use kagami_mirror::sides::role;
 use kagami_tests::client::{text, topic_name};
 use protocol::mirror::alter_fence::{FenceAction, TopicToFence};
 use protocol::mirror::roles::ListenerFacts;

@@ -12,7 +12,7 @@ use common::metadata::operations::{Kind, MirrorOperation, Step};
 use common::metadata::{MetadataImage, MetadataRecord};
 use controller::control::ControlSettings;
 use controller::control::mirror::operation::{Deciding, take_step};
-use kagami_mirror::loss::{Consent, LossKind, LossKinds};
+use kagami_mirror::operation::loss::{Consent, LossKind, LossKinds};
 use kagami_mirror::operation::source_change;
 use protocol::mirror::operations::{LostRange, PartitionLoss};
 use uuid::Uuid;

@@ -5,7 +5,7 @@ use common::ids::*;
 use common::metadata::record::CutKind;
 use common::metadata::{MetadataImage, MetadataRecord};
 use controller::control::mirror::sides::last_mirrored::{Asker, Question, withheld};
-use kagami_mirror::withheld::{OffsetWriter, are_records_withheld, is_left_by_test};
+use kagami_mirror::operation::tested_topics::{OffsetWriter, are_records_withheld, is_left_by_test};
 
 use super::{MIRROR, Mutation, Seed, commit, copy_of_paris, cut, require};
 use crate::simulation::direction::site::{drill, mirror_name, removal};

@@ -1,7 +1,7 @@
 //! What each broker does: it follows the metadata, asks the other site, probes the witness and claims.
 
 use common::metadata::witness::{Agreement, Mode, QUESTION_INTERVAL_MS, Term};
-use kagami_mirror::witness::claims::{Creation, Reading, Side, Step, WitnessView};
+use kagami_mirror::synchronous::witness::claims::{Creation, Reading, Side, Step, WitnessView};
 
 use super::controller::Proposal;
 use super::network::{Answer, Call, Target};

@@ -1,8 +1,8 @@
 //! A model of each site's controller, after `control/mirror/synchronous` and `role/exchange.rs`.
 
 use common::metadata::witness::{Agreement, Held, Renewal, Term};
-use kagami_mirror::witness::source::Source;
-use kagami_mirror::witness::standby::{Finding, Rejoining, Standby};
+use kagami_mirror::synchronous::witness::source::Source;
+use kagami_mirror::synchronous::witness::standby::{Finding, Rejoining, Standby};
 
 use super::network::{Answer, Call};
 use super::oracle::{Event, Takeover};

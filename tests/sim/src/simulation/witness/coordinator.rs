@@ -1,9 +1,9 @@
 //! A model of the mirror's coordinator, after `synchronous/step.rs` and `driver/role.rs`.
 
 use common::metadata::witness::{Agreement, Folder, Term};
-use kagami_mirror::witness::claims::{Reading, Side, Step};
-use kagami_mirror::witness::new_topics::{NewTopic, needs_offset_sync};
-use kagami_mirror::witness::standby::{Finding, Silence, Unarmed};
+use kagami_mirror::synchronous::witness::claims::{Reading, Side, Step};
+use kagami_mirror::synchronous::witness::new_topics::{NewTopic, needs_offset_sync};
+use kagami_mirror::synchronous::witness::standby::{Finding, Silence, Unarmed};
 
 use super::controller::{Proposal, SyncReport};
 use super::network::{Call, Target};

@@ -1,7 +1,7 @@
 //! Faults, storms of them, and the repair after each episode.
 
 use common::metadata::witness::Mode;
-use kagami_mirror::witness::operators::Assurance;
+use kagami_mirror::synchronous::witness::operators::Assurance;
 
 use super::network::Cuts;
 use super::oracle::{ARMED_AGAIN, Event};

@@ -1,8 +1,8 @@
 //! A model of the handover between the brokers of the standby, after `witness/lookout.rs`.
 
 use kagami_mirror::reason::ReasonCode;
-use kagami_mirror::witness::handover::{Admission, Handover};
-use kagami_mirror::witness::standby::{Arming, Finding};
+use kagami_mirror::synchronous::witness::handover::{Admission, Handover};
+use kagami_mirror::synchronous::witness::standby::{Arming, Finding};
 use protocol::mirror::synchronous::DescribedHandover;
 
 use super::network::{Call, Target};

@@ -1,7 +1,7 @@
 //! The partition's leader at each site: writes with acks=all, the hold, and the copying.
 
 use common::metadata::witness::Term;
-use kagami_mirror::witness::claims::{Side, Step};
+use kagami_mirror::synchronous::witness::claims::{Side, Step};
 
 use super::controller::Proposal;
 use super::network::{Answer, Call, Target};

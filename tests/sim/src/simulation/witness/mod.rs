@@ -1,5 +1,5 @@
-//! Automatic failover with a witness (ADR 149). `kagami_mirror::witness` has the decisions. This is a model of a strict
-//! mirror between two sites, each with a quorum, two brokers and one replicated partition.
+//! Automatic failover with a witness (ADR 149). `kagami_mirror::synchronous::witness` has the decisions. This is a
+//! model of a strict mirror between two sites, each with a quorum, two brokers and one replicated partition.
 //!
 //! A seed is a row of episodes, and each begins and ends with an armed pair. A scene places its faults, and knows which
 //! site must serve. A storm mixes all faults with the commands of an operator.
@@ -21,7 +21,7 @@ mod store;
 use std::fmt::Arguments;
 
 use common::metadata::witness::{Mode, Term};
-use kagami_mirror::witness::standby::Finding;
+use kagami_mirror::synchronous::witness::standby::Finding;
 
 use super::Outcome;
 use super::catalog::Report;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use common::metadata::witness::{Agreement, Folder, Term};
-use kagami_mirror::witness::claims::{Creation, Reading, Side};
+use kagami_mirror::synchronous::witness::claims::{Creation, Reading, Side};
 use protocol::mirror::synchronous::DescribedHandover;
 
 use super::controller::Proposal;

@@ -1,8 +1,8 @@
 //! The commands of an operator. A command does nothing if the cluster refuses it, or cannot be reached.
 
 use common::metadata::witness::{Agreement, Mode, Renewal, Settings};
-use kagami_mirror::witness::claims::Side;
-use kagami_mirror::witness::operators::{
+use kagami_mirror::synchronous::witness::claims::Side;
+use kagami_mirror::synchronous::witness::operators::{
     Assurance, CLAIM_PATIENCE_MS, claim_of_failover, claim_of_unsync, may_unsync, risks_two_writers,
 };
 

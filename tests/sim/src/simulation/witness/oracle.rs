@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use common::metadata::witness::Term;
-use kagami_mirror::witness::claims::Side;
+use kagami_mirror::synchronous::witness::claims::Side;
 
 use super::site::{Node, Role, State};
 use super::{Checked, World};

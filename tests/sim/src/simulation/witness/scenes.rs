@@ -3,9 +3,9 @@
 mod sick_source;
 
 use common::metadata::witness::Mode;
-use kagami_mirror::witness::handover::Admission;
-use kagami_mirror::witness::operators::Assurance;
-use kagami_mirror::witness::standby::{Finding, WINDOW_MS};
+use kagami_mirror::synchronous::witness::handover::Admission;
+use kagami_mirror::synchronous::witness::operators::Assurance;
+use kagami_mirror::synchronous::witness::standby::{Finding, WINDOW_MS};
 
 use super::controller::Proposal;
 use super::handover::SURVEYED;

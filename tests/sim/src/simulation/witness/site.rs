@@ -4,10 +4,10 @@ use std::collections::VecDeque;
 use std::ops::{Index, IndexMut};
 
 use common::metadata::witness::{Agreement, Held, Offer, Settings, Term};
-use kagami_mirror::witness::claims::WitnessView;
-use kagami_mirror::witness::handover::Handover;
-use kagami_mirror::witness::source::StandbyWatch;
-use kagami_mirror::witness::standby::{Arming, Rejoining, Silence};
+use kagami_mirror::synchronous::witness::claims::WitnessView;
+use kagami_mirror::synchronous::witness::handover::Handover;
+use kagami_mirror::synchronous::witness::source::StandbyWatch;
+use kagami_mirror::synchronous::witness::standby::{Arming, Rejoining, Silence};
 
 use super::World;
 use crate::simulation::random::Random;

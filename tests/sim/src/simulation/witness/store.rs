@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::metadata::witness::{Folder, Term};
-use kagami_mirror::witness::claims::{Creation, Reading, Side, creates_only_once};
+use kagami_mirror::synchronous::witness::claims::{Creation, Reading, Side, creates_only_once};
 
 use super::network::{Answer, Call};
 use super::{Mutation, World};

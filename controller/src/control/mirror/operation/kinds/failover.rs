@@ -7,7 +7,7 @@ use common::metadata::operations::MirrorOperation;
 use common::metadata::witness::WITNESS_LEVEL;
 use common::metadata::{MetadataImage, MetadataRecord};
 use kagami_mirror::reason::{Reason, ReasonCode, Refusal};
-use kagami_mirror::source_fence;
+use kagami_mirror::sides::source_fence;
 
 use super::{Procedure, pending_topics, start_checks, topics_where};
 use crate::control::fewer_replicas;

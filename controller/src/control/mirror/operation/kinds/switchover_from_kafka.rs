@@ -4,10 +4,10 @@
 use common::metadata::borrowed::{BorrowStage, Purpose};
 use common::metadata::operations::{Kind, MirrorOperation, State, Step};
 use common::metadata::{MetadataImage, MetadataRecord};
-use kagami_mirror::borrowing::unsettled;
 use kagami_mirror::operation::from_kafka::{MOST_TOPICS, give_up};
 use kagami_mirror::operation::settled;
 use kagami_mirror::reason::{Reason, ReasonCode, Refusal};
+use kagami_mirror::sides::borrowed_configs::unsettled;
 use protocol::ErrorCode;
 use protocol::mirror::operations::{OperationTopic, StepProposal};
 

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use common::ids::TopicId;
 use common::metadata::operations::MirrorOperation;
 use common::metadata::{MetadataImage, MetadataRecord};
-use kagami_mirror::loss::{LossKind, Losses};
+use kagami_mirror::operation::loss::{LossKind, Losses};
 use kagami_mirror::operation::{kinds, shown};
 use kagami_mirror::reason::Refusal;
 

@@ -7,8 +7,8 @@ use common::metadata::image::TopicImage;
 use common::metadata::operations::{Kind, MirrorOperation, Step};
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::security::acl::{Operation, Resource};
-use kagami_mirror::pairs::guard::is_fence_of_other_pair;
 use kagami_mirror::reason::Refusal;
+use kagami_mirror::sides::pairs::guard::is_fence_of_other_pair;
 use protocol::ErrorCode;
 
 use super::{Procedure, topics_where};

@@ -9,7 +9,7 @@ use common::metadata::operations::{Kind, MirrorOperation};
 use common::metadata::roles::{Cause, Role, RoleChange, SiteRole};
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::mirror_state::{MIRROR_NAME_CONFIG, REMOVED_SUFFIX};
-use kagami_mirror::role::listener;
+use kagami_mirror::sides::role::listener;
 use protocol::mirror::roles::{ListenerFacts, ListenerState};
 
 use super::follow;

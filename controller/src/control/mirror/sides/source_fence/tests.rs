@@ -3,9 +3,9 @@ use common::metadata::operations::{MirrorOperation, OperationTopic};
 use common::metadata::roles::{Cause, HeardRole, PeerKind, Role, RoleAnswer, SiteRole};
 use common::mirror_state::REMOVED_SUFFIX;
 use common::security::acl::Operation;
-use kagami_mirror::borrowing::{Shown, take_fence, unsettled};
 use kagami_mirror::reason::ReasonCode;
-use kagami_mirror::source_fence::{is_withheld, reasons};
+use kagami_mirror::sides::borrowed_configs::{Shown, take_fence, unsettled};
+use kagami_mirror::sides::source_fence::{is_withheld, reasons};
 use protocol::mirror::borrowed::BorrowChange;
 use protocol::mirror::source_fence::{SourceFenceReport, SourceFenceRequest, TopicToStop};
 

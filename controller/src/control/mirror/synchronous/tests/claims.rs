@@ -2,8 +2,8 @@ use std::sync::Arc;
 
 use common::metadata::synchronous::InSync;
 use common::metadata::witness::{Agreement, Folder, Held, Mode, Offer, Settings, Term};
-use kagami_mirror::witness::claims::Side;
-use kagami_mirror::witness::manual::Claimed;
+use kagami_mirror::synchronous::witness::claims::Side;
+use kagami_mirror::synchronous::witness::manual::Claimed;
 
 use super::operators::{admit_failover, admit_unsync, risk_of_failover};
 use super::*;

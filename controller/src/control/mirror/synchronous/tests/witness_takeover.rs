@@ -3,9 +3,9 @@
 use common::config::mirror::synchronous::AUTOMATIC_FAILOVER;
 use common::metadata::witness::Folder;
 use common::mirror_state::MIRROR_STATE_TOPIC;
-use kagami_mirror::witness::claims::{Side, Step};
-use kagami_mirror::witness::proposal::WitnessProposal;
-use kagami_mirror::witness::takeover::{coordinator_of, failover_of};
+use kagami_mirror::synchronous::witness::claims::{Side, Step};
+use kagami_mirror::synchronous::witness::proposal::WitnessProposal;
+use kagami_mirror::synchronous::witness::takeover::{coordinator_of, failover_of};
 
 use super::*;
 use crate::control::election::elect_preferred;

@@ -3,7 +3,7 @@
 use common::config::mirror::synchronous::AUTOMATIC_FAILOVER;
 use common::metadata::features::METADATA_FEATURE;
 use common::metadata::witness::{Agreement, Folder, Mode, Offer, Settings, Term};
-use kagami_mirror::witness::terms::needs_anchor;
+use kagami_mirror::synchronous::witness::sync_period::needs_anchor;
 
 use super::*;
 

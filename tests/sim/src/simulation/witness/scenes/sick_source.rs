@@ -4,8 +4,8 @@ use common::client::{ClientError, LoginFailure};
 use common::metadata::witness::QUESTION_INTERVAL_MS;
 use common::security::sasl::ClientLoginError;
 use kagami_mirror::reason::ReasonCode;
-use kagami_mirror::witness::outage::{SourceOutage, lasting_ms};
-use kagami_mirror::witness::standby::Finding;
+use kagami_mirror::synchronous::witness::outage::{SourceOutage, lasting_ms};
+use kagami_mirror::synchronous::witness::standby::Finding;
 
 use super::super::oracle::{HONEST_STATUS, ONE_SITE_SERVES, PRODUCTION_STAYS};
 use super::super::site::Node;
