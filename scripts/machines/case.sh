@@ -17,7 +17,7 @@ export HOME=$PWD TMPDIR=$WORK/tmp PATH=$WORK/workstation/usr/bin:$PATH
 . "$HERE/machines.sh"
 . "$HERE/production.sh"
 
-explain_failure() {
+explain_and_fail() {
     local name
     set +e
     timeout 20 kagami status --cluster berlin --timeout 10
@@ -28,9 +28,11 @@ explain_failure() {
         [ -z "$LOGS" ] || journal_of "$name" | install -D -m 644 /dev/stdin "$LOGS/$case_name/$name.log"
     done
     [ -z "$LOGS" ] || install -D -m 644 -t "$LOGS/$case_name" ./*.log "$WORK/kafka/node-1/server.log"
+    # After `set +e`, the case would go on, and end as a success.
+    exit 1
 }
 trap '[ $BASHPID != 1 ] ||
-    { echo "FAILED in ${BASH_SOURCE[*]##*/}, lines ${BASH_LINENO[*]}: $BASH_COMMAND"; explain_failure; } >&3 2>&1' ERR
+    { echo "FAILED in ${BASH_SOURCE[*]##*/}, lines ${BASH_LINENO[*]}: $BASH_COMMAND"; explain_and_fail; } >&3 2>&1' ERR
 # The first process of a namespace gets only the signals that it handles.
 trap 'exit 130' INT TERM HUP
 
