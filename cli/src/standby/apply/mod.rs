@@ -89,10 +89,10 @@ pub async fn run(arguments: ApplyArguments) -> Result<(), Failure> {
     let steps = plan::steps(&machines, cluster, &refused)
         .map_err(|why| Failure::refused(format!("{why}. Nothing was changed")))?;
     let is_whole = plan::down(cluster, &nodes).is_none();
+    let missing = plan::missing(cluster, &nodes);
     let changes_chart =
         target.rendered.writes().any(|change| [helm::VALUES, helm::SECRETS].contains(&change.name.as_str()));
-    let chart =
-        standby.kubernetes.as_ref().filter(|_| changes_chart || plan::missing(cluster, &nodes).is_some());
+    let chart = standby.kubernetes.as_ref().filter(|_| changes_chart || missing.is_some());
 
     let row = |place: &str, action: &str, what: &str| [place, action, what].map(str::to_owned);
     let (mut rows, mut notes) = (Vec::new(), target.notes(&status, &steps, standby));
@@ -100,6 +100,10 @@ pub async fn run(arguments: ApplyArguments) -> Result<(), Failure> {
         rows.push(row(THIS_MACHINE, "write", &format!("{} for {name}", count(files, "file"))));
     }
     rows.extend(steps.iter().map(Step::row));
+    // A new broker can run without ever reaching the controllers.
+    if let Some(why) = missing.as_deref().filter(|_| is_whole && steps.is_empty() && chart.is_none()) {
+        rows.push(row(name, "wait", why));
+    }
     let own_rows = rows.len();
     if chart.is_some() {
         rows.push(row(name, "helm", "the values and the Secrets, with the commands that you run"));
@@ -136,7 +140,7 @@ pub async fn run(arguments: ApplyArguments) -> Result<(), Failure> {
         println!("{place}: {action} {what}");
         Box::pin(target.carry_out(step)).await.map_err(|why| and(why, REPEAT))?;
     }
-    if !steps.is_empty() || !is_whole {
+    if !steps.is_empty() || missing.is_some() {
         let all_run = |status: &Status| plan::missing(status.report.as_ref(), &nodes);
         Box::pin(target.until(all_run)).await.map_err(|why| and(why, REPEAT))?;
     }
