@@ -116,11 +116,15 @@ pub async fn run(arguments: ApplyArguments) -> Result<(), Failure> {
     connect::show(&rows, &notes);
     // A scheduled job may run in a fresh checkout, and the files that it lacks are no change of the standby.
     let owed = rows.iter().filter(|row| row[0] != THIS_MACHINE).count();
+    let has_other_nodes = standby.nodes.is_some()
+        && cluster.is_some_and(|cluster| !plan::notes(&nodes, cluster, "").is_empty());
     if consent.dry_run && owed > 0 {
         return Err(Failure::Differs(format!(
             "{name} needs {}. Dry run: nothing was changed",
             count(owed, "step")
         )));
+    } else if consent.dry_run && has_other_nodes {
+        return Err(Failure::Differs(format!("{name} has other nodes than its file. See the notes")));
     } else if consent.dry_run {
         return output::done("Nothing to change.", json!({ "changed": 0 }));
     } else if owed > 0 {
