@@ -312,8 +312,7 @@ impl<'a> Target<'a> {
             Action::Install | Action::Format | Action::Add => {
                 remote::installation(&self.rendered, node, self.overwrite)
             }
-            // The node may be ready only when the others run too.
-            Action::Start => format!("systemctl restart --no-block kagami-{}", node.role.name()),
+            Action::Start => remote::start(node),
         };
         remote::run(node, &script, self.timeout).await.map(drop)
     }

@@ -21,6 +21,17 @@ pub fn installation(rendered: &Plan, node: &Node, options: &str) -> String {
     format!("{script}sh \"$copy/install.sh\" {options}")
 }
 
+/// The script that starts a node which the plan has found stopped or starting. It does not wait, because the node may
+/// be ready only when the others run too. If the node has come up meanwhile, a restart without a check is not safe.
+pub fn start(node: &Node) -> String {
+    let unit = format!("kagami-{}", node.role.name());
+    format!(
+        "[ \"$(systemctl show --value --property ActiveState {unit})\" != active ] ||\n\
+         {{ echo 'The node has started since the plan was made.' >&2; exit 1; }}\n\
+         systemctl restart --no-block {unit}"
+    )
+}
+
 /// Gives the script's output.
 pub async fn run(node: &Node, script: &str, limit: Duration) -> Result<String, Failure> {
     let place = format!("{} at {}", node.name(), node.host);
