@@ -73,7 +73,7 @@ apply_change() {
     local code=0
     apply --dry-run "$@" >dry-run.log || code=$?
     [ $code = 4 ] || { cat dry-run.log && echo "the dry run ended with $code" && false; }
-    apply --yes "$@" | cut -c 1-200
+    apply --yes "$@" 2>&1 | cut -c 1-200
     expect 'Nothing to change.' apply --dry-run
 }
 
