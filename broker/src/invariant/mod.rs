@@ -1,7 +1,13 @@
 //! The last check before a broker removes or exposes records, also in release builds (ADR 131).
 //!
-//! A check calls no code of the decision that it guards. If it fails, the caller skips the act and notes the
-//! [`Violation`], which is a finding until the broker restarts.
+//! A bug in a truncation, in retention or in the high watermark would lose records for good, and no test covers every
+//! order of events. So the caller compares the act with a short rule just before it takes effect.
+//!
+//! `check` has one function for each kind of act, and `violation` names what each can refuse. After a refusal the
+//! caller skips the act and notes the [`Violation`] in [`Violations`], where it is a finding until the broker restarts.
+//! Tests use `decides_wrongly` to provoke a refusal.
+//!
+//! The invariant: a check calls no code of the decision that it guards, so one bug cannot fool both.
 
 pub mod check;
 #[cfg(test)]

@@ -1,8 +1,15 @@
-//! Mirroring on one broker: the machines of the mirror partitions it leads, and whatever runs for them.
+//! Mirroring on one broker: runs the *machine* (`mirror::state`) of each mirrored partition that this broker leads.
 //!
-//! The metadata publisher says what is wanted, by `apply_metadata`, which only notes it down. One task
-//! owns all machines; it turns changes of the image and answers of the outside into events, and hands
-//! their effects to those who carry them out. An idle partition costs nothing here.
+//! A machine is pure. It takes events, and returns *effects*, such as to ask the source or to start a fetcher. One task
+//! owns all machines, and makes their events from the metadata that `apply_metadata` has noted and from the answers to
+//! effects. Each answer carries the *token* of its question, by which the machine knows a late answer.
+//!
+//! - `effects` carries effects out in batches, with `conditions`, `proposals`, `marking`, `salvaging` and `starts`.
+//! - `reports` sends states and lag to the controller, and `hearing` stores what the source reported last.
+//! - `mirrors` runs the source's client and the jobs of each mirror, with `failovers`, `first_contact` and `planning`.
+//!   `leaders` and `stalled` watch the source.
+//!
+//! The invariant: a broker acts only while it is unfenced, and on metadata that has its present registration.
 
 pub mod conditions;
 mod effects;
@@ -133,7 +140,6 @@ struct Noted {
     everything: bool,
 }
 
-/// The handle that the rest of the broker holds.
 pub struct MirrorManager {
     config: MirrorManagerConfig,
     clock: Arc<dyn Clock>,

@@ -1,8 +1,14 @@
-//! `kagami console`: the status as a web page. The console makes the same calls as the other verbs, and needs nothing
-//! in the daemons.
+//! `kagami console`: the status as a web page, with forms for a failover, a pause and a resume.
 //!
-//! `server` checks each request with `access`. `reading` gathers what a page needs, `pages` makes the HTML, and
-//! `actions` carries out the forms. All of them work on the visitor's `view` of the clusters.
+//! The console makes the same calls as the other verbs, and needs nothing in the daemons. It must stay usable while a
+//! cluster is lost. So a task takes a *look* at each cluster once a second, and the first page shows the newest look
+//! from memory. A *view* is all clusters as one user sees them. With `--sign-in`, each visitor has a view of their own.
+//!
+//! - `server` checks each request with `access`. `sign_in` and `sessions` keep the visitors.
+//! - `watching` and `background` keep what a `view` has `seen`, `chart` the lag over time, and `surveys` the groups.
+//! - `reading` gathers what a page needs, `pages` makes the HTML, and `actions` carries out the forms.
+//!
+//! The invariant: only the clusters decide what a user may see and do, and old data never passes for the present.
 
 mod access;
 mod actions;

@@ -1,6 +1,6 @@
-//! Deterministic simulation of the quorum: openraft with the product's store, state machine, snapshots and
-//! rules of membership, on disks, a network, clocks and a scheduler that come from a seed. One thread runs
-//! all voters; the same seed always runs the same way. See docs/development/testing.md.
+//! Deterministic simulation of the quorum: openraft with the product's store, state machine, snapshots and rules of
+//! membership, on disks, a network, clocks and a scheduler that come from a seed. One thread runs all voters, so the
+//! same seed always runs the same way. `run` plays one seed, and `oracle` checks it. See docs/development/testing.md.
 
 mod addresses;
 mod copies;

@@ -1,5 +1,14 @@
-//! Log, vote and marks in a database. A small cache in front keeps the tail of the log, so replication and
-//! application rarely read the disk; one writer thread makes everything durable.
+//! One voter's durable state in sled: its log, and its *marks*, which are single values such as the vote.
+//!
+//! Raft needs each acknowledged write to survive a power cut. sled alone does not sync all its files, and can take
+//! damage for a write that a crash has cut short. So this store syncs the files itself, and puts a *manifest* into each
+//! batch, which says what the store should hold.
+//!
+//! `log` is the store as openraft sees it, and `memory` caches the log's tail. `writer` is the only thread that writes.
+//! `keys` and `format` define the bytes. `database` is what the store needs of sled, which `disk`, `blobs` and `guard`
+//! provide. At each start, `open` compares the store with its `manifest`.
+//!
+//! The invariant: a write is acknowledged only when it is durable, and a store that is found to lack one does not open.
 
 mod blobs;
 pub(crate) mod database;
@@ -97,7 +106,6 @@ impl Store {
         Ok(())
     }
 
-    /// The file of the current snapshot.
     pub fn snapshot_name(&self) -> Option<String> {
         self.shared.memory.read().snapshot_name.clone()
     }

@@ -1,5 +1,5 @@
-//! The unfenced broker with the lowest id writes the restore points and sweeps. If two brokers do so for a while, no
-//! harm comes of it.
+//! The job that writes the restore points and sweeps, which `tier::points` explains. The unfenced broker with the
+//! lowest id has it. If two brokers have it for a while, no harm comes of that.
 
 mod moment;
 pub mod wipes;

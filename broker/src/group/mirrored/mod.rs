@@ -1,12 +1,14 @@
-//! PURE: what mirrors mean for groups (docs/run/mirror/group-offsets.md).
+//! PURE: what mirrors mean for the offsets of groups (docs/run/mirror/group-offsets.md).
 //!
-//! - `admission.rs`: whether a mirror may write the offsets of a group.
-//! - `cuts.rs`: offsets follow the cuts of their partitions.
-//! - `drills.rs`: which groups a test has created during a drill.
-//! - `fields.rs`: what an offset of a copy stores beside Kafka's fields.
-//! - `retention.rs`: when an offset of a copy may expire.
-//! - `stamps.rs`: offsets that travel with the transactions of a synchronous mirror.
-//! - `third_clusters.rs`: which offsets the mirror of another cluster does not get.
+//! In a copy, both the mirror and this cluster's consumers commit offsets. The mirror does so in *rounds*, and *marks*
+//! its requests with a tagged field. A log may also get a *cut*: a truncation after which other records reuse offsets.
+//!
+//! - `admission` lets the mirror write only a group that no client uses here. `fields` stores who wrote an offset.
+//! - `cuts` lowers the offsets that lie above a cut, and `retention` keeps an offset until the source could renew it.
+//! - A synchronous mirror also brings offsets with their transactions. `stamps` tells which of two offsets is newer.
+//! - `drills` finds the groups of a test, and `third_clusters` hides their offsets from the mirrors of other clusters.
+//!
+//! The invariant: a cut may make a group read records again, but must not make it skip the records that follow.
 
 mod admission;
 mod cuts;

@@ -1,6 +1,15 @@
-//! Counts what a change of a mirror would delete here. The leader of each partition asks the source as PREPARING
-//! does; the broker that a client asks gathers the answers of all leaders. Given configs hold secrets, and the listener
-//! between brokers may lack TLS. So with configs the client must ask each leader itself (ADR 34).
+//! Answers PlanMirror: what a change of a mirror would delete in this cluster, for its preview and its consent.
+//!
+//! A topic that becomes a copy gets a *cut*: the truncation of the records that its source lacks. It also takes the
+//! source's log start and configs, which can delete more. Each leader counts this for its partitions, with the
+//! questions of PREPARING, and the broker that was asked joins the answers. Configs in the request hold secrets, and
+//! the listener between brokers may lack TLS. So with configs the client must ask each leader itself (ADR 34).
+//!
+//! This file counts the cuts. `older` counts the records below the source's log start, `configs` finds the configs that
+//! delete more, and `cleaners` the differences that compaction has left. `room` sizes the salvage files. `refusals` has
+//! the obstacles that do not depend on the logs, and `pushing` passes on the questions about a push to Apache Kafka.
+//!
+//! The invariant: a plan changes no log, and a partition that cannot be counted is unknown, never 0.
 
 mod cleaners;
 mod configs;
@@ -321,7 +330,6 @@ impl Plan {
         previewed(planned, move || salvage.preview(&tail, until)).await
     }
 
-    /// From the leaders of the other partitions.
     async fn led_elsewhere(&self) -> HashMap<TopicId, Partitions> {
         let mut leaders: BTreeMap<BrokerId, BTreeSet<TopicId>> = BTreeMap::new();
         let mut found: HashMap<TopicId, Partitions> = HashMap::new();

@@ -1,4 +1,13 @@
-//! The bytes of a log's object: unchanged batches, and a trailer. docs/reference/storage.md has the layout.
+//! The bytes of a log's object in the bucket. docs/reference/storage.md has the layout.
+//!
+//! A reader must be able to use an object without the segments and indexes from which it was made. So the unchanged
+//! batches are followed by a *trailer*. It has the leader epochs, the aborted transactions, and the producer state at
+//! both ends. It also divides the batches into *blocks* of about 1 MiB, each with a CRC, which can be read alone. The
+//! trailer ends with a *footer* of fixed size, from which a reader learns the trailer's length.
+//!
+//! `builder` makes an object from batches, and `trailer` encodes and parses the trailer.
+//!
+//! The invariant: the builder returns an object only after it has checked each batch and parsed its own trailer.
 
 mod builder;
 mod trailer;

@@ -1,5 +1,14 @@
-//! The failover: its preview, its request, and the wait for its end. Only `verb` and `whole_source` print. A failover
-//! may be repeated, and several may run at the same time.
+//! `kagami mirror failover`: makes copies writable, and tells the operator what that loses.
+//!
+//! The cluster carries the failover out, so the command only previews, asks, and waits. A *look* is one description of
+//! the mirror. A `Preview` keeps the look from just before the request, because afterwards nobody may know how far the
+//! source was ahead. The *claim* is the cluster's statement on whether the synchronous topics have lost nothing.
+//!
+//! - `verb` is the command, `whole_source` runs it for several mirrors, and `choices` is the console's entry.
+//! - `request` starts the failover, `claim` follows the claim, and `account` gets the report. `pages` and `screen` make
+//!   the text. `fence`, `production` and `siblings` explain why writable topics may not be enough.
+//!
+//! A failover may be repeated, and several may run at the same time. None needs an answer from the source.
 
 pub mod account;
 pub mod choices;
@@ -69,7 +78,7 @@ pub struct Preview {
     detach: bool,
     /// Why the source could not be fenced. Only a dry run asks for that.
     fence_warnings: Vec<String>,
-    /// Of the whole mirror, because a FAILED partition asks the source nothing.
+    /// Judged by the whole mirror, because a FAILED partition asks the source nothing.
     source: Heard,
     /// Known only if nothing is left to fail over, because the question must not delay a real failover.
     production: Production,

@@ -1,4 +1,5 @@
-//! The two clusters of a switchover, and the questions to them. `switchover`, `level2` and `round_trip` share this.
+//! The two clusters of a switchover, and the questions to them. `switchover` explains the steps. It shares this module
+//! with `level2` and `round_trip`.
 
 mod arguments;
 pub mod finish;

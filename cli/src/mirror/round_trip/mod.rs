@@ -1,5 +1,5 @@
 //! Failback and switchover if one side is Apache Kafka (docs/run/failover/round-trip.md). Kagami's cluster checks and
-//! acts. The command shows that cluster's preview, asks, and watches.
+//! acts, as `kagami_mirror::operation` explains. The command shows that cluster's preview, asks, and watches.
 
 mod failback;
 mod operation;

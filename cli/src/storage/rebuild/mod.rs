@@ -1,4 +1,5 @@
-//! `kagami storage format --rebuild-from`: all nodes are lost, and a new cluster begins with a restore point.
+//! `kagami storage format --rebuild-from`: all nodes are lost, and a new cluster begins with a restore point. The
+//! broker's `tier::points::rebuild` and the controller's `control::rebuild` explain the two parts of the work.
 
 mod preview;
 

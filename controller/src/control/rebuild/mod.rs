@@ -1,4 +1,14 @@
 //! The metadata with which a cluster begins that is rebuilt from a restore point (ADR 133).
+//!
+//! A *restore point* is a snapshot of a lost cluster's metadata in the bucket, with the groups' offsets. It names
+//! brokers that are gone, and its secrets may be sealed with keys that the new controller lacks.
+//!
+//! - The command calls `first_image` before any node starts. It ends each log where the bucket ends it, checks the
+//!   secrets, and pauses the mirrors. `layout` takes the old brokers out, which leaves all partitions *unplaced*.
+//! - `progress` has the later steps of the active controller. It places the partitions when all expected brokers run,
+//!   and notes which coordinators have committed the point's group offsets.
+//!
+//! The lost cluster may still run. So no mirror starts by itself, and the new cluster uploads into a folder of its own.
 
 mod layout;
 pub mod progress;

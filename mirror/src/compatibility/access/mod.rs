@@ -1,7 +1,15 @@
 //! PURE: whether the applications of the source could authenticate and work in this cluster (ADR 93).
 //!
-//! A survey of the source finds the gaps. The readiness check compares these gaps with the present metadata, so a gap
-//! closes at once, and without the source.
+//! A *survey* asks the source while it answers, and keeps the *gaps*: what its clients rely on, and this cluster lacks.
+//! The readiness check compares the gaps with the present metadata. So a gap closes at once, and without the source.
+//!
+//! - `users` finds missing SCRAM users, and `mechanisms` reads which SASL mechanisms the source offers. `clients`
+//!   compares what each principal could do at both clusters, by their ACLs and by their `admission`: listeners and
+//!   super users.
+//! - `quotas` copies and compares client quotas. `own` reports the permissions that the mirror's own user lacks.
+//! - `siblings` decides on the ACLs, users and quotas that several mirrors of one source share.
+//!
+//! This file turns the gaps into reasons. It also reports that the source hides its users or quotas.
 
 pub mod admission;
 pub mod clients;

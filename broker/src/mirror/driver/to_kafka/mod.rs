@@ -1,5 +1,14 @@
-//! Answers the questions of a failback to Apache Kafka, a switchover to it, or the end of a push.
-//! `kagami_mirror::operation::to_kafka` decides.
+//! Drives a failback to Apache Kafka, a switchover to it, and the end of a push.
+//!
+//! Kafka cannot fetch from this cluster, so the leaders *push* their records to it, and the mirror's coordinator does
+//! the rest. `kagami_mirror::operation::to_kafka` decides each step without I/O. `turn` answers its questions until it
+//! waits or proposes a step.
+//!
+//! `questions` gets the answers from Kafka and from this cluster's brokers. `apply` carries changed configs, deletions
+//! and ACLs over to Kafka. `pushes` brings new topics, partitions and group offsets to Kafka for as long as a push
+//! runs, also without an operation.
+//!
+//! The invariant: a stored operation writes such changes and the last offsets only if its step is still current.
 
 mod apply;
 mod pushes;

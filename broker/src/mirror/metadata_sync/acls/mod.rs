@@ -1,4 +1,14 @@
-//! Copies the ACLs of the source, in rounds (docs/run/mirror/acl-sync.md).
+//! Copies the source's ACLs, so that clients keep their permissions after a failover (docs/run/mirror/acl-sync.md).
+//!
+//! In each *round* the job lists the source's ACLs, and asks the controller to add or *withdraw* copies. Each ACL here
+//! records its *origin*: an operator, mirrors, or both. Where a resource without ACLs is open to everybody, skipping an
+//! ACL would open its resource. The mirror then adds a *placeholder*, an ACL that only keeps the resource closed.
+//!
+//! `plan` decides on the changes, and `unknown` judges ACLs of a kind that Kagami lacks. `differences` words what still
+//! differs, and `denials` finds the ACLs here that would refuse a client of the source. If this cluster cannot take
+//! ACLs, `uncopied` only watches whether the source has any.
+//!
+//! The invariant: a mirror deletes no ACL of an operator, and a copy only after two listings without it and a delay.
 
 mod denials;
 mod differences;

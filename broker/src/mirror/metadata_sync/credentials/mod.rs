@@ -1,4 +1,13 @@
-//! Copies the SCRAM credentials of a Kagami source, in rounds (docs/run/mirror/users.md).
+//! Copies the SCRAM credentials of a Kagami source, so that passwords work after a failover (docs/run/mirror/users.md).
+//!
+//! Apache Kafka gives out no credentials, so this needs a request of our own, ExportScramCredentials. In each *round*
+//! the job lists the source's credentials, and `plan` compares those of the chosen users with this cluster's. The job
+//! sends the differences to the controller as an import in the mirror's name. The controller decides what a mirror may
+//! store: it leaves out super users and this cluster's own users, for example. The status names those users.
+//!
+//! A *sibling* is another mirror of the same source. A password stays if clients of its failed-over topics may need it.
+//!
+//! The invariant: only copies are deleted, and only after two listings without them and a delay.
 
 mod plan;
 
@@ -41,7 +50,7 @@ const PAUSE_BEFORE_FIRST_ROUND: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Default)]
 pub struct Report {
-    /// Of the newest round. They name users.
+    /// The newest round has found these. They name users.
     pub findings: Vec<Reason>,
     pub compared: LastSuccess,
     /// How often a switchover has asked for a round.

@@ -1,5 +1,14 @@
-//! What the coordinator of a mirror reads and writes at Apache Kafka beside the records of a push: topics, partitions
-//! and the offsets of groups (ADR 72).
+//! What a mirror's coordinator reads and writes at Apache Kafka beside the records of a push (ADR 72).
+//!
+//! The *push* sends this cluster's records to Kafka, where they may get other offsets. Before clients can move there,
+//! Kafka also needs the topics, and the groups' offsets in its own numbering. Each leader reports a *standing*: how far
+//! it has pushed, and the *map* that translates its offsets. `driver::to_kafka` calls these modules.
+//!
+//! `topics` lists, creates and grows Kafka's topics. `groups` copies group offsets in *rounds*, with the maps from
+//! `standings`. `sides` reads the log starts and the groups of both clusters for a comparison, and `consumers` asks who
+//! still reads here. This file keeps the findings for the readiness check.
+//!
+//! The invariant: a group's offset never reaches Kafka before its records, and a mirror runs one round at a time.
 
 pub mod consumers;
 pub mod groups;
@@ -23,7 +32,7 @@ use crate::mirror::state::SourceFailure;
 /// A reason, and the group that it names.
 pub type Finding = (Reason, Option<Arc<str>>);
 
-/// What keeps topics and groups from arriving at Kafka, for the verdict on readiness.
+/// What keeps topics and groups from arriving at Kafka, for the readiness check.
 #[derive(Default)]
 pub struct Findings {
     by_mirror: Mutex<HashMap<Arc<str>, Vec<Finding>>>,

@@ -1,6 +1,14 @@
-//! The backup of a compacted log (rules.md#tier-chains). `task` is the leader's loop, and `upload` makes its objects.
-//! `test_reads` finds the chains that a restore could not read.
-//! This file has the partition's side: it starts the task, bounds the cleaner, and answers the status and the points.
+//! A replica's part in the backup of a compacted log (rules.md#tier-chains).
+//!
+//! The bucket holds such a log as a *chain*: one upload of the whole log, and then the later batches. `tier::chains`
+//! decides when a chain can continue. The cleaner rewrites the log meanwhile, and could remove a tombstone before its
+//! upload. So each replica *bounds* its cleaner to the chain's end for some time, and an upload *pins* its segments.
+//!
+//! This file starts the leader's `task`, sets the bound, and answers the status and the restore points. The task waits
+//! until an upload is due, and `upload` makes and commits its objects. `test_reads` finds the chains that a restore
+//! could not read.
+//!
+//! The invariant: an upload reads one state of the segments, and counts only when one commit has all its objects.
 
 mod task;
 mod test_reads;

@@ -1,4 +1,5 @@
-//! The ACLs, quotas, group configs and SCRAM credentials that a mirror copies from its source.
+//! Stores the ACLs, quotas, group configs and SCRAM credentials that a mirror copies from its source. The broker's
+//! `mirror::metadata_sync` explains the jobs that propose them.
 
 pub mod acls;
 pub mod credentials;

@@ -1,4 +1,4 @@
-//! One module for each kind of operation.
+//! One module for each kind of operation. The parent module explains operations and their steps.
 
 mod add;
 mod alter;
