@@ -3,9 +3,10 @@
 //! Controllers never call the store. So any broker reads the bucket for the operator, and proposes the result.
 //! `tier::points` explains restore points, owners, adoption and the sweep.
 //!
-//! `keeper` runs on one broker, where it writes the points and sweeps, and `read_back` checks the newest point. For a
-//! restore, `find_point` chooses the point. `restore_topic` then uses the other `restore_*` files, and `restore_groups`
-//! has the coordinators commit offsets through `assist_restore`. `adopt_owner` takes over an earlier owner's folder.
+//! - `keeper` writes the points and sweeps, `read_back` checks the newest point, and `findings` serves the status.
+//! - `find_point` chooses the point for `restore_topic`, with its `restore_*` helpers, and for `restore_groups`.
+//! - `adopt_owner` takes over an earlier owner's folder, and `present_owner` repairs the cluster's own.
+//! - `assist_restore` asks leaders and coordinators for their part. `rebuilding` commits a rebuilt cluster's offsets.
 //!
 //! The invariant: a restore creates a new topic or commits offsets, and never changes the records of an existing topic.
 

@@ -4,12 +4,13 @@
 //! batch fails its CRC. A *missing range* has offsets that the log should hold, but cannot give. A *donor* is another
 //! log that has them: a replica, or the source of a mirror.
 //!
-//! `recovery` checks a log after an unclean stop, and `damaged_tail` saves what it cuts off. `scrub` reads all batches
-//! while the broker runs. The `manifest` shows that a file is gone, and keeps the findings of `missing`,
-//! `remote_losses` and `difference`. `lost` and `lost_end` mark a log that has lost its end. `findings` alerts
+//! `recovery` checks a log after an unclean stop, and `damaged_tail` saves the batches that it cuts off. `scrub` reads
+//! all batches while the broker runs. The `manifest` shows that a file is gone, and keeps the findings of `missing`,
+//! `remote_losses` and `difference`. `lost` marks a log that may lack records, and `lost_end` names those at its end.
+//! `missed_markers` finds transactions whose marker a cleaner removed before it was copied. `findings` alerts
 //! `replica::repair`, which chooses a donor and runs a `refill`: a whole new log beside the old one.
 //!
-//! The invariant: damage is never taken for a deletion. It stays recorded until it is repaired or given up visibly.
+//! The invariant: damage stays recorded until it is repaired, given up visibly, or deleted with its offsets.
 
 pub(super) mod damaged_tail;
 pub(super) mod difference;

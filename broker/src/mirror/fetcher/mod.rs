@@ -1,13 +1,16 @@
 //! Mirror fetchers copy the source's batches unchanged into the partitions that this broker leads.
 //!
-//! There is one task and one connection for each slot number, source broker and mirror. They are apart from the
-//! fetchers between this cluster's replicas, so a slow source cannot delay replication (rules.md#mirror-runtime).
+//! A fetcher is one connection of one mirror to one broker of the source. Throttled and synchronous partitions have
+//! their own fetchers. All are apart from the fetchers between this cluster's replicas, so a slow source cannot delay
+//! replication (rules.md#mirror-runtime).
 //!
 //! - `manager` assigns partitions to fetchers. Each `worker` fetches and appends, and has a `slot` for each partition.
 //! - `session`, `stream`, `size`, `budget` and `throttle` shape the requests. `answer`, `joint`, `named` and `cleaning`
-//!   check what arrives. `confirmer` and `confirming` confirm the records of synchronous topics to the source.
+//!   check what arrives. `donor` reads the source for the repair of a damaged log.
+//! - `confirmer` and `confirming` confirm the records of synchronous topics to the source, and `progress` sums that up.
 //!
-//! A fetcher truncates nothing, and looks for no leader. It hands such cases back to the partition's state machine.
+//! A fetcher follows the source's log start, but truncates no log and looks for no leader. It hands such cases back to
+//! the partition's state machine.
 
 pub mod answer;
 pub mod budget;

@@ -8,7 +8,8 @@
 //! the markers. In a failover, `settler` *settles* the `open_transactions`: it commits those that the journal has, and
 //! aborts the others. `sweeper` removes old entries. `commit_lines` and `findings` keep what the status shows.
 //!
-//! While the hold is in force, a failover that settles therefore commits or aborts each transaction as a whole.
+//! While the hold is in force, a failover that settles therefore commits or aborts each transaction in all synchronous
+//! topics alike. A *mixed* transaction, which also wrote to other topics, can still be incomplete in those.
 
 pub mod commit_fetcher;
 pub mod commit_lines;

@@ -1,8 +1,9 @@
 //! What a leader finds out about Apache Kafka, and does there, before it pushes (ADR 72).
 //!
 //! After a failover both logs are equal up to some offset. Behind it Kafka may have a *tail*: records that were never
-//! copied. The tail stays, and the pushed records follow it. In a compacted topic an old value could then win for ever,
-//! so the leader first appends *repairs*: this cluster's newest record of each such key, or a tombstone.
+//! copied. The tail stays, and the pushed records follow it. In a compacted topic Kafka could keep an old value for
+//! ever: one from the tail, or one whose tombstone has expired here. So the leader first appends *repairs*: for each
+//! key that would differ after the push, this cluster's newest record or a tombstone.
 //!
 //! - `position` finds where the push begins, from the headers that `sighting` interprets. `survey` answers a preview
 //!   with it and with `backlog`, and `jobs` lets that work outlast one request.
