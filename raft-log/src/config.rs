@@ -1,4 +1,4 @@
-//! What a voter is told at its start, and who it is.
+//! A voter's configuration and identity.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -79,12 +79,10 @@ impl RaftLogConfig {
         }
     }
 
-    /// Where store and snapshots are.
     pub fn quorum_directory(&self) -> PathBuf {
         quorum_directory(&self.data_dir)
     }
 
-    /// The part for openraft.
     pub(crate) fn consensus(&self) -> Result<openraft::Config, OpenError> {
         let mut node_ids: Vec<u64> = self.voters.iter().map(|(node_id, _)| *node_id).collect();
         node_ids.sort_unstable();

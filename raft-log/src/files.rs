@@ -57,7 +57,6 @@ impl Contents for File {
     }
 }
 
-/// A directory of the file system.
 pub(crate) struct Directory(PathBuf);
 
 impl Directory {

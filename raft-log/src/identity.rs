@@ -27,7 +27,6 @@ impl fmt::Display for Incarnation {
     }
 }
 
-/// Why a process is not heard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refusal {
     /// Another process has the identity. `address`: where it has answered; `None`: it was heard a moment ago.

@@ -46,7 +46,7 @@ pub(crate) struct Changer<C: Types = TypeConfig> {
 
 /// What the leader knows of the members.
 struct View {
-    /// Of the newest configuration.
+    /// The voters of the newest configuration.
     voters: BTreeSet<VoterId>,
     joint: bool,
     nodes: BTreeMap<VoterId, String>,
@@ -321,7 +321,6 @@ impl<C: Types> Changer<C> {
         }
     }
 
-    /// Gives a member another address.
     pub async fn update_address(
         &self,
         member: VoterId,
@@ -340,7 +339,6 @@ impl<C: Types> Changer<C> {
         self.change((turn, None), ChangeMembers::SetNodes(node), deadline).await
     }
 
-    /// The address in the membership.
     pub fn address_of(&self, member: VoterId) -> Option<String> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
@@ -364,7 +362,6 @@ impl<C: Types> Changer<C> {
         }
     }
 
-    /// A controller has announced itself.
     pub async fn announced(&self, member: VoterId, address: &str) -> Result<(), MembershipError> {
         let deadline = C::now() + self.silence * 4;
         let view = self.view()?;

@@ -1,5 +1,5 @@
-//! Proof of the store (cases Q5 and Q6): a sequence of operations that follows from a seed, what the store should
-//! hold after each, and what it does hold. The programs that kill, tear and damage it are in `tests`.
+//! Tests the store against a model: a sequence of operations that follows from a seed, what the store should hold after
+//! each, and what it does hold. The programs that kill, tear and damage it are in `tests`.
 
 pub mod decoding;
 pub mod folder;
@@ -52,7 +52,6 @@ impl Random {
     }
 }
 
-/// What a store holds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Contents {
     pub vote: u64,

@@ -1,4 +1,4 @@
-//! From the consensus to the listener.
+//! openraft's state machine, which passes committed entries and snapshots on to the listener.
 
 use std::io;
 

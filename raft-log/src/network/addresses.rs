@@ -23,7 +23,7 @@ impl Addresses {
     }
 
     pub fn set_members(&mut self, members: BTreeMap<VoterId, String>) {
-        // Of others nothing is kept: anybody may announce itself.
+        // Only the addresses of members are kept, because anybody may announce itself.
         self.proved.retain(|voter, _| members.contains_key(voter));
         self.failures.retain(|voter, _| members.contains_key(voter));
         self.members = members;
@@ -56,14 +56,13 @@ impl Addresses {
 
     /// A call to that address failed: the next one goes to another.
     pub fn failed(&mut self, voter: VoterId, address: &str) {
-        // Of several calls that fail together only the first one counts.
+        // If several calls fail together, only the first one counts.
         if self.next(voter) == Some(address) {
             let failures = self.failures.entry(voter).or_default();
             *failures = failures.wrapping_add(1);
         }
     }
 
-    /// All that are known, each once.
     pub fn all(&self) -> Vec<String> {
         let all = self.members.values().chain(self.configured.values()).chain(self.proved.values());
         let mut addresses: Vec<String> = all.cloned().collect();

@@ -125,7 +125,6 @@ impl Peers {
         probe(&self.transport, address, &self.cluster_id, patience).await.map_err(|error| error.to_string())
     }
 
-    /// The membership has changed.
     pub fn set_members(&self, members: BTreeMap<VoterId, String>, voters: BTreeSet<VoterId>) {
         self.addresses.lock().set_members(members);
         *self.voters.lock() = voters;
@@ -149,7 +148,6 @@ impl Peers {
         }
     }
 
-    /// Every address known, each once.
     pub fn all_addresses(&self) -> Vec<String> {
         self.addresses.lock().all()
     }

@@ -24,7 +24,6 @@ struct Unanswered {
 }
 
 impl Silence {
-    /// A call begins.
     pub(crate) fn called(&self, target: VoterId) {
         let mut unanswered = self.unanswered.lock();
         let entry = unanswered.entry(target).or_default();

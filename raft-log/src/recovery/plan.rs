@@ -20,7 +20,7 @@ const LAST_NUMBER: u64 = i32::MAX as u64 - TERMS_SKIPPED;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
     pub node_id: u64,
-    /// Of the last entry; 0: there is none.
+    /// 0: the log has no entry.
     pub last_term: u64,
     /// First index that the log does not have.
     pub end_index: u64,
@@ -53,7 +53,6 @@ impl FromStr for Position {
     }
 }
 
-/// What the store of a stopped voter holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoppedVoter {
     pub voter: VoterId,
@@ -62,7 +61,7 @@ pub struct StoppedVoter {
     pub term: u64,
     /// First index that it does not know to be committed.
     pub committed_end_index: u64,
-    /// Of the newest membership in its log, with their addresses.
+    /// The voters of the newest membership in its log, with their addresses.
     pub voters: Vec<(VoterId, String)>,
     /// The same as sets of which each decides; more than one, the newest last, where the voters were being
     /// changed.

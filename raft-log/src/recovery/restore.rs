@@ -68,7 +68,6 @@ pub fn check_no_log<'a>(
     })
 }
 
-/// Creates the store.
 pub fn restore(data_dir: &Path, beginning: Beginning) -> BoxFuture<'_, Result<(), RecoveryError>> {
     Box::pin(async move {
         let term = Term(plan::number_above(beginning.term, term::random())?);

@@ -15,7 +15,6 @@ impl World {
         self.inner.addresses.lock().iter().map(|(node_id, address)| (*node_id, address.clone())).collect()
     }
 
-    /// The process that listens at this address.
     pub fn at(&self, address: &str) -> Option<Life> {
         let node_id = self.addresses().into_iter().find(|(_, known)| known == address)?.0;
         self.life(node_id)

@@ -43,7 +43,7 @@ struct State {
     durable_names: BTreeMap<String, Inode>,
     changes: Vec<Change>,
     files_made: u64,
-    /// Of a sync.
+    /// How long a sync takes.
     latency_us: u64,
     /// The next sync fails, and with it the process.
     broken: bool,
@@ -164,7 +164,7 @@ fn write(map: &mut BTreeMap<Vec<u8>, Vec<u8>>, batch: Batch) {
     }
 }
 
-/// Of an entry's first part. Entries of the simulation have no other.
+/// Reads an entry's first part. Entries of the simulation have no other.
 fn entry_position(key: &[u8], value: &[u8]) -> Option<Position> {
     let (_, entry) = EntryDecoder::new().push(key, value).ok()??;
     Some(position(&entry.log_id()))

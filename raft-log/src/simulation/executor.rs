@@ -96,7 +96,7 @@ impl Executor {
         self.steps.get()
     }
 
-    /// Of who did what when.
+    /// A hash of who did what when.
     pub fn digest(&self) -> u64 {
         self.digest.get()
     }
@@ -127,7 +127,6 @@ impl Executor {
         }
     }
 
-    /// Drops all tasks.
     pub fn clear(self: &Rc<Self>) {
         let before = CURRENT.replace(Some(self.clone()));
         let _restore = Restore(before);

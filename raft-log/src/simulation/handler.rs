@@ -36,7 +36,6 @@ pub enum Request {
     Announce(String),
 }
 
-/// A process that calls.
 #[derive(Clone, Copy, Debug)]
 pub struct Caller {
     pub voter: VoterId,
@@ -68,7 +67,6 @@ pub async fn deliver(
     handled.await.map_err(|_| "the other side has ended".to_owned())?
 }
 
-/// Opens a stream there.
 pub fn open(world: &World, sender: Caller, target: VoterId, incoming: Incoming) -> Result<(), String> {
     let life = find(world, target)?;
     let (world, owner) = (world.truly(), life.owner);

@@ -33,7 +33,7 @@ pub struct Machine {
     pub refused_snapshot: AtomicBool,
 }
 
-/// Of the last payload.
+/// The state after the last payload.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct State {
     pub index: u64,

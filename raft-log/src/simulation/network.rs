@@ -40,7 +40,6 @@ use crate::type_config::Vote;
 
 const CHUNK_BYTES: usize = 1_000;
 
-/// What happens to a message.
 #[derive(Clone, Copy, Debug)]
 pub enum Fate {
     Lost,

@@ -100,7 +100,7 @@ struct Known {
 struct Committed {
     term: u64,
     crc: u32,
-    /// Of this payload and all before.
+    /// The digest of this payload and all before it.
     state: u64,
 }
 

@@ -14,7 +14,7 @@ pub struct Profile {
     pub election_timeout_ms: u64,
     pub snapshot_every_entries: u64,
     pub clients: u64,
-    /// Of a message.
+    /// How long a message is under way.
     pub delay_us: u64,
     pub lost_thousandths: u64,
     pub repeated_thousandths: u64,

@@ -21,7 +21,7 @@ const TICK: Duration = Duration::from_millis(20);
 /// By then all must be well again.
 const REST_TICKS: u32 = 3_000;
 const LAST_WRITES: u32 = 50;
-/// Of the seeds that hold, so many go on with a restore.
+/// So many of the seeds that pass go on with a restore.
 const RESTORED_THOUSANDTHS: u64 = 250;
 
 #[derive(Clone, Debug)]
@@ -40,7 +40,7 @@ pub struct Outcome {
     pub counts: Counts,
     pub steps: u64,
     pub simulated_ms: u64,
-    /// Of everything that happened, in order.
+    /// A hash of everything that happened, in order.
     pub digest: u64,
     pub trace: Vec<String>,
 }

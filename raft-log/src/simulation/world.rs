@@ -37,13 +37,12 @@ pub struct World {
 
 pub(super) struct Inner {
     profile: Profile,
-    /// Of the voters themselves; a copy that runs beside them has another.
+    /// Judges the voters themselves. A copy that runs beside them has another oracle.
     oracle: Oracle,
-    /// Where each node listens.
     pub(super) addresses: Mutex<BTreeMap<u64, String>>,
     pub(super) next_address: AtomicU64,
     nodes: Mutex<BTreeMap<u64, Node>>,
-    /// Of all voters that ever were.
+    /// Includes the disks of former voters.
     disks: Mutex<BTreeMap<VoterId, Disk>>,
     /// Pairs of sender and receiver between which no message arrives.
     pub(super) cut: Mutex<BTreeSet<(u64, u64)>>,
@@ -58,7 +57,7 @@ pub(super) struct Inner {
 
 struct Node {
     disk: Disk,
-    /// Of the life that runs or starts; `None`: it is down.
+    /// The process that runs or starts. `None`: the node is down.
     owner: Option<Owner>,
     life: Option<Life>,
 }

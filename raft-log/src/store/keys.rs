@@ -12,7 +12,6 @@ use crate::store::format::{self, Stored};
 use crate::store::{damaged, unreadable};
 use crate::type_config::Entry;
 
-/// Prefix of all marks.
 pub const MARKS: &[u8] = b"m";
 pub const IDENTITY: &[u8] = b"midentity";
 pub const FOUNDING: &[u8] = b"mfounding";
@@ -148,7 +147,6 @@ impl EntryDecoder {
     }
 }
 
-/// CRC-32C over several slices.
 pub fn crc(slices: &[&[u8]]) -> u32 {
     let mut digest = Digest::new(CrcAlgorithm::Crc32Iscsi);
     for slice in slices {

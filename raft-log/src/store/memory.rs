@@ -67,7 +67,6 @@ impl Memory {
         self.tail.iter().skip(skip).take(take).cloned().collect()
     }
 
-    /// Drops everything after `last`.
     pub fn truncate_after(&mut self, last: Option<LogId>) {
         if self.last <= last {
             return;

@@ -20,7 +20,6 @@ const SPARE_ENTRIES: usize = 1_024;
 /// After so long without a client, the next client begins a new use.
 const USE_ENDS_MS: i64 = 300_000;
 
-/// When a client last used each group.
 #[derive(Default)]
 pub struct LastUses(HashMap<Arc<str>, Use>);
 
@@ -36,7 +35,7 @@ impl LastUses {
 
 struct Use {
     last: Moment,
-    /// Of a commit outside of any transaction.
+    /// The last commit outside of any transaction.
     last_plain_commit: Option<Moment>,
     /// The metadata offset when this use began.
     began: i64,
@@ -71,7 +70,8 @@ impl Use {
         Use { last, last_plain_commit: None, began: at.image.offset.0, is_overwritten: false }
     }
 
-    /// Of members that were restored from the log. They are older than a copy that begins later, and start no idle time.
+    /// For members that were restored from the log. They are older than a copy that begins later, and start no idle
+    /// time.
     fn unheard(at: &At<'_, Timer>) -> Use {
         Use { last: Moment { steady_ms: at.steady_ms, metadata_offset: -1 }, ..Use::now(at) }
     }

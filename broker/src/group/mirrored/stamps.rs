@@ -1,5 +1,5 @@
-//! PURE: a group offset reaches a synchronous copy in two ways: by a round, and in the journal with its transaction.
-//! Stamps tell which of the two offsets is the later one (offset-sync.md#stamps).
+//! PURE: a group offset reaches a synchronous copy in two ways: by a round, and with its transaction. Its *stamp* is
+//! the place of its record in the source's `__consumer_offsets`, and tells which is newer (offset-sync.md#stamps).
 
 use std::collections::BTreeSet;
 

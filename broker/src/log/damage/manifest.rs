@@ -1,6 +1,6 @@
 //! `log-manifest`, one in each log's folder: what the folder should hold, under a CRC (ADR 49).
 //!
-//! The file is a second witness beside the checkpoints and the segments. A log opens without it, so no write waits
+//! The file is a second record beside the checkpoints and the segments. A log opens without it, so no write waits
 //! for its sync.
 
 use std::fmt::Write as _;

@@ -62,7 +62,6 @@ impl Log {
             .then_some(from..end)
     }
 
-    /// Where the first missing range begins.
     pub fn hole(&self) -> Option<Offset> {
         self.first_missing_range().map(|range| range.start)
     }

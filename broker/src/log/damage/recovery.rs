@@ -16,7 +16,6 @@ use crate::log::segment::batch_reader::{BadBatch, BatchReader};
 use crate::log::segment::scanner::SWEEP_BYTES;
 use crate::log::segment::{LOG, MAX_RELATIVE, ReadableEnd, Segment};
 
-/// What recovery did.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecoveryReport {
     /// Segments that were read.

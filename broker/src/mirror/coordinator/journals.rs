@@ -27,7 +27,6 @@ const OFFSET: i16 = 5;
 const MIXED_TOPIC: i16 = 6;
 const VALUE_VERSION: i16 = 0;
 
-/// What the shard has of one mirror.
 #[derive(Clone, Debug, PartialEq)]
 pub struct StoredJournal {
     pub journal: Journal,

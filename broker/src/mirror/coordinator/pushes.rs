@@ -1,4 +1,4 @@
-//! PURE: the records of pushes in one partition of `__mirror_state`, and which write the coordinator takes.
+//! PURE: the progress of pushes to Apache Kafka in one partition of `__mirror_state`, and which writes it accepts.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::coordinator::{CoordinatorRecord, Replayed};
 use crate::mirror::record::{StateKey, encode_push_key};
 
 const VALUE_VERSION: [u8; 2] = [0, 0];
-/// Of one partition. The groups at higher offsets may read records again.
+/// One partition keeps the map for so many group offsets. The groups at higher offsets may read records again.
 const MOST_HELD: usize = 4_096;
 
 /// `None`: the value cannot be read. That is never "nothing recorded", after which a leader would push all again.

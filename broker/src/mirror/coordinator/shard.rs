@@ -21,7 +21,6 @@ use crate::mirror::record::{
     encode_value,
 };
 
-/// Why a state was not recorded.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum WriteRefusal {
     #[error("leader epoch {sent} is older than {recorded}")]

@@ -12,7 +12,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use common::client::LargeAnswers;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Permits are counted in KiB.
 const UNIT_BYTES: usize = 1024;
 /// Answers smaller than this would make a fetcher crawl.
 const LEAST_ANSWER_BYTES: usize = 64 * 1024;

@@ -1,4 +1,4 @@
-//! PURE: what the leader of a copy confirms to the source, and when (ADR 74).
+//! PURE: the source of a synchronous mirror waits for its copy. This decides which offset a leader confirms, and when.
 
 use common::ids::*;
 use common::metadata::MetadataImage;
@@ -25,7 +25,7 @@ pub struct Sent {
     pub high_watermark: Offset,
 }
 
-/// Of one partition, from one start of its fetcher to the stop.
+/// Serves one partition, from one start of its fetcher to the stop.
 #[derive(Clone, Debug)]
 pub struct Confirmer {
     source_epoch: LeaderEpoch,

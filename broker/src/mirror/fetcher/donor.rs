@@ -1,5 +1,5 @@
-//! The source as the donor of a refill. It is read only beside a fetch that works, and under that fetch's epoch. So the
-//! source's identity, its cuts and our last batch are checked, and a pause or a failover ends the reads.
+//! Reads the source for the repair of a damaged log (`log::damage`), but only beside a fetch that works, and under its
+//! epoch. So the source's identity, its cuts and our last batch are checked, and a pause or a failover ends the reads.
 
 use std::fmt;
 use std::sync::{Arc, Weak};

@@ -1,7 +1,8 @@
 //! Which partition is copied by which fetcher.
 //!
-//! Keyed by slot number, host and port of the source's broker, and mirror: node ids of two clusters
-//! overlap, and mirrors never share a connection, since each has its own credentials (KIP-1279).
+//! A hash spreads the partitions over `mirror.num.replica.fetchers` connections to each broker of the source. Its host
+//! and port name that broker, because the node ids of two clusters overlap. Mirrors never share a connection, since
+//! each has its own credentials (KIP-1279).
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -88,7 +89,7 @@ struct State {
     fetchers: HashMap<FetcherKey, Fetcher>,
     running: HashMap<TopicIdPartition, Running>,
     throttled: ThrottledTopics,
-    /// Of `running`.
+    /// Counts the changes of `running`.
     changes: u64,
 }
 

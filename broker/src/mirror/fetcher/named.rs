@@ -59,7 +59,6 @@ impl Unproven {
     }
 }
 
-/// What has come for one slot.
 struct Arrival {
     slot: Arc<FetchSlot>,
     held: Option<Told>,

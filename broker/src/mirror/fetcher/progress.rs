@@ -24,7 +24,6 @@ pub enum LeaderTrouble {
     Refused(String),
 }
 
-/// Of one partition.
 struct Standing {
     is_close_behind: bool,
     is_caught_up: bool,
@@ -38,7 +37,7 @@ impl Standing {
     }
 }
 
-/// Of the partitions that `broker` leads, and that are not failed over.
+/// Covers the partitions that `broker` leads, and that are not failed over.
 pub fn of(
     image: &MetadataImage,
     mirror: &str,

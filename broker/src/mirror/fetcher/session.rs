@@ -12,11 +12,9 @@ use protocol::messages::{BrokerId as WireBroker, FetchRequest, TopicName};
 /// READ_COMMITTED: the source answers below its last stable offset only.
 const READ_COMMITTED: i8 = 1;
 const CONSUMER: i32 = -1;
-/// From this version on topics are named by id.
 const FIRST_VERSION_WITH_TOPIC_ID: i16 = 13;
 const FIRST_VERSION_WITH_SESSION: i16 = 7;
 
-/// What is wanted of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wanted {
     pub id: TopicIdPartition,
@@ -64,7 +62,7 @@ impl SourceSession {
         }
     }
 
-    /// Of the next request. The numbers rise through all sessions of a connection.
+    /// The numbers of the requests rise through all sessions of a connection.
     pub fn next_number(&self) -> u64 {
         self.requests
     }

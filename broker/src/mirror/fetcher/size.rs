@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use crate::mirror::source::misses::LEAST_BYTES;
 
-/// Of one partition, to begin with.
+/// The first requests ask for so much of each partition.
 const FIRST_BYTES: usize = 1 << 20;
 /// A whole answer has room for so many partitions of the first size.
 const FIRST_PARTITIONS: usize = 10;
@@ -48,7 +48,6 @@ pub struct FetchSize {
     fruitless: u32,
 }
 
-/// What an answer has left out.
 #[derive(Clone, Copy, Debug)]
 pub struct Shortfall {
     /// Partitions for which the source has records, and sent none.
@@ -60,14 +59,12 @@ pub struct Shortfall {
     pub asked_partition_bytes: usize,
 }
 
-/// One answer of the source.
 #[derive(Clone, Copy, Debug)]
 pub struct Answered {
     /// Until its last byte was here.
     pub took: Duration,
     /// How far away the source is. A large answer takes long from a near source too.
     pub round_trip: Duration,
-    /// Of the whole answer.
     pub bytes: usize,
     /// Partitions for which the source has more than it sent.
     pub behind: usize,

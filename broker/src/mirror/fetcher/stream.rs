@@ -1,10 +1,10 @@
-//! PURE: a stream from the side of the copy (ADR 111). Several fetches are under way, and the source continues each
-//! partition where its last answer ended. `Credit` decides how many, and `Cursor` which answers count for a partition.
+//! PURE: a *stream* keeps several fetches to a Kagami source under way, to hide the round trip (ADR 111). The source
+//! continues each partition where its last answer ended. `Credit` decides how many, and `Cursor` which answers count.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Of one partition in one answer. Larger pieces would only leave the processor's cache.
+/// One answer has at most so much of a partition. Larger pieces would only leave the processor's cache.
 pub const PARTITION_BYTES: usize = 1 << 20;
 const MOST_UNDER_WAY: usize = 256;
 /// Answers in one round trip while records trickle in. A record waits for one such step at most.
@@ -42,7 +42,6 @@ impl Cursor {
     }
 }
 
-/// What an answer has brought.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Brought {
     Nothing,

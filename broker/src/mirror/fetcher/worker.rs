@@ -146,7 +146,7 @@ struct Line<'a> {
 
 /// What is known of an answer besides its content.
 struct Arrived {
-    /// Of its request.
+    /// The number of its request.
     number: u64,
     sent_at: Instant,
     at: Instant,
@@ -363,7 +363,6 @@ impl Worker {
         }
     }
 
-    /// Sends the request, and waits for the answer.
     async fn fetch(
         &mut self,
         line: &mut Line<'_>,

@@ -1,4 +1,4 @@
-//! PURE. When what a machine waits for at its own partition has come.
+//! PURE: the conditions that a machine waits for at its own partition, and the last check of its proposals.
 
 use common::ids::*;
 use common::metadata::MetadataImage;

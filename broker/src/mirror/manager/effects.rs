@@ -404,7 +404,6 @@ impl ManagerTask {
         self.replace_watcher(id, Some(task.abort_handle()));
     }
 
-    /// Sends what was gathered.
     pub(super) fn flush(&mut self) {
         // The look at all partitions can cause writes.
         self.flush_reports();

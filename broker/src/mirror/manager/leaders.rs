@@ -25,7 +25,7 @@ struct Watched {
     changes: u64,
     copied: Vec<Copied>,
     topics: Vec<Arc<str>>,
-    /// Of an answer in which no leader has moved.
+    /// Identifies an answer in which no leader has moved.
     unmoved: Mutex<Option<Fingerprint>>,
 }
 

@@ -1,4 +1,5 @@
-//! A cut of a tiered partition brings the new mark, and reading that batch may need the object store.
+//! The proposal to truncate a tiered partition names its new *mark*, the last batch that stays in the bucket. Reading
+//! that batch may need the object store, so a task does it.
 
 use bytes::Bytes;
 use common::ids::*;

@@ -1,5 +1,5 @@
-//! Soft state to the active controller (rules.md#calls-to-a-controller): a changed state at once, offsets once a second
-//! while they move. Nobody looks at a partition that rests (ADR 113).
+//! Reports each partition to the active controller, which keeps that only in memory (rules.md#calls-to-a-controller): a
+//! changed state at once, and offsets once a second while they move. An idle partition *rests*, and costs nothing.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -38,7 +38,7 @@ pub struct Reports {
     awake: Alarms,
     /// The connections on which partitions rest, by their address in memory.
     contacts: HashMap<usize, Arc<Contact>>,
-    /// Of the controller that has the reports. 0: it tells none.
+    /// The Raft term of the controller that has the reports. 0: it reports none.
     term: Option<u64>,
     asks_term: bool,
     silent: SilentSources,

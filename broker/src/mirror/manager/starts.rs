@@ -1,4 +1,4 @@
-//! Carries out what the machines want for their start points. Questions that come together travel together.
+//! Asks the source in batches for *start points*: the first offsets of copies that leave the older records out.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The questions about a push to Apache Kafka. Each leader answers for its partitions (`tail`).
+//! Answers the questions about a push to Apache Kafka. Each leader answers for its partitions (`to_kafka::prepare`).
 
 use std::collections::HashMap;
 

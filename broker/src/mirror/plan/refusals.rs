@@ -1,4 +1,4 @@
-//! Why an Add or a drill of a topic is refused, whatever the logs hold.
+//! Why a topic cannot be added to a mirror or take part in a drill, whatever the logs hold.
 
 use std::collections::HashMap;
 use std::sync::Arc;

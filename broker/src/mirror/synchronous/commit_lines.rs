@@ -18,7 +18,7 @@ pub struct CommitLines {
 /// The partitions of `__transaction_state` in which all commits from before a hold are complete.
 struct Ended {
     hold_id: i64,
-    /// Of all partitions. A broker that knows no such topic yet tells 0.
+    /// The number of all partitions. A broker that knows no such topic yet reports 0.
     count: i32,
     partitions: BTreeSet<i32>,
 }

@@ -1,5 +1,5 @@
-//! The job of a mirror's coordinator that settles a failover (ADR 75). `kagami_mirror::synchronous::settling` decides.
-//! The job keeps nothing that the next coordinator would need.
+//! Commits or aborts the transactions that are open in a failover, as `kagami_mirror::synchronous::settling` decides.
+//! The job runs at the mirror's coordinator, and keeps nothing that the next coordinator would need.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -132,7 +132,7 @@ async fn attempt(
         return propose(mirroring, controller, mirror, &first).await;
     }
     for group in send_offsets(mirroring, image, mirror, &plan, Settling::tagged_fields()).await? {
-        // The journal is about to go, and a person needs these offsets to mend the group.
+        // The journal is about to go, and an operator needs these offsets to repair the group.
         let lines = plan.offsets.get(&group).into_iter().flatten().filter_map(|(id, at)| {
             Some(format!("{},{},{}", image.topic_by_id(id.topic_id)?.name, id.partition, at.offset))
         });

@@ -9,7 +9,6 @@ use super::expand::{ComparedRecord, Content};
 /// Held at once; logs that differ by more than that are compared once their cleaners have caught up.
 const MOST_HELD: usize = 1_000_000;
 
-/// How the cleaners of a topic work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CompactionRules {
     pub now_ms: i64,
@@ -26,7 +25,6 @@ impl CompactionRules {
     }
 }
 
-/// What becomes of a record that a side lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lack {
     /// Cleaners drop such a record by itself.
@@ -46,13 +44,12 @@ pub struct Lacking {
 
 struct Held {
     offset: i64,
-    /// Of a transaction that has not ended.
+    /// Set while the record's transaction has not ended.
     producer: Option<i64>,
     /// A tombstone that may be gone by now.
     outlived: bool,
 }
 
-/// What is left at the end.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Settled {
     pub explained: i64,

@@ -38,7 +38,6 @@ impl Side {
     }
 }
 
-/// What the comparison waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Need {
     More(Side),
@@ -84,7 +83,6 @@ pub struct Comparison {
     pub has_more_here: bool,
 }
 
-/// How far a comparison has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
     pub to: i64,
@@ -92,7 +90,6 @@ pub struct Progress {
 }
 
 impl Comparison {
-    /// Over the offsets from `from` up to `to`.
     pub fn new(from: i64, to: i64, compaction: Option<CompactionRules>) -> Comparison {
         Comparison {
             from,

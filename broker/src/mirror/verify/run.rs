@@ -46,7 +46,6 @@ pub struct Verified {
     pub has_more_here: bool,
 }
 
-/// The offsets that lie outside the compared range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Outside {
     pub head: Head,
@@ -55,7 +54,6 @@ pub struct Outside {
     pub here: i64,
 }
 
-/// Why a partition could not be compared.
 #[derive(Debug, Error)]
 pub enum VerifyError {
     /// The source could not be asked, or refused.

@@ -65,7 +65,6 @@ impl ObjectBuilder {
         }
     }
 
-    /// The offset behind the last batch.
     pub fn end(&self) -> Offset {
         self.blocks.last().map_or(self.first, |last| last.offsets.end)
     }
@@ -74,7 +73,6 @@ impl ObjectBuilder {
         self.blocks.last().map_or(0, |last| last.positions.end)
     }
 
-    /// The state behind the last batch.
     pub fn producers(&self) -> &ProducerState {
         &self.producers
     }

@@ -141,7 +141,6 @@ impl Trailer {
         (self.name(crc), out)
     }
 
-    /// The size of the object without its trailer.
     pub fn batch_bytes(&self) -> u64 {
         self.blocks.last().map_or(0, |last| last.positions.end)
     }

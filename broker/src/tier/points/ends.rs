@@ -24,7 +24,6 @@ const MOST_PAGES: usize = 2_000;
 /// The pages of one partition are listed one after the other.
 const MOST_PAGES_EACH: usize = 100;
 
-/// Where the operator wants a partition to end.
 #[derive(Clone, Copy, Debug)]
 pub enum WantedEnd {
     AsInPoint,

@@ -56,7 +56,6 @@ fn deleted_between(before: &TieredTopic, after: Option<&TieredTopic>) -> i64 {
 }
 
 impl History {
-    /// For so many points.
     pub fn new(topic: Option<&str>, points: usize) -> History {
         let (topic, most_partitions) = (topic.map(str::to_owned), MOST_SPANS / points.max(1));
         History {

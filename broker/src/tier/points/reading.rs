@@ -20,7 +20,6 @@ use super::history::History;
 use super::sweep::Needed;
 use crate::tier::store::{Listing, Page, Store, StoreError};
 
-/// So many points are read at once.
 pub(super) const AT_ONCE: usize = 16;
 
 #[derive(Clone, Debug, Error)]

@@ -118,7 +118,6 @@ impl<T> Answer<T> {
     }
 }
 
-/// One page of a long table.
 struct Paging {
     page: usize,
     pages: usize,

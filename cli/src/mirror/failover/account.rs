@@ -19,7 +19,7 @@ use crate::session::Session;
 pub struct Account {
     pub report: FailoverReport,
     pub keeping: Keeping,
-    /// Of all chosen topics, and without a limit. `None`: not known.
+    /// Covers all chosen topics, without a limit. `None`: not known.
     pub torn: Option<Vec<TornPartition>>,
 }
 

@@ -1,4 +1,5 @@
-//! What the cluster claims of the synchronous topics of a failover (ADR 74), as the command learns and prints it.
+//! Whether the cluster can prove that the synchronous topics lose nothing in a failover, and how the command prints
+//! that.
 
 use std::collections::BTreeSet;
 
@@ -57,7 +58,7 @@ impl Claim {
         Claim::of_all(sync).told(sync.failover.clone().filter(moves), moment)
     }
 
-    /// Of a failover of the whole mirror.
+    /// The claim for a failover of the whole mirror.
     pub fn of_all(sync: &SyncStatus) -> Claim {
         Claim::new(SyncFacts {
             told: sync.failover.clone(),

@@ -64,7 +64,6 @@ impl Preview {
         self.may_leave_production() && self.topics.iter().all(|topic| gaps.contains(topic))
     }
 
-    /// How the source stands.
     pub fn source_lines(&self, source: &str) -> Vec<String> {
         if self.is_done() || !self.is_source_unreachable() {
             let lately = match self.source {

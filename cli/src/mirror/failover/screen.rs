@@ -73,7 +73,6 @@ pub fn report(report: &FailoverReport, source: &str) -> String {
     format!("{}:\n{}", title(report), lines(&rows(report, source, Tense::After)))
 }
 
-/// Of a failover that has not ended.
 pub fn so_far(report: &FailoverReport, source: &str) -> String {
     let told = lines(&rows(report, source, Tense::After));
     format!("The failover has not finished. This is known so far:\n{told}")
@@ -369,7 +368,7 @@ fn salvage_texts(report: &FailoverReport, tense: Tense) -> Vec<String> {
     places.into_iter().map(|place| format!("{saved} in {place}")).chain(reading).collect()
 }
 
-/// Of the transactions that are open in synchronous topics (ADR 75).
+/// What the failover does with the transactions that are open in synchronous topics.
 fn settled_texts(told: Option<&SettledTransactions>, source: &str, tense: Tense) -> Vec<String> {
     let (commit, abort) =
         if tense == Tense::Before { ("to commit", "to abort") } else { ("committed", "aborted") };

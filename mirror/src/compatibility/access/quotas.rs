@@ -21,7 +21,7 @@ use crate::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
 /// Our tagged field. In a request it names the cluster of a mirror. In the answer it marks each quota that is a copy
 /// from that cluster.
 pub const ASKER_TAG: i32 = 126;
-/// Of all mirrors together. With the longest names, a fifth of the room for quotas stays free for operators.
+/// All mirrors share this limit. With the longest names, a fifth of the room for quotas stays free for operators.
 pub const MOST_COPIED: usize = 20_000;
 const LONGEST_NAME_BYTES: usize = 256;
 pub const MOST_CHANGES: usize = 5_000;

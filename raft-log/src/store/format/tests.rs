@@ -100,7 +100,7 @@ fn entries_keep_their_layout() {
     let blank = entry(EntryPayload::Blank);
     assert_eq!(keys::encode_entry(9, &blank).unwrap()[0].1[8..], bytes("01 0000000000000007 00"));
 
-    // Of the first 64 KiB the head takes 10 bytes.
+    // The head takes 10 bytes of the first 64 KiB.
     let lengths: [usize; 6] = [0, 1, 65_526, 65_527, 65_526 + 65_536, 65_527 + 65_536];
     let large = lengths.map(|length| (normal((0..length).map(|at| at as u8).collect()), length));
     for (entry, length) in large.into_iter().chain([(membership, 0), (blank, 0)]) {

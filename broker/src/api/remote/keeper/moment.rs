@@ -1,5 +1,5 @@
-//! The writer of a restore point fixes its moment, and awaits the uploads up to it (rules.md#tier-moment). No request
-//! waits at a leader, so the writer alone decides how long a point takes.
+//! Fixes the *moment* of a restore point: all leaders note where their logs end, and upload up to there
+//! (rules.md#tier-moment). No request waits at a leader, so the point's writer alone decides how long that takes.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! The writer of the restore points compares each new point with the previous one, and reports the wipes.
+//! Compares each new restore point with the previous one, and reports *wipes*: topics that have lost most of their
+//! records.
 
 use common::ids::{MetadataOffset, TopicId};
 use common::metadata::MetadataImage;

@@ -68,7 +68,6 @@ impl MissedCleaning {
     }
 }
 
-/// What the file holds.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::log) enum StoredNote {
     Absent,

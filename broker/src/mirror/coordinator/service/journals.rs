@@ -18,7 +18,7 @@ pub struct Receipt {
     /// Each loss of these commits here makes a higher id.
     pub request_id: i64,
     pub stored: Vec<Uuid>,
-    /// Of the first commit that the log has refused.
+    /// Why the log has refused a commit. Only the first error is kept.
     pub failure: Option<CoordinatorError>,
     /// A commit has results in a topic that is not copied any more.
     pub has_left_out: bool,

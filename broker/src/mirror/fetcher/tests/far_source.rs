@@ -78,7 +78,7 @@ pub struct FarState {
     pub sent_record_bytes: usize,
     /// For each partition: when the last answered request was sent whose session had the partition.
     pub covered_ms: HashMap<i32, i64>,
-    /// Of the last answered request: `max_wait_ms`, and the number of partitions in its session.
+    /// The last answered request's `max_wait_ms`, and the number of partitions in its session.
     pub last_answered: (i32, usize),
     sessions: HashMap<i32, Session>,
     last_session_id: i32,

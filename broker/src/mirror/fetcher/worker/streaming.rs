@@ -22,7 +22,7 @@ pub(super) struct Stream {
     granted_bytes: usize,
     began: Instant,
     answered_at: Instant,
-    /// Of the last answer.
+    /// What the last answer has brought.
     record_bytes: usize,
 }
 

@@ -6,7 +6,7 @@ use protocol::messages::describe_acls_response::{AclDescription, DescribeAclsRes
 
 use crate::mirror::metadata_sync::findings::printable;
 
-/// Of a name or a principal. The source chooses their length.
+/// A finding shortens names and principals, because the source chooses their length.
 const SHOWN_CHARACTERS: usize = 100;
 
 pub struct Unknown {

@@ -22,7 +22,6 @@ pub type Missing = BTreeMap<(ScramHash, Arc<str>), i64>;
 
 pub struct Planner {
     pub mirror: Arc<str>,
-    /// Of the mirror.
     pub configs: Arc<ConfigMap>,
     pub delete_delay_ms: i64,
     pub master_keys: MasterKeys,

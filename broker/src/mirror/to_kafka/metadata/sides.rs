@@ -1,4 +1,4 @@
-//! Both sides of logs and groups, and the permissions of the mirror's user. Nothing here changes Kafka.
+//! Reads the log starts and the groups of both clusters, and the permissions of the mirror's user. Changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;

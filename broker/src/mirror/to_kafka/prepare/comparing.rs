@@ -22,7 +22,6 @@ const ATTEMPTS: usize = 10;
 const PAUSE: Duration = Duration::from_millis(500);
 const GIVEN_UP: &str = "the comparison was given up";
 
-/// One partition on both sides.
 pub struct Comparing {
     pub client: Arc<SourceClient>,
     pub log: Arc<SharedLog>,

@@ -38,7 +38,6 @@ const MOST_STORED: usize = 300;
 /// Pairs of an ACL and a topic. Beyond them, each ACL is tried only on the first of its topics.
 const MOST_TRIED: usize = 2_000_000;
 
-/// One cluster.
 #[derive(Clone, Copy)]
 pub struct Side<'a> {
     pub admission: &'a Admission,
