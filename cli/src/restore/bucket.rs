@@ -188,6 +188,10 @@ impl Bucket {
                 Err(error) => return Err(unread(error)),
             }
         }
+        // A summary lists no topic that never had a record.
+        if topics.iter().all(|name| newest.snapshot.topic(name).is_some()) {
+            return Ok(newest);
+        }
         Err(Failure::refused(format!(
             "no restore point has records of all these topics: {}",
             some_of(topics)
