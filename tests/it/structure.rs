@@ -74,7 +74,7 @@ const INNER_LAYERS: &[(&str, &[&str], Layers)] = &[
         &[],
         &[
             &["main", "manual", "console", "dev", "demo", "standby"],
-            &["mirror", "verify", "group"],
+            &["mirror", "verify", "group", "restore"],
             &["status", "topic", "user"],
             &["admin"],
         ],

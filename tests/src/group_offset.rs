@@ -16,7 +16,7 @@ const LIMIT: Duration = Duration::from_secs(30);
 /// These versions name one group, and topics by name. Kafka 2.8 serves them.
 const FIND_VERSION: i16 = 3;
 const VERSION: i16 = 7;
-const METADATA: &str = "a client's note";
+pub(crate) const METADATA: &str = "a client's note";
 
 #[derive(Clone, Copy, Debug)]
 pub struct GroupOffset<'a> {

@@ -166,7 +166,8 @@ impl Producer {
         }
         let offset = OffsetCommitRequestPartition::default()
             .with_partition_index(partition)
-            .with_committed_offset(offset);
+            .with_committed_offset(offset)
+            .with_committed_metadata(Some(text(crate::group_offset::METADATA)));
         let request = TxnOffsetCommitRequest {
             transactional_id: text(&self.name),
             group_id: GroupId(text(&self.name)),
