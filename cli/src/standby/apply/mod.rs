@@ -89,10 +89,10 @@ pub async fn run(arguments: ApplyArguments) -> Result<(), Failure> {
     let steps = plan::steps(&machines, cluster, &refused)
         .map_err(|why| Failure::refused(format!("{why}. Nothing was changed")))?;
     let is_whole = plan::down(cluster, &nodes).is_none();
+    let missing = plan::missing(cluster, &nodes);
     let changes_chart =
         target.rendered.writes().any(|change| [helm::VALUES, helm::SECRETS].contains(&change.name.as_str()));
-    let chart =
-        standby.kubernetes.as_ref().filter(|_| changes_chart || plan::missing(cluster, &nodes).is_some());
+    let chart = standby.kubernetes.as_ref().filter(|_| changes_chart || missing.is_some());
 
     let row = |place: &str, action: &str, what: &str| [place, action, what].map(str::to_owned);
     let (mut rows, mut notes) = (Vec::new(), target.notes(&status, &steps, standby));
@@ -100,6 +100,10 @@ pub async fn run(arguments: ApplyArguments) -> Result<(), Failure> {
         rows.push(row(THIS_MACHINE, "write", &format!("{} for {name}", count(files, "file"))));
     }
     rows.extend(steps.iter().map(Step::row));
+    // A new broker can run without ever reaching the controllers.
+    if let Some(why) = missing.as_deref().filter(|_| is_whole && steps.is_empty() && chart.is_none()) {
+        rows.push(row(name, "wait", why));
+    }
     let own_rows = rows.len();
     if chart.is_some() {
         rows.push(row(name, "helm", "the values and the Secrets, with the commands that you run"));
@@ -112,11 +116,15 @@ pub async fn run(arguments: ApplyArguments) -> Result<(), Failure> {
     connect::show(&rows, &notes);
     // A scheduled job may run in a fresh checkout, and the files that it lacks are no change of the standby.
     let owed = rows.iter().filter(|row| row[0] != THIS_MACHINE).count();
+    let has_other_nodes = standby.nodes.is_some()
+        && cluster.is_some_and(|cluster| !plan::notes(&nodes, cluster, "").is_empty());
     if consent.dry_run && owed > 0 {
         return Err(Failure::Differs(format!(
             "{name} needs {}. Dry run: nothing was changed",
             count(owed, "step")
         )));
+    } else if consent.dry_run && has_other_nodes {
+        return Err(Failure::Differs(format!("{name} has other nodes than its file. See the notes")));
     } else if consent.dry_run {
         return output::done("Nothing to change.", json!({ "changed": 0 }));
     } else if owed > 0 {
@@ -136,7 +144,7 @@ pub async fn run(arguments: ApplyArguments) -> Result<(), Failure> {
         println!("{place}: {action} {what}");
         Box::pin(target.carry_out(step)).await.map_err(|why| and(why, REPEAT))?;
     }
-    if !steps.is_empty() || !is_whole {
+    if !steps.is_empty() || missing.is_some() {
         let all_run = |status: &Status| plan::missing(status.report.as_ref(), &nodes);
         Box::pin(target.until(all_run)).await.map_err(|why| and(why, REPEAT))?;
     }
@@ -304,8 +312,7 @@ impl<'a> Target<'a> {
             Action::Install | Action::Format | Action::Add => {
                 remote::installation(&self.rendered, node, self.overwrite)
             }
-            // The node may be ready only when the others run too.
-            Action::Start => format!("systemctl restart --no-block kagami-{}", node.role.name()),
+            Action::Start => remote::start(node),
         };
         remote::run(node, &script, self.timeout).await.map(drop)
     }
