@@ -1,4 +1,5 @@
-//! What this broker remembers of the newest drill of each mirror (ADR 132).
+//! What this broker remembers of each mirror's newest *drill*, a test failover that is undone afterwards: its topics,
+//! the clients that read or wrote them, and what the broker could not record. The drill's report uses this (ADR 132).
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;

@@ -2,7 +2,8 @@
 //!
 //! A machine is pure. It takes events, and returns *effects*, such as to ask the source or to start a fetcher. One task
 //! owns all machines, and makes their events from the metadata that `apply_metadata` has noted and from the answers to
-//! effects. Each answer carries the *token* of its question, by which the machine knows a late answer.
+//! effects. Each answer carries the *token* of its question, by which the machine knows a late answer. A *cut* is a
+//! truncation that the controller commits. The *sync jobs* copy topics, configs, group offsets and ACLs.
 //!
 //! - `effects` carries effects out in batches, with `conditions`, `proposals`, `marking`, `salvaging` and `starts`.
 //! - `reports` sends states and lag to the controller, and `hearing` stores what the source reported last.

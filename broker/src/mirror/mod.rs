@@ -1,7 +1,9 @@
-//! Cluster mirroring (KIP-1279) on a broker: copying from a source, changing sides, and writing back to Apache Kafka.
+//! Cluster mirroring (KIP-1279) on a broker: copying from a source, failing over and back, and writing to Apache Kafka.
 //!
-//! The leader of a mirrored partition copies its records. One broker for each mirror, its coordinator, does the rest.
-//! A module uses only those that come later in this list, which `tests/it/structure.rs` checks.
+//! The leader of a mirrored partition copies its records. One broker for each mirror, its coordinator, does the rest. A
+//! *cut* is a truncation that the controller commits, and a *release* makes a copy writable. The *readiness check*
+//! (*verdict*) tells an operator what a failover would lose or leave different, and whether it could finish. A module
+//! uses only those that come later in this list, which `tests/it/structure.rs` checks.
 //!
 //! - `driver` runs the operations, such as a failover or a switchover. `plan` counts what one would truncate.
 //! - `witness` decides on an automatic failover. Its client of the bucket stands below `subsystem`.

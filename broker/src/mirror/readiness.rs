@@ -1,4 +1,5 @@
-//! Gathers what this broker knows for the verdict on readiness. `kagami_mirror::status::readiness` judges.
+//! Gathers this broker's findings for the *readiness check* (the *verdict*), which `kagami status` shows: what would be
+//! missing or different after a failover, and whether one could finish. `kagami_mirror::status::readiness` judges.
 
 mod deletions;
 mod synchronous;

@@ -1,4 +1,5 @@
-//! How a mirror's coordinator tells the controller what it has done or found.
+//! Sends a broker's own ControlMirror request to the controller, to store what the broker has done or found, such as a
+//! step of a failback. It then waits for the result to reach this broker's metadata.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! Saves the records of cuts away from the manager's task, and remembers the result for DescribeMirrors
-//! (rules.md#saved-before-the-cut).
+//! Saves records to a *salvage file* before a mirror truncates them, so that an operator can recover them. This runs
+//! off the manager's task, and DescribeMirrors shows the result (rules.md#saved-before-the-cut).
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};

@@ -1,7 +1,8 @@
 //! PURE: one mirror partition that this broker leads.
 //!
-//! Events and the image's facts go in, effects come out; no clock, lock, task or socket in here. The
-//! order in which things become true is the whole safety of mirroring, so it is worth reading once:
+//! Events and the facts of the metadata (the *image*) go in, and effects come out. A *cut* is a truncation that the
+//! controller commits, a *release* makes the partition writable, and an *association* is one period in which a topic
+//! belongs to a mirror. Mirroring is safe because things happen in this order:
 //!
 //! 1. What the coordinator has recorded is read; "could not ask" is never "nothing recorded".
 //! 2. A state is durable before its action starts (rules.md#state-before-action), and a new leader repeats the action

@@ -1,4 +1,5 @@
-//! PURE: state records in Read- and WriteMirrorStates.
+//! PURE: converts state records to and from ReadMirrorStates and WriteMirrorStates, with which a partition's leader
+//! loads and stores its state at a coordinator on another broker.
 
 use std::sync::Arc;
 

@@ -1,5 +1,6 @@
-//! Answers the questions of a switchover from Apache Kafka. `kagami_mirror::operation::from_kafka` decides, and
-//! `mirror::to_kafka::configs` sets and lifts the fence.
+//! Gets the facts for a switchover from Apache Kafka: its configs, the user's permissions, and whether its leaders
+//! still accept writes. `kagami_mirror::operation::from_kafka` decides, and `mirror::to_kafka::configs` sets and lifts
+//! the *fence*, the topic configs under which Kafka refuses writes.
 
 use std::sync::Arc;
 

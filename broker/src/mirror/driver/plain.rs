@@ -1,5 +1,5 @@
-//! Answers the questions of an add, a failover, a drill, an undo, a failback, a resume or an alter.
-//! `kagami_mirror::operation` decides.
+//! Gets the facts for the next step of an add, a failover, a drill, an undo, a failback, a resume or an alter: the
+//! source's topics, the partitions' states, and what would be truncated. `kagami_mirror::operation` decides.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,6 @@
-//! The first step of a failback or a switchover at the old source: finds the other cluster's mirror of the pair, and reads
-//! its keys. `kagami_mirror::sides::pairs` and `kagami_mirror::operation::reverse_configs` decide.
+//! The first step of a failback or a switchover at the old source: finds the other cluster's mirror of the same topics,
+//! and reads the configs that the reverse mirror inherits from it. `kagami_mirror::sides::pairs` and
+//! `kagami_mirror::operation::reverse_configs` decide.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! The job of a mirror's coordinator that tells the source this site's role, and reads the role of the source.
-//! `kagami_mirror::sides::role::asking` decides (ADR 89).
+//! The mirror's coordinator tells the source this site's *role* (production, standby or superseded) and reads the
+//! source's, so a site learns that the other has taken over. `kagami_mirror::sides::role::asking` decides (ADR 89).
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;

@@ -1,5 +1,6 @@
-//! Carries out `failover --fence-source` (ADR 90). `kagami_mirror::sides::source_fence` decides. At Apache Kafka this
-//! task only records the fence, and `mirror::to_kafka::configs` sets and lifts it.
+//! Carries out `failover --fence-source` (ADR 90): keeps trying to *fence* the old source, so that it refuses writes to
+//! the failed-over topics even if it returns much later. `kagami_mirror::sides::source_fence` decides. For Apache Kafka
+//! this task only records the fence, and `mirror::to_kafka::configs` sets and lifts it.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,5 +1,6 @@
-//! The job of a mirror's coordinator that gets the source to wait, and watches that it still waits.
-//! `kagami_mirror::synchronous::step` decides.
+//! The coordinator of a synchronous mirror asks the source to acknowledge writes only when the copy has them, and
+//! checks that this request (the *hold*) stays in force. `kagami_mirror::synchronous::step` decides. This file also
+//! starts the tasks that keep transactions atomic in a failover, and those of the automatic failover.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;

@@ -1,5 +1,6 @@
-//! Whether a gap may have held a tombstone depends on the source's configs. The configs here can be old or excluded. So
-//! the fetcher asks the source before it appends records with a gap.
+//! A gap in the fetched offsets may have held a tombstone, without which the copy would keep a deleted key. That
+//! depends on the source's `cleanup.policy` and `delete.retention.ms`. The configs here can be old or excluded, so the
+//! fetcher asks the source for them before it appends records with a gap.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

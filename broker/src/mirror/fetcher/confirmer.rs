@@ -1,4 +1,5 @@
-//! PURE: the source of a synchronous mirror waits for its copy. This decides which offset a leader confirms, and when.
+//! PURE: the source of a synchronous mirror acknowledges a write only when the copy *confirms* that it has the records.
+//! This decides when a leader confirms, and which offset: its high watermark, as far as the log is known to match.
 
 use common::ids::*;
 use common::metadata::MetadataImage;

@@ -1,5 +1,5 @@
-//! The task beside each fetcher of synchronous partitions. It wakes when a high watermark here moves, and tells the
-//! source at once, on a connection of its own. An idle partition costs nothing.
+//! Confirms the copied records of synchronous partitions to the source, whose producers wait for that. One task beside
+//! each fetcher wakes when a high watermark here moves, and reports it at once on a connection of its own.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! How far the leaders on this broker have come with the synchronous topics of a mirror.
+//! Sums up which synchronous partitions that this broker leads are close behind the source, caught up or in trouble.
+//! The source begins to wait only for a copy that is close behind, and the status shows the troubles.
 
 use common::ids::*;
 use common::metadata::MetadataImage;

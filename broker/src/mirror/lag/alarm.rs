@@ -1,5 +1,5 @@
-//! Lets the reports leave an idle partition alone (ADR 113). Its lag stays as it is until somebody changes `Lag`, or
-//! until its connection falls behind.
+//! Spares the reports to the controller from reading the lag of each idle partition again and again (ADR 113). Such a
+//! partition *rests* until a change of its `Lag` rings its *alarm*, or until its connection falls behind.
 
 use std::collections::HashSet;
 use std::sync::Arc;

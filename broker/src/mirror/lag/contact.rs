@@ -1,4 +1,5 @@
-//! What a fetcher's connection has asked and heard. All partitions of the connection share this value.
+//! When a fetcher's connection last asked the source and got an answer, and whether a throttle delays it. Fetch
+//! sessions leave idle partitions out, so all its partitions use this to tell a current lag from an unreachable source.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 

@@ -1,4 +1,5 @@
-//! PURE: the conditions that a machine waits for at its own partition, and the last check of its proposals.
+//! PURE: whether this broker may act, whether a partition's replicas have caught up before and after a truncation, and
+//! a last check that the truncation or the writable offset that a failover proposes fits the log.
 
 use common::ids::*;
 use common::metadata::MetadataImage;

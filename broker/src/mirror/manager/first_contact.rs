@@ -1,4 +1,5 @@
-//! PURE: whether a mirror without topics has reached its source. Times are those of the steady clock.
+//! PURE: whether a mirror without topics has reached its source, by its own question or by a recent CheckMirrorSource.
+//! Such a mirror fetches nothing, so the status has no other sign of a wrong address. Times are of the steady clock.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,5 @@
-//! Stores the source's last reported offsets from `Lag` in the state record, and restores them for the next leader.
+//! When the source becomes unreachable, stores its last reported offsets from `Lag` in the state record, and restores
+//! them for the next leader. So an operator can still see what a failover would lose. It also logs such outages.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

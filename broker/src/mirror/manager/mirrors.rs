@@ -1,6 +1,6 @@
-//! What runs for each mirror on this broker: a client of its source, the queue of questions, the watch
-//! over its leaders, and, where this broker is the mirror's coordinator, the refresh of topics and
-//! configs and the copying of group offsets and ACLs. Started when first needed, stopped with the mirror.
+//! Starts and stops what runs for each mirror on this broker: a client of its source and, at the mirror's coordinator,
+//! the jobs that copy topics, configs, group offsets and ACLs. It hands their results to the *readiness check*, which
+//! tells an operator what a failover would lose or leave different.
 
 mod access;
 mod broker_settings;

@@ -1,4 +1,5 @@
-//! ProposeMirror: what partition leaders want committed, in one request.
+//! Batches what partition leaders ask the controller to commit into one ProposeMirror request: truncations (*cuts*),
+//! making a partition writable (*releases*), higher leader epochs (*raises*), and first offsets to copy (*starts*).
 
 use bytes::Bytes;
 use common::ids::*;

@@ -1,4 +1,5 @@
-//! The sync job that surveys the users, quotas and features of the source, and copies quotas (ADR 93).
+//! The sync job that reads the source's users, quotas, features and broker settings (a *survey*), to find what its
+//! applications would lack here after a failover (the *gaps*). It also copies quotas (ADR 93).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! What ends a copy or deletes its records needs the word of all brokers of the source that answer
-//! (rules.md#believed-broker). A broker can be cut off for a whole session before the other brokers stop listing it.
+//! Before the mirror believes that a topic is deleted, or takes configs that delete more records, all brokers of the
+//! source that answer must agree (rules.md#believed-broker). One that is cut off can serve old metadata for a session.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;

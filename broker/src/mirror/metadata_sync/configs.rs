@@ -1,4 +1,4 @@
-//! PURE: what the operator reads about the configs of the source's topics.
+//! PURE: tells the operator which topic configs still differ from the source's after a sync, why, and how to fix that.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,5 @@
-//! The defaults for topics at each broker of this cluster. Only a broker itself knows its properties file.
+//! Asks each broker of this cluster for its topic defaults, which only that broker's properties file has. The config
+//! sync needs them, because a copy that inherits such a default may keep fewer records than its source.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! PURE: which partitions the source had when a start point came into force. All others are copied whole (ADR 66).
+//! PURE: records which partitions the source had when the operator chose a *start point* (`mirror.start.offset`), which
+//! leaves older records out. It applies only to those, and later partitions are copied from their beginning (ADR 66).
 
 use common::config::mirror::start::awaits_first_listing;
 use common::metadata::MetadataImage;

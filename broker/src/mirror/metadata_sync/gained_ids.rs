@@ -1,4 +1,5 @@
-//! The source has gained topic ids. An id is recorded only if the topic that has it is the one that was copied (ADR 65).
+//! After an upgrade, an old Kafka source begins to report topic ids. The mirror records such an id only if the records
+//! show that the topic is the one that was copied, and not a new one of the same name (ADR 65).
 
 use std::sync::Arc;
 

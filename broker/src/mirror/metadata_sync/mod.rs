@@ -1,7 +1,8 @@
 //! The *sync jobs*, which copy what belongs to no single partition: topics, configs, group offsets, ACLs and users.
 //!
 //! The mirror's coordinator polls the source for these. In each *cycle* or *round*, a job asks the source, computes the
-//! differences in pure code, and has them stored. `runner` repeats each job.
+//! differences in pure code, and has them stored. `runner` repeats each job. The *readiness check* tells an operator
+//! what a failover would lose or leave different. Its findings are *reasons*.
 //!
 //! - `refresh` copies topics, partitions and configs, as `topics` decides. `agreement` confirms a deletion first.
 //! - `offsets`, `acls` and `credentials` copy group offsets, ACLs and SCRAM users. `access` surveys users and features,

@@ -1,4 +1,5 @@
-//! Counts the age of the copies whose topics the source has deleted. `kagami_mirror::topics::expiry` has the rule.
+//! An *orphan* is a copy whose topic the source has deleted. This counts for how long, and reports that age to the
+//! controller, so that orphans can expire. `kagami_mirror::topics::expiry` has the rule.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! The sync job for topics, partitions and configs. What is to be done is computed in `topics` and `copying`.
+//! The sync job that polls the source's topics, and has the controller create copies, add partitions, change configs
+//! and record deletions. `topics` and `common::config::topic::copying` compute what is to be done.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Finds the copied partitions that have taken no writes at the source for a while, by its listings (ADR 161).
+//! Reports the copied partitions that have long had no leader or too few in-sync replicas at the source. Producers
+//! cannot write there, although the copy shows no lag (ADR 161).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! PURE: what the source's topics mean for ours.
+//! PURE: compares the source's list of topics with this cluster's: which copies to create, which need more partitions,
+//! and which topics the source has deleted. A topic counts as deleted only after two complete listings without it.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;

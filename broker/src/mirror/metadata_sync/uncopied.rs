@@ -1,4 +1,5 @@
-//! PURE: what a copy does not take from its source's topic, for the restore points.
+//! PURE: the replication factor and the configs of a source's topic that its copy does not take. The metadata stores
+//! them, so that a restore from a backup can create the topic as it was at the source.
 
 use common::config::topic::copying::{ConfigPlan, DescribedTopic, is_record_key};
 use common::metadata::MetadataImage;

@@ -1,5 +1,6 @@
-//! The sync job with which a copy follows its source's chain of writers (ADR 60). That chain changes under a running
-//! copy if the source is itself a copy, lifts a fence by force, is restored, or reaches level 3.
+//! The sync job that copies each topic's *chain* of writer epochs: which clusters have accepted its writes, in order.
+//! That tells the direction of a failback (ADR 60). The chain changes under a running copy if the source is itself a
+//! copy, lifts a fence by force, is restored, or reaches metadata level 3.
 
 use std::sync::Arc;
 use std::time::Duration;

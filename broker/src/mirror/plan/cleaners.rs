@@ -1,5 +1,5 @@
-//! What cleaners have done while a topic was no copy. The last batches of both logs can be equal all the same: the log
-//! here may lack records, or keep a key whose tombstone has come and gone at the source.
+//! Finds what compaction has changed while a topic was not mirrored, so that the preview can warn. Even if both logs
+//! end in equal batches, the log here may lack records, or keep a key whose tombstone has expired at the source.
 
 use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;

@@ -1,4 +1,4 @@
-//! Answers PlanMirror: what a change of a mirror would delete in this cluster, for its preview and its consent.
+//! Answers PlanMirror: what a change of a mirror would delete in this cluster, so that an operator can see that first.
 //!
 //! A topic that becomes a copy gets a *cut*: the truncation of the records that its source lacks. It also takes the
 //! source's log start and configs, which can delete more. Each leader counts this for its partitions, with the

@@ -1,4 +1,5 @@
-//! The records below the source's log start, which a copy deletes.
+//! Counts the records here that lie below the source's log start. A copy follows that log start, so adding the topic or
+//! resuming a paused mirror can delete them.
 
 use std::collections::HashMap;
 use std::sync::Arc;

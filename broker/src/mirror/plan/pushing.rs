@@ -1,4 +1,5 @@
-//! Answers the questions about a push to Apache Kafka. Each leader answers for its partitions (`to_kafka::prepare`).
+//! Answers PlanMirror for a *push*, in which this cluster produces its records to Apache Kafka after a failback. Each
+//! leader compares its partitions with Kafka's (`to_kafka::prepare`), and this file joins the answers.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,5 @@
-//! The sizes of the salvage files that a plan needs, and this broker's room for them.
+//! Records are saved to *salvage files* before they are truncated. This measures the files that a plan would write, and
+//! this broker's free disk space for them, so that the preview can tell whether they fit.
 
 use std::collections::HashMap;
 use std::os::unix::fs::MetadataExt;

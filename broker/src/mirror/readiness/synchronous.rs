@@ -1,4 +1,5 @@
-//! This broker's part of `sync` in the status of a mirror.
+//! This broker's part of `sync` in the status of a synchronous mirror: whether the source waits for the copy before it
+//! acknowledges writes, why not, and how far this broker's partitions have caught up.
 
 use common::ids::{TopicId, TopicIdPartition};
 use common::metadata::MetadataImage;

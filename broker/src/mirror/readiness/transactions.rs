@@ -1,4 +1,5 @@
-//! Whether the applications of the source will need transaction coordinators in this cluster, and can get them.
+//! Finds out whether the copied topics have transactions, and warns if this cluster has too few brokers to create
+//! `__transaction_state`. Transactional producers would then find no coordinator after a failover.
 
 use common::ids::TopicIdPartition;
 use common::metadata::MetadataImage;

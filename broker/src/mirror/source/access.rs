@@ -1,5 +1,5 @@
-//! The questions about what the source offers to its applications: users, quotas, mechanisms, streams groups and
-//! delegation tokens (ADR 93).
+//! Asks what the source offers to its applications: users, quotas, SASL mechanisms, streams groups and delegation
+//! tokens. What this cluster lacks of these is reported, because applications would miss it after a failover (ADR 93).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

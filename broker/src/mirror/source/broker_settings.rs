@@ -1,4 +1,5 @@
-//! The questions about the settings of the source's brokers and groups (ADR 153).
+//! Reads the configs of the source's brokers and groups, so that an operator learns of differences that would affect
+//! applications after a failover or a failback (ADR 153).
 
 use std::collections::BTreeSet;
 use std::time::Duration;

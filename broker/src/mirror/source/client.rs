@@ -1,5 +1,6 @@
-//! Connections to the source: opened when needed, kept for the next question, and each one proven to
-//! lead to the cluster it is meant for before anything else is said (rules.md#source-identity).
+//! Connections to the source: opened when needed, kept, and checked for the right cluster id before any other request
+//! (rules.md#source-identity). General questions go to one *believed* broker. It may have lost its controllers and
+//! serve old metadata, so other brokers of the source, the *witnesses*, must still list it.
 
 pub mod naming;
 mod probe;

@@ -1,4 +1,5 @@
-//! What this cluster holds of a source's topics. Without topic ids, only that tells which topic a name means.
+//! Asks this cluster's leaders for the last batches of a copy. If the source has no topic ids, only these batches can
+//! show whether its topic is still the copied one, or a new topic of the same name.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

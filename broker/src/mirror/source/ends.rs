@@ -1,4 +1,4 @@
-//! PURE: the question for the high watermarks of the source's partitions.
+//! PURE: builds the ListOffsets request that asks where partitions end or begin, by default for their high watermarks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

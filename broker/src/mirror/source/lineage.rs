@@ -1,4 +1,5 @@
-//! ListOffsets and OffsetForLeaderEpoch, asked at the partitions' leaders.
+//! Asks the source's leaders where their logs begin and end (ListOffsets), and where a leader epoch ends
+//! (OffsetForLeaderEpoch). That shows whether the source still has the records that were copied.
 
 use std::collections::HashMap;
 use std::sync::Arc;

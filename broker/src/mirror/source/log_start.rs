@@ -1,4 +1,5 @@
-//! What the source has reported about its log start and its retention (ADR 76).
+//! A copy deletes what its source deletes, unless it has its own retention. This gathers what the copy needs to decide
+//! that: the retention settings of both sides, and the deletions that clients have requested at the source (ADR 76).
 
 use std::collections::HashMap;
 use std::sync::Arc;

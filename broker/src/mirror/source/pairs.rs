@@ -1,4 +1,5 @@
-//! Asks a Kagami source in which of its mirrors it has some topics. `kagami_mirror::sides::pairs` decides.
+//! Asks a Kagami source which of its mirrors have copied some topics from this cluster, so that a failback or a
+//! switchover finds the mirror that it reverses. `kagami_mirror::sides::pairs` decides.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! How both sides of a topic clean their logs, brokers' defaults included.
+//! Reads a topic's cleanup policy and retention at the source, brokers' defaults included. Code that compares two logs
+//! needs them to tell whether compaction or retention explains a missing record.
 
 use std::collections::HashSet;
 use std::sync::Arc;

@@ -1,5 +1,6 @@
-//! LastMirroredOffsets: what the source recorded of a topic's earlier copies, and its own cuts
-//! (rules.md#last-mirrored-offsets, rules.md#source-epochs). The interpretation of answers is pure.
+//! Asks a Kagami source, with LastMirroredOffsets, up to which offset it once copied a topic, and where it has
+//! truncated its log since. That helps to find what both logs share (rules.md#last-mirrored-offsets,
+//! rules.md#source-epochs).
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! PURE: a Fetch for some records of the other cluster, and what its answer proves (ADR 77).
+//! PURE: builds a Fetch for some records of the other cluster, and sorts its answer into records, proof that there are
+//! none, or "not now". So an empty answer under a quota or from slow storage is not taken for a gap (ADR 77).
 
 use std::fmt;
 use std::time::Duration;

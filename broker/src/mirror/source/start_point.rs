@@ -1,4 +1,5 @@
-//! Asks the source at which offsets a start point lies (ADR 66). The partitions of one leader share their requests.
+//! Asks the source at which offsets a *start point* lies: `mirror.start.offset`, with which an operator leaves older
+//! records out of a copy (ADR 66). The partitions of one leader share their requests.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;

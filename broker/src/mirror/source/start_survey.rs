@@ -1,5 +1,5 @@
-//! What a start point leaves out of the topics of a survey. The source tells no size for a part of a log, so each offset
-//! of a topic counts the same.
+//! Estimates for CheckMirrorSource how much less a mirror copies if `mirror.start.offset` (its *start point*) leaves
+//! older records out. The source reports no size for a part of a log, so each offset of a topic counts the same.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! The questions with which a broker tries a source for CheckMirrorSource. What the source does not tell stays unknown.
+//! Tries a source for CheckMirrorSource, before an operator relies on it: whether each of its brokers can be reached,
+//! and how large its topics are. What the source does not report stays unknown.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Asks the source for each topic's chain of writer epochs, which shows which cluster took over last (ADR 60).
+//! Asks the source for each topic's *chain* of writer epochs: which clusters have accepted its writes, in order. That
+//! shows which cluster took over last, so that a failback does not truncate the newer side (ADR 60).
 
 use std::collections::HashMap;
 use std::sync::Arc;

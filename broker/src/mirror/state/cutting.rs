@@ -1,4 +1,5 @@
-//! The leader saves the records of a cut before it proposes the cut (rules.md#saved-before-the-cut).
+//! Before the leader proposes a truncation, it has the affected records saved to a *salvage file*, from which an
+//! operator can recover them. This also decides what follows if saving fails (rules.md#saved-before-the-cut).
 
 use common::ids::*;
 use common::metadata::record::CutKind;

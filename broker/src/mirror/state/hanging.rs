@@ -1,5 +1,5 @@
-//! A fetch hangs. The leader stores the source's last answer beside that fetch, and the fetch does not wait for
-//! the write (ADR 35).
+//! While a fetch hangs, the leader stores what the source reported last (`Heard`), so that a later leader can still
+//! tell how far the copy is behind. The fetch stays open, and does not wait for that write (ADR 35).
 
 use crate::mirror::record::{Heard, StateEpoch, StateRecord};
 

@@ -1,4 +1,5 @@
-//! MIRRORING: check the source, have the epoch raised where it is too low, copy.
+//! MIRRORING: checks that the source still has the copied records, has the controller raise the leader epoch if it is
+//! below the source's, and starts the fetcher. It also decides what follows when the fetcher stops.
 
 use common::ids::*;
 use common::metadata::record::CutKind;

@@ -1,5 +1,5 @@
-//! The start point of a copy: found once for each choice of the operator, stored in the image, and only then used
-//! (ADR 66).
+//! The *start point* of a copy: its first offset, if the operator leaves older records out (`mirror.start.offset`). It
+//! is found once for each such choice, stored in the metadata, and only then used, so all leaders agree (ADR 66).
 
 use common::config::mirror::start::choice_for;
 use common::ids::*;

@@ -1,5 +1,6 @@
-//! STOPPING and STOPPED, in the order of these rules of rules.md: cut-after-the-fetcher, stopping-cut,
-//! commit-before-truncation, cut-before-fetch, cut-is-done; then the release of rules.md#release.
+//! STOPPING and STOPPED, the failover of a partition: stop the fetcher, have the truncation committed, wait for the
+//! in-sync replicas, record the last mirrored offset, and ask to become writable. In rules.md: cut-after-the-fetcher,
+//! stopping-cut, commit-before-truncation, cut-before-fetch, cut-is-done, and rules.md#release.
 
 use common::ids::*;
 use common::mirror_state::MirrorState;

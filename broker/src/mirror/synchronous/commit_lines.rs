@@ -1,4 +1,5 @@
-//! PURE: what a mirror's coordinator has heard from the source's brokers when it fetched their commits (ADR 75).
+//! PURE: whether each broker of the source (one *line* each) has lately answered the fetch of its commit decisions, and
+//! whether the commits from before the hold are complete. The status needs both to say `in_sync` (ADR 75).
 
 use std::collections::{BTreeMap, BTreeSet};
 

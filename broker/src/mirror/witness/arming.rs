@@ -1,4 +1,4 @@
-//! Whether the standby is armed. The status and the claim use this one answer. The other brokers keep the coordinator's
+//! Decides whether the standby is armed, for both the status and the claim. The other brokers keep the coordinator's
 //! answer as a *handover*, so that one of them can still fail over if the outage also takes the coordinator (W14).
 
 use std::time::Duration;

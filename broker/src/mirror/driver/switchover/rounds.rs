@@ -1,5 +1,5 @@
-//! Group offsets, ACLs, credentials and configs arrive only at intervals, and stop at the take-over. So a switchover
-//! waits for them. The driver runs beside the jobs that copy them.
+//! Group offsets, ACLs, credentials and configs are copied at intervals (*rounds*), and no longer after the takeover.
+//! So a switchover checks here that the copy has the newest ones, and asks for a round at once if it does not.
 
 use std::sync::Arc;
 

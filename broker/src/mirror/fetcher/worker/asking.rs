@@ -1,4 +1,4 @@
-//! What a fetcher asks for next.
+//! Builds a fetcher's next Fetch request: reserves memory for the answer, and chooses partitions, sizes and wait time.
 
 use std::collections::HashMap;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! A fetcher whose source streams (ADR 111). Each request is a grant of credit. An answer gets its room in the budget
-//! only before it is read: until then it is on the way, or in the buffers of the sockets.
+//! Keeps several Fetch requests to a Kagami source under way (a *stream*), to hide the round trip (ADR 111). *Credit*
+//! is how many. Memory for an answer is reserved only just before it is read from the socket.
 
 use std::collections::{HashMap, VecDeque};
 use std::task::Poll;

@@ -1,4 +1,5 @@
-//! What a fetcher does with one answer.
+//! Sorts the partitions of one Fetch response: records to append, errors to retry after a pause, and failures that go
+//! back to the partition's state machine.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;

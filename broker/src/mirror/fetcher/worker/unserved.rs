@@ -1,4 +1,5 @@
-//! What a fetcher does with the partitions that are behind, and for which an answer had nothing.
+//! Handles partitions that are behind but got no records, as when Kafka gives up a slow read from remote storage. The
+//! fetcher asks for fewer bytes, and pauses a partition that keeps failing, so that it does not hold up the others.
 
 use std::collections::HashMap;
 use std::time::Duration;

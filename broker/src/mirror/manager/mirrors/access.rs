@@ -1,4 +1,5 @@
-//! Runs the survey of the source's users, quotas and features, and turns what it has found into reasons (ADR 93).
+//! Runs the job that reads the source's users, quotas and features (the *survey*), and reports what applications would
+//! lack in this cluster after a failover (ADR 93).
 
 use std::sync::Arc;
 use std::time::Duration;

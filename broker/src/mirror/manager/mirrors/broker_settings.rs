@@ -1,4 +1,5 @@
-//! Compares this broker's settings with those that the last survey has found at the source (ADR 153).
+//! Reports the broker and group settings that differ from those last read at the source, because applications could
+//! fail or behave differently after a failover (ADR 153).
 
 use common::metadata::record::ConfigResourceType;
 use common::metadata::setting_gaps::SettingGaps;

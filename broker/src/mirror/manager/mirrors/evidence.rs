@@ -1,4 +1,5 @@
-//! The evidence that the sync jobs of a mirror give to the readiness check (ADR 128).
+//! Tells the readiness check how long ago each job of a mirror last succeeded (topics, configs, offsets, ACLs, users,
+//! the source's role). So a job that hangs cannot pass for one that has found no problem (ADR 128).
 
 use kagami_mirror::reason::evidence::{Evidence, EvidenceKind, Observation};
 use kagami_mirror::status::readiness::BEHIND_MS;

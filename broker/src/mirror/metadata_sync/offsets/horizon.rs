@@ -1,4 +1,5 @@
-//! The sync job that finds the offsets below which each committed transaction is whole in the mirror's topics (ADR 68).
+//! The sync job that finds each partition's *horizon*: each transaction that committed below it is fully copied in all
+//! of the mirror's topics. Only later commits can be incomplete after a failover, and need a report (ADR 68).
 //!
 //! The job notes the copy's high watermarks, and then asks for the source's ends. A COMMIT below a noted offset was
 //! decided before that question, so all records of its transaction lie below those ends. When the copy's last stable

@@ -1,5 +1,5 @@
-//! The offsets here that the source does not have. The mirror names them, and has the coordinators note
-//! that, but deletes none (group-offsets.md#no-deletions).
+//! Finds *leftovers*: group offsets here that the source does not have. The mirror reports them, and marks them so that
+//! no failback brings a deleted group back to Kafka, but deletes none (group-offsets.md#no-deletions).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

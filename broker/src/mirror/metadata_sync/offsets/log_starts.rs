@@ -1,5 +1,5 @@
-//! PURE: where the copies begin. If a copy gets older records, a group below its log start can read more of them, and
-//! no commit at the source tells that.
+//! PURE: tracks the log starts of the copies, to find groups whose offsets lie below them and that would skip records
+//! after a failover. It also notices when a copy gets older records, which no commit at the source would show.
 
 use std::collections::BTreeMap;
 

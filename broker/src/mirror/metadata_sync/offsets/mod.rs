@@ -3,7 +3,9 @@
 //! Offsets are equal in both clusters, so they need no translation. But if an application's offset arrived before the
 //! results that it wrote, a failover would lose those results. So a *round* reads the groups in both clusters, waits
 //! until the copy has the records that the source had by then, and writes what differs. After a *full* round, all
-//! commits from before its beginning are here. A switchover and the readiness check rely on full rounds.
+//! commits from before its beginning are here. A switchover and the readiness check rely on full rounds. A *look* asks
+//! this cluster's leaders where their copies begin and end. A switchover stores a *ticket* before it takes over, and
+//! group coordinators then refuse the writes of earlier rounds.
 //!
 //! - `ledger` chooses the groups to read, with the `hints` that `tail` reads from `__consumer_offsets`.
 //! - `source` and `here` ask the two clusters through `node`, and `coordinators` drops answers of deposed coordinators.

@@ -1,4 +1,5 @@
-//! PURE: which offsets the rounds have written lately (offset-sync.md#retention).
+//! PURE: remembers when each offset was last written, so that the rounds write it again before it expires here
+//! (offset-sync.md#retention).
 //!
 //! The coordinator takes a full round as proof that the source has dropped each old offset. So an equal offset counts
 //! as copied only if this job has written that very offset lately.

@@ -1,4 +1,5 @@
-//! PURE: what `kagami mirror describe` shows of the rounds.
+//! PURE: what `kagami mirror describe` and the readiness check show of the rounds: how old the copied offsets are, and
+//! which groups are not copied, and why.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

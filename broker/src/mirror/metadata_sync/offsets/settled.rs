@@ -1,4 +1,6 @@
-//! What the journal of a synchronous mirror needs of the group coordinators here (ADR 75).
+//! A synchronous mirror keeps a *journal* of the source's committed transactions, with their group offsets (ADR 75).
+//! This writes those offsets in a failover (*settling*). It also reads the *stamps* of copied offsets, their places in
+//! the source's `__consumer_offsets`, which show the journal entries that are no longer needed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

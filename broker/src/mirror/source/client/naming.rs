@@ -1,5 +1,5 @@
-//! A copy that was made without topic ids keeps its stand-in id for ever (ADR 65). The client asks for such a topic by
-//! name, and puts the copy's id into each answer. So no other code meets the id that the source gains later.
+//! A copy of a source without topic ids gets a *stand-in* id, and keeps it for ever (ADR 65). The client asks for such
+//! a topic by name, and puts the copy's id into each answer. So no other code meets the id that the source gains later.
 
 use std::collections::HashMap;
 

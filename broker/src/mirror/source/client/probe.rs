@@ -1,5 +1,5 @@
-//! Whether this broker reaches any broker of the source (ADR 96). An ordinary question cannot tell that, because it
-//! waits for the believed broker longer than a probe lasts.
+//! Whether this broker reaches any broker of the source, for the health check that finds a broker which is cut off from
+//! a synchronous source (ADR 96). An ordinary question waits for the believed broker longer than that check lasts.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! The large Metadata answers of a Kagami source. The source leaves the topics out while they are the same (ADR 113).
+//! Caches the large Metadata answers of a Kagami source, to make polling cheap. A request carries the fingerprint of
+//! the last answer, and the source leaves the topics out while they are the same (ADR 113).
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! The questions for any broker of the source, and the witnesses that check that broker (rules.md#believed-broker).
-//! `belief` decides.
+//! Sends general questions to the believed broker, and asks other brokers whether they still list it. If they do not,
+//! it may have old metadata, and the client asks another one (rules.md#believed-broker). `belief` decides.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The task that changes, watches and gives back the borrowed configs of one mirror.
+//! The task that sets one mirror's borrowed configs at Kafka, checks that they stay set, and restores the old values.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Asks this cluster's brokers which consumers still read the pushed topics here.
+//! Asks this cluster's brokers which consumers still read the pushed topics here. They cannot follow a switchover to
+//! Apache Kafka, so they stop it.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! Reads the log starts and the groups of both clusters, and the permissions of the mirror's user. Changes nothing.
+//! Reads the log starts and the groups of both clusters, and the permissions of the mirror's user. A switchover to
+//! Kafka compares them, to find the deletions of records and groups that Kafka lacks. Changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;

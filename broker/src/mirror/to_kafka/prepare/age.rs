@@ -1,5 +1,5 @@
-//! How old the records are that wait for their push. A tombstone stays for `delete.retention.ms` after it was written,
-//! on each replica.
+//! Finds how old the records are that wait for their push. A tombstone stays only for `delete.retention.ms`, so an old
+//! one could vanish here before it is pushed, and needs a repair instead.
 
 use common::mirror_state::MirrorState;
 use kagami_mirror::reason::Refusal;

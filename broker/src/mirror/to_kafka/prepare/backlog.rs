@@ -1,4 +1,5 @@
-//! Measures what a partition still has to push, from the headers of its batches.
+//! Measures what a partition still has to push, from its batch headers: offsets without a committed record, the oldest
+//! timestamp, signs of compaction and the rate of transactions. The preview and the search for repairs use this.
 
 use std::ops::Range;
 use std::sync::Arc;

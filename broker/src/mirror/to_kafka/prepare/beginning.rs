@@ -1,5 +1,5 @@
-//! What a leader does before the first window of a push. Each attempt begins with Kafka's log, so any leader can go on
-//! after a crash.
+//! Prepares a partition's push: finds where it begins, saves Kafka's tail to a file, and appends the repairs. Each
+//! attempt begins by reading Kafka's log, so any leader can go on after a crash.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Whether a copy was complete at its release. A key that an incomplete copy lacks is not deleted, so such a copy must
-//! not repair Kafka.
+//! Checks that a copy had all of Kafka's older records when it failed over. A key that an incomplete copy lacks was
+//! never deleted, so repairs from such a copy would wrongly delete it at Kafka.
 
 use common::metadata::record::Release;
 use kagami_mirror::reason::{ReasonCode, Refusal};

@@ -1,4 +1,5 @@
-//! What a leader finds out about Apache Kafka, and does there, before it pushes (ADR 72).
+//! What a leader finds out about Apache Kafka, and does there, before it *pushes* (produces) its records in a failback
+//! (ADR 72). The push sends ranges of offsets (*windows*), and fills empty offsets with abort markers (*pads*).
 //!
 //! After a failover both logs are equal up to some offset. Behind it Kafka may have a *tail*: records that were never
 //! copied. The tail stays, and the pushed records follow it. In a compacted topic Kafka could keep an old value for

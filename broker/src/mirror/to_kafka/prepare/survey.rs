@@ -1,4 +1,5 @@
-//! A leader's answers to the questions of PlanMirror about a push. Nothing is changed at Kafka.
+//! A leader's answers to PlanMirror about a push, for the preview and the checks of a failback: where the push would
+//! begin, Kafka's tail, the repairs, and whether Kafka still serves what was pushed. Nothing is changed at Kafka.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;

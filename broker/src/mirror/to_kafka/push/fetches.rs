@@ -1,4 +1,5 @@
-//! When applications have last fetched the pushed topics from this broker, and which other clusters copy them.
+//! Notes when applications last fetched the pushed topics from this broker, and which other clusters copy them. A
+//! switchover to Kafka asks for this, because consumers that still read here cannot follow it.
 
 use std::collections::{HashMap, VecDeque};
 use std::net::IpAddr;

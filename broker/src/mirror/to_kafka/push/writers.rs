@@ -1,4 +1,4 @@
-//! PURE: whether others write at Kafka after a push has stopped.
+//! PURE: tells the operator if others write at Kafka after a push has stopped. This cluster lacks their records.
 
 use kagami_mirror::reason::{Reason, ReasonCode};
 
