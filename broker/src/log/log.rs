@@ -1,4 +1,5 @@
-//! One partition's replica on disk.
+//! `Log`, one partition's replica on disk: its segments, leader epochs and producer state, and the offsets that follow
+//! from them. The other files of this folder add its operations.
 
 use std::ops::Range;
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! PURE. Where an opening log starts. Only the manifest has a CRC, so each other file counts only beside a second one.
+//! PURE. Decides the log start offset when a log opens. The manifest, the checkpoint, the epoch cache and the first
+//! segment can disagree after a crash or damage. Only the manifest has a CRC, so the others must agree to count.
 
 /// What the files say.
 #[derive(Clone, Copy, Debug)]

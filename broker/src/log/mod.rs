@@ -5,7 +5,9 @@
 //! they are checked once where they enter, written with one `pwrite`, and read as ranges of files.
 //!
 //! A log has two starts. The *log start* is its first offset, and the *local start* is the first offset on this disk.
-//! Reads of the offsets between them go to a [`RemoteLog`], and may answer [`NotNow`].
+//! The offsets between them are *evicted*: only the *remote tier*, an S3 bucket, has them. Reads of them go to a
+//! `RemoteLog`, and may answer `NotNow`. A *cut* is a truncation. The *manifest* is a file that lists what a log's
+//! folder should hold, and a *missing range* has offsets that the log should hold, but cannot read.
 //!
 //! The files of this folder open a log, append to it, read it and apply its retention. The rest is in folders:
 //!

@@ -1,4 +1,5 @@
-//! "Cannot read now" is an answer of its own. A reader that took it for "no records" would truncate, pad or skip.
+//! The answer "cannot read now", for records that must first come from the bucket, and loops that repeat such a read.
+//! It differs from "no records", which would make a reader truncate, skip offsets or fill them with markers.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! Readers of bytes that others wrote which nothing outside of this folder calls, for the fuzzer in `tests`.
+//! Gives the fuzzer in `tests` access to the private code that parses batches, checkpoints, snapshots and indexes.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The offsets between the log start and the local start are not on this disk. Each read of them comes here (ADR 102).
+//! The interface through which a log reads its evicted offsets from the bucket, without waiting for it (ADR 102).
 
 use std::fmt::Debug;
 use std::ops::Range;

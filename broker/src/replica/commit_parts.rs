@@ -1,5 +1,5 @@
-//! What a leader tells of open transactions: at the source before the markers of a commit, and at the copy before a
-//! failover ends them (ADR 75).
+//! A leader reports the offsets of its open transactions (ADR 75). At a source, the transaction coordinator asks before
+//! a commit, to tell a synchronous copy what the commit covers. At a copy, a failover asks before it ends them.
 
 use common::ids::*;
 use protocol::mirror::commits::{PartitionTransactions, TransactionRange};

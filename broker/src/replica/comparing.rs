@@ -1,5 +1,5 @@
-//! The two sides of a comparison between replicas (rules.md#loss-is-compared): the leader tells what identifies its
-//! batches, the follower cuts what the leader does not have.
+//! Runs the comparison of two replicas' logs, as after an unclean election (rules.md#loss-is-compared). The leader
+//! reports the offsets, epochs and CRCs of its batches, and the follower truncates what the leader does not have.
 
 use std::sync::Arc;
 

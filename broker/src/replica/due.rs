@@ -1,5 +1,5 @@
-//! Which replicas the periodic jobs have to look at (ADR 113). Whoever locks a partition makes it due for every job. A
-//! job lets the partition rest when only a further change could give it work.
+//! Keeps idle partitions from costing time in the periodic jobs: lag checks, repairs and mirror reports (ADR 113).
+//! Locking a partition makes it due for every job. A job then drops it when only a further change could give it work.
 
 use std::collections::HashSet;
 use std::sync::Arc;

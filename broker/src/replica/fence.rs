@@ -1,4 +1,5 @@
-//! PURE: which appends the fence of a switchover refuses (rules.md#one-writable-side).
+//! PURE: which appends a *fenced* topic refuses. A switchover fences the topics of the old production cluster in
+//! stages, so that open transactions can end, and only one cluster accepts writes (rules.md#one-writable-side).
 
 use common::metadata::fences::FenceStage;
 

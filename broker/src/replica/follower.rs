@@ -1,4 +1,4 @@
-//! What a fetcher does with a partition that follows.
+//! The follower's side of replication: where to fetch from, and how to apply the leader's answer to the log.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The answer of a fetch while the fetch waits for more records.
+//! Collects the answer of a Fetch that waits for more records, a throttle or the bucket, and says when to read again.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Partitions under a `SyncHold`: the hold from the image, the reports of the copy, and the time-out.
-//! `state/remote.rs` has the rules.
+//! Synchronous mirroring at the source. A leader takes its hold from the metadata, and accepts the copy's reports of
+//! how far it is. After the time-out it refuses produces, or asks for the lift. `state/remote.rs` has the rules.
 
 use common::ids::*;
 use common::metadata::MetadataImage;

@@ -1,4 +1,4 @@
-//! The partitions that this broker holds, and the way in for everybody who uses them.
+//! `ReplicaManager`, as in Kafka: the partitions of this broker, through which requests and coordinators reach them.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::{AtomicI64, Ordering};

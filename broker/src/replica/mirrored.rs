@@ -1,6 +1,6 @@
-//! What the mirror does with a partition it leads (rules.md#byte-identical, rules.md#cut-is-a-record,
-//! rules.md#source-epochs): batches keep offsets, epochs and bytes; every call names the leader epoch it was decided
-//! under.
+//! The operations of a mirror on a copy that this broker leads: it appends the source's batches with their offsets,
+//! epochs and bytes, and follows the source's log start. Each write names its leader epoch, so a late one is refused
+//! (rules.md#byte-identical, rules.md#cut-is-a-record, rules.md#source-epochs).
 
 use std::sync::Arc;
 

@@ -1,5 +1,11 @@
 //! Replicas of partitions on this broker: their leaders, their in-sync replicas, the committed offsets, and the
 //! requests that wait for those offsets.
+//!
+//! The *image* is this broker's view of the metadata. A *copy* is a partition that a mirror fills from another cluster,
+//! its *source*. It is read-only until a failover *releases* it. A *cut* is a truncation that the controller has
+//! committed for all replicas. A LOSS cut follows an unclean election, and only makes the replicas compare their logs.
+//! Under a *hold*, a source acknowledges a record only when its synchronous copy has it, until the hold is *lifted*. A
+//! *tiered* log keeps its older records in an S3 bucket.
 
 pub mod alter_partition;
 mod append;

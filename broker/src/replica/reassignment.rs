@@ -1,4 +1,5 @@
-//! What holds up the reassignment of a replica, and what no reassignment takes off this broker (ADR 127).
+//! Tells an operator, through DescribeLogDirs, why a reassignment waits for a replica, such as a full disk. It also
+//! lists the salvage files and stray logs, whose records no reassignment takes off this broker (ADR 127).
 
 use protocol::messages::describe_log_dirs_response::{MoveObstacle, SetAsideFiles};
 

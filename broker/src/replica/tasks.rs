@@ -1,4 +1,4 @@
-//! What replicas do by the clock.
+//! Starts and stops the replicas' background work: ISR checks, checkpoints, retention, repairs and tiered storage.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

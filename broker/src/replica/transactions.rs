@@ -1,4 +1,5 @@
-//! A partition takes part in transactions: its leader gives permits and writes markers. `permits.rs` has the rules.
+//! A leader's part in transactions: it writes their markers, also for those that a failover has left open. It gives out
+//! *permits*, which keep a late write from opening a transaction after its marker. `permits.rs` has the rules.
 
 use common::ids::*;
 use common::metadata::MetadataImage;

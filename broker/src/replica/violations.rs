@@ -1,4 +1,4 @@
-//! Where replicas report a violated invariant (ADR 131).
+//! Records that a replica's safety check has refused an act, such as a wrong deletion of records (ADR 131).
 
 use common::ids::Offset;
 

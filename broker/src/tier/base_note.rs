@@ -1,5 +1,5 @@
-//! PURE: the note in a log's base, which tells where the batches below the local start were stored. If a recovery
-//! forgets commits, only this note still knows their objects.
+//! PURE: encodes the ranges that a replica notes on its own disk when it evicts. If the controllers are recovered from
+//! an older backup and forget uploads, only this note still knows which objects have the evicted records.
 
 use common::ids::Offset;
 use common::metadata::tier::{PartitionTier, RemoteRange};

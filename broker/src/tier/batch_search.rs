@@ -1,4 +1,4 @@
-//! Which batch a run has at an offset. Two logs with one equal batch are equal up to there.
+//! Reads the mark of a run's batch at an offset, to compare two logs: with one equal batch, they are equal up to there.
 
 use common::ids::Offset;
 use common::metadata::tier::{Mark, RemoteRange};

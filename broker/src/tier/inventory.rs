@@ -1,5 +1,5 @@
-//! What a leader has listed of its ranges. It lists the newest run at once. The older runs of all the broker's leaders
-//! take turns, so that a restart does not flood the store (ADR 140).
+//! A leader lists its objects to learn the log's size in the bucket, and to notice missing ones. It lists the newest
+//! run at once. The older runs of all the broker's leaders take turns, so a restart does not flood the store (ADR 140).
 
 use std::collections::HashMap;
 use std::ops::Range;

@@ -1,4 +1,4 @@
-//! PURE: what a broker remembers of the runs that it has listed.
+//! PURE: a cache of S3 listings, which finds the object for an offset. A *piece* is the offsets that one object serves.
 //!
 //! A listing stays true below the remote end that the broker knew before it listed: an object that arrives there later
 //! only repeats batches. So a run is listed once, and then only from that end on.

@@ -1,4 +1,5 @@
-//! `remote.log.memory.bytes`. A holder of a reservation must not wait for another one: all holders could wait for ever.
+//! Divides `remote.log.memory.bytes` among uploads, reads and caches, and makes callers wait for their share. A holder
+//! of a reservation must not wait for another one: all holders could wait for ever.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};

@@ -2,8 +2,9 @@
 //!
 //! A leader uploads batches as *objects*. Those of one leader epoch form a folder, a *run*. The metadata log lists a
 //! partition's *ranges*, each of which says which run serves which offsets. The last range ends at the *remote end*,
-//! and the *mark* identifies its last batch. A replica *evicts* the segments that the bucket has. All runs lie in the
-//! folder of an *owner*, an id that a cluster draws anew after each recovery.
+//! and the *mark* identifies its last batch. A replica *evicts*, or deletes, the segments that the bucket has. All runs
+//! lie in the folder of an *owner*, an id that a cluster draws anew after each recovery of its controllers. A *restore
+//! point* is a snapshot of the metadata in the bucket, and the *sweep* deletes the objects that nothing needs.
 //!
 //! `store` calls S3, and `paths`, `format` and `owner_object` define the names and the bytes. `objects` uploads and
 //! reads within the broker's memory and rates, and finds an offset's object with `listings` and `serving`. `reader`

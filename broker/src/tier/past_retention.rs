@@ -1,4 +1,5 @@
-//! The records of a restore point that are past their retention, for the preview of a rebuild.
+//! Estimates how many records of a restore point are past `retention.ms`. The preview of a rebuild shows this, because
+//! the rebuilt cluster would delete them.
 
 use std::time::Duration;
 

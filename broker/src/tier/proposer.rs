@@ -1,4 +1,4 @@
-//! Sends a broker's proposals about the tier to the controller, many in one call.
+//! Asks the controller to commit changes of tiered logs, such as a finished upload or a new log start, in batches.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,5 +1,6 @@
-//! The test reads of a broker. Its tiered replicas take turns, so the cost depends neither on their number nor on their
-//! history. Followers take part, so an election takes no evidence away.
+//! Regularly reads and lists some objects, so that a broken bucket shows before a failover or a restore needs it. The
+//! broker's tiered replicas take turns, so the cost depends neither on their number nor on their history. Followers
+//! take part, so an election does not reset the time of the last successful read.
 
 use std::collections::HashMap;
 use std::ops::Bound;

@@ -1,4 +1,4 @@
-//! `remote.log.manager.{copy,fetch}.max.bytes.per.second`.
+//! Limits a broker's uploads and reads of the bucket to `remote.log.manager.{copy,fetch}.max.bytes.per.second`.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What all tiered logs of a broker share.
+//! Holds what all tiered logs of a broker share, such as the bucket's client, and starts the tier's background tasks.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! PURE. The cleaner stays below the end of a log's backup, so that the next upload can continue it. This only saves
-//! uploads, so the cleaner goes on if the backup stands still.
+//! PURE. Keeps the cleaner below the offset up to which a compacted log is backed up in the bucket. Otherwise the
+//! backup may need the whole log again. This only saves uploads, so the cleaner goes on if the backup stands still.
 
 use common::ids::Offset;
 

@@ -1,5 +1,5 @@
-//! What recovery cuts off behind a damaged batch. A torn write just goes. Anything that holds a batch becomes a
-//! salvage file first.
+//! When recovery truncates a log at a damaged batch, the rest may hold acknowledged records. So anything that holds a
+//! batch is first saved in a *salvage file* for the operator. A torn write is just removed.
 
 use std::fs;
 use std::ops::Range;

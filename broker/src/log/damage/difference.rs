@@ -1,5 +1,5 @@
-//! The offsets in which `verify` has found a difference that no new copy repairs. The manifest keeps them, and Fetch
-//! answers carry them to the followers, so the finding outlives the leader.
+//! The offsets in which `kagami mirror verify` has found that a copy differs from its source, where copying again is no
+//! repair. The manifest keeps them, and Fetch answers carry them to the followers, so the finding outlives the leader.
 
 use common::ids::Offset;
 use protocol::fetch::DIFFERENCE_TAG;

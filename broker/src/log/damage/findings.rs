@@ -1,4 +1,5 @@
-//! Readers, the scrub and the cleaner change a log without its partition. So the log announces what may need a repair.
+//! A queue of the logs that may need a repair. Readers, the scrub and the cleaner add a log when they find damage in it
+//! or compact it. The repair task takes them from here, so it need not poll all logs.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! The marker of a log that has lost records, or that replaces a lost log. The partition may have more than this log.
-//! The marker is a file, so that the broker still knows that after its next restart.
+//! A file that marks a log which has lost records or replaces a lost log, until its replica is in sync again. An
+//! election must not take such a log for all that the partition had, even after the broker restarts.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! The offsets that the remote tier has lost. The owner of the log finds them, and the manifest keeps them.
+//! Remembers, in the manifest, the uploaded offsets whose objects in the bucket are lost or damaged. The replica finds
+//! them by listing and reading its objects, and its leader uploads them again.
 
 use std::ops::Range;
 use std::sync::atomic::Ordering;

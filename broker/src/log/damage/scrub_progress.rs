@@ -1,4 +1,5 @@
-//! What the scrub has seen, for the readiness check.
+//! Tells how long ago the scrub last checked all logs of this broker, and what age is still normal. The check whether a
+//! standby is ready for a failover uses this, because logs that nobody has read may be damaged.
 
 use common::process::clock::{Clock, SystemClock};
 use kagami_mirror::reason::evidence::Observation;

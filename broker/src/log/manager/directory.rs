@@ -1,4 +1,5 @@
-//! One of `log.dirs`.
+//! One of `log.dirs`: whether it is online, and whether its disk has room for an append. A disk failure takes all its
+//! logs offline until the broker restarts.
 
 use std::collections::VecDeque;
 use std::io;

@@ -1,4 +1,5 @@
-//! A log that has lost `local-start` and its first producer snapshot does not open. The remote tier has their facts.
+//! Reopens a tiered log that was refused because it has lost its base and its first producer snapshot. The caller gets
+//! that state from the bucket, and this file writes both files again.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,5 +1,9 @@
 //! The logs of a broker: opened at start, created and deleted as metadata says, maintained from one
 //! place. There is no thread, task or timer of a single log.
+//!
+//! A *cut* is a truncation, as in a failover. A *refused* log could not be opened at the start. A *stray* log is
+//! renamed and not served, but stays for the operator. A tiered log *evicts*: it deletes the segments that the S3
+//! bucket has. Its *base*, the file `local-start`, keeps the producer state and leader epochs of their batches.
 
 pub(super) mod checkpoints;
 pub(super) mod directory;

@@ -1,4 +1,4 @@
-//! The disks under the log directories, and the directory for a new log (ADR 97).
+//! Chooses the directory for a new log, on the disk with the most free space for one more log (ADR 97).
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;

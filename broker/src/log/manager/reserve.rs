@@ -1,5 +1,5 @@
-//! The room that appends leave on the disks of a broker with a tiered topic. A commit and an eviction write small files
-//! before a segment goes, so a disk without any room could never free itself (ADR 106).
+//! The disk space that appends must leave free on a broker with a tiered topic. The broker writes small files before it
+//! can delete an uploaded segment, so a completely full disk could never free itself (ADR 106).
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 

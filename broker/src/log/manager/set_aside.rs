@@ -1,4 +1,5 @@
-//! The records on a broker's disks that belong to no replica: salvage files and stray logs (ADR 127).
+//! Keeps and lists the records on a broker's disks that belong to no replica: stray logs, and the salvage files with
+//! truncated records. DescribeLogDirs reports them, because no reassignment moves them off the broker (ADR 127).
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

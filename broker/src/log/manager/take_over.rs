@@ -1,4 +1,5 @@
-//! How a copy of a log becomes the log (see `future`).
+//! Replaces a log by a copy that has caught up, at the end of a move between log directories or of a repair. The copy
+//! inherits the state that is not in the batches, and the folders are swapped by renames (see `future`).
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! To evict is to delete segments whose batches the remote tier has. The log start stays.
+//! Frees disk space: deletes the segments that the bucket has and the local retention gives up. The log start stays.
 
 use common::ids::Offset;
 use common::process::fault;

@@ -1,5 +1,5 @@
-//! What a log does for the remote tier (ADR 102). It knows no store and no metadata, and gets plain values from its
-//! replica.
+//! What a log does for tiered storage, which keeps its older batches as *objects* in an S3 bucket, the *remote tier*
+//! (ADR 102). It knows no store and no metadata, and gets plain values from its replica.
 //!
 //! A log *evicts* the segments that the bucket has, and *attaches* by beginning an empty log behind the bucket's
 //! batches. Either way its disk lacks batches on which the producer state and the leader epochs depend. The *base* is

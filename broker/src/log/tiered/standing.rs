@@ -1,4 +1,5 @@
-//! Whether a log has the history of the remote tier, as the last uploaded batch shows it.
+//! Compares a log with the last uploaded batch, to tell whether the disk and the bucket hold the same records. Only
+//! then may the log evict. If it differs or ends too early, its replica has to attach.
 
 use common::ids::Offset;
 

@@ -1,4 +1,5 @@
-//! Reads the batches of an object, with all that its trailer says of them. The batches are read without the log's lock.
+//! Reads the batches for the next object to upload, without the log's lock. It adds the producer state, leader epochs
+//! and aborted transactions, which the object's *trailer* stores so that a reader needs no segment.
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Lists the committed transactions at the end of a copy.
+//! Lists the committed transactions at the end of a copy, from the *horizon* on: the offset below which each commit is
+//! known to be complete in all partitions. DescribeMirrors reports them, to find transactions that a failover has torn.
 
 use std::collections::HashMap;
 

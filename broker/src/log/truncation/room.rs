@@ -1,4 +1,5 @@
-//! Room for salvage files. The logs may lie on the same disk, and many files are written at the same time.
+//! Checks that the disk has space for a salvage file, and reserves it while the file is written. The logs may lie on
+//! the same disk and must not run out, and many files are written at the same time.
 
 use std::path::Path;
 

@@ -1,5 +1,5 @@
-//! The end of a log that a cut would remove, or the beginning that a new copy would delete. The log's lock is held only
-//! while the next slice is looked up.
+//! Finds and counts the records that a cut would remove from a log's end, or a new copy from its beginning, so that
+//! they can be reported and saved first. The log's lock is held only while the next slice is looked up.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -1,4 +1,5 @@
-//! A cut inside the ranges brings the new mark: the last batch that stays.
+//! A cut below the remote end shortens the log in the bucket too, so the metadata needs a new mark. The leader reads it
+//! here for its proposal of the cut: the last batch that stays.
 
 use common::ids::*;
 use common::metadata::record::CutKind;

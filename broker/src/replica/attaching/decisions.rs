@@ -1,4 +1,5 @@
-//! PURE. What a replica has to do about its tier after a cut or an election (ADR 107).
+//! PURE. Decides after a cut or an election whether a replica keeps its log or attaches, and which lost transaction
+//! markers a new leader must write (ADR 107).
 
 use common::ids::*;
 use common::metadata::tier::PartitionTier;

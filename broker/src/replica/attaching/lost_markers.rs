@@ -1,4 +1,5 @@
-//! If the local logs are lost, so are the markers above the remote end, and no coordinator sends them again.
+//! A new leader ends the uploaded transactions whose markers were lost with the local logs. No coordinator sends these
+//! markers again, so the transactions would stay open, or the producer's next commit would include them.
 
 use tracing::warn;
 

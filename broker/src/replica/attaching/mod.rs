@@ -1,7 +1,9 @@
 //! Keeps the replicas of a tiered log in line with the bucket through elections and cuts (ADR 107).
 //!
-//! A replica can lack the last uploaded batch, the *mark*, as after a lost disk or an unclean election. The bucket then
-//! counts, and the replica *attaches*: it drops its log, and begins an empty one at the end of the uploaded offsets.
+//! The bucket has the log up to the *remote end*, and the metadata lists its objects as *ranges* of offsets, the
+//! *tier*. A replica can lack the last uploaded batch, the *mark*, as after a lost disk or an unclean election. The
+//! bucket then counts, and the replica *attaches*: it drops its log, and begins an empty one at the remote end. A *cut*
+//! is a truncation that the controller has committed. A *chain* is the backup of a compacted log in the bucket.
 //!
 //! `decisions` has the rules. `takeover` withholds a new leader's role, while `task` repeats the `steps` that need the
 //! store or the controller. `lost_markers` ends the transactions that no coordinator will end. `cut_mark` reads the new

@@ -1,5 +1,5 @@
-//! What a replica needs of the store or of the controller. No lock is held meanwhile, so each step checks at its end
-//! that the replica is still as it was.
+//! The steps of attaching that need the bucket or the controller, such as reading the producer state and saving local
+//! records that differ. No lock is held meanwhile, so each step checks at its end that the replica is unchanged.
 
 use std::sync::Arc;
 

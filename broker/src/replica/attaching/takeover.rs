@@ -1,4 +1,5 @@
-//! A new leader has no role until its log is in line with the tier. So it neither serves nor proposes a LOSS.
+//! Keeps a newly elected leader from serving until its log continues the history in the bucket, and tells the operator
+//! why it waits. Until then it does not report an unclean election (a LOSS) to the controller either.
 
 use std::sync::Arc;
 

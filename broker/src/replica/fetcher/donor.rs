@@ -1,4 +1,5 @@
-//! Another replica as the donor of a refill. The reads have their own connection, and move no high watermark.
+//! Reads batches from another replica for a *refill*, which rebuilds a damaged or incomplete log beside the old one.
+//! The reads have their own connection, and move no high watermark.
 
 use std::fmt;
 use std::sync::Arc;

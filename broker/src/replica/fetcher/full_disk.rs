@@ -1,4 +1,5 @@
-//! A follower with a nearly full disk names, in its fetches, the tiered copies that its leader shall pause (ADR 110).
+//! A follower with a nearly full disk asks its leader, in a tagged field of Fetch, to pause the mirroring of tiered
+//! partitions. Uploads to the bucket can then catch up, so that the follower can delete local segments (ADR 110).
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The leader as a fetcher sees it.
+//! A follower's connection to its leader: encodes Fetch and DescribeBatches requests, and decodes the answers.
 
 use std::collections::HashMap;
 use std::time::Duration;

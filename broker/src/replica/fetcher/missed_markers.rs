@@ -1,5 +1,5 @@
-//! Before a follower appends across a cleaner's gap, it makes sure that no marker stood in that gap
-//! (rules.md#no-marker-is-missed).
+//! Before a follower appends across a gap that compaction has left, it asks the leader whether the marker of an open
+//! transaction may have stood there. If so, it copies that transaction again (rules.md#no-marker-is-missed).
 
 use common::ids::*;
 

@@ -1,4 +1,6 @@
-//! Pulling from a leader: what a follower's fetchers do.
+//! Replication inside the cluster: followers fetch from their leaders, as with Kafka's replica fetchers. Where leader
+//! epochs cannot show that two logs differ, a follower first *compares* its batches with the leader's. A *marker* is
+//! the commit or abort record of a transaction.
 
 pub mod backoff;
 mod comparing;

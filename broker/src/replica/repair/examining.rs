@@ -1,5 +1,6 @@
-//! When a replica examines its objects (ADR 110). Readers and other replicas only raise suspicions. A finding is what
-//! this broker has seen itself, and it is examined again until it is gone. So is an object that it cannot read.
+//! Schedules and runs the checks of a replica's objects in the bucket, so that lost ones are reported and repaired
+//! (ADR 110). Readers and other replicas only raise suspicions. A finding is a lost or unreadable object that this
+//! broker has seen itself, and it is checked again until it is gone.
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! The first upload fixes the log start and the history for all replicas. So it waits until they are the right ones.
+//! Delays a partition's first upload to the bucket while a refill is due or running. That upload fixes the log start
+//! and the history for all replicas, so it must not come from a log that is stale or lacks older records.
 
 use common::ids::BrokerId;
 

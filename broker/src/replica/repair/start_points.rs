@@ -1,5 +1,5 @@
-//! A log that begins at a start point has lost nothing (ADR 66). So a copy does not fill in what lies below its own start
-//! point. Nor does it delete older records that only its own site has (ADR 76).
+//! An operator can let a copy begin at a *start point*, and so leave out the source's older records. The repair must
+//! not take them for lost (ADR 66). Nor does a copy delete older records that only its own cluster has (ADR 76).
 
 use common::ids::*;
 use common::metadata::deletions::{SourceStarts, WaitingDeletion};

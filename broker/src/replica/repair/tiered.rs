@@ -1,4 +1,5 @@
-//! What a repair does differently in a tiered log (ADR 110).
+//! The repairs of a tiered log (ADR 110). A leader uploads again what the bucket has lost, and a replica with a hole
+//! leaves the uploaded offsets to the bucket instead of copying them.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! PURE: objects that a replica cannot read, although nothing shows that they are lost (ADR 116).
+//! PURE: the finding for an object in the bucket that is not lost but cannot be read, as in an outage or after it was
+//! archived. It decides which such failure a replica reports, and when the replica tries again (ADR 116).
 
 use common::ids::Offset;
 

@@ -1,4 +1,4 @@
-//! What may happen to a replica, and what it then wants done.
+//! The events that the replica's state machine takes, and the effects that it asks `partition.rs` to carry out.
 
 use common::ids::*;
 

@@ -1,4 +1,5 @@
-//! PURE. A leader under a `SyncHold`: its high watermark waits for the copy in another cluster (ADR 74).
+//! PURE. Synchronous mirroring at the source (ADR 74). Under a *hold*, a leader's high watermark waits until the copy
+//! in another cluster confirms the records. After a time-out it refuses produces, or asks to *lift* (end) the hold.
 //!
 //! The *replicated mark* is the offset that the whole ISR has reached. Without a hold, that is the high watermark.
 

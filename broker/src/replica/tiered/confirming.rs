@@ -1,4 +1,4 @@
-//! A replica drops uploaded records only after it has seen their objects in the bucket (ADR 116).
+//! A replica checks that the bucket still has the objects before it deletes uploaded records from its disk (ADR 116).
 
 use std::ops::Range;
 

@@ -1,4 +1,4 @@
-//! What an operator sees of a partition's tier.
+//! Gathers one partition's upload lag, sizes and the reason why its uploads stall, for the status and the metrics.
 
 use common::ids::{Offset, ProducerId};
 use thiserror::Error;

@@ -1,5 +1,8 @@
-//! A replica of a tiered log: its leader uploads to the bucket, and each replica *evicts*, which means that it deletes
-//! the local segments that the bucket has. `crate::tier` explains runs, ranges, the remote end and the mark.
+//! A replica of a tiered log: its leader uploads batches to an S3 bucket as *objects*, and each replica *evicts*, which
+//! means that it deletes the local segments that the bucket has. An upload counts when the controller has *committed*
+//! it to the metadata. The partition's *tier* there lists *ranges*: which *run*, a folder of objects, serves which
+//! offsets. They end at the *remote end*, and the *mark* identifies their last batch. A *restore point* is a backup of
+//! the metadata in the bucket, which names the objects of all logs at one moment.
 //!
 //! The leader's task, `lead`, runs three jobs under one leader epoch. `uploader` looks at the partition (`sight`),
 //! decides (`plan`), and then reads, sends and commits each `object`. `starts` commits the log start, and `survey`

@@ -1,4 +1,4 @@
-//! The steps of one object: it is read, sent and committed.
+//! The steps of one upload: read the batches into an object, PUT it into the bucket, and have the controller commit it.
 
 use std::time::Duration;
 

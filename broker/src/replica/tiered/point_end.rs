@@ -1,4 +1,5 @@
-//! A leader's part of a restore point: it notes its log end, and uploads up to there (rules.md#tier-moment).
+//! A leader's part of a restore point (rules.md#tier-moment). Asked by the broker that writes the point, it reports its
+//! log end, and then uploads up to there. So the point shows all partitions at the same moment.
 
 use common::ids::{LeaderEpoch, Offset, ProducerId};
 use common::metadata::tier::Mark;

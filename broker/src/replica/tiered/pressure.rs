@@ -1,4 +1,5 @@
-//! When a mirror has to wait for room on a disk (ADR 110), and how a follower without room gets some (ADR 106).
+//! When a disk is nearly full, a mirror pauses until uploads let the replicas evict (ADR 110). A follower that is too
+//! far behind to evict drops its log instead, and begins again at the remote end (ADR 106).
 
 use common::ids::BrokerId;
 

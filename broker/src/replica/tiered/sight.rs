@@ -1,4 +1,4 @@
-//! What the uploader sees of its partition at one moment.
+//! A snapshot of a partition, from which the uploader decides: how many bytes wait, and what keeps them from an upload.
 
 use std::sync::Arc;
 

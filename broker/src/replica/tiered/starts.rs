@@ -1,4 +1,5 @@
-//! The log start of a tiered log moves only by a commit. These commits need no store.
+//! The leader asks the controller to commit a higher log start, after retention, DeleteRecords or a deletion at a
+//! mirror's source. The log start of a tiered log moves only by such a commit, which works while the bucket is down.
 
 use common::ids::Offset;
 use common::metadata::tier::TierChange;

@@ -1,4 +1,5 @@
-//! The figures and findings of many tiered replicas, for the status, the readiness check and the metrics.
+//! Sums up the figures and problems of a broker's tiered replicas, for `kagami status`, the metrics, and the check
+//! whether a standby is ready for a failover.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What a leader learns from the bucket about its ranges: their size, their age for retention, and their epochs.
+//! The leader lists its objects in the bucket to learn their size, age and leader epochs, and applies retention.
 
 use std::collections::HashMap;
 use std::sync::Arc;

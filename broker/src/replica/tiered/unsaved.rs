@@ -1,4 +1,5 @@
-//! How long records have waited for a restore point: first for their upload, and then for the next point.
+//! Measures how long records have been missing from the backup: first they wait for their upload, and then for the next
+//! restore point. The status uses this to warn of an overdue backup.
 
 use std::cell::LazyCell;
 

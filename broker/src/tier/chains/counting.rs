@@ -1,4 +1,4 @@
-//! PURE: counts the values and the tombstones of an upload, so that the restore points can notice a wipe.
+//! PURE: counts the values and tombstones of an upload, so that restore points can warn of a mass deletion of keys.
 
 use std::ops::ControlFlow;
 

@@ -1,4 +1,4 @@
-//! An upload of a compacted log keeps its segments open, so the uploads of a broker take turns.
+//! Limits how many uploads of compacted logs a broker runs at once, because each keeps its segment files open.
 
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};

@@ -1,5 +1,5 @@
-//! PURE: what follows from the test reads of a chain. One unreadable block makes a whole chain useless, but the disks
-//! still have the log, so its leader can replace the chain.
+//! PURE: judges a leader's regular test reads of its chain: whether to upload a new chain, and what to tell the
+//! operator. One unreadable block makes a whole chain useless, but the disks still have the log.
 
 use common::ids::{MetadataOffset, Offset};
 use common::metadata::tier::{PartitionTier, Run};

@@ -1,8 +1,8 @@
 //! PURE: makes a restore point show all logs at one time (ADR 136).
 //!
-//! Each partition uploads at its own pace, so the ends of the uploads would mix different times. So the writer of a
-//! point fixes a *moment*. Each leader *notes* its log end then, and uploads up to there. A partition whose uploads
-//! fall short is *late*.
+//! A *restore point* is a snapshot of the metadata in the bucket, from which topics are restored. Each partition
+//! uploads at its own pace, so the uploads end at different times. So the broker that writes a point fixes a *moment*.
+//! Each leader *notes* its log end then, and uploads up to there. A partition that falls short is *late*.
 //!
 //! `timing` says how long the writer waits, and when a leader uploads for it. `progress` follows the notes of one
 //! partition, and `snapshot` writes the ends into the point's metadata.

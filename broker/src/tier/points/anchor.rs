@@ -1,4 +1,5 @@
-//! PURE: an unlisted point is restored under an *anchor*, a listed point that keeps the sweep from its objects (ADR 117).
+//! PURE: keeps the sweep from deleting the objects of an unlisted point while a topic is restored from it. The restore
+//! relies on an *anchor*: a listed point for whose sake the sweep spares the same objects (ADR 117).
 //!
 //! The controller creates the topic only while the anchor is listed. A sweep that does not know the topic yet then
 //! keeps the anchor, or an older point.

@@ -1,4 +1,5 @@
-//! Reads the points and the objects that tell which records only a folder's unused objects still have (ADR 117).
+//! Checks whether an owner's folder holds forgotten records, before an adoption or a sweep could delete them (ADR 117).
+//! It reads the points that name candidates (*claims*), and keeps those that exist and that no present log has.
 
 use std::collections::BTreeSet;
 use std::ops::Range;

@@ -1,4 +1,5 @@
-//! Where a restored partition ends, and what the bucket has below that end.
+//! For a restore: finds the offset at which each partition ends, for example before a given time. It also reports which
+//! objects below that end are missing, and which transactions are open there.
 
 use std::ops::Range;
 use std::sync::Arc;

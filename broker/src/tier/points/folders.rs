@@ -1,4 +1,5 @@
-//! The owners of a bucket as their folders show them, also those that the metadata does not know.
+//! Lists the owners and restore points that a bucket holds, also those that the metadata does not know. It also reads
+//! whether a folder is adopted, and for how long its owner has written no point.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! PURE: which records of a folder an earlier state of the cluster still had, and the present one lacks (ADR 117).
+//! PURE: compares old restore points with the present metadata, to find offsets that a recovery has forgotten and
+//! nobody has deleted (ADR 117). Each such range is a *claim*, which `audit` then checks against the bucket.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -1,4 +1,4 @@
-//! PURE: what a row of points has of one topic, and which of them to restore.
+//! PURE: describes one topic in a series of restore points, and suggests which to restore: the last before a deletion.
 
 use std::collections::HashMap;
 use std::ops::Range;

@@ -1,5 +1,5 @@
-//! The records from before a time that lie behind a restored end. Timestamps need not rise with offsets, and objects
-//! and blocks tell only their newest one. So only the records themselves tell how many are older.
+//! A restore to a time ends before the first batch that reaches it. This counts the older records that follow, and so
+//! are left out. Timestamps need not rise with offsets, and objects tell only their newest, so it reads the records.
 
 use std::ops::{ControlFlow, Range};
 

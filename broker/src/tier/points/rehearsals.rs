@@ -1,5 +1,6 @@
-//! An owner that the metadata does not know is a rehearsal, or a past that a restored backup has forgotten. The store's
-//! times tell which. They prove nothing, so only the status relies on them, and no deletion does.
+//! Classifies the owners in the bucket that the metadata does not know. One may be a *rehearsal*, a trial rebuild while
+//! this cluster ran, or a past that a recovery has forgotten. The store's times tell which. They prove nothing, so only
+//! the status relies on them, and no deletion does.
 //!
 //! Or it is an *earlier backup*, which shares no owner with this cluster: the machine was set up again with the same
 //! cluster id and bucket. Its points tell that.

@@ -1,4 +1,4 @@
-//! PURE: the offsets of the logs for which the sweep's listing has shown no object.
+//! PURE: notices lost objects during a sweep, which lists the bucket anyway: the logs' offsets for which it saw none.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -1,4 +1,4 @@
-//! Makes the bytes of a new restore point. A large point leaves out the ranges that its *base* has (ADR 139).
+//! Makes the bytes of a new restore point. To stay small, it can refer to an earlier point, its *base* (ADR 139).
 //!
 //! The writer reads the base from the bucket each time. So it keeps no state, and never builds on a damaged base.
 

@@ -1,4 +1,4 @@
-//! PURE: what the trailers of consecutive objects say about aborted transactions (ADR 108).
+//! PURE: collects aborted transactions from the trailers of consecutive objects, for `read_committed` reads (ADR 108).
 //!
 //! A scan keeps all aborts of the records that it was made for. Of the rest it keeps only those that began in an earlier
 //! object. So it stays small, and still serves each later object of a long transaction.

@@ -1,4 +1,5 @@
-//! What a replica needs of the objects to begin its local log behind them, or to load them.
+//! Reads the producer state and leader epochs with which a replica begins an empty log behind the uploaded batches. It
+//! also reads batches and their headers, to load a compacted log's backup, or to compare the disk with the bucket.
 
 use bytes::Bytes;
 use common::ids::Offset;

@@ -1,4 +1,4 @@
-//! Whether the bucket has some offsets right now (ADR 116). No answer comes from a cache.
+//! Checks, without any cache, that the bucket has some offsets before a replica deletes them from its disk (ADR 116).
 
 use std::ops::Range;
 

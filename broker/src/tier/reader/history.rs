@@ -1,4 +1,5 @@
-//! What the objects of one log say. Each method is one try, and takes from an object only what the ranges name.
+//! Answers questions about one log from its objects: offsets by time, size, producer state and aborted transactions.
+//! Each method is one try, and takes from an object only the offsets that the metadata assigns to it.
 
 use std::fmt::Display;
 use std::ops::Range;

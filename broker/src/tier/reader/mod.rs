@@ -1,4 +1,5 @@
-//! Reads the offsets that a replica has evicted to the bucket (ADR 108).
+//! Serves reads of the offsets that a replica has *evicted*: deleted from its disk, because the S3 bucket has them
+//! (ADR 108). An *object* there holds batches in *blocks*, and a *trailer* with their index and transaction state.
 //!
 //! A log reads under its lock, and must not wait for the store there. So each answer comes from memory. If the bytes
 //! are not there, the log hears "not now", and a task on the tier's runtime loads a *piece*: some blocks of one object.

@@ -1,5 +1,5 @@
-//! The remote tier of one partition, as its log sees it. All that it holds belongs to one history: after a cut or a
-//! bucket repair, the log gets another `PartitionReader`.
+//! Answers one log's reads of evicted offsets from the pieces in memory, starts loads for the others, and reads ahead.
+//! A truncation or a repair of the bucket makes all of that invalid, so the log then gets another `PartitionReader`.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! Reads some records of a log with the steps of a consumer's read. No bytes come from a cache, and none enter one.
+//! Reads some records of a log as a consumer would, to find lost or archived objects early. It bypasses the caches.
 
 use common::ids::{Offset, TopicIdPartition};
 use common::metadata::tier::{PartitionTier, RemoteRange};

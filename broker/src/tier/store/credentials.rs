@@ -1,4 +1,5 @@
-//! The keys that sign each request. Without a provider, `object_store` would ask the cloud's metadata address.
+//! The keys that sign each S3 request: from the broker's config, or from the machine's cloud identity. Without this
+//! provider, `object_store` would ask the cloud's metadata address by itself.
 
 use std::fmt;
 use std::sync::Arc;

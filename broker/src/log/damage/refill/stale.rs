@@ -1,5 +1,6 @@
-//! The note that a compacted copy may have missed tombstones or markers. It is a file in the log's folder. Fetch
-//! answers carry it to the followers and to the next cluster of a chain, which have missed the same records.
+//! Records that a compacted copy is *stale*: its source's cleaner may have removed tombstones or markers before they
+//! were copied, so the log must be copied anew. The note is a file in the log's folder. Fetch answers carry it to the
+//! followers and to clusters that mirror this one, which have missed the same records.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! The objects of one bucket repair. Only the first opens the run, so a repair without a donor writes no metadata.
+//! Builds and uploads the objects of one bucket repair. Only the first object has the controller open the run, so a
+//! repair without a donor writes no metadata.
 
 use bytes::Bytes;
 use common::ids::*;

@@ -1,5 +1,5 @@
-//! No consumer reads a chain, so its leader does. The chains of a broker take turns, and each goes on where it has
-//! stopped. A turn reads in proportion to the size of the chain, so a large one takes no longer than a small one.
+//! No consumer reads a chain, so its leader reads it regularly, to find damage before a restore needs it. The chains of
+//! a broker take turns. Each goes on where it has stopped, and reads in proportion to its size.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! PURE: where a saved offset belongs in a rebuilt cluster (rules.md#rebuild-groups).
+//! PURE: lowers a group's saved offset to fit the rebuilt log, so the group skips no record (rules.md#rebuild-groups).
 
 use common::ids::{MetadataOffset, Offset};
 use common::metadata::MetadataImage;
