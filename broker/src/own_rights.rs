@@ -1,4 +1,5 @@
-//! Brokers are clients of each other, so an authorizer can lock them out. Each broker checks its own rights.
+//! Brokers are clients of each other, so an authorizer can lock them out. Each broker checks that its own user has
+//! CLUSTER_ACTION, and tells the operator how to grant it if not.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};

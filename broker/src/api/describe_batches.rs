@@ -1,4 +1,5 @@
-//! DescribeBatches (ours): a replica compares its log with the leader's, before it cuts or copies anything.
+//! DescribeBatches (ours): lists the batches of a leader's log without their records. A follower or a mirror compares
+//! them with its own log, to see where the two differ before it truncates or copies anything.
 
 use common::ids::*;
 use common::service::Call;

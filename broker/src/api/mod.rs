@@ -1,8 +1,8 @@
-//! The requests that a broker answers: one `match`, one file for each API.
+//! The requests that a broker answers: one `match`, one file for each API. "(ours)" marks an API that Kafka lacks.
 //!
 //! A handler gets the call, which says who asks and in which version, and the broker. Where an answer needs only the
-//! metadata image, a function beside the handler makes it. Produce and Fetch write their own bytes, because batches are
-//! neither copied nor decoded.
+//! *image*, a snapshot of the cluster's metadata, a function beside the handler makes it. Produce and Fetch write their
+//! own bytes, because batches are neither copied nor decoded.
 
 pub mod admin;
 pub mod all_topics;

@@ -1,4 +1,4 @@
-//! Which topics are the cluster's own.
+//! Which topics are internal: clients may not write to those of the coordinators, and no mirror copies any of them.
 
 use common::mirror_state::MIRROR_STATE_TOPIC;
 pub use common::names::is_valid_topic_name as is_valid;

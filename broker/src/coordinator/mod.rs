@@ -1,6 +1,6 @@
-//! Coordinators keep their state in the partitions of an internal topic: the leader of each partition holds
-//! the state of the keys that hash to it. A coordinator is a `Shard`; all the rest is here, and the same for
-//! all of them (docs/development/extending.md).
+//! Coordinators (of groups, transactions, share groups and mirrors) keep their state in an internal topic. The leader
+//! of each partition has the state of the keys that hash to it, a *shard*. Each coordinator implements `Shard`, and the
+//! rest is here, the same for all of them (docs/development/extending.md).
 
 mod answer;
 pub mod elections;

@@ -1,5 +1,5 @@
-//! Shards share their threads with clients, replication and the heartbeats to the controller. A small request can cost
-//! a large group much work, so no shard may keep a thread, and slow shards together get only one thread.
+//! Limits how long a shard works in one go (a *turn*), because it shares its threads with clients, replication and
+//! heartbeats. A small request can cost a large group much work, so slow shards together get only one thread.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! PURE: the end of offsets that nobody needs any more, and of groups without any.
+//! PURE: deletes the committed offsets that have expired or whose topic is deleted, and groups that are left empty.
 
 use common::ids::TopicId;
 use protocol::consumer_offsets::GroupValue;

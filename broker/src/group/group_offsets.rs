@@ -1,5 +1,5 @@
-//! PURE: the offsets of one group, by topic. Most groups read one topic or a few, and the smallest node of a tree has
-//! room for eleven.
+//! PURE: the committed offsets of one group, by topic. A sorted list saves memory, because most groups read one topic
+//! or a few, and the smallest node of a tree has room for eleven.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

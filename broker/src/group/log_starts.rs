@@ -1,5 +1,5 @@
-//! A consumer gets a copied offset raised to the present log start, which only the partition's leader knows. Below
-//! that start it would follow `auto.offset.reset`, and could skip the records that this cluster has (ADR 79).
+//! In OffsetFetch, raises an offset that a mirror has copied to the partition's log start, which it asks of the leader.
+//! Below that start a consumer would follow `auto.offset.reset`, and could skip records that this cluster has (ADR 79).
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,22 +1,14 @@
-//! Groups of all kinds, and committed offsets. Their coordinators are the leaders of `__consumer_offsets`,
-//! whose records are Kafka's (`protocol::consumer_offsets`).
+//! Groups of all kinds, and committed offsets. Their coordinators are the leaders of `__consumer_offsets`, whose
+//! records are Kafka's (`protocol::consumer_offsets`).
 //!
-//! - `shard.rs`: what the records of one partition say, and the events that need no caller.
-//! - `kind.rs`, `routing.rs`, `fencing.rs`: which kind a group has, and what the kind means for a request.
-//! - `consumer/`: groups of the consumer protocol.
-//! - `member.rs`: the members of one classic group, who may be ahead of the records.
-//! - `rebalance.rs`: the steps that all members take together. `join.rs`, `sync.rs` and `leave.rs` are the members'
-//!   requests.
-//! - `offsets.rs`, `expiry.rs`, `admin.rs`: commits, the end of offsets, and what administrators ask.
-//! - `tombstones.rs`: deletions that need several batches.
-//! - `pending.rs`: offsets of open transactions.
-//! - `mirrored/`: offsets that a mirror writes, and offsets of partitions that were cut.
-//! - `newest_cut.rs`: the search for cuts that all shards share.
-//! - `log_starts.rs`: what a consumer is told of a copied offset below the log start.
-//! - `saved.rs`: offsets for restore points. `rebuilt.rs`: the first offsets of a rebuilt cluster.
-//! - `test_groups.rs`: the groups that the undo of a drill removes.
-//! - `share/`: the members of share groups.
-//! - `service.rs`: runs these operations at the coordinator of a group.
+//! `shard` has the state of one partition of that topic, and `service` runs operations on it. `kind`, `routing` and
+//! `fencing` tell what a group's kind means for a request. `member`, `rebalance`, `join`, `sync` and `leave` serve the
+//! classic protocol, `consumer` that of KIP-848, and `share` the share groups. `offsets`, `pending` and `expiry` keep
+//! the offsets, and `admin` answers administrators.
+//!
+//! The rest is Kagami's own. A mirror *copies* offsets from another cluster, and a *cut* truncates a mirrored log, for
+//! example in a failover (`mirrored`, `newest_cut`, `log_starts`). A *restore point* is a backup in an object store,
+//! from which a lost cluster can be *rebuilt* (`saved`, `rebuilt`). A *drill* is a test failover (`test_groups`).
 
 mod admin;
 mod consumer;

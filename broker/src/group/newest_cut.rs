@@ -1,5 +1,5 @@
-//! The newest cut of all mirror partitions. Each shard needs it after each step of a failover, and the search visits
-//! every partition. So the shards of a broker share the result, which depends on nothing but the image.
+//! Caches the id of the newest cut of any mirrored partition, by which a shard sees whether it must lower offsets. The
+//! search visits every partition, and each shard needs it after each step of a failover, so the shards share it.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! The first offsets of a rebuilt cluster. No coordinator answers a client until all have them
-//! (rules.md#rebuild-groups).
+//! Writes the offsets of a restore point into a rebuilt cluster. No coordinator answers a client until all have them,
+//! because a consumer that found no offset would follow `auto.offset.reset` (rules.md#rebuild-groups).
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The offsets of groups on their way into a restore point, and back.
+//! Reads the groups' offsets for a restore point, and commits saved offsets when an operator restores them.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Lists and deletes the groups of a drill's tests at this coordinator. `mirrored/drills.rs` decides.
+//! Lists the groups that a drill's tests have created, and deletes them after the drill. `mirrored/drills.rs` decides.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! PURE: the tombstones of one step. The records of a step have to fit into one batch, and each key repeats the
-//! group's id, which may have 32 KiB.
+//! PURE: collects as many tombstones as fit into one batch, so that a large deletion of offsets takes several steps.
+//! Each key repeats the group's id, which may have 32 KiB.
 
 use protocol::record_batch::HEADER_BYTES;
 

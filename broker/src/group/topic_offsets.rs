@@ -1,4 +1,4 @@
-//! PURE: the offsets that one group has for one topic. A sorted row needs half the memory of a tree.
+//! PURE: one group's committed offsets for one topic, packed into a sorted list, which needs half the memory of a tree.
 
 use std::borrow::Cow;
 use std::collections::VecDeque;

@@ -1,4 +1,4 @@
-//! PURE: what must be true of each act, whatever has led to it.
+//! PURE: the rules that each truncation, deletion or rise of the high watermark must pass, whatever has led to it.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -1,4 +1,4 @@
-//! The stores of the broker's listeners follow the broker's dynamic configuration (KIP-226).
+//! Reloads the keystores and truststores of the listeners when the broker's dynamic configuration changes (KIP-226).
 
 use std::sync::Arc;
 

@@ -1,5 +1,6 @@
-//! A broker with a wrong master key refuses each SCRAM login. Such a broker must stop a rolling restart. If only other
-//! secrets stay closed, the broker is ready: a failover needs no secret.
+//! Checks that this broker has the *master keys* that decrypt the secrets in the metadata. Without the key of the SCRAM
+//! users it reports itself not ready, which stops a rolling restart. It stays ready without other keys, because a
+//! failover needs no secret.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! The broker's side of the metadata log: it registers, subscribes, replays what the quorum
-//! committed, and applies each change in a fixed order.
+//! The broker's side of the metadata log: it registers, subscribes, replays what the quorum of controllers committed,
+//! and applies each change in a fixed order. An *image* is a snapshot of the replayed metadata.
 
 pub mod cache;
 pub mod certificates;

@@ -1,5 +1,5 @@
-//! The pulses that this broker sends to every controller (ADR 95). Each controller learns whether brokers reach it. The
-//! broker learns which controller is active, and need not wait until a call to a hung controller times out.
+//! Sends *pulses*, small frequent calls, to every controller (ADR 95). Each controller learns whether brokers reach it.
+//! The broker learns which controller is active, and need not wait until a call to a hung controller times out.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

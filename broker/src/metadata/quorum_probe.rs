@@ -1,4 +1,5 @@
-//! PURE: what this broker has heard of the controllers' test writes. It outlasts an election (ADR 128).
+//! PURE: remembers the last result of the controllers' regular test writes, also through an election. The status uses
+//! it to tell operators whether the quorum could store a failover now (ADR 128).
 
 use kagami_mirror::reason::evidence::Observation;
 use protocol::proto::controller::QuorumProbe;

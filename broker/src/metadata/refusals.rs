@@ -1,5 +1,5 @@
-//! PURE: for how long the controllers have kept refusing this broker. A controller that has just become active can
-//! refuse by mistake, so the time without any controller must not use up the broker's patience.
+//! PURE: measures how long controllers have refused this broker's registration as a duplicate, so that it knows when to
+//! give up. A new active controller can refuse by mistake, so time without any controller does not count.
 
 use std::time::Duration;
 

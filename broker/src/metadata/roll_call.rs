@@ -1,5 +1,5 @@
-//! While no active controller answers, the broker calls every controller (ADR 98). It says whether it has metadata,
-//! which empty controllers must know before they found a quorum. And it learns who really is at each address.
+//! While no active controller answers, the broker tells every controller whether it has metadata, so that controllers
+//! with empty disks do not found a new quorum over an existing cluster (ADR 98). It also redials outdated addresses.
 
 use std::path::PathBuf;
 use std::sync::Arc;

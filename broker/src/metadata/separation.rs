@@ -1,5 +1,5 @@
-//! The directories of a broker that is stopped, for `kagami storage separate`: a copy becomes a broker of another
-//! cluster. Its records stay as they are.
+//! Gives the log directories of a stopped broker a new cluster id, for `kagami storage separate`. So a copy of a
+//! cluster's disks becomes a cluster of its own. The records stay as they are.
 
 use std::path::PathBuf;
 

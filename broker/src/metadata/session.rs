@@ -1,5 +1,5 @@
-//! PURE: whether the broker can count on its session with the controller (rules.md#deletes-within-a-session).
-//! The shorter lease of the pulses follows the same rules.
+//! PURE: whether the broker can be sure, from its answered heartbeats or pulses, that no controller has fenced it
+//! unnoticed. Only then may it delete mirrored records because their source has (rules.md#deletes-within-a-session).
 
 use std::time::Duration;
 

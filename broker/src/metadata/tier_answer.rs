@@ -1,4 +1,4 @@
-//! PURE: the controller's answer to proposals about the tier.
+//! PURE: decodes which of a broker's proposed changes to tiered storage, such as uploads, the controller has committed.
 
 use common::ids::MetadataOffset;
 use protocol::error_code::ErrorCode;

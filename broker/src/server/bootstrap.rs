@@ -1,4 +1,5 @@
-//! Opens and closes a bootstrap listener (ADR 69 and 89).
+//! Opens and closes a *bootstrap listener*: a port that is open only while this cluster is the production site, so that
+//! clients which list both sites find the right one after a failover (ADR 69 and 89).
 //!
 //! A closed listener refuses connections. If it accepted and then closed them, franz-go would take that for a wrong
 //! security protocol, and would not try its next address.

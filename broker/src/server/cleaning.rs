@@ -1,4 +1,4 @@
-//! The log cleaner's workers: each waits, and cleans on a thread that may block. The scrub runs beside them.
+//! Runs the log cleaner's workers on threads that may block, and the *scrub*, which reads all logs to find damage.
 
 mod scrubbing;
 

@@ -1,5 +1,5 @@
-//! In a cluster with a mirror, each broker tries its disks, the other brokers and its synchronous sources, and tells the
-//! controller what it finds (ADR 96). The tries go on whatever the broker leads, so they also show the end of a trouble.
+//! In a cluster with a mirror, each broker keeps testing its disks, the other brokers and the sources of synchronous
+//! mirrors. It reports to the controller, which moves leaderships off a broker that is full or cut off (ADR 96).
 
 mod silence;
 

@@ -1,4 +1,5 @@
-//! The metrics of the source of a synchronous mirror.
+//! Metrics at the source of a synchronous mirror, which *holds* acknowledgements until the copy has the records: how
+//! long writes wait, how many partitions are blocked, and whether the source has stopped waiting.
 
 use common::metadata::MetadataImage;
 use common::metadata::synchronous::SyncHold;

@@ -1,4 +1,4 @@
-//! PURE: whether a broker has caught up, for `/insyncz`.
+//! PURE: whether a broker is back in the ISR of its partitions, for the Kubernetes probe of `/insyncz`.
 
 use common::ids::BrokerId;
 use common::metadata::MetadataImage;

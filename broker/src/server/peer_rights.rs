@@ -1,4 +1,5 @@
-//! Each broker has its own `super.users`, so only a request shows whether another broker accepts this one (ADR 164).
+//! Keeps asking the other brokers whether they grant this one CLUSTER_ACTION, so that the status can warn before a
+//! failover needs it. Each broker has its own `super.users`, so only a request can tell (ADR 164).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

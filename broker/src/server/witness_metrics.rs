@@ -1,4 +1,5 @@
-//! The metrics of automatic failover, at the standby and at the source.
+//! The metrics of automatic failover, at the standby and at the source: whether the standby would take over now, and
+//! whether the brokers reach the *witness*, the bucket that decides which site goes on.
 
 use common::metadata::MetadataImage;
 use common::process::telemetry::Page;

@@ -1,9 +1,11 @@
-//! Transactions (docs/use/transactions.md).
+//! The transaction coordinator (docs/use/transactions.md).
 //!
-//! The coordinator keeps each transactional id in a shard of `__transaction_state`. `steps` decides, `service` runs
-//! the steps for requests, and `finisher` does the work that no client asks for.
-//! `commit_sender` brings a commit to a synchronous copy before its markers leave.
-//! `verification` is the question that the leader of a partition asks a coordinator.
+//! It keeps each transactional id in a *shard*, one partition of `__transaction_state`. `steps` decides, `service` runs
+//! the steps for requests, and `finisher` does the work that no client asks for. `verification` is the question that
+//! the leader of a partition asks a coordinator.
+//!
+//! A *synchronous copy* is a mirror in another cluster for which this cluster waits, and that duty is a *hold*. The
+//! copy stores each commit in its *journal* before the markers leave (`commit_sender`), so a failover can finish it.
 
 mod admin;
 mod commit_sender;

@@ -1,5 +1,5 @@
-//! PURE: producers that have come from another cluster (ADR 68). These rules wrap `steps`, and change nothing in a
-//! cluster that has never had a copy.
+//! PURE: handles producers that arrive from another cluster after a failover, with an id unknown here (ADR 68). These
+//! rules wrap `steps`, and change nothing in a cluster that has never mirrored a topic.
 //!
 //! A producer that writes or aborts has not asked for a commit, so it may abort and go on. A commit may have
 //! succeeded at the source, and may be here in whole or in part. So that producer hears neither "done" nor "abort".

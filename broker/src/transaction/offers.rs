@@ -1,5 +1,5 @@
-//! The commits of this broker that wait for the journal of a synchronous copy. Only memory has them: the next
-//! leader of a shard gathers again.
+//! The commits that this broker offers to a synchronous copy, which fetches them and confirms when its journal has
+//! them. Only memory has them: the next leader of a shard collects them again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! PURE: what the metadata says about the partitions of a transaction.
+//! PURE: which partitions may join a transaction, whether a mirror has since taken one over so that the transaction
+//! must abort (it is *torn*), and to which brokers the markers go.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! How finishers reach the brokers that have the partitions of their transactions.
+//! Queues for each broker what ending transactions need of it: markers, and the contents of commits for a copy.
 //!
 //! All shards share the queues. A request takes all questions that wait in its queue. So a single question waits for no
 //! timer, and under load many transactions share a request.

@@ -1,5 +1,5 @@
-//! The names that the patterns of mirrors keep free. A topic that a Metadata request makes here has an id of its own,
-//! so no mirror could ever copy the source's topic of that name, even if the source gets that topic later.
+//! Keeps auto-creation from taking a topic name that a mirror's patterns match. Such a topic would get an id of its
+//! own, so the mirror could never copy the source's topic of that name, even if the source gets that topic later.
 
 use std::collections::HashMap;
 use std::sync::Arc;

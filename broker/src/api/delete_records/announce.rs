@@ -1,5 +1,6 @@
-//! Records which offsets clients delete. By that record, a copy with its own retention tells DeleteRecords from expiry
-//! (ADR 76, ADR 138). At metadata level 4, only failed-over partitions and clusters with their own retention record it.
+//! Has the controller record which offsets a DeleteRecords request deletes. A mirror with its own retention repeats
+//! such deletions, and must tell them from the source's expiry (ADR 76, ADR 138). At metadata level 4, only failed-over
+//! partitions and clusters with their own retention record them.
 
 use std::ops::Range;
 use std::sync::Arc;

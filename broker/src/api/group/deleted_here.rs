@@ -1,4 +1,5 @@
-//! Tells the controller which groups lose their offsets in topics that have failed over (ADR 80).
+//! Before a group's offsets in failed-over topics are deleted, the controller records that. A later switchover back to
+//! Apache Kafka then deletes them there too, so they do not return (ADR 80).
 
 use std::time::Duration;
 

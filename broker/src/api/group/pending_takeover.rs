@@ -1,4 +1,5 @@
-//! While an automatic failover is pending, a group that the mirror copies gets no first member (ADR 149, W15).
+//! While a standby is about to fail over by itself, it refuses the first member of a group that the mirror copies. The
+//! failover must first write the group's last offsets, and a member would block that (ADR 149, W15).
 
 use common::service::Call;
 use kagami_mirror::synchronous::settling::{groups_of, to_settle};

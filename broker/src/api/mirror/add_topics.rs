@@ -1,5 +1,5 @@
-//! AddTopicsToMirror, before it is sent on to the controller: what it would delete or lock is refused while nothing
-//! has changed yet. The partitions themselves look again before they cut.
+//! Checks AddTopicsToMirror before it goes to the controller, by comparing existing topics with the source's. It
+//! refuses a request that would delete records without the operator's agreement, while nothing has changed yet.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! The topics that a rebuild would return empty, because a setting keeps them out of the restore points.
+//! Names for the status the topics that a config keeps out of the backup: a rebuilt cluster would have them empty.
 
 use common::config::tiering::{BACKUP_COMPACTED, REMOTE_COPY_DISABLE, REMOTE_STORAGE_ENABLE, SYSTEM_ENABLE};
 use common::metadata::MetadataImage;

@@ -1,5 +1,5 @@
-//! CheckMirrorSource: this broker tries a source. The client gains no power by it (ADR 34): given configs need the
-//! right to create the mirror, and they pass the same validation and the same list of allowed hosts.
+//! CheckMirrorSource: tries a source's connection, credentials and topics, so an operator finds mistakes early. Given
+//! configs need the permission to create the mirror, and pass the same checks and host list (ADR 34).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! ConfirmCopies (ours): the leaders of a synchronous copy tell how far their ISR has the records (ADR 74).
+//! ConfirmCopies (ours): the leaders of a synchronous copy report up to which offset their ISR has the records, so that
+//! this broker, at the source, can acknowledge these records to its producers (ADR 74).
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Answers what the active controller asks for its clients: the report on the mirrors (ADR 61), the requests that the
-//! controller passes on (ADR 87), and the claims of operators at the witness (ADR 149).
+//! Long-polls the active controller for work that needs a broker, and returns the results: this broker's part of the
+//! status (ADR 61), requests of the controller's clients (ADR 87), and operators' claims at the witness (ADR 149).
 
 use std::sync::Arc;
 use std::time::Duration;

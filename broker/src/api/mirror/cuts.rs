@@ -1,4 +1,4 @@
-//! The cuts in DescribeMirrors: what a failover takes, or what the beginning of the copy has taken.
+//! Adds to DescribeMirrors which records a failover would truncate or has truncated, or the start of copying has.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,4 +1,5 @@
-//! DescribeDrain.
+//! DescribeDrain (ours): tells a planned switchover whether everything is copied after writes have stopped. It reports
+//! the log ends of this broker's leaders, open transactions, and the progress of the offset sync and the ACL sync.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,6 @@
-//! DescribeMirrors: the partitions that this broker leads. A client that wants all asks every broker and
-//! merges, so that each partition comes once, from the one that knows its offsets. Partitions without a
-//! leader are told by their coordinator, from what is recorded. A client that must miss none, though a broker
-//! does not answer, asks for those that are led elsewhere as well.
+//! DescribeMirrors: the state and lag of the mirrored partitions that this broker leads, and its part of the status. A
+//! client asks every broker and merges the answers. The coordinator reports the partitions without a leader. A client
+//! that must miss none, though a broker does not answer, also asks for those that are led elsewhere.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Collects what this broker has observed for the readiness check (ADR 128). It only reads what the jobs have noted.
+//! Collects this broker's evidence for the readiness check (ADR 128): when its fetches, sync jobs and probes last
+//! succeeded, so that a stalled one does not pass for healthy. It only reads stored results, and contacts nobody.
 
 use common::metadata::MetadataImage;
 use kagami_mirror::reason::evidence::{Evidence, EvidenceKind, Observation, Question};

@@ -1,4 +1,5 @@
-//! An AddTopicsToMirror that is a failback: by its own word, or by the standing consent of its mirror (ADR 60).
+//! Treats a plain AddTopicsToMirror of KIP-1279 as a failback, if the mirror's config allows that in advance (*standing
+//! consent*). A failback truncates records that only this cluster has, and such a client cannot agree to it (ADR 60).
 
 use common::config::mirror::failback::has_standing_consent;
 use common::metadata::MetadataImage;

@@ -1,4 +1,5 @@
-//! FetchCommits (ours): a synchronous copy asks for the commits that wait for its journal (ADR 75).
+//! FetchCommits (ours): a synchronous copy long-polls for the source's decisions to commit, and confirms those it has
+//! stored. The markers wait for that, so a failover can finish each transaction as the source decided (ADR 75).
 
 use std::time::Duration;
 

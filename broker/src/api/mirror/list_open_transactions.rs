@@ -1,5 +1,5 @@
 //! ListOpenTransactions (ours): the leaders of a synchronous copy tell the mirror's coordinator which transactions have
-//! no marker (ADR 75).
+//! no marker yet. A failover must commit or abort these as the source had decided (ADR 75).
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,11 @@
-//! The mirror APIs that a broker answers itself. CreateMirror, AddTopicsToMirror, RemoveTopicsFromMirror
-//! and LastMirroredOffsets go to the active controller.
+//! The mirror APIs that a broker answers itself, and its part of the status. CreateMirror, AddTopicsToMirror,
+//! RemoveTopicsFromMirror and LastMirroredOffsets go to the active controller.
+//!
+//! A *mirror* fills read-only *copies* of the topics of a *source* cluster, and a *failover* makes them writable. A
+//! *cut* is a truncation. The *readiness check* tells operators whether a failover would work and what it would miss,
+//! from *evidence*: how recently each background check has succeeded. A *reason* is a problem that the status shows.
+//! The source of a *synchronous* mirror acknowledges writes only when the copy has them, and that duty is a *hold*. If
+//! the sites lose contact, each may *claim* the right to go on at the *witness*, a bucket where only the first wins.
 
 pub mod add_topics;
 mod backup_coverage;

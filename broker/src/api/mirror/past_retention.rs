@@ -1,4 +1,4 @@
-//! What DescribeMirrors tells of the records that retention would delete after a failover.
+//! Estimates for DescribeMirrors how much of each copy retention would delete after a failover, to warn the operator.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! PlanMirror: what AddTopicsToMirror would delete here, also for a mirror that does not exist yet.
+//! PlanMirror: a dry run that shows which local records AddTopicsToMirror would delete, even before the mirror exists.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! PreviewMirrorOperation: the checks of an operation that is never stored, so it needs no metadata level.
+//! PreviewMirrorOperation: runs the checks of a failback, a drill or another operation, and shows the operator what it
+//! would delete and what would stop it. Nothing is stored, so it works at any metadata level.
 
 use common::metadata::operations::Kind;
 use common::security::acl::Resource;

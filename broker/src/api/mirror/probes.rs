@@ -1,4 +1,5 @@
-//! The controllers' test writes and the test connections to the bootstrap listeners, as evidence and as reasons.
+//! Gives the readiness check the results of two regular tests: whether the controllers can write, and whether each
+//! bootstrap listener, by which clients find the production site, is open or closed as it should be.
 
 use common::config::bootstrap::BootstrapListener;
 use common::metadata::MetadataImage;

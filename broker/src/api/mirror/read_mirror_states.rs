@@ -1,4 +1,4 @@
-//! ReadMirrorStates: what this broker's shards of the mirror coordinator have recorded.
+//! ReadMirrorStates: tells other brokers the partition states that this mirror coordinator stores in `__mirror_state`.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! After a pause, a copy takes the log start and the configs of its source. So a broker counts that loss before it
-//! sends a resume on, and before a pause ends by its time (ADR 54).
+//! A paused copy that resumes takes its source's log start and configs, which can delete records. So a broker counts
+//! that loss, and refuses a resume that has not accepted it. It also counts before a timed pause ends (ADR 54).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The groups of a mirror's source, asked with the mirror's own credentials (ADR 87).
+//! Reads the source's groups and offsets with the mirror's credentials, so an operator can compare both sites (ADR 87).
 
 use std::sync::Arc;
 

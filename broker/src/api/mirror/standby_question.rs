@@ -1,4 +1,5 @@
-//! The ConfirmCopies with which a standby asks whether this broker is alive, and reads the same witness (ADR 149).
+//! For automatic failover, a standby keeps asking the source's brokers whether they are alive and use the same witness.
+//! This answers that form of ConfirmCopies, and notes that the standby is still in contact (ADR 149).
 
 use common::metadata::witness::Folder;
 use common::service::Call;

@@ -1,4 +1,5 @@
-//! What this broker has observed of its disks, of the objects and of the restore points.
+//! Evidence that stored data is still readable: when this broker last read through its disks, a sample of the tiered
+//! objects, and the newest restore point of the backup, and how old each of these reads may be.
 
 use std::time::Duration;
 

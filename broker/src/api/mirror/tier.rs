@@ -1,4 +1,4 @@
-//! What DescribeMirrors tells of tiered logs: the broker's part of the status, and the figures of single partitions.
+//! The status of tiered storage in DescribeMirrors: this broker's upload lag and problems, and figures by partition.
 
 use std::time::Duration;
 

@@ -1,5 +1,6 @@
-//! The transactions in DescribeMirrors: the commits that this broker has refused, and the commits that a failover may
-//! have torn (ADR 68).
+//! Adds to DescribeMirrors the transactions that a failover has affected (ADR 68): commits that this broker has refused
+//! to producers from the source, and commits that may be *torn*, which means copied in only some of their partitions.
+//! Only commits above a partition's *horizon* can be torn: below that offset, all are known to be complete.
 
 use std::collections::HashMap;
 use std::sync::Arc;

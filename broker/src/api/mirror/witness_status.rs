@@ -1,4 +1,5 @@
-//! This broker's part of automatic failover in the status and the metrics (ADR 149, W13).
+//! What the status and the metrics show of automatic failover (ADR 149, W13): whether the standby would take over now,
+//! whether this broker reaches the witness, and whether it refuses clients because the standby may have taken over.
 
 use std::time::Duration;
 

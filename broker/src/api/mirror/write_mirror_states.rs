@@ -1,5 +1,5 @@
-//! WriteMirrorStates: records states in this broker's shards of the mirror coordinator. The answer comes when they are
-//! on all in-sync replicas. Leader epoch, association and state epoch keep out late writes.
+//! WriteMirrorStates: a broker has this mirror coordinator store the states of partitions in `__mirror_state`. The
+//! answer comes when all in-sync replicas have them. Writes of a former leader or from an outdated state are refused.
 
 use std::sync::Arc;
 

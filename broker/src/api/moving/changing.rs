@@ -1,4 +1,4 @@
-//! PURE: whether a topic is in the middle of a change of sides (ADR 69).
+//! PURE: whether a failover or a switchover of a topic is under way, so that refused producers should retry (ADR 69).
 
 use common::metadata::MetadataImage;
 use common::metadata::fences::{Fence, FenceStage};

@@ -1,4 +1,4 @@
-//! PURE: the addresses to which a change of sides sends the applications.
+//! PURE: this cluster's bootstrap addresses by listener, to tell operators where applications connect after a failover.
 
 use std::collections::BTreeMap;
 

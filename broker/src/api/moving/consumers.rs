@@ -1,4 +1,5 @@
-//! The consumers of pushed topics. They cannot follow a switchover to Apache Kafka, so they stop it (ADR 72).
+//! Tracks who still reads the topics that a failback *pushes* (produces) to Apache Kafka. Running consumers cannot
+//! follow a switchover to Kafka, so the switchover refuses while there are any (ADR 72).
 
 use std::collections::HashSet;
 

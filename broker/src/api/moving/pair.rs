@@ -1,4 +1,5 @@
-//! A bootstrap listener, and the ordinary listener that it hands out. `kagami_mirror::sides::role::listener` decides.
+//! The state of a bootstrap listener and of the ordinary listener that it hands out: whether it should be open, as
+//! `kagami_mirror::sides::role::listener` decides, and which client connections to close when production moves.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};

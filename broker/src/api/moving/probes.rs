@@ -1,4 +1,4 @@
-//! PURE: compares what a bootstrap listener does with test connections with what it should do (ADR 128).
+//! PURE: judges by test connections whether a bootstrap listener is open or closed as it should be (ADR 128).
 
 use common::network::probe::Reception;
 use kagami_mirror::reason::evidence::Observation;

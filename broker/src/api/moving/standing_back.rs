@@ -1,5 +1,6 @@
-//! A broker of the source watches the standby, and stands back while the witness may have let that standby take over
-//! (ADR 149, W10). This needs no controller.
+//! Keeps both sites from serving after an automatic failover. A source broker *stands back*, which means it refuses the
+//! clients of the mirrored topics, if it reaches neither the standby nor the *witness* (the bucket that decides which
+//! site goes on), or if the witness has chosen the standby (ADR 149, W10). This needs no controller.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

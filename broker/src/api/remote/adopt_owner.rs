@@ -1,4 +1,5 @@
-//! AdoptOwner: the broker looks at the bucket and asks the leaders, and the controller decides.
+//! AdoptOwner: an operator lets the sweep clean an earlier owner's folder. The broker refuses if that cluster may still
+//! run, or if forgotten records would be lost without the operator's agreement. Then the controller decides.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! AssistRestore: what only a group's coordinator or a partition's leader knows.
+//! AssistRestore: the broker that writes or restores a point asks another broker for its part. Group coordinators read
+//! or commit offsets, and partition leaders report where their logs end and upload up to there.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Which point a restore means, and what keeps the sweep from its objects. The point need not be listed (ADR 117).
+//! Finds the restore point that a request means, by its id or as the newest with the topic. For a point that is not
+//! listed, it also finds a listed one that keeps the sweep from deleting the needed objects (ADR 117).
 
 use std::collections::BTreeSet;
 

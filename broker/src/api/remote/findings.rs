@@ -1,4 +1,5 @@
-//! What the status says of forgotten records, of adoptions that do not count, of the object `owner` and of the window.
+//! The backup's problems for the status, with the commands that fix them: forgotten records, an adoption that has not
+//! taken effect, a missing object `owner` (which marks the folder as this cluster's), and a window that is too long.
 
 use std::collections::BTreeMap;
 

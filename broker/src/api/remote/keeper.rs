@@ -1,5 +1,5 @@
-//! The job that writes the restore points and sweeps, which `tier::points` explains. The unfenced broker with the
-//! lowest id has it. If two brokers have it for a while, no harm comes of that.
+//! The background job that regularly writes a restore point and runs the sweep. The unfenced broker with the lowest id
+//! runs it. If two brokers do so for a while, no harm comes of that.
 
 mod moment;
 pub mod wipes;

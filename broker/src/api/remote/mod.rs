@@ -1,12 +1,13 @@
-//! The requests about restore points, and the job that writes these points (ADR 109).
+//! The requests that restore from the backup in an object store, and the job that writes that backup (ADR 109).
 //!
-//! Controllers never call the store. So any broker reads the bucket for the operator, and proposes the result.
-//! `tier::points` explains restore points, owners, adoption and the sweep.
+//! A *restore point* is an object with the metadata, the log ends and the group offsets of one moment. It is *listed*
+//! in the metadata for the time of the restore *window*. The *sweep* deletes the objects that no log or listed point
+//! needs. An *owner* is the id of the cluster's folder in the bucket, and changes when the controllers are restored.
+//! That can leave *forgotten* uploads, which the metadata lacks. An earlier folder is swept only once it is *adopted*.
 //!
-//! - `keeper` writes the points and sweeps, `read_back` checks the newest point, and `findings` serves the status.
-//! - `find_point` chooses the point for `restore_topic`, with its `restore_*` helpers, and for `restore_groups`.
-//! - `adopt_owner` takes over an earlier owner's folder, and `present_owner` repairs the cluster's own.
-//! - `assist_restore` asks leaders and coordinators for their part. `rebuilding` commits a rebuilt cluster's offsets.
+//! Controllers never call the store, so any broker reads the bucket for the operator, and proposes the result. `keeper`
+//! writes the points and sweeps, and `findings` serves the status. `find_point` chooses the point for `restore_topic`
+//! and `restore_groups`. `rebuilding` serves a cluster that is *rebuilt*: made anew from a point.
 //!
 //! The invariant: a restore creates a new topic or commits offsets, and never changes the records of an existing topic.
 

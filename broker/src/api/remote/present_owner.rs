@@ -1,5 +1,5 @@
-//! AdoptOwner for the present owner: it writes a lost object `owner` again, or gives up the forgotten uploads that the
-//! sweep spares in the cluster's own folder.
+//! AdoptOwner for the cluster's own folder, as a repair. It rewrites a lost object `owner`, which marks the folder as
+//! this cluster's, or lets the sweep delete the forgotten uploads that it has spared there.
 
 use common::metadata::MetadataImage;
 use common::metadata::tier::Owner;

@@ -1,4 +1,4 @@
-//! The broker that writes the restore points reads the newest one back: at once, and again until the next one is listed.
+//! Keeps reading the newest restore point back, so that the status shows an unreadable backup before it is needed.
 
 use std::collections::HashMap;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! The ends of the partitions that RestoreTopic brings back, and the older records behind these ends.
+//! Finds where each partition of a restored topic ends: as in the point, or at the time or offset that the operator
+//! gave. Timestamps can be out of order, so it also reports the older records that such an end leaves out.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
-//! What RestoreTopic checks of a copy whose topic the source has deleted. The operator deletes that copy next, so a
-//! point that the cluster has chosen must have all its records.
+//! Guards the restore of a mirrored topic that its source has deleted. The operator deletes the mirror's copy next, so
+//! unless the operator has named a point, RestoreTopic refuses a point that lacks any of the copy's records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! RestoreTopic: the broker reads the point and finds the ends, and the controller creates the topic.
+//! RestoreTopic: brings a topic back from a restore point, as a new topic. The broker reads the point and finds where
+//! each partition ends, and the controller creates the topic.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

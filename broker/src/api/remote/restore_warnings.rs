@@ -1,4 +1,4 @@
-//! PURE: what a restored topic lacks although the bucket has all objects that its point names.
+//! PURE: warns of restored partitions that may lack records, because their uploads came too late for the restore point.
 
 use common::ids::{TopicId, TopicIdPartition};
 use common::metadata::tier::RestoredPartition;

@@ -1,4 +1,5 @@
-//! GatherCommits (ours): a transaction coordinator asks what a commit consists of, for a synchronous copy (ADR 75).
+//! GatherCommits (ours): a transaction coordinator asks for the offset ranges and group offsets of a commit. It sends
+//! them to a synchronous mirror before the markers, so that a failover can finish the transaction (ADR 75).
 
 use std::sync::Arc;
 

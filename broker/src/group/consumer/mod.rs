@@ -1,12 +1,10 @@
-//! Groups of the consumer protocol (KIP-848). The coordinator assigns the partitions, and each member moves towards its
-//! target at its own pace.
+//! Groups of the consumer protocol (KIP-848). The coordinator computes a *target* assignment, and each member moves
+//! towards its part of it at its own pace.
 //!
-//! - `state.rs`, `records.rs`: one group, and its records.
-//! - `draft.rs`: an operation changes a copy of the group. The difference becomes the records.
-//! - `heartbeat.rs`: the one request of the members. `reconcile.rs`: a member's next step towards its target.
-//! - `target.rs`: when the group needs a new target. `assignor.rs`: which member gets which partition.
-//! - `mixed.rs`: classic members in such a group. `migration.rs`: a group with members changes its protocol.
-//! - `describe.rs`, `error.rs`, and `service.rs`, which runs the operations.
+//! `state` and `records` have one group and its records, and an operation changes a `draft` of it. `heartbeat` is the
+//! one request of the members, and `reconcile` finds a member's next step. `target` tells when the `assignor` must run.
+//! `mixed` serves classic members in such a group, and `migration` changes the protocol of a group with members.
+//! `service` runs the operations.
 
 pub mod assignor;
 mod describe;

@@ -1,5 +1,5 @@
-//! PURE: a group that is in use here belongs to this cluster, and every other group belongs to the mirror's source
-//! (offset-sync.md#who-owns-a-group).
+//! PURE: refuses a mirror's commits for a group that clients use here or have used lately, so that it does not
+//! overwrite their progress. Every other group belongs to the mirror's source (offset-sync.md#who-owns-a-group).
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;

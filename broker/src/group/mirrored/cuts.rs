@@ -1,5 +1,5 @@
-//! PURE: after a cut, other records get the offsets of the records that were cut. A consumer whose offset stayed above
-//! the cut would skip the new records (offset-sync.md#truncation).
+//! PURE: lowers the committed offsets that lie above a cut. New records reuse the offsets of the truncated ones, so a
+//! consumer whose offset stayed above the cut would skip them (offset-sync.md#truncation).
 
 use std::collections::{BTreeSet, VecDeque};
 

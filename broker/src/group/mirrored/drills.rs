@@ -1,5 +1,5 @@
-//! PURE: the groups that a test has created during a drill (ADR 132). Their offsets carry the id of that drill, so the
-//! next coordinator knows them too.
+//! PURE: finds the groups that tests have created during a drill, so that its undo can delete them (ADR 132). Their
+//! offsets carry the id of that drill, so the next coordinator knows them too.
 
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;

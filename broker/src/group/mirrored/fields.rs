@@ -1,4 +1,5 @@
-//! PURE: what an offset of a copy stores beside Kafka's fields (ADR 79).
+//! PURE: the fields that an offset in a copy stores beside Kafka's, so that a new coordinator still knows whether the
+//! mirror or a client wrote it, and since when clients use the group (ADR 79).
 
 use common::config::mirror::TRUE_OFFSETS_LEVEL;
 use common::metadata::MetadataImage;

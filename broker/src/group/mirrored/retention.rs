@@ -1,4 +1,5 @@
-//! PURE: an offset of a copy expires only if the source has had the chance to renew it (offset-sync.md#retention).
+//! PURE: an offset in a copy expires only after a full round could have renewed it. So the offsets that a failover
+//! needs outlast a long outage of the source (offset-sync.md#retention).
 
 use std::collections::HashMap;
 

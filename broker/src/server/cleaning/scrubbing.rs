@@ -1,4 +1,5 @@
-//! The pace of the scrub, and when its progress is saved.
+//! Runs the *scrub*, which regularly reads all logs to find damage before a client does. It limits the rate of reading,
+//! pauses between passes, and saves its progress so that a restart does not begin again.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! PURE: whom to ask, and who is silent. Time counts in rounds, so a broker that was frozen or overloaded itself calls
-//! nobody silent for that.
+//! PURE: which brokers and source clusters the health check probes next, and which are *silent* (unreachable). Time
+//! counts in rounds of probes, so a broker that was frozen or overloaded itself blames nobody else for that.
 
 use std::collections::{BTreeMap, BTreeSet};
 

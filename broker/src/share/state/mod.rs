@@ -1,11 +1,9 @@
 //! The share coordinator stores which records of a partition a share group has finished. The coordinators are the
 //! leaders of `__share_group_state`, whose records are Kafka's (`protocol::share_state`).
 //!
-//! - `shard.rs`: what the records of one partition say, and which of these records are still needed.
-//! - `batches.rs`: how new states of records combine with the stored states.
-//! - `cuts.rs`: what a group forgets when the log of its partition is cut.
-//! - `operations.rs`: the five questions that other brokers ask.
-//! - `service.rs`: runs the operations, and shortens the log.
+//! `shard` has the state of one partition of that topic, and `batches` combines new states of records with the stored
+//! ones. `cuts` tells what a group forgets after a *cut*: a truncation of its partition, for example in a failover.
+//! `operations` answers the five requests of other brokers, and `service` runs them and shortens the log.
 
 mod batches;
 mod cuts;

@@ -1,4 +1,5 @@
-//! What the coordinator tells synchronous copies, and what it tells operators about them.
+//! The coordinator's side of synchronous mirroring. It hands the mirroring cluster the commits that it must store
+//! before their markers are written (FetchCommits), and tells the status which partitions have waited too long.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

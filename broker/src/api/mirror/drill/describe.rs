@@ -1,4 +1,4 @@
-//! DescribeDrill (ours): the broker asks all brokers for their parts, and joins them.
+//! DescribeDrill (ours): collects what each broker has observed in a drill, and merges it into the operator's report.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

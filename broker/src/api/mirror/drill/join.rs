@@ -1,4 +1,4 @@
-//! PURE: joins what the brokers have observed in a drill (ADR 132).
+//! PURE: merges the brokers' observations of a drill into one report, and notes whose are missing (ADR 132).
 
 use common::ids::BrokerId;
 use kagami_report::refusals::merged;

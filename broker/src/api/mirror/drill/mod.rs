@@ -1,5 +1,5 @@
-//! What brokers do for a drill, whoever has started it (ADR 132): one of them runs a test client, and each removes its
-//! share of the tests' groups after the undo.
+//! What brokers do for a *drill*: a test failover, whose *undo* makes the topics read-only copies again (ADR 132). One
+//! broker runs a test client. After the undo, each deletes its consumer groups that only the tests used.
 
 mod client;
 pub mod describe;

@@ -1,5 +1,5 @@
-//! Fixes the *moment* of a restore point: all leaders note where their logs end, and upload up to there
-//! (rules.md#tier-moment). No request waits at a leader, so the point's writer alone decides how long that takes.
+//! Makes a restore point show one *moment* of all partitions: all leaders note where their logs end, and upload up to
+//! there (rules.md#tier-moment). No request waits at a leader, so the point's writer alone decides how long that takes.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;

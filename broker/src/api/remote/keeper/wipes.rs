@@ -1,5 +1,5 @@
-//! Compares each new restore point with the previous one, and reports *wipes*: topics that have lost most of their
-//! records.
+//! Compares each new restore point with the previous one by its *watch*, a stored tally of deletions. It reports
+//! *wipes*, topics that have lost most of their records, so an operator can restore them while a good point is left.
 
 use common::ids::{MetadataOffset, TopicId};
 use common::metadata::MetadataImage;
