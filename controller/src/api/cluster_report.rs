@@ -1,4 +1,5 @@
-//! DescribeMirrors with `ask_brokers`: the active controller asks all brokers at once, with the client's rights.
+//! DescribeMirrors with `ask_brokers`: the active controller asks all brokers at once how their mirrors stand, with the
+//! client's permissions. So one request gives the status of the whole cluster.
 
 use std::collections::BTreeSet;
 

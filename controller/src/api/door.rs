@@ -1,4 +1,4 @@
-//! Stands before all gRPC services, and applies `control::channel` before anything reads the body of a call.
+//! Authorizes each gRPC call before anything reads its body. `control::channel` says which node may make which call.
 
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! The task that gives each failover its report (ADR 88). It begins when the last partition is writable, so a failover
-//! never waits for it.
+//! The task that asks the brokers what a failover has truncated or lost, and stores that report for the operator
+//! (ADR 88). It begins when the last partition is writable, so a failover never waits for it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

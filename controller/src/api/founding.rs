@@ -1,4 +1,5 @@
-//! Takes the reports of brokers that find no active controller, and tells the log whether it may found a quorum.
+//! Collects the reports of brokers that find no active controller, and tells the Raft log whether it may start a new
+//! quorum. Controllers that have lost their disks must not start one while brokers have the old quorum's metadata.
 
 use common::ids::BrokerId;
 use common::network::grpc::{BROKER_WITH_METADATA_KEY, EMPTY_BROKER_KEY};

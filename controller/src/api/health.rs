@@ -1,4 +1,5 @@
-//! The part of ReportMirror in which a broker tells of its disks and links (ADR 96).
+//! The part of ReportMirror in which a broker reports full disks, and brokers or sources that it cannot reach. The
+//! controller decides from it which brokers are impaired, so that other replicas take over (ADR 96).
 
 use std::sync::Arc;
 

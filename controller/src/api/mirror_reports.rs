@@ -1,7 +1,6 @@
-//! ReportMirror: what partition leaders observe, as soft state for List and Describe.
-//!
-//! It is never read as a fact: what was not reported to this controller is shown as such, never taken
-//! for UNKNOWN, and no decision rests on it.
+//! ReportMirror: keeps each leader's newest report of a mirrored partition in memory, for ListMirrors and
+//! DescribeMirrors. No decision rests on these reports, and a missing one is never shown as the state UNKNOWN. With the
+//! same call, a broker fetches the questions that the controller has for it.
 
 use std::collections::HashMap;
 use std::sync::Arc;

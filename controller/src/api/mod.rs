@@ -1,5 +1,9 @@
-//! Requests from outside: gRPC from brokers and other controllers, Kafka's protocol from admin clients.
-//! Each file reads one kind of request, asks the one writer or the committed image, and answers.
+//! The controller's requests: gRPC from brokers and other controllers at the quorum listener, and Kafka's protocol from
+//! admin clients (`admin`). Most files read one kind of request and answer it, and some run a background task.
+//!
+//! Reads use the committed *image*, which is the cluster's metadata in memory. Changes go to the *writer*, the one task
+//! that appends to the metadata log. It runs a function of `control` on the *draft*, which is the image plus
+//! uncommitted changes. *Soft state* is only in memory, so a new active controller collects it again.
 
 pub mod admin;
 pub mod alter_partition;

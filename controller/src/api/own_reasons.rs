@@ -1,4 +1,5 @@
-//! What a controller finds wrong with its own files. The active controller passes it on in DescribeQuorum.
+//! A controller's warnings about itself: files that it has not loaded, and settings that differ from those of a
+//! mirror's source. The active controller passes them on in DescribeQuorum, for the operator's status.
 
 use bytes::Bytes;
 use common::metadata::record::ConfigResourceType;

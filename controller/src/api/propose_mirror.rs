@@ -1,4 +1,5 @@
-//! ProposeMirror: facts about mirrors that a broker wants committed.
+//! ProposeMirror: a broker asks to commit what its mirroring needs, such as a truncation, a topic of the source, or
+//! that a partition becomes writable. This file decodes the items, and `control::mirror::propose` decides on them.
 
 use common::ids::*;
 use common::metadata::access::AccessChanges;

@@ -1,4 +1,5 @@
-//! ProposeTier: facts about the bucket that a broker wants committed.
+//! ProposeTier: a broker asks to commit a change of tiered storage, such as an upload or a restore point. An object in
+//! the bucket counts only after that commit. `control::tier` decides.
 
 use common::metadata::tier::TierProposal;
 use protocol::proto::controller as wire;

@@ -1,6 +1,6 @@
-//! Takes the brokers' pulses, and acts on what `control::pulses` makes of them (ADR 95).
-//!
-//! A pulse does not pass the writer. Otherwise a controller that is busy with a large request would seem deaf.
+//! Answers *pulses*, the small calls that each broker makes to every controller twice a second (ADR 95). If they stop,
+//! the active controller hands over to a voter that still gets them, or fences a silent broker that holds up a
+//! failover. A pulse bypasses the writer, so that a controller does not seem cut off while it is busy.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Questions to brokers. A controller has no login for their listeners, so each broker comes and takes its questions.
+//! Lets the controller send requests to brokers, for example for the status of their mirrors. It has no credentials for
+//! their listeners, so each request waits here as a *question*, until the broker polls for it and brings the answer.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! The active controller asks the voters for their test writes. The brokers get the result with their pulses (ADR 128).
+//! Each second, the active controller asks the voters whether their disks accept test writes. It passes the result to
+//! the brokers, which warn the operator if the quorum could not store a failover (ADR 128).
 
 use std::sync::Arc;
 use std::time::Duration;

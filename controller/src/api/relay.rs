@@ -1,5 +1,5 @@
-//! Brings a request of the HTTP API to the gate and the handlers of the active controller, here or on another node.
-//! The active controller passes some requests on to a broker (ADR 87).
+//! Forwards a request of the HTTP API to the active controller, so that a client can use any controller. The active
+//! controller passes it on to a broker if only a broker can answer it (ADR 87).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

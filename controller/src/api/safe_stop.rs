@@ -1,4 +1,5 @@
-//! AskToStop: gathers the facts for `control::safe_stop`, and brings this controller's own question to the active one.
+//! AskToStop: before it shuts down, a node asks whether the quorum and the partitions can do without it. This file
+//! gathers the facts on which `control::safe_stop` decides, and also asks on behalf of this controller.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;

@@ -1,5 +1,6 @@
-//! Lets the brokers claim the witness for an operator's request, before the controller decides on it (W8 of ADR 149).
-//! A claim spends its sync period, so only a request that would otherwise pass may make one.
+//! Before a manual failover or `unsync --force`, has the brokers *claim* the witness, a bucket that lets only the first
+//! of two sites continue alone (W8 of ADR 149). A claim cannot be taken back, so only a request that would otherwise
+//! pass may make one.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! PURE: a failover that may go on with fewer in-sync replicas than `min.insync.replicas` (ADR 96). The minimum falls
-//! only where it must and only as far as it must, and returns with the replicas.
+//! PURE: if the operator allows it, a failover lowers `min.insync.replicas`, so that topics with too few in-sync
+//! replicas accept writes (ADR 96). The minimum falls only where and as far as it must, and returns with the replicas.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

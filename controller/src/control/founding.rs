@@ -1,4 +1,5 @@
-//! PURE: whether empty controllers may found a quorum, by what the brokers have reported (ADR 98).
+//! PURE: whether empty controllers may start a new quorum (ADR 98). All brokers of `controller.quorum.founding.brokers`
+//! must have reported, and no broker may have the metadata of an earlier quorum, whose topics would be forgotten.
 
 use std::collections::BTreeSet;
 

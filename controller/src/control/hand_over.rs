@@ -1,4 +1,5 @@
-//! PURE: an impaired broker hands its partitions to replicas that can work (ADR 96).
+//! PURE: moves leadership away from an *impaired* broker, which sends heartbeats but cannot work, for example with a
+//! full disk. If it cannot follow either, it also leaves the ISR (ADR 96).
 
 use common::ids::BrokerId;
 use common::metadata::image::TopicImage;

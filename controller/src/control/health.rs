@@ -1,5 +1,6 @@
-//! PURE: from what the brokers find when they try their disks, each other and their sources, to the brokers that are
-//! impaired (ADR 96). The reports are soft state, and only the result enters the log.
+//! PURE: decides which brokers are *impaired*: they send heartbeats, but have a full disk, or are cut off from other
+//! brokers or from a mirror's source. Other replicas then take over from them (ADR 96). The brokers' reports are soft
+//! state, and only the result enters the log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

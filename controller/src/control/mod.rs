@@ -1,5 +1,9 @@
-//! PURE: from (image, request, time and random numbers handed in) to records and a response. Nothing
-//! here changes an image; only replaying the records does.
+//! PURE: the controller's decisions. Each function takes the *image*, which is the cluster's metadata in memory, a
+//! request, the time and random numbers. It returns metadata records and a response, and only replaying the records
+//! changes an image. The *writer* in `quorum` calls these functions, and commits each result as one atomic *batch*.
+//!
+//! *Soft state* is only in a controller's memory. The *metadata level* is like Kafka's `metadata.version`. A *mirror*
+//! copies topics from a *source* cluster, and a failover makes these *copies* writable.
 
 pub mod acl;
 pub mod activation;

@@ -1,4 +1,5 @@
-//! PURE: who may set the mark of a drained broker and the throttle of reassignments, and when they end (ADR 100).
+//! PURE: checks two cluster-wide configs, and clears them when they have served (ADR 100): the list of *drained*
+//! brokers, which get no new partitions, and the throttle of reassignments.
 
 use common::ids::BrokerId;
 use common::metadata::moves::{DRAINED_BROKERS, MOVES_LEVEL, REASSIGNMENT_RATE};

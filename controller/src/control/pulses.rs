@@ -1,8 +1,6 @@
-//! Soft state: the pulses of the brokers, which every controller gets (ADR 95). They tell whether the active controller
-//! must hand over, and which broker a failover gives up. All times are monotonic milliseconds.
-//!
-//! A pulse counts only if the broker has got this controller's last answer. So a link that loses the answers is as bad
-//! as a link that loses the pulses.
+//! Soft state: *pulses* are small calls that each broker makes to every controller (ADR 95). They show when the brokers
+//! reach only another controller, which must then lead, and which silent broker a failover fences early. A pulse counts
+//! only if the broker got the last answer, so a link must work both ways. Times are monotonic milliseconds.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! PURE: whether the test writes of the voters show that a majority could store a failover (ADR 128).
+//! PURE: each voter makes test writes to its disk. This decides whether a majority can write, so that the operator
+//! learns before a disaster that the quorum could not store a failover (ADR 128).
 
 use protocol::proto::controller::quorum_probe::Outcome;
 use protocol::proto::controller::{DiskProbe, disk_probe};

@@ -1,4 +1,5 @@
-//! PURE: which node may stop now (ADR 99). Requests and the permit are soft state of the active controller.
+//! PURE: which node may shut down now, so that a rolling restart keeps the quorum's majority and `min.insync.replicas`
+//! (ADR 99). One node at a time gets a *permit*. Requests and the permit are soft state of the active controller.
 
 use common::ids::BrokerId;
 use common::metadata::MetadataImage;

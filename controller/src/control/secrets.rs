@@ -1,5 +1,5 @@
-//! Secrets in records (ADR 30). Operations give records with secrets in clear, and the writer calls [`seal`] on all
-//! records. So an operation seals a value again by giving the opened value.
+//! *Seals* (encrypts) the secrets in metadata records with a master key, and rotates that key (ADR 30). Decisions
+//! return secrets in clear, and the writer calls `seal` on all records. So rewriting a value encrypts it anew.
 
 use std::collections::BTreeMap;
 

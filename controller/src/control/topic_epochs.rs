@@ -1,4 +1,5 @@
-//! A topic id that comes back never repeats an epoch (rules.md#source-identity).
+//! A mirror's copy has its source's topic id, so a deleted id can come back. The new topic then starts above the former
+//! leader and partition epochs, so that nothing of the old topic passes for current (rules.md#source-identity).
 
 use common::ids::{LeaderEpoch, PartitionEpoch, TopicId};
 use common::metadata::image::TopicImage;

@@ -1,4 +1,4 @@
-//! Stands before all routes, and reads no body: where a request comes from, and who sends it.
+//! Authenticates each HTTP request before its body is read, and refuses requests from web pages of another origin.
 
 use std::sync::Arc;
 

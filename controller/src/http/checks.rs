@@ -1,4 +1,5 @@
-//! What the brokers find at the source of a mirror: the checks, and its topics.
+//! The routes with which an operator tests a mirror's connection and permissions at its source, and lists the source's
+//! topics. The brokers contact the source, because controllers never do.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! The route that reports on a drill.
+//! The route that reports how a mirror's newest *drill* went, which is a test failover that an undo takes back.
 
 use axum::Json;
 use axum::extract::{Extension, Path};

@@ -1,4 +1,4 @@
-//! The routes that show the history.
+//! The routes that show the history: who has changed a mirror, when, and with what result.
 
 use axum::Json;
 use axum::extract::{Extension, Path};

@@ -1,5 +1,10 @@
-//! The HTTP and JSON API (ADR 61). `access` finds the caller. Each route turns JSON into requests of Kafka's protocol,
-//! and their responses into JSON. The handlers in `api` check the rights and decide.
+//! The HTTP and JSON API, with which scripts manage mirrors (ADR 61). `access` authenticates the caller. Each route
+//! turns JSON into requests of Kafka's protocol, and their responses into JSON. The handlers in `api` authorize and
+//! decide.
+//!
+//! A *mirror* copies topics from a *source* cluster. An *operation* is a request, such as a failover or a failback,
+//! that the cluster stores and finishes by itself. A *dry run* shows what it would do, and a *consent* lets it delete
+//! records.
 
 mod access;
 mod advice;

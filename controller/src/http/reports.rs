@@ -1,4 +1,4 @@
-//! The reports of failovers: by the mirror's name, and for the answer of an operation.
+//! The reports of what failovers have lost: the route for one mirror, and the report in an operation's answer.
 
 use std::time::Duration;
 

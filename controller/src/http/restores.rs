@@ -1,4 +1,5 @@
-//! The routes for restore points, restores and adoption. One broker answers each, because it needs the bucket.
+//! The routes that list the backups in the bucket (*restore points*), restore a topic or group offsets from one, and
+//! let the cluster clean up its earlier folder there (*adoption*). One broker answers each, as it needs the bucket.
 
 use std::time::Duration;
 

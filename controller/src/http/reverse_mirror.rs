@@ -1,4 +1,5 @@
-//! The route with which the cluster chooses a reverse mirror (ADR 122).
+//! The route that tells a script on which mirror of this cluster to start a failback or a switchover: the *reverse
+//! mirror*, which copies in the opposite direction to a given mirror of the other cluster (ADR 122).
 
 use axum::Json;
 use axum::extract::Extension;

@@ -1,4 +1,5 @@
-//! The route that overrules the notice of another site (ADR 89), and that opens a rebuilt cluster (ADR 134).
+//! The route with which an operator forces this cluster to be production again, although another site has announced a
+//! failover (ADR 89), or after the cluster was rebuilt from a backup (ADR 134).
 
 use axum::Json;
 use axum::extract::{Extension, Path};

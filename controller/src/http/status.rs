@@ -1,4 +1,4 @@
-//! The route that tells how the cluster stands.
+//! The route that tells whether the cluster and each of its mirrors are ready for a failover, and if not, why.
 
 use axum::Json;
 use axum::extract::Extension;

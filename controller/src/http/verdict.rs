@@ -1,4 +1,4 @@
-//! PURE: the status of a mirror as JSON. `kagami_report::status` decides.
+//! PURE: a mirror's status as JSON, with its `Verdict` on readiness for a failover. `kagami_report::status` decides.
 
 use kagami_mirror::reason::codes_of;
 use kagami_report::json::{Answer, Finding, Reason};

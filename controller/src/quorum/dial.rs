@@ -1,4 +1,6 @@
-//! Dials a broker's listener: the edge of `control::fast_detection`.
+//! When a broker's connection to the controller ends, this dials that *suspect's* listener. Two refused connections in
+//! a row are *evidence* that its process is gone, so the controller fences it without waiting for its session to
+//! expire. `control::fast_detection` decides when to dial again.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,7 @@
-//! The shell around `control`: one writer, a draft ahead of what is committed, replies that wait for the
-//! log, and the push of what is committed.
+//! Runs the pure decisions of `control` on the Raft log. An *image* is the cluster's metadata in memory. On the active
+//! controller, one task, the *writer*, decides each request on the *draft*, which is the committed image plus the
+//! changes in flight. It appends the resulting records as a *batch*, and replies when they are committed. Every
+//! controller replays the committed batches into its image, and keeps the newest for the brokers that subscribe.
 
 pub mod controller;
 mod dial;

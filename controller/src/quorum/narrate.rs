@@ -1,4 +1,4 @@
-//! One line for each change that a person would want to know of, with its reason.
+//! Turns metadata records into lines of the controller's log, so that an operator can see what has changed, and why.
 
 use common::ids::BrokerId;
 use common::metadata::commands::MirrorCommand;

@@ -1,4 +1,5 @@
-//! AlterSiteRole, and what brokers report of roles and listeners (ADR 89).
+//! AlterSiteRole: the other cluster asks whether this one is production or the standby, or announces that it has taken
+//! over, or an operator overrules that. Also stores what brokers report of roles and bootstrap listeners (ADR 89).
 
 use std::collections::HashMap;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! BackUpMetadata: the committed image as a snapshot.
+//! BackUpMetadata: returns a snapshot of the committed metadata, from which an operator can restore a lost quorum.
 
 use std::time::Duration;
 

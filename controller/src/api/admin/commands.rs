@@ -1,4 +1,5 @@
-//! ControlMirror and DescribeMirrorHistory.
+//! ControlMirror pauses or resumes a mirror, checks whether a deletion or a drill may begin, and carries reports of
+//! commands and brokers. DescribeMirrorHistory returns the audit trail of who has changed a mirror, and when.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! DescribeCluster on a controller's listener (KIP-919): the controllers, and which one is active. A
-//! client that asks for brokers here (as version 0 does) is told so. A copy of a living controller names nobody.
+//! DescribeCluster on a controller's listener (KIP-919): the controllers, and which one is active. It refuses a client
+//! that asks for brokers, as version 0 does. A process on a cloned disk refuses all clients while the original runs.
 
 use common::security::acl::Resource;
 use common::service::Call;

@@ -1,6 +1,5 @@
-//! DescribeMirrors: what the image knows of each partition, and what its leader last reported to this
-//! controller. A partition that was not reported yet has an empty state with that reason,
-//! unless the image alone tells it.
+//! DescribeMirrors: shows an operator the state of each mirrored partition, from the metadata and its leader's last
+//! report. If neither gives the state, it is empty, with the reason that no report has arrived yet.
 
 use std::sync::Arc;
 

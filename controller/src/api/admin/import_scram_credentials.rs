@@ -1,4 +1,5 @@
-//! ImportScramCredentials.
+//! ImportScramCredentials: an operator or a mirror stores another cluster's SCRAM credentials, so that users keep their
+//! passwords after a failover.
 
 use protocol::ErrorCode;
 use protocol::mirror::{ImportScramCredentialsRequest, ImportScramCredentialsResponse};

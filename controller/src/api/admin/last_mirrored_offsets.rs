@@ -1,5 +1,5 @@
-//! LastMirroredOffsets: from the committed image, after the quorum has confirmed that no
-//! other controller is active.
+//! LastMirroredOffsets: tells a former source how far this cluster had copied before its failover, so that a failback
+//! knows where to truncate. The quorum first confirms that no other controller is active.
 
 use common::config::mirror::own_retention;
 use common::ids::TopicId;

@@ -1,5 +1,5 @@
-//! AddTopicsToMirror and RemoveTopicsFromMirror. The head tells the first refusal, since the call is
-//! refused as a whole; the results of the topics follow in a tagged field.
+//! AddTopicsToMirror makes topics read-only copies, and RemoveTopicsFromMirror fails them over. One bad topic refuses
+//! the whole request. The response has the first error, and each topic's result in a tagged field.
 
 use common::ids::TopicId;
 use common::security::acl::{Operation, Resource};

@@ -1,6 +1,9 @@
 //! Requests of Kafka's protocol that the controller answers: one `match`, one file for each API. A client sends them to
-//! the controller's own listener, or a broker sends them on for its client. Both ways end in the same `Call` and in the
-//! same answer.
+//! the controller's own listener, or a broker forwards them. Both ways end in the same `Call`, which passes the *gate*,
+//! the common check of permissions. Brokers also send reports of their own, mostly as actions of ControlMirror.
+//!
+//! Reads use the committed *image*, the metadata in memory. Changes go to the *writer*, the one task that appends to
+//! the metadata log. A *mirror* copies topics from a *source* cluster, and a failover makes these copies writable.
 
 mod acls;
 mod alter_client_quotas;

@@ -1,4 +1,5 @@
-//! StartMirrorOperation, DescribeMirrorOperations and CancelMirrorOperation, and the steps that drivers propose.
+//! StartMirrorOperation, DescribeMirrorOperations and CancelMirrorOperation. An operation, such as a failback, is
+//! stored so that it finishes without its client. The broker that drives it proposes each step here (`take_step`).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! What brokers report of the fence that a failover has ordered (ADR 90).
+//! After `failover --fence-source`, a broker keeps trying to make the old source refuse writes. This stores its report
+//! of how far it has come (ADR 90).
 
 use protocol::mirror::{ControlMirrorRequest, ControlMirrorResponse};
 

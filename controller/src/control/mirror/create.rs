@@ -1,4 +1,4 @@
-//! CreateMirror.
+//! CreateMirror: validates and stores a new mirror's name and configs.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

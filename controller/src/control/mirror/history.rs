@@ -1,5 +1,5 @@
-//! PURE: the entries of the history. An entry stands in the same batch as its change, so it needs no commit of its
-//! own, and no change is without its entry (ADR 38).
+//! PURE: writes the *history*, the audit trail that shows an operator who has changed a mirror, when, and with what
+//! result. An entry is in the same batch as its change, so no change is without its entry (ADR 38).
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 

@@ -1,4 +1,5 @@
-//! What the controller does for mirrors without a request, in the order in which it does it.
+//! What the controller does for mirrors without a request, and in which order: it completes a batch with the records
+//! that follow from it, and ends operations, pauses and write fences when they are done or their time is over.
 
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::mirror_state::MIRROR_STATE_TOPIC;

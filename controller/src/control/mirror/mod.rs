@@ -1,5 +1,8 @@
-//! Mirrors: the desired state, and the facts that partition leaders have committed (docs/development/rules.md,
-//! "Mirrored data" and "State and safety").
+//! Decides the metadata records of mirrors (docs/development/rules.md, "Mirrored data" and "State and safety"). A
+//! *mirror* keeps read-only *copies* of a *source* cluster's topics, and its *patterns* add new topics by name. An
+//! *Add* makes a topic a copy, and begins an *association* with the mirror. A *cut* is a committed truncation, and a
+//! *release* makes a partition writable in a failover. The *image* is the metadata in memory, and a *batch* is one
+//! atomic commit.
 //!
 //! Each module uses only those below it in this list, which `tests/it/structure.rs` checks:
 //!

@@ -1,5 +1,5 @@
-//! ProposeMirror: facts that brokers want committed, many in one atomic batch, each with a result of its
-//! own.
+//! ProposeMirror: decides what brokers ask to commit as they mirror, such as cuts, releases, and the source's topics,
+//! configs and ACLs. The accepted items form one atomic batch, and each item has a result of its own.
 
 use std::collections::{BTreeMap, HashSet};
 

@@ -1,5 +1,5 @@
-//! The mirrors of a cluster that was rebuilt from a restore point (rules.md#rebuilt-claims-nothing). The point may be
-//! older than a change of sides, and the lost cluster may still run.
+//! Pauses the mirrors of a cluster that was rebuilt from a backup in the bucket, and fails their running operations.
+//! The backup may be older than a failover, and the lost cluster may still run (rules.md#rebuilt-claims-nothing).
 
 use common::config::mirror::synchronous::mode_of;
 use common::metadata::mirror_mode::{MirrorMode, Pause};

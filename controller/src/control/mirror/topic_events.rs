@@ -1,6 +1,6 @@
-//! What the creation, the deletion and the release of a topic mean for promises that cover patterns
-//! (rules.md#patterns-are-covered). The writer adds these records to the batch of that change, so no leader ever sees a
-//! new topic without its fence or its hold.
+//! A running switchover or a synchronous mirror can cover all topics that match a pattern. This updates both when a
+//! topic is created, deleted or failed over, in the same batch. So no leader ever sees a new topic without its write
+//! fence, or without the order to wait for the copy (rules.md#patterns-are-covered).
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! What a leader may change in the backup of its compacted log (rules.md#tier-chains).
+//! Decides a leader's changes to a *chain*, the backup of a compacted partition in the bucket: the whole cleaned log,
+//! and then the later batches. After a restore, the leader must first download it (rules.md#tier-chains).
 
 use std::sync::Arc;
 

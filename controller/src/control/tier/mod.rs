@@ -2,7 +2,9 @@
 //!
 //! Controllers never call the store. Brokers read and write it, and propose what they have done or found. Their
 //! metadata may be old, so a proposal names the state on which it was decided, such as the leader epoch and the remote
-//! end. `common::metadata::tier` explains runs, ranges and owners.
+//! end. A *run* is a folder with one leader's uploads to the bucket, a *range* says which offsets a run serves, and the
+//! *mark* identifies the last uploaded batch. An *owner* is the random id of a cluster's folder. A *restore point* is a
+//! backup of one moment, and the *sweep* deletes the objects that no log and no listed point needs.
 //!
 //! `propose` hands each item to `partition` (a leader's uploads), `chain` (compacted logs), `owners` (folders of the
 //! bucket), `points` (the list of restore points) or `restore` (a new topic). `configs` checks topic configs.

@@ -1,4 +1,5 @@
-//! Who may write and sweep which folder of the bucket.
+//! Gives the cluster its own folder in the bucket, and a new one after a restore, because the former cluster may still
+//! write. Also decides whether an operator may *adopt* an earlier owner's folder, so that the sweep cleans it up.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! What a leader may change in the tier of its partition: runs, commits, the log start, repairs and cuts.
+//! Checks and records a leader's changes to its partition's log in the bucket: new runs, finished uploads, the log
+//! start, repairs of lost objects, and truncations (*cuts*).
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Which restore points are listed.
+//! Adds a broker's new restore point to the list in the metadata, and drops points that have left the restore window.
 
 use common::metadata::tier::{MOST_POINTS, NewPoint, RestorePoint};
 use common::metadata::{History, MetadataImage, MetadataRecord};

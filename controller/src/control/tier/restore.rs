@@ -1,4 +1,4 @@
-//! A new topic whose partitions name the ranges of a listed restore point.
+//! Restores a topic from a restore point, as a new topic whose partitions refer to that point's objects in the bucket.
 
 use std::sync::Arc;
 

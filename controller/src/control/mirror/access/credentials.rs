@@ -1,4 +1,4 @@
-//! PURE: which person may set up a mirror that copies SCRAM credentials (ADR 94).
+//! PURE: only a client that may create SCRAM users may set up a mirror that copies them from its source (ADR 94).
 
 use common::config::mirror::{redirecting_key, users};
 use common::metadata::image::ConfigMap;

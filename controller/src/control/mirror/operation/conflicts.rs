@@ -1,4 +1,5 @@
-//! What a new operation does with the operations that run, and with a pause or a drill of its mirror.
+//! Whether a new operation runs beside another on the same topics, replaces it, or is refused. A pause, a drill or
+//! synchronous topics can refuse it too.
 
 use std::collections::HashSet;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! The other cluster has sent the keys that a reverse mirror inherits, and it is not trusted (ADR 86). So each key is
-//! checked as if the client that has started the operation had set it.
+//! The reverse mirror, which copies in the other direction after a failback or a switchover, inherits configs from the
+//! other cluster. That cluster is not trusted, so each is checked as if the operation's client had set it (ADR 86).
 
 use common::config::mirror::synchronous::AUTOMATIC_FAILOVER;
 use common::metadata::MetadataRecord;

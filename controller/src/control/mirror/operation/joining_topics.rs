@@ -1,5 +1,5 @@
-//! The controller's part in a switchover that covers patterns (rules.md#patterns-are-covered). A pattern stops and
-//! moves only topics on which the client that has started the operation has the permissions of a switchover.
+//! Lets a switchover of a whole mirror also fence and move the topics that are created meanwhile and match the mirror's
+//! patterns (rules.md#patterns-are-covered). It takes only topics on which its client has the permissions for that.
 
 use std::collections::HashSet;
 

@@ -1,5 +1,5 @@
-//! A switchover that is repeated with `no_salvage`, after its topics have become copies. It only gives that consent to
-//! the leaders that cannot save their records.
+//! After a switchover, the old source's leaders save the records that they truncate in a salvage file, and wait if they
+//! cannot. Repeating the switchover with `no_salvage` does only one thing: it lets them truncate without that file.
 
 use common::ids::TopicId;
 use common::metadata::image::TopicImage;

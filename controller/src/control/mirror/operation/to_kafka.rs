@@ -1,4 +1,5 @@
-//! What the operations that fail back to Apache Kafka share, and the records of their steps (ADR 72).
+//! What the operations that fail back to Apache Kafka share (ADR 72). Kafka cannot mirror, so their steps store
+//! *pushes*, in which this cluster's leaders produce to Kafka, and *borrowed* (temporarily changed) configs.
 
 use std::collections::HashSet;
 

@@ -1,5 +1,5 @@
-//! What a switchover of a whole mirror means for its topic patterns, and for the matching topics that wait behind its
-//! fence (rules.md#patterns-are-covered).
+//! Ends two temporary effects of a switchover of a whole mirror (rules.md#patterns-are-covered): the mirror's patterns
+//! add no topics, and the source fences new matching topics, even those that come too late to move.
 
 use common::config::mirror::topics::StandingPatterns;
 use common::ids::TopicId;

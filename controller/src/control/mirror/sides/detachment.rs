@@ -1,4 +1,5 @@
-//! `failover --detach`, and what a detached mirror refuses (ADR 123).
+//! `failover --detach` makes copies writable without claiming production, for example to seed a staging cluster. A
+//! detached mirror only reads its source, so it refuses switchovers and failbacks to Apache Kafka (ADR 123).
 
 use common::config::mirror::synchronous::{configs_for_off, mode_of};
 use common::metadata::detachment::{DETACHMENT_LEVEL, Detachment};

@@ -1,4 +1,5 @@
-//! PURE: which failover needs its report, and what the image and the brokers' answers give for it (ADR 88).
+//! PURE: finds the finished failovers that have no report yet, and builds one from the metadata and the brokers'
+//! answers. It shows the operator what the failover has truncated or lost (ADR 88).
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;

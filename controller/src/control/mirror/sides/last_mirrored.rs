@@ -1,5 +1,5 @@
-//! LastMirroredOffsets, the answer (rules.md#last-mirrored-offsets): where the asker's copy is to be cut before it
-//! follows this cluster. Answered from the image, after a read-index confirmation.
+//! Answers LastMirroredOffsets: how far this cluster had copied from the asking cluster before a failover. In a
+//! failback, the asker truncates its log there, and then copies this cluster (rules.md#last-mirrored-offsets).
 
 use common::config::mirror::own_retention;
 use common::ids::*;

@@ -1,4 +1,5 @@
-//! The records of a site's role. `kagami_mirror::sides::role` decides (ADR 89).
+//! Stores whether this cluster is production, the standby or superseded: after a change such as a failover, on
+//! AlterSiteRole, and on a broker's report. `kagami_mirror::sides::role` decides (ADR 89).
 
 use common::metadata::{MetadataImage, MetadataRecord};
 use kagami_mirror::sides::role::exchange::{Circumstances, Judged, judge};

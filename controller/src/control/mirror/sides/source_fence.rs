@@ -1,4 +1,5 @@
-//! The records of `failover --fence-source` at both sites. `kagami_mirror::sides::source_fence` decides (ADR 90).
+//! `failover --fence-source` makes the old source refuse writes once it is reachable. This stores the fences at the old
+//! source, and the progress at the new site. `kagami_mirror::sides::source_fence` decides (ADR 90).
 
 use std::collections::HashSet;
 

@@ -1,4 +1,5 @@
-//! PURE: when the chain of a topic's writers changes by a record (ADR 60).
+//! PURE: keeps a topic's chain of writers true, so that a failback runs in the right direction (ADR 60). A copy adopts
+//! its source's chain, a forced unfence extends the chain, and a restored quorum forgets it.
 
 use std::collections::{BTreeMap, HashSet};
 

@@ -1,4 +1,5 @@
-//! At the source: AlterSyncHold, the lift after a time-out, and the end of a topic's hold.
+//! At the source: AlterSyncHold stores the copy's request that producers wait for it, or an operator's lift. A hold
+//! that is not strict is also lifted after a time-out, and each hold drops topics that are deleted or become copies.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! At the source: the topics that the patterns of a strict hold take, and what ends the wait for a topic that the copy
-//! does not have (rules.md#patterns-are-covered).
+//! At the source: adds a new topic to a strict hold whose patterns match its name, so that even its first write waits
+//! for the copy. Also ends that wait for a topic that the copy does not have (rules.md#patterns-are-covered).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,5 +1,6 @@
-//! PURE: a manual failover and `unsync --force` also claim the sync period at the witness. Without a win both sites
-//! could accept writes, so the operator must consent (W8 of ADR 149).
+//! PURE: a *witness* is a bucket that lets only the first of two sites continue alone. A manual failover and
+//! `unsync --force` ask it too. Without its grant both sites could accept writes, so the operator must explicitly
+//! accept that risk (W8 of ADR 149).
 
 use std::collections::HashSet;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! What would stop a source that waits, or would end its hold unseen. A failover ends the refusals at the copy: a
-//! source that is lost never accepts `off`.
+//! Refuses changes, such as a pause or a drill, that would block the producers of a source that waits for this copy, or
+//! would end its hold unnoticed. A failover ends the refusals at the copy, because a lost source never accepts `off`.
 
 use std::collections::HashSet;
 

@@ -1,4 +1,5 @@
-//! At the copy: each new request, and the reports of the mirror's coordinator.
+//! At the copy: stores each new request that the source shall wait, and what the mirror's coordinator, a broker,
+//! reports of it: that the source has accepted it, that the copy is in sync, or that the source has stopped waiting.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! At the copy: the settlement that lets a failover release synchronous topics (ADR 75).
+//! At the copy: stores whether each open transaction of the synchronous topics commits or aborts, or that the operator
+//! skips this step. A failover makes these topics writable only after that (ADR 75).
 
 use std::collections::HashSet;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! PURE: the record of the topic configs that mirrors have borrowed at Apache Kafka (ADR 70).
+//! PURE: stores which topic configs a mirror has changed at Apache Kafka, with their old values. So any broker can
+//! restore them when the fence or the push has ended (ADR 70).
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! What refuses an Add before its topics are looked at. A topic that is added becomes read-only here, so there must
-//! be a way on for it: its copying can begin, and a failover can end.
+//! Refuses an Add of a writable topic that a client has sent straight to a controller. The topic would become
+//! read-only, and only a broker can first check it against the source.
 
 use common::metadata::MetadataImage;
 use protocol::error_code::ErrorCode;

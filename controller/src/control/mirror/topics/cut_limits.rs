@@ -1,4 +1,5 @@
-//! Keeps a typed answer for the leaders, because clients can write until the topic is read-only (ADR 54).
+//! Stores the offsets that an operator saw in a preview and agreed to truncate. Clients can write until the topic is
+//! read-only, so this limit keeps the leaders from truncating records that the operator never saw (ADR 54).
 
 use common::ids::{Offset, TopicIdPartition};
 use common::metadata::image::TopicImage;

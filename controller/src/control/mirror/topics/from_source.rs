@@ -1,4 +1,4 @@
-//! What the source says: its cluster id, topics to create, to grow, to configure, or that are gone.
+//! Applies what brokers find at a mirror's source: its cluster id, and new, grown, reconfigured or deleted topics.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -4,8 +4,9 @@
 //! PREPARING before the first fetch, and STOPPING in a failover. A *release* then makes the partition writable.
 //!
 //! `add_checks` and `membership` handle the Add and the Remove of KIP-1279. `from_source` applies what brokers find at
-//! the source, and `cut` and `release` commit what leaders propose. The other files add pauses, drills and start
-//! points.
+//! the source, and `cut` and `release` commit what leaders propose. The other files add pauses, *drills* (test
+//! failovers) and start points. An Add makes a topic a read-only *copy* of the source's topic, and a Remove fails it
+//! over.
 //!
 //! The invariant: a cut or a release counts only from the present leader and for the newest association, so a late
 //! proposal cannot remove newer records (rules.md#cut-is-a-record).

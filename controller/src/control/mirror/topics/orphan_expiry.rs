@@ -1,4 +1,5 @@
-//! PURE: the deletion of copies whose topics the source has deleted, and the rights for it (ADR 81).
+//! PURE: deletes an *orphan*, a copy whose topic the source has deleted, after the time that the mirror's config
+//! allows. Whoever sets that config needs the permission to delete the topics (ADR 81).
 
 use std::collections::{BTreeMap, HashSet};
 

@@ -1,5 +1,6 @@
-//! The end of a pause that has no consent (ADR 54). A controller cannot count the loss. So the controller marks the
-//! pause as overdue, and ends it when a broker reports that nothing is lost.
+//! Resuming a paused mirror can delete records here, as the copy follows its source again (ADR 54). Only brokers can
+//! count that loss. So if a pause expires, or nobody has checked a resume, the controller marks the pause as *overdue*,
+//! and ends it when a broker reports that nothing would be lost.
 
 use common::metadata::image::MirrorImage;
 use common::metadata::mirror_mode::{CONSENT_LEVEL, MirrorMode, Overdue};

@@ -1,4 +1,5 @@
-//! PURE: pauses and drills, and what an Add or a Remove means for them and for the patterns (ADR 38).
+//! PURE: stores a mirror's pause, which stops its copying, and its drill. Also decides what an Add or a Remove means
+//! for them, and for the patterns by which the mirror adds new topics (ADR 38).
 
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! PURE: what deletes records in a partition. A reverse mirror asks for it before it follows the log start
-//! (ADR 76).
+//! PURE: stores why a partition can lack old records: DeleteRecords, a retention of its own, or a copy that began late.
+//! After a failback, the other cluster asks for this before it deletes its own records below this log start (ADR 76).
 
 use common::config::mirror::own_retention;
 use common::ids::*;

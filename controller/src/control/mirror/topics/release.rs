@@ -1,4 +1,5 @@
-//! Releases (rules.md#release): a stopped partition becomes writable.
+//! The last step of a failover: checks that a leader has stopped copying and truncated as ordered, and then commits the
+//! release, which makes the partition writable and stores its last mirrored offset (rules.md#release).
 
 use common::ids::*;
 use common::metadata::record::LeaderRecoveryState;

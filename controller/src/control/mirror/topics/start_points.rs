@@ -1,4 +1,5 @@
-//! PURE: where the copies of a mirror begin (ADR 66).
+//! PURE: stores *start points*, the offsets at which copies begin if the operator leaves out older records. Also stores
+//! the *first listing* of the source's topics, because topics that appear later are copied whole (ADR 66).
 
 use common::config::mirror::start::awaits_first_listing;
 use common::ids::*;

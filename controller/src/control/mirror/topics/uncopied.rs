@@ -1,4 +1,5 @@
-//! Stores what the copies do not take from their source's topics.
+//! Stores the settings of a source's topic that its copy does not take, such as the replication factor and the defaults
+//! of the source's brokers. They change nothing in the copy, and are kept for a restore from a backup.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

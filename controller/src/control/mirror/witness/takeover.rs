@@ -1,4 +1,4 @@
-//! At the standby: the intent to claim, and the failover after a win (W4, W7, W11).
+//! At the standby: commits the intent to claim the witness, and starts the failover after a win (W4, W7, W11).
 
 use common::ids::{BrokerId, LeaderEpoch};
 use common::metadata::MetadataRecord;

@@ -1,5 +1,5 @@
-//! A mirror gets another source (rules.md#change-of-source). One batch has the source and a new association for each
-//! copy, so no image lets a copy fetch from a cluster whose log it has not compared.
+//! Points a mirror at another source cluster (rules.md#change-of-source). The same commit restarts the copying of each
+//! topic, so no copy fetches from a cluster whose log it has not compared with its own.
 
 use common::ids::{Association, TopicId};
 use common::metadata::commands::Effect;

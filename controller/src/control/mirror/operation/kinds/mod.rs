@@ -1,4 +1,10 @@
-//! One module for each kind of operation. The parent module explains operations and their steps.
+//! What the controller does for each kind of *operation*: a request, such as a failback, that is stored in the metadata
+//! so that it finishes although its client or a node dies. A broker, its *driver*, checks the other cluster and
+//! proposes each step. Each module implements `Procedure`, which returns the records of the start, a step or a cancel.
+//!
+//! A mirror keeps read-only *copies* of a *source* cluster's topics. In a *switchover*, the two swap roles without
+//! loss, while a *fence* stops the writes at the source. Apache Kafka cannot mirror, so a *push* produces records back
+//! to it.
 
 mod add;
 mod alter;
