@@ -1,4 +1,6 @@
-//! PURE: the records that an adoption would delete, in words and as JSON.
+//! PURE: tells an operator, in words and as JSON, which records an *adoption* would delete. An adoption lets a cluster
+//! clean up the bucket folder that it used before its controllers were restored. Offsets that only this folder still
+//! has are then lost.
 
 use protocol::restore::{AdoptionLoss, ForgottenOffsets};
 use serde_json::{Value, json};

@@ -1,5 +1,5 @@
-//! PURE: which of a broker's disks gets a new log (ADR 97). The broker places its logs by this rule, and the check
-//! before a copy predicts by it.
+//! PURE: which of a broker's disks gets a new log: the one with the most free bytes for each log that has yet to grow
+//! (ADR 97). The broker places its logs by this rule, and `spread` predicts where the logs of a mirror will go.
 
 use std::cmp::Reverse;
 

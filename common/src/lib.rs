@@ -1,5 +1,6 @@
-//! What controllers and brokers share: identifiers, metadata records and the image that replaying them gives,
-//! configuration definitions and names; and their edges: the process, the listener, the Kafka client.
+//! What controllers and brokers share: identifiers, metadata records and the *image* (the cluster's metadata in memory)
+//! that replaying them gives, configuration, security, the process, the listener and the Kafka client. A *mirror*
+//! copies topics from another cluster, its *source*. A file marked PURE uses no I/O, clock or lock.
 
 // Tests start tasks as they like: the names and owners of clippy.toml are for the daemons.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]

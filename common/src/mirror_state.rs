@@ -1,5 +1,5 @@
-//! The states of a mirror partition and the transitions between them (KIP-1279, seed text): the one
-//! place that names them.
+//! The states through which a mirrored partition goes, from PREPARING and MIRRORING to STOPPED after a failover, with
+//! their codes and the allowed transitions (KIP-1279). Brokers store these states, and DescribeMirrors shows them.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! PURE: so much a second, for client quotas and replication throttles.
+//! PURE: a token bucket, which limits an amount per second for client quotas and replication throttles.
 
 /// Credit that grows with time, up to a limit. The user of a bucket may take more than the credit, because a batch
 /// passes whole. The user then waits until time has paid the debt.

@@ -1,4 +1,5 @@
-//! PURE: restore points, restores and adoptions as JSON, for the command and the HTTP API.
+//! PURE: the JSON that the command and the HTTP API give for backups in a bucket: the list of *restore points* (saved
+//! moments of the cluster), the result of restoring a topic or group offsets from one, and that of an `adoption`.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! What the logins with a token server, with AWS and with a KDC share: their failures, and the way to an endpoint.
+//! What OAuth, AWS IAM and Kerberos authentication share: the errors of getting credentials, which tell whether a retry
+//! may help, and one HTTP request to an issuer with a time limit.
 
 use std::time::Duration;
 

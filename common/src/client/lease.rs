@@ -1,4 +1,5 @@
-//! Credentials that end, shared by all connections of a client. Only the monotonic clock decides.
+//! Caches credentials that expire, such as an OAuth token, for all connections of a client. It renews them after 80 %
+//! of their lifetime by the monotonic clock, and backs off after failures, so that the issuer is not flooded.
 
 use std::future::Future;
 use std::sync::Arc;

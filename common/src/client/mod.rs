@@ -1,5 +1,6 @@
-//! The Kafka client: one connection, how to open it, and a whole cluster. Followers, mirrors, the command and the
-//! tests speak to Kafka ports with it.
+//! The Kafka client: one connection, how to open it, and a whole cluster. Followers, mirrors, the command and the tests
+//! speak to Kafka ports with it. A *login* is SASL authentication. An *issuer* gives credentials that expire: an OAuth
+//! token server, AWS or a Kerberos KDC. A *reach* limits the addresses that a mirror may connect to.
 
 mod aws;
 mod cluster;

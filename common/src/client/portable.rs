@@ -1,4 +1,5 @@
-//! Turns the login of a client's file into a mirror's login, which must not name a file.
+//! Rewrites `sasl.jaas.config` of a client's file so that a mirror can store it. A mirror's configuration must not name
+//! a file, so the token server's TLS stores become inline PEM, and other paths are dropped.
 
 use crate::config::security::issued::GSSAPI;
 use crate::config::{ConfigError, Properties};

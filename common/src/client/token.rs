@@ -1,4 +1,4 @@
-//! Tokens from a token server, by client credentials.
+//! Gets the token for OAUTHBEARER from an OAuth token server, with the client's id and secret (client credentials).
 
 use std::sync::Arc;
 use std::time::Duration;

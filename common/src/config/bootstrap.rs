@@ -1,4 +1,5 @@
-//! Listeners that serve only bootstrap, and only while the cluster takes the writes of a mirror (ADR 69).
+//! Reads `mirror.bootstrap.listeners`. Such a listener only tells clients the addresses of an ordinary listener, and is
+//! open only at the production site of a mirror. So clients that list both sites find the writable one (ADR 69).
 
 use super::error::ConfigError;
 use super::listener::ListenerEndpoint;

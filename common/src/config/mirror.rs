@@ -1,6 +1,7 @@
-//! The configuration of a mirror: client settings that arrive over the wire (rules.md#client-configuration). What is
-//! not on the list is refused, and so is every value that would make this process read a file, load a class or
-//! resolve a variable.
+//! The configuration of a mirror, which copies topics from another cluster, its *source*. It arrives over the wire
+//! (rules.md#client-configuration). So a key that is not on the list is refused, and so is every value that would make
+//! this process read a file, load a class or resolve a variable. A *copy* is a topic that a mirror fills, and a *login*
+//! is how the mirror authenticates. A secret is *sealed* (encrypted) in the metadata, and *open* once it is decrypted.
 
 use std::collections::BTreeMap;
 

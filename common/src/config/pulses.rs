@@ -1,5 +1,6 @@
-//! The times of the pulses that each broker sends to each controller (ADR 95). They follow from
-//! `broker.session.timeout.ms`, so brokers and controllers agree on them.
+//! A *pulse* is a small call from each broker to each controller, which shows a dead broker before its session ends. A
+//! failover does not fence a broker during the *lease* after a pulse. The interval and the lease follow from
+//! `broker.session.timeout.ms`, so brokers and controllers agree on them (ADR 95).
 
 /// A broker whose program knows this metadata level sends pulses, and keeps to the lease.
 pub const PULSES_LEVEL: i16 = 4;

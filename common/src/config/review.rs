@@ -1,5 +1,5 @@
-//! All problems of a node's file at once. Reading the configuration stops at the first problem, and takes a file whose
-//! ports cannot work.
+//! Collects all problems of a node's properties file, so that an operator can fix them at once. Reading the file for a
+//! start stops at the first problem, and does not notice ports that collide.
 
 use super::broker::{BROKER_CONFIGS, Listeners, check_role, log_dirs, metrics_listener, node_id};
 use super::controller::{self, CONTROLLER_CONFIGS, QUORUM_LISTENER};

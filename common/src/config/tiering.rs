@@ -1,4 +1,4 @@
-//! The keys of tiered logs, apart from those of the store.
+//! The broker keys of tiered storage, which keeps older records in a bucket. `remote_store` has those of the bucket.
 
 use super::definition::{ConfigDef, ValueType, types};
 use super::error::ConfigError;

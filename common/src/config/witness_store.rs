@@ -1,4 +1,5 @@
-//! The keys that tell a broker where the witness is. They are those of `remote_store`, under another prefix.
+//! The broker keys `witness.store.*`, which are those of `remote_store` under another prefix. The *witness* is an S3
+//! bucket at a third place. It decides which site continues when the two sites of a synchronous mirror lose contact.
 
 use super::definition::ValueType::{Boolean, Password, String as Text};
 use super::definition::{ConfigDef, types};

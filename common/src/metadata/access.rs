@@ -1,4 +1,6 @@
-//! PURE: what the applications of a source would miss in this cluster, and the quotas that mirrors have copied (ADR 93).
+//! PURE: the *gaps* that would stop the source's applications after a failover: users, permissions, quotas and features
+//! that this cluster lacks. They are stored so that the status can show them while the source is unreachable. The file
+//! also records which quotas a mirror has copied (ADR 93).
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! PURE: the topic configs that mirrors have changed at Apache Kafka, with their old values (ADR 70).
+//! PURE: *borrowed* configs are topic configs that a mirror has changed at Apache Kafka, to fence a topic or to send
+//! records back to it. The image keeps their old values, so that they can be put back even after a crash (ADR 70).
 
 use std::sync::Arc;
 

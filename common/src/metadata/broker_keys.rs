@@ -1,5 +1,5 @@
-//! PURE: the keys with which brokers have come to the quorum's channel. A broker registers itself, so the end of a
-//! registration alone keeps no thief of a key out. The keys of an unregistered broker are barred for ever.
+//! PURE: the fingerprints of the TLS keys with which brokers have connected to the controllers. A broker registers
+//! itself, so unregistering it would not keep out the thief of its key. Its keys are then *barred* for ever.
 
 use super::record::MetadataRecord;
 use crate::ids::{BrokerId, Fingerprint};

@@ -1,4 +1,5 @@
-//! PURE: the newest commands that changed a mirror (ADR 38).
+//! PURE: the history of mirrors that operators read: the newest 1,000 commands that changed a mirror, with who sent
+//! each, when, and how it ended (ADR 38).
 
 use std::collections::HashSet;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! PURE: the group offsets and ACLs that clients have deleted here since a failover. Without this list, a switchover
-//! to Kafka could not tell them from groups and ACLs that only Kafka ever had (ADR 80).
+//! PURE: the group offsets and ACLs that clients have deleted here since a failover, so that a switchover back to Kafka
+//! can delete them there too. Without this list they would look like those that only Kafka ever had (ADR 80).
 
 use std::sync::Arc;
 

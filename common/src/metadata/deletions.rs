@@ -1,4 +1,6 @@
-//! PURE: why the log of a former copy starts where it does, and which log start a copy of that log takes (ADR 76).
+//! PURE: whether a copy deletes the records below its source's log start (ADR 76). Usually it does. After a failback,
+//! however, the source may lack records only because it never copied them or has a shorter retention. So the image
+//! records why a log starts where it does, and the copy then follows only what clients have deleted.
 
 use crate::ids::Offset;
 

@@ -1,5 +1,5 @@
-//! PURE: a detached mirror only reads its source. It never claims production, sets a fence, or makes the source wait
-//! (ADR 123).
+//! PURE: marks a mirror as *detached*, after `failover --detach` or in a clone of a cluster. It only reads its source,
+//! and never takes over as production, fences the source or makes it wait. So a test cannot harm production (ADR 123).
 
 use super::delta::MetadataDelta;
 use super::fields::codes;

@@ -1,4 +1,5 @@
-//! PURE: the reports of the newest failovers (ADR 88).
+//! PURE: stores the reports of the newest 100 failovers, so that an operator can read later how far records, offsets
+//! and ACLs had been copied, and what was truncated (ADR 88).
 
 use std::sync::Arc;
 

@@ -1,5 +1,6 @@
-//! PURE: the order of `failover --fence-source`, which lasts until an undo or a failback (ADR 90).
-//! `kagami_mirror::sides::source_fence` decides.
+//! PURE: stores that `failover --fence-source` has ordered the old source to refuse writes, and how far that has come.
+//! The source may be down, so the order lasts until an undo or a failback (ADR 90).
+//! `kagami_mirror::sides::source_fence` decides what to send.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,6 @@
-//! PURE: the fences with which a switchover stops the writes to topics (ADR 37).
+//! PURE: the topics that refuse writes because a switchover or a failover moves production to another cluster (ADR 37).
+//! The controller lifts a fence when its time is over, unless it has become permanent. The *ticket* of a permanent
+//! fence names the attempt with which the copy may take over.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! PURE: deleted topics whose leader epoch was so high that other topics must not inherit that epoch
+//! PURE: a new topic starts above the leader epochs of deleted topics, because its id may have existed before. A very
+//! high epoch, which a source can cause, is kept here for its own topic id, so that other topics do not inherit it
 //! (rules.md#source-identity).
 
 use crate::ids::{LeaderEpoch, TopicId};

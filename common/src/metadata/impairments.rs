@@ -1,4 +1,5 @@
-//! PURE: brokers that have their session but cannot do their work (ADR 96).
+//! PURE: *impaired* brokers send heartbeats, but have a full disk or cannot reach other brokers or a source. The
+//! controller learns from this file which replicas cannot lead or follow, so that others take over (ADR 96).
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! PURE: how many in-sync replicas a topic needs. An operator's consent in a failover lowers that for a while, and
-//! changes no config, so that no mirror copies the lower number to another cluster (ADR 96).
+//! PURE: the `min.insync.replicas` in force for a topic. An operator may lower it for a while, so that a failover can
+//! finish with brokers down. That changes no config, so no mirror copies the lower number to another cluster (ADR 96).
 
 use std::sync::Arc;
 

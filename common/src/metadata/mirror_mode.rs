@@ -1,4 +1,5 @@
-//! PURE: what operators have ordered for a whole mirror, and which topics a pattern must not bring back (ADR 38).
+//! PURE: the state of a whole mirror: whether it is paused or in a drill, and whether its topic patterns still add new
+//! topics. Also the topics that were deleted here, which such a pattern must not copy again (ADR 38).
 
 use std::collections::HashSet;
 use std::sync::Arc;

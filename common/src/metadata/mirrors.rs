@@ -1,4 +1,5 @@
-//! PURE: mirrors, and what mirroring has done to topics and partitions.
+//! PURE: the mirrors, the mirror of each topic, and the cuts and releases of each partition. Brokers read from them
+//! whether clients may write to a partition, and where a replica must truncate, even one that was down at the time.
 
 use std::sync::Arc;
 

@@ -1,8 +1,14 @@
-//! The metadata log: records, their bytes, and the image that replaying them gives.
+//! The metadata log: records, their bytes, and the *image*, the cluster's metadata in memory that replaying them gives.
+//! Most files hold one aspect of the image: its types, a function for each of its records, and `restate`, which gives
+//! the records of a snapshot. The controller decides what is written. A *level* is a version of the metadata format,
+//! and `fields!` and `codes!` give a type its bytes, with `@N` before what exists since level N.
 //!
-//! `acls`, `broker_keys`, `brokers`, `configs`, `features`, `mirrors`, `producer_ids`, `quotas`, `scram` and
-//! `topics` are the aspects of the image.
-//! Each holds its types, a function for each of its records, and `restate`, which gives the records of a snapshot.
+//! A *mirror* copies topics from another cluster, its *source*, into read-only *copies* in this cluster ("here"). One
+//! broker, its *coordinator*, also copies configs, group offsets and ACLs. An *association* is one period in which a
+//! topic belongs to a mirror. A *failover* makes the copies writable: a *cut* truncates a partition on all replicas,
+//! and a *release* lets it accept writes. An *undo* takes a failover back, and a *drill* is a failover for a test. In a
+//! *failback* the old source becomes the copy, and a *switchover* is a planned exchange of both roles without loss. A
+//! *fence* makes a source refuse writes to a topic. A *restore point* is a backup of the cluster in a bucket.
 
 pub mod access;
 mod acls;

@@ -1,4 +1,5 @@
-//! The two cluster-wide configs behind `kagami broker drain` and `balance` (ADR 100).
+//! Reads the two cluster-wide configs behind `kagami broker drain` and `balance`: the brokers that get no new replicas
+//! because they are being emptied, and the throttle for replicas that a reassignment adds (ADR 100).
 
 use std::collections::BTreeSet;
 

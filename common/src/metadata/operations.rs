@@ -1,4 +1,5 @@
-//! PURE: the operations that the cluster runs on its mirrors, and the newest that have ended (ADR 58).
+//! PURE: an *operation* is a request such as a failover or a failback, stored with its present step so that the cluster
+//! finishes it even if the client or a controller dies. The image keeps the running and the newest ended ones (ADR 58).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

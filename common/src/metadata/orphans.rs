@@ -1,4 +1,5 @@
-//! PURE: how long each copy has outlived its topic at the source, as far as a coordinator has counted (ADR 81).
+//! PURE: for how long each copy has outlived a topic that its source has deleted. The coordinator stores its count
+//! here, to survive a restart. With `mirror.deleted.topics.retention.ms` the copy expires by this age (ADR 81).
 
 use super::record::MetadataRecord;
 use crate::ids::TopicId;

@@ -1,4 +1,6 @@
-//! PURE: the identity of a mirror and its reverse mirror, and how a mirror finds its role by it (ADR 122).
+//! PURE: a *pair* is a mirror and its reverse mirror at the other cluster. This cluster has one *role* for each pair,
+//! such as production or standby. Unrelated mirrors can have the same name, so this file finds the role of a mirror by
+//! the pair's two ends (ADR 122).
 
 use std::sync::Arc;
 

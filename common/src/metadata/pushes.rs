@@ -1,4 +1,5 @@
-//! PURE: the topics whose leaders push their records to Apache Kafka (ADR 72).
+//! PURE: Apache Kafka cannot mirror, so in a failback to it the leaders here *push*: they produce their records to
+//! Kafka. The image keeps each pushed topic's producer id and first offsets, so a new leader can continue (ADR 72).
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! PURE: a cluster that was rebuilt from a restore point, and what is left to do for that (ADR 133).
+//! PURE: what a cluster that was rebuilt from a restore point must still do before it serves clients: place the
+//! partitions on its new brokers, and commit the point's group offsets (ADR 133).
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,6 @@
-//! PURE: whether this cluster is production for a mirror, and what the sources of its mirrors say of themselves
-//! (ADR 89). `kagami_mirror::sides::role` decides.
+//! PURE: this cluster's *role* for each mirror, and the roles that its sources report, so that two sites do not both
+//! act as production (ADR 89). A role is production, standby, or superseded after a *notice* that the other site has
+//! taken over. The *generation* rises with each take-over. `kagami_mirror::sides::role` decides the changes.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! PURE: the settings of a source's brokers and groups that this cluster may lack (ADR 153).
+//! PURE: the broker and group configs of a source that this cluster may lack, as the coordinator last read them. They
+//! are stored so that the status can warn of what would differ for applications after a failover (ADR 153).
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! PURE: how a failover ends the transactions that are open in synchronous topics (ADR 75).
+//! PURE: before a failover releases a synchronous topic, it *settles* the open transactions: it commits those that the
+//! source had committed, and aborts the others. The decision is stored so that every leader repeats it (ADR 75).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! PURE: the ids that sources have given to topics whose copies have a stand-in id (ADR 65).
+//! PURE: Kafka before 2.8 has no topic ids, so a copy of its topic gets a computed *stand-in id*. If the source gives
+//! the topic an id later, this table links both ids, so that the mirror still recognises the topic (ADR 65).
 
 use crate::ids::TopicId;
 

@@ -1,4 +1,5 @@
-//! PURE: where the copies of a mirror begin (ADR 66).
+//! PURE: a *start point* is the offset at which a copy begins if the operator has chosen to leave out older records. It
+//! is stored so that all leaders use the same offset, and nobody takes the missing records for a loss (ADR 66).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,6 @@
-//! PURE: what a copy has asked its source to wait for, what the source has accepted, and what is proven (ADR 74).
+//! PURE: the state of synchronous mirroring, in which a source acknowledges a write only when the copy has it (ADR 74).
+//! The copy stores its *request* that the source should wait, and the proof that it is in sync. The source stores the
+//! accepted request as a *hold*, and a *lift* when it stops waiting.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! PURE: what a copy does not take from its source's topic. It is stored for the restore points, and changes nothing
-//! in the copy.
+//! PURE: the replication factor and the configs of a source's topic that its copy does not take. They change nothing in
+//! the copy. They are stored for the restore points, so that a restore can create the topic as the source had it.
 
 use std::sync::Arc;
 

@@ -1,6 +1,6 @@
-//! PURE: what two sites with a witness agree on (ADR 149, rules W1, W5, W9 and W12). In each *sync period* the witness
-//! grants either a failover, or that the source continues alone. A new period begins when the standby's proof of being
-//! in sync ends. The standby sends an `Offer`, and the source stores it as `Held`.
+//! PURE: what two sites store for automatic failover (ADR 149, rules W1, W5, W9 and W12). The *witness*, a bucket at a
+//! third place, grants once in each *sync period* (a time of being in sync) either a failover or that the source
+//! continues alone. The standby proposes a period in an `Offer`, and the source stores it as `Held`.
 
 use std::fmt;
 

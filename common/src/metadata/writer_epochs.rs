@@ -1,4 +1,5 @@
-//! PURE: which clusters have taken the writes of a topic, one after the other (ADR 60).
+//! PURE: which clusters have accepted the writes of a topic, one after the other. A failback compares this *chain* at
+//! both clusters to learn which of them wrote last, so that it does not truncate the newer records (ADR 60).
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! One connection, one task: see the module's head.
+//! The task of one client connection: it reads requests, runs their handlers, and writes the answers in request order.
 
 use std::future::{Future, poll_fn};
 use std::io;

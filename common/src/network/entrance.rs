@@ -1,4 +1,5 @@
-//! What stands between an accepted socket and its first request: the protocol of the listener.
+//! Prepares an accepted socket for its first request: runs the listener's TLS handshake, if it has one, and finds the
+//! user that the client's certificate names. An `Entrance` holds these settings for one listener.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

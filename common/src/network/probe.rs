@@ -1,5 +1,6 @@
-//! A node's test connection to one of its own listeners (ADR 128). The listener knows the connection by its address, and
-//! closes it before any handshake. So it needs no credentials, and appears in no log, metric or quota.
+//! A node's test connection to one of its own listeners, which shows whether a bootstrap listener is really open or
+//! closed to clients (ADR 128). The listener knows the connection by its address, and closes it before any handshake.
+//! So it needs no credentials, and appears in no log, metric or quota.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};

@@ -1,7 +1,6 @@
-//! Whether a node's files still hold what the node has loaded from them (ADR 165).
-//!
-//! A daemon is the only node of its process, so the process remembers what was loaded. The node compares when somebody
-//! asks, because an installer asks right after it has replaced the files. Values and their hashes stay in the process.
+//! Compares a node's properties and master keys on disk with those that it has started with, so that the status can
+//! show that a restart is due (ADR 165). It compares at each question, because an installer asks right after it has
+//! replaced the files. A process has one node, so statics hold what was loaded. No value or hash leaves the process.
 
 use std::collections::BTreeSet;
 use std::path::Path;

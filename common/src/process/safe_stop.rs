@@ -1,4 +1,5 @@
-//! The wait between SIGTERM and the shutdown (ADR 99). The node serves as before, and asks the active controller.
+//! Delays the shutdown after SIGTERM until the active controller permits it or `controlled.shutdown.wait.ms` is over,
+//! so that a rolling restart does not stop too many nodes at once. Meanwhile the node serves as before (ADR 99).
 
 use std::future::Future;
 use std::time::Duration;

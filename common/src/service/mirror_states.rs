@@ -1,4 +1,5 @@
-//! PURE: what brokers and controllers do alike for ReadMirrorStates.
+//! PURE: the part of ReadMirrorStates (KIP-1279) that the cluster's metadata alone can answer, the same on brokers and
+//! controllers: whether a mirror exists, which topics belong to it, and which topic id a request means.
 
 use std::collections::{BTreeSet, HashSet};
 

@@ -2,7 +2,7 @@
 //!
 //! `dispatch` reads the header, checks the version, answers ApiVersions, and hands everything else to the node's
 //! `Service` with a `Call`, which says who asks. It also encodes the response, counts the request, and logs why it
-//! closes a connection. On a SASL listener, `login` sees each frame first.
+//! closes a connection. On a SASL listener, `login` (authentication) sees each frame first. A *right* is a permission.
 
 pub mod api_versions;
 mod authorizer;

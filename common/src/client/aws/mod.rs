@@ -1,5 +1,5 @@
-//! The keys for an IAM login and for the object store: this machine's AWS identity, or a role. reqsign finds them, with
-//! our files, HTTP and hashes.
+//! Gets and renews the AWS keys for IAM authentication at Amazon MSK and for the object store: those of this machine's
+//! identity, or of an assumed role. The library reqsign finds them, with our code for files, HTTP and hashes.
 
 mod files;
 mod source;

@@ -1,5 +1,6 @@
-//! Fetch answers beyond a connection's usual limit. A broker sends a first batch whatever its size, so such an answer
-//! must be read. The connections that share the turns read one at a time, and the others wait in their sockets.
+//! Bounds the memory of Fetch answers beyond a connection's usual limit. A broker sends a first batch whatever its
+//! size, so such an answer must be read. A connection first needs a *turn*, the permit of a semaphore that it shares
+//! with other connections. Until then the answer waits in the socket.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

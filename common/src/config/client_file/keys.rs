@@ -1,4 +1,6 @@
-//! Which keys of a client's file count. `MIRROR_CONFIGS` decides first, so a new key of mirrors needs no line here.
+//! Sorts the keys of a client's file that a mirror does not take. Those of applications, such as `acks`, can be
+//! skipped, but a security key that would be ignored is a problem. `MIRROR_CONFIGS` decides first, so its keys need no
+//! line here.
 
 use super::{ClientFile, MECHANISM, librdkafka};
 use crate::config::broker_keys::BROKER_CONFIGS;

@@ -1,4 +1,4 @@
-//! One spelling for values that Java takes in several.
+//! Normalises values that Java accepts in several spellings, such as `SSL://host:9093`, to the one that mirrors accept.
 
 use super::{BOOTSTRAP_SERVERS, CERTIFICATES, CHAIN, ClientFile, KEY};
 use crate::config::ValueType;

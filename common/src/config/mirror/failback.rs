@@ -1,4 +1,5 @@
-//! PURE: the standing consent of a mirror to the cut of a failback (ADR 60).
+//! PURE: `mirror.failback.truncation.enable`. A failback truncates the records that only this cluster has, which needs
+//! an operator's consent. The key gives it in advance, for programs that send only the fields of KIP-1279 (ADR 60).
 
 use crate::config::definition::{ConfigDef, ValueType};
 use crate::metadata::MetadataImage;

@@ -1,5 +1,5 @@
-//! A mirror's keys for the logins with tokens, IAM and Kerberos. None has a default, so a mirror with a password has
-//! none of them.
+//! The keys with which a mirror authenticates at its source by OAuth tokens, AWS IAM or Kerberos, and their checks.
+//! None has a default, so a mirror with a password has none of them.
 
 use crate::config::security::issued::*;
 use crate::config::{ConfigDef, ConfigError, ValueType};

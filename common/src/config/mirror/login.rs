@@ -1,4 +1,5 @@
-//! PURE: the identity with which a mirror logs in at its source. The secrets among the values must be open.
+//! PURE: the identity with which a mirror authenticates at its source. It gives the principal for advice about ACLs,
+//! and tells whether two configurations send the same secrets to the same addresses. The secrets must be open.
 
 use std::collections::BTreeMap;
 

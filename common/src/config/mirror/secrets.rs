@@ -1,4 +1,5 @@
-//! Rules about the secrets of a mirror. The rules never look into a secret, so a secret may be sealed.
+//! Checks that a mirror has the secrets that its protocol needs, and that nobody can lead a stored password to another
+//! machine by changing an address. The rules never look into a secret, so a secret may be sealed.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! The key of a mirror that exempts settings of brokers and groups (ADR 153).
+//! `mirror.settings.exclude`: the broker and group configs that a mirror neither compares with its source's nor copies,
+//! for differences that the operator accepts (ADR 153).
 
 use std::collections::BTreeMap;
 

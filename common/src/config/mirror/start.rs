@@ -1,4 +1,5 @@
-//! PURE: the keys that choose where the copies of a mirror begin (ADR 66).
+//! PURE: the keys `mirror.start.*`, with which a new copy leaves out the source's older records, and what they mean for
+//! one partition. Partitions that the source gets after that choice are copied from their first record (ADR 66).
 
 use std::time::UNIX_EPOCH;
 

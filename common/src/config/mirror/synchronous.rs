@@ -1,4 +1,5 @@
-//! PURE: the keys with which a mirror asks its source to wait (ADR 74).
+//! PURE: the keys of synchronous mirroring, in which the source acknowledges a write with `acks=all` only when this
+//! cluster has it (ADR 74): the mode, the timeout, the topics, and whether a failover may happen automatically.
 
 use super::Patterns;
 use crate::config::definition::{ConfigDef, ValueType, types};

@@ -1,4 +1,5 @@
-//! The standing patterns of a mirror: which new topics of the source are copied without a command (ADR 38).
+//! The *standing patterns* of a mirror, `mirror.topics.include` and `mirror.topics.exclude`: regular expressions that
+//! choose which new topics of the source are copied without a command (ADR 38).
 
 use protocol::mirror::patterns::TopicFilter;
 

@@ -1,4 +1,4 @@
-//! The keys of a mirror that are about the SCRAM users of its source (ADR 93).
+//! The keys that choose which SCRAM users of its source a mirror copies, and which it does not even check (ADR 93).
 
 use std::collections::BTreeMap;
 

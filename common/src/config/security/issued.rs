@@ -1,4 +1,4 @@
-//! A client's logins with credentials that an issuer gives for a while: tokens, AWS's keys and Kerberos tickets.
+//! Reads a client's settings for SASL with credentials that expire: OAuth tokens, AWS IAM keys and Kerberos tickets.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! The key that names the file of master keys.
+//! The key that names the file of master keys, with which a node encrypts and decrypts the secrets in the metadata log.
 
 use crate::config::definition::{ConfigDef, ValueType};
 use crate::security::sealing::KEYS_FILE;

@@ -1,4 +1,5 @@
-//! Security keys that nothing reads because of a slip. The operator believes that a door is shut, and the door is open.
+//! Finds *slips*: security keys that have no effect because of a typing error, a wrong listener prefix or a `${...}`
+//! variable. They are errors, because the operator relies on a protection that the node would lack.
 
 use super::{KEYS, NodeFile, acl, quorum, secrets};
 use crate::config::error::nearest_key;

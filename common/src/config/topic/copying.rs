@@ -1,4 +1,6 @@
-//! PURE: which configs a copy takes from its source's topic (ADR 55).
+//! PURE: plans the config changes that keep a mirrored topic, the *copy*, like its source's topic (ADR 55). The copy
+//! must not delete or refuse records that the source keeps, so for such keys it also takes the defaults of the source's
+//! brokers. It never takes a *fence*: the configs with which a mirror makes Apache Kafka refuse writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 

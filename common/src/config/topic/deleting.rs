@@ -1,7 +1,6 @@
-//! PURE: the topic configs that decide which records a log keeps (ADR 36).
-//!
-//! The sizes and ages of segments are not among them. They only decide when a log deletes the records that these
-//! configs have given up already.
+//! PURE: the topic configs that decide which records a log keeps, and whether a change of them deletes more (ADR 36). A
+//! mirror asks this before it gives a topic the configs of its source. The sizes and ages of segments are not among
+//! them: they only decide when a log deletes the records that these configs have given up already.
 
 use super::TopicConfig;
 

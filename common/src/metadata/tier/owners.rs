@@ -1,4 +1,6 @@
-//! PURE: the owners of the bucket's folders, and the listed restore points.
+//! PURE: which folder of the bucket this cluster writes to, which it wrote to earlier, and its listed restore points. A
+//! restored cluster gets a new folder, because the former cluster may still run. It may delete in an earlier folder
+//! only after an operator has let it *adopt* that folder.
 
 use std::sync::Arc;
 

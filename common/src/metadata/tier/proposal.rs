@@ -1,4 +1,5 @@
-//! PURE: what a broker asks the controller to commit about the tier. The bytes are those of metadata records.
+//! PURE: what a broker sends to the controller in ProposeTier, so that its work in the bucket counts: uploads, a new
+//! log start, repairs, restore points and restores. The bytes are those of metadata records.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! A connection under tonic that this node can end. tonic itself has no way to close a single connection.
+//! A connection that this node can close, for example when its broker is unregistered. tonic cannot close a single one.
 
 use std::io;
 use std::pin::Pin;

@@ -1,4 +1,5 @@
-//! The quorum's channel: gRPC between our own nodes, in plaintext or with mutual TLS.
+//! The *quorum's channel*: the gRPC connections from controllers and brokers to a controller, which carry Raft and the
+//! metadata, in plaintext or with mutual TLS. The library tonic provides gRPC.
 
 mod link;
 mod mutual_tls;

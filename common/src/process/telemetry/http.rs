@@ -1,4 +1,5 @@
-//! `/metrics`, `/livez`, `/readyz`, `/insyncz` and `/metadata`.
+//! A daemon's HTTP pages for Prometheus and health probes: `/metrics`, `/livez`, `/readyz`, `/metadata` (how far it has
+//! replayed the metadata log), and `/insyncz` (it has caught up since its start, so a rolling restart may go on).
 
 use std::future::ready;
 use std::sync::{Arc, OnceLock};

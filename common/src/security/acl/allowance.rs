@@ -1,4 +1,4 @@
-//! PURE: how many ACLs one request, or one round of a mirror, may create or delete.
+//! PURE: limits the ACLs that one request or one ACL sync of a mirror may change, so that they fit one metadata batch.
 
 use super::Acl;
 

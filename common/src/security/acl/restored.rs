@@ -1,4 +1,5 @@
-//! PURE: the ACLs that make a restored topic as closed as its original (ADR 118).
+//! PURE: computes the ACLs for a topic that is restored from a backup (the *point*) under a new name, so that nobody
+//! gains access to records that the original topic denied them (ADR 118).
 
 use std::collections::{BTreeMap, BTreeSet};
 

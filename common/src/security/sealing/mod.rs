@@ -1,5 +1,5 @@
-//! Secrets at rest (ADR 30). The active controller seals a secret before the secret enters the metadata log. A node
-//! opens the secret in memory when the node needs it.
+//! Secrets at rest (ADR 30). The active controller *seals* (encrypts) a secret before it enters the metadata log, with
+//! a *master key* that each node keeps outside its data. A node *opens* (decrypts) it in memory when needed.
 
 mod key_file;
 mod keys;

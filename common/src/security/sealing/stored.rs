@@ -1,4 +1,4 @@
-//! PURE: the secrets that a metadata image holds.
+//! PURE: opens the secret configs and SCRAM credentials in the metadata, and tells which master key a node lacks.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use protocol::mirror::credentials::StoredCredential;

@@ -1,4 +1,5 @@
-//! The answer to a request of a version that Kafka 4.0 has removed.
+//! Old clients send request versions that Kafka 4.0 has removed. The dispatcher *raises* such a request to a version
+//! that handlers know, and this file *lowers* the response again to the version that the client expects.
 
 use protocol::removed_versions::RemovedVersion;
 use tracing::error;

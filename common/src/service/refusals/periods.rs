@@ -1,4 +1,4 @@
-//! PURE: when a broker counts its refusals, and what it keeps of them.
+//! PURE: opens and ends the periods in which a broker counts refused clients, and keeps a bounded list for each cause.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
