@@ -1,4 +1,5 @@
-//! `kagami acl`. Unlike Kafka's tool, this command knows the resource type MIRROR and the origin of each ACL.
+//! `kagami acl`: lists, adds and removes ACLs. Unlike Kafka's tool, this command knows the resource type MIRROR and the
+//! origin of each ACL: whether an operator has created it, or a mirror has copied it.
 
 use std::sync::Arc;
 

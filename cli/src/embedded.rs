@@ -1,4 +1,4 @@
-//! One controller and one broker in this process, from the same entry points as the daemons.
+//! One controller and one broker in this process, for `kagami dev` and `kagami demo`. They start as the daemons do.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,4 @@
-//! PURE: findings as text for a terminal.
+//! PURE: prints findings for a terminal. A finding is one problem of a status or a preview, its effect, and its fix.
 
 use kagami_report::status::command::Access;
 use kagami_report::status::finding::{Finding, SHOWN};

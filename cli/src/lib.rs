@@ -1,4 +1,6 @@
-//! `kagami`: the operator's command.
+//! `kagami`: the operator's command, which manages Kagami clusters and the mirrors that copy another cluster into them.
+//! A *verb* is one subcommand, such as `mirror failover`. A *cluster file* is the Kafka client file `NAME.properties`,
+//! from which `--cluster NAME` reads addresses and credentials.
 //!
 //! Exit codes: 0 done; 1 the cluster refused, or a check failed; 2 wrong usage; 3 time-out; 4 `mirror apply` or
 //! `standby apply` has left differences; 130 Ctrl-C.

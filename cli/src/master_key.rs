@@ -1,4 +1,5 @@
-//! `kagami master-key`: the file of the keys that seal secrets. No command prints a key.
+//! `kagami master-key`: manages the file of the keys that encrypt (*seal*) the secrets in the cluster's metadata, such
+//! as a mirror's password. No command prints a key.
 
 use std::path::{Path, PathBuf};
 

@@ -1,5 +1,5 @@
-//! PURE: what a command would destroy. A person can take minutes for an answer, and that answer covers only the stakes
-//! that the preview has shown.
+//! PURE: what a command would destroy (its *stakes*). The cluster can change while a person reads the preview, so the
+//! command compares the stakes again after the confirmation, and refuses if it would destroy more than it has shown.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

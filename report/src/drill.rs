@@ -1,4 +1,5 @@
-//! PURE: what the brokers have observed in a drill, as JSON and as text.
+//! PURE: the part of a drill's report that shows whether applications would work after a failover: which clients have
+//! read, written or been refused, and which groups the test has left. As JSON and as text.
 
 use protocol::StrBytes;
 use protocol::mirror::describe_drill::{ClientResult, DescribedDrill};

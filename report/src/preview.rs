@@ -1,5 +1,5 @@
-//! PURE: the reasons of a preview, in words. A status explains the same codes by what has happened, and a preview by
-//! what would happen.
+//! PURE: turns the reasons in the preview of an operation, such as a failback, into findings with advice. A status
+//! explains the same codes by what has happened, and a preview by what would happen.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! PURE: the clients that the brokers have refused, as JSON and as text (ADR 157).
+//! PURE: the clients that the brokers have refused in a drill or after a failover, for example for a missing
+//! permission, as JSON and as text. They show the operator which applications do not work at this cluster (ADR 157).
 
 use common::words::{count, is_invisible, rfc3339};
 use kagami_mirror::reason::{Reason, ReasonCode};

@@ -1,4 +1,4 @@
-//! The configs of a mirror.
+//! Reads and alters the configs of a mirror, such as the address of its source and the topics to copy.
 
 use std::collections::BTreeMap;
 

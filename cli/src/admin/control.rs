@@ -1,4 +1,4 @@
-//! ControlMirror.
+//! Sends ControlMirror, which pauses or resumes a mirror, or checks whether a deletion or a drill would be accepted.
 
 use std::time::Duration;
 

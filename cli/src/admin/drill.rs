@@ -1,4 +1,4 @@
-//! DescribeDrill.
+//! Asks with DescribeDrill what the brokers have observed in a drill, such as clients and groups, for its report.
 
 use std::time::Duration;
 

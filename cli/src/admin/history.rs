@@ -1,4 +1,5 @@
-//! Reads the history. A verb also tells the history its name and its end.
+//! Reads the cluster's history of the commands that have changed mirrors. A verb also sends its name and its outcome
+//! for its entry, and the newest entry that it has seen, so that a delayed request cannot reverse a later command.
 
 use std::time::Duration;
 

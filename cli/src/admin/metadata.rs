@@ -1,4 +1,4 @@
-//! Metadata and ListMirrors.
+//! Asks for a cluster's id, brokers and topics with Metadata, and for its mirrors with ListMirrors.
 
 use common::config::HostPort;
 use protocol::StrBytes;

@@ -1,4 +1,6 @@
-//! Typed calls to a cluster, for the verbs, the status and the console. No flags are read here, and no page is printed.
+//! Typed calls to a cluster, for the subcommands (*verbs*), the status and the console. No flags are read here, and no
+//! page is printed. A *mirror* copies topics from a source cluster, a *look* is one description of its partitions, and
+//! a *release* makes a copied topic writable. A *drill* is a failover for a test, which is undone afterwards.
 
 pub mod configs;
 pub mod control;

@@ -1,4 +1,5 @@
-//! Starts, watches and cancels an operation of any kind (ADR 58 and 86).
+//! Starts, watches and cancels an *operation*: a change of a mirror, such as a failover, that the cluster stores and
+//! finishes even if the command dies (ADR 58 and 86).
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! A partition may be between two leaders, so a command asks for its plan again for a while.
+//! A time limit for asking again while an answer may still change, as when a partition is between two leaders.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! Waits until every partition of some topics is where it should be, with what is left in the time-out's
-//! message.
+//! Polls a mirror until each partition of some topics has the wanted state, such as caught up, writable or paused.
+//! After a time-out, the message names the partitions that are left, and why.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

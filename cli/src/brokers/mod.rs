@@ -1,4 +1,5 @@
-//! `kagami broker`: shows the brokers, empties one, and spreads the replicas over all (ADR 100).
+//! `kagami broker`: shows the brokers, moves all replicas off one (*drain*), and spreads the replicas evenly over all
+//! (*balance*). A *move* is the reassignment of one partition, and a *plan* lists the moves (ADR 100).
 
 mod disks;
 mod leaders;

@@ -1,4 +1,5 @@
-//! The records that would be lost with a broker's disks although it has no replica (ADR 127).
+//! Warns of records that only one broker's disks hold, before that broker is removed: stray logs, and the salvage files
+//! to which it has saved records before a truncation (ADR 127).
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Why running moves do not advance.
+//! Tells the operator why reassignments do not advance, such as a stopped broker or a full disk, and what to do.
 
 use std::collections::BTreeMap;
 

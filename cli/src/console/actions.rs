@@ -1,4 +1,4 @@
-//! The forms: fail over, pause, resume.
+//! Carries out the forms that a visitor submits: fail over, pause or resume a mirror.
 
 use std::sync::Arc;
 use std::time::Duration;

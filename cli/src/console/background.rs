@@ -1,4 +1,5 @@
-//! What the console asks beside its looks. These questions have their own turns, so that they delay no look.
+//! Two tasks beside the status polling, so that they never delay it. One lists a cluster's running operations, such as
+//! a failover. The other finds out whether a mirror's source is Kafka or Kagami, which decides how to fail back.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The console's certificate, which follows its files.
+//! Loads the console's TLS certificate, and reloads it from its files, so that a renewal needs no restart.
 
 use std::path::Path;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! The groups of each mirror. A survey asks all brokers of two clusters, so the readers of a view share one.
+//! Caches the *survey* for the pages of groups: the consumer groups of a mirror, with their members and offsets at both
+//! clusters. A survey asks all brokers of two clusters, so the readers of a view share one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

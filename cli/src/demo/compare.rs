@@ -1,4 +1,4 @@
-//! The logs of both clusters, file by file.
+//! Compares the segment files of source and copy, to show that the mirror has copied them byte for byte.
 
 use std::fs::{self, File};
 use std::io::{BufReader, Read};

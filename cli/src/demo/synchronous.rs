@@ -1,4 +1,5 @@
-//! `kagami demo --sync`: the source of a strict mirror is lost under load, and the copy has each acknowledged record.
+//! `kagami demo --sync`: the source of a strict mirror, which acknowledges only what the copy has too, is lost under
+//! load. The demo then shows that the copy has each acknowledged record.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! `kagami demo --witness`: a strict pair loses its network link and later its source, and nobody runs a command.
+//! `kagami demo --witness`: a synchronous mirror loses its network link and later its source, and nobody runs a
+//! command. The *witness*, a bucket that both clusters reach, lets either the source go on alone or the copy take over.
 
 use std::collections::BTreeMap;
 use std::path::Path;

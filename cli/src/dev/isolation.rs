@@ -1,4 +1,5 @@
-//! PURE: what `kagami dev --from` keeps of a rebuilt cluster's metadata (ADR 135).
+//! PURE: filters the metadata of a backup that `kagami dev --from` opens. Topics and their configs stay. Mirrors go, so
+//! that the local cluster contacts no real one, and retention and uploads are turned off (ADR 135).
 
 use std::sync::Arc;
 

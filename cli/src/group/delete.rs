@@ -1,4 +1,4 @@
-//! `kagami group delete`.
+//! `kagami group delete`: shows consumer groups, and deletes them with their offsets after a confirmation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

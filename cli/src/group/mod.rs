@@ -1,4 +1,5 @@
-//! `kagami group`: the groups of a cluster beside those of its mirror's source.
+//! `kagami group`: the consumer groups of a cluster beside those of its mirror's source. A *survey* has their members,
+//! offsets and lag at both clusters. It shows whether each group has *arrived*, that is, moved here after a failover.
 
 mod delete;
 pub mod show;

@@ -1,4 +1,4 @@
-//! What `describe` says of the ACLs that one mirror copies.
+//! What `describe` says of the ACLs that a mirror copies: how many were copied or skipped, and what holds that up.
 
 use protocol::mirror::describe_mirrors::AclReport;
 

@@ -1,5 +1,5 @@
-//! add: topics begin to be mirrored, or begin again. The command may be repeated: topics that the mirror copies
-//! already count as done, so an expression adds those that are new at the source.
+//! `kagami mirror add`: topics begin to be mirrored, or begin again. The command may be repeated: topics that the
+//! mirror copies already count as done, so an expression adds those that are new at the source.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

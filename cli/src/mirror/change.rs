@@ -1,4 +1,4 @@
-//! alter and delete, and what every command that changes something shares.
+//! `kagami mirror alter` changes the configs of a mirror, and `kagami mirror delete` removes a mirror.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -1,4 +1,5 @@
-//! Where a change of sides tells the clients to go.
+//! Finds out where applications must connect after a change of sides: the cluster's `bootstrap.servers`, or a
+//! *bootstrap listener*, which is open only at the production site so that clients move by themselves.
 
 use std::time::Duration;
 

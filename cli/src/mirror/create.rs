@@ -1,4 +1,4 @@
-//! create: the brokers check the source, then the mirror is made. The command may be repeated.
+//! `kagami mirror create`: the brokers check the source, then the mirror is made. The command may be repeated.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

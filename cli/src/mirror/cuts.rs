@@ -1,4 +1,4 @@
-//! PURE: the cuts of many partitions, summed up for people and for programs.
+//! PURE: sums up what a failover or a failback truncates in many partitions, and where it is saved, as text and JSON.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
-//! One request stands for an operation: below metadata level 3, and for a change that is no operation of its own. The
-//! broker that takes the request checks it, so this file decides nothing.
+//! Sends a change as one plain request, such as AddTopicsToMirror, instead of a stored operation: below metadata level
+//! 3, and for a change that is no operation of its own. The broker checks the request, so this file decides nothing.
 
 use protocol::ErrorCode;
 use protocol::messages::TopicName;

@@ -1,4 +1,4 @@
-//! `kagami mirror history`.
+//! `kagami mirror history`: who has changed a mirror, when, and with what result, and the reports of failovers.
 
 use clap::Args;
 use common::metadata::commands::CommandResult;

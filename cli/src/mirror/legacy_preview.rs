@@ -1,5 +1,5 @@
-//! The preview from brokers that lack PreviewMirrorOperation. The command asks for their plan, and judges it with the
-//! functions that newer brokers run.
+//! Previews what an operation would delete, at older brokers that lack PreviewMirrorOperation. The command gets the
+//! facts of each partition with PlanMirror, and judges them with the functions that newer brokers run.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,11 @@
-//! `kagami mirror`: create mirrors, add topics, fail over, look.
+//! `kagami mirror`: the subcommands (*verbs*) that create mirrors, add topics, show their state, and move production.
+//!
+//! A *mirror* keeps read-only *copies* of a *source* cluster's topics. A *failover* makes them writable, and a *drill*
+//! is a failover for a test. A *failback* makes the old source the copy, in a *reverse mirror*. A *switchover* swaps
+//! the roles without loss. Each of these is a *change of sides*, which the cluster stores and finishes as an
+//! *operation*. A *cut* truncates a log, a *release* makes a partition writable, and a *fence* makes a source refuse
+//! writes. A *round* is one pass of copying group offsets or ACLs. *Patterns* choose the topics to copy. A *consent* is
+//! a flag or an answer that accepts a loss of records. The *metadata level* is like Kafka's `metadata.version`.
 
 mod acls;
 mod add;

@@ -1,4 +1,4 @@
-//! `kagami mirror pause` and `resume`.
+//! `kagami mirror pause` and `resume`: stop the copying while the copies stay read-only, and start it again.
 
 use std::time::Duration;
 

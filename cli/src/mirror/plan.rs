@@ -1,4 +1,4 @@
-//! What an add would delete, partition by partition, in words.
+//! The preview of `mirror add`: which records of an existing topic are deleted when it becomes a copy, by partition.
 
 use kagami_mirror::operation::dry_run::{Preview, counts};
 use protocol::ErrorCode;

@@ -1,4 +1,4 @@
-//! Asks the brokers for the preview of an operation, and puts its findings into words (ADR 85).
+//! Asks the brokers what an operation would delete and what stands in its way, and puts that into words (ADR 85).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

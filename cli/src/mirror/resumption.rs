@@ -1,5 +1,5 @@
-//! What the end of a pause deletes. The copy then follows the log start and the configs that the source has by now. No
-//! leader cuts its log, so no leader saves a record (ADR 36).
+//! Shows what a resume of a paused mirror deletes, and refuses without consent. The copy then follows the log start and
+//! the configs that the source has by now. No leader truncates its log, so no leader saves a record (ADR 36).
 
 use std::time::Duration;
 

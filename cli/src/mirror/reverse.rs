@@ -1,5 +1,5 @@
-//! Hands the keys of the first mirror to the reverse mirror, with the operator's credentials.
-//! `kagami_mirror::operation::reverse_configs` decides which keys.
+//! Lets the reverse mirror inherit the configs of the first mirror, such as what to copy. The command passes them on
+//! with the operator's credentials, and `kagami_mirror::operation::reverse_configs` decides which keys.
 
 use std::collections::BTreeMap;
 

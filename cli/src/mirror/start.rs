@@ -1,4 +1,4 @@
-//! The one place where a verb chooses between a stored operation and an older request.
+//! Starts a change of a mirror: as a stored operation, or as a plain request if the cluster is too old to store one.
 
 use super::direct_requests;
 use crate::admin::operation::{Operation, stores_operations};

@@ -1,4 +1,5 @@
-//! What the verbs tell when they set the mode of a mirror, and their wait until the mirror is in sync.
+//! In a synchronous mirror the source waits for the copy before it acknowledges a write. This file tells the operator
+//! what a new `mirror.sync.mode` means for producers, and waits until the mirror is in sync.
 
 use common::config::mirror::synchronous::{AUTOMATIC_FAILOVER, MODE, TOPICS};
 use kagami_report::json::Synchronous;

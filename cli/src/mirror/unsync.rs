@@ -1,4 +1,5 @@
-//! `unsync`: a source goes on without the synchronous copy that it waits for.
+//! `kagami mirror unsync`: the source of a synchronous mirror stops waiting for a lost copy, so that producers can go
+//! on. A *hold* is the source's promise to wait for one copy, and the command *lifts* it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

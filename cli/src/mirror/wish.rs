@@ -1,4 +1,5 @@
-//! PURE: a mirror as the operator wants it, and how a stored mirror differs.
+//! PURE: the configs and topics that the operator wants a mirror to have (a `Wish`), and how the stored mirror differs.
+//! So a repeated `create` or `apply` can tell what is done already.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Changes of the quorum's members, and of the brokers'.
+//! Adds and removes controllers, hands the quorum's leadership to another controller, and unregisters brokers.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! `kagami quorum recover`: offline, on the directory of a controller that is stopped. The only command that
-//! can give up what was committed, so it wants to be told the whole set of voters, and a word more.
+//! `kagami quorum recover`: after the majority of the controllers is lost, makes one stopped survivor the only voter.
+//! That can give up committed metadata, so the operator must name all voters, and add `--confirm`.
 
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};

@@ -1,4 +1,5 @@
-//! The part of `kagami quorum describe` that counts secrets by master key.
+//! The part of `kagami quorum describe` that counts the secrets in the metadata by the master key that encrypts
+//! (*seals*) them. It shows how far a key rotation has come, and which nodes lack a key.
 
 use protocol::quorum::SealedValues;
 use serde_json::{Value, json};

@@ -1,4 +1,5 @@
-//! `kagami remote adopt`.
+//! `kagami remote adopt`: lets the sweep clean the folder of an earlier owner. A cluster gets a new owner when its
+//! controllers are recovered or restored, and the old folder's unused objects would otherwise stay.
 
 use clap::Args;
 use common::adoption::loss_sentences;

@@ -1,4 +1,6 @@
-//! `kagami remote`, and the verbs that restore a topic or groups. The cluster makes all previews and checks.
+//! `kagami remote`, and the commands that restore a topic or groups from the cluster's bucket. The cluster makes all
+//! previews and checks. A *restore point* records the tiered logs, the metadata and the group offsets of one moment. An
+//! *owner* is the id of a cluster's folder in the bucket, and the *sweep* deletes the objects that nothing needs.
 
 mod adopt;
 #[cfg(feature = "embedded")]

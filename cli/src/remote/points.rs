@@ -1,4 +1,5 @@
-//! `kagami remote points`. The advice comes last, where it stays on the screen below hundreds of points.
+//! `kagami remote points`: lists the restore points, and shows which one to take after records were deleted. The advice
+//! comes last, where it stays on the screen below hundreds of points.
 
 use clap::Args;
 use common::ids::OwnerId;

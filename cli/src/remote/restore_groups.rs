@@ -1,4 +1,4 @@
-//! `kagami group restore`.
+//! `kagami group restore`: replaces the committed offsets of consumer groups with those of a restore point.
 
 use clap::Args;
 use common::restore::{groups_value, has_members};

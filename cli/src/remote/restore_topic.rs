@@ -1,4 +1,4 @@
-//! `kagami topic restore`.
+//! `kagami topic restore`: creates a new topic with the records that a topic had at a restore point.
 
 use clap::Args;
 use common::config::mirror::start::since_epoch_ms;

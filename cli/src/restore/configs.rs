@@ -1,4 +1,5 @@
-//! PURE: the configs of a topic at Kafka, during the restore and after it.
+//! PURE: the configs of a topic at Kafka. During the restore some are *borrowed*: set so that Kafka deletes, changes
+//! and refuses nothing. Afterwards the topic gets those of the backup's source.
 
 use std::collections::BTreeMap;
 

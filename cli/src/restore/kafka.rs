@@ -1,4 +1,4 @@
-//! The connections to the target. `Failure::TimedOut` stands here for each trouble that may pass.
+//! The connections to the target. `Failure::TimedOut` stands here for each error that is worth a retry.
 
 use std::cell::RefCell;
 use std::collections::{HashMap, HashSet, VecDeque};

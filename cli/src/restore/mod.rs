@@ -1,8 +1,8 @@
-//! `kagami restore`: from a backup's bucket into an unmodified Apache Kafka (ADR 158).
+//! `kagami restore`: from a backup's bucket into an unmodified Apache Kafka, the *target* (ADR 158).
 //!
-//! The command starts no node. It reads a restore point as a rebuild does, and drives the machine of a failback's push
-//! for each partition. That machine stores each window before it sends it, here in a file. So a repeated command reads
-//! at Kafka what has arrived, and goes on from there.
+//! The command starts no node. It reads a *restore point*, the backup of one moment, and produces each partition with
+//! the state machine of a failback to Kafka (the *push*). That machine stores which batches it sends next (a *window*),
+//! here in a file. So a repeated command reads at Kafka what has arrived, and goes on from there.
 //!
 //! - `bucket` reads the `backup`, and `survey` looks at the target. `plan` and `configs` decide, for `screen`.
 //! - `steps` carries the plan out, and `state` remembers how far it has come.

@@ -1,4 +1,5 @@
-//! Carries out the actions of a failback's push for one partition, with the bucket as its log and a file as its store.
+//! Produces one partition of the backup to Kafka. It carries out the actions of the push's state machine, reads the
+//! records from the bucket, and keeps the progress in a file.
 
 use std::cell::Cell;
 use std::collections::VecDeque;

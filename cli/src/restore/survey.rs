@@ -1,4 +1,4 @@
-//! Looks at the target, and changes nothing there.
+//! Gathers what the plan must know of the target, and changes nothing: topics, free space, active groups, permissions.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::{Duration, Instant};

@@ -1,4 +1,5 @@
-//! The source of a standby, as its administrator sees it.
+//! Connects to the Kafka that a standby mirrors, with the client file of its administrator. `init` and `connect` read
+//! its brokers, topics, ACLs and users here, and how a new client can authenticate.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -1,5 +1,5 @@
-//! `kagami status`: quorum, brokers, disks and mirrors on one screen. `observe` asks, `kagami_report::status` decides,
-//! and `headline` and `page` display.
+//! `kagami status`: quorum, brokers, disks and mirrors on one screen, with a *finding* for each problem and its fix.
+//! `observe` asks, `kagami_report::status` decides, and `headline` and `page` display.
 
 pub mod headline;
 #[cfg(debug_assertions)]

@@ -1,4 +1,5 @@
-//! `kagami storage format --restore`: all controllers are lost, and a new quorum begins with what is left.
+//! `kagami storage format --restore`: all controllers are lost, and a new quorum begins with the newest metadata among
+//! a file of `quorum backup` and the brokers' snapshots.
 
 use std::fs::File;
 use std::io::Read;

@@ -1,4 +1,4 @@
-//! `kagami storage separate`: a copy of a cluster becomes a cluster of its own, one stopped node at a time.
+//! `kagami storage separate`: gives a clone of a cluster's disks its own cluster id, one stopped node at a time.
 
 use broker::metadata::separation::StoppedBroker;
 use common::config::Properties;

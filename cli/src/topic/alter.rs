@@ -1,4 +1,4 @@
-//! `kagami topic alter`.
+//! `kagami topic alter`: sets and deletes configs of the topics that names or regular expressions choose.
 
 use std::collections::{BTreeMap, BTreeSet};
 

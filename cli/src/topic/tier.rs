@@ -1,4 +1,4 @@
-//! What `topic describe` shows of tiered topics. Any broker knows which topics these are, and the leaders know the sizes.
+//! What `topic describe` shows of tiered topics. Any broker knows which these are, and the leaders know the sizes.
 
 use std::collections::BTreeMap;
 

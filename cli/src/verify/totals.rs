@@ -1,4 +1,4 @@
-//! A comparison as a few sums, for the report of a drill.
+//! Compares source and copy after a drill (a test failover and its undo), and sums the result up for its report.
 
 use kagami_mirror::status::verification::{Comparison, Id};
 use tokio::time::Instant;

@@ -1,4 +1,4 @@
-//! PURE: an answer of the readiness check as JSON.
+//! PURE: the answer to one question of the readiness check, with the age of the observations that it rests on.
 
 use kagami_mirror::status::answers;
 use kagami_mirror::topics::partitions::not_negative;

@@ -1,4 +1,4 @@
-//! The groups of this cluster beside those of a source.
+//! The consumer groups of this cluster beside those of a source, and whether each has moved here after a failover.
 
 use kagami_mirror::status::group_survey::{self, Member, Position, Side, Survey};
 

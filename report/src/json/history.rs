@@ -1,4 +1,4 @@
-//! The entries of the history, and the report of a failover.
+//! The entries of the history of commands that have changed mirrors, and the report of what a failover has lost.
 
 use common::words::rfc3339;
 use kagami_mirror::status::failover_report::shown::{complete_ms, how_many, nothing_lost, undated};

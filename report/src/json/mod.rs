@@ -1,5 +1,6 @@
-//! PURE: the JSON that the command and the HTTP API share (ADR 130). The comments of the types and fields are
-//! the descriptions in `docs/reference/json` and in the OpenAPI document.
+//! PURE: the JSON that the command and the HTTP API share (ADR 130). The comments of the types and fields are the
+//! descriptions in `docs/reference/json` and in the OpenAPI document. A *reason* is a broker's coded statement of a
+//! problem, and a *finding* adds its effect and its fix. The *readiness check* tells what a failover would break.
 
 mod answer;
 mod finding;

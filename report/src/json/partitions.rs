@@ -1,4 +1,5 @@
-//! The partitions of a mirror: their states with the reports of the sync jobs, and their comparison with the source.
+//! The partitions of a mirror: their states, how the copying of group offsets and ACLs goes, and the result of
+//! comparing their records with the source.
 
 use common::words::rfc3339;
 use kagami_mirror::status::verification::{Compared, Id};

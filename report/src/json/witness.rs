@@ -1,4 +1,5 @@
-//! Automatic failover in the status of a standby and of a source.
+//! The status of automatic failover, at a standby and at a source. It rests on the *witness*, a bucket that lets only
+//! one of the two go on when they lose contact.
 
 use kagami_mirror::synchronous::arming::{ArmingStatus, WatchStatus, mode_name};
 use protocol::mirror::arming::StandBack;

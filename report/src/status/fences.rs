@@ -1,4 +1,5 @@
-//! PURE: a switchover that has not ended, and the fence of a failover at another cluster.
+//! PURE: the findings for a *fence*, which makes this cluster refuse writes to topics. It comes from a switchover (a
+//! planned swap of source and copy) that has not ended, or from a failover at another cluster.
 
 use common::metadata::fences::FAILOVER_TICKET;
 use common::words::{clock, count};

@@ -1,4 +1,4 @@
-//! PURE: the finding for evidence that is missing or too old.
+//! PURE: the finding for a background check that has not run lately: which question stays open, and where to look.
 
 use kagami_mirror::reason::ReasonCode;
 use kagami_mirror::reason::evidence::EvidenceKind;

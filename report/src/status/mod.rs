@@ -3,7 +3,8 @@
 //! No node knows the whole cluster, and some nodes may not answer. So each interface fills a [`ClusterReport`] with the
 //! answers that it got, and displays the [`Status`] that follows from it. A *reason* is a broker's coded statement of a
 //! problem. A *finding* says it for an operator: what is wrong, what follows, and what to do. The *verdict* is the
-//! readiness check, and its *evidence* shows that a check has run lately.
+//! readiness check: it *answers* seven questions on what a failover to this cluster would lose or break. Its *evidence*
+//! shows that a background check, such as the copying of ACLs, has run lately.
 //!
 //! - `report` is the input. `mirror` and `verdict` join the brokers' parts, and `result` decides what is healthy.
 //! - `cluster` and `mirror_findings` make each `finding`, with a suggested `command`. Other files cover one subject

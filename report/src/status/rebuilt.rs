@@ -1,4 +1,5 @@
-//! PURE: the steps that the status offers after a rebuild. Only the operator knows which sites still run (ADR 134).
+//! PURE: the steps that the status offers after a lost cluster was rebuilt from its backup. Its mirrors are paused, and
+//! it does not act as production, because only the operator knows which other sites still run (ADR 134).
 
 use common::words::clock;
 use kagami_mirror::reason::{Reason, ReasonCode};

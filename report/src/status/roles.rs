@@ -1,5 +1,5 @@
-//! PURE: which role the cluster has for each mirror, whether its bootstrap listeners are open, and what is wrong with
-//! that (ADR 89).
+//! PURE: whether the cluster is production, the standby or superseded for each mirror (its *role*), and what is wrong
+//! with that. Also its *bootstrap listeners*, which open only at production so that clients find that site (ADR 89).
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! PURE: the advice for a cluster that came from a standby's file. `kagami standby apply` would undo or refuse a change
-//! that somebody has made at a node, or in the ACLs of the mirror's user.
+//! PURE: rewrites the advice of findings for a cluster that `kagami standby` has built from a TOML file: edit that
+//! file. `kagami standby apply` would undo or refuse a change made at a node, or in the ACLs of the mirror's user.
 
 use kagami_mirror::reason::ReasonCode;
 

@@ -1,4 +1,5 @@
-//! PURE: synchronous mirroring in sentences, at the copy and at the source. Each state says what producers see.
+//! PURE: the status of a synchronous mirror, whose source acknowledges a write only when the copy has it. A *hold* is
+//! the source's promise to wait. The sentences, at the copy and at the source, say what producers see in each state.
 
 use common::config::mirror::synchronous::{AUTOMATIC_FAILOVER, MODE};
 use common::words::{count, duration_ms, flag, quoted, some_of};

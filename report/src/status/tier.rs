@@ -1,4 +1,4 @@
-//! PURE: the tiered logs of a cluster, joined from the parts of its brokers.
+//! PURE: the status of tiered storage: local bytes, bytes in the bucket and upload lag, joined from all brokers.
 
 use common::config::tiering::REMOTE_STORAGE_ENABLE;
 use common::words::{bytes, clock, count, duration_ms, number, total_if_known};

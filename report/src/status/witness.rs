@@ -1,4 +1,5 @@
-//! PURE: automatic failover in sentences, at the standby and at the source (ADR 149, W13).
+//! PURE: automatic failover in sentences, at the standby and at the source (ADR 149, W13). When the two lose contact, a
+//! bucket at a third place (the *witness*) lets only one go on. The standby is *armed* if it would take over by itself.
 //!
 //! The standby's findings are no part of the readiness check, because an operator can fail over without the witness.
 

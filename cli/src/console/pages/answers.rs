@@ -1,4 +1,4 @@
-//! PURE: the seven questions of the readiness check, with their answers.
+//! PURE: the table of the readiness check: seven questions, such as "Would a failover finish?", with their answers.
 
 use kagami_mirror::status::answers::{Answer, Outcome};
 use maud::{Markup, html};

@@ -1,4 +1,4 @@
-//! PURE: the reasons that several partitions share. A page tells each of them once.
+//! PURE: numbers the problems that several partitions share, so that the table of partitions explains each only once.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! PURE: nodes, versions, disks and certificates.
+//! PURE: the page that shows each cluster's nodes, versions, disks and certificates.
 
 use std::sync::Arc;
 

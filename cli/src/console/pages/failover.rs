@@ -1,4 +1,4 @@
-//! PURE: the question before a failover, and the failover's progress.
+//! PURE: the page that previews a failover and asks for confirmation, and the page that shows its progress.
 
 use std::time::Duration;
 

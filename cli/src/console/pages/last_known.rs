@@ -1,5 +1,5 @@
-//! PURE: a mirror that no broker reports now. Nothing here may pass for the present, so the readiness check, the lag
-//! and the claims of a synchronous mirror are left out.
+//! PURE: the last known facts of a mirror that no broker reports now. Nothing here may pass for the present, so the
+//! readiness check, the lag and a synchronous mirror's promise to lose nothing are left out.
 
 use kagami_report::status::mirror::MirrorStatus;
 use maud::{Markup, html};

@@ -1,4 +1,6 @@
-//! PURE: the console's HTML. This module has the frame and the pieces that pages share.
+//! PURE: the HTML of the web console, in which an operator watches mirrors and fails them over. This module has the
+//! frame and the pieces that pages share. The *readiness check* tells what a failover now would lose or break. A
+//! *finding* is one problem with its fix, and a *drill* is a failover for a test.
 
 mod answers;
 mod causes;

@@ -1,4 +1,4 @@
-//! PURE: the first page. Several mirrors get a row each, and only the chosen one gets its block.
+//! PURE: the first page: how the mirrors stand now. Each gets a row, and only the chosen one is shown in detail.
 
 use std::cmp::Reverse;
 use std::sync::Arc;

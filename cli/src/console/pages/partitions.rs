@@ -1,4 +1,4 @@
-//! PURE: each mirrored partition. The filter stands in the address, so a view can be passed on.
+//! PURE: the table of the mirrored partitions and their states. The filter is part of the URL, so it can be shared.
 
 use kagami_report::status::mirror::Kind;
 use kagami_report::vocabulary;

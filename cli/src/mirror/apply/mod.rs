@@ -1,5 +1,5 @@
-//! apply: creates and alters the mirrors that a file names. It never fails over, pauses or deletes, and it never makes
-//! a topic read-only that exists here. It checks all mirrors before it changes the first mirror.
+//! `kagami mirror apply`: creates and alters the mirrors that a TOML file names. It never fails over, pauses or
+//! deletes, and it never makes a topic read-only that exists here. It checks all mirrors before it changes any.
 
 pub mod file;
 mod retired;

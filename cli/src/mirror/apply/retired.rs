@@ -1,5 +1,5 @@
-//! The mirrors that an operator has deleted after this cluster took over. If such a mirror were created again, the
-//! old source would control the ACLs of production.
+//! Finds out whether an operator has deleted a mirror after this cluster took over, so that `apply` does not create it
+//! again. Otherwise the old source would control the ACLs of production.
 
 use protocol::mirror::DescribeMirrorsRequest;
 use protocol::mirror::roles::{DescribedRole, Role};

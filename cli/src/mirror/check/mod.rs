@@ -1,5 +1,6 @@
-//! The checks of a source. The brokers try the source, because they must reach it and this machine need not. The
-//! command asks each broker itself, so no password travels between brokers.
+//! Checks that a mirror can connect to its source and read it, before the mirror is created or changed. The brokers try
+//! the source, because they must reach it and this machine need not. The command asks each broker itself, so no
+//! password travels between brokers.
 
 pub mod connection;
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! An undo only lowers group offsets to its cut. The mirror's next rounds bring the source's offsets back. A group that
-//! kept the offsets of the test would skip records after a real failover, so a drill waits for these rounds.
+//! Waits after a drill until the mirror has copied the source's group offsets again. The undo only lowers offsets to
+//! the new log end, and a group that kept the offsets of the test would skip records after a real failover.
 
 use std::time::Duration;
 

@@ -1,4 +1,6 @@
-//! `kagami mirror drill`: a real failover, time for a test, the undo, a comparison, and a report.
+//! `kagami mirror drill`: rehearses a failover while the source keeps serving production. The copies really become
+//! writable, and applications get time for a test. The *undo* then truncates what the test wrote, and copies again. A
+//! comparison with the source and a report follow.
 //!
 //! Only this command has a timer. Its undo names the drill, and the controller refuses that undo after a real
 //! failover (ADR 38).

@@ -1,4 +1,5 @@
-//! The report of a failover that has ended. If the cluster has stored none, the command asks the brokers itself.
+//! Gets the report of what a finished failover has lost, including transactions that are committed in only some of
+//! their partitions (*torn*). If the cluster has stored no complete report, the command asks the brokers itself.
 
 use std::collections::BTreeSet;
 

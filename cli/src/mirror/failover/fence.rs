@@ -1,4 +1,5 @@
-//! A topic that was released long ago can still refuse writes, because a switchover has fenced the topic since then.
+//! Fails with advice if topics that were failed over still refuse writes, because an unfinished switchover has blocked
+//! (*fenced*) them since then. A failover lifts no fence, so it must not report success.
 
 use protocol::mirror::ListMirrorsRequest;
 use protocol::mirror::alter_fence::FenceStage;

@@ -1,4 +1,4 @@
-//! Which site is production for a mirror whose topics are writable already.
+//! Asks which site is production now, so that a repeated failover does not call clients to a site that no longer is.
 
 use kagami_mirror::reason::ReasonCode;
 use kagami_report::status::production::Production;

@@ -1,4 +1,5 @@
-//! Starts the failover or the drill of the topics that do not take writes yet.
+//! Sends the request that starts a failover or a drill, for the topics that do not take writes yet. It also checks that
+//! the cluster's metadata level supports the flags, because an older controller would ignore them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

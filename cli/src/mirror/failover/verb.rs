@@ -1,4 +1,4 @@
-//! `kagami mirror failover`.
+//! `kagami mirror failover`: its flags, and its stages for one mirror: preview, confirmation, start, wait and report.
 
 use clap::Args;
 use common::metadata::commands::CommandResult;

@@ -1,4 +1,4 @@
-//! The changes of sides, as the words and the times of a history tell them.
+//! Reads from a cluster's history when a command last made topics writable, by a takeover or by a forced `unfence`.
 
 use std::collections::BTreeMap;
 

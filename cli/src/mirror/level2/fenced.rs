@@ -1,4 +1,5 @@
-//! Steps 2 to 4 if a cluster stores no operations: the command acts for both sides, and lifts the fence on a failure.
+//! Steps 2 to 4 of a switchover: fences the source, waits until the copy has caught up, and lets the copy take over.
+//! The command acts for both clusters. On a failure it lifts the fence, unless that is permanent already.
 
 use std::time::Duration;
 

@@ -1,5 +1,8 @@
-//! The two clusters of a switchover, and the questions to them. `switchover` explains the steps. It shares this module
-//! with `level2` and `round_trip`.
+//! The two clusters of a switchover, and the requests to them. `switchover`, `level2` and `round_trip` share this.
+//!
+//! A switchover swaps a mirror's source and its copy in five steps: (1) check, (2) *fence* the source, so that it
+//! refuses writes, (3) let the copy catch up, (4) make the fence permanent and *release* the copy, so that it accepts
+//! writes, (5) let the old source copy in a reverse mirror, the *way back*. The *pause* is the time without writes.
 
 mod arguments;
 pub mod finish;

@@ -1,4 +1,5 @@
-//! Topics that have left the mirror at the copy behind a permanent fence. Only that fence still names them.
+//! Finds topics that an unfinished switchover still fences at the source, but that have left the mirror at the copy.
+//! Nothing would make them writable again, so the command fails and tells the operator what to do with each.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,5 @@
-//! The reverse mirror of a switchover or a failback. The old source chooses it (ADR 122).
+//! Asks the old source for the name of the reverse mirror, with which it copies after a switchover or a failback, and
+//! whether that mirror exists (ADR 122).
 
 use std::collections::{BTreeMap, BTreeSet};
 

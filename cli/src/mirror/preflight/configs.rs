@@ -1,5 +1,5 @@
-//! The mirror copies topic configs only at intervals. If the sides changed before that, the mirror back would put the
-//! old value on both sides, and an old `retention.ms` would delete records.
+//! Waits until the copy has the source's topic configs, which the mirror copies only at intervals. After an earlier
+//! swap the reverse mirror would put the old value on both sides, and an old `retention.ms` would delete records.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! A mirror that copies nothing: which cluster took over last, and whether an earlier run of `--writers-stopped` may
-//! count as done.
+//! For a switchover of a mirror whose topics are writable already: finds out which cluster took over last, to advise
+//! the operator, and whether an earlier run of `--writers-stopped` may count as done.
 
 use std::collections::BTreeSet;
 

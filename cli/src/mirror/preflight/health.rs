@@ -1,4 +1,5 @@
-//! Step 1: the command itself checks that the copy could take over.
+//! Step 1 of a switchover: refuses unless the copy could take over, judged by its partitions, the copying of group
+//! offsets, and the brokers' readiness check, which tells what would be missing or different afterwards.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

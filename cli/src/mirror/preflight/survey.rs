@@ -1,4 +1,4 @@
-//! How far a switchover has come, as the controllers of both clusters show it.
+//! Asks the controllers of both clusters how far a switchover has come, so that a repeated command goes on from there.
 
 use std::collections::{BTreeMap, BTreeSet};
 

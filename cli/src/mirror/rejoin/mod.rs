@@ -1,5 +1,6 @@
-//! Topics that take writes here become copies again: `failover --undo` and `failback`. Or copies get another source:
-//! `change-source`. The leaders save and cut the records that only this cluster has.
+//! Makes writable topics read-only copies again: `failover --undo` at the cluster that took over, and `failback` at the
+//! old source, which copies in a *reverse mirror*. `change-source` gives copies another source. In each case the
+//! leaders save the records that only this cluster has to files, and truncate (*cut*) them.
 
 pub mod change_source;
 pub(super) mod direction;

@@ -1,4 +1,5 @@
-//! A failback takes the topics of each mirror of the other cluster into that mirror's own reverse mirror (ADR 122).
+//! Splits a failback by mirror, if the other cluster has several mirrors of this one. The topics of each go into that
+//! mirror's own reverse mirror, and the two are a *pair* (ADR 122).
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! `failback` to Apache Kafka begins a push, and `--cancel` stops it.
+//! `failback` to Apache Kafka begins a push, so that Kafka gets the records since the failover. `--cancel` stops it.
 
 use std::collections::BTreeMap;
 

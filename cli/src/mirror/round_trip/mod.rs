@@ -1,5 +1,6 @@
-//! Failback and switchover if one side is Apache Kafka (docs/run/failover/round-trip.md). Kagami's cluster checks and
-//! acts, as `kagami_mirror::operation` explains. The command shows that cluster's preview, asks, and watches.
+//! Failback and switchover if one side is Apache Kafka (docs/run/failover/round-trip.md). Kafka cannot mirror, so
+//! Kagami's leaders produce their records to it (the *push*). Kagami's cluster checks and acts, in a stored *operation*
+//! (`kagami_mirror::operation`). The command shows that cluster's preview, asks, and watches.
 
 mod failback;
 mod operation;

@@ -1,4 +1,5 @@
-//! `switchover --cancel`: the way back from a permanent fence while both clusters answer.
+//! `switchover --cancel`: ends a switchover before the copy has taken over, while both clusters answer. It withdraws
+//! the copy's ticket, and then lifts the fence, so that the source accepts writes again.
 
 use kagami_mirror::operation::switchover::{Side, named};
 use protocol::mirror::AlterFenceRequest;

@@ -1,4 +1,5 @@
-//! `unfence`: the way back from a permanent fence if the copy is lost.
+//! `kagami mirror unfence`: lifts a permanent fence if the copy is lost, so that the source accepts writes again. It
+//! first asks the other cluster, because both would accept writes if that one has taken over.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

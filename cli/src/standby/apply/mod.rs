@@ -1,4 +1,5 @@
-//! `kagami standby apply`: renders, installs, restarts and connects, as far as the standby differs from its file.
+//! `kagami standby apply`: brings a standby (a Kagami cluster that mirrors Kafka) in line with the TOML file that
+//! describes it. Where they differ, it installs the nodes' files, restarts nodes, and sets up the mirrors.
 //!
 //! It keeps no state (ADR 163). Each machine tells which files differ and what its process has not loaded, and the
 //! status tells which nodes the cluster has. `plan` orders the steps, and `remote` runs the rendered install.sh. So a

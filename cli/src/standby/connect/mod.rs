@@ -1,5 +1,6 @@
-//! `kagami standby connect`: gives a running standby its user at Kafka, the applications' users and its mirrors.
-//! Each step looks before it acts, so a repeated command does only what is missing.
+//! `kagami standby connect`: gives a running standby (a Kagami cluster that mirrors Kafka) its user at Kafka, the
+//! applications' users and its mirrors, as the standby's TOML *file* describes them. Each step looks before it acts, so
+//! a repeated command does only what is missing.
 
 mod account;
 mod acls;

@@ -1,4 +1,4 @@
-//! PURE: a mirror chooses topics with regular expressions, but an ACL knows only names and prefixes.
+//! PURE: turns a mirror's regular expressions for topics into the names and prefixes that an ACL at Kafka can cover.
 
 use common::config::mirror::topics::expressions;
 use common::security::acl::{Acl, Pattern, WILDCARD};

@@ -1,4 +1,5 @@
-//! Whether the standby is still a standby. A deployment repeats `connect`, also in the middle of an outage.
+//! Asks which mirrors the standby has, and which have failed over or are in a drill or a switchover. A deployment
+//! repeats `connect` even in the middle of an outage, and must not disturb a cluster that has become production.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,5 @@
-//! PURE: mistakes in a mirror's topics. The standby's brokers could find them only after Kafka has got its ACLs.
+//! PURE: finds mistakes in a mirror's topics, such as one that Kafka lacks or that two mirrors would copy. The
+//! standby's brokers could find them only after Kafka has got its ACLs.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,5 @@
-//! `kagami standby init`: looks at Kafka, and writes the file of a standby.
+//! `kagami standby init`: looks at a running Kafka, and writes the TOML file that describes a fitting *standby*: a
+//! Kagami cluster that mirrors this Kafka for disaster recovery. The other `standby` commands build it from that file.
 
 mod proposal;
 mod screen;

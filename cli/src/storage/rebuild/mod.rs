@@ -1,5 +1,6 @@
-//! `kagami storage format --rebuild-from`: all nodes are lost, and a new cluster begins with a restore point. The
-//! broker's `tier::points::rebuild` and the controller's `control::rebuild` explain the two parts of the work.
+//! `kagami storage format --rebuild-from`: all nodes are lost, and a new cluster begins with a *restore point*, the
+//! backup of one moment in the bucket. The command reads it, previews it, and writes the first controller's metadata.
+//! The broker's `tier::points::rebuild` and the controller's `control::rebuild` explain the two parts of the work.
 
 mod preview;
 
