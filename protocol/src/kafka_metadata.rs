@@ -1,4 +1,4 @@
-//! The SCRAM credentials in the batches of Apache Kafka's metadata log and snapshots (KRaft).
+//! Reads SCRAM credentials from the KRaft log and snapshots of Apache Kafka, to import users without their passwords.
 
 use std::collections::BTreeMap;
 

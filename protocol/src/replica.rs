@@ -1,5 +1,5 @@
-//! DescribeBatches (ours): what identifies the batches of a partition at its leader, for a replica that compares its
-//! log before it cuts or copies anything. It is no Fetch: a follower's Fetch says that it has everything below.
+//! DescribeBatches (ours): asks a leader for the offsets and checksums of its batches, so that a replica can find where
+//! its log differs before it truncates or copies. A Fetch would wrongly say that the follower has all earlier records.
 
 use uuid::Uuid;
 

@@ -1,6 +1,6 @@
-//! Restore points, restores and adoption (ours). Any broker with the store's settings answers (ADR 109).
-//!
-//! Each `timeout_ms` says how long the broker may work before it answers REQUEST_TIMED_OUT.
+//! An operator lists the *restore points*, which are backups in a bucket (ours, ADR 109), restores a topic or group
+//! offsets, or *adopts* the folder of an earlier cluster, so that its unneeded objects get deleted. Any broker with the
+//! store's settings answers, within `timeout_ms` or with REQUEST_TIMED_OUT.
 
 use bytes::Bytes;
 use kafka_protocol::protocol::StrBytes;

@@ -1,5 +1,6 @@
-//! PURE: topics become copies, by an add, an undo or a failback, or copies get another source. What that would delete
-//! or lock is refused while nothing has changed yet. The leaders look again before they cut.
+//! PURE: the check before topics become read-only copies (an add, an undo or a failback), or get another source. Their
+//! logs are then truncated (*cut*) to what the source shares. So it refuses a loss without consent, and partitions that
+//! would be read-only but never copied, while nothing has changed yet. The leaders check again before they truncate.
 
 use std::collections::{BTreeMap, BTreeSet};
 

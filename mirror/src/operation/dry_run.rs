@@ -1,5 +1,5 @@
-//! PURE: what an operation would delete, and what stands in its way (ADR 85). The command, the console and HTTP only
-//! display this.
+//! PURE: the preview that an operator sees before agreeing to an operation: the records that it would delete, its
+//! obstacles and its warnings (ADR 85). The command, the console and the HTTP API only display this.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! PURE: after its change, an operation waits for the leaders. The image tells when they are done.
+//! PURE: tells from the metadata whether a running operation has ended, or can never succeed. After its change it waits
+//! for the partition leaders, which make their logs writable (*release*) or truncate them to begin copying (*cut*).
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! PURE: what a failback does about fitting topics that only one of the clusters has (rules.md#patterns-are-covered).
+//! PURE: a failback's handling of topics that match the mirror's patterns, but exist in only one cluster. It copies
+//! those of the source, and warns of each that gets no copy, so none is forgotten (rules.md#patterns-are-covered).
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,5 @@
-//! PURE: copies begin to follow the log start or more configs of their source, after a resume or an alter. No leader
-//! cuts its log, so no leader saves a record (ADR 36).
+//! PURE: the check before a paused mirror resumes, or an alter makes it copy more configs. The copies then take their
+//! source's log start and retention. That can delete records which no leader saves, so it needs consent (ADR 36).
 
 use std::collections::{BTreeMap, BTreeSet};
 

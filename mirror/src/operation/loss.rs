@@ -1,5 +1,5 @@
-//! PURE: what a step of a mirror deletes, and whether an operator has agreed (ADR 54). The preview, the broker that
-//! takes a request, and the leader before its cut all ask [`Consent::covers`].
+//! PURE: which records a step of a mirror deletes, and whether the operator has agreed, by flags or by confirming a
+//! preview (ADR 54). The preview, the broker that takes the request and the leader that truncates all ask here.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! PURE: topics become writable. A failover has no check, because nothing may hold it up.
+//! PURE: the check before a *drill*, a test failover that is undone afterwards. It refuses a drill whose undo would
+//! probably fail. A real failover makes topics writable without a check, because nothing may hold it up.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! PURE: whether the leaders have room for the salvage files of a plan (rules.md#saved-before-the-cut). A leader
-//! without room would wait with a read-only partition, so the step is refused while nothing has changed yet.
+//! PURE: whether the leaders have disk space for the *salvage files*, to which they save records before truncating them
+//! (rules.md#saved-before-the-cut). Otherwise a partition would wait read-only, so the step is refused beforehand.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! PURE: a mirror follows another cluster that has the same topics, and keeps what both logs share (ADR 92). The
-//! counting, the consent and the cuts are those of an addition.
+//! PURE: the checks before a mirror switches to another source with the same topics, as a third site does after a
+//! failover (ADR 92). The copies keep what both logs share. Losing the rest needs consent, as in `addition`.
 
 use common::config::mirror::synchronous::{configs_for_off, mode_of};
 use common::metadata::MetadataImage;

@@ -1,4 +1,5 @@
-//! PURE: an alter that asks the source to wait is refused if the source says that it cannot.
+//! PURE: the check before an alter makes a mirror synchronous, so that the source waits for the copy (a *hold*) before
+//! it acknowledges writes. The source is asked first, and the alter is refused if the source says that it cannot wait.
 
 use common::config::mirror::mirror_config_def;
 use common::config::mirror::synchronous::{

@@ -1,4 +1,5 @@
-//! PURE: the seven questions of the readiness check, and the observations on which their answers rest (ADR 128).
+//! PURE: the seven questions that tell an operator whether a failover would work, such as "Can all records be read?".
+//! *Evidence* is what a node has observed for one of them, with its age, so that no stale result passes (ADR 128).
 
 use std::time::Duration;
 

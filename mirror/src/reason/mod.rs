@@ -1,8 +1,8 @@
 //! PURE: why a copy differs from its source, or waits (ADR 129).
 //!
-//! One cause can appear in a partition's state, in a refusal and in the readiness check, and on nodes of different
-//! releases. So each cause is a *reason*: a fixed code, a detail, and perhaps a command that repairs it. Programs
-//! decide by the code, and people read the sentence.
+//! One cause can appear in a partition's state, in a refusal and in the *readiness check*, which tells an operator
+//! whether a failover would work, and on nodes of different releases. So each cause is a *reason*: a fixed code, a
+//! detail, and perhaps a command that repairs it. Programs decide by the code, and people read the sentence.
 //!
 //! - `table` has all that is fixed for each code. `evidence` has the questions of the readiness check.
 //! - `acl_command` and `kafka_tools` write the suggested commands.

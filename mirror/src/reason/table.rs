@@ -1,4 +1,4 @@
-//! PURE: all that is fixed for each reason code (ADR 129). docs/reference/reasons.md is generated from this table.
+//! PURE: the name, severity, wording and advice of each reason code (ADR 129). It generates docs/reference/reasons.md.
 
 use super::Severity;
 use crate::reason::evidence::Question;

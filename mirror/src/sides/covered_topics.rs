@@ -1,9 +1,6 @@
-//! PURE: which topics fit a mirror (rules.md#patterns-are-covered). A topic *fits* if the mirror's patterns would add
-//! it. A switchover, a strict hold or a failback of a whole mirror must also cover fitting topics that have no copy
-//! yet. All of them ask here, so that they agree.
-//!
-//! The source knows only the patterns, and asks [`fits_at_source`]. The copy knows what stands in the way, and asks
-//! [`Fitting::of`].
+//! PURE: which topics *fit* a mirror: those that its patterns would add (rules.md#patterns-are-covered). A switchover,
+//! a failback or a strict synchronous mirror must also cover fitting topics that have no copy yet, or it would leave
+//! them behind. All ask here, so that they agree: the source with `fits_at_source`, and the copy with `Fitting::of`.
 
 use common::config::mirror::MAX_VALUE_BYTES;
 use common::config::mirror::synchronous::{MODE, SyncSettings, TOPICS};

@@ -1,4 +1,6 @@
-//! PURE: what a cluster that was rebuilt from a restore point may claim (rules.md#rebuilt-claims-nothing).
+//! PURE: a cluster that was rebuilt from a backup has old metadata, and production may have moved since. So its stored
+//! role attracts no clients until an operator affirms it (rules.md#rebuilt-claims-nothing). This file also reports a
+//! synchronous mode that the rebuild has dropped, and up to when the restored copies are complete.
 
 use common::config::mirror::synchronous::MODE;
 use common::ids::{Offset, TopicIdPartition};

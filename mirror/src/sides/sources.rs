@@ -1,4 +1,4 @@
-//! PURE: which mirrors copy from one source. The source may be lost, so only what the mirrors know of it counts.
+//! PURE: finds all mirrors of one source, as for a failover of them all. The source may be lost, so it is not asked.
 
 use std::collections::BTreeSet;
 

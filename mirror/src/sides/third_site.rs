@@ -1,4 +1,5 @@
-//! PURE: how a third site notices that production has left its source, if no notice tells it (ADR 124).
+//! PURE: warns a third cluster, which also copies the source, that production has failed over from that source to
+//! another standby. The signs are a fence in the topic's configs, or a truncation with a new writer (ADR 124).
 
 use common::config::topic::copying::DescribedTopic;
 use common::metadata::MetadataImage;

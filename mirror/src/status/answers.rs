@@ -1,4 +1,5 @@
-//! PURE: turns reasons and evidence into the answers to the seven questions (ADR 128).
+//! PURE: answers the seven questions that tell an operator whether a failover would work, such as "Can all records be
+//! read?" (ADR 128). Each answer comes from the brokers' findings, and from how recent their observations are.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};

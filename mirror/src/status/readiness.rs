@@ -1,7 +1,5 @@
-//! PURE: what would differ if production moved here now (ADR 57).
-//!
-//! Each broker judges the partitions that it leads, and the mirror's coordinator also judges the whole mirror. The
-//! verdict is the union of their reasons.
+//! PURE: one broker's part of the readiness check: what would be missing or different after a failover now (ADR 57).
+//! Each broker judges the partitions that it leads, and the mirror's coordinator also judges the whole mirror.
 
 #[cfg(test)]
 mod tests;

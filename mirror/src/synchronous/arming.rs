@@ -1,4 +1,5 @@
-//! PURE: joins what the nodes tell of automatic failover (ADR 149, W13). A missing part never gives `armed`.
+//! PURE: joins the nodes' answers into the status of automatic failover (ADR 149, W13). A standby is *armed* if it
+//! would take over by itself when the source is lost. A missing answer never gives `armed`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! PURE: what a failover may say of synchronous topics (ADR 74).
+//! PURE: whether a failover may report that synchronous topics have lost no acknowledged record, and which (ADR 74).
 
 use std::collections::{BTreeMap, HashSet};
 

@@ -1,5 +1,5 @@
-//! PURE: the journal of a mirror. It has the commits that the source has decided, until their markers and their group
-//! offsets have arrived in the ordinary way (ADR 75).
+//! PURE: the *journal*, in which the copy keeps the transactions that the source has decided to commit, until their
+//! markers and group offsets are copied (ADR 75). Without it a failover would abort transactions that were committed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

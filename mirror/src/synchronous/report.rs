@@ -1,4 +1,5 @@
-//! PURE: what the coordinator of a synchronous mirror tells its own controller.
+//! PURE: what the coordinator of a synchronous mirror has learned, such as that the source waits or that the copy has
+//! caught up, and the request that has its own controller store this. Controllers never ask a source themselves.
 
 use bytes::Bytes;
 use common::metadata::witness::{Folder, Term};

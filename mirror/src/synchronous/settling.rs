@@ -1,5 +1,5 @@
-//! PURE: settling. Before a failover releases a synchronous topic, the journal tells which open transactions commit,
-//! and which group offsets belong to them (ADR 75).
+//! PURE: plans the *settling* of synchronous topics before a failover makes them writable. Open transactions that the
+//! source had committed, as the journal shows, are committed with their group offsets. The rest are aborted (ADR 75).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

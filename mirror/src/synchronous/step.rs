@@ -1,7 +1,6 @@
-//! PURE: what the coordinator of a mirror does next for its newest `SyncRequest`.
-//!
-//! A round reads the image before it asks anybody, so each answer is at least as new as the request. Each report names
-//! its request, so a late report or an old coordinator changes nothing.
+//! PURE: what a mirror's coordinator does next to bring both clusters to the wanted synchronous mode: send its request
+//! to the source, wait for the copy to catch up, or report to the controller. It reads the metadata before it asks, so
+//! each answer is as new as the request. Each report names its request, so a late report changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! PURE: every partition of a mirror, merged from the answers of several nodes.
+//! PURE: merges several nodes' answers to DescribeMirrors into one state and lag for each partition. The leader's wins.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! PURE: whether a pause is of use, and whether the leaders keep it.
+//! PURE: whether pausing a mirror would stop any copying, and which leaders have yet to confirm the pause. An operator
+//! pauses to protect the copy from changes at the source, and must know if that protection does not hold.
 
 use common::mirror_state::MirrorState;
 use protocol::mirror::describe_mirrors::DescribedMirror;

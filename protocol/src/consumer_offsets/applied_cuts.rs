@@ -1,4 +1,5 @@
-//! The only record of `__consumer_offsets` that Kafka does not have. Kafka skips record types that it does not know.
+//! Records up to which log truncation (*cut*) the group offsets were lowered, so that none is lowered twice. It is the
+//! only record of `__consumer_offsets` that Kafka does not have, and Kafka skips record types that it does not know.
 
 use bytes::{BufMut, Bytes, BytesMut};
 

@@ -1,4 +1,5 @@
-//! What each node tells of automatic failover in a status (ADR 149, W13).
+//! The part of DescribeMirrors that shows whether a standby would fail over by itself (is *armed*), or why not, and
+//! whether the brokers reach the *witness*, the bucket that lets only one site continue (ADR 149, W13).
 
 use kafka_protocol::protocol::StrBytes;
 

@@ -1,4 +1,5 @@
-//! Topic configs that a mirror changes at Apache Kafka for a time, and then gives back (ADR 70).
+//! Topic configs that a mirror changes at Apache Kafka for a time (*borrows*), to fence a topic or to push to it (ADR
+//! 70). Brokers have the controller record the old values, so that they can be restored, and the status shows them.
 
 use kafka_protocol::protocol::StrBytes;
 

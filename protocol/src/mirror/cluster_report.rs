@@ -1,4 +1,4 @@
-//! What a controller has gathered from its brokers for one DescribeMirrors (ours, ADR 61).
+//! The brokers' answers to DescribeMirrors, gathered by a controller, so one request gives the whole status (ADR 61).
 
 use kafka_protocol::protocol::StrBytes;
 

@@ -1,5 +1,6 @@
-//! GatherCommits, FetchCommits and ListOpenTransactions (ours): how the decision to commit reaches a synchronous copy
-//! before the markers, and what a failover makes of it (ADR 75).
+//! GatherCommits, FetchCommits and ListOpenTransactions (ours). A source's transaction coordinator gathers the ranges
+//! and group offsets of a commit, and a synchronous copy fetches them before the markers are written. A failover then
+//! lists the open transactions at the copy, and commits those that the source had committed (ADR 75).
 
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;

@@ -1,4 +1,5 @@
-//! The tagged fields that a mirror adds to OffsetCommit, OffsetFetch and AlterShareGroupOffsets.
+//! The tagged fields that a mirror adds to OffsetCommit, OffsetFetch and AlterShareGroupOffsets when it copies group
+//! offsets. They let a group coordinator tell copied offsets from a consumer's commits, and newer ones from older ones.
 
 use std::collections::BTreeMap;
 

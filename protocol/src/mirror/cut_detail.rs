@@ -1,4 +1,5 @@
-//! What a cut takes from one partition. DescribeMirrors and PlanMirror tell this.
+//! The records that a truncation takes from one partition, and where they are saved. Leaders report this in
+//! DescribeMirrors and PlanMirror, so that an operator sees what a failover or a failback deletes.
 
 use kafka_protocol::protocol::StrBytes;
 

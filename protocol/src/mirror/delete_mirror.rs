@@ -1,4 +1,4 @@
-//! DeleteMirror (ours): takes away a mirror whose topics are all released.
+//! DeleteMirror (ours): an operator deletes a mirror. That is refused until all its topics are writable.
 
 use kafka_protocol::protocol::StrBytes;
 

@@ -1,4 +1,5 @@
-//! DescribeDrain (ours): where the logs end that a broker leads, and which fence that broker has acted on.
+//! DescribeDrain (ours): in a switchover, asks a broker where its logs end, which fence it has applied, and whether
+//! transactions are open. The answers of both clusters show when writes have stopped and the copy has every record.
 
 use kafka_protocol::messages::TopicName;
 use kafka_protocol::protocol::StrBytes;

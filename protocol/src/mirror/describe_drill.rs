@@ -1,4 +1,5 @@
-//! DescribeDrill (ours): what the brokers have observed in the newest drill of a mirror (ADR 132).
+//! DescribeDrill (ours): asks the brokers which clients worked or were refused in a mirror's newest *drill*, a test
+//! failover that is undone afterwards. The operator learns whether the applications would run at the standby (ADR 132).
 
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;

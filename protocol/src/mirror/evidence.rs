@@ -1,4 +1,4 @@
-//! What a node has observed for the readiness check (ADR 128).
+//! What a node has observed for the readiness check, and how long ago, so that no stale result passes (ADR 128).
 
 use kafka_protocol::protocol::StrBytes;
 

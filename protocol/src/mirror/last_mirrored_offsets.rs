@@ -1,6 +1,5 @@
-//! LastMirroredOffsets: where the asker's partitions are to be cut before they copy from the answerer.
-//! Asked by a partition's leader in the mirroring cluster, answered by the source's active controller
-//! (rules.md#last-mirrored-offsets).
+//! LastMirroredOffsets: before a leader begins to copy, as in a failback, it asks the source's active controller how
+//! far that cluster had copied from this one. It then truncates what lies beyond (rules.md#last-mirrored-offsets).
 
 use kafka_protocol::messages::TopicName;
 use kafka_protocol::protocol::StrBytes;

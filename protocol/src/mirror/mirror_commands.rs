@@ -1,4 +1,5 @@
-//! ControlMirror and DescribeMirrorHistory (ours), and what other messages tell about commands, pauses and drills.
+//! ControlMirror (ours): an operator pauses or resumes a mirror, or a broker has the controller record a step or a
+//! fact. DescribeMirrorHistory (ours) lists past commands. Also what other messages say of commands, pauses and drills.
 
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;

@@ -1,7 +1,12 @@
-//! The mirror APIs of KIP-1279: one file each, fields in the order of the KIP's schemas, all at version
-//! 0 and flexible. What we add stands in tagged fields, so that the untagged bytes are the KIP's.
+//! The messages with which operators and nodes run a *mirror*, which copies topics from a *source* cluster. The APIs of
+//! KIP-1279 have one file each, with fields in the order of the KIP's schemas, all at version 0 and flexible. What we
+//! add to them stands in tagged fields, so that the untagged bytes are the KIP's. "Ours" marks an API that the KIP
+//! lacks.
 //!
-//! Numbers that may be missing have -1 for it, times are milliseconds since the epoch.
+//! A *cut* is a truncation, a *release* makes a copy writable, and a *fence* makes a topic refuse writes. An
+//! *association* is one period of a topic in a mirror. A *push* produces records back to Apache Kafka after a failover.
+//! The *readiness check* tells an operator whether a failover would work. A missing number is -1, and times are
+//! milliseconds since the epoch.
 
 pub mod add_topics_to_mirror;
 pub mod alter_fence;

@@ -1,5 +1,6 @@
-//! StartMirrorOperation, DescribeMirrorOperations and CancelMirrorOperation (ours): the cluster stores a request and
-//! finishes it (ADR 58).
+//! StartMirrorOperation, DescribeMirrorOperations and CancelMirrorOperation (ours): a client starts, watches or cancels
+//! an *operation*, such as a failback, which the cluster stores and finishes even if the client goes away (ADR 58).
+//! Also the steps that the mirror's coordinator, the *driver*, proposes to the controller.
 
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;

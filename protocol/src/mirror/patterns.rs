@@ -1,4 +1,5 @@
-//! The patterns of a mirror, as its switchover and its strict hold carry them to the source (ADR 91).
+//! A mirror's topic patterns, as it sends them to its source, so that a switchover or a synchronous mirror also covers
+//! topics that have no copy yet (ADR 91).
 
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;

@@ -1,4 +1,5 @@
-//! PreviewMirrorOperation (ours): a broker makes the checks of an operation that is never stored (ADR 85).
+//! PreviewMirrorOperation (ours): a broker runs the checks of an operation, such as a failback, without starting it.
+//! The operator sees its obstacles, and the records that it would delete, before agreeing (ADR 85).
 
 use kafka_protocol::protocol::StrBytes;
 

@@ -1,4 +1,5 @@
-//! The parts of PlanMirror that tell what a push to Apache Kafka would write there.
+//! The parts of PlanMirror with which leaders report what a push would write to Apache Kafka, and whether Kafka still
+//! has the pushed records. A failback or a switchover to Kafka checks this before it changes anything.
 
 use bytes::Bytes;
 use kafka_protocol::protocol::StrBytes;

@@ -1,5 +1,6 @@
-//! How far a partition is pushed to Apache Kafka: its record in `__mirror_state`, the map of its offsets, and what
-//! DescribeMirrors tells of it (ADR 71). All ranges exclude their `to`.
+//! How far a partition is pushed to Apache Kafka (ADR 71). Its record in `__mirror_state` lets a new leader resume, and
+//! maps offsets here to Kafka's, so that group offsets can be translated. DescribeMirrors reports the progress. A
+//! *window* is the records that the leader may send next. All ranges exclude their `to`.
 
 use bytes::BytesMut;
 use kafka_protocol::protocol::StrBytes;

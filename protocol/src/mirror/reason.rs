@@ -1,4 +1,5 @@
-//! A coded reason of the verdict on readiness (docs/reference/reasons.md).
+//! One finding of the readiness check, or why an operation waits: a code for programs, a sentence for the operator, and
+//! perhaps a command that fixes it (docs/reference/reasons.md).
 
 use kafka_protocol::protocol::StrBytes;
 

@@ -1,5 +1,6 @@
-//! AlterSiteRole (ours): a site tells the source of its mirror which role it has, and reads the role of that source
-//! (ADR 89). Also what other messages tell of roles and bootstrap listeners.
+//! AlterSiteRole (ours): a mirror tells its source whether its own site is production or standby, and reads the
+//! source's role, so an old source learns of a failover (ADR 89). Also how other messages describe roles and the
+//! *bootstrap listeners*, which are open only at production, so that clients find that site.
 
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;

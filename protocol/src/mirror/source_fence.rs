@@ -1,4 +1,5 @@
-//! What `failover --fence-source` adds to AlterSiteRole and to ControlMirror (ADR 90).
+//! The fields for `failover --fence-source` (ADR 90). With AlterSiteRole the new production site asks its old source to
+//! refuse writes, so that only one site accepts them. With ControlMirror it has the result recorded.
 
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;

@@ -1,4 +1,6 @@
-//! AlterSyncHold and ConfirmCopies (ours), and what other answers tell of synchronous mirroring (ADR 74).
+//! Synchronous mirroring (ours, ADR 74). With AlterSyncHold a copy asks its source to acknowledge writes only once they
+//! are copied (a *hold*), or an operator ends that wait (a *lift*). With ConfirmCopies the copy's brokers tell the
+//! source's leaders how far they have copied. Also what the status and a failover report of this.
 
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;

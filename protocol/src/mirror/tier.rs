@@ -1,4 +1,4 @@
-//! What a broker tells of its tiered logs in DescribeMirrors (ours). -1: not known, or not told to this client.
+//! How far a broker has uploaded its tiered logs, for the status in DescribeMirrors (ours). -1: not known, or hidden.
 
 use kafka_protocol::protocol::StrBytes;
 

@@ -1,4 +1,5 @@
-//! What DescribeMirrors tells of the transactions that a failover has met.
+//! The parts of DescribeMirrors that name transactions which hold up group offsets, whose commit was refused, or which
+//! a failover may have *torn*: committed in some partitions, and missing in others.
 
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;

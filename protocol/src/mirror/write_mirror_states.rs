@@ -1,5 +1,5 @@
-//! WriteMirrorStates: a partition's leader has the mirror coordinator record a state. Answered once it
-//! is replicated. Fenced by leader epoch, state epoch and association (rules.md#state-before-action).
+//! WriteMirrorStates: a partition's leader has the mirror coordinator replicate its state before it acts on it, so that
+//! a new leader can resume. Epochs and the association shut out stale writers (rules.md#state-before-action).
 
 use kafka_protocol::messages::TopicName;
 use kafka_protocol::protocol::StrBytes;

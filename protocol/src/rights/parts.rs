@@ -1,5 +1,5 @@
-//! Where requests name their resources. If a row of the table asks for a place that this file does not know, every
-//! client is refused.
+//! Finds the topics, groups and other resources that each request names, for the ACL check, and splits off denied
+//! items. If a row of the table asks for a place that this file does not know, every client is refused.
 
 use super::Kind;
 use crate::message::{Request, Response};

@@ -1,4 +1,4 @@
-//! The table of rights. docs/reference/rights.md shows the same rows.
+//! The permissions that a client needs for each API. docs/reference/rights.md shows the same rows.
 
 use super::Kind::{Cluster, ClusterOfCopiedOffsets, DeadLetterTopic, Group, Mirror, Topic, TransactionalId};
 use super::Need::{self, BrokerSuffices, ClusterSuffices, Each, Handler, Whole};

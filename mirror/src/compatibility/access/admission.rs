@@ -1,4 +1,5 @@
-//! PURE: whom a cluster admits, as far as the configs of one of its brokers tell. Both clusters have Kafka's keys.
+//! PURE: how a cluster authenticates clients, and whom it allows without an ACL, read from the configs of one broker.
+//! Comparing that for two clusters shows which clients a failover would lock out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! PURE: the SASL mechanisms that a source offers, from the configs of one of its brokers.
+//! PURE: reads from a source's broker configs which SASL mechanisms its clients may use, and so need after a failover.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,8 @@
 //! PURE: whether the applications of the source could authenticate and work in this cluster (ADR 93).
 //!
 //! A *survey* asks the source while it answers, and keeps the *gaps*: what its clients rely on, and this cluster lacks.
-//! The readiness check compares the gaps with the present metadata. So a gap closes at once, and without the source.
+//! The *readiness check*, which tells an operator whether a failover would work, compares the gaps with the present
+//! metadata. So a gap closes at once, and without the source.
 //!
 //! - `users` finds missing SCRAM users, and `mechanisms` reads which SASL mechanisms the source offers. `clients`
 //!   compares what each principal could do at both clusters, by their ACLs and by their `admission`: listeners and

@@ -1,4 +1,5 @@
-//! PURE: what the mirror itself could not do at its source. Nobody can grant a permission once that source is lost.
+//! PURE: reports that the mirror's user could not stop writes at the source after a failover, or may not see all topics
+//! that the patterns match. The operator must hear of that early: nobody can grant a permission at a lost source.
 
 use std::sync::Arc;
 

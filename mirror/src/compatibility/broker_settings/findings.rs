@@ -1,4 +1,4 @@
-//! PURE: what an operator is told of the settings of the source's brokers and groups.
+//! PURE: tells the operator which broker and group configs differ from the source's, and what to set in this cluster.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;

@@ -3,10 +3,10 @@
 //! One table gives each broker key of Kafka a *class*, which says what a difference means. A key that the table lacks
 //! is named, so a difference counts unless the table knows that it is harmless.
 //!
-//! The mirror's coordinator reads the settings of one broker of the source, and keeps the *gaps*: the values that a
-//! broker of this cluster may lack. For each readiness check, each broker compares the gaps with its own present
-//! settings. So a finding ends with the restart that adds the missing line, also while the source is lost.
-//! Each controller does the same for the few keys that it reads.
+//! The mirror's coordinator reads (*surveys*) the settings of one broker of the source, and keeps the *gaps*: the
+//! values that a broker of this cluster may lack. When an operator asks whether a failover would work, each broker
+//! compares the gaps with its own present settings. So a finding ends with the restart that adds the missing line, also
+//! while the source is lost. Each controller does the same for the few keys that it reads.
 //!
 //! The gaps also hold the configs of the source's groups. The controller copies each change of them, unless an operator
 //! has given the group another value in this cluster.

@@ -1,4 +1,4 @@
-//! PURE: the values of the compared keys at one broker, and the gaps that a source's answer leaves.
+//! PURE: reads a broker's configs into a form that can be compared, and picks the source's values to keep as gaps.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;

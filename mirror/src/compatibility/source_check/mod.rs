@@ -1,4 +1,5 @@
-//! PURE: what the brokers have found at a source, as one row for each check.
+//! PURE: tells an operator whether a mirror could copy from a source. The brokers try the source, and this module
+//! grades their answers in one row for each check, such as reachability, identity, permissions, disk space and clocks.
 
 mod rights;
 mod space;

@@ -1,4 +1,4 @@
-//! PURE: the rights that the mirror's user lacks at the source, and the commands that give these rights.
+//! PURE: the permissions that the mirror's user lacks at the source, and the commands that grant them.
 
 use common::names::{OFFSETS_TOPIC, is_valid_topic_name};
 use common::security::acl::Operation;

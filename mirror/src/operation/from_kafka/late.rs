@@ -1,5 +1,5 @@
-//! PURE: the topics that are created at Kafka during a switchover of a whole mirror (rules.md#patterns-are-covered).
-//! Kafka fences no topic by itself, so the driver lists the topics before the fence, and again behind it.
+//! PURE: adds the topics that are created at Kafka during a switchover of a whole mirror, or names those that stay
+//! behind (rules.md#patterns-are-covered). A new topic has no fence, so topics are listed before and after fencing.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! PURE: the logs at Apache Kafka at one moment, and whether they can still grow.
+//! PURE: a *look* is the offsets of Kafka's partitions at one moment, and whether each leader refused a test write. Two
+//! equal looks show that the fence works and the logs no longer grow, so the copy can be compared with them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! PURE: what a switchover changes at Apache Kafka, in words for the operator.
+//! PURE: tells the operator which configs a switchover changes at Apache Kafka, and what it warns of.
 
 use protocol::mirror::alter_fence::TopicStanding;
 use protocol::mirror::borrowed::{BorrowChange, BorrowedKey};

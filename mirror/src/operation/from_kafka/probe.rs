@@ -1,4 +1,5 @@
-//! PURE: a source that has accepted a probe gets no other (ADR 78).
+//! PURE: a *probe* is an invalid batch that tests the fence, and that Kafka must reject. If a source has appended one,
+//! it has a stray record in a production topic. So the switchover fails, and this mirror sends no more (ADR 78).
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! PURE: what must hold before the sides change, beside equal logs. The cluster and the command's preview both ask here.
+//! PURE: what must hold for a switchover besides equal logs: movable topics, equal configs, and copied group offsets
+//! and ACLs. The cluster and the command's preview both ask here, so that they agree.
 
 use common::config::topic::copying::{DescribedTopic, LocalTopic, MayKeepLess};
 use protocol::mirror::alter_fence::TopicStanding;

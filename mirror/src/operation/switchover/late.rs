@@ -1,7 +1,6 @@
-//! PURE: the topics that come and go during a switchover of a whole mirror (rules.md#patterns-are-covered).
-//!
-//! The source's controller puts each fitting topic behind the fence, and gives the fence a new version. The copy takes
-//! as many of them as it can before it confirms that version. The seal frees the others.
+//! PURE: keeps both sides on one list of topics if topics are created or deleted during a switchover of a whole mirror
+//! (rules.md#patterns-are-covered). The source fences each new topic that matches the mirror's patterns. The copy takes
+//! as many of them as it can before it confirms the fence, and the seal makes the others writable again.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! PURE: the source takes the writes back from a switchover that cannot end.
+//! PURE: `kagami mirror unfence` makes the source writable again after a switchover that cannot end. It refuses if the
+//! copy has taken over. If the copy may have done so, the operator must force it, and accepts the risk of two writers.
 
 use common::ids::TopicId;
 use common::metadata::commands::UNFENCE;

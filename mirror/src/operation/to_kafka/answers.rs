@@ -1,4 +1,4 @@
-//! PURE: what the driver is asked to find out or to do at Kafka, and its answers.
+//! PURE: the questions with which a failback or a switchover has the driver read or change Kafka, and the answers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

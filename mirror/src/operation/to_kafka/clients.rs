@@ -1,4 +1,4 @@
-//! PURE: the clients of this cluster that Kafka would refuse after a switchover (ADR 154).
+//! PURE: warns before a switchover of the clients that Kafka would not authenticate or authorize (ADR 154).
 
 use common::config::mirror::acls::source_allows_everyone;
 use common::metadata::record::ConfigResourceType;

@@ -1,4 +1,5 @@
-//! PURE: the topics, partitions and configs that Kafka needs for a push.
+//! PURE: plans the topics and partitions to create at Kafka before a push, and the configs to change there, so that
+//! Kafka neither refuses, changes nor deletes the pushed records.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,5 @@
-//! PURE: whether the leaders have room for what a switchover to Kafka makes them save (ADR 120).
+//! PURE: whether the leaders have disk space to save the records that a switchover to Kafka truncates when the topics
+//! become copies again (ADR 120). Without that space the switchover is refused.
 
 use std::collections::HashSet;
 

@@ -1,4 +1,5 @@
-//! PURE: a switchover to Kafka. Until the seal each step can go back, and the push then runs as before.
+//! PURE: the steps that move production to Kafka: stop the writes here, push the last records and group offsets, and
+//! make the topics copies again. Until the seal each step can go back, and the push then runs as before.
 
 use std::collections::HashSet;
 

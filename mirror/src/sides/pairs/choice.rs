@@ -1,4 +1,5 @@
-//! PURE: the reverse mirror for a mirror of another cluster.
+//! PURE: chooses the mirror of this cluster that a failback or a switchover uses as the reverse of another cluster's
+//! mirror, or a free name for a new one. It avoids the mirrors of other pairs.
 
 use common::config::mirror::topics::{StandingPatterns, filter_of};
 use common::metadata::MetadataImage;

@@ -1,5 +1,5 @@
-//! PURE: what a mirror asks its source about once a second, and what it does with the answer. An answer never changes
-//! the role of the site that has asked (rules.md#notices).
+//! PURE: about once a second a mirror tells its source its own role, and reads the source's. This file builds that
+//! request, and decides what to store of the answer, which never changes the asking site's role (rules.md#notices).
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! PURE: which event gives which role and generation (rules.md#only-a-change-of-sides). Each request that changes sides
-//! leaves an entry in the history, a sealed operation or a lifted fence. So these records are all that is read here.
+//! PURE: derives a site's new role and generation from the metadata records of a failover, failback, undo, switchover
+//! or unfence (rules.md#only-a-change-of-sides). The controller commits both together, so roles always match topics.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;

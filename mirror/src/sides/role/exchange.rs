@@ -1,4 +1,5 @@
-//! PURE: how a site judges a notice, its withdrawal, a confirmation and an overruling (rules.md#notices).
+//! PURE: how a site answers a request about its role, and whether that role changes: by a notice or its withdrawal, by
+//! a standby's confirmation that it still copies, or by an operator's overruling (rules.md#notices).
 
 use std::sync::Arc;
 

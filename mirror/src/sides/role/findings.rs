@@ -1,4 +1,5 @@
-//! PURE: the roles of a cluster as one broker reports them, and what they mean for the readiness check of a mirror.
+//! PURE: reports a cluster's roles for the status, and warns of what would mislead clients, such as two production
+//! sites, or a source whose bootstrap listener a failover could not close.
 
 use common::metadata::MetadataImage;
 use common::metadata::pairs::PAIRS_LEVEL;

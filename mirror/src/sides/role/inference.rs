@@ -1,4 +1,5 @@
-//! PURE: what the topics say of a site that stores no role: below metadata level 4, and until its first record (ADR 69).
+//! PURE: infers from its topics whether a site is production while it stores no role, so that its bootstrap listeners
+//! still open and close correctly. That is so below metadata level 4, and until the first role is stored (ADR 69).
 
 use common::metadata::MetadataImage;
 use common::metadata::fences::{Fence, FenceStage};

@@ -1,4 +1,5 @@
-//! PURE: whether a bootstrap listener is open (rules.md#listeners-follow-the-role, rules.md#wait-after-a-start).
+//! PURE: whether a broker opens a bootstrap listener: at production (rules.md#listeners-follow-the-role), but not right
+//! after a start, because the other site may have taken over while this one was down (rules.md#wait-after-a-start).
 
 use common::config::bootstrap::BootstrapListener;
 use common::ids::BrokerEpoch;

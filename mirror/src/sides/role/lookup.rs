@@ -1,4 +1,5 @@
-//! PURE: the pair to which a mirror of another cluster belongs (rules.md#pairs-stay-apart).
+//! PURE: finds the pair, and so the role, that a request from another cluster's mirror is about. The sites may use
+//! different names for a pair, so the request's topics count too (rules.md#pairs-stay-apart).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! PURE: the record of an order to fence the old source. Nothing here can refuse or delay a failover.
+//! PURE: how the controller creates, updates and ends the stored order to fence the old source. It also warns of what
+//! would keep the fence from being set. Nothing here can refuse or delay a failover.
 
 use std::collections::HashSet;
 

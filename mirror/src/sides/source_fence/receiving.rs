@@ -1,4 +1,4 @@
-//! PURE: how a Kagami source judges the fence that a failover has ordered.
+//! PURE: at the old Kagami source, decides which topics stop or resume accepting writes when the new site asks.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,5 @@
-//! PURE: whether a failover may say that nothing is lost, and which committed transactions it may have torn. Every
-//! interface asks [`conclude`].
+//! PURE: whether a failover may say that nothing is lost, and which transactions it may have *torn*: committed in some
+//! partitions, and missing in others. Every interface asks `conclude`, so that all say the same.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! PURE: what a report is made of, and how it is read from the brokers' answers to DescribeMirrors.
+//! PURE: reads the input of a report from the brokers' answers to DescribeMirrors: how far each partition and the group
+//! offsets were copied, and which commits lie above the horizon.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,6 @@
-//! PURE: the report of a failover (ADR 88). The active controller composes the report that the cluster stores. The
-//! command composes a preview in the same way, and also the result if the cluster keeps no report.
+//! PURE: the report that tells an operator what a failover has lost and truncated (ADR 88). The active controller
+//! composes the stored report, and the command a preview, or the result if none is stored. A commit below a partition's
+//! *horizon* is known to be fully copied. *Settling* ends open transactions as a synchronous source had decided.
 
 pub mod claim;
 pub mod facts;

@@ -1,4 +1,4 @@
-//! PURE: what the text and the JSON of a report read from it, and its sentence in the history.
+//! PURE: finds a failover's report in a mirror's history, and derives what the text and the JSON both show of it.
 
 use std::collections::BTreeSet;
 

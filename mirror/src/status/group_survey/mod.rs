@@ -1,4 +1,5 @@
-//! PURE: the groups of a copy and of its source, and whether each group has arrived since the failover.
+//! PURE: shows an operator which consumer groups have *arrived* at this cluster since a failover, by having members or
+//! newer offsets here. A *survey* has the groups, members and offsets of both *sides*: the copy and its source.
 
 pub mod client;
 mod wire;

@@ -1,4 +1,4 @@
-//! PURE: the side that a broker has surveyed at its source, in Kafka's protocol.
+//! PURE: converts the source's groups to and from ListSourceTopics, with which a broker reads them for a client.
 
 use protocol::mirror::list_source_topics::{SourceGroup, SourceGroups, SourceMember, TopicOffsets};
 

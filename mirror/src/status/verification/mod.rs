@@ -1,5 +1,5 @@
-//! PURE: the comparison of many partitions, put together from the answers of their leaders. A leader compares for some
-//! time and tells how far it has come. The client then asks the partition's current leader for the rest.
+//! PURE: verifies for an operator that a copy has the same records as its source. Each leader compares its logs for a
+//! limited time, and reports how far it has come. This module joins the answers, and plans the requests for the rest.
 
 pub mod report;
 

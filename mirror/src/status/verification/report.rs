@@ -1,4 +1,4 @@
-//! PURE: the end of a comparison, for the command and the HTTP API.
+//! PURE: what a verification adds to its result: the source's partitions, and warnings, as of a shorter retention.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;

@@ -1,8 +1,6 @@
-//! PURE: how the arming outlives its coordinator (W14), and which consumers wait for a takeover (W15).
-//!
-//! Only a coordinator that hears the source can see that the copy is complete. So the other brokers keep asking it for
-//! that result, the *handover*. If the outage also takes the coordinator, its successor acts on the last handover. No
-//! disk has one, so a standby whose brokers have all stopped is not armed.
+//! PURE: keeps a standby armed if the outage also takes the mirror's coordinator (W14). The other brokers keep asking
+//! it whether the copy is complete, and its successor acts on the last answer, the *handover*, which no disk stores.
+//! New consumers wait for a pending takeover, because a group in use would disarm the standby (W15).
 
 use common::ids::BrokerId;
 use common::metadata::MetadataImage;

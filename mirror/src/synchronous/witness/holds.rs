@@ -1,4 +1,5 @@
-//! PURE: what the metadata of a source says about a hold with a witness (W3, W10).
+//! PURE: reads from a source's metadata whether it waits for a standby (a *hold*) under a witness, and which topics and
+//! listeners that covers. Brokers need this to continue alone, or to send clients away (W3, W10).
 
 use common::ids::{BrokerId, TopicId};
 use common::metadata::MetadataImage;

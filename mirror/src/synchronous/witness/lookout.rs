@@ -1,5 +1,5 @@
-//! PURE: what one broker of the standby has seen of a mirror's source, and whether that arms it (W4, W5, W7, W12, W14
-//! to W16). It is not stored, because replicas can lose records in a restart.
+//! PURE: one standby broker's memory of when the source last answered and whether the copy was complete, from which it
+//! tells whether it is armed (W4, W5, W7, W12, W14 to W16). It is not stored, because a restart can lose records.
 
 use std::collections::HashSet;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! PURE: which claim an operator's command needs, and how the controller asks a broker for it (W8).
+//! PURE: a manual failover must claim the sync period too, or the source could continue beside it (W8). This file says
+//! when it must, and has the message with which the controller, which never contacts the bucket, has a broker claim.
 
 use bytes::Bytes;
 use common::metadata::MetadataImage;

@@ -1,7 +1,6 @@
-//! PURE: when a new topic joins the proof without a full offset sync (W16).
-//!
-//! That sync brings the offsets of transactions from before the hold. It waits for each open transaction of the whole
-//! mirror, and the standby is not armed meanwhile. A topic that has no such past does not need it.
+//! PURE: whether a new topic counts as in sync before all group offsets are copied once more (W16). That copying brings
+//! the offsets of transactions from before the source waited for the topic. It waits for each open transaction of the
+//! mirror, and the standby is not armed meanwhile. A topic without such earlier transactions does not need it.
 
 use std::collections::HashSet;
 

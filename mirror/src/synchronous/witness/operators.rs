@@ -1,4 +1,5 @@
-//! PURE: a manual failover and `unsync --force` claim too (W8).
+//! PURE: whether an operator's failover, or `unsync --force` at the source, risks two writers (W8). Each claims the
+//! sync period first, as an automatic step does. Without a win, the operator must accept that risk explicitly.
 
 use common::metadata::witness::{Agreement, Held, Offer, Term};
 

@@ -1,4 +1,5 @@
-//! PURE: what a broker asks of its own controller when its site contends for a sync period (W3, W4).
+//! PURE: the request with which a broker has its own controller record the intent to claim a sync period, and after a
+//! win lets the source continue alone or the standby fail over (W3, W4).
 
 use bytes::Bytes;
 use common::metadata::witness::Term;

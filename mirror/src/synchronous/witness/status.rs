@@ -1,4 +1,4 @@
-//! PURE: the names under which a status gives the results of the rules (W13).
+//! PURE: maps each cause for which a standby would not fail over by itself to the state that the status shows (W13).
 
 use protocol::mirror::arming::ArmingState;
 

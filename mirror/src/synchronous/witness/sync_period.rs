@@ -1,4 +1,5 @@
-//! PURE: what the metadata of a standby says about its sync period (W1, W5, W6).
+//! PURE: reads from a standby's metadata whether it has failed over, and whether it must still create the anchor that
+//! sets up its witness (W1, W5, W6).
 
 use common::config::mirror::synchronous::automatic_failover_of;
 use common::metadata::MetadataImage;

@@ -1,5 +1,5 @@
-//! PURE: what the metadata of a standby says about an automatic failover (W4, W7, W11). The coordinator and the
-//! controller both ask here.
+//! PURE: reads from a standby's metadata which broker may start an automatic failover, what forbids it, and which
+//! operation it starts (W4, W7, W11). The mirror's coordinator and the controller both ask here, so that they agree.
 
 use common::config::mirror::topics::has_active_patterns;
 use common::ids::{BrokerId, LeaderEpoch, TopicIdPartition};

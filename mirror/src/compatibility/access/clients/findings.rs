@@ -1,4 +1,4 @@
-//! PURE: the gaps in words. The principals that have one cause share one reason.
+//! PURE: turns the gaps into findings for the operator, with commands that fix them. One finding covers each cause.
 
 use common::config::mirror::users::is_excluded;
 use common::config::security::reserved;
