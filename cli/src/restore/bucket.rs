@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use broker::tier::objects::{Objects, Rates};
 use broker::tier::points::ends::{WantedEnd, first_reaching, survey};
-use broker::tier::points::format::{SavedGroup, Section, Summary};
+use broker::tier::points::format::{SavedGroup, Section, Summary, TieredTopic};
 use broker::tier::points::older::Search;
-use broker::tier::points::reading::{ReadError, StoredPoint};
+use broker::tier::points::reading::{self, ReadError, StoredPoint};
 use broker::tier::points::rebuild::defaults::SavedDefaults;
 use broker::tier::points::rebuild::groups::SavedAt;
 use broker::tier::points::rebuild::losses::leave_out_lost;
@@ -22,7 +22,6 @@ use common::metadata::image::TopicImage;
 use common::metadata::min_isr::COORDINATOR_TOPICS;
 use common::metadata::tier::{PartitionTier, RestoredEnd, RestoredPartition, TopicRestore};
 use common::names::{DRILL_TOPIC_PREFIX, MIRROR_COMMITS_PREFIX, is_valid_topic_name};
-use common::process::properties_file;
 use common::security::acl::Origin;
 use common::words::{count, number, rfc3339, some_of};
 use futures::{StreamExt, stream};
@@ -31,12 +30,11 @@ use tokio::time::Instant;
 use super::backup::{Backup, Choice, Position, SavedPartition, SavedTopic};
 use super::configs::{self, RETENTION_MS};
 use crate::failure::Failure;
-use crate::storage::rebuild::{shortfalls, store_in};
+use crate::storage::rebuild::{shortfalls, store_in, window_in};
 use crate::terminal::Progress;
 
-const WINDOW: &str = "remote.log.restore.window.ms";
-const DEFAULT_WINDOW_MS: i64 = 3 * 24 * 3_600_000;
 const PARTITIONS_AT_ONCE: usize = 32;
+const POINTS_AT_ONCE: usize = 8;
 /// For the older records behind the ends of `--before`.
 const COUNTING_TIME: Duration = Duration::from_secs(10);
 
@@ -63,9 +61,7 @@ fn is_deleted_at_source(topic: &TopicImage) -> bool {
 impl Bucket {
     pub fn open(files: &[PathBuf], throttle: Option<u64>) -> Result<Bucket, Failure> {
         let store = Store::open(&store_in(files, "--from")?).map_err(unread)?;
-        let window =
-            |path: &PathBuf| properties_file::load(path).ok()?.get(WINDOW)?.trim().parse::<i64>().ok();
-        let window_ms = files.iter().rev().find_map(window).unwrap_or(DEFAULT_WINDOW_MS);
+        let window_ms = window_in(files);
         let fetch = throttle.and_then(|rate| i64::try_from(rate).ok()).unwrap_or(i64::MAX);
         Ok(Bucket { objects: Objects::new(store, move || Rates { copy: i64::MAX, fetch }), window_ms })
     }
@@ -140,6 +136,10 @@ impl Bucket {
             if let Some(before_ms) = choice.before_ms {
                 let search = Search { before_ms, until: counting_until };
                 Box::pin(self.end_before(&mut saved, search, &mut backup.notes)).await?;
+                if saved.partitions.iter().all(|log| log.start() == log.end()) {
+                    let text = format!("{}: no record is from before {}.", topic.name, rfc3339(before_ms));
+                    backup.notes.push(("Empty topics", text));
+                }
             }
             backup.topics.push(saved);
         }
@@ -156,6 +156,9 @@ impl Bucket {
 
         Box::pin(self.read_groups(&found, &mut backup)).await?;
         note_the_point(&found, &ids, &mut backup.notes);
+        if point.is_none() {
+            Box::pin(self.note_recreated(&found, &chosen, &mut backup.notes)).await;
+        }
         take_access(&whole, choice, &mut backup);
         Ok(backup)
     }
@@ -175,11 +178,7 @@ impl Bucket {
             return Ok(newest);
         }
         for (id, name) in &newest.older {
-            let summary = match StoredPoint::open(store, name).await {
-                Ok(stored) => stored.summary().await,
-                Err(error) => Err(error),
-            };
-            match summary {
+            match reading::summary(store, name).await {
                 Ok(summary) if has_all(&summary) => {
                     let owner = name.owner.id.to_string();
                     return Box::pin(find(store, Some(&owner), Some(*id))).await.map_err(unread);
@@ -196,6 +195,34 @@ impl Bucket {
             "no restore point has records of all these topics: {}",
             some_of(topics)
         )))
+    }
+
+    /// An application often creates a deleted topic again at once. Then the newest point has only the new topic.
+    async fn note_recreated(
+        &self,
+        found: &FoundPoint,
+        chosen: &[&TopicImage],
+        notes: &mut Vec<(&'static str, String)>,
+    ) {
+        let (mut wanted, mut reads) = (HashMap::new(), Vec::new());
+        for topic in chosen {
+            wanted.insert(topic.name.to_string(), topic.id);
+        }
+        for (_, name) in &found.older {
+            reads.push(Box::pin(reading::summary(self.objects.store(), name)));
+        }
+        let mut summaries = stream::iter(reads).buffered(POINTS_AT_ONCE);
+        for (id, _) in &found.older {
+            // The sweep may have deleted an old point meanwhile.
+            let Some(Ok(summary)) = summaries.next().await else { continue };
+            let names = some_of(take_recreated(&mut wanted, &summary.topics));
+            if !names.is_empty() {
+                let text = format!(
+                    "{names}: deleted and created again. To get the earlier records, add --point {id}."
+                );
+                notes.push(("Wiped topics", text));
+            }
+        }
     }
 
     async fn end_before(
@@ -319,6 +346,18 @@ fn saved_topic(snapshot: &MetadataImage, topic: &TopicImage, choice: &Choice) ->
     }
 }
 
+/// Takes out of `wanted` each name under which a point has the records of another topic.
+fn take_recreated(wanted: &mut HashMap<String, TopicId>, saved: &[TieredTopic]) -> Vec<String> {
+    let mut names = Vec::new();
+    for topic in saved.iter().filter(|topic| topic.partitions.iter().any(|offsets| !offsets.is_empty())) {
+        if wanted.get(&topic.name).is_some_and(|id| *id != topic.id) {
+            wanted.remove(&topic.name);
+            names.push(topic.name.clone());
+        }
+    }
+    names
+}
+
 fn note_the_point(found: &FoundPoint, topics: &BTreeSet<TopicId>, notes: &mut Vec<(&'static str, String)>) {
     for (id, why) in &found.skipped {
         notes.push(("Restore point", format!("The newer point {id} cannot be read: {why}.")));
@@ -385,4 +424,23 @@ fn take_access(snapshot: &MetadataImage, choice: &Choice, backup: &mut Backup) {
             .to_owned(),
     ];
     backup.notes.extend(lines.map(|line| ("Not restored", line)));
+}
+
+#[cfg(test)]
+mod tests {
+    use uuid::Uuid;
+
+    use super::*;
+
+    #[test]
+    fn only_the_newest_point_with_records_of_an_earlier_topic_of_the_name_is_noted() {
+        let id = |number| TopicId(Uuid::from_u128(number));
+        let orders = |number, end| {
+            let partitions = Vec::from_iter(Some(Offset::ZERO..Offset(end)));
+            [TieredTopic { name: "orders".to_owned(), id: id(number), partitions }]
+        };
+        let mut wanted = HashMap::from([("orders".to_owned(), id(3))]);
+        let points = [orders(3, 1), orders(2, 0), orders(1, 9), orders(1, 8)];
+        assert_eq!(points.map(|point| take_recreated(&mut wanted, &point).len()), [0, 0, 1, 0]);
+    }
 }

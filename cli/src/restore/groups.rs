@@ -21,8 +21,8 @@ pub struct Commit<'a> {
     pub metadata: &'a str,
 }
 
-/// True: the group has kept another offset than the saved one.
-pub async fn restore(kafka: &Kafka, group: &str, commits: &[Commit<'_>]) -> Result<bool, Failure> {
+/// Describes each offset that the group has kept in place of the saved one.
+pub async fn restore(kafka: &Kafka, group: &str, commits: &[Commit<'_>]) -> Result<Vec<String>, Failure> {
     let what = format!("group {group}");
     let found = kafka.ask(FindCoordinatorRequest::default().with_coordinator_keys(vec![text(group)])).await?;
     let found = found.coordinators.first().ok_or_else(|| Failure::not_told(&what))?;
@@ -39,10 +39,16 @@ pub async fn restore(kafka: &Kafka, group: &str, commits: &[Commit<'_>]) -> Resu
             present.insert((topic.name.as_str(), partition.partition_index), partition.committed_offset);
         }
     }
-    let (mut due, mut has_kept) = (BTreeMap::<&str, Vec<OffsetCommitRequestPartition>>::new(), false);
+    let (mut due, mut kept) = (BTreeMap::<&str, Vec<OffsetCommitRequestPartition>>::new(), Vec::new());
     for commit in commits {
         match present.get(&(commit.topic, commit.partition)).filter(|offset| **offset >= 0) {
-            Some(offset) => has_kept |= *offset != commit.offset,
+            Some(offset) if *offset == commit.offset => {}
+            Some(offset) => {
+                kept.push(format!(
+                    "{}-{} at {offset} instead of {}",
+                    commit.topic, commit.partition, commit.offset
+                ));
+            }
             None => due.entry(commit.topic).or_default().push(
                 OffsetCommitRequestPartition::default()
                     .with_partition_index(commit.partition)
@@ -52,7 +58,7 @@ pub async fn restore(kafka: &Kafka, group: &str, commits: &[Commit<'_>]) -> Resu
         }
     }
     if due.is_empty() {
-        return Ok(has_kept);
+        return Ok(kept);
     }
     let topics = due.into_iter().map(|(topic, partitions)| {
         OffsetCommitRequestTopic::default().with_name(topic_name(topic)).with_partitions(partitions)
@@ -69,5 +75,5 @@ pub async fn restore(kafka: &Kafka, group: &str, commits: &[Commit<'_>]) -> Resu
             _ => check(&what, partition.error_code, None)?,
         }
     }
-    Ok(has_kept)
+    Ok(kept)
 }

@@ -22,8 +22,8 @@ fn row(topic: &PlannedTopic<'_>) -> Vec<String> {
     let saved = topic.saved;
     let shift = match shift(topic) {
         _ if topic.keeps_offsets => "none".to_owned(),
-        0 => "by gaps".to_owned(),
-        most => format!("up to {most}, and by gaps"),
+        0 => "only at gaps".to_owned(),
+        most => format!("up to {most}, and more at gaps"),
     };
     vec![
         if saved.name == saved.new_name {

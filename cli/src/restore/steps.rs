@@ -243,7 +243,13 @@ impl Steps<'_> {
                 continue;
             }
             match Box::pin(patiently(async || groups::restore(self.kafka, group, &commits).await)).await {
-                Ok(has_kept) => kept.extend(has_kept.then_some(group)),
+                Ok(offsets) if offsets.is_empty() => {}
+                Ok(offsets) => {
+                    if kept.len() < MOST_FAILURES_SHOWN {
+                        println!("Group {} stays in {}.", crate::admin::printable(group), some_of(&offsets));
+                    }
+                    kept.push(group);
+                }
                 Err(stall @ Failure::TimedOut(_)) => return Err(stall),
                 Err(failure) => {
                     troubles.push(failure.to_string());

@@ -137,6 +137,14 @@ pub fn store_in(files: &[PathBuf], flag: &str) -> Result<StoreConfig, Failure> {
     StoreConfig::for_reading(&properties).map_err(|error| refused(format!("{flag}: {error}")))
 }
 
+/// How long the brokers with these files keep restore points.
+pub fn window_in(files: &[PathBuf]) -> i64 {
+    const WINDOW: &str = "remote.log.restore.window.ms";
+    const DEFAULT_WINDOW_MS: i64 = 3 * 24 * 3_600_000;
+    let window = |path: &PathBuf| properties_file::load(path).ok()?.get(WINDOW)?.trim().parse::<i64>().ok();
+    files.iter().rev().find_map(window).unwrap_or(DEFAULT_WINDOW_MS)
+}
+
 impl Plan {
     /// `properties` are those of the new controller.
     pub async fn read(store: &Store, properties: &Properties, wanted: &Wanted) -> Result<Plan, Failure> {
