@@ -72,8 +72,13 @@ impl Preview {
                 }
                 _ => None,
             };
+            // A switchover waits for the source's last records, which a source without replicas cannot commit.
+            let has_replicas = self.look.verdict.topics_with(ReasonCode::SourceTakesNoWrites).is_empty();
             return Vec::from_iter(
-                self.missing.switchover_hint(source).filter(|_| !self.is_detached()).or(lately),
+                self.missing
+                    .switchover_hint(source)
+                    .filter(|_| has_replicas && !self.is_detached())
+                    .or(lately),
             );
         }
         let asking = self.look.partitions.iter().filter(|one| asks_source(one));
