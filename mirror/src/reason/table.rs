@@ -274,8 +274,9 @@ reason_codes! {
         fix "if the source still runs, restore the network link. If it is lost, fail over." runbook "source-lost",
     SourceTakesNoWrites "source_takes_no_writes" Alerts Cluster
         "production cannot take writes, because the source has lost replicas" level 6
-        so "For more than 30 s, these partitions have refused producers with acks=all. This cluster does not take over \
-            by itself while the source answers, so an operator has to decide."
+        so "For more than 30 s, these partitions have refused producers with acks=all. Records that they accept with \
+            acks=1 cannot be copied, so a failover lacks them although the copy is shown as complete. No failover \
+            starts by itself, so an operator has to decide."
         fix "bring back the brokers of the source, or fail over.",
     SourceDenies "source_denies" Fails Current "the source denies the mirror access to a topic"
         so "The source runs, but these topics are not copied. Either no ACL allows the mirror's user to READ them, or \
