@@ -66,7 +66,7 @@ async fn threat_a_visitor_sees_and_does_only_what_the_own_user_may() -> Result<(
     // Alice arrives when only the controllers can check her password.
     stage.berlin.cluster.pause(1)?;
     let alice = stranger.sign_in("alice").await?;
-    alice.await_page("/", "No earlier state is known").await?;
+    alice.await_page("/?cluster=berlin&mirror=dr", "No earlier state is known").await?;
     alice.fail_over("").await?;
     alice.await_page("/history", "User:alice").await?;
     stage.berlin.cluster.resume(1)?;
