@@ -13,7 +13,8 @@ use crate::standby::nodes::{Node, is_loopback};
 
 /// The script that runs a node's install.sh. It brings the node's folder along, because a dry run writes none.
 pub fn installation(rendered: &Plan, node: &Node, options: &str) -> String {
-    let mut script = "copy=$(mktemp -d); trap 'rm -r \"$copy\"' EXIT; trap exit HUP PIPE TERM\n".to_owned();
+    let mut script =
+        "copy=$(mktemp -d); trap 'find \"$copy\" -delete' EXIT; trap exit HUP PIPE TERM\n".to_owned();
     for (name, text) in rendered.files_in(&node.name().to_string()) {
         // The shell has `printf` built in, so no secret appears in the list of processes.
         script += &format!("printf %s '{}' >\"$copy/{name}\"\n", text.replace('\'', r"'\''"));
