@@ -196,9 +196,10 @@ async fn the_command_in_the_preview_of_a_failover_keeps_the_records_that_it_name
     let (mut stage, written) = with_old_records(standby()).await?;
     stage.paris.stop(1)?;
     let preview = stage.sites.kagami("mirror failover --cluster berlin --all --dry-run").await?;
-    // A warning may name both topics, if the source stops while the mirror reads their configs.
-    let lists_payments = preview.lines().any(|line| line.trim_start().starts_with("payments:"));
-    ensure!(preview.contains("orders: about 137 of 137 offsets") && !lists_payments, "{preview}");
+    ensure!(
+        preview.contains("orders: about 137 of 137 offsets") && !preview.contains("payments:"),
+        "{preview}"
+    );
 
     let (_, advice) = preview.split_once("first run: kagami ").with_context(|| preview.clone())?;
     stage.sites.kagami(advice.lines().next().unwrap_or_default()).await?;
