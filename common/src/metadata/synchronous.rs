@@ -13,7 +13,7 @@ use super::fields::{codes, fields};
 use super::image::{MetadataImage, TopicImage};
 use super::record::MetadataRecord;
 use super::witness::{Agreement, Held, Offer};
-use crate::ids::{Association, MetadataOffset, TopicId, TopicIdPartition};
+use crate::ids::{Association, CutId, MetadataOffset, TopicId, TopicIdPartition};
 
 /// The first level of `kagami.metadata.version` that has these records.
 pub const SYNCHRONOUS_LEVEL: i16 = 3;
@@ -160,9 +160,8 @@ impl SyncHold {
             return false;
         };
         let image = usize::try_from(partition).ok().and_then(|index| topic.partitions.get(index));
-        image.is_some_and(|image| {
-            image.mirror.preparing_cut.as_ref().is_none_or(|cut| cut.id.0 < held.since.0)
-        })
+        // The cuts outlast their association, so a hold that has ended does not return with the next one.
+        image.is_some_and(|image| image.mirror.lowest_cut_since(CutId(held.since.0)).is_none())
     }
 }
 

@@ -12,3 +12,9 @@ fn a_copy_that_is_in_sync_has_all_that_its_source_has_shown() {
         }
     }
 }
+
+/// In this seed, a failover overtakes the PREPARING cut of one partition, and a second failback follows.
+#[test]
+fn a_second_failback_brings_no_ended_hold_back() {
+    assert_eq!(run(252_335_251, Transfer::Stream, None, false).0.violation, None);
+}

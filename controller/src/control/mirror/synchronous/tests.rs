@@ -541,6 +541,32 @@ fn the_topic_of_the_journals_gets_small_segments_unless_an_operator_has_chosen()
     }
 }
 
+fn preparing_cut(source: &Cluster, topic: &str, partition: i32) -> MetadataRecord {
+    MetadataRecord::Cut {
+        topic_id: id_of(topic),
+        partition,
+        kind: CutKind::Preparing,
+        association: Some(source.association(topic)),
+        offset: Offset(0),
+        leader_epoch: LeaderEpoch(6),
+        broker_id: BrokerId(1),
+        directory: directory(1),
+        log_end: None,
+    }
+}
+
+#[test]
+fn a_partition_that_has_left_the_hold_stays_out_when_its_topic_becomes_a_copy_again() {
+    let mut source = Cluster::holding(SyncMode::Strict);
+    source.commit(add_topics(&source.0, &states(&["a"]), AddPermissions::NONE).records);
+    source.commit(vec![preparing_cut(&source, "a", 0)]);
+    for name in ["m.removed", "m"] {
+        source.commit(vec![named("a", name)]);
+        let topic = source.0.topic("a").unwrap();
+        assert_eq!([0, 1].map(|index| source.hold().has_partition(topic, index)), [false, true], "{name}");
+    }
+}
+
 #[test]
 fn a_held_topic_follows_only_its_own_copy_and_leaves_the_hold_with_its_last_cut() {
     let mut source = Cluster::holding(SyncMode::Strict);
@@ -549,17 +575,7 @@ fn a_held_topic_follows_only_its_own_copy_and_leaves_the_hold_with_its_last_cut(
     assert!(add_topics(&source.0, &[elsewhere], AddPermissions::NONE).response[0].is_err());
     source.commit(add_topics(&source.0, &states(&["a"]), AddPermissions::NONE).records);
     for (partition, held) in [(0, "ab"), (1, "b")] {
-        source.commit(vec![MetadataRecord::Cut {
-            topic_id: id_of("a"),
-            partition,
-            kind: CutKind::Preparing,
-            association: Some(source.association("a")),
-            offset: Offset(0),
-            leader_epoch: LeaderEpoch(6),
-            broker_id: BrokerId(1),
-            directory: directory(1),
-            log_end: None,
-        }]);
+        source.commit(vec![preparing_cut(&source, "a", partition)]);
         assert_eq!(source.held(), held);
     }
     source.commit(vec![MetadataRecord::RemoveTopic { topic_id: id_of("b") }]);
