@@ -204,6 +204,27 @@ async fn a_new_topic_is_not_ready_before_its_checks_and_waits_for_no_interval() 
 }
 
 #[tokio::test]
+async fn a_source_that_stops_right_after_a_listing_does_not_make_its_configs_unreadable() -> Result<()> {
+    const COMPARE: &str = "mirror.configs.compare";
+    let mut stage = Stage::small().await?;
+    stage.mirror(&[("orders", 1)]).await?;
+    await_ready(&stage.berlin).await?;
+    let faults = stage.berlin.faults(1);
+    faults.hold(COMPARE)?;
+    faults.reached(COMPARE).await?;
+    stage.paris.stop(1)?;
+    let failed_cycles = || stage.berlin.cluster.log(1).matches("some topics have not arrived").count();
+    let before = failed_cycles();
+    faults.release(COMPARE)?;
+    eventually("the end of the cycle", LIMIT, || async { Ok((failed_cycles() > before).then_some(())) })
+        .await?;
+
+    let preview = stage.sites.kagami("mirror failover --cluster berlin --all --dry-run").await?;
+    ensure!(!preview.contains(ReasonCode::ConfigsUnreadable.text()), "{preview}");
+    Ok(())
+}
+
+#[tokio::test]
 #[ignore = "slow: offsets are old after a minute, and unit tests check the same verdicts"]
 async fn group_offsets_that_are_old_or_ahead_of_the_records_fail_the_verdict() -> Result<()> {
     let mut stage = Stage::small().await?;

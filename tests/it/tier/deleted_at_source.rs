@@ -194,6 +194,8 @@ async fn a_standby_without_a_bucket_lifts_the_retention_before_it_fails_a_delete
 #[tokio::test]
 async fn the_command_in_the_preview_of_a_failover_keeps_the_records_that_it_names() -> Result<()> {
     let (mut stage, written) = with_old_records(standby()).await?;
+    // The topics exist by now, so a healthy status shows that their configs have been compared.
+    await_healthy(&stage.sites).await?;
     stage.paris.stop(1)?;
     let preview = stage.sites.kagami("mirror failover --cluster berlin --all --dry-run").await?;
     ensure!(

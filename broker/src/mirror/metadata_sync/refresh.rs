@@ -472,6 +472,14 @@ impl Refresh {
                         .insert(name.clone(), Compared { settled_for: None, reasons, at: Instant::now() });
                     continue;
                 }
+                // The source may have stopped since the listing. So a settled comparison survives one unanswered
+                // question, with its differences and its age, and is due again.
+                if !is_answered
+                    && let Some(last) = memory.compared.get_mut(name)
+                    && last.settled_for.take().is_some_and(|of| Some(of) == association(&image, name))
+                {
+                    continue;
+                }
                 let why = refusals.remove(name).unwrap_or_else(|| "no answer".to_owned());
                 let reasons = vec![Reason::new(ReasonCode::ConfigsUnreadable, why).of_topic(name.clone())];
                 let settled_for = association(&image, name).filter(|_| is_answered);
