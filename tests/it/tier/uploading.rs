@@ -118,7 +118,11 @@ async fn a_crash_at_any_step_loses_nothing_and_shows_no_aborted_record() -> Resu
 #[tokio::test]
 async fn a_power_cut_does_not_take_the_commit_marker_of_uploaded_records() -> Result<()> {
     let s3 = S3::start()?;
-    let (power, noting) = Power::watch(spec(&s3, 1))?;
+    // A pass of retention would close the marker's segment, and a checkpoint would flush the closed segments.
+    let without_upkeep = spec(&s3, 1)
+        .with("log.retention.check.interval.ms", "3600000")
+        .with("replica.high.watermark.checkpoint.interval.ms", "3600000");
+    let (power, noting) = Power::watch(without_upkeep)?;
     let mut side = Side::start(noting).await?;
     side.client.create_topic(TOPIC, 1, 1, &[EVICTING, &[("segment.ms", "1")][..]].concat()).await?;
     let (bootstrap, began_ms, committed) = (side.bootstrap(), now_ms(), values("committed", 2));
