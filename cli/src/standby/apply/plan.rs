@@ -289,4 +289,28 @@ mod tests {
                 .contains("broker drain --cluster b --node-id 5")
         );
     }
+
+    /// `apply` shows a wait if a node is missing although none is down.
+    #[test]
+    fn a_broker_that_runs_but_has_not_registered_needs_no_step_and_is_still_missing() {
+        let (nodes, without_it) = (nodes(), cluster(3, &[]));
+        assert_eq!(planned(&Machine::default(), &[], Some(&without_it), &[]), "");
+        assert_eq!(down(Some(&without_it), &nodes), None);
+        assert_eq!(missing(Some(&without_it), &nodes).unwrap(), "broker-4 has not registered");
+        assert_eq!(missing(Some(&cluster(4, &[])), &nodes), None);
+    }
+
+    /// A dry run ends with the exit code 4 if there is any such note.
+    #[test]
+    fn only_a_cluster_with_other_nodes_than_its_file_gets_notes() {
+        let (nodes, mut without_voter) = (nodes(), cluster(4, &[]));
+        let noted = |cluster: &ClusterReport| notes(&nodes, cluster, "").join("\n");
+        assert_eq!(noted(&cluster(4, &[])), "");
+        assert_eq!(noted(&cluster(4, &[2, 103])), "");
+        let surplus = noted(&cluster(5, &[]));
+        assert!(surplus.starts_with("The file does not name"), "{surplus}");
+        without_voter.nodes.retain(|seen| seen.id != 103);
+        let no_voter = noted(&without_voter);
+        assert!(no_voter.starts_with("controller-103 is no voter"), "{no_voter}");
+    }
 }

@@ -62,3 +62,34 @@ pub async fn run(node: &Node, script: &str, limit: Duration) -> Result<String, F
     let said = String::from_utf8_lossy(&output.stderr);
     Err(Failure::refused(format!("{place} ({}):\n{}", output.status, said.trim_end().trim_end_matches('.'))))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::standby::file::Standby;
+    use crate::standby::nodes::{self, Role};
+
+    /// Runs the script that starts a broker whose unit is in this state. A shell function stands in for systemctl, and
+    /// prints each call that would change something.
+    fn start_in(state: &str) -> std::process::Output {
+        let text = "name = 'b'\n[nodes]\ncontrollers = ['c1', 'c2', 'c3']\nbrokers = ['b1', 'b2', 'b3']\n\
+                    [source]\nname = 'p'\nadmin = 'a'\nallow = []\n[mirrors.dr]\nsource = 'p'";
+        let nodes = nodes::of(&Standby::parse(text).unwrap());
+        let broker = nodes.iter().find(|node| node.role == Role::Broker).unwrap();
+        let systemctl = format!("systemctl() {{ case $1 in show) echo {state};; *) echo \"$*\";; esac; }}");
+        let script = format!("set -e\n{systemctl}\n{}", start(broker));
+        std::process::Command::new("sh").arg("-c").arg(script).output().unwrap()
+    }
+
+    #[test]
+    fn a_node_that_has_come_up_since_the_plan_is_not_restarted() {
+        for state in ["inactive", "failed", "activating"] {
+            let started = start_in(state);
+            assert!(started.status.success(), "{state}: {started:?}");
+            assert_eq!(String::from_utf8_lossy(&started.stdout), "restart --no-block kagami-broker\n");
+        }
+        let refused = start_in("active");
+        assert!(!refused.status.success() && refused.stdout.is_empty(), "{refused:?}");
+        assert!(String::from_utf8_lossy(&refused.stderr).contains("has started since"), "{refused:?}");
+    }
+}
