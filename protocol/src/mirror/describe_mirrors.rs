@@ -50,6 +50,10 @@ structure! {
         121 => tiered_topics: Option<Vec<StrBytes>>,
         /// For a client with CLUSTER_ACTION, a broker answers only with `source_answered_ms_ago` and `handover`.
         149 => source_contact_of: Option<StrBytes>,
+        /// With `source_contact_of`: the broker that asks. -1: the sender is older, or is no broker.
+        150 => asking_broker: i32 = -1,
+        /// The sync request under which that broker could take over with its last handover. -1: it could not.
+        151 => handover_receipt: i64 = -1,
         /// Each mirror has `past_retention`.
         153 => include_past_retention: bool,
     }

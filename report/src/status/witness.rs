@@ -65,7 +65,7 @@ fn cause_and_advice(state: ArmingState) -> Option<(&'static str, &'static str)> 
             "follow the advice of that finding.",
         ),
         NewCoordinator => (
-            "the mirror's coordinator has not yet seen for itself that the copy is complete",
+            "the mirror's coordinator has not yet seen that the copy is complete, or not yet told the other brokers",
             "wait some seconds. That needs the source's brokers and controllers, so if the source is lost, fail over.",
         ),
         SourceLacksWitness => (

@@ -51,7 +51,7 @@ pub async fn handle(
         && call.may_quietly(Operation::ClusterAction, Resource::Cluster)
     {
         let source_answered_ms_ago = mirroring.source_answered_ms_ago(mirror).unwrap_or(-1);
-        let handover = mirroring.handover(mirror).map(Box::new);
+        let handover = mirroring.hand_over(mirror, &request).map(Box::new);
         return DescribeMirrorsResponse { source_answered_ms_ago, handover, ..Default::default() };
     }
     if let Some(names) = &request.tiered_topics {

@@ -1,5 +1,6 @@
 //! Decides whether the standby is armed, for both the status and the claim. The other brokers keep the coordinator's
 //! answer as a *handover*, so that one of them can still fail over if the outage also takes the coordinator (W14).
+//! They confirm it with their next question, and the status says "armed" only then.
 
 use std::time::Duration;
 
@@ -40,16 +41,34 @@ impl Mirroring {
 
     /// What another broker of this cluster knows of the mirror's source.
     pub(super) async fn ask_peer(&self, peer: BrokerId, mirror: &str) -> Option<DescribeMirrorsResponse> {
-        let source_contact_of = Some(mirror.to_owned().into());
-        let question = DescribeMirrorsRequest { source_contact_of, summary_only: true, ..Default::default() };
+        let question = DescribeMirrorsRequest {
+            source_contact_of: Some(mirror.to_owned().into()),
+            summary_only: true,
+            asking_broker: self.broker.0,
+            handover_receipt: self.receipt(mirror).unwrap_or(-1),
+            ..Default::default()
+        };
         match timeout(PEER_PATIENCE, self.peers.call(peer, question.into(), PEER_PATIENCE)).await {
             Ok(Ok(Response::DescribeMirrors(answer))) => Some(answer),
             _ => None,
         }
     }
 
+    fn receipt(&self, mirror: &str) -> Option<i64> {
+        let image = self.cache.image();
+        self.lookout(mirror, |lookout, now_ms| lookout.receipt(&image, mirror, now_ms))
+    }
+
+    /// Answers another broker's `question`, and notes whether that broker has the handover already.
+    pub fn hand_over(&self, mirror: &str, question: &DescribeMirrorsRequest) -> Option<DescribedHandover> {
+        let (answer, image) = (self.handover(mirror)?, self.cache.image());
+        let (asker, receipt) = (BrokerId(question.asking_broker), question.handover_receipt);
+        self.lookout(mirror, |lookout, _| lookout.note_receipt(&image, asker, receipt, answer.is_armed));
+        Some(answer)
+    }
+
     /// The coordinator makes a new one. An older coordinator could withdraw none, so it needs the metadata level.
-    pub fn handover(&self, mirror: &str) -> Option<DescribedHandover> {
+    fn handover(&self, mirror: &str) -> Option<DescribedHandover> {
         let image = self.cache.image();
         if image.metadata_level() < HANDOVER_LEVEL || !self.sync_findings.lookouts.lock().contains_key(mirror)
         {
@@ -69,7 +88,7 @@ impl Mirroring {
     /// A coordinator that has no handover, for example after its restart, does not take this broker's away.
     pub(super) async fn keep_handover(&self, mirror: &str) {
         loop {
-            let (image, asked_ms) = (self.cache.image(), self.clock.steady_ms());
+            let (image, asked_ms, sent) = (self.cache.image(), self.clock.steady_ms(), self.receipt(mirror));
             let duty = coordinator_of(&image, mirror).filter(|_| image.metadata_level() >= HANDOVER_LEVEL);
             match duty.map(|(coordinator, _)| coordinator) {
                 Some(coordinator) if coordinator != self.broker => {
@@ -86,7 +105,10 @@ impl Mirroring {
                     self.handover(mirror);
                 }
             }
-            sleep(BETWEEN_HANDOVERS).await;
+            // The status waits for the receipt, so a new one is sent at once.
+            if sent == self.receipt(mirror) {
+                sleep(BETWEEN_HANDOVERS).await;
+            }
         }
     }
 
@@ -133,7 +155,13 @@ impl Mirroring {
             let detail = "the coordinator reaches no active controller, and a failover needs one";
             return Some((ArmingState::NotKnown, detail.to_owned()));
         }
-        let Err(cause) = self.armed(image, mirror) else { return Some((ArmingState::Armed, String::new())) };
+        let Err(cause) = self.armed(image, mirror) else {
+            // The wait has no state of its own, because older commands could not decode one.
+            return Some(match self.lookout(mirror, |lookout, _| lookout.awaited_successor(image, mirror)) {
+                Some(id) => (ArmingState::NewCoordinator, format!("the coordinator waits for broker {id}")),
+                None => (ArmingState::Armed, String::new()),
+            });
+        };
         let request = image.synchronous.requests.get(mirror);
         let lacks_replicas = request.is_some_and(|request| !standby_of(image, mirror, request).has_replicas);
         let detail = self.lookout(mirror, |lookout, _| match cause {

@@ -1,6 +1,7 @@
 //! What a coordinator with a witness learns from its rounds.
 
 use common::metadata::features::METADATA_FEATURE;
+use common::metadata::record::BrokerRegistration;
 use common::metadata::witness::{Agreement, Folder, HANDOVER_LEVEL, Mode, Offer, Settings, Term};
 use common::mirror_state::MIRROR_STATE_TOPIC;
 use protocol::mirror::commits::{CommitOffset, DecidedCommit};
@@ -124,7 +125,9 @@ fn a_successor_is_armed_until_the_window_ends_a_replica_is_replaced_or_the_hando
         let mut witness = WitnessView::default();
         witness
             .note(&PRESENT, Reading { term: PRESENT.term, began_ms: now_ms, owner: None, has_anchor: true });
-        successor.armed(now, "dr", Some(UNSURVEYED), &witness, now_ms).is_ok()
+        let is_armed = successor.armed(now, "dr", Some(UNSURVEYED), &witness, now_ms).is_ok();
+        assert_eq!(successor.receipt(now, "dr", now_ms), is_armed.then_some(ID));
+        is_armed
     };
     assert!(hand_over(None, &now, LATE_MS - 1));
     assert!(!hand_over(None, &now, LATE_MS));
@@ -132,6 +135,36 @@ fn a_successor_is_armed_until_the_window_ends_a_replica_is_replaced_or_the_hando
     assert!(hand_over(None, &now, 100));
     Arc::make_mut(&mut orders(&mut now).partitions[1]).registration.isr = vec![BrokerId(2)];
     assert!(!hand_over(None, &now, 100));
+}
+
+#[test]
+fn the_status_waits_for_a_valid_receipt_of_each_successor() {
+    let (mut image, mut lookout, peer) = (standby(0), Lookout::new(0), BrokerId(2));
+    let registration = BrokerRegistration {
+        broker_epoch: BrokerEpoch(1),
+        incarnation_id: Uuid::nil().into(),
+        endpoints: vec![],
+        inter_broker_endpoint: 0,
+        rack: None,
+        directories: vec![],
+        features: Default::default(),
+        fenced: false,
+        in_controlled_shutdown: false,
+    };
+    image.brokers.insert(peer, Arc::new(registration));
+    image.features.insert(METADATA_FEATURE.to_owned(), HANDOVER_LEVEL);
+    assert_eq!(lookout.awaited_successor(&image, "dr"), None, "only the coordinator is in sync");
+    let states = Arc::make_mut(image.topics.by_id.get_mut(&TopicId(Uuid::from_u128(2))).unwrap());
+    states.partitions.iter_mut().for_each(|it| Arc::make_mut(it).registration.isr.push(peer));
+    for (receipt, is_kept, awaited) in [(ID - 1, true, Some(peer)), (ID, false, Some(peer)), (ID, true, None)]
+    {
+        lookout.note_receipt(&image, peer, receipt, is_kept);
+        assert_eq!(lookout.awaited_successor(&image, "dr"), awaited, "{receipt} {is_kept}");
+    }
+    Arc::make_mut(image.brokers.get_mut(&peer).unwrap()).broker_epoch = BrokerEpoch(2);
+    assert_eq!(lookout.awaited_successor(&image, "dr"), Some(peer), "it has restarted");
+    image.features.insert(METADATA_FEATURE.to_owned(), HANDOVER_LEVEL - 1);
+    assert_eq!(lookout.awaited_successor(&image, "dr"), None, "older brokers send no receipt");
 }
 
 #[test]

@@ -1,10 +1,10 @@
 //! PURE: one standby broker's memory of when the source last answered and whether the copy was complete, from which it
 //! tells whether it is armed (W4, W5, W7, W12, W14 to W16). It is not stored, because a restart can lose records.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use common::ids::{BrokerId, LeaderEpoch};
+use common::ids::{BrokerEpoch, BrokerId, LeaderEpoch};
 use common::metadata::MetadataImage;
 use common::metadata::synchronous::SyncRequest;
 use common::metadata::witness::{Agreement, Folder, HANDOVER_LEVEL, Settings, Term};
@@ -15,7 +15,7 @@ use super::handover::{Admission, Handover, has_kept_replicas};
 use super::new_topics::AlwaysHeld;
 use super::standby::{Arming, Finding, Rejoining, Silence, Unarmed};
 use super::sync_period::{has_failed_over, needs_anchor};
-use super::takeover::{coordinator_of, finding_of, standby_of};
+use super::takeover::{coordinator_of, finding_of, standby_of, successors};
 use crate::reason::{Reason, ReasonCode};
 use crate::synchronous::copies;
 use crate::synchronous::report::SyncReport;
@@ -39,6 +39,8 @@ pub struct Lookout {
     always_held: AlwaysHeld,
     /// The last handover, with the image that has the in-sync replicas of that time.
     handover: Option<(Handover, Arc<MetadataImage>)>,
+    /// At the coordinator: the last `receipt` of each other broker, which ends when that broker restarts.
+    receipts: HashMap<BrokerId, (BrokerEpoch, Option<i64>)>,
     rejoining: Rejoining,
     /// W11: by the last dry run, a group that is in use would lack the offsets of its transactions.
     pub has_group_in_use: bool,
@@ -55,6 +57,7 @@ impl Lookout {
             arming: Arming::default(),
             always_held: AlwaysHeld::default(),
             handover: None,
+            receipts: HashMap::new(),
             rejoining: Rejoining::default(),
             has_group_in_use: false,
             setup_error: String::new(),
@@ -181,6 +184,31 @@ impl Lookout {
         self.handover = Some((Handover::receive(wire, &mut self.silence, asked_ms, now_ms), image));
         // This flag dates from when this broker was the coordinator, and the handover covers it.
         self.has_group_in_use = false;
+        self.receipts.clear();
+    }
+
+    /// The id of the present sync request, if this broker has a handover that it could act on.
+    pub fn receipt(&self, image: &MetadataImage, mirror: &str, now_ms: i64) -> Option<i64> {
+        let request = image.synchronous.requests.get(mirror)?;
+        self.inherited(image, request, now_ms).map(|_| request.id)
+    }
+
+    /// `broker` has sent `receipt` with its question. `is_kept`: the answer does not withdraw the handover.
+    pub fn note_receipt(&mut self, image: &MetadataImage, broker: BrokerId, receipt: i64, is_kept: bool) {
+        if let Some(known) = image.brokers.get(&broker) {
+            self.receipts.insert(broker, (known.broker_epoch, is_kept.then_some(receipt)));
+        }
+    }
+
+    /// A broker that could succeed this coordinator, but has not confirmed the handover. Only the status waits for it.
+    /// A receipt does not expire, because a frozen broker keeps its handover, and soon leaves the in-sync replicas.
+    pub fn awaited_successor(&self, image: &MetadataImage, mirror: &str) -> Option<BrokerId> {
+        let request =
+            image.synchronous.requests.get(mirror).filter(|_| image.metadata_level() >= HANDOVER_LEVEL)?;
+        successors(image, mirror).into_iter().find(|id| {
+            let wanted = image.brokers.get(id).map(|known| (known.broker_epoch, Some(request.id)));
+            self.receipts.get(id).copied() != wanted
+        })
     }
 
     pub fn described_handover(

@@ -151,7 +151,7 @@ impl Arming {
         Arming { caught_up: period, unlifted: period, shared_folder: Some(present.settings.folder) }
     }
 
-    /// The status and the claim use this one answer, so they cannot disagree.
+    /// The status and the claim use this one answer. Only the status also waits for the handover (W14).
     pub fn armed(
         &self,
         standby: &Standby,

@@ -38,6 +38,13 @@ pub fn coordinator_of(image: &MetadataImage, mirror: &str) -> Option<(BrokerId, 
     Some((registration.leader?, registration.leader_epoch))
 }
 
+/// The brokers that can become the mirror's coordinator if the present one is lost.
+pub(super) fn successors(image: &MetadataImage, mirror: &str) -> Vec<BrokerId> {
+    let partition = coordinator_partition(image, mirror).and_then(|id| image.partition(id));
+    let Some(registration) = partition.map(|it| &it.registration) else { return Vec::new() };
+    registration.isr.iter().copied().filter(|id| Some(*id) != registration.leader).collect()
+}
+
 pub fn standby_of(image: &MetadataImage, mirror: &str, request: &SyncRequest) -> Standby {
     let mut partitions = copies(image, &request.topics).flat_map(|topic| &topic.partitions);
     let hindrances = blocking_brokers::of_mirror(image, mirror);
