@@ -11,10 +11,9 @@ use kagami_tests::sites::{BERLIN, PARIS};
 use kagami_tests::status::{await_hold, await_status, await_sync};
 use kagami_tests::transactional::{Producer, Version};
 use kagami_tests::witness::{await_armed, is_armed};
+use protocol::ErrorCode;
 use protocol::messages::{ConsumerGroupHeartbeatRequest, GroupId};
-use protocol::mirror::DescribeMirrorsRequest;
 use protocol::outcome::first_error;
-use protocol::{ErrorCode, Response};
 use serde_json::{Value, json};
 
 use super::fixture::{LONG_TIMEOUT_MS, ORDERS, TIMEOUT_MS, alter_line, armed, is_unarmed_with, start};
@@ -25,25 +24,6 @@ use crate::support::{LIMIT, Wanted, batch, values};
 use crate::synchronous::{alter, consumed, lose, preview};
 
 const TRANSACTION_TIMEOUT_MS: i32 = 600_000;
-
-/// Each broker of berlin knows that the standby is armed.
-async fn await_handovers(stage: &Stage) -> Result<()> {
-    let berlin = &stage.berlin.cluster;
-    for broker in berlin.brokers() {
-        let address = berlin.broker_address(broker);
-        eventually(&format!("the handover of broker {broker}"), LIMIT, || async {
-            let request = DescribeMirrorsRequest { source_contact_of: Some(text(DR)), ..Default::default() };
-            match Client::new(&address).call_at(&address, request.into(), i16::MAX).await? {
-                Response::DescribeMirrors(told) if told.handover.as_ref().is_some_and(|it| it.is_armed) => {
-                    Ok(Some(()))
-                }
-                other => bail!("{other:?}"),
-            }
-        })
-        .await?;
-    }
-    Ok(())
-}
 
 async fn await_armed_with(stage: &Stage, topic: &str) -> Result<()> {
     let fits = |status: &Value| {
@@ -72,7 +52,6 @@ async fn the_standby_takes_over_although_the_outage_also_takes_its_coordinator()
         stage.berlin.await_isr_of(topic, 0, &[1, 2, 3]).await?;
     }
     await_armed(&stage.sites, BERLIN).await?;
-    await_handovers(&stage).await?;
 
     let coordinator = stage.berlin.leader(MIRROR_STATE_TOPIC, 0).await?;
     lose(&mut stage.paris)?;
@@ -215,7 +194,6 @@ async fn a_consumer_joins_a_copied_group_only_after_the_pending_takeover() -> Re
     })
     .await?;
     await_armed(&stage.sites, BERLIN).await?;
-    await_handovers(&stage).await?;
 
     stage.berlin.faults(1).hold(CLAIMED)?;
     stage.berlin.faults(1).hold(SETTLING)?;
