@@ -132,8 +132,32 @@ impl Status {
     pub fn findings(&self) -> Vec<Finding> {
         let of_mirrors = self.mirrors.iter().flat_map(|mirror| self.findings_of(mirror));
         let mut all = Vec::from_iter(self.of_cluster.iter().cloned().chain(of_mirrors));
+        for code in [ReasonCode::SourceSilent, ReasonCode::SourceTakesNoWrites] {
+            self.advise_one_failover(code, &mut all);
+        }
         all.sort_by_key(|found| std::cmp::Reverse(found.severity));
         all
+    }
+
+    /// If all of a source's several mirrors have this finding, one command fails them over.
+    fn advise_one_failover(&self, code: ReasonCode, all: &mut [Finding]) {
+        let is_of =
+            |found: &Finding, it: &MirrorStatus| found.is(code) && found.mirror.as_ref() == Some(&it.name);
+        for mirror in &self.mirrors {
+            let Some(id) = mirror.described.source_cluster_id.as_deref() else { continue };
+            let same = self.mirrors.iter().filter(|it| it.described.source_cluster_id.as_deref() == Some(id));
+            let same = Vec::from_iter(same.filter(|it| !it.groups.is_empty()));
+            if same.len() < 2 || !same.iter().all(|it| all.iter().any(|found| is_of(found, it))) {
+                continue;
+            }
+            let own = mirror.command("failover").with("--all").arguments;
+            for command in all.iter_mut().filter(|found| is_of(found, mirror)).flat_map(|it| &mut it.remedy) {
+                if command.arguments.starts_with(&own) {
+                    let whole = Command::kagami("mirror failover").option("--source", id).with("--all");
+                    command.arguments.splice(..own.len(), whole.arguments);
+                }
+            }
+        }
     }
 
     /// The findings of the cluster have those of each role, of the tier, and of the evidence that all mirrors share.

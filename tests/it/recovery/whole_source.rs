@@ -5,9 +5,12 @@ use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::dance::teams::{Company, Listener, Team};
 use kagami_tests::eventually::eventually;
 use kagami_tests::json_schema;
+use kagami_tests::proxy::Link;
+use kagami_tests::status::await_status;
 use protocol::ErrorCode;
 use serde_json::{Value, json};
 
+use super::remedies::await_remedies;
 use crate::support::{LIMIT, slots};
 
 const BERLIN: usize = 1;
@@ -46,6 +49,19 @@ async fn a_mirror_that_hangs_and_then_refuses_stops_no_other_and_a_repetition_fi
         "{refused}"
     );
     assert_eq!(company.write(BERLIN, "pay-0").await?, read_only);
+
+    sites.set_link(Link::Refused);
+    let advised = eventually("the status advises one failover", LIMIT, || async {
+        let lines = await_remedies(sites, "berlin", "source_silent").await?;
+        let advised = lines.iter().find(|line| line.contains("--source")).cloned();
+        ensure!(advised.is_some(), "{lines:?}");
+        Ok(advised)
+    })
+    .await?;
+    let page = sites.kagami(&advised).await?;
+    ensure!(page.contains("2 mirrors of that source: pay, shop"), "{page}");
+    sites.set_link(Link::Open);
+    await_status(sites, "berlin", |status| !status["findings"].to_string().contains("source_silent")).await?;
 
     let (faults, place) = (sites.faults(), "failover.request@shop");
     faults.hold(place)?;
