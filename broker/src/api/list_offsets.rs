@@ -9,6 +9,7 @@ use common::ids::*;
 use common::service::Call;
 use futures::future::select_all;
 use protocol::ErrorCode;
+use protocol::fetch::ANY_REPLICA_READER;
 use protocol::messages::list_offsets_request::ListOffsetsPartition;
 use protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
@@ -65,7 +66,7 @@ pub async fn handle(call: &Call, broker: &BrokerContext, request: ListOffsetsReq
             };
             let begun = match twice.contains(&(&topic.name, wanted.partition_index)) {
                 true => Err(ErrorCode::InvalidRequest),
-                false => begin(replicas, &key, wanted, isolation, version),
+                false => begin(replicas, &key, wanted, request.replica_id.0, isolation, version),
             };
             let code = match begun {
                 Ok((partition, listing)) => {
@@ -91,6 +92,7 @@ fn begin(
     replicas: &ReplicaManager,
     key: &PartitionKey,
     wanted: &ListOffsetsPartition,
+    replica_id: i32,
     isolation: Isolation,
     version: i16,
 ) -> Result<(Arc<Partition>, Listing), ErrorCode> {
@@ -99,6 +101,7 @@ fn begin(
     }
     let partition = replicas.resolve(key).map_err(|error| error.code())?;
     let query = match wanted.timestamp {
+        LATEST if replica_id == ANY_REPLICA_READER => OffsetQuery::LogEnd,
         LATEST => OffsetQuery::Latest,
         EARLIEST => OffsetQuery::Earliest,
         EARLIEST_LOCAL => OffsetQuery::EarliestLocal,

@@ -6,12 +6,14 @@
 
 mod alarm;
 mod contact;
+mod log_end;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use common::ids::*;
 use common::process::clock::Clock;
+use kagami_mirror::status::readiness::BEHIND_MS;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::record::Heard;
@@ -57,8 +59,12 @@ struct Known {
     told_ms: i64,
     /// When copying began, or was taken up again after a failure.
     begun_ms: i64,
-    /// When the copy last had everything that the source had then.
-    complete_ms: Option<i64>,
+    /// When the copy last had everything below the source's high watermark.
+    caught_up_ms: Option<i64>,
+    /// A log end of the source, and when it was asked for. It stays until the high watermark has reached it.
+    log_end: Option<(Offset, i64)>,
+    /// All that the source had accepted at this time is below its high watermark.
+    replicated_ms: Option<i64>,
     /// When this leader last appended to an empty log.
     empty_ms: Option<i64>,
     /// When the question was sent whose answer told `source`.
@@ -126,6 +132,8 @@ pub struct LagReading {
     /// The source answers and offers more, but nothing arrives. It does not offer records of an open transaction.
     pub is_stalled: bool,
     pub awaits_eviction: bool,
+    /// The copy keeps up, but `complete_ms` stands still, because the source cannot replicate its newest records.
+    pub awaits_replicas: bool,
     pub complete_ms: Option<i64>,
     /// An earlier `complete_ms` may come from a leader whose log had more records.
     pub begun_ms: i64,
@@ -155,10 +163,10 @@ impl Known {
         self.source.map(|_| self.told_ms.max(by_connection))
     }
 
-    fn complete_ms(&self) -> Option<i64> {
+    fn caught_up_ms(&self) -> Option<i64> {
         match (self.source, self.destination) {
             (Some(source), Some(destination)) if destination >= source => Some(self.vouched_ms()),
-            _ => self.complete_ms,
+            _ => self.caught_up_ms,
         }
     }
 
@@ -176,7 +184,7 @@ impl Known {
     fn pursue_goal(&mut self) {
         let reached = self.destination;
         if let Some((_, at_ms)) = self.goal.take_if(|(end, _)| Some(*end) <= reached) {
-            self.complete_ms = self.complete_ms.max(Some(at_ms));
+            self.caught_up_ms = self.caught_up_ms.max(Some(at_ms));
         }
         if self.goal.is_none() && self.source > reached {
             self.goal = self.source.map(|end| (end, self.vouched_ms()));
@@ -194,7 +202,7 @@ impl Known {
 
     /// Answers that leave the partition out say nothing of it any more.
     fn settle(&mut self) {
-        self.complete_ms = self.complete_ms();
+        self.caught_up_ms = self.caught_up_ms();
         self.vouched_ms = self.vouched_ms();
         self.told_ms = self.answered_ms().unwrap_or(self.told_ms);
         if let Some(contact) = self.follows.take() {
@@ -234,7 +242,9 @@ impl Lag {
             destination: None,
             told_ms: now_ms,
             begun_ms: now_ms,
-            complete_ms: None,
+            caught_up_ms: None,
+            log_end: None,
+            replicated_ms: None,
             empty_ms: None,
             vouched_ms: now_ms,
             goal: None,
@@ -265,6 +275,8 @@ impl Lag {
         if step >= known.step {
             known.settle();
             (known.step, known.fetcher, known.awaits_eviction) = (step, Some(contact.clone()), false);
+            // The source may have truncated its log meanwhile.
+            known.log_end = known.log_end.filter(|_| known.is_withheld());
         }
     }
 
@@ -333,8 +345,9 @@ impl Lag {
             let steady = |at_ms: i64| (now.steady_ms - (now.wall_ms - at_ms.max(0)).max(0)).min(latest_ms);
             known.source = Some(heard.source_end);
             known.told_ms = steady(heard.answered_ms);
-            known.complete_ms = heard.complete_ms.map(steady);
-            known.vouched_ms = known.complete_ms.unwrap_or(known.told_ms);
+            known.caught_up_ms = heard.complete_ms.map(steady);
+            known.replicated_ms = known.caught_up_ms;
+            known.vouched_ms = known.caught_up_ms.unwrap_or(known.told_ms);
         }
     }
 
@@ -378,7 +391,7 @@ impl Lag {
         if is_empty {
             known.empty_ms = Some(known.told_ms);
         }
-        Some(known.told_ms - known.complete_ms.max(known.empty_ms)?)
+        Some(known.told_ms - known.caught_up_ms.max(known.empty_ms)?)
     }
 
     pub fn fetched(&self, bytes: u64) {
@@ -393,7 +406,9 @@ impl Lag {
         let known = self.known.lock();
         let (silence, is_fresh) = (known.silence(now_ms), known.is_fresh(now_ms));
         let has_waited = known.waiting_since_ms.is_some_and(|since_ms| now_ms - since_ms > STALLED_MS);
+        let keeps_up = silence.is_none() && is_fresh && known.caught_up_ms() >= Some(now_ms - BEHIND_MS);
         LagReading {
+            awaits_replicas: keeps_up && known.is_withheld(),
             is_stalled: has_waited && silence.is_none() && is_fresh && !known.awaits_eviction,
             awaits_eviction: known.awaits_eviction,
             source: known.source.or(known.first_seen),

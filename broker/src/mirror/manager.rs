@@ -18,6 +18,7 @@ mod failovers;
 mod first_contact;
 mod hearing;
 mod leaders;
+mod log_ends;
 mod marking;
 mod mirrors;
 mod planning;
@@ -66,6 +67,7 @@ use crate::coordinator::Timers;
 
 use effects::Batches;
 use leaders::watch_leaders;
+use log_ends::watch_log_ends;
 pub use mirrors::Mirrors;
 pub use planning::{Planned, Positions};
 use stalled::watch_stalled;
@@ -214,6 +216,8 @@ impl MirrorManager {
         let done = Mutex::new(Some(spawn_on(runtime, "mirror-manager", task.run())));
         let watching = watch_leaders(mirrors.clone(), fetchers.clone(), stop.clone());
         spawn_on(runtime, "mirror-source-leaders", watching);
+        let watching = watch_log_ends(mirrors.clone(), fetchers.clone(), clock.clone());
+        spawn_on(runtime, "mirror-log-ends", stop.clone().run_until_cancelled_owned(watching).map(drop));
         let watching = watch_stalled(mirrors.clone(), view.clone(), clock.clone());
         spawn_on(runtime, "mirror-stalled", stop.clone().run_until_cancelled_owned(watching).map(drop));
         Arc::new(MirrorManager {

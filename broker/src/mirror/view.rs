@@ -39,6 +39,7 @@ pub struct Seen {
     pub silence: Option<Silence>,
     pub is_stalled: bool,
     pub awaits_eviction: bool,
+    pub awaits_replicas: bool,
     pub reason: String,
     /// The age of the source's last answer; `None`: it never answered.
     pub answered_ms_ago: Option<i64>,
@@ -93,6 +94,7 @@ impl ViewEntry {
             silence: reading.silence.filter(|_| copies),
             is_stalled,
             awaits_eviction,
+            awaits_replicas: copies && reading.awaits_replicas,
             reason: reasons.into_iter().flatten().collect::<Vec<_>>().join(SEPARATOR),
             answered_ms_ago: reading.answered_ms.map(ago),
             complete_ms_ago: reading.complete_ms.map(ago),
@@ -117,6 +119,9 @@ fn hindrance(reading: &LagReading, now: Now) -> Option<String> {
         )),
         Some(Silence::Throttled) => {
             Some(format!("a client quota at the source holds the copy up since {}", since()))
+        }
+        None if reading.awaits_replicas => {
+            Some("the source has not replicated its newest records, so they cannot be copied".to_owned())
         }
         None => match (reading.held_back_at(), reading.brake) {
             (Some(offset), _) => Some(format!(

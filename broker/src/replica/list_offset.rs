@@ -20,6 +20,8 @@ pub enum OffsetQuery {
     LatestTiered,
     EarliestPendingUpload,
     Latest,
+    /// Also above the high watermark.
+    LogEnd,
     MaxTimestamp,
     Timestamp(i64),
 }
@@ -152,6 +154,7 @@ impl Partition {
                 untimed(first, log.epoch_at(first))
             }
             OffsetQuery::EarliestPendingUpload => Ok(TimeStep::Done(None)),
+            OffsetQuery::LogEnd => untimed(log.log_end_offset(), log.latest_epoch()),
             OffsetQuery::Latest if is_known => untimed(last_fetchable, log.latest_epoch()),
             OffsetQuery::Latest => Err(ReadFailure::OffsetNotAvailable),
             OffsetQuery::MaxTimestamp | OffsetQuery::Timestamp(_) => {

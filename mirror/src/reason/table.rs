@@ -275,8 +275,8 @@ reason_codes! {
     SourceTakesNoWrites "source_takes_no_writes" Alerts Cluster
         "production cannot take writes, because the source has lost replicas" level 6
         so "For more than 30 s, these partitions have refused producers with acks=all. Records that they accept with \
-            acks=1 cannot be copied, so a failover lacks them although the copy is shown as complete. No failover \
-            starts by itself, so an operator has to decide."
+            acks=1 cannot be copied, so a failover lacks them. The status tells up to when the copy is complete. No \
+            failover starts by itself, so an operator has to decide."
         fix "bring back the brokers of the source, or fail over.",
     SourceDenies "source_denies" Fails Current "the source denies the mirror access to a topic"
         so "The source runs, but these topics are not copied. Either no ACL allows the mirror's user to READ them, or \

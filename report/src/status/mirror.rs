@@ -193,6 +193,11 @@ impl Group {
         )
     }
 
+    /// A copy does not lag for records that the source cannot give out.
+    pub(super) fn is_behind(&self) -> bool {
+        self.behind_ms > Some(BEHIND_MS) && !self.codes.contains(&ReasonCode::SourceTakesNoWrites)
+    }
+
     pub(super) fn is_within(&self, topics: &BTreeSet<String>) -> bool {
         self.count == self.names.len() as i64 && self.topics.iter().all(|topic| topics.contains(topic))
     }
@@ -515,7 +520,7 @@ impl MirrorStatus {
 
     pub fn condition(&self) -> Condition {
         let has = |kind| self.count(kind) > 0;
-        let is_behind = self.read_only().any(|group| group.behind_ms > Some(BEHIND_MS));
+        let is_behind = self.read_only().any(Group::is_behind);
         let by_weight = [
             (has(Kind::Silent), Condition::SourceSilent),
             (self.described.drill.is_some(), Condition::Drill),

@@ -440,7 +440,7 @@ impl MirrorStatus {
             };
             found.push(finding.detail(group.line(self.at_ms)).of_topics(group.topics.clone()));
         }
-        let behind = self.of_kind(Kind::Copying).filter(|group| group.behind_ms > Some(BEHIND_MS));
+        let behind = self.of_kind(Kind::Copying).filter(|group| group.is_behind());
         found.extend(self.of_lag(ReasonCode::Behind, behind.collect()));
         // Older brokers give no verdict, and their first copy has never changed the exit code.
         let first_copies = self.of_kind(Kind::FirstCopy).filter(|_| self.verdict.fails());

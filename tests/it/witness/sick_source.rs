@@ -8,7 +8,7 @@ use kagami_tests::eventually::eventually;
 use kagami_tests::json_schema;
 use kagami_tests::proxy::Link;
 use kagami_tests::sites::{BERLIN, PARIS};
-use kagami_tests::status::await_status;
+use kagami_tests::status::{await_status, time_ms};
 use kagami_tests::witness::{await_armed, is_armed};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
@@ -18,6 +18,7 @@ use super::status::{await_sample, has_finding};
 use super::takeover::entries;
 use crate::recovery::Stage;
 use crate::recovery::remedies::{await_remedies, run_remedies};
+use crate::support::{batch, now_ms};
 
 const LASTING: Duration = Duration::from_secs(30);
 
@@ -78,6 +79,7 @@ async fn a_source_that_has_lost_two_of_three_brokers_needs_an_operator() -> Resu
     const CODE: &str = "source_takes_no_writes";
     let (mut stage, _witness) = armed(ClusterSpec::new(1, 3)).await?;
     let leader = stage.paris.leader(ORDERS, 0).await?;
+    let address = stage.paris.client.leader(ORDERS, 0).await?;
     let followers = Vec::from_iter(stage.paris.cluster.brokers().into_iter().filter(|id| *id != leader));
     let began = Instant::now();
     followers.iter().try_for_each(|id| stage.paris.kill(*id))?;
@@ -88,13 +90,28 @@ async fn a_source_that_has_lost_two_of_three_brokers_needs_an_operator() -> Resu
     {
         ensure!(findings.contains(words), "{words}: {findings}");
     }
+    stage.paris.client.assume_leader(ORDERS, 0, &address);
+    let produced = stage.paris.client.produce_with(ORDERS, 0, batch(&["acks=1"]), 1, 10_000).await?;
+    ensure!(produced.error_code == 0, "error {}: {:?}", produced.error_code, produced.message);
+    // The command turns an age into a time, which is late by the time that the answer took.
+    let latest_ms = now_ms() + 1_000;
+    await_status(&stage.sites, BERLIN, |status| {
+        let mirror = &status["mirrors"][0];
+        mirror.to_string().contains("has not replicated its newest records")
+            && time_ms(&mirror["complete_at"]).is_ok_and(|at_ms| at_ms <= latest_ms)
+            && mirror["readiness"]["ready"] == true
+    })
+    .await?;
     await_status(&stage.sites, BERLIN, |status| is_armed(status) && has_finding(status, CODE)).await?;
     let claims = entries(&stage, "claim").await?;
     ensure!(claims.is_empty(), "{claims:#?}");
     run_remedies(&stage.sites, BERLIN, CODE).await?;
 
     stage.paris.restart(followers[0])?;
-    await_status(&stage.sites, BERLIN, |status| is_armed(status) && !has_finding(status, CODE))
-        .await
-        .map(drop)
+    await_status(&stage.sites, BERLIN, |status| {
+        let is_current = time_ms(&status["mirrors"][0]["complete_at"]).is_ok_and(|at_ms| at_ms > latest_ms);
+        is_current && is_armed(status) && !has_finding(status, CODE)
+    })
+    .await
+    .map(drop)
 }

@@ -312,6 +312,15 @@ impl FetcherManager {
             .collect()
     }
 
+    /// The partitions that the source serves, by the address of their leader.
+    pub fn slots_by_leader(&self, mirror: &str) -> HashMap<String, Vec<Arc<FetchSlot>>> {
+        let (state, mut sorted) = (self.state.lock(), HashMap::<_, Vec<_>>::new());
+        for one in state.running.values().filter(|one| &*one.key.mirror == mirror && one.slot.is_fetching()) {
+            sorted.entry(format!("{}:{}", one.key.host, one.key.port)).or_default().push(one.slot.clone());
+        }
+        sorted
+    }
+
     /// Whether a broker of the source does not answer the confirmations of this mirror.
     pub fn misses_answers(&self, mirror: &str) -> bool {
         let (state, now_ms) = (self.state.lock(), self.clock.steady_ms());

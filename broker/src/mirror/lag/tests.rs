@@ -251,3 +251,28 @@ fn each_change_rings_the_alarm_and_no_reading_does() {
         assert_eq!(Vec::from_iter(alarms.take()), [id]);
     }
 }
+
+#[test]
+fn a_copy_is_not_complete_while_the_high_watermark_stands_below_the_log_end() {
+    let (lag, contact) = copying();
+    lag.destination_is_at(Offset(10));
+    // The source's log end and high watermark at a time, and the time of completeness 6 s later.
+    for (at_ms, log_end, high_watermark, complete_ms) in [
+        (10_000, 10, 8, None),
+        (20_000, 10, 10, Some(26_000)),
+        (30_000, 10, 10, Some(36_000)),
+        (40_000, 12, 10, Some(30_000)),
+        (200_000, 15, 10, Some(30_000)),
+        (210_000, 10, 10, Some(216_000)),
+    ] {
+        lag.source_log_ends_at(1, Offset(log_end), at_ms);
+        told(&lag, &contact, high_watermark, at_ms + 6_000);
+        let reading = lag.reading(at_ms + 6_000);
+        assert_eq!((reading.complete_ms, reading.awaits_replicas), (complete_ms, log_end > high_watermark));
+        let recorded = lag.heard(Now { wall_ms: at_ms, steady_ms: at_ms }).and_then(|it| it.complete_ms);
+        assert_eq!(recorded, complete_ms);
+    }
+    lag.source_log_ends_at(1, Offset(11), 220_000);
+    told(&lag, &contact, 10, 221_000);
+    assert_eq!(lag.reading(221_000).complete_ms, Some(221_000), "the replicas have had no time yet");
+}

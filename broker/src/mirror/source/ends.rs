@@ -1,12 +1,12 @@
 //! PURE: builds the ListOffsets request that asks where partitions end or begin, by default for their high watermarks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use common::ids::LeaderEpoch;
 use protocol::StrBytes;
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use protocol::messages::{ListOffsetsRequest, TopicName};
+use protocol::messages::{ListOffsetsRequest, ListOffsetsResponse, TopicName};
 
 /// In ListOffsets, in place of a time.
 pub const LATEST: i64 = -1;
@@ -31,4 +31,11 @@ pub fn request(wanted: Vec<(Arc<str>, ListOffsetsPartition)>) -> ListOffsetsRequ
         ListOffsetsTopic::default().with_name(name).with_partitions(partitions)
     });
     ListOffsetsRequest::default().with_replica_id(CONSUMER_REPLICA_ID.into()).with_topics(topics.collect())
+}
+
+/// The error code and the offset of each partition.
+pub fn by_partition(answer: &ListOffsetsResponse) -> HashMap<(&str, i32), (i16, i64)> {
+    let all =
+        answer.topics.iter().flat_map(|it| it.partitions.iter().map(move |one| (it.name.as_str(), one)));
+    all.map(|(topic, one)| ((topic, one.partition_index), (one.error_code, one.offset))).collect()
 }

@@ -16,8 +16,10 @@ fn a_partition_is_ready_only_while_it_is_known_to_keep_up() {
         ..copying()
     };
     let pausing = || PartitionDetail { reason_codes: Some(vec!["awaits_eviction".into()]), ..copying() };
+    let withheld = PartitionDetail { reason_codes: Some(vec!["source_takes_no_writes".into()]), ..copying() };
     for (partition, code) in [
         (copying(), None),
+        (PartitionDetail { complete_ms_ago: BEHIND_MS + 1, ..withheld }, None),
         (pausing(), None),
         (PartitionDetail { complete_ms_ago: -1, ..pausing() }, Some(AwaitsEviction)),
         (PartitionDetail { lag: -1, ..pausing() }, Some(AwaitsEviction)),

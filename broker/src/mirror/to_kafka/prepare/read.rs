@@ -1,13 +1,12 @@
 //! Reads a partition's log, at Kafka or here, one chunk after the other.
 
-use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 
 use common::ids::*;
 use common::process::concurrent::spawn_blocking;
 use kagami_mirror::reason::{ReasonCode, Refusal};
-use protocol::messages::BrokerId as WireBroker;
+use protocol::fetch::ANY_REPLICA_READER;
 use protocol::{ErrorCode, Request, Response};
 
 use super::chunk::{Aborted, Chunk, HIGHEST_OFFSET};
@@ -70,31 +69,23 @@ pub enum Bound {
 
 /// For partitions of one leader, in their order.
 pub async fn bounds(client: &SourceClient, places: &[&Place], bound: Bound) -> Vec<Result<i64, Refusal>> {
-    /// Kafka tells this replica its log end, also above the high watermark.
-    const DEBUGGING_REPLICA: i32 = -2;
-    const EARLIEST: i64 = -2;
     let Some(leader) = places.first() else { return Vec::new() };
     let mut wanted = Vec::new();
     for Place { at, .. } in places {
         let latest = ends::of(at.partition, at.epoch);
-        let asked = if bound == Bound::LogStart { latest.with_timestamp(EARLIEST) } else { latest };
+        let asked = if bound == Bound::LogStart { latest.with_timestamp(ends::EARLIEST) } else { latest };
         wanted.push((at.topic.clone(), asked));
     }
     let mut request = ends::request(wanted).with_isolation_level(i8::from(bound == Bound::LastStable));
     if bound == Bound::LogEnd {
-        request.replica_id = WireBroker(DEBUGGING_REPLICA);
+        request.replica_id = ANY_REPLICA_READER.into();
     }
     let answer = match client.call_at(&leader.address, Request::ListOffsets(request)).await {
         Ok((Response::ListOffsets(answer), _)) => answer,
         Ok(_) => return vec![Err(not_answered(unexpected("ListOffsets"))); places.len()],
         Err(failure) => return vec![Err(not_answered(failure)); places.len()],
     };
-    let mut by_partition = HashMap::new();
-    for topic in &answer.topics {
-        for one in &topic.partitions {
-            by_partition.insert((topic.name.as_str(), one.partition_index), (one.error_code, one.offset));
-        }
-    }
+    let by_partition = ends::by_partition(&answer);
     let found = places.iter().map(|place| match by_partition.get(&(&*place.at.topic, place.at.partition)) {
         Some(&(0, offset)) if (0..=HIGHEST_OFFSET).contains(&offset) => Ok(offset),
         Some(&(code, _)) => Err(not_known(format!("ListOffsets at Kafka: {}", error_name(code)))),

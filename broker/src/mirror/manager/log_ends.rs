@@ -1,0 +1,42 @@
+//! Asks the source's leaders where their logs end, because a fetch tells only the high watermark (ADR 161).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::ids::Offset;
+use common::process::clock::Clock;
+use futures::{FutureExt, future::join_all};
+use protocol::fetch::ANY_REPLICA_READER;
+use protocol::{Request, Response};
+
+use super::Mirrors;
+use crate::mirror::fetcher::{FetchSlot, FetcherManager};
+use crate::mirror::metadata_sync::turns::ask_each;
+use crate::mirror::source::{SourceClient, ends};
+
+const PAUSE: Duration = Duration::from_secs(10);
+
+pub async fn watch_log_ends(mirrors: Arc<Mirrors>, fetchers: Arc<FetcherManager>, clock: Arc<dyn Clock>) {
+    let due = move || {
+        Vec::from_iter(mirrors.clients().into_iter().map(|client| {
+            let leaders = fetchers.slots_by_leader(&client.mirror).into_iter();
+            let all = join_all(leaders.map(|(at, slots)| ask(client.clone(), at, slots, clock.steady_ms())));
+            (client.mirror.clone(), all.map(drop))
+        }))
+    };
+    ask_each(PAUSE, due).await;
+}
+
+/// The fetchers report a source that fails.
+async fn ask(client: Arc<SourceClient>, address: String, slots: Vec<Arc<FetchSlot>>, asked_ms: i64) {
+    let wanted =
+        Vec::from_iter(slots.iter().map(|it| (it.topic.clone(), ends::of(it.id.partition, it.source_epoch))));
+    let request = Request::ListOffsets(ends::request(wanted).with_replica_id(ANY_REPLICA_READER.into()));
+    let Ok((Response::ListOffsets(answer), _)) = client.call_at(&address, request).await else { return };
+    let told = ends::by_partition(&answer);
+    for slot in &slots {
+        if let Some(&(0, end @ 0..)) = told.get(&(&*slot.topic, slot.id.partition)) {
+            slot.lag().source_log_ends_at(slot.token.step, Offset(end), asked_ms);
+        }
+    }
+}
