@@ -420,6 +420,7 @@ fn led(
         let code = code.or(seen.awaits_eviction.then_some(ReasonCode::AwaitsEviction));
         let awaits_release = entry.report.state == MirrorState::Stopped && topic.is_failover_accepted();
         let code = code.or_else(|| entry.report.wait.filter(|_| !awaits_release)?.code());
+        let code = code.or(seen.awaits_replicas.then_some(ReasonCode::SourceTakesNoWrites));
         detail.reason_codes = code.map(|code| {
             let codes = entry.paused.then_some(ReasonCode::Paused).into_iter().chain([code]);
             codes.map(|code| code.name().into()).collect()
