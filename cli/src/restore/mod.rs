@@ -141,7 +141,10 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
     let cluster_id = kafka.cluster_id().await?;
     let directory = Directory::new(arguments.directory.as_deref(), &cluster_id, &choice);
 
-    let (earlier, anew) = (directory.job()?, directory.how_to_begin_anew());
+    let (mut earlier, anew) = (directory.job()?, directory.how_to_begin_anew());
+    let is_abandoned = earlier.as_ref().is_some_and(|job| job.cluster_id == cluster_id)
+        && Box::pin(topics::are_all_deleted(&kafka, &directory)).await?;
+    let abandoned = earlier.take_if(|_| is_abandoned);
     let (mut owner, mut point) = (arguments.owner.clone(), arguments.point);
     if let Some(job) = &earlier {
         let is_same = job.cluster_id == cluster_id
@@ -163,13 +166,19 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
     let mut target = Box::pin(survey::take(&kafka, &site, &backup, &choice)).await?;
     for (saved, there) in backup.topics.iter().zip(&mut target.topics) {
         let state = directory.topic(&saved.new_name)?;
-        there.begun = state.filter(|state| state.id.is_some() && state.id == there.id);
+        there.begun = state.filter(|state| earlier.is_some() && state.id.is_some() && state.id == there.id);
     }
     target.began_empty = earlier.as_ref().map_or(target.began_empty, |job| job.began_empty);
 
     let plan = Plan::of(&backup, &target, &choice);
-    if earlier.is_some() {
-        println!("This continues an unfinished restore. {anew}.\n");
+    if let Some(Job { point, .. }) = &earlier {
+        println!(
+            "This continues an unfinished restore from point {point}, even if newer points exist.\n{anew}.\n"
+        );
+    } else if let Some(Job { point, .. }) = &abandoned {
+        println!(
+            "The topics of an unfinished restore from point {point} were deleted, so this one begins anew.\n"
+        );
     }
     println!("{}\n", screen::preview(&plan, now_ms));
     output::fields(json!({ "restore": screen::value(&plan) }));
@@ -196,7 +205,7 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
             producer_id: kafka.new_producer_id().await?,
         },
     };
-    let _lock = directory.begin(&job)?;
+    let _lock = directory.begin(&job, abandoned.as_ref())?;
     interrupt::last_line("interrupted. To continue the restore, repeat the command".to_owned());
     let steps = Steps {
         kafka: &kafka,

@@ -21,6 +21,7 @@ use crate::failure::Failure;
 /// Inside `--directory`, so that the command removes nothing else there.
 const FOLDER: &str = "kagami-restore";
 const JOB: &str = "job.json";
+const TOPICS: &str = "topics";
 const TOPIC: &str = "topic.json";
 
 #[derive(PartialEq, Serialize, Deserialize)]
@@ -94,18 +95,35 @@ impl Directory {
         read_json(&self.0.join(JOB))
     }
 
-    /// The result keeps other commands out while it lives.
-    pub fn begin(&self, job: &Job) -> Result<File, Failure> {
+    /// The result keeps other commands out while it lives. Only the state of the `abandoned` job may be replaced.
+    pub fn begin(&self, job: &Job, abandoned: Option<&Job>) -> Result<File, Failure> {
         create(&self.0)?;
         let lock = File::create(self.0.join("lock")).map_err(|error| failed(&self.0, error))?;
-        if lock.try_lock().is_err() || self.job()?.is_some_and(|other| other != *job) {
+        let (is_locked, other) = (lock.try_lock().is_ok(), self.job()?.filter(|other| other != job));
+        if !is_locked || (other.is_some() && other.as_ref() != abandoned) {
             return Err(failed(&self.0, "another restore uses this directory"));
         }
-        write_json(&self.0.join(JOB), job).map(|()| lock)
+        write_json(&self.0.join(JOB), job)?;
+        if other.is_some() {
+            fs::remove_dir_all(self.0.join(TOPICS)).map_err(|error| failed(&self.0, error))?;
+        }
+        Ok(lock)
+    }
+
+    /// The names of the topics that an earlier run has begun.
+    pub fn topics(&self) -> Result<Vec<String>, Failure> {
+        let folder = self.0.join(TOPICS);
+        let names: io::Result<Vec<String>> = fs::read_dir(&folder).and_then(|entries| {
+            entries.map(|entry| entry.map(|it| it.file_name().to_string_lossy().into_owned())).collect()
+        });
+        match names {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+            other => other.map_err(|error| failed(&folder, error)),
+        }
     }
 
     fn folder_of(&self, topic: &str) -> PathBuf {
-        self.0.join("topics").join(topic)
+        self.0.join(TOPICS).join(topic)
     }
 
     pub fn topic(&self, name: &str) -> Result<Option<TopicState>, Failure> {

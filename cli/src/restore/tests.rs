@@ -206,8 +206,8 @@ fn one_restore_at_a_time_uses_a_directory_and_removes_only_its_own_files() {
     let (cluster_id, owner) = ("id".to_owned(), "owner".to_owned());
     let job =
         Job { cluster_id, choice: Choice::default(), owner, point: 7, began_empty: true, producer_id: 1 };
-    let _lock = directory.begin(&job).unwrap();
-    assert!(directory.begin(&job).is_err());
+    let _lock = directory.begin(&job, None).unwrap();
+    assert!(directory.begin(&job, None).is_err());
     assert_eq!(directory.job().unwrap().map(|job| job.point), Some(7));
     directory.remove().unwrap();
     assert_eq!(std::fs::read_dir(given.path()).unwrap().count(), 1);

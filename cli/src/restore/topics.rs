@@ -107,6 +107,19 @@ async fn find(kafka: &Kafka, name: &str) -> Result<Option<(Uuid, usize)>, Failur
     check(name, told.error_code, None).map(|()| Some((told.topic_id, told.partitions.len())))
 }
 
+/// Whether an earlier run has begun topics, and somebody has deleted them all. Their borrowed configs went with them.
+pub async fn are_all_deleted(kafka: &Kafka, directory: &Directory) -> Result<bool, Failure> {
+    let names = directory.topics()?;
+    for name in &names {
+        let Some((id, _)) = patiently(async || find(kafka, name).await).await? else { continue };
+        // An application may have created another topic of this name.
+        if directory.topic(name)?.and_then(|state| state.id).is_none_or(|begun| begun == id) {
+            return Ok(false);
+        }
+    }
+    Ok(!names.is_empty())
+}
+
 /// Makes the topic ready for its records, unless an earlier run has done so. It checks the topic again, because the
 /// question may have been open for long.
 pub async fn open(

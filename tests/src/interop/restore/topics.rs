@@ -49,6 +49,8 @@ const TABLE: &str = "table";
 const ARCHIVE: &str = "archive";
 /// It has lost its five records before the last point.
 const WIPED: &str = "wiped";
+/// A topic of the backup machine itself. It was deleted and created again between two points.
+const RENEWED: &str = "renewed";
 /// It never had a record.
 const UNUSED: &str = "unused";
 const BUCKET_OF_0_5_0: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/releases/3d2456f6/bucket.tar.gz");
@@ -68,7 +70,7 @@ struct Scene {
 pub async fn run() -> Result<()> {
     let (s3, paris) = (S3::start()?, start_kafka().await?);
     let scene = Box::pin(back_up(&s3, &paris, 1_000_123)).await.context("the backup")?;
-    let cases: [Case<'_>; 18] = [
+    let cases: [Case<'_>; 19] = [
         ("old-name", Box::pin(scene.a_deleted_topic_returns_with_its_groups_and_configs())),
         ("new-name", Box::pin(scene.a_topic_that_has_records_needs_a_new_name())),
         ("same-offsets", Box::pin(scene.offsets_that_are_stored_outside_kafka_stay_valid())),
@@ -83,6 +85,7 @@ pub async fn run() -> Result<()> {
         ("refusal", Box::pin(scene.a_lasting_refusal_ends_the_command_with_its_cause())),
         ("hidden", Box::pin(scene.the_report_tells_if_fillers_hide_records_from_searches())),
         ("wiped", Box::pin(scene.the_plan_names_the_last_whole_point())),
+        ("renewed", Box::pin(scene.a_restore_keeps_its_earlier_point_until_its_topic_is_deleted())),
         ("unused", Box::pin(scene.a_topic_without_records_returns_from_the_newest_point())),
         ("pattern", Box::pin(scene.a_group_that_subscribes_by_a_pattern_stands_in_the_way())),
         ("released", Box::pin(scene.a_point_of_the_last_release_restores())),
@@ -206,7 +209,10 @@ async fn back_up(s3: &S3, paris: &RealKafka, start: i64) -> Result<Scene> {
 
     let copy = Side::new(&berlin.bootstrap());
     let groups = [("billing", ORDERS, 12), ("auditors", LEDGER, ledger[2].0), ("readers", ARCHIVE, 1)];
+    let tiered = [("remote.storage.enable", "true")];
     let copying = async {
+        let first_id = copy.client().create_topic(RENEWED, 1, 1, &tiered).await?;
+        copy.write(RENEWED, 0, "earlier", 1).await?;
         for (group, topic, offset) in groups {
             GroupOffset { group, topic }.commit(&kafka, offset, -1).await?;
         }
@@ -218,6 +224,13 @@ async fn back_up(s3: &S3, paris: &RealKafka, start: i64) -> Result<Scene> {
             GroupOffset { group, topic }.becomes(&copy, offset).await?;
         }
         sites.await_next_point().await?;
+        copy.delete_topic(RENEWED).await?;
+        eventually("the second topic of the name", LIMIT, || async {
+            let id = copy.client().create_topic(RENEWED, 1, 1, &tiered).await?;
+            Ok((id != first_id).then_some(()))
+        })
+        .await?;
+        copy.write(RENEWED, 0, "later", 1).await?;
         kafka.delete_records(WIPED, 0, 5).await?;
         let advice = format!("--topic {WIPED} --as");
         sites.run_until("status --cluster berlin -o json", |told| told.output.contains(&advice)).await?;
@@ -491,6 +504,25 @@ impl Scene {
         self.restore(WIPED, "whole", flags.with_context(|| plan.clone())?).await?;
         let wanted = Vec::from_iter((0..5_i64).map(|offset| (offset, format!("lost-{offset}"))));
         self.ensure_has("whole", 0, &wanted).await
+    }
+
+    async fn a_restore_keeps_its_earlier_point_until_its_topic_is_deleted(&self) -> Result<()> {
+        let dry_run = line(RENEWED, RENEWED, "--dry-run");
+        let plan = self.sites.kagami(&dry_run).await?;
+        let note = "renewed: deleted and created again. To get the earlier records, add --point ";
+        let point = plan.split_once(note).and_then(|(_, rest)| rest.split('.').next());
+        let point = point.with_context(|| plan.clone())?;
+        self.sites.faults().crash("restore.ends@renewed")?;
+        let outcome = self.sites.run(&line(RENEWED, RENEWED, &format!("--point {point}"))).await?;
+        ensure!(outcome.code == -1, "the command was not killed: {outcome:?}");
+        self.ensure_has(RENEWED, 0, &[(0, "earlier-0".to_owned())]).await?;
+        let told = self.sites.kagami(&dry_run).await?;
+        ensure!(told.contains(&format!("continues an unfinished restore from point {point},")), "{told}");
+
+        self.delete_topic(RENEWED).await?;
+        let told = self.sites.kagami(&line(RENEWED, RENEWED, "")).await?;
+        ensure!(told.contains("begins anew") && !told.contains("This continues"), "{told}");
+        self.ensure_has(RENEWED, 0, &[(0, "later-0".to_owned())]).await
     }
 
     async fn a_topic_without_records_returns_from_the_newest_point(&self) -> Result<()> {
