@@ -32,6 +32,9 @@ pub struct TopicState {
     /// What the bucket had of the topic when its restore began.
     pub offsets: i64,
     pub stage: Stage,
+    /// Some run has found all its records equal to the backup.
+    #[serde(default)]
+    pub is_compared: bool,
 }
 
 /// The groups that have members, each with the topics that they subscribe to. `None`: Kafka does not show them.

@@ -90,11 +90,15 @@ impl Steps<'_> {
         for topic in &plan.topics {
             states.push(Box::pin(topics::open(self.kafka, self.directory, topic)).await?);
         }
-        // An earlier run may have finished a topic without a comparison.
-        let compares_all = self.compares && states.iter().all(|state| state.stage == Stage::Copying);
         Box::pin(self.pass(Pass::Push, &states, &mut failures)).await?;
         if self.compares {
             Box::pin(self.pass(Pass::Compare, &states, &mut failures)).await?;
+            for (index, (topic, state)) in plan.topics.iter().zip(&mut states).enumerate() {
+                if state.stage == Stage::Copying {
+                    state.is_compared = !failures.contains_key(&index);
+                    self.directory.store_topic(&topic.saved.new_name, state)?;
+                }
+            }
         }
         let (mut finished, mut hidden) = (Vec::new(), Vec::<&str>::new());
         for (index, (topic, state)) in plan.topics.iter().zip(&mut states).enumerate() {
@@ -117,10 +121,16 @@ impl Steps<'_> {
         self.report(&finished, &hidden)?;
         if troubles.is_empty() {
             access::print_commands(plan);
-            let compared = if compares_all { " Kafka's records equal the backup." } else { "" };
+            let others = plan.topics.iter().zip(&states).filter(|(_, state)| !state.is_compared);
+            let others = some_of(others.map(|(topic, _)| &topic.saved.new_name));
+            let compared = match others.as_str() {
+                "" => " Kafka's records equal the backup.".to_owned(),
+                _ if states.iter().all(|state| !state.is_compared) => String::new(),
+                names => format!(" These were not compared: {names}. The others equal the backup."),
+            };
             let line =
                 format!("Restored {} to {}.{compared}", count(finished.len(), "topic"), plan.target.name);
-            return output::done(&line, json!({ "compared": compares_all }));
+            return output::done(&line, json!({ "compared": others.is_empty() }));
         }
         let more = troubles.len().saturating_sub(MOST_FAILURES_SHOWN);
         troubles.truncate(MOST_FAILURES_SHOWN);

@@ -67,7 +67,13 @@ fn only_a_topic_that_never_had_a_record_or_that_this_restore_has_begun_gets_reco
         ..TargetTopic::default()
     };
     let begun = |offsets| TargetTopic {
-        begun: Some(TopicState { id: None, former: ConfigMap::new(), offsets, stage: Stage::Copying }),
+        begun: Some(TopicState {
+            id: None,
+            former: ConfigMap::new(),
+            offsets,
+            stage: Stage::Copying,
+            is_compared: false,
+        }),
         ..existing(true)
     };
     for there in [TargetTopic::default(), existing(false), begun(100)] {

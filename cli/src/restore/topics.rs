@@ -128,7 +128,13 @@ pub async fn open(
     topic: &PlannedTopic<'_>,
 ) -> Result<TopicState, Failure> {
     let (saved, name) = (topic.saved, topic.saved.new_name.as_str());
-    let fresh = |id, former| TopicState { id, former, offsets: saved.offsets(), stage: Stage::Copying };
+    let fresh = |id, former| TopicState {
+        id,
+        former,
+        offsets: saved.offsets(),
+        stage: Stage::Copying,
+        is_compared: false,
+    };
     if patiently(async || find(kafka, name).await).await?.is_none() {
         let replicas = if topic.replicas > 0 { topic.replicas } else { -1 };
         let told = create(kafka, saved, replicas, &topic.borrowed, false).await?;

@@ -528,9 +528,9 @@ impl Scene {
     async fn a_topic_without_records_returns_from_the_newest_point(&self) -> Result<()> {
         let newest = self.restore(LEDGER, "planned", "--dry-run").await?;
         self.delete_topic(UNUSED).await?;
-        let told = self.restore(UNUSED, UNUSED, "").await?;
+        let told = self.restore(UNUSED, UNUSED, "--no-compare").await?;
         ensure!(told["restore"]["point"] == newest["restore"]["point"], "{told:#}\n{newest:#}");
-        ensure!(told["ends"][0]["end"] == 0, "{told:#}");
+        ensure!(told["ends"][0]["end"] == 0 && told["compared"] == false, "{told:#}");
         Ok(())
     }
 
@@ -605,7 +605,8 @@ impl Scene {
         let leave = LeaveGroupRequest::default().with_group_id(id).with_member_id(joined.member_id);
         client.call_at(address, leave.into(), 2).await?;
         self.kafka.write("unread", 0, "new", 1).await?;
-        self.restore(ARCHIVE, "unread", "").await?;
+        let told = self.restore(ARCHIVE, "unread", "").await?;
+        ensure!(told["compared"] == true, "the first run's comparison is lost: {told:#}");
         GroupOffset { group: "readers", topic: "unread" }.becomes(&self.kafka, 1).await
     }
 }
