@@ -1,6 +1,6 @@
 //! Reads the backup from its bucket. The store's client refuses each write (ADR 135).
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -120,6 +120,8 @@ impl Bucket {
         let losses = Box::pin(checking).await.map_err(unread)?.losses;
 
         let counting_until = Instant::now() + COUNTING_TIME;
+        // Topics that lack the same share one line.
+        let mut lacking = BTreeMap::<(&'static str, String), Vec<String>>::new();
         for topic in &chosen {
             let mut saved = saved_topic(&found.snapshot, topic, choice);
             for (index, log) in (0..).zip(&mut saved.partitions) {
@@ -127,11 +129,10 @@ impl Bucket {
             }
             let lacks = some_of(shortfalls(&found, &losses, topic));
             if !whole.is_saved(topic.id) {
-                backup
-                    .notes
-                    .push(("Empty topics", format!("{}: the backup has none of its records.", topic.name)));
+                let what = "the backup has no records".to_owned();
+                lacking.entry(("Empty topics", what)).or_default().push(saved.name.clone());
             } else if !lacks.is_empty() {
-                backup.notes.push(("Short topics", format!("{}: {lacks}.", topic.name)));
+                lacking.entry(("Short topics", lacks)).or_default().push(saved.name.clone());
             }
             if let Some(before_ms) = choice.before_ms {
                 let search = Search { before_ms, until: counting_until };
@@ -142,6 +143,9 @@ impl Bucket {
                 }
             }
             backup.topics.push(saved);
+        }
+        for ((label, what), names) in lacking {
+            backup.notes.push((label, format!("{}: {what}.", names.join(", "))));
         }
         progress.show("Measuring the topics.");
         let mut measuring = Vec::new();

@@ -111,6 +111,17 @@ pub fn replication_factor(saved: &SavedTopic, brokers: usize) -> i16 {
     saved.replicas.map_or(-1, |replicas| replicas.min(i16::try_from(brokers).unwrap_or(i16::MAX)))
 }
 
+/// A name to suggest for `--as`. It is short enough for Kafka.
+fn free_name(saved: &SavedTopic, target: &Target) -> String {
+    let usual = format!("{:.230}-restored", saved.name.trim_end_matches("-restored"));
+    let (mut name, mut number) = (usual.clone(), 1);
+    while name == saved.new_name || target.topic_ids.contains_key(&name) {
+        number += 1;
+        name = format!("{usual}-{number}");
+    }
+    name
+}
+
 impl<'a> Plan<'a> {
     pub fn of(backup: &'a Backup, target: &'a Target, choice: &Choice) -> Plan<'a> {
         let may = |operation| allows(target.cluster_operations, operation) != Some(false);
@@ -219,7 +230,7 @@ impl<'a> Plan<'a> {
                  the command.",
                 some_of(used.iter().map(|saved| &saved.new_name)),
                 flag("--topic", &first.name),
-                flag("--as", &format!("{}-restored", first.new_name))
+                flag("--as", &free_name(first, target))
             ));
         }
         if target.topics.iter().any(|there| !there.configs.is_empty() && !there.configs.contains_key(BEHIND))

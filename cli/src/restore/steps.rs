@@ -26,10 +26,11 @@ use crate::output;
 /// Each holds a few pieces of 4 MiB, so this bounds the memory.
 const PARTITIONS_AT_ONCE: usize = 16;
 const MOST_FAILURES_SHOWN: usize = 20;
-/// Each report has these lines.
-const ALWAYS: [&str; 5] = [
+const OUTSIDE_KAFKA: [&str; 2] = [
     "  - If an offset that is stored outside Kafka lies above the listed end, lower it to that end.",
     "  - Wipe the local state of Kafka Streams applications.",
+];
+const RESUMING: [&str; 3] = [
     "The topics have new ids, so the backup does not follow them by itself. To resume it:",
     "  - For a new Kafka, set up a new backup, with another prefix in remote.log.store.url.",
     "  - For a topic that has its old name in the old Kafka, delete its old copy at the backup machine.",
@@ -303,14 +304,25 @@ impl Steps<'_> {
             return Ok(());
         }
         output::print_table(&["topic", "partition", "end", "end in the backup"], rows);
-        let mut lines = vec!["Before producers start:".to_owned()];
+        let renamed = self.plan.backup.topics.iter().find(|saved| saved.name != saved.new_name);
+        let mut lines = vec![match renamed {
+            Some(saved) => {
+                format!("Only if you move applications from {} to {}:", saved.name, saved.new_name)
+            }
+            None => "Before producers start:".to_owned(),
+        }];
         if !shifted.is_empty() {
             let names = some_of(shifted);
             lines.push(format!(
                 "  - Reset all offsets that applications store outside Kafka for these topics: {names}."
             ));
         }
-        lines.extend(ALWAYS.map(str::to_owned));
+        lines.extend(OUTSIDE_KAFKA.map(str::to_owned));
+        match renamed {
+            Some(saved) => lines
+                .push(format!("The backup copies {} only if its mirror includes that name.", saved.new_name)),
+            None => lines.extend(RESUMING.map(str::to_owned)),
+        }
         if !hidden.is_empty() {
             lines.push(format!(
                 "Start no consumer from a time until Kafka's next retention check, by default within five minutes. \

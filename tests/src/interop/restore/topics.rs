@@ -318,7 +318,9 @@ impl Scene {
         }
         ensure!(self.kafka.configs(ORDERS).await.is_err(), "the dry run has created the topic");
 
-        note(&self.sites.kagami(&line(ORDERS, ORDERS, "")).await?);
+        let told = self.sites.kagami(&line(ORDERS, ORDERS, "")).await?;
+        note(&told);
+        ensure!(told.contains("To resume it") && told.contains("equal the backup"), "{told}");
         self.ensure_has(ORDERS, 0, &renumbered(&self.orders)).await?;
         ensure!(self.kafka.end(ORDERS, 1).await? == 0, "the empty partition has records");
         billing.becomes(&self.kafka, 5).await?;
@@ -331,6 +333,7 @@ impl Scene {
     async fn a_topic_that_has_records_needs_a_new_name(&self) -> Result<()> {
         self.ensure_refused(&line(LEDGER, LEDGER, ""), "--topic ledger --as ledger-restored").await?;
         self.restore(LEDGER, "ledger-restored", "").await?;
+        self.ensure_refused(&line(LEDGER, "ledger-restored", ""), "--as ledger-restored-2.").await?;
         self.ensure_has("ledger-restored", 0, &renumbered(&self.ledger)).await?;
         GroupOffset { group: "auditors", topic: "ledger-restored" }.becomes(&self.kafka, 2).await
     }
@@ -359,7 +362,11 @@ impl Scene {
         let listed = listed.with_context(|| format!("the end is not {end}: {told:#}"))?;
         let (stored, advice) = (fs::read_to_string(&ahead)?.parse::<i64>()?, told["advice"].to_string());
         ensure!(stored > listed && advice.contains("lower it to that end"), "offset {stored}: {told:#}");
-        ensure!(advice.contains("To resume it") && !advice.contains("searches by time"), "{advice}");
+        ensure!(advice.contains("from ledger to same") && !advice.contains("To resume it"), "{advice}");
+        ensure!(
+            advice.contains("The backup copies same only if") && !advice.contains("searches by time"),
+            "{advice}"
+        );
         fs::write(&ahead, listed.to_string())?;
         self.kafka.write(topic, 0, "new", 1).await?;
         let read = self.consume(topic, &ahead, usize::MAX).await?;
