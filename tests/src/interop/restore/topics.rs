@@ -386,7 +386,15 @@ impl Scene {
     async fn an_empty_topic_lends_its_configs(&self) -> Result<()> {
         let own = [("compression.type", "gzip"), ("cleanup.policy", "compact")];
         self.kafka.client().create_topic("prepared", 2, 1, &own).await?;
-        self.restore(ORDERS, "prepared", "--same-offsets").await?;
+        let billing = GroupOffset { group: "billing", topic: "prepared" };
+        billing.commit(&self.kafka, 9, -1).await?;
+        let told = self.sites.kagami(&line(ORDERS, "prepared", "--same-offsets")).await?;
+        for words in
+            ["billing stays in prepared-0 at 9 instead of 12.", "already had at the target: billing."]
+        {
+            ensure!(told.contains(words), "no {words:?} in {told}");
+        }
+        billing.becomes(&self.kafka, 9).await?;
         self.ensure_has("prepared", 7, &self.orders).await?;
         self.await_config("prepared", "compression.type", |value| value == "gzip").await?;
         self.await_config("prepared", "cleanup.policy", |value| value == "delete").await
@@ -407,6 +415,10 @@ impl Scene {
     }
 
     async fn a_topic_ends_before_a_time(&self) -> Result<()> {
+        let time = rfc3339(SystemClock::new().now_ms() - 40 * DAY_MS);
+        let plan = self.sites.kagami(&line(ARCHIVE, "early", &format!("--before {time} --dry-run"))).await?;
+        ensure!(plan.contains(&format!("archive: no record is from before {time}.")), "{plan}");
+
         let time = rfc3339(SystemClock::new().now_ms() - 25 * DAY_MS);
         self.restore(ARCHIVE, "early", &format!("--before {time}")).await?;
         self.ensure_has("early", 0, &[(0, "30 days".to_owned())]).await
