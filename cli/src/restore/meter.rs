@@ -33,14 +33,12 @@ impl Meter {
         let per_second = self.done_bytes.get() as f64 / self.began.elapsed().as_secs_f64();
         if per_second >= 1.0 {
             let done = self.done_bytes.get().saturating_add(self.earlier_bytes.get());
-            let left = Duration::from_secs(
-                (self.all_bytes.saturating_sub(done) as f64 / per_second).max(1.0) as u64,
-            );
+            let seconds = (self.all_bytes.saturating_sub(done) as f64 / per_second) as u64;
             let (done, all, rate) = (bytes(done), bytes(self.all_bytes), bytes(per_second as u64));
             self.say(&format!(
                 "{} {done} of {all} at {rate} a second. About {} left.",
                 self.verb,
-                duration(left)
+                duration(Duration::from_secs(seconds.max(1)))
             ));
         }
     }

@@ -142,9 +142,8 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
     let directory = Directory::new(arguments.directory.as_deref(), &cluster_id, &choice);
 
     let (mut earlier, anew) = (directory.job()?, directory.how_to_begin_anew());
-    let is_abandoned = earlier.as_ref().is_some_and(|job| job.cluster_id == cluster_id)
-        && Box::pin(topics::are_all_deleted(&kafka, &directory)).await?;
-    let abandoned = earlier.take_if(|_| is_abandoned);
+    let are_deleted = Box::pin(topics::are_all_deleted(&kafka, &directory)).await?;
+    let abandoned = earlier.take_if(|job| are_deleted && job.cluster_id == cluster_id);
     let (mut owner, mut point) = (arguments.owner.clone(), arguments.point);
     if let Some(job) = &earlier {
         let is_same = job.cluster_id == cluster_id
@@ -172,13 +171,9 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
 
     let plan = Plan::of(&backup, &target, &choice);
     if let Some(Job { point, .. }) = &earlier {
-        println!(
-            "This continues an unfinished restore from point {point}, even if newer points exist.\n{anew}.\n"
-        );
+        println!("This continues an unfinished restore from point {point}, not a newer one.\n{anew}.\n");
     } else if let Some(Job { point, .. }) = &abandoned {
-        println!(
-            "The topics of an unfinished restore from point {point} were deleted, so this one begins anew.\n"
-        );
+        println!("This restore begins anew. The topics of an unfinished one (point {point}) were deleted.\n");
     }
     println!("{}\n", screen::preview(&plan, now_ms));
     output::fields(json!({ "restore": screen::value(&plan) }));

@@ -14,8 +14,9 @@ use uuid::Uuid;
 use super::backup::{Backup, Choice, SavedTopic};
 use super::configs::{self, BEHIND, MIN_ISR, Overdue, RETENTION_BYTES};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Stage {
+    #[default]
     Copying,
     Copied,
     /// The topic has the source's configs, and applications may use it.
@@ -23,7 +24,7 @@ pub enum Stage {
 }
 
 /// How far the restore of one topic has come.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct TopicState {
     /// At the target. `None`: the topic may not have the borrowed configs yet.
     pub id: Option<Uuid>,
@@ -33,7 +34,6 @@ pub struct TopicState {
     pub offsets: i64,
     pub stage: Stage,
     /// Some run has found all its records equal to the backup.
-    #[serde(default)]
     pub is_compared: bool,
 }
 
@@ -114,12 +114,8 @@ pub fn replication_factor(saved: &SavedTopic, brokers: usize) -> i16 {
 /// A name to suggest for `--as`. It is short enough for Kafka.
 fn free_name(saved: &SavedTopic, target: &Target) -> String {
     let usual = format!("{:.230}-restored", saved.name.trim_end_matches("-restored"));
-    let (mut name, mut number) = (usual.clone(), 1);
-    while name == saved.new_name || target.topic_ids.contains_key(&name) {
-        number += 1;
-        name = format!("{usual}-{number}");
-    }
-    name
+    let mut names = (1..u32::MAX).map(|it| if it == 1 { usual.clone() } else { format!("{usual}-{it}") });
+    names.find(|name| *name != saved.new_name && !target.topic_ids.contains_key(name)).unwrap_or_default()
 }
 
 impl<'a> Plan<'a> {

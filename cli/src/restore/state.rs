@@ -110,16 +110,12 @@ impl Directory {
         Ok(lock)
     }
 
-    /// The names of the topics that an earlier run has begun.
+    /// The topics that an earlier run has begun. The folder is missing until the first one.
     pub fn topics(&self) -> Result<Vec<String>, Failure> {
         let folder = self.0.join(TOPICS);
-        let names: io::Result<Vec<String>> = fs::read_dir(&folder).and_then(|entries| {
-            entries.map(|entry| entry.map(|it| it.file_name().to_string_lossy().into_owned())).collect()
-        });
-        match names {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
-            other => other.map_err(|error| failed(&folder, error)),
-        }
+        let Ok(entries) = fs::read_dir(&folder) else { return Ok(Vec::new()) };
+        let names = entries.map(|entry| entry.map(|it| it.file_name().to_string_lossy().into_owned()));
+        names.collect::<io::Result<_>>().map_err(|error| failed(&folder, error))
     }
 
     fn folder_of(&self, topic: &str) -> PathBuf {

@@ -305,12 +305,8 @@ impl Steps<'_> {
         }
         output::print_table(&["topic", "partition", "end", "end in the backup"], rows);
         let renamed = self.plan.backup.topics.iter().find(|saved| saved.name != saved.new_name);
-        let mut lines = vec![match renamed {
-            Some(saved) => {
-                format!("Only if you move applications from {} to {}:", saved.name, saved.new_name)
-            }
-            None => "Before producers start:".to_owned(),
-        }];
+        let moving = renamed.map(|it| format!("If applications move from {} to {}:", it.name, it.new_name));
+        let mut lines = vec![moving.unwrap_or_else(|| "Before producers start:".to_owned())];
         if !shifted.is_empty() {
             let names = some_of(shifted);
             lines.push(format!(
@@ -318,9 +314,8 @@ impl Steps<'_> {
             ));
         }
         lines.extend(OUTSIDE_KAFKA.map(str::to_owned));
-        match renamed {
-            Some(saved) => lines
-                .push(format!("The backup copies {} only if its mirror includes that name.", saved.new_name)),
+        match renamed.map(|saved| &saved.new_name) {
+            Some(name) => lines.push(format!("The backup copies {name} only if its mirror includes it.")),
             None => lines.extend(RESUMING.map(str::to_owned)),
         }
         if !hidden.is_empty() {

@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use super::backup::{Backup, Choice, Position, SavedPartition, SavedTopic};
 use super::configs::{self, Overdue};
-use super::plan::{Plan, Stage, Target, TargetTopic, TopicState, replication_factor};
+use super::plan::{Plan, Target, TargetTopic, TopicState, replication_factor};
 use super::state::{Directory, Job};
 use super::{access, compare, fillers, screen};
 
@@ -67,13 +67,7 @@ fn only_a_topic_that_never_had_a_record_or_that_this_restore_has_begun_gets_reco
         ..TargetTopic::default()
     };
     let begun = |offsets| TargetTopic {
-        begun: Some(TopicState {
-            id: None,
-            former: ConfigMap::new(),
-            offsets,
-            stage: Stage::Copying,
-            is_compared: false,
-        }),
+        begun: Some(TopicState { offsets, ..TopicState::default() }),
         ..existing(true)
     };
     for there in [TargetTopic::default(), existing(false), begun(100)] {

@@ -13,7 +13,7 @@ use uuid::Uuid;
 use super::backup::SavedTopic;
 use super::configs::Changes;
 use super::kafka::{Kafka, TIMEOUT_MS, check, patiently, topic_name};
-use super::plan::{PlannedTopic, Stage, TopicState};
+use super::plan::{PlannedTopic, TopicState};
 use super::state::Directory;
 use crate::admin::configs::wire_changes;
 use crate::admin::text;
@@ -128,13 +128,7 @@ pub async fn open(
     topic: &PlannedTopic<'_>,
 ) -> Result<TopicState, Failure> {
     let (saved, name) = (topic.saved, topic.saved.new_name.as_str());
-    let fresh = |id, former| TopicState {
-        id,
-        former,
-        offsets: saved.offsets(),
-        stage: Stage::Copying,
-        is_compared: false,
-    };
+    let fresh = |id, former| TopicState { id, former, offsets: saved.offsets(), ..TopicState::default() };
     if patiently(async || find(kafka, name).await).await?.is_none() {
         let replicas = if topic.replicas > 0 { topic.replicas } else { -1 };
         let told = create(kafka, saved, replicas, &topic.borrowed, false).await?;
