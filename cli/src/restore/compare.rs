@@ -4,9 +4,10 @@ use broker::log::{UNPACKED_CEILING_BYTES, unpacked};
 use broker::mirror::to_kafka::push::Route;
 use bytes::Bytes;
 use common::ids::Offset;
+use common::process::fault;
 use protocol::record_batch::{Batch, TimestampType, batches, check_crc};
 
-use super::kafka::passing;
+use super::kafka::{ends, passing};
 use super::push::{BEGIN_ANEW, Partition};
 use super::records::Records;
 use crate::failure::Failure;
@@ -42,7 +43,15 @@ impl Stored<'_> {
         let from = self.next_offset;
         let fetch = async |_: &str, route: &Route| {
             let read = route.read(from).await.map_err(passing)?;
-            let bytes = read.records(Offset(from)).map_err(Failure::timed_out)?.records.unwrap_or_default();
+            let bytes = match read.records(Offset(from)) {
+                Ok(answer) => answer.records.unwrap_or_default(),
+                Err(why) => {
+                    // Deleted records never return, so a retry would not help.
+                    let start = ends(route).await?.log_start;
+                    let lost = format!("Kafka has deleted the records below offset {start}. {BEGIN_ANEW}");
+                    return Err(if start > from { Failure::refused(lost) } else { Failure::timed_out(why) });
+                }
+            };
             let first = batches(&bytes).next().and_then(Result::ok).map(|batch| batch.header);
             match first.filter(|header| header.next_offset() > from) {
                 Some(_) => Ok(bytes),
@@ -74,6 +83,7 @@ pub fn is_same(saved: &[u8], stored: &[u8], offset: Option<i64>) -> bool {
 }
 
 pub async fn run(of: &Partition<'_>) -> Result<(), Failure> {
+    fault::point("restore.compare", of.name()).await;
     let record = of.steps.record(of.place.topic, of.place.partition)?;
     let (mut from, next_offset) =
         record.map.first().map_or((0, 0), |first| (first.from, first.from + first.shift));
