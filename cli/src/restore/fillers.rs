@@ -6,6 +6,7 @@
 
 use broker::mirror::to_kafka::push::{Event, Load, Route};
 use bytes::Bytes;
+use common::process::fault;
 use common::words::number;
 use protocol::ErrorCode;
 use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
@@ -82,6 +83,7 @@ async fn round(of: &Partition<'_>, start: i64, address: &str, route: &Route) -> 
             }
             _ => return Err(Failure::not_told("a filler record")),
         }
+        fault::point("restore.filled", of.name()).await;
         of.meter.say(&format!("Advanced {} to offset {} of {}.", of.name(), number(end), number(start)));
     }
     Ok(log_end == start)

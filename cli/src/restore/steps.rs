@@ -117,6 +117,7 @@ impl Steps<'_> {
         let mut troubles = Vec::from_iter(failures.values().map(Failure::to_string));
         Box::pin(self.restore_groups(&finished, &mut troubles)).await?;
         if troubles.is_empty() {
+            fault::point("restore.access", &plan.target.name).await;
             Box::pin(access::add_last(self.kafka, plan)).await?;
         }
         self.report(&finished, &hidden)?;
@@ -225,6 +226,7 @@ impl Steps<'_> {
                 "warning: Kafka refuses the source's values of these configs of {name}. Set them yourself: {refused}"
             );
         }
+        fault::point("restore.configured", name).await;
         state.stage = Stage::Configured;
         self.directory.store_topic(name, state)
     }

@@ -1,7 +1,8 @@
 //! Kafka and its backup machine are destroyed. Everything comes back into three new brokers of Kafka 3.6 with TLS,
-//! SCRAM and ACLs, of which one dies meanwhile.
+//! SCRAM and ACLs, of which one dies meanwhile. Further restores then meet a Kafka that has topics.
 
 use std::fs;
+use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use common::security::acl::{Acl, Operation, Resource};
@@ -15,9 +16,9 @@ use crate::idle_groups::await_leader;
 use crate::interop::mirroring::caught_up;
 use crate::interop::note;
 use crate::process::last_lines;
-use crate::s3::S3;
+use crate::s3::{S3, SECRET};
 use crate::secured::mirror::{SCRAM_512, admin, rights};
-use crate::secured::{Access, ClientSettings, Protocol, Secured, SecuredKafka, SecuredSpec};
+use crate::secured::{Access, ClientSettings, Protocol, Secured, SecuredKafka, SecuredSpec, password};
 use crate::sites::{BERLIN, PARIS, Sites};
 use crate::transactional::batch_of;
 
@@ -27,6 +28,9 @@ const RECORDS: i64 = 10;
 const BILLING: GroupOffset<'static> = GroupOffset { group: "billing", topic: ORDERS };
 const QUOTA: &str = "123000000";
 const RESTORE: &str = "restore --from store.properties --directory state --same-offsets --yes";
+const DEFAULT_RESTORE: &str = "restore --from store.properties --directory state --yes";
+/// The new name under which bob restores the orders.
+const COPY: &str = "copy";
 
 fn of_application() -> Acl {
     Acl::allow("User:shop", Operation::Read, Resource::Topic(ORDERS))
@@ -34,6 +38,14 @@ fn of_application() -> Acl {
 
 fn of_backup_machine() -> Acl {
     Acl::allow("User:operator", Operation::Describe, Resource::Topic(ORDERS))
+}
+
+/// None of them is on the cluster.
+fn of_bob() -> [Acl; 2] {
+    [
+        Acl::allow("User:bob", Operation::All, Resource::Topic(COPY)),
+        Acl::allow("User:bob", Operation::Read, Resource::Group(BILLING.group)),
+    ]
 }
 
 fn values_of(partition: i32) -> Vec<(i64, String)> {
@@ -86,14 +98,72 @@ pub async fn run() -> Result<()> {
 
     let faults = sites.faults();
     faults.hold("restore.sent")?;
-    let running = sites.spawn(&format!("{RESTORE} --to {to}"))?;
+    faults.crash("restore.access")?;
+    let line = format!("{RESTORE} --to {to}");
+    let running = sites.spawn(&line)?;
     faults.reached("restore.sent").await.with_context(|| running.output() + &running.errors())?;
     kafka.kafka.kill_broker(3)?;
     faults.release("restore.sent")?;
     let outcome = running.finish().await?;
+    ensure!(outcome.code == -1, "the command was not killed before the ACLs: {outcome:?}");
+    let found = acls::list(&kafka).await?;
+    ensure!(found.is_empty(), "Kafka has ACLs before the last step: {found:?}");
+    let state = text_below(&sites.directory().join("state"))?;
+    ensure!(state.contains("producer_id"), "the state is missing: {state}");
+    for secret in [password("admin").as_str(), SECRET] {
+        ensure!(!state.contains(secret), "the state has the secret {secret}: {state}");
+    }
+
+    // Kafka has a topic now. The repetition still adds the ACLs, because the restore began without one.
+    let outcome = sites.run(&line).await?;
     note(&format!("{}{}", outcome.output, outcome.errors));
     ensure!(outcome.code == 0 && outcome.output.contains("SCRAM users"), "{outcome:?}");
-    Box::pin(ensure_restored(&kafka)).await
+    Box::pin(ensure_restored(&kafka)).await?;
+
+    Box::pin(printed_commands_give_the_acls_and_quotas(&sites, &kafka, &to)).await.context("the commands")?;
+    Box::pin(no_permission_on_the_cluster_is_needed(&sites, &kafka, &stranger)).await.context("as bob")
+}
+
+/// The contents of all files in a folder and its subfolders.
+fn text_below(path: &Path) -> Result<String> {
+    if !path.is_dir() {
+        return Ok(String::from_utf8_lossy(&fs::read(path)?).into_owned());
+    }
+    fs::read_dir(path)?.map(|entry| text_below(&entry?.path())).collect()
+}
+
+/// It also gives bob his permissions.
+async fn printed_commands_give_the_acls_and_quotas(sites: &Sites, kafka: &Access, to: &str) -> Result<()> {
+    admin(kafka)?.create_topic("other", 1, 1, &[]).await?;
+    let mut wanted = acls::list(kafka).await?;
+    wanted.extend(of_bob());
+    acls::set(kafka, &of_bob()).await?;
+    kagami(kafka, "quota delete --user shop").await?;
+    // A broker that has seen this deletion has also seen the changes above.
+    kagami(kafka, &format!("topic delete --topic {ORDERS} --yes")).await?;
+    let line = format!("{DEFAULT_RESTORE} --to {to}");
+    sites.run_until(&format!("{line} --dry-run"), |told| told.code == 0).await?;
+
+    let told = sites.kagami(&line).await?;
+    let (found, quotas) = (acls::list(kafka).await?, kagami(kafka, "quota list").await?);
+    ensure!(
+        found.len() == of_bob().len() && !quotas.contains(QUOTA),
+        "the restore itself has added some of {found:?} and {quotas}:\n{told}"
+    );
+    for command in told.lines().filter_map(|line| line.strip_prefix("  kagami ")) {
+        if command.starts_with("acl ") || command.starts_with("quota ") {
+            sites.kagami(command).await?;
+        }
+    }
+    acls::await_exactly(kafka, &wanted).await.with_context(|| told.clone())?;
+    await_access(kafka).await.context(told)
+}
+
+async fn no_permission_on_the_cluster_is_needed(sites: &Sites, kafka: &Access, to: &str) -> Result<()> {
+    let told = report(sites, &format!("{DEFAULT_RESTORE} --to {to} --topic {ORDERS} --as {COPY}"), 0).await?;
+    ensure!(told["compared"] == true, "{told:#}");
+    ensure_records(kafka, COPY).await?;
+    GroupOffset { topic: COPY, ..BILLING }.becomes(admin(kafka)?, 4).await
 }
 
 async fn fill(kafka: &Access) -> Result<()> {
@@ -136,11 +206,16 @@ async fn await_access(cluster: &Access) -> Result<()> {
     .await
 }
 
-async fn ensure_restored(kafka: &Access) -> Result<()> {
+async fn ensure_records(kafka: &Access, topic: &str) -> Result<()> {
     for partition in 0..PARTITIONS {
-        let found = committed(admin(kafka)?, ORDERS, partition, 0).await?;
-        ensure!(found == values_of(partition), "partition {partition} has {found:?}");
+        let found = committed(admin(kafka)?, topic, partition, 0).await?;
+        ensure!(found == values_of(partition), "{topic}-{partition} has {found:?}");
     }
+    Ok(())
+}
+
+async fn ensure_restored(kafka: &Access) -> Result<()> {
+    ensure_records(kafka, ORDERS).await?;
     let topic = admin(kafka)?.topic(ORDERS).await?;
     ensure!(topic.partitions.iter().all(|partition| partition.replica_nodes.len() == 3), "{topic:?}");
     BILLING.becomes(admin(kafka)?, 4).await?;

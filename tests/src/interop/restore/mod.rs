@@ -1,4 +1,4 @@
-//! `kagami restore` into Apache Kafka. The backup machine is dead before each restore, so only its bucket is used.
+//! `kagami restore` into Apache Kafka. The backup's broker is dead before each restore, so only its bucket is used.
 
 mod cluster;
 mod topics;

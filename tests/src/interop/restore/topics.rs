@@ -24,7 +24,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{LIMIT, backing_up, committed, report, write_store_file};
 use crate::client::text;
-use crate::cluster::ClusterSpec;
+use crate::cluster::{Cluster, ClusterSpec};
 use crate::eventually::eventually;
 use crate::group_offset::GroupOffset;
 use crate::interop::mirroring::caught_up;
@@ -69,8 +69,8 @@ struct Scene {
 
 pub async fn run() -> Result<()> {
     let (s3, paris) = (S3::start()?, start_kafka().await?);
-    let scene = Box::pin(back_up(&s3, &paris, 1_000_123)).await.context("the backup")?;
-    let cases: [Case<'_>; 19] = [
+    let (scene, mut berlin) = Box::pin(back_up(&s3, &paris, 1_000_123)).await.context("the backup")?;
+    let cases: [Case<'_>; 24] = [
         ("old-name", Box::pin(scene.a_deleted_topic_returns_with_its_groups_and_configs())),
         ("new-name", Box::pin(scene.a_topic_that_has_records_needs_a_new_name())),
         ("same-offsets", Box::pin(scene.offsets_that_are_stored_outside_kafka_stay_valid())),
@@ -79,6 +79,13 @@ pub async fn run() -> Result<()> {
         ("overdue", Box::pin(scene.overdue_records_stay_for_three_more_days())),
         ("before", Box::pin(scene.a_topic_ends_before_a_time())),
         ("kills", Box::pin(scene.a_killed_command_continues_unless_its_directory_is_lost())),
+        (
+            "other-kills",
+            Box::pin(scene.a_command_continues_after_kills_among_the_fillers_and_before_the_groups()),
+        ),
+        ("interrupted", Box::pin(scene.kafka_deletes_nothing_of_an_interrupted_restore())),
+        ("owner-throttle", Box::pin(scene.a_named_owner_and_a_throttle_give_the_same_records())),
+        ("shortened", Box::pin(scene.the_comparison_names_records_that_kafka_has_deleted())),
         ("foreign-write", Box::pin(scene.a_foreign_write_stops_the_restore())),
         ("late-write", Box::pin(scene.a_write_after_the_comparison_fails_the_topic())),
         ("replaced", Box::pin(scene.a_topic_that_is_created_again_gets_no_record())),
@@ -90,6 +97,8 @@ pub async fn run() -> Result<()> {
         ("pattern", Box::pin(scene.a_group_that_subscribes_by_a_pattern_stands_in_the_way())),
         ("released", Box::pin(scene.a_point_of_the_last_release_restores())),
         ("members", Box::pin(scene.a_group_with_members_is_finished_by_a_repetition())),
+        // This case must be the last, because it replaces the ledger, and the backup writes new points.
+        ("resume", Box::pin(scene.the_advice_resumes_the_backup(&mut berlin))),
     ];
     let (chosen, mut failed) = (Regex::new(&std::env::var("KAGAMI_CASES").unwrap_or_default())?, Vec::new());
     for (name, case) in cases {
@@ -115,7 +124,7 @@ pub async fn run() -> Result<()> {
 /// Sequence numbers wrap at 2^31, and a segment cannot span more offsets.
 pub async fn high_start() -> Result<()> {
     let (s3, paris) = (S3::start()?, start_kafka().await?);
-    let scene = Box::pin(back_up(&s3, &paris, (1 << 31) + 250_123)).await.context("the backup")?;
+    let (scene, _) = Box::pin(back_up(&s3, &paris, (1 << 31) + 250_123)).await.context("the backup")?;
     let mut running = scene.sites.spawn(&line(LEDGER, "high", "--same-offsets"))?;
     while !running.has_ended() {
         sleep(Duration::from_secs(1)).await;
@@ -192,7 +201,8 @@ async fn fill(kafka: &Side, start: i64) -> Result<()> {
     Ok(())
 }
 
-async fn back_up(s3: &S3, paris: &RealKafka, start: i64) -> Result<Scene> {
+/// Also returns the backup machine, whose broker is dead.
+async fn back_up(s3: &S3, paris: &RealKafka, start: i64) -> Result<(Scene, Cluster)> {
     let (mut sites, kafka) = (Sites::without_clusters()?, Side::new(&paris.bootstrap()));
     for site in [PARIS, BERLIN] {
         sites.write_cluster_file(site, PARIS, &paris.bootstrap())?;
@@ -239,7 +249,7 @@ async fn back_up(s3: &S3, paris: &RealKafka, start: i64) -> Result<Scene> {
     let copied = Box::pin(copying).await;
     copied.with_context(|| last_lines(&berlin.log(1)))?;
     berlin.kill(1)?;
-    Ok(Scene { sites, kafka, start, ledger, orders })
+    Ok((Scene { sites, kafka, start, ledger, orders }, berlin))
 }
 
 fn line(topic: &str, new_name: &str, flags: &str) -> String {
@@ -264,6 +274,13 @@ impl Scene {
             "no {words:?} in {told:#}"
         );
         Ok(told)
+    }
+
+    async fn kill_at(&self, place: &str, line: &str) -> Result<()> {
+        self.sites.faults().crash(place)?;
+        let outcome = self.sites.run(line).await?;
+        ensure!(outcome.code == -1, "the command was not killed at {place}: {outcome:?}");
+        Ok(())
     }
 
     async fn ensure_has(&self, topic: &str, from: i64, wanted: &[(i64, String)]) -> Result<()> {
@@ -420,6 +437,13 @@ impl Scene {
         ensure!(plan.contains(&format!("archive: no record is from before {time}.")), "{plan}");
 
         let time = rfc3339(SystemClock::new().now_ms() - 25 * DAY_MS);
+        let compacted = line(TABLE, "early-table", &format!("--before {time}"));
+        self.ensure_refused(&compacted, "table is compacted, so it cannot end at an earlier time").await?;
+        ensure!(
+            self.kafka.configs("early-table").await.is_err(),
+            "the refused command has created the topic"
+        );
+
         self.restore(ARCHIVE, "early", &format!("--before {time}")).await?;
         self.ensure_has("early", 0, &[(0, "30 days".to_owned())]).await
     }
@@ -427,9 +451,7 @@ impl Scene {
     async fn a_killed_command_continues_unless_its_directory_is_lost(&self) -> Result<()> {
         // Each run dies when Kafka has taken a batch of which the stored state does not know.
         for topic in ["killed", "killed", "lost"] {
-            self.sites.faults().crash(&format!("restore.sent@{topic}-0"))?;
-            let outcome = self.sites.run(&line(LEDGER, topic, "--same-offsets")).await?;
-            ensure!(outcome.code == -1, "the command was not killed: {outcome:?}");
+            self.kill_at(&format!("restore.sent@{topic}-0"), &line(LEDGER, topic, "--same-offsets")).await?;
         }
         self.ensure_refused(&line(LEDGER, "killed", ""), "other flags").await?;
         self.restore(LEDGER, "killed", "--same-offsets").await?;
@@ -439,6 +461,91 @@ impl Scene {
         self.ensure_refused(&line(LEDGER, "lost", "--same-offsets"), "delete them at the target")
             .await
             .map(drop)
+    }
+
+    async fn a_command_continues_after_kills_among_the_fillers_and_before_the_groups(&self) -> Result<()> {
+        let (topic, line) = ("filled", line(LEDGER, "filled", "--same-offsets"));
+        let mut earlier_end = 0;
+        for _ in 0..2 {
+            self.kill_at("restore.filled@filled-0", &line).await?;
+            let end = self.kafka.end(topic, 0).await?;
+            ensure!(earlier_end < end && end < self.start, "the fillers went from {earlier_end} to {end}");
+            earlier_end = end;
+        }
+        // Kafka has the source's configs now, and the stored state does not know that.
+        self.kill_at("restore.configured@filled", &line).await?;
+        let auditors = GroupOffset { group: "auditors", topic };
+        auditors.becomes(&self.kafka, -1).await?;
+        let end = self.kafka.end(topic, 0).await?;
+
+        let told = report(&self.sites, &line, 0).await?;
+        ensure!(told["compared"] == true && told["ends"][0]["end"] == end, "the end was {end}: {told:#}");
+        self.ensure_has(topic, self.start, &self.ledger).await?;
+        let first = self.kafka.client().list_offset(topic, 0, EARLIEST, 10_000).await?.offset;
+        ensure!(first == self.start, "the log starts at {first}");
+        auditors.becomes(&self.kafka, self.ledger[2].0).await
+    }
+
+    async fn kafka_deletes_nothing_of_an_interrupted_restore(&self) -> Result<()> {
+        let keeping = [("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "-1")];
+        for (topic, name) in [(TABLE, "halted-table"), (ARCHIVE, "halted-archive")] {
+            self.kill_at(&format!("restore.ends@{name}"), &line(topic, name, "")).await?;
+            let configs = self.kafka.configs(name).await?;
+            for (key, value) in keeping {
+                ensure!(configs.get(key).is_some_and(|it| it == value), "{key} of {name}: {configs:?}");
+            }
+        }
+        self.restore(TABLE, "halted-table", "").await?;
+        self.await_config("halted-table", "cleanup.policy", |value| value == "compact").await
+    }
+
+    async fn a_named_owner_and_a_throttle_give_the_same_records(&self) -> Result<()> {
+        self.ensure_refused(&line(ORDERS, "owned", "--owner nobody"), "that owner has no restore point")
+            .await?;
+        let plan = self.restore(ORDERS, "owned", "--dry-run").await?;
+        let owner = plan["restore"]["owner"].as_str().with_context(|| format!("no owner in {plan:#}"))?;
+        let told = self.restore(ORDERS, "owned", &format!("--owner {owner} --throttle 500kB")).await?;
+        ensure!(told["restore"]["point"] == plan["restore"]["point"], "{told:#}\n{plan:#}");
+        self.ensure_has("owned", 0, &renumbered(&self.orders)).await
+    }
+
+    async fn the_comparison_names_records_that_kafka_has_deleted(&self) -> Result<()> {
+        let (faults, place, line) =
+            (self.sites.faults(), "restore.compare@shortened-0", line(ORDERS, "shortened", ""));
+        faults.hold(place)?;
+        let running = self.sites.spawn(&line)?;
+        faults.reached(place).await.with_context(|| running.output() + &running.errors())?;
+        self.kafka.delete_records("shortened", 0, 4).await?;
+        faults.release(place)?;
+        let outcome = running.finish().await?;
+        let words = "shortened-0: Kafka has deleted the records below offset 4. Delete the topic";
+        ensure!(outcome.code == 1 && outcome.errors.contains(words), "{outcome:?}");
+
+        self.delete_topic("shortened").await?;
+        report(&self.sites, &line, 0).await?;
+        self.ensure_has("shortened", 0, &renumbered(&self.orders)).await
+    }
+
+    async fn the_advice_resumes_the_backup(&self, berlin: &mut Cluster) -> Result<()> {
+        self.delete_topic(LEDGER).await?;
+        let told = self.restore(LEDGER, LEDGER, "").await?;
+        let advice = "delete its old copy at the backup machine";
+        ensure!(told["advice"].to_string().contains(advice), "{told:#}");
+
+        berlin.start_node(1)?;
+        let copy = Side::new(&berlin.bootstrap());
+        let copying = async {
+            let status = "status --cluster berlin -o json";
+            self.sites.run_until(status, |told| told.output.contains("source_replaced")).await?;
+            let delete = format!("topic delete --cluster berlin --topic {LEDGER} --yes");
+            self.sites.run_until(&delete, |told| told.code == 0).await?;
+            caught_up(&mut self.kafka.client(), &mut copy.client(), LEDGER, 1, LIMIT).await?;
+            committed(copy.client(), LEDGER, 0, 0).await
+        };
+        let copied = Box::pin(copying).await;
+        let found = copied.with_context(|| last_lines(&berlin.log(1)))?;
+        ensure!(found == renumbered(&self.ledger), "the backup machine has {found:?}");
+        Ok(())
     }
 
     async fn a_foreign_write_stops_the_restore(&self) -> Result<()> {
@@ -494,9 +601,7 @@ impl Scene {
 
     async fn a_lasting_refusal_ends_the_command_with_its_cause(&self) -> Result<()> {
         let (topic, key, line) = ("narrow", "max.message.bytes", line(LEDGER, "narrow", ""));
-        self.sites.faults().crash("restore.sent@narrow-0")?;
-        let outcome = self.sites.run(&line).await?;
-        ensure!(outcome.code == -1, "the command was not killed: {outcome:?}");
+        self.kill_at("restore.sent@narrow-0", &line).await?;
         self.kafka.set_configs(topic, &[(key, Some("10"))]).await?;
         self.await_config(topic, key, |value| value == "10").await?;
         self.ensure_refused(&line, "narrow-0: Kafka refuses a write: MESSAGE_TOO_LARGE").await?;
@@ -531,9 +636,7 @@ impl Scene {
         let note = "renewed: deleted and created again. To get the earlier records, add --point ";
         let point = plan.split_once(note).and_then(|(_, rest)| rest.split('.').next());
         let point = point.with_context(|| plan.clone())?;
-        self.sites.faults().crash("restore.ends@renewed")?;
-        let outcome = self.sites.run(&line(RENEWED, RENEWED, &format!("--point {point}"))).await?;
-        ensure!(outcome.code == -1, "the command was not killed: {outcome:?}");
+        self.kill_at("restore.ends@renewed", &line(RENEWED, RENEWED, &format!("--point {point}"))).await?;
         self.ensure_has(RENEWED, 0, &[(0, "earlier-0".to_owned())]).await?;
         let told = self.sites.kagami(&dry_run).await?;
         ensure!(told.contains(&format!("continues an unfinished restore from point {point},")), "{told}");
