@@ -14,8 +14,9 @@ use uuid::Uuid;
 use super::backup::{Backup, Choice, SavedTopic};
 use super::configs::{self, BEHIND, MIN_ISR, Overdue, RETENTION_BYTES};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Stage {
+    #[default]
     Copying,
     Copied,
     /// The topic has the source's configs, and applications may use it.
@@ -23,7 +24,7 @@ pub enum Stage {
 }
 
 /// How far the restore of one topic has come.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct TopicState {
     /// At the target. `None`: the topic may not have the borrowed configs yet.
     pub id: Option<Uuid>,
@@ -32,6 +33,8 @@ pub struct TopicState {
     /// What the bucket had of the topic when its restore began.
     pub offsets: i64,
     pub stage: Stage,
+    /// Some run has found all its records equal to the backup.
+    pub is_compared: bool,
 }
 
 /// The groups that have members, each with the topics that they subscribe to. `None`: Kafka does not show them.
@@ -106,6 +109,13 @@ pub struct Plan<'a> {
 /// -1 stands for the target's default.
 pub fn replication_factor(saved: &SavedTopic, brokers: usize) -> i16 {
     saved.replicas.map_or(-1, |replicas| replicas.min(i16::try_from(brokers).unwrap_or(i16::MAX)))
+}
+
+/// A name to suggest for `--as`. It is short enough for Kafka.
+fn free_name(saved: &SavedTopic, target: &Target) -> String {
+    let usual = format!("{:.230}-restored", saved.name.trim_end_matches("-restored"));
+    let mut names = (1..u32::MAX).map(|it| if it == 1 { usual.clone() } else { format!("{usual}-{it}") });
+    names.find(|name| *name != saved.new_name && !target.topic_ids.contains_key(name)).unwrap_or_default()
 }
 
 impl<'a> Plan<'a> {
@@ -216,7 +226,7 @@ impl<'a> Plan<'a> {
                  the command.",
                 some_of(used.iter().map(|saved| &saved.new_name)),
                 flag("--topic", &first.name),
-                flag("--as", &format!("{}-restored", first.new_name))
+                flag("--as", &free_name(first, target))
             ));
         }
         if target.topics.iter().any(|there| !there.configs.is_empty() && !there.configs.contains_key(BEHIND))

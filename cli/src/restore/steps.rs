@@ -26,10 +26,11 @@ use crate::output;
 /// Each holds a few pieces of 4 MiB, so this bounds the memory.
 const PARTITIONS_AT_ONCE: usize = 16;
 const MOST_FAILURES_SHOWN: usize = 20;
-/// Each report has these lines.
-const ALWAYS: [&str; 5] = [
+const OUTSIDE_KAFKA: [&str; 2] = [
     "  - If an offset that is stored outside Kafka lies above the listed end, lower it to that end.",
     "  - Wipe the local state of Kafka Streams applications.",
+];
+const RESUMING: [&str; 3] = [
     "The topics have new ids, so the backup does not follow them by itself. To resume it:",
     "  - For a new Kafka, set up a new backup, with another prefix in remote.log.store.url.",
     "  - For a topic that has its old name in the old Kafka, delete its old copy at the backup machine.",
@@ -90,11 +91,15 @@ impl Steps<'_> {
         for topic in &plan.topics {
             states.push(Box::pin(topics::open(self.kafka, self.directory, topic)).await?);
         }
-        // An earlier run may have finished a topic without a comparison.
-        let compares_all = self.compares && states.iter().all(|state| state.stage == Stage::Copying);
         Box::pin(self.pass(Pass::Push, &states, &mut failures)).await?;
         if self.compares {
             Box::pin(self.pass(Pass::Compare, &states, &mut failures)).await?;
+            for (index, (topic, state)) in plan.topics.iter().zip(&mut states).enumerate() {
+                if state.stage == Stage::Copying {
+                    state.is_compared = !failures.contains_key(&index);
+                    self.directory.store_topic(&topic.saved.new_name, state)?;
+                }
+            }
         }
         let (mut finished, mut hidden) = (Vec::new(), Vec::<&str>::new());
         for (index, (topic, state)) in plan.topics.iter().zip(&mut states).enumerate() {
@@ -112,15 +117,22 @@ impl Steps<'_> {
         let mut troubles = Vec::from_iter(failures.values().map(Failure::to_string));
         Box::pin(self.restore_groups(&finished, &mut troubles)).await?;
         if troubles.is_empty() {
+            fault::point("restore.access", &plan.target.name).await;
             Box::pin(access::add_last(self.kafka, plan)).await?;
         }
         self.report(&finished, &hidden)?;
         if troubles.is_empty() {
             access::print_commands(plan);
-            let compared = if compares_all { " Kafka's records equal the backup." } else { "" };
+            let others = plan.topics.iter().zip(&states).filter(|(_, state)| !state.is_compared);
+            let others = some_of(others.map(|(topic, _)| &topic.saved.new_name));
+            let compared = match others.as_str() {
+                "" => " Kafka's records equal the backup.".to_owned(),
+                _ if states.iter().all(|state| !state.is_compared) => String::new(),
+                names => format!(" These were not compared: {names}. The others equal the backup."),
+            };
             let line =
                 format!("Restored {} to {}.{compared}", count(finished.len(), "topic"), plan.target.name);
-            return output::done(&line, json!({ "compared": compares_all }));
+            return output::done(&line, json!({ "compared": others.is_empty() }));
         }
         let more = troubles.len().saturating_sub(MOST_FAILURES_SHOWN);
         troubles.truncate(MOST_FAILURES_SHOWN);
@@ -214,6 +226,7 @@ impl Steps<'_> {
                 "warning: Kafka refuses the source's values of these configs of {name}. Set them yourself: {refused}"
             );
         }
+        fault::point("restore.configured", name).await;
         state.stage = Stage::Configured;
         self.directory.store_topic(name, state)
     }
@@ -293,14 +306,20 @@ impl Steps<'_> {
             return Ok(());
         }
         output::print_table(&["topic", "partition", "end", "end in the backup"], rows);
-        let mut lines = vec!["Before producers start:".to_owned()];
+        let renamed = self.plan.backup.topics.iter().find(|saved| saved.name != saved.new_name);
+        let moving = renamed.map(|it| format!("If applications move from {} to {}:", it.name, it.new_name));
+        let mut lines = vec![moving.unwrap_or_else(|| "Before producers start:".to_owned())];
         if !shifted.is_empty() {
             let names = some_of(shifted);
             lines.push(format!(
                 "  - Reset all offsets that applications store outside Kafka for these topics: {names}."
             ));
         }
-        lines.extend(ALWAYS.map(str::to_owned));
+        lines.extend(OUTSIDE_KAFKA.map(str::to_owned));
+        match renamed.map(|saved| &saved.new_name) {
+            Some(name) => lines.push(format!("The backup copies {name} only if its mirror includes it.")),
+            None => lines.extend(RESUMING.map(str::to_owned)),
+        }
         if !hidden.is_empty() {
             lines.push(format!(
                 "Start no consumer from a time until Kafka's next retention check, by default within five minutes. \

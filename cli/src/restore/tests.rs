@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use super::backup::{Backup, Choice, Position, SavedPartition, SavedTopic};
 use super::configs::{self, Overdue};
-use super::plan::{Plan, Stage, Target, TargetTopic, TopicState, replication_factor};
+use super::plan::{Plan, Target, TargetTopic, TopicState, replication_factor};
 use super::state::{Directory, Job};
 use super::{access, compare, fillers, screen};
 
@@ -67,7 +67,7 @@ fn only_a_topic_that_never_had_a_record_or_that_this_restore_has_begun_gets_reco
         ..TargetTopic::default()
     };
     let begun = |offsets| TargetTopic {
-        begun: Some(TopicState { id: None, former: ConfigMap::new(), offsets, stage: Stage::Copying }),
+        begun: Some(TopicState { offsets, ..TopicState::default() }),
         ..existing(true)
     };
     for there in [TargetTopic::default(), existing(false), begun(100)] {
@@ -206,8 +206,8 @@ fn one_restore_at_a_time_uses_a_directory_and_removes_only_its_own_files() {
     let (cluster_id, owner) = ("id".to_owned(), "owner".to_owned());
     let job =
         Job { cluster_id, choice: Choice::default(), owner, point: 7, began_empty: true, producer_id: 1 };
-    let _lock = directory.begin(&job).unwrap();
-    assert!(directory.begin(&job).is_err());
+    let _lock = directory.begin(&job, None).unwrap();
+    assert!(directory.begin(&job, None).is_err());
     assert_eq!(directory.job().unwrap().map(|job| job.point), Some(7));
     directory.remove().unwrap();
     assert_eq!(std::fs::read_dir(given.path()).unwrap().count(), 1);
