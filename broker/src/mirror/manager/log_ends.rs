@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use common::ids::Offset;
 use common::process::clock::Clock;
-use futures::{FutureExt, future::join_all};
+use futures::FutureExt;
+use futures::future::{join, join_all};
 use protocol::fetch::ANY_REPLICA_READER;
 use protocol::{Request, Response};
+use tokio::time::sleep;
 
 use super::Mirrors;
 use crate::mirror::fetcher::{FetchSlot, FetcherManager};
@@ -15,13 +17,17 @@ use crate::mirror::metadata_sync::turns::ask_each;
 use crate::mirror::source::{SourceClient, ends};
 
 const PAUSE: Duration = Duration::from_secs(10);
+/// A larger question is repeated less often, so that the cost does not grow with the cluster.
+const PAUSE_FOR_EACH_PARTITION: Duration = Duration::from_millis(1);
 
 pub async fn watch_log_ends(mirrors: Arc<Mirrors>, fetchers: Arc<FetcherManager>, clock: Arc<dyn Clock>) {
     let due = move || {
         Vec::from_iter(mirrors.clients().into_iter().map(|client| {
-            let leaders = fetchers.slots_by_leader(&client.mirror).into_iter();
-            let all = join_all(leaders.map(|(at, slots)| ask(client.clone(), at, slots, clock.steady_ms())));
-            (client.mirror.clone(), all.map(drop))
+            let leaders = fetchers.slots_by_leader(&client.mirror);
+            let pause = PAUSE_FOR_EACH_PARTITION * leaders.values().map(Vec::len).sum::<usize>() as u32;
+            let all =
+                leaders.into_iter().map(|(at, slots)| ask(client.clone(), at, slots, clock.steady_ms()));
+            (client.mirror.clone(), join(join_all(all), sleep(pause)).map(drop))
         }))
     };
     ask_each(PAUSE, due).await;
