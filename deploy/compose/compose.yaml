@@ -1,4 +1,4 @@
-# A trial: Apache Kafka (paris), a Kagami standby (berlin), and MinIO for its backup. See docs/run/containers.md.
+# A trial: Apache Kafka (paris), a Kagami standby (berlin), and SeaweedFS for its backup. See docs/run/containers.md.
 # First build the image, in the root of the source tree: docker build --file Containerfile --tag kagami .
 name: kagami-trial
 
@@ -18,7 +18,7 @@ x-node: &node
   <<: *image
   depends_on:
     render: {condition: service_completed_successfully}
-    minio: {condition: service_healthy}
+    store: {condition: service_healthy}
 
 services:
   kafka:
@@ -40,16 +40,29 @@ services:
     volumes: ["kafka:/var/lib/kafka/data"]
     healthcheck: {test: [CMD, bash, -c, "</dev/tcp/127.0.0.1/9092"], interval: 2s, retries: 90}
 
-  minio:
-    image: ${MINIO_IMAGE:-minio/minio:RELEASE.2025-01-20T14-49-07Z}
-    # MinIO takes each folder for a bucket.
-    entrypoint: [sh, -c, "mkdir -p /data/kafka-backup && exec minio server /data"]
+  store:
+    image: chrislusf/seaweedfs:4.18
+    # The loop creates the bucket. The servers behind S3 ask for no credentials, so they stay on loopback.
+    entrypoint:
+      - sh
+      - -c
+      - |
+        until echo s3.bucket.list | weed shell -master=127.0.0.1:9333 | grep kafka-backup; do
+          sleep 1
+          echo s3.bucket.create -name kafka-backup | weed shell -master=127.0.0.1:9333
+        done &
+        exec weed server -dir=/data -ip=127.0.0.1 -ip.bind=127.0.0.1 -master.peers=none -master.telemetry=false \
+          -master.volumeSizeLimitMB=256 -volume.max=32 -volume.minFreeSpace=0 -volume.preStopSeconds=0 \
+          -s3 -s3.ip.bind=0.0.0.0 -s3.port.iceberg=0
     environment:
-      MINIO_ROOT_USER: trial
-      MINIO_ROOT_PASSWORD: only-for-a-trial
-      MINIO_UPDATE: "off"
-    volumes: ["minio:/data"]
-    healthcheck: {test: [CMD, bash, -c, "</dev/tcp/127.0.0.1/9000"], interval: 2s, retries: 90}
+      AWS_ACCESS_KEY_ID: trial
+      AWS_SECRET_ACCESS_KEY: only-for-a-trial
+    volumes: ["store:/data"]
+    # The store is healthy when S3 answers and the bucket exists.
+    healthcheck:
+      test: [CMD, curl, -fsS, --head, --fail-early, "127.0.0.1:8333/healthz", "127.0.0.1:8888/buckets/kafka-backup/"]
+      interval: 2s
+      retries: 90
 
   # Makes the certificates, the keys and the nodes' configs. A second run keeps them.
   render:
@@ -81,4 +94,4 @@ services:
     entrypoint: [kagami]
     profiles: [command]
 
-volumes: {kafka: {}, minio: {}, files: {}, controller: {}, broker: {}}
+volumes: {kafka: {}, store: {}, files: {}, controller: {}, broker: {}}

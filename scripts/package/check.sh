@@ -9,13 +9,15 @@ here=$(cd -- "$(dirname -- "${BASH_SOURCE[0]}")" && pwd -P)
 programs=$(realpath "${1:-$here/../../target/release}")
 # The caller installs the tools, so that its cache gets no files of root.
 KAGAMI_CHECK_MINIO=${KAGAMI_CHECK_MINIO:-$("$here/../minio.sh")}
+KAGAMI_CHECK_SEAWEEDFS=${KAGAMI_CHECK_SEAWEEDFS:-$("$here/../seaweedfs.sh")}
 ENGINE_COMPOSE=${ENGINE_COMPOSE:-$("$here/../conda-tools.sh" compose docker-compose=5.5.1)/docker-compose}
 ENGINE_KAFKA=${ENGINE_KAFKA:-$("$here/../kafka/fetch.sh" kafka)}
 command -v helm >/dev/null || PATH=$PATH:$("$here/../kubernetes/tools.sh")
-export KAGAMI_CHECK_MINIO ENGINE_COMPOSE ENGINE_KAFKA
+export KAGAMI_CHECK_MINIO KAGAMI_CHECK_SEAWEEDFS ENGINE_COMPOSE ENGINE_KAFKA
 [ "$(id -u)" = 0 ] ||
   exec sudo env PATH="$PATH:/usr/sbin" HOME="$HOME" KAGAMI_CHECK_MINIO="$KAGAMI_CHECK_MINIO" \
-    ENGINE_COMPOSE="$ENGINE_COMPOSE" ENGINE_KAFKA="$ENGINE_KAFKA" "$here/check.sh" "$programs"
+    KAGAMI_CHECK_SEAWEEDFS="$KAGAMI_CHECK_SEAWEEDFS" ENGINE_COMPOSE="$ENGINE_COMPOSE" ENGINE_KAFKA="$ENGINE_KAFKA" \
+    "$here/check.sh" "$programs"
 
 # All files, mounts and processes exist only in new namespaces. The kernel removes them when this script ends.
 if [ -z "${KAGAMI_CHECK_DIRECTORY:-}" ]; then
@@ -80,7 +82,7 @@ step "docker run, and the compose file"
 mkdir engine
 ln -s "$(builder mount "$(builder from --pull-never kagami)")" engine/root
 ln -s "$here/engine.sh" engine/docker
-cp "$KAGAMI_CHECK_MINIO/minio" engine/root/usr/bin
+cp "$KAGAMI_CHECK_SEAWEEDFS/weed" engine/root/usr/bin
 ENGINE_STATE=$PWD/engine PATH=$PWD/engine:$PATH timeout --signal KILL 600 \
   unshare --net --pid --kill-child --mount-proc bash -ec 'docker network; "$0"; exit' "$here/trial.sh" ||
   { tail -n 15 engine/*.log >&2; exit 1; }

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # engine.sh ARGUMENTS: stands in for `docker` in the namespaces of check.sh. It knows only the commands of trial.sh.
 # Each container has its own network, processes and volumes. A published port is forwarded to the container's address.
-# It pulls nothing: MinIO runs in Kagami's image, and Kafka runs from its jars.
+# It pulls nothing: SeaweedFS runs in Kagami's image, and Kafka runs from its jars.
 #   ENGINE_STATE     a folder with `root`, the files of the image
 #   ENGINE_COMPOSE   Docker Compose, which reads and checks the compose file
 #   ENGINE_KAFKA     the folder that scripts/kafka/fetch.sh prints
@@ -12,6 +12,7 @@ root=$state/root
 
 refuse() { echo "engine.sh: $*" >&2 && exit 125; }
 field() { jq -r ".services.$1 | $2" "$state/services.json"; }
+words_of() { jq -j ".services.$1 | ($2) | . + \"\\u0000\"" "$state/services.json"; }
 address() { echo "10.92.0.$(jq ".services | keys | index(\"$1\") + 1" "$state/services.json")"; }
 
 # attach SERVICE: gives the service a network and a name, and publishes its ports.
@@ -47,7 +48,7 @@ become() {
     shift
     hostname "$name"
     [ "$name" != kafka ] || become_kafka
-    [ "$name" != minio ] || user=0:0
+    [ "$name" != store ] || user=0:0
     mount -t proc proc "$root/proc"
     mount -t tmpfs tmpfs "$root/tmp"
     mount --rbind /dev "$root/dev"
@@ -60,9 +61,10 @@ become() {
         fi
         mount --bind -o "$mode" "$source" "$root$target"
     done < <(field "$name" '.volumes[]? | "\(.type) \(.target) \(if .read_only then "ro" else "rw" end) \(.source)"')
-    mapfile -t words < <(
-        field "$name" '(.environment // {} | to_entries[] | "\(.key)=\(.value)"), .entrypoint[]?'
-        [ $# != 0 ] || field "$name" '.command[]?'
+    # A word can have several lines, so a NUL ends it.
+    mapfile -d '' -t words < <(
+        words_of "$name" '(.environment // {} | to_entries[] | "\(.key)=\(.value)"), .entrypoint[]?'
+        [ $# != 0 ] || words_of "$name" '.command[]?'
     )
     exec chroot --userspec "$user" "$root" /usr/bin/env -i -C "$(field "$name" '.working_dir // "/"')" \
         PATH=/usr/bin HOME=/var/lib/kagami "${words[@]}" "$@"
