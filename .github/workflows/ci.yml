@@ -33,7 +33,7 @@ jobs:
       - run: .ci/${{ matrix.script }}
         env: {REQUIRE_ADVISORIES: "1"}
 
-  # The scripts of .ci use no container engine, so only this job compiles in the Containerfile.
+  # The scripts of .ci use no container engine, so only this job pulls the images.
   containers:
     strategy:
       fail-fast: false
