@@ -50,7 +50,7 @@ async fn a_mirror_that_hangs_and_then_refuses_stops_no_other_and_a_repetition_fi
     );
     assert_eq!(company.write(BERLIN, "pay-0").await?, read_only);
 
-    sites.set_link(Link::Refused);
+    sites.set_link_to("paris", 1, Link::Refused);
     let advised = eventually("the status advises one failover", LIMIT, || async {
         let lines = await_remedies(sites, "berlin", "source_silent").await?;
         let advised = lines.iter().find(|line| line.contains("--source")).cloned();
