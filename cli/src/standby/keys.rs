@@ -8,6 +8,8 @@ use common::process::{properties_file, storage};
 use common::security::MasterKeys;
 use common::security::authority::{Authority, Holder};
 use common::security::sealing;
+use common::security::tls::{self, StoreError};
+use x509_parser::error::X509Error::SignatureVerificationError;
 use x509_parser::extensions::GeneralName;
 use x509_parser::pem::Pem;
 
@@ -83,19 +85,63 @@ impl Keys<'_> {
         let is_kept = self.renew != Renew::All;
         if let Some(found) = changes::read(&self.folder.join(&name))?.filter(|_| is_kept) {
             match days_left(&found, holder) {
-                Some(WARNING_DAYS..) => return Ok(found),
+                Some(WARNING_DAYS..) => return self.checked(&name, found),
                 Some(_) if self.renew == Renew::None => {
                     self.expiring.push(holder.common_name.clone());
-                    return Ok(found);
+                    return self.checked(&name, found);
                 }
                 _ => {}
             }
         }
-        let authority = Authority::open(&self.ca, &needed(self.folder, &self.new, "ca.key")?)?;
+        let authority =
+            Authority::open(&self.ca, &needed(self.folder, &self.new, "ca.key")?).map_err(|error| {
+                Failure::refused(format!("{}/keys/ca.pem and ca.key: {error}", self.folder.display()))
+            })?;
         let keystore = authority.issue(holder)?.keystore();
         self.new.insert(name, keystore.clone());
         Ok(keystore)
     }
+
+    /// A running node goes on with the keys that it has loaded, so a wrong file would show only at its next start.
+    fn checked(&self, name: &str, keystore: String) -> Result<String, Failure> {
+        let why = match tls::read_keystore(keystore.as_bytes(), None, None) {
+            Err(error) if error != StoreError::KeyPassword => format!("{error}. Put the right file back"),
+            _ if is_trusted(&keystore, &self.ca) == Some(false) => {
+                "no CA in keys/ca.pem has signed this certificate. If keys/ca.pem was replaced, put it back: \
+                 each machine has a copy in /etc/kagami. Otherwise put the right certificate back, with its \
+                 intermediate CAs"
+                    .to_owned()
+            }
+            _ => return Ok(keystore),
+        };
+        Err(Failure::refused(format!(
+            "{}/{name}: {why}, or move the file away and repeat the command, which then makes a new one with \
+             keys/ca.key. Nothing was changed",
+            self.folder.display()
+        )))
+    }
+}
+
+/// Whether signatures lead from the first certificate to a CA, whatever the dates. `None`: a file is unreadable.
+fn is_trusted(keystore: &str, ca: &str) -> Option<bool> {
+    let read = |text: &str| tls::read_truststore(text.as_bytes(), None).ok();
+    let (mut unused, trusted) = (read(keystore)?, read(ca)?);
+    let mut reached = vec![unused.remove(0)];
+    while let Some(der) = reached.pop() {
+        let (_, certificate) = x509_parser::parse_x509_certificate(&der).ok()?;
+        // An issuer or an algorithm that cannot be checked here is left to the nodes.
+        let may_be_issuer = |other: &[u8]| {
+            let Ok((_, other)) = x509_parser::parse_x509_certificate(other) else { return true };
+            other.subject().as_raw() == certificate.issuer().as_raw()
+                && certificate.verify_signature(Some(other.public_key())) != Err(SignatureVerificationError)
+        };
+        if trusted.iter().any(|other| *other == der || may_be_issuer(&other[..])) {
+            return Some(true);
+        }
+        reached.extend(unused.iter().filter(|other| may_be_issuer(&other[..])).cloned());
+        unused.retain(|other| !reached.contains(other));
+    }
+    Some(false)
 }
 
 fn first_keys() -> Result<Files, Failure> {
@@ -223,6 +269,30 @@ mod tests {
             let mut keys = Keys::open(folder.path(), renew).unwrap();
             assert_eq!(keys.keystore(holder).unwrap() == first, is_kept);
             assert_eq!(keys.expiring == ["node"], is_kept);
+        }
+    }
+
+    #[test]
+    fn a_certificate_must_fit_its_key_and_one_of_the_authorities() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut keys = Keys::open(folder.path(), Renew::None).unwrap();
+        let [ours, other] = ["CA", "CA"].map(|name| Authority::create(name, 10).unwrap());
+        let holder = Holder { not_after: std::time::UNIX_EPOCH, ..Holder::client("node") };
+        let (right, foreign) = (ours.issue(&holder).unwrap(), other.issue(&holder).unwrap());
+        std::fs::create_dir(folder.path().join("keys")).unwrap();
+        for (ca, keystore, expected) in [
+            (other.certificate().to_owned(), right.keystore(), "node.pem: no CA in keys/ca.pem"),
+            (
+                ours.certificate().to_owned(),
+                foreign.key + right.certificate.as_str(),
+                "node.pem: the private key",
+            ),
+            ([other.certificate(), ours.certificate()].concat(), right.keystore(), "Ok("),
+        ] {
+            keys.ca = ca;
+            std::fs::write(folder.path().join("keys/node.pem"), keystore).unwrap();
+            let result = format!("{:?}", keys.keystore(&holder));
+            assert!(result.contains(expected), "{result}");
         }
     }
 }
