@@ -32,14 +32,15 @@ set -- storage format --cluster-id "$cluster_id" --ignore-formatted
 # The node's user may not be allowed to enter the folder.
 cd /
 
-kagami "$@" --config "$folder/$role.properties" --dry-run >/dev/null ||
-    fail "the data directories of this machine do not fit this node. Nothing was changed."
-
-# With other log.dirs or another role, that check does not see the data that needs this machine's keys.
+# With other log.dirs or another role, the next check does not see the data that needs this machine's keys.
 if [ -f $record/cluster.id ] && [ "$(cat $record/cluster.id)" != "$cluster_id" ]; then
     fail "this machine has the keys of the cluster $(cat $record/cluster.id), but the folder is for $cluster_id." \
         "Nothing was changed. Render with the keys/ of that cluster. If it is gone for good, remove $record."
 fi
+
+kagami "$@" --config "$folder/$role.properties" --dry-run >/dev/null ||
+    fail "the data directories of this machine do not fit this node. Nothing was changed." \
+        "A host's place in the list of the standby's file decides its node id, so keep the order of the hosts."
 
 # An empty directory of a node that has run may be a disk that is not mounted, so only the first run formats.
 if [ -f $record/$role.started ] && [ "$option" != --files-only ]; then

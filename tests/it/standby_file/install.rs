@@ -50,6 +50,10 @@ async fn one_command_installs_a_secured_cluster_on_one_machine() -> Result<()> {
     station.expect(INSTALL, 0, "systemctl restart kagami-broker").await?;
 
     station.run("kagami storage random-uuid >berlin/broker-1/cluster.id").await?;
+    station.expect(INSTALL, 1, "this machine has the keys of the cluster").await?;
+    station
+        .run("cp berlin/broker-1/cluster.id berlin/controller-101; rm etc/kagami/.installed/cluster.id")
+        .await?;
     station.expect(&format!("{INSTALL} --overwrite"), 1, "do not fit this node").await
 }
 
