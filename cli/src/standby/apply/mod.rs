@@ -40,6 +40,8 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// For a cluster's answer, and for the check of a machine.
 const PATIENCE: Duration = Duration::from_secs(60);
 const REPEAT: &str = "The earlier steps are done. To do the rest, repeat the command";
+const REPAIR: &str = "Repair the file, in keys/ if it comes from there, and repeat the command. For new \
+                      certificates, use `apply --renew`. The nodes load them within a minute";
 
 #[derive(Args)]
 #[command(after_help = examples!("kagami standby apply berlin.toml", "kagami standby apply berlin.toml --dry-run"))]
@@ -86,6 +88,14 @@ pub async fn run(arguments: ApplyArguments) -> Result<(), Failure> {
         machines.iter().all(|(_, machine)| machine.is_new)
     };
     let status = Box::pin(target.observer.look(&status::known_source)).await;
+    if plan::refuses_password(status.failed_handshake, &machines) {
+        let (path, site) = (folder.path.display(), site_path(name)?);
+        return Err(Failure::refused(format!(
+            "{name} refuses the administrator's password in {path}/keys/admin.password. Nothing was changed. Put the \
+             right password into that file. The last one that was rendered is in {} and {path}/admin.properties",
+            site.display()
+        )));
+    }
     let (cluster, refused) = (status.report.as_ref(), target.refused_brokers(&status).await);
     let steps = plan::steps(&machines, cluster, &refused)
         .map_err(|why| Failure::refused(format!("{why}. Nothing was changed")))?;
@@ -97,6 +107,9 @@ pub async fn run(arguments: ApplyArguments) -> Result<(), Failure> {
 
     let row = |place: &str, action: &str, what: &str| [place, action, what].map(str::to_owned);
     let (mut rows, mut notes) = (Vec::new(), target.notes(&status, &steps, standby));
+    // A step may be the repair. Otherwise the command has none.
+    let unloaded = not_loaded(&status).filter(|_| steps.is_empty() && chart.is_none());
+    notes.extend(unloaded.iter().map(|why| format!("At {name}, {why}.")));
     if let files @ 1.. = target.rendered.writes().count() {
         rows.push(row(THIS_MACHINE, "write", &format!("{} for {name}", count(files, "file"))));
     }
@@ -126,6 +139,8 @@ pub async fn run(arguments: ApplyArguments) -> Result<(), Failure> {
         )));
     } else if consent.dry_run && has_other_nodes {
         return Err(Failure::Differs(format!("{name} has other nodes than its file. See the notes")));
+    } else if consent.dry_run && unloaded.is_some() {
+        return Err(Failure::Differs(format!("{name} has not loaded its files. {REPAIR}")));
     } else if consent.dry_run {
         return output::done("Nothing to change.", json!({ "changed": 0 }));
     } else if owed > 0 {
@@ -146,8 +161,13 @@ pub async fn run(arguments: ApplyArguments) -> Result<(), Failure> {
         Box::pin(target.carry_out(step)).await.map_err(|why| and(why, REPEAT))?;
     }
     if !steps.is_empty() || missing.is_some() {
-        let all_run = |status: &Status| plan::missing(status.report.as_ref(), &nodes);
-        Box::pin(target.until(all_run)).await.map_err(|why| and(why, REPEAT))?;
+        let mut advice = String::new();
+        let all_run = |status: &Status| {
+            advice = plan::advice(status.report.as_ref(), &machines);
+            plan::missing(status.report.as_ref(), &nodes)
+        };
+        let waited = Box::pin(target.until(all_run)).await;
+        waited.map_err(|why| and(why, &format!("{advice}{REPEAT}")))?;
     }
     let shown = rows.split_off(own_rows);
     let is_standby = Box::pin(connect_nodes(&task, target.session(), &shown, &mut rows, &mut notes)).await?;
@@ -176,7 +196,19 @@ pub async fn run(arguments: ApplyArguments) -> Result<(), Failure> {
         let next = output::next(format!("kagami quorum upgrade --cluster {name}"));
         println!("The metadata level stays as it is. When you trust this version, run: {next}");
     }
+    if unloaded.is_some() && not_loaded(&now).is_some() {
+        return Err(Failure::Differs(format!("{name} has not loaded its files. {REPAIR}")));
+    }
     output::done(&line, json!({}))
+}
+
+fn not_loaded(status: &Status) -> Option<String> {
+    Some(status.of_cluster.iter().find(|found| found.is(ReasonCode::NodeFilesNotLoaded))?.sentence())
+}
+
+/// Without a report, only the status knows the cause, such as an expired certificate.
+fn why_no_report(status: &Status) -> Option<String> {
+    status.of_cluster.first().filter(|_| status.report.is_none()).map(|found| found.sentence())
 }
 
 /// Plans again, because the restarts take time. Adds its steps to `done`, and says whether the cluster is a standby.
@@ -288,6 +320,7 @@ impl<'a> Target<'a> {
         let flags = &status.access.flags;
         let cluster = status.report.as_ref().filter(|_| standby.nodes.is_some());
         let mut notes = cluster.map(|cluster| plan::notes(self.nodes, cluster, flags)).unwrap_or_default();
+        notes.extend(why_no_report(status).map(|why| format!("The status is not known: {why}.")));
         if let Some(step) =
             steps.iter().find(|it| it.action == Action::Restart && plan::stops_applications(status, it.node))
         {
@@ -321,6 +354,12 @@ impl<'a> Target<'a> {
     async fn restart(&mut self, node: &Node) -> Result<(), Failure> {
         let (nodes, name, unit) =
             (self.nodes, node.name().to_string(), format!("kagami-{}", node.role.name()));
+        // The check does not see a second --config file, so the operator may know better.
+        let stays = format!(
+            "The check of its files has failed, so {name} was not restarted. {REPAIR}. If only a second --config file \
+             is missing from the check, restart {unit} yourself"
+        );
+        remote::run(node, &remote::check(node), self.timeout).await.map_err(|why| and(why, &stays))?;
         let may_stop = |status: &Status| {
             plan::out_of_sync(status.report.as_ref(), nodes)
                 .filter(|_| !plan::is_out(status.report.as_ref(), node))
@@ -360,9 +399,7 @@ impl<'a> Target<'a> {
         loop {
             let status = Box::pin(self.observer.look(&status::known_source)).await;
             let Some(awaited) = obstacle(&status) else { return Ok(status) };
-            // Without a report, only the status knows the cause, such as an expired certificate.
-            let cause = status.of_cluster.first().filter(|_| status.report.is_none());
-            let awaited = cause.map_or(awaited, |found| found.sentence());
+            let awaited = why_no_report(&status).unwrap_or(awaited);
             if Instant::now() >= deadline {
                 return Err(Failure::timed_out(awaited));
             }

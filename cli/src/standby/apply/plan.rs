@@ -1,9 +1,9 @@
 //! PURE: what the nodes need, in which order, and when a restart is safe.
 
 use kagami_mirror::reason::ReasonCode;
-use kagami_report::status::Status;
 use kagami_report::status::mirror::{Kind, MirrorStatus};
 use kagami_report::status::report::{self, ClusterReport};
+use kagami_report::status::{Handshake, Status};
 use protocol::mirror::roles::Role as SiteRole;
 use protocol::mirror::synchronous::SyncMode;
 use serde::Deserialize;
@@ -79,6 +79,12 @@ pub fn is_out(cluster: Option<&ClusterReport>, node: &Node) -> bool {
         .is_some_and(|seen| seen.is_fenced || (node.role == Role::Controller && seen.trouble.is_some()))
 }
 
+/// A broker that is still starting knows no user yet. Kubernetes has no machines that could tell.
+pub fn refuses_password(failed: Option<Handshake>, machines: &[(&Node, Machine)]) -> bool {
+    let is_ready = machines.iter().any(|(node, it)| node.role == Role::Broker && it.unit == Unit::Running);
+    failed == Some(Handshake::Authentication) && (is_ready || machines.is_empty())
+}
+
 /// `refused`: the brokers that another broker does not have among its super users.
 pub fn steps<'a>(
     machines: &[(&'a Node, Machine)],
@@ -150,6 +156,17 @@ pub fn missing<'a>(
     of_quorum.or_else(|| nodes.into_iter().find_map(of_node))
 }
 
+/// Where to look for the first node that is missing. It is empty, or ends so that a sentence can follow.
+pub fn advice(cluster: Option<&ClusterReport>, machines: &[(&Node, Machine)]) -> String {
+    let late = machines.iter().map(|(node, _)| *node).find(|node| missing(cluster, [*node]).is_some());
+    let Some(node) = late else { return String::new() };
+    let mut advice = format!("At {}, read `journalctl -u kagami-{}`. ", node.host, node.role.name());
+    if is_unknown(cluster, node) {
+        advice += "A broker that was unregistered before needs a new key, so add --renew. ";
+    }
+    advice
+}
+
 /// As `missing`, without the nodes that have yet to join.
 pub fn down(cluster: Option<&ClusterReport>, nodes: &[Node]) -> Option<String> {
     missing(cluster, nodes.iter().filter(|node| !is_unknown(cluster, node)))
@@ -184,6 +201,7 @@ pub fn stops_applications(status: &Status, node: &Node) -> bool {
 /// What the command leaves to the operator. `flags` name the cluster.
 pub fn notes(nodes: &[Node], cluster: &ClusterReport, flags: &str) -> Vec<String> {
     let mut notes = Vec::new();
+    let brokers = nodes.iter().filter(|node| node.role == Role::Broker).count();
     for surplus in cluster.nodes.iter().filter(|seen| nodes.iter().all(|node| i32::from(node.id) != seen.id))
     {
         let target = format!("{flags} --node-id {}", surplus.id);
@@ -195,8 +213,13 @@ pub fn notes(nodes: &[Node], cluster: &ClusterReport, flags: &str) -> Vec<String
             }
             _ => format!("`kagami quorum remove {target}`, and stop it"),
         };
+        // The rendered replication factor is the number of brokers, and at most 3.
+        let first = match surplus.role == report::Role::Broker && brokers < 3 {
+            true => format!("first lower the replication factor of all topics to {brokers} or less. Then "),
+            false => String::new(),
+        };
         notes.push(format!(
-            "The file does not name {}, which stays. To remove it, run {steps}.",
+            "The file does not name {}, which stays. To remove it, {first}run {steps}.",
             surplus.name()
         ));
     }
@@ -288,6 +311,30 @@ mod tests {
             notes(&nodes, &cluster(5, &[]), "--cluster b")[0]
                 .contains("broker drain --cluster b --node-id 5")
         );
+    }
+
+    #[test]
+    fn only_a_ready_broker_proves_that_the_password_is_wrong() {
+        let (nodes, failed) = (nodes(), Some(Handshake::Authentication));
+        let all =
+            |unit| Vec::from_iter(nodes.iter().map(|node| (node, Machine { unit, ..Machine::default() })));
+        assert!(refuses_password(failed, &all(Unit::Running)));
+        assert!(
+            !refuses_password(failed, &all(Unit::Starting)) && !refuses_password(None, &all(Unit::Running))
+        );
+    }
+
+    #[test]
+    fn the_advice_names_what_a_returning_or_leaving_broker_needs() {
+        let mut nodes = nodes();
+        let machines = Vec::from_iter(nodes.iter().map(|node| (node, Machine::default())));
+        let told = advice(Some(&cluster(3, &[])), &machines);
+        assert!(
+            told.starts_with("At b4, read `journalctl -u kagami-broker`") && told.contains("--renew"),
+            "{told}"
+        );
+        nodes.retain(|node| ![3, 4].contains(&node.id));
+        assert!(notes(&nodes, &cluster(3, &[]), "")[0].contains("replication factor of all topics to 2"));
     }
 
     /// `apply` shows a wait if a node is missing although none is down.

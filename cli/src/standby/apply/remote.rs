@@ -29,7 +29,15 @@ pub fn start(node: &Node) -> String {
     format!(
         "[ \"$(systemctl show --value --property ActiveState {unit})\" != active ] ||\n\
          {{ echo 'The node has started since the plan was made.' >&2; exit 1; }}\n\
-         systemctl restart --no-block {unit}"
+         systemctl enable {unit}; systemctl restart --no-block {unit}"
+    )
+}
+
+/// The script that fails if the node could not load its files. It binds no port of the node and takes no lock.
+pub fn check(node: &Node) -> String {
+    let role = node.role.name();
+    format!(
+        "cd /; runuser -u kagami -- kagami-{role} --config /etc/kagami/{role}.properties --check >/dev/null"
     )
 }
 
@@ -86,7 +94,10 @@ mod tests {
         for state in ["inactive", "failed", "activating"] {
             let started = start_in(state);
             assert!(started.status.success(), "{state}: {started:?}");
-            assert_eq!(String::from_utf8_lossy(&started.stdout), "restart --no-block kagami-broker\n");
+            assert_eq!(
+                started.stdout, b"enable kagami-broker\nrestart --no-block kagami-broker\n",
+                "{started:?}"
+            );
         }
         let refused = start_in("active");
         assert!(!refused.status.success() && refused.stdout.is_empty(), "{refused:?}");

@@ -12,6 +12,7 @@ mod strimzi;
 mod topics;
 
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use clap::Args;
@@ -89,6 +90,9 @@ pub struct Task {
     overrides: Overrides,
     consent: Consent,
     is_trial: bool,
+    /// `apply` plans twice. With these two it reports a failover once, and waits for a dead Kafka once.
+    has_told_of_move: AtomicBool,
+    is_kafka_down: AtomicBool,
 }
 
 impl Task {
@@ -114,6 +118,8 @@ impl Task {
             overrides: options.overrides,
             consent: options.consent,
             is_trial: false,
+            has_told_of_move: AtomicBool::new(false),
+            is_kafka_down: AtomicBool::new(false),
         })
     }
 
@@ -130,7 +136,11 @@ impl Task {
             None => Standing::default(),
         };
         output::fields(json!({ "cluster": self.cluster, "left_alone": standing.moved }));
-        let Some(mut kafka) = reach_kafka(self, &standing).await? else { return Ok(None) };
+        let Some(mut kafka) = reach_kafka(self, &standing).await? else {
+            let why = "the password of the mirror's user was not changed, because the mirrors have failed over, and \
+                       Kafka is unreachable or no longer mirrored. Repeat the command without --new-password";
+            return if self.new_password { Err(Failure::refused(why)) } else { Ok(None) };
+        };
         if let Some(here) = &mut here {
             here.renew();
         }
@@ -269,16 +279,20 @@ async fn reach_kafka(task: &Task, standing: &Standing) -> Result<Option<Kafka>, 
     if standing.moved.is_empty() {
         return task.kafka(task.timeout).await.map(Some);
     }
-    for mirror in &standing.moved {
+    let is_news = !task.has_told_of_move.swap(true, Ordering::Relaxed);
+    for mirror in standing.moved.iter().filter(|_| is_news) {
         println!(
             "Mirror {mirror} has failed over, or is in a drill or a switchover. The command leaves it and the users alone."
         );
     }
-    if task.standby.mirrors.keys().all(|name| standing.is_retired(name)) {
+    let have_all_moved = standing.moved.len() == task.standby.mirrors.len();
+    let is_down = have_all_moved && task.is_kafka_down.load(Ordering::Relaxed);
+    if is_down || task.standby.mirrors.keys().all(|name| standing.is_retired(name)) {
         return Ok(None);
     }
     match task.kafka(task.timeout.min(PATIENCE_AFTER_FAILOVER)).await {
-        Err(Failure::TimedOut(why)) if standing.moved.len() == task.standby.mirrors.len() => {
+        Err(Failure::TimedOut(why)) if have_all_moved => {
+            task.is_kafka_down.store(true, Ordering::Relaxed);
             eprintln!(
                 "warning: {} is unreachable, so its ACLs were not checked: {why}",
                 task.standby.source.name
