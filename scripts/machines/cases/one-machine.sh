@@ -23,7 +23,7 @@ apply_change
 ends_with() {
     local code=0
     apply "${@:3}" >ended.log 2>&1 || code=$?
-    [ $code = "$1" ] && grep -qF -- "$2" ended.log || { cat ended.log && false; }
+    if [ $code != "$1" ] || ! grep -qF -- "$2" ended.log; then cat ended.log && return 1; fi
 }
 
 step "a wrong password in keys/"
