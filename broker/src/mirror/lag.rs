@@ -19,6 +19,7 @@ use parking_lot::{Mutex, MutexGuard};
 use super::record::Heard;
 pub use alarm::{Alarms, Rest};
 pub use contact::Contact;
+use log_end::LogEnd;
 
 /// A source that was asked and has not answered for so long, beyond the time that it may wait for data, is silent.
 const PATIENCE_MS: i64 = 5_000;
@@ -61,8 +62,7 @@ struct Known {
     begun_ms: i64,
     /// When the copy last had everything below the source's high watermark.
     caught_up_ms: Option<i64>,
-    /// A log end of the source, and when it was asked for. It stays until the high watermark has reached it.
-    log_end: Option<(Offset, i64)>,
+    log_end: Option<LogEnd>,
     /// All that the source had accepted at this time is below its high watermark.
     replicated_ms: Option<i64>,
     /// When this leader last appended to an empty log.
@@ -275,8 +275,6 @@ impl Lag {
         if step >= known.step {
             known.settle();
             (known.step, known.fetcher, known.awaits_eviction) = (step, Some(contact.clone()), false);
-            // The source may have truncated its log meanwhile.
-            known.log_end = known.log_end.filter(|_| known.is_withheld());
         }
     }
 

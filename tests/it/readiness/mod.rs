@@ -7,6 +7,7 @@ mod missing_partitions;
 mod named_codes;
 mod partial_failover;
 mod reference;
+mod unreplicated;
 
 use std::time::Duration;
 

@@ -276,3 +276,41 @@ fn a_copy_is_not_complete_while_the_high_watermark_stands_below_the_log_end() {
     told(&lag, &contact, 10, 221_000);
     assert_eq!(lag.reading(221_000).complete_ms, Some(221_000), "the replicas have had no time yet");
 }
+
+#[test]
+fn a_new_leader_is_not_complete_until_the_high_watermark_reaches_the_first_log_end() {
+    let now = Now { wall_ms: 60_000, steady_ms: 0 };
+    let recorded = Heard { answered_ms: 50_000, complete_ms: Some(40_000), source_end: Offset(10) };
+    for (heard, earlier_ms) in [(None, None), (Some(recorded), Some(-20_000))] {
+        let (lag, contact) = copying();
+        heard.into_iter().for_each(|heard| lag.restore(heard, now));
+        lag.source_log_first_ends_at(Offset(12), 0);
+        lag.destination_is_at(Offset(10));
+        told(&lag, &contact, 10, 100);
+        let reading = lag.reading(100);
+        assert_eq!((reading.complete_ms, reading.awaits_replicas), (earlier_ms, false));
+        lag.source_log_ends_at(1, Offset(11), 200);
+        told(&lag, &contact, 10, 300);
+        assert_eq!(lag.reading(300).complete_ms, earlier_ms, "a truncation makes no record younger");
+        told(&lag, &contact, 11, 400);
+        lag.destination_is_at(Offset(11));
+        assert_eq!(lag.reading(400).complete_ms, Some(400));
+    }
+}
+
+#[test]
+fn a_source_that_returns_with_unreplicated_records_leaves_the_time_of_completeness() {
+    let (lag, contact) = copying();
+    lag.destination_is_at(Offset(10));
+    told(&lag, &contact, 10, 1_000);
+    lag.left(1);
+    lag.source_log_first_ends_at(Offset(12), 600_000);
+    lag.joined(1, &contact);
+    for (at_ms, awaits_replicas) in [(600_100, false), (605_000, true)] {
+        told(&lag, &contact, 10, at_ms);
+        let reading = lag.reading(at_ms);
+        assert_eq!((reading.complete_ms, reading.awaits_replicas), (Some(1_000), awaits_replicas));
+    }
+    lag.source_log_first_ends_at(Offset(13), 606_000);
+    assert!(lag.reading(606_000).awaits_replicas, "a further check does not begin the wait again");
+}

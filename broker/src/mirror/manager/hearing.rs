@@ -26,6 +26,12 @@ pub(super) fn step(
     {
         lag.source_was_seen_at(position.log_end);
     }
+    if let MirrorEvent::SourceChecked { token, result: Ok(check) } = &event
+        && *token == machine.current_token()
+        && let Some(log_end) = check.leader_log_end
+    {
+        lag.source_log_first_ends_at(log_end, at.steady_ms);
+    }
     if matches!(event, MirrorEvent::StateWritten { result: Err(StoreError::FencedStateEpoch), .. }) {
         lag.mark_unrecorded();
     }

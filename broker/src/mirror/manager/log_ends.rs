@@ -3,18 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::ids::Offset;
 use common::process::clock::Clock;
 use futures::FutureExt;
 use futures::future::{join, join_all};
-use protocol::fetch::ANY_REPLICA_READER;
-use protocol::{Request, Response};
 use tokio::time::sleep;
 
 use super::Mirrors;
 use crate::mirror::fetcher::{FetchSlot, FetcherManager};
 use crate::mirror::metadata_sync::turns::ask_each;
-use crate::mirror::source::{SourceClient, ends};
+use crate::mirror::source::SourceClient;
+use crate::mirror::source::lineage::{At, leader_log_ends};
 
 const PAUSE: Duration = Duration::from_secs(10);
 /// A larger question is repeated less often, so that the cost does not grow with the cluster.
@@ -35,14 +33,15 @@ pub async fn watch_log_ends(mirrors: Arc<Mirrors>, fetchers: Arc<FetcherManager>
 
 /// The fetchers report a source that fails.
 async fn ask(client: Arc<SourceClient>, address: String, slots: Vec<Arc<FetchSlot>>, asked_ms: i64) {
-    let wanted =
-        Vec::from_iter(slots.iter().map(|it| (it.topic.clone(), ends::of(it.id.partition, it.source_epoch))));
-    let request = Request::ListOffsets(ends::request(wanted).with_replica_id(ANY_REPLICA_READER.into()));
-    let Ok((Response::ListOffsets(answer), _)) = client.call_at(&address, request).await else { return };
-    let told = ends::by_partition(&answer);
-    for slot in &slots {
-        if let Some(&(0, end @ 0..)) = told.get(&(&*slot.topic, slot.id.partition)) {
-            slot.lag().source_log_ends_at(slot.token.step, Offset(end), asked_ms);
+    let at = |it: &Arc<FetchSlot>| At {
+        topic: it.topic.clone(),
+        partition: it.id.partition,
+        epoch: it.source_epoch,
+    };
+    let ends = leader_log_ends(&client, &address, &Vec::from_iter(slots.iter().map(at))).await;
+    for (slot, end) in slots.iter().zip(ends) {
+        if let Some(end) = end {
+            slot.lag().source_log_ends_at(slot.token.step, end, asked_ms);
         }
     }
 }

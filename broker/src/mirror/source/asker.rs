@@ -288,9 +288,12 @@ async fn ask_leader(client: &SourceClient, address: String, pending: Vec<Pending
     let bounds = checked_bounds(client, &address, &checks).await;
     let ends = checked_epochs(client, &address, &checks).await;
     let comparisons = compared(client, &address, &checks).await;
-    for pending in checks {
+    let places = Vec::from_iter(checks.iter().map(at));
+    let log_ends = lineage::leader_log_ends(client, &address, &places).await;
+    for (pending, log_end) in checks.into_iter().zip(log_ends) {
         let id = pending.question.id;
-        let result = check_of(client, &pending, bounds.get(&id), ends.get(&id), comparisons.get(&id));
+        let result =
+            check_of(client, &pending, bounds.get(&id), ends.get(&id), log_end, comparisons.get(&id));
         let token = pending.question.token;
         answers(Answer::Event(id, MirrorEvent::SourceChecked { token, result }));
     }
@@ -443,6 +446,7 @@ fn check_of(
     pending: &Pending,
     bounds: Option<&Result<SourceBounds, SourceFailure>>,
     end: Option<&Result<Option<Offset>, SourceFailure>>,
+    leader_log_end: Option<Offset>,
     comparison: Option<&Result<Comparison, SourceFailure>>,
 ) -> Result<SourceCheck, SourceFailure> {
     let QuestionKind::Check { local_end, .. } = pending.question.kind else {
@@ -463,6 +467,7 @@ fn check_of(
             Some(None) => EpochEnd::Unknown,
             Some(Some(end)) => EpochEnd::At(end),
         },
+        leader_log_end,
         bounds: bounds.cloned().transpose()?,
         comparison: comparison.cloned().transpose()?,
     })

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use common::ids::*;
+use protocol::fetch::ANY_REPLICA_READER;
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use protocol::messages::{
@@ -179,6 +180,14 @@ pub async fn log_ends(
         Ok(found) => asked.iter().map(|at| pick(&found, at)).collect(),
         Err(failure) => asked.iter().map(|_| Err(failure.clone())).collect(),
     }
+}
+
+/// Where each leader's log ends, also above the high watermark (ADR 161). `None`: the source has not told.
+pub async fn leader_log_ends(client: &SourceClient, leader: &str, asked: &[At]) -> Vec<Option<Offset>> {
+    let request = request(asked, LATEST).with_replica_id(ANY_REPLICA_READER.into());
+    let answer = client.call_at(leader, Request::ListOffsets(request)).await;
+    let found = answer.and_then(|(answer, _)| offsets_in(answer, LATEST)).unwrap_or_default();
+    asked.iter().map(|at| pick(&found, at).ok()).collect()
 }
 
 /// Whether that question needs a right that only brokers should have.

@@ -82,6 +82,8 @@ pub struct SourceCheck {
     /// The local log end the answers are about.
     pub local_end: Offset,
     pub end_of_last_epoch: EpochEnd,
+    /// Where the source's log ends, with the records that it has not replicated. `None`: it has not told.
+    pub leader_log_end: Option<Offset>,
     /// Asked only after an offset out of range.
     pub bounds: Option<SourceBounds>,
     /// Made only after the source no longer had our last batch.

@@ -334,6 +334,7 @@ impl World {
                 Some(None) => EpochEnd::Unknown,
                 Some(Some((_, end))) => EpochEnd::At(end),
             },
+            leader_log_end: None,
             bounds,
             comparison,
         })

@@ -123,6 +123,7 @@ pub(super) fn check(epoch: i32, local_end: i64) -> SourceCheck {
         local_start: Offset::ZERO,
         local_end: Offset(local_end),
         end_of_last_epoch: if local_end > 0 { EpochEnd::At(Offset(local_end)) } else { EpochEnd::NotAsked },
+        leader_log_end: None,
         bounds: None,
         comparison: None,
     }
