@@ -10,7 +10,7 @@
 # 1 KiB and three times as many small ones. The other parts measure one system after the other. Each part has RUNS runs.
 set -euo pipefail
 here=$(cd -- "$(dirname -- "${BASH_SOURCE[0]}")" && pwd -P)
-export KAFKA_HARNESS=$here/../kafka KAGAMI_BIN=${KAGAMI_BIN:-$here/../../target/release}
+export KAFKA_HARNESS=$here/../kafka KAGAMI_BIN=${KAGAMI_BIN:-$here/../../target/dist}
 [ $# -ge 2 ] || { sed -n '2,10s/^# \{0,1\}//p' "$0" >&2; exit 2; }
 mkdir -p "$1"; W=$(cd "$1" && pwd -P); touch "$2"; OUT=$(realpath "$2"); shift 2
 RUNS=${RUNS:-3} RECORDS=${RECORDS:-1000000} P=${PORT:-22000} SYSTEMS=${SYSTEMS:-kafka kagami}

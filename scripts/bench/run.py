@@ -25,6 +25,7 @@ import backup
 import bench
 import copying
 import dr
+import fetching
 import instructions
 import outage
 import restore
@@ -118,8 +119,8 @@ GROUPS = {
              "0.8 of the producer's rate, and 1 GiB of memory that does not grow with the history", "one"),
     ],
     "operation": [
-        Part("first-copy", 190, 3, "The first copy from Kafka, beside MirrorMaker 2",
-             partial(scripted.first_copy, compression="none")),
+        Part("first-copy", 230, 3, "The first copy from Kafka, beside MirrorMaker 2 and a bare copy",
+             partial(scripted.first_copy, compression="none"), "0.8 of the bare copy"),
         Part("first-copy-zstd", 220, 3, "The same with zstd", partial(scripted.first_copy, compression="zstd")),
         Part("lag", 65, 1, "The lag of a copy of Kafka", scripted.lag, shows_peer=False),
         Part("distance", 45, 3, "Eight partitions over a distant link",
@@ -132,6 +133,8 @@ GROUPS = {
         Part("kafka-pause", 60, 3, "The pause of a switchover to Kafka", round_trip.pause),
         Part("synchronous", 90, 1, "Synchronous mirroring over 200 ms", synchronous.synchronous, builds="in turn"),
         Part("broker", 115, 3, "One broker with and without TLS, beside Kafka", scripted.broker),
+        Part("consumers", 60, 3, "One broker serves consumers that are not the limit, beside Kafka", fetching.measure,
+             "0.8 of Kafka's rate", "in turn"),
         Part("replicas", 65, 3, "Three brokers with three replicas", scripted.replicas, shows_peer=False),
         Part("lost-controller", 30, 3, "The recovery from a killed controller",
              partial(scripted.lost_node, faults=["controller"]), "a new topic after 0.35 s", shows_peer=False),
@@ -156,6 +159,13 @@ GROUPS = {
 }
 PARTS = {part.name: part for group in GROUPS.values() for part in group}
 GROUPS["lost-node"] = [PARTS["lost-controller"], PARTS["lost-broker"]]
+# What docs/benchmarks.md shows, in its order. The other parts serve whoever works on Kagami's speed.
+GROUPS["page"] = [PARTS[name] for name in (
+    "first-copy", "first-copy-zstd", "lag", "copy-loopback", "copy-distant", "idle", "partitions-50000", "outage-1000",
+    "outage-10000", "witness-killed", "witness-frozen", "switchover", "failback", "clients", "push", "kafka-pause",
+    "strict-write", "synchronous", "tier-read", "tier-minio", "backup-rebuild", "backup-memory", "backup-restore",
+    "broker", "consumers", "replicas", "lost-controller", "lost-broker",
+)]
 
 
 def parse_options() -> argparse.Namespace:
@@ -197,10 +207,10 @@ def prepare(parts: list[Part], beside: Path | None) -> list[Build]:
     if not given:
         cargo = ["cargo", "build", "--locked", "--target-dir", "target"]
         programs = [f"--bin={name}" for name in PROGRAMS]
-        subprocess.run([*cargo, "--release", *programs], cwd=SCRIPTS.parent, check=True)
+        subprocess.run([*cargo, "--profile", "dist", *programs], cwd=SCRIPTS.parent, check=True)
         if any(part.needs_scenarios for part in parts) and not os.environ.get("KAGAMI_DEBUG_BIN"):
             subprocess.run([*cargo, "--workspace"], cwd=SCRIPTS.parent, check=True)
-    builds = [Build(KAGAMI, Path(given or SCRIPTS.parent / "target/release").resolve())]
+    builds = [Build(KAGAMI, Path(given or SCRIPTS.parent / "target/dist").resolve())]
     builds += [Build(OTHER_BUILD, beside.resolve())] if beside else []
     for program in (build.folder / name for build in builds for name in PROGRAMS):
         if not os.access(program, os.X_OK):

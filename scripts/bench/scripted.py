@@ -6,14 +6,17 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from copying import BARE_COPY
 from stage import SCRIPTS, Stage, run
 
 DEBUG_PROGRAMS = Path(os.environ.get("KAGAMI_DEBUG_BIN") or SCRIPTS.parent / "target/debug").resolve()
+# compare.sh names the nodes of its source so.
+SOURCE_KAFKA = "A/"
 
 
 def measured(stage: Stage, script: str, peer: str, *parts: str, **variables: object) -> Iterator[tuple[str, Any]]:
     """The system and the line of each run of bench.py. If the script fails, its finished runs come first."""
-    lines, names = stage.work / "lines.jsonl", {"kafka": peer, "kagami": stage.build.name}
+    lines, names = stage.work / "lines.jsonl", {"kafka": peer, "kagami": stage.build.name, "bare": BARE_COPY}
     lines.touch()
     failure = None
     try:
@@ -29,16 +32,21 @@ def measured(stage: Stage, script: str, peer: str, *parts: str, **variables: obj
 
 
 def costs(line: Any, moved_bytes: int, without: str = "none") -> dict[str, float | None]:
-    cpu = sum(used for node, used in line["cpu_s"].items() if without not in node)
-    return {"MB/s": line["MB_s"], "CPU s/GB": cpu / max(moved_bytes, 1) * 1e9,
-            "peak memory, MiB": sum(line["rss_peak_MB"].values()), "foreign cores": line["foreign_cores"]}
+    """A source Kafka is a part of the benchmark, and so no foreign load. Its cost has a figure of its own."""
+    def total(values: dict[str, float], of_source: bool) -> float:
+        return sum(value for node, value in values.items() if node.startswith(SOURCE_KAFKA) == of_source)
+    cpu = {node: used / max(moved_bytes, 1) * 1e9 for node, used in line["cpu_s"].items() if without not in node}
+    of_source = {"CPU s/GB of the source": total(cpu, True)} if total(cpu, True) else {}
+    return {"MB/s": line["MB_s"], "CPU s/GB": total(cpu, False), **of_source,
+            "peak memory, MiB": total(line["rss_peak_MB"], False), "foreign cores": line["foreign_cores"]}
 
 
 def first_copy(stage: Stage, compression: str) -> None:
     for system, line in measured(stage, "compare.sh", "MirrorMaker 2", "mirror", COMPRESSION=compression,
                                  RECORDS=stage.sized(2048, 32) * 1024):
         case = "not compressed" if compression == "none" else compression
-        stage.record(case, system, costs(line, line["metered_bytes"]))
+        figures = {"MB/s": line["MB_s"]} if system == BARE_COPY else costs(line, line["metered_bytes"])
+        stage.record(case, system, figures)
 
 
 def lag(stage: Stage) -> None:

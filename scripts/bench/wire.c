@@ -6,6 +6,7 @@
  *   wire copy LISTEN CONNECT FOLDER FILE...
  *       The bare copy: sends the files from port LISTEN with sendfile, receives them from port CONNECT, and writes them
  *       to FOLDER without a sync. Prints JSON with the rate from the first byte at the receiver to the last.
+ *       A FILE of the form BYTES:PATH begins after so many bytes.
  */
 #define _GNU_SOURCE
 #include <arpa/inet.h>
@@ -171,19 +172,26 @@ static void run_link(int front, int back, int64_t delay, int64_t bytes_per_secon
 
 struct sender { int listener; char **paths; };
 
-static off_t size_of(const char *path) {
+struct range { const char *path; off_t from, end; };
+
+static struct range range_of(const char *word) {
+  char *rest;
+  off_t from = strtoll(word, &rest, 10);
+  struct range range = *rest == ':' ? (struct range){rest + 1, from, 0} : (struct range){word, 0, 0};
   struct stat status;
-  if (stat(path, &status)) die(path);
-  return status.st_size;
+  if (stat(range.path, &status)) die(range.path);
+  range.end = status.st_size;
+  return range;
 }
 
 static void *send_files(void *argument) {
   struct sender *sender = argument;
   int connection = accept(sender->listener, NULL, NULL);
   for (char **path = sender->paths; *path; path++) {
-    int file = open(*path, O_RDONLY);
-    for (off_t sent = 0, size = size_of(*path); sent < size;)
-      if (sendfile(connection, file, &sent, size - sent) <= 0) die("sendfile");
+    struct range range = range_of(*path);
+    int file = open(range.path, O_RDONLY);
+    while (range.from < range.end)
+      if (sendfile(connection, file, &range.from, range.end - range.from) <= 0) die("sendfile");
     close(file);
   }
   close(connection);
@@ -203,7 +211,8 @@ static void run_copy(int listen_port, int connect_port, const char *folder, char
     snprintf(path, sizeof path, "%s/%d", folder, number);
     int file = open(path, O_CREAT | O_EXCL | O_WRONLY, 0600);
     if (file < 0) die(path);
-    for (off_t left = size_of(paths[number]), bytes; left; left -= bytes, total += bytes) {
+    struct range range = range_of(paths[number]);
+    for (off_t left = range.end - range.from, bytes; left; left -= bytes, total += bytes) {
       if ((bytes = read(connection, buffer, left < MIB ? left : MIB)) <= 0) die("receive");
       if (write(file, buffer, bytes) != bytes) die(path);
     }
