@@ -24,6 +24,9 @@ async function signsIn() {
 }
 
 async function keepsTheLastKnownState() {
+  // The cluster has two mirrors, so the page shows the details only of a chosen one.
+  await click("dr");
+  await shows("If you fail over now");
   await browser.executeScript(`window.keptButton = true;
     new MutationObserver(() => (window.keptButton &&= !!document.querySelector("a[href^='/failover']")))
       .observe(document.body, { subtree: true, childList: true });`);
