@@ -28,6 +28,8 @@ fn spec(plaintext_port: u16) -> SecuredSpec {
         .with("super.users", "User:admin;User:broker;User:root")
         .with("advertised.listeners", &advertised)
         .with("auto.create.topics.enable", "false")
+        // Some cases wait for the source's retention, which the tests' Kafka otherwise begins only after an hour.
+        .with("log.initial.task.delay.ms", "0")
         .with("log.retention.check.interval.ms", "500")
 }
 
