@@ -42,6 +42,8 @@ if [ -z "${KAFKA_PATH:-}" ]; then
   chmod +x "$KAFKA_PATH"/bin/*.sh
 fi
 export KAFKA_PATH BROKERS=$BOOT
+# With this variable the suite skips test 0055, so the counts would depend on who calls the script.
+unset CI
 export RDKAFKA_TEST_CONF=$C TEST_KAFKA_VERSION=${TEST_KAFKA_VERSION:-4.4.0} TESTS_SKIP=${SUITE_SKIP:-}
 export TEST_CONSUMER_GROUP_PROTOCOL=${RDK_GROUP_PROTOCOL:-classic} LD_LIBRARY_PATH=../src:../src-cpp
 # The tests from 8000 on are for runs by hand: 8000 never ends, and 8001 uses no broker.
