@@ -116,7 +116,11 @@ impl Partition {
 
     /// Each step checks the leadership again. It reads its batch and the high watermark at the same moment.
     fn list_step(&self, listing: &mut Listing, effort: Effort) -> Result<TimeStep, ReadFailure> {
-        let inner = self.lock();
+        // Only a search reads batches, and so can find damage that gives the jobs work.
+        let inner = match listing.query {
+            OffsetQuery::MaxTimestamp | OffsetQuery::Timestamp(_) => self.lock(),
+            _ => self.lock_for_job(),
+        };
         Partition::check_leader(&inner, listing.current_leader_epoch)?;
         let shared = inner.log.clone();
         let log = shared.read();

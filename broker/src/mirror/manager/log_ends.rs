@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::process::clock::Clock;
-use futures::FutureExt;
 use futures::future::{join, join_all};
 use tokio::time::sleep;
 
@@ -19,16 +18,20 @@ const PAUSE: Duration = Duration::from_secs(10);
 const PAUSE_FOR_EACH_PARTITION: Duration = Duration::from_millis(1);
 
 pub async fn watch_log_ends(mirrors: Arc<Mirrors>, fetchers: Arc<FetcherManager>, clock: Arc<dyn Clock>) {
-    let due = move || {
-        Vec::from_iter(mirrors.clients().into_iter().map(|client| {
-            let leaders = fetchers.slots_by_leader(&client.mirror);
-            let pause = PAUSE_FOR_EACH_PARTITION * leaders.values().map(Vec::len).sum::<usize>() as u32;
-            let all =
-                leaders.into_iter().map(|(at, slots)| ask(client.clone(), at, slots, clock.steady_ms()));
-            (client.mirror.clone(), join(join_all(all), sleep(pause)).map(drop))
-        }))
+    let due = || {
+        let question =
+            |client: Arc<SourceClient>| (client.mirror.clone(), ask_leaders(client, &fetchers, &*clock));
+        Vec::from_iter(mirrors.clients().into_iter().map(question))
     };
     ask_each(PAUSE, due).await;
+}
+
+/// The partitions are listed only here, because `ask_each` drops the questions that come during the pause.
+async fn ask_leaders(client: Arc<SourceClient>, fetchers: &FetcherManager, clock: &dyn Clock) {
+    let leaders = fetchers.slots_by_leader(&client.mirror);
+    let pause = PAUSE_FOR_EACH_PARTITION * leaders.values().map(Vec::len).sum::<usize>() as u32;
+    let all = leaders.into_iter().map(|(at, slots)| ask(client.clone(), at, slots, clock.steady_ms()));
+    join(join_all(all), sleep(pause)).await;
 }
 
 /// The fetchers report a source that fails.

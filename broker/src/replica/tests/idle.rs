@@ -8,6 +8,8 @@ use tokio::time::{sleep, timeout};
 use super::cluster::*;
 use crate::replica::ReplicaManager;
 use crate::replica::due::Job;
+use crate::replica::list_offset::{ListLimits, OffsetQuery};
+use crate::replica::read::Isolation;
 
 fn due(replicas: &ReplicaManager, job: Job) -> Vec<TopicIdPartition> {
     replicas.due_for(job).iter().map(|partition| partition.id()).collect()
@@ -47,6 +49,27 @@ async fn idle_replicas_rest_until_they_are_written_or_damaged() {
     log.write().pretend_hole(Offset(0));
     eventually("the hole is found", || partition.lock_for_job().state.is_damaged()).await;
     assert_eq!(due(replicas, Job::Repair), [id(0)]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn of_the_queries_for_an_offset_only_a_search_wakes_a_replica() {
+    let cluster = Cluster::start(1, 1).await;
+    cluster.create_topic(1);
+    cluster.produce_all(1, 3).await;
+    let (replicas, partition) = (&cluster.broker(1).replicas, cluster.partition(1, 0));
+    await_rest(replicas).await;
+    replicas.take_changed();
+    for (query, woken) in [
+        (OffsetQuery::LogEnd, vec![]),
+        (OffsetQuery::Latest, vec![]),
+        (OffsetQuery::Earliest, vec![]),
+        (OffsetQuery::MaxTimestamp, vec![id(0)]),
+    ] {
+        let mut limits = ListLimits::default();
+        let found = partition.list_offset(None, query, Isolation::ReadUncommitted, &mut limits).await;
+        assert!(found.expect("the leader answers").is_some(), "{query:?}");
+        assert_eq!(replicas.take_changed(), woken, "{query:?}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
