@@ -91,9 +91,8 @@ async fn nobody_is_told_to_wait_for_a_joining_copy_whose_source_is_lost() -> Res
     let Pair { mut source, here } = start(spec(1), spec(1)).await?;
     let berlin = Api::of(&here.cluster, 101);
     berlin.mirror(&source).await?;
-    // The copy cannot be in sync before this transaction ends.
-    let mut producer = Producer::start(source.client.another(), "teller", Version::One, 600_000).await?;
-    producer.send(TOPIC, 0, &["open".to_owned()]).await?;
+    // Without its reports, the copy is still joining when the source dies.
+    here.faults(1).hold("mirror.synchronous.report")?;
     berlin.expect(200, "PUT /v1/mirrors/dr", json!({"configs": {"mirror.sync.mode": "strict"}})).await?;
     let has = |status: &Value, words: &str| status["findings"].to_string().contains(words);
     berlin.get_until("/v1/status", |status| has(status, "sync_joining") && has(status, "--wait")).await?;
