@@ -92,24 +92,27 @@ public class Attempts {
     }
 
     /**
-     * Returns the numbers of handshakes and of key updates, which only Java's debug log tells. Java reads both
-     * properties once, so this attempt must be the first attempt.
+     * Returns the number of handshakes, and the most key updates without a handshake in between. Only Java's debug log
+     * tells them. Java reads both properties once, so this attempt must be the first attempt.
      */
     static String keyUpdates(Properties settings, String topic, int megabytes) throws Exception {
         Security.setProperty("jdk.tls.keyLimits", "AES/GCM/NoPadding KeyUpdate 2^20");
         System.setProperty("javax.net.debug", "ssl:handshake");
-        AtomicInteger handshakes = new AtomicInteger(), updates = new AtomicInteger();
+        AtomicInteger handshakes = new AtomicInteger(), updates = new AtomicInteger(), most = new AtomicInteger();
         System.setErr(new PrintStream(OutputStream.nullOutputStream()) {
             @Override
             public void write(byte[] bytes, int from, int length) {
                 String entry = new String(bytes, from, length);
-                if (entry.contains("Produced client Finished")) handshakes.incrementAndGet();
-                if (entry.contains("Produced KeyUpdate")) updates.incrementAndGet();
+                if (entry.contains("Produced client Finished")) {
+                    handshakes.incrementAndGet();
+                    updates.set(0);
+                }
+                if (entry.contains("Produced KeyUpdate")) most.accumulateAndGet(updates.incrementAndGet(), Math::max);
             }
         });
         settings.put("ssl.cipher.suites", "TLS_AES_128_GCM_SHA256");
         settings.putAll(Map.of("enable.idempotence", "false", "retries", "0"));
         write(settings, topic, new byte[1_000_000], megabytes);
-        return handshakes + " " + updates;
+        return handshakes + " " + most;
     }
 }

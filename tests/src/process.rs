@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 
 /// What a program did.
 #[derive(Debug)]
@@ -75,6 +75,23 @@ pub async fn run(what: &str, mut command: Command, within: Duration) -> Result<O
         output: text(&output.stdout),
         errors: text(&output.stderr),
     })
+}
+
+/// Runs a program that never ends until it prints a line with `words`. Returns its output up to that line.
+pub async fn run_until(what: &str, mut command: Command, words: &str, within: Duration) -> Result<String> {
+    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).process_group(0);
+    let mut child = command.spawn().with_context(|| format!("start {what}"))?;
+    let _group = Group(child.id());
+    let mut lines = BufReader::new(child.stdout.take().context("its output")?).lines();
+    let (deadline, mut output) = (Instant::now() + within, String::new());
+    while let Ok(line) = timeout_at(deadline, lines.next_line()).await {
+        let line = line?.with_context(|| format!("{what} has ended without \"{words}\": {output}"))?;
+        output.extend([&line, "\n"]);
+        if line.contains(words) {
+            return Ok(output);
+        }
+    }
+    bail!("{what} has not printed \"{words}\" within {within:?}: {output}")
 }
 
 /// A program that answers each line of its input by a line.

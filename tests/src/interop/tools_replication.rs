@@ -16,7 +16,7 @@ use crate::client::Client;
 use crate::cluster::{Cluster, ClusterSpec};
 use crate::eventually::eventually;
 use crate::foreign::{self, kafka_tool, script};
-use crate::process::run;
+use crate::process::run_until;
 
 const TOPIC: &str = "moving";
 const PARTITIONS: i32 = 3;
@@ -240,16 +240,12 @@ async fn delete_records(bootstrap: &str, directory: &Path) -> Result<()> {
 
 /// Fetches from every replica and compares checksums; it runs until it is stopped.
 async fn replica_verification(bootstrap: &str) -> Result<()> {
-    let mut command = Command::new("timeout");
-    command.arg("25").arg(script("kafka/kafka-tool.sh"));
+    let mut command = Command::new(script("kafka/kafka-tool.sh"));
     command.args(["replica-verification", "--broker-list", bootstrap, "--topics-include", TOPIC]);
     command.args(["--time", "-2", "--report-interval-ms", "2000"]).env("KAFKA_TOOL_HEAP", "-Xmx256M");
-    let outcome = run("replica-verification", command, LIMIT).await?;
-    let said = format!("{}\n{}", outcome.output, outcome.errors);
-    let last = said.lines().rfind(|line| line.contains("max lag is"));
-    ensure!(last.is_some_and(|line| line.contains("max lag is 0 ")), "no replicas compared: {said}");
-    ensure!(!said.contains("has checksum"), "replicas differ: {said}");
-    note(&format!("replica-verification: {}", last.unwrap_or_default().trim()));
+    let said = run_until("replica-verification", command, "max lag is 0 ", LIMIT).await?;
+    ensure!(!said.contains("unmatched checksum"), "replicas differ: {said}");
+    note(&format!("replica-verification: {}", said.lines().last().unwrap_or_default().trim()));
     Ok(())
 }
 
