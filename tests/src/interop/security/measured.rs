@@ -34,7 +34,7 @@ pub async fn case_13_a_connection_outlives_a_thousand_key_updates() -> Result<()
     let said = Java::start()?.attempt(&here, Protocol::Ssl, &alice, &line).await?;
     let (handshakes, updates) = said.split_once(' ').with_context(|| format!("Java said {said}"))?;
     note(&format!("{MEGABYTES} MB, {handshakes} handshakes, {updates} key updates"));
-    // On a busy machine, Java gives up a connection whose setup is slow. So the handshakes have no fixed number.
+    ensure!(handshakes == "2", "the producer needs one connection for the bootstrap and one for the records");
     ensure!(updates.parse::<u32>()? >= 1000, "too few key updates on one connection");
     ensure!(admin(&here)?.end_offset(TOPIC, 0, false).await? == MEGABYTES, "the log has another length");
     Ok(())
