@@ -77,7 +77,7 @@ pub async fn run(what: &str, mut command: Command, within: Duration) -> Result<O
     })
 }
 
-/// Runs a program that never ends until it prints a line with `words`. Returns its output up to that line.
+/// Runs a program until it prints a line with `words`, and then kills it. Returns its output up to that line.
 pub async fn run_until(what: &str, mut command: Command, words: &str, within: Duration) -> Result<String> {
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).process_group(0);
     let mut child = command.spawn().with_context(|| format!("start {what}"))?;
