@@ -11,6 +11,7 @@ use tokio::process::Command;
 use super::LIMIT;
 use crate::client::{Client, text};
 use crate::foreign::script;
+use crate::group_offset::GroupOffset;
 use crate::interop::note;
 use crate::process::Conversation;
 use crate::transactional::read_committed;
@@ -102,6 +103,17 @@ pub struct Stay {
     readings: BTreeMap<(String, i32), Reading>,
     /// When a commit or a send first succeeded.
     worked: BTreeMap<String, Instant>,
+}
+
+/// A new Kafka loads its group coordinators at the first request. If that is slow, some clients report a failure.
+pub async fn await_coordinators(kafka: &str) -> Result<()> {
+    for library in &LIBRARIES {
+        for kind in library.groups {
+            let group = format!("{}-{kind}", library.name);
+            GroupOffset { group: &group, topic: TOPIC }.read(Client::new(kafka)).await?;
+        }
+    }
+    Ok(())
 }
 
 #[derive(Default)]

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use futures::future::try_join_all;
 
-use self::applications::{Applications, LIBRARIES, MOVING, PARTITIONS, Settings, TOPIC};
+use self::applications::{Applications, LIBRARIES, MOVING, PARTITIONS, Settings, TOPIC, await_coordinators};
 use self::mirror::Mirror;
 use super::note;
 use crate::client::Client;
@@ -121,6 +121,7 @@ async fn from_kafka(
     let mirror = Mirror { server: &copy, name: MIRROR };
     let topics = moving.iter().fold(TOPIC.to_owned(), |topics, library| format!("{topics}|{}", library.name));
     mirror.create(&source, &topics).await?;
+    await_coordinators(&source).await?;
     let mut applications = Applications::default();
     applications.start(&LIBRARIES, &format!("{},{source}", bootstrap_listener(berlin)), settings).await?;
     mirror.await_groups(&mut applications).await?;
