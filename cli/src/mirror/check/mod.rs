@@ -42,6 +42,7 @@ pub struct Checks {
     /// Commands for the source that give the missing rights.
     pub remedies: Vec<String>,
     /// The mirror's user. `None`: not known.
+    #[cfg_attr(not(feature = "embedded"), expect(dead_code, reason = "only `backup run` reads it"))]
     pub principal: Option<String>,
     /// The source's topics that the patterns choose. `None`: not known.
     pub topics: Option<Vec<SurveyedTopic>>,
