@@ -2,6 +2,7 @@
 
 use kagami_tests::status::await_condition;
 use kagami_tests::transactional::Version;
+use tokio::time::{Instant, sleep};
 
 use super::teller::*;
 use super::*;
@@ -79,4 +80,20 @@ async fn older_transactions_go_on_and_delay_the_claim() -> Result<()> {
     ensure_settled(&done(&stage, FAILOVER).await?, 1, 0)?;
     ensure_booked(&mut stage.berlin, "older", 1).await?;
     ensure_booked(&mut stage.berlin, "open", 2).await
+}
+
+#[tokio::test]
+async fn the_fetch_of_commits_takes_new_settings_without_an_alarm() -> Result<()> {
+    /// The fetch looks for new settings each second, and then ends its open request.
+    const UNTIL_RECONNECTED: Duration = Duration::from_secs(3);
+    let stage = in_sync(&[(ORDERS, 1)], STRICT).await?;
+    alter(&stage, "--config mirror.fetch.backoff.ms=123").await?;
+    let altered = Instant::now();
+    while altered.elapsed() < UNTIL_RECONNECTED {
+        // The partitions reconnect at once, so `status --wait` waits for them. Their reasons name a topic.
+        let reason = described_sync(&stage.berlin).await?.reason;
+        ensure!(reason.as_ref().is_none_or(|it| it.topic.is_some()), "{reason:?}");
+        sleep(Duration::from_millis(10)).await;
+    }
+    await_sync(&stage.sites, BERLIN, "in_sync").await.map(drop)
 }

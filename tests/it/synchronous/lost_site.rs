@@ -1,7 +1,6 @@
 //! Paris dies under load.
 
 use kagami_tests::transactional::Version;
-use protocol::mirror::describe_mirrors::DescribeMirrorsRequest;
 use protocol::mirror::synchronous::SyncState;
 
 use super::load::Load;
@@ -48,16 +47,7 @@ async fn each_acknowledged_or_read_record_outlives_the_source() -> Result<()> {
 
 /// The request for which berlin's metadata says "in sync". `status` would say `unknown` while a leader is missing.
 async fn request_in_sync(berlin: &Side) -> Result<i64> {
-    let sync = eventually("the description of the mirror", LIMIT, || async {
-        let request = DescribeMirrorsRequest::default().into();
-        match berlin.client.another().call_any(request, i16::MAX).await? {
-            protocol::Response::DescribeMirrors(mut answer) => {
-                Ok(answer.mirrors.pop().and_then(|it| it.sync))
-            }
-            _ => Ok(None),
-        }
-    })
-    .await?;
+    let sync = described_sync(berlin).await?;
     ensure!(sync.state == SyncState::InSync, "{sync:?}");
     Ok(sync.request_id)
 }

@@ -29,6 +29,8 @@ use kagami_tests::proxy::Link;
 use kagami_tests::sites::{BERLIN, PARIS};
 use kagami_tests::status::{await_hold, await_status, await_sync};
 use protocol::ErrorCode;
+use protocol::mirror::describe_mirrors::DescribeMirrorsRequest;
+use protocol::mirror::synchronous::DescribedSync;
 use serde_json::{Value, json};
 
 use crate::recovery::Stage;
@@ -97,6 +99,20 @@ async fn sync_at_berlin(stage: &Stage) -> Result<Value> {
     let (_, status) = await_status(&stage.sites, BERLIN, |status| status["mirrors"][0].is_object()).await?;
     json_schema::check("status", &status);
     Ok(status["mirrors"][0]["sync"].clone())
+}
+
+/// What one broker tells of the only mirror.
+async fn described_sync(berlin: &Side) -> Result<DescribedSync> {
+    eventually("the description of the mirror", LIMIT, || async {
+        let request = DescribeMirrorsRequest::default().into();
+        match berlin.client.another().call_any(request, i16::MAX).await? {
+            protocol::Response::DescribeMirrors(mut answer) => {
+                Ok(answer.mirrors.pop().and_then(|it| it.sync))
+            }
+            _ => Ok(None),
+        }
+    })
+    .await
 }
 
 async fn await_no_hold(stage: &Stage, site: &str) -> Result<()> {

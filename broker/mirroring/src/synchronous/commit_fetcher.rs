@@ -2,7 +2,6 @@
 //! the journal, and tells the source in its next fetch (ADR 75).
 
 use std::collections::{BTreeMap, HashSet};
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -97,7 +96,8 @@ struct Line {
 impl Line {
     async fn run(mut self) {
         loop {
-            let Err(reason) = Box::pin(self.serve()).await;
+            // New settings are no failure, so the last answer counts until it is too old.
+            let Err(reason) = Box::pin(self.serve()).await else { continue };
             let is_refused = reason.code == ReasonCode::SyncRefused;
             self.note(Some(reason));
             sleep(if is_refused { PAUSE_AFTER_REFUSAL } else { self.pause }).await;
@@ -105,8 +105,8 @@ impl Line {
         }
     }
 
-    /// One connection, until it fails.
-    async fn serve(&mut self) -> Result<Infallible, Reason> {
+    /// One connection, until it fails or the mirror's settings change.
+    async fn serve(&mut self) -> Result<(), Reason> {
         let (client, mirroring) = (self.client.clone(), self.mirroring.clone());
         let (mirror, settings) = (&client.mirror, client.settings());
         let client_id = format!("broker-{}-commit-fetcher-mirror-{mirror}", mirroring.broker);
@@ -149,7 +149,7 @@ impl Line {
             }
             request.max_wait_ms = LONGEST_WAIT_MS;
         }
-        Err(Reason::new(ReasonCode::SyncUnknown, "the mirror's configuration has just changed"))
+        Ok(())
     }
 
     fn note(&mut self, trouble: Option<Reason>) {
