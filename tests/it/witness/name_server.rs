@@ -9,8 +9,8 @@ use kagami_tests::status::{await_status, roles};
 use kagami_tests::witness::{await_armed, is_armed};
 
 use super::fixture::{ORDERS, TIMEOUT_MS, alter_line, start};
-use crate::recovery::Stage;
-use crate::support::batch;
+use crate::recovery::{DR, Stage};
+use crate::support::{Wanted, batch};
 use crate::synchronous::lose;
 
 fn named() -> ClusterSpec {
@@ -31,6 +31,7 @@ async fn the_standby_takes_over_without_its_first_name_server() -> Result<()> {
     stage.berlin.cluster.delay_look_ups(600_000)?;
     lose(&mut stage.paris)?;
     await_status(&stage.sites, BERLIN, |status| roles(status) == ["production"]).await?;
+    stage.berlin.await_partitions(DR, ORDERS, 1, Wanted::Writable).await?;
     stage.berlin.write(ORDERS, 0, batch(&["after"])).await?;
     // A look-up that hangs does not keep the process.
     stage.berlin.stop(1)
@@ -55,6 +56,7 @@ async fn the_standby_takes_over_although_a_lost_name_server_reads_as_no_such_nam
     await_armed(&stage.sites, BERLIN).await?;
     lose(&mut stage.paris)?;
     await_status(&stage.sites, BERLIN, |status| roles(status) == ["production"]).await?;
+    stage.berlin.await_partitions(DR, ORDERS, 1, Wanted::Writable).await?;
     ensure!(stage.berlin.cluster.log(1).contains("its last address is used"), "no look-up has failed");
     stage.berlin.write(ORDERS, 0, batch(&["after"])).await.map(drop)
 }
