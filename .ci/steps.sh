@@ -163,7 +163,6 @@ repeat_failures() {
 finish() {
     await_asides
     [ -z "${CI_LIST:-}" ] || exit 0
-    repeat_failures
     printf '\n== done in %d min %d s\n' $((SECONDS / 60)) $((SECONDS % 60))
     grep '^ok' "$scratch/summary" || true
     grep -vE '^(ok|FAILED)' "$scratch/summary" | sort --stable --key 1,1 || true
@@ -172,6 +171,7 @@ finish() {
     elif [ -n "$resumes" ]; then
         .ci/passed || true
     fi
+    repeat_failures
     if grep '^FAILED' "$scratch/summary"; then exit 1; fi
     grep -vE '^ok .* s  build$' "$scratch/summary" | grep -qE '^(ok|passed before)' ||
         { echo "CI_STEPS and CI_SKIP have left no step to run" >&2; exit 2; }
