@@ -490,6 +490,37 @@ async fn a_point_from_before_the_disks_went_back_is_restored() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_restore_from_an_unlisted_point_outlasts_the_listed_points_of_its_start() -> Result<()> {
+    const ANCHORED: &str = "tier.restore.anchored";
+    let mut site = Site::start(&[]).await?;
+    site.stop_and_copy_disks()?;
+    start(&mut site.side, &[101, 1]).await?;
+    site.write_more().await?;
+    site.await_saved().await?;
+    site.put_disks_back()?;
+    site.side.cluster.set_properties(1, &SHORT_WINDOW)?;
+    start(&mut site.side, &[101, 1]).await?;
+    let status = await_status(&site.side, LOST).await?;
+
+    site.side.faults(1).hold(ANCHORED)?;
+    let outlast = async {
+        site.side.faults(1).reached(ANCHORED).await?;
+        let newest = await_point(&site.side, TOPIC, |point| point["listed"] == true).await?;
+        eventually("the point leaves the list", LIMIT, || async {
+            let (_, told) = kagami(&site.side, "remote points").await?;
+            let mut listed =
+                told["points"].as_array().context("no points")?.iter().filter(|it| it["listed"] == true);
+            Ok(listed.all(|point| point["point"] != newest["point"]).then_some(()))
+        })
+        .await?;
+        site.side.faults(1).release(ANCHORED)
+    };
+    tokio::try_join!(follow_advice(&site.side, &status, "restore"), outlast)?;
+    ensure!(committed_from(&mut site.side, "orders-restored", 0).await? == site.written);
+    Ok(())
+}
+
+#[tokio::test]
 async fn the_sweep_spares_uploads_that_the_disks_have_forgotten_although_no_point_shows_them() -> Result<()> {
     let mut site = Site::start(&[]).await?;
     site.stop_and_copy_disks()?;

@@ -8,6 +8,7 @@ use common::ids::{MetadataOffset, TopicId};
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::metadata::tier::{PartitionTier, RESTORED_LEVEL, TierProposal, TopicRestore};
+use common::process::fault;
 use common::restore::ends_with_older;
 use common::security::acl::restored::{OpensWider, Original};
 use common::security::acl::{Acl, Policy};
@@ -24,12 +25,13 @@ use super::{Refusal, find_point, objects, propose, restore_chains, time_limit};
 use crate::api::BrokerContext;
 use crate::tier::paths::run_folder;
 use crate::tier::points::ends::Survey;
-use crate::tier::points::format::Summary;
+use crate::tier::points::format::{PointName, Summary};
 use crate::tier::points::older::Search;
 use crate::tier::points::reading::StoredPoint;
 use crate::tier::points::rebuild::defaults::SavedDefaults;
 
 const MOST_NAMED: usize = 1_000;
+const MOST_ANCHORS: usize = 5;
 /// A preview may read batches for so long, to count the open transactions inside objects. The restore itself may do
 /// so to count older records, for which a preview has half its time.
 const COUNTING_TIME: Duration = Duration::from_secs(10);
@@ -113,12 +115,34 @@ pub(super) async fn handle(
     if !restore.partitions.iter().any(|it| it.saved().is_some_and(PartitionTier::has_ranges)) {
         return Err(would_be_empty(request, &response, name.offset));
     }
-    restore.point = find_point::anchor(broker, &name, &restore.partitions).await?;
-    propose(broker, TierProposal::RestoreTopic { restore, validate_only: request.validate_only }).await?;
+    create(broker, &name, restore, request.validate_only).await?;
     if !request.validate_only {
         info!(topic, new_name, point = name.offset.0, "restored a topic");
     }
     Ok(response)
+}
+
+/// The anchor can leave the list before the controller decides. After a downtime, all listed points are about to.
+async fn create(
+    broker: &BrokerContext,
+    point: &PointName,
+    mut restore: TopicRestore,
+    validate_only: bool,
+) -> Result<(), Refusal> {
+    let mut tries = 0;
+    loop {
+        restore.point = find_point::anchor(broker, point, &restore.partitions).await?;
+        fault::point("tier.restore.anchored", &restore.name).await;
+        let result =
+            propose(broker, TierProposal::RestoreTopic { restore: restore.clone(), validate_only }).await;
+        tries += 1;
+        let has_lost_anchor =
+            result.as_ref().is_err_and(|refusal| refusal.code == ErrorCode::ResourceNotFound)
+                && broker.metadata.image().tiers.point(restore.point).is_none();
+        if !has_lost_anchor || tries == MOST_ANCHORS {
+            return result;
+        }
+    }
 }
 
 /// The broker decides, because its own policy guards the records, and that of a controller may differ.
