@@ -30,7 +30,7 @@ use crate::stakes::{AtStake, Stakes};
 /// Longer than a leader works on its plan.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// After an election or a restart, a cluster needs a moment until all partitions have leaders.
-const SETTLES_WITHIN: Duration = Duration::from_secs(10);
+pub(super) const SETTLES_WITHIN: Duration = Duration::from_secs(10);
 
 /// An id of zero is not known.
 pub fn request<'a>(kind: Kind, mirror: &str, topics: impl Iterator<Item = (&'a str, Uuid)>) -> Request {

@@ -1,8 +1,6 @@
 //! Shows what a resume of a paused mirror deletes, and refuses without consent. The copy then follows the log start and
 //! the configs that the source has by now. No leader truncates its log, so no leader saves a record (ADR 36).
 
-use std::time::Duration;
-
 use common::words::flag;
 use kagami_mirror::operation::dry_run::Preview;
 use protocol::mirror::cut_detail::NO_CUTS;
@@ -11,7 +9,7 @@ use protocol::mirror::plan_mirror::PlannedTopic;
 use serde_json::Value;
 
 use super::older::{Older, OlderConsent};
-use super::preview::{self, Request};
+use super::preview::{self, Request, SETTLES_WITHIN};
 use crate::admin::gather::look_at_visible;
 use crate::admin::settling::Settling;
 use crate::admin::text;
@@ -20,9 +18,6 @@ use crate::mirror::results::tell;
 use crate::session::Session;
 use crate::stakes::{AtStake, Stakes};
 use crate::words;
-
-/// A partition may be between two leaders.
-const SETTLES_WITHIN: Duration = Duration::from_secs(3);
 
 #[derive(Default)]
 pub struct Resumption {
