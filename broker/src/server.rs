@@ -217,6 +217,7 @@ impl BrokerServer {
             &config,
             &storage.cluster_id,
             &cache,
+            &applied,
             &channel,
             &replicas,
             between_brokers,

@@ -30,6 +30,8 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Mirroring {
     pub broker: BrokerId,
     pub cache: Arc<MetadataCache>,
+    /// What all parts of the broker have acted on. `cache` is ahead of it.
+    pub applied: Arc<MetadataCache>,
     pub replicas: Arc<ReplicaManager>,
     pub manager: Arc<MirrorManager>,
     pub coordinator: Arc<CoordinatorRuntime<MirrorShard>>,
@@ -60,6 +62,7 @@ impl Mirroring {
         runtime: &Handle,
         config: MirrorManagerConfig,
         cache: Arc<MetadataCache>,
+        applied: Arc<MetadataCache>,
         channel: Arc<ControllerChannel>,
         replicas: Arc<ReplicaManager>,
         witness_store: Option<Store>,
@@ -96,6 +99,7 @@ impl Mirroring {
         Arc::new(Mirroring {
             broker,
             cache,
+            applied,
             replicas,
             manager,
             coordinator,

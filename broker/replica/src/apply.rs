@@ -414,6 +414,9 @@ impl ReplicaManager {
                 partition_epoch: registration.partition_epoch,
                 recovering: registration.leader_recovery_state == LeaderRecoveryState::Recovering,
             };
+            if registration.leader == Some(self.broker_id()) {
+                fault::point_blocking("replica.lead", &replica.topic.name);
+            }
             let mut inner = partition.lock();
             if registration.isr.contains(&self.broker_id()) {
                 partition.forget_lost_log(&mut inner);

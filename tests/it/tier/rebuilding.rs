@@ -283,6 +283,38 @@ async fn a_rehearsal_gets_the_offsets_of_copies_as_the_mirrors_and_is_not_taken_
     Ok(())
 }
 
+#[tokio::test]
+async fn a_resume_does_not_take_the_log_of_a_new_leader_for_empty_while_the_bucket_has_its_records()
+-> Result<()> {
+    let s3 = S3::start()?;
+    let mut pair = Pair::start(ClusterSpec::new(1, 1), spec(&s3, 1)).await?;
+    pair.source.client.create_topic(TOPIC, 1, 1, &[]).await?;
+    pair.source.write(TOPIC, 0, batch(&["a", "b", "c"])).await?;
+    pair.mirror(TOPIC, 1).await?;
+    configure(&mut pair.here, TOPIC, "remote.storage.enable", "true").await?;
+    await_point(&pair.here, TOPIC, |point| point["topic"]["offsets"] == 3).await?;
+    [1, 101].into_iter().try_for_each(|node| pair.here.kill(node))?;
+    pair.source.delete_records(TOPIC, 0, 3).await?;
+
+    let mut side = Side::of(rebuilt::format(spec(&s3, 1), &[])?.0);
+    let lead = format!("replica.lead@{TOPIC}");
+    side.faults(1).hold(&lead)?;
+    [101, 1].into_iter().try_for_each(|node| side.restart(node))?;
+    side.faults(1).reached(&lead).await?;
+    let bootstrap = side.bootstrap();
+    let line = ["mirror", "resume", "--mirror", "m1", "--dry-run", "--bootstrap-server", &bootstrap];
+    let (code, output, errors) = side.run_kagami(&line).await?;
+    ensure!(code == 1 && errors.contains("is not known"), "exit code {code}: {output}{errors}");
+
+    side.faults(1).release(&lead)?;
+    eventually("the count", LIMIT, || async {
+        let (code, output, errors) = side.run_kagami(&line).await?;
+        assert_eq!(code, 1, "{output}{errors}");
+        Ok(errors.contains("up to 3 older records").then_some(()))
+    })
+    .await
+}
+
 async fn config(side: &mut Side, topic: &str, key: &str) -> Result<String> {
     side.configs(TOPIC_RESOURCE, topic, None).await?.remove(key).flatten().context("no such config")
 }

@@ -50,6 +50,7 @@ use crate::state::{
 pub const PEER_TIMEOUT: Duration = Duration::from_secs(25);
 /// For all partitions of one leader.
 const COUNTING: Duration = Duration::from_secs(5);
+const APPLYING: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
@@ -96,7 +97,7 @@ pub async fn of_mirror(
         Some(client) => client,
         None => source_of(mirroring, &request.mirror_name)?,
     };
-    let plan = Plan::new(mirroring, client, defaults, request, false);
+    let plan = Plan::new(mirroring, client, defaults, request, false).await?;
     let planned = spawn_on(&mirroring.runtime, "mirror-plan", plan.run()).await;
     planned.map(|plan| plan.topics).map_err(|_| given_up())
 }
@@ -153,20 +154,26 @@ pub struct Plan {
 type Partitions = BTreeMap<i32, PlannedPartition>;
 
 impl Plan {
-    pub fn new(
+    /// Waits until the replicas have acted on the image. Before that, a new leader does not know yet that its log lacks
+    /// the records of the bucket, and would count none of them.
+    pub async fn new(
         mirroring: &Arc<Mirroring>,
         client: Arc<SourceClient>,
         defaults: Arc<BrokerConfig>,
         request: PlanMirrorRequest,
         has_configs: bool,
-    ) -> Plan {
+    ) -> Result<Plan, (ErrorCode, String)> {
         let kind = match (request.drill, request.resume) {
             (true, _) => Kind::Drill,
             (_, true) => Kind::Following,
             _ => Kind::Addition,
         };
         let (image, mirror) = (mirroring.cache.image(), request.mirror_name.as_str().into());
-        Plan { kind, mirroring: mirroring.clone(), client, image, defaults, mirror, request, has_configs }
+        if !mirroring.applied.wait_for(image.offset, APPLYING).await {
+            let why = format!("broker {} is still applying a change of the metadata", mirroring.broker);
+            return Err((ErrorCode::LeaderNotAvailable, why));
+        }
+        Ok(Plan { kind, mirroring: mirroring.clone(), client, image, defaults, mirror, request, has_configs })
     }
 
     pub async fn run(self) -> PlanMirrorResponse {

@@ -59,6 +59,7 @@ impl LoneMirroring {
             &Handle::current(),
             mirrors,
             metadata.clone(),
+            metadata.clone(),
             controller.clone(),
             replicas.clone(),
             None,

@@ -61,7 +61,7 @@ pub(super) async fn answer(
         None => return Err((ErrorCode::UnknownMirror, format!("there is no mirror '{mirror}'"))),
     };
     // On the mirrors' own runtime: a source that hangs must not hold up the work of this cluster.
-    let plan = Plan::new(mirroring, client, defaults, request, has_configs);
+    let plan = Plan::new(mirroring, client, defaults, request, has_configs).await?;
     let planning = async move {
         let Some(_turn) = turn else { return Ok(plan.run().await) };
         timeout(PEER_TIMEOUT, plan.run()).await.map_err(|_| too_late())
