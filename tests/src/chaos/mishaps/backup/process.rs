@@ -63,6 +63,22 @@ pub async fn await_offset(scene: &Scene, topic: &str, which: i64, offset: i64) -
     .await
 }
 
+/// The newest point can show a topic as deleted although its name is in use again. The restore then refuses, and
+/// advises another name. Returns the flag that this advice has added.
+async fn restore(scene: &Scene, line: &str) -> Result<String> {
+    let restore = format!("{line} --directory advised --yes");
+    let told = scene.operator.shell(&restore).await?;
+    let advised = told.errors.split_whitespace().skip_while(|word| *word != "--as").nth(1);
+    match advised.filter(|_| told.code != 0 && !line.contains(" --as ")) {
+        Some(name) => {
+            let renaming = format!(" --as {}", name.trim_end_matches('.'));
+            scene.operator.succeed(&format!("{restore}{renaming}")).await?;
+            Ok(renaming)
+        }
+        None => told.success(&restore).map(|_| String::new()),
+    }
+}
+
 /// Runs each printed restore once, and then declares the incidents as intended. Returns when the check passes.
 pub(super) async fn follow_advice(
     scene: &Scene,
@@ -87,9 +103,9 @@ pub(super) async fn follow_advice(
             // The point in the advice may change, and the topic stays.
             let topic = line.split_once("--topic").map_or(line, |(_, topic)| topic);
             if followed.insert(topic.to_owned()) {
-                let restore = format!("{line} --directory advised --yes");
-                scene.operator.succeed(&restore).await.context(Rule::AdviceWorks)?;
-                story.push(format!("ran `kagami restore --topic{topic}`"));
+                let renaming = restore(scene, line).await.context(Rule::AdviceWorks)?;
+                followed.insert(format!("{topic}{renaming}"));
+                story.push(format!("ran `kagami restore --topic{topic}{renaming}`"));
                 ensure_returned(scene, &before.point.flags(), &before.records).await?;
             }
         }
