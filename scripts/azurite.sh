@@ -3,7 +3,7 @@
 . "$(dirname -- "${BASH_SOURCE[0]}")/interop/lib.sh"
 install() {
   echo '{"name":"tests","private":true}' >"$1/package.json"
-  (cd "$1" && npm install --no-audit --no-fund --ignore-scripts azurite@3.35.0)
+  (cd "$1" && npm install --no-audit --no-fund --ignore-scripts azurite@3.38.0)
 }
 once azurite install
 echo "$INTEROP_CACHE/azurite/node_modules/.bin"

@@ -4,7 +4,7 @@
 . "$(dirname -- "${BASH_SOURCE[0]}")/lib.sh"
 install() {
   echo '{"name":"browser","private":true}' >"$1/package.json"
-  (cd "$1" && npm install --no-audit --no-fund --ignore-scripts selenium-webdriver@4.27.0 axe-core@4.10.2)
+  (cd "$1" && npm install --no-audit --no-fund --ignore-scripts selenium-webdriver@4.55.0 axe-core@4.14.2)
 }
 once browser install
 [ $# -ge 1 ] || exit 0

@@ -8,7 +8,7 @@ suites=${SUITE_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/kafka-suites}
 export GOMODCACHE=$suites/gomod GOCACHE=$suites/gocache GOFLAGS=-mod=mod
 case $program in
   */sarama.go) modules=(github.com/Shopify/sarama@v1.38.1) ;;
-  *) modules=(github.com/twmb/franz-go@v1.22.3 github.com/twmb/franz-go/pkg/kadm@v1.20.0) ;;
+  *) modules=(github.com/twmb/franz-go@v1.22.6 github.com/twmb/franz-go/pkg/kadm@v1.20.1) ;;
 esac
 build() {
   cp "$program" "$1" && cd "$1" && go mod init program && go get "${modules[@]}" && go build

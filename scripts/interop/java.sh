@@ -4,7 +4,7 @@
 . "$(dirname -- "${BASH_SOURCE[0]}")/lib.sh"
 [ $# -ge 1 ] || die "usage: java.sh CLASS args…"
 need_fetched kafka
-compile() { javac -nowarn -d "$1" -cp "$(kafka_cp)" "$INTEROP_DIR"/*.java; }
+compile() { javac --release "$RK_JAVA_NEEDED" -nowarn -d "$1" -cp "$(kafka_cp)" "$INTEROP_DIR"/*.java; }
 classes=java-$KAFKA_VERSION-$(cat "$INTEROP_DIR"/*.java | cksum | cut -d' ' -f1)
 once "$classes" compile
 class=$1; shift

@@ -6,5 +6,6 @@
 need_fetched kafka
 plugin=$INTEROP_DIR/remote-storage/FolderStorage.java
 built=remote-storage-$KAFKA_VERSION-$(cksum <"$plugin" | cut -d' ' -f1)
-once "$built" javac -nowarn -cp "$(kafka_cp)" "$plugin" -d
+# An old Kafka loads the plugin too.
+once "$built" javac --release 17 -nowarn -cp "$(kafka_cp)" "$plugin" -d
 printf '%s\n' "$INTEROP_CACHE/$built"

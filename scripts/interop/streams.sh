@@ -5,7 +5,7 @@
 need_fetched kafka
 build() {
   mvn -B -q -f "$INTEROP_DIR/streams/pom.xml" "-Dkafka.version=$KAFKA_VERSION" dependency:copy-dependencies \
-    -DoutputDirectory="$1" -DincludeScope=runtime && javac -nowarn -d "$1" -cp "$1/*" "$INTEROP_DIR"/streams/*.java
+    -DoutputDirectory="$1" -DincludeScope=runtime && javac --release "$RK_JAVA_NEEDED" -nowarn -d "$1" -cp "$1/*" "$INTEROP_DIR"/streams/*.java
 }
 built=streams-$KAFKA_VERSION-$(cat "$INTEROP_DIR"/streams/{pom.xml,*.java} | cksum | cut -d' ' -f1)
 once "$built" build
