@@ -1,5 +1,5 @@
 # Builds Kagami from source: docker build --file Containerfile --tag kagami .
-FROM rust:1.95-slim-bookworm AS build
+FROM rust:1.100-slim-bookworm AS build
 RUN apt-get update \
     && apt-get install -y --no-install-recommends dpkg-dev libclang-dev libkrb5-dev pkg-config python3
 WORKDIR /source

@@ -22,7 +22,7 @@ jobs:
         script: ${{ fromJSON(inputs.scripts || '["run"]') }}
     runs-on: ${{ matrix.runner }}
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The tests mount small disks, and make network namespaces.
       options: --privileged --init
     steps:

@@ -34,7 +34,7 @@ jobs:
           - {architecture: arm64, runner: ubuntu-24.04-arm}
     runs-on: ${{ matrix.runner }}
     # With the runner's own glibc, the programs would not start on Debian 12 or RHEL 9.
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v5
         with: {persist-credentials: false}

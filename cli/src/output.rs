@@ -121,7 +121,7 @@ pub fn print_table(headings: &[&str], rows: Vec<Vec<String>>) {
 
 pub fn table(headings: &[&str], rows: Vec<Vec<String>>) -> String {
     let mut table = Table::new();
-    table.load_preset(presets::NOTHING);
+    table.load_style(presets::NOTHING);
     table.set_header(headings.iter().map(|heading| heading.to_uppercase()));
     for row in rows {
         // The escapes count for the width of a column.

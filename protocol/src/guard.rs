@@ -1,6 +1,6 @@
 //! `kafka-protocol`'s decoders made safe for bytes of a peer.
 //!
-//! They hand counts from the wire to `Vec::with_capacity`, so that five bytes can abort the process.
+//! They bound a count only by the bytes left, and then allocate that many structures.
 //! They are generic over the buffer, though, and this buffer refuses what cannot be true:
 //!
 //! - Flexible versions: each unsigned varint (counts and lengths come no other way) is checked against

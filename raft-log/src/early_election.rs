@@ -90,9 +90,9 @@ impl EarlyElection {
     }
 
     async fn poll(&self, voter: VoterId, vote: Vote, last_log_id: Option<LogId>) -> Option<Answer> {
-        // openraft never sets this flag in a pre-vote, and ignores it there. So an older program keeps to its lease.
-        let vote = Vote::new(vote.leader_id.term.next(), self.me);
-        let request = VoteRequest { vote, last_log_id, leadership_transfer: true };
+        // openraft never sets this field in a pre-vote, and ignores it there. So an older program keeps to its lease.
+        let next = Vote::new(vote.leader_id.term.next(), self.me);
+        let request = VoteRequest { vote: next, last_log_id, leadership_transfer_from: Some(vote) };
         let mut peer = PeerFactory(self.peers.clone()).peer(voter, &BasicNode::new(""), Use::Messages);
         let response = peer.pre_vote(request, RPCOption::new(self.election_timeout)).await.ok()?;
         Some((voter, response))

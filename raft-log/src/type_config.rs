@@ -4,7 +4,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use openraft::impls::{BasicNode, leader_id_std};
-use openraft::{EntryPayload, RaftTypeConfig, alias};
+use openraft::{ChangeMembers, EntryPayload, RaftTypeConfig, alias};
 use serde::de::{Deserializer, Error, Visitor};
 use serde::{Deserialize, Serialize, Serializer};
 
@@ -52,6 +52,8 @@ impl<'de> Deserialize<'de> for Payload {
     }
 }
 
+type Membership = openraft::Membership<VoterId, BasicNode>;
+
 /// One leader a term.
 pub(crate) type LeaderId = leader_id_std::LeaderId<Term, VoterId>;
 
@@ -76,7 +78,9 @@ pub(crate) trait Types:
         Term = Term,
         LeaderId = LeaderId,
         Vote = Vote,
-        Payload = EntryPayload<Payload, VoterId, BasicNode>,
+        Membership = Membership,
+        MembershipEdit = ChangeMembers<VoterId, BasicNode>,
+        Payload = EntryPayload<Payload, Membership>,
         Entry = Entry,
     >
 {
@@ -91,7 +95,9 @@ impl<C> Types for C where
             Term = Term,
             LeaderId = LeaderId,
             Vote = Vote,
-            Payload = EntryPayload<Payload, VoterId, BasicNode>,
+            Membership = Membership,
+            MembershipEdit = ChangeMembers<VoterId, BasicNode>,
+            Payload = EntryPayload<Payload, Membership>,
             Entry = Entry,
         >
 {

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use common::metadata::commands::is_release;
-use maud::{Markup, html};
+use maud::{Html, html};
 use protocol::mirror::mirror_commands::HistoryEntry;
 
 use crate::words::{duration_ms, rfc3339};
@@ -114,7 +114,7 @@ impl Series {
     }
 }
 
-pub fn draw(series: &Series, span: Span, now_ms: i64) -> Markup {
+pub fn draw(series: &Series, span: Span, now_ms: i64) -> Html {
     let stretches = series.stretches(span, now_ms);
     let highest = stretches.iter().flatten().map(|(_, value)| *value).max();
     let fitting = TOPS_SECONDS.into_iter().map(|top| top * 1_000).find(|top| Some(*top) >= highest);

@@ -188,7 +188,7 @@ fn entry(
     synonyms: Vec<Synonym>,
     read_only: bool,
 ) -> ConfigEntry {
-    let shown = |value: String| Some(value).filter(|_| !def.sensitive);
+    let shown = |value: String| (!def.sensitive).then_some(value);
     ConfigEntry {
         name: def.name.to_owned(),
         value: value.and_then(shown),

@@ -88,7 +88,7 @@ pub fn serve(
     let server = Arc::new(Server { entrance, router, limits, log_lines: LineLimit::default() });
     Box::pin(async move {
         let (counts, mut connections) = (Arc::<ConnectionCounts>::default(), JoinSet::new());
-        for id in 0.. {
+        for id in 0..u64::MAX {
             let (socket, address) = match listener.accept().await {
                 Ok(accepted) => accepted,
                 Err(error) => {

@@ -17,8 +17,8 @@ use openraft::network::{
     RaftNetworkFactory,
 };
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 use parking_lot::Mutex;
 use protocol::proto::raft as wire;
@@ -31,6 +31,7 @@ use crate::config::VoterId;
 use crate::files::Contents;
 use crate::identity::Incarnation;
 use crate::network::admission::Process;
+use crate::network::messages::{VoteCall, decode_append_answer};
 use crate::network::peers::{Peers, Use};
 use crate::network::{SNAPSHOT_CHUNK_BYTES, check_entries, decode, encode, to_wire};
 use crate::snapshot::SnapshotFile;
@@ -145,7 +146,7 @@ impl NetVote<TypeConfig> for Peer {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let (mut client, call) = (self.client()?, self.call(&rpc)?);
+        let (mut client, call) = (self.client()?, self.call(&VoteCall::of(rpc))?);
         self.passes().await;
         Ok(self.answer(option.soft_ttl(), client.vote(call)).await?)
     }
@@ -155,7 +156,7 @@ impl NetVote<TypeConfig> for Peer {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let (mut client, call) = (self.client()?, self.call(&rpc)?);
+        let (mut client, call) = (self.client()?, self.call(&VoteCall::of(rpc))?);
         self.passes().await;
         Ok(self.answer(option.soft_ttl(), client.pre_vote(call)).await?)
     }
@@ -180,10 +181,7 @@ impl NetStreamAppend<TypeConfig> for Peer {
         _option: RPCOption,
     ) -> BoxFuture<
         's,
-        Result<
-            BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>,
-            RPCError<TypeConfig>,
-        >,
+        Result<BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>>, RPCError<TypeConfig>>,
     >
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
@@ -229,7 +227,7 @@ impl NetStreamAppend<TypeConfig> for Peer {
             let results = answers.into_inner().map(move |answer| {
                 let answer = answer.map_err(|status| this.refused(&status))?;
                 this.peers.silence.answered(this.target, Incarnation(answer.incarnation));
-                decode(&answer.body).map_err(|error| RPCError::Unreachable(this.failed(error)))
+                decode_append_answer(&answer.body).map_err(|error| RPCError::Unreachable(this.failed(error)))
             });
             let purged = stream::once(async move {
                 let reason = hole.lock().take()?;

@@ -4,10 +4,13 @@ pub(crate) mod addresses;
 pub(crate) mod admission;
 pub(crate) mod client;
 pub(crate) mod dial;
+pub(crate) mod messages;
 pub(crate) mod peers;
 pub(crate) mod probe;
 pub mod server;
 mod silence;
+
+use std::convert::Infallible;
 
 use bytes::Bytes;
 use openraft::LogIdOptionExt as _;
@@ -24,6 +27,9 @@ use crate::type_config::{Entry, LogId};
 const MESSAGE_OVERHEAD_BYTES: usize = 4 << 20;
 const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
 
+type EncodeError = postcard::SerializerError<Infallible, Infallible>;
+type DecodeError = postcard::DeserializerError<postcard::UnexpectedEnd, Infallible>;
+
 /// The largest message, both ways.
 fn message_limit_bytes(max_payload_bytes: usize) -> usize {
     max_payload_bytes.saturating_add(MESSAGE_OVERHEAD_BYTES)
@@ -39,11 +45,11 @@ fn from_wire(voter: &wire::Voter) -> Option<VoterId> {
     Some(VoterId { node_id: voter.node_id, directory_id })
 }
 
-pub(crate) fn encode(message: &impl Serialize) -> Result<Bytes, postcard::Error> {
-    postcard::to_allocvec(message).map(Bytes::from)
+pub(crate) fn encode(message: &impl Serialize) -> Result<Bytes, EncodeError> {
+    postcard::to_vec(message).map(Bytes::from)
 }
 
-pub(crate) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, postcard::Error> {
+pub(crate) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, DecodeError> {
     postcard::from_bytes(body)
 }
 

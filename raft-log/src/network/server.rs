@@ -7,7 +7,7 @@ use futures::stream::{self, Stream, StreamExt as _};
 use openraft::LogIdOptionExt as _;
 use openraft::alias::SnapshotOf;
 use openraft::async_runtime::WatchReceiver as _;
-use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
 use openraft::storage::Snapshot;
 use openraft::vote::RaftLeaderId as _;
 use protocol::proto::raft as wire;
@@ -27,6 +27,7 @@ use crate::identity::Incarnation;
 use crate::lineage::Lineage;
 use crate::membership::Changer;
 use crate::network::admission::{Admission, MOVED_KEY, ONLY_VOTERS_MOVE, Process};
+use crate::network::messages::{VoteCall, append_answer};
 use crate::network::{check_entries, decode, encode, from_wire, message_limit_bytes, to_wire};
 use crate::snapshot::{SnapshotFile, Snapshots};
 use crate::store::Store;
@@ -142,11 +143,7 @@ impl QuorumService {
     }
 
     /// A candidate is not a voter of ours under a new directory, either.
-    async fn check_candidate(
-        &self,
-        caller: &Caller,
-        request: &VoteRequest<TypeConfig>,
-    ) -> Result<(), Status> {
+    async fn check_candidate(&self, caller: &Caller, request: &VoteCall) -> Result<(), Status> {
         self.check_speaker(caller, &request.vote, false).await?;
         self.history.check_candidate(request.last_log_id).map_err(refuse)?;
         let metrics = self.raft.server_metrics();
@@ -258,8 +255,8 @@ impl RaftService for QuorumService {
     async fn pre_vote(&self, request: Request<wire::Call>) -> Result<Response<wire::Answer>, Status> {
         let (caller, request) = self.read(&peer_of(&request), request.get_ref())?;
         self.check_candidate(&caller, &request).await?;
-        let asks_for_early_election = request.leadership_transfer;
-        let mut response = self.raft.pre_vote(request).await.map_err(unavailable)?;
+        let asks_for_early_election = request.is_transfer;
+        let mut response = self.raft.pre_vote(request.request_to(&self.raft)).await.map_err(unavailable)?;
         if asks_for_early_election {
             response.vote_granted = self.early_election.has_lost(response.vote).await;
         }
@@ -269,7 +266,8 @@ impl RaftService for QuorumService {
     async fn vote(&self, request: Request<wire::Call>) -> Result<Response<wire::Answer>, Status> {
         let (caller, request) = self.read(&peer_of(&request), request.get_ref())?;
         self.check_candidate(&caller, &request).await?;
-        self.answer(&self.raft.vote(request).await.map_err(unavailable)?).map(Response::new)
+        let response = self.raft.vote(request.request_to(&self.raft)).await.map_err(unavailable)?;
+        self.answer(&response).map(Response::new)
     }
 
     async fn transfer_leader(&self, request: Request<wire::Call>) -> Result<Response<wire::Answer>, Status> {
@@ -343,7 +341,7 @@ impl RaftService for QuorumService {
         let answers = results.map(move |result| {
             let result = result.map_err(unavailable)?;
             open_stream.heard();
-            answer(me, &result)
+            answer(me, &append_answer(result))
         });
         Ok(Response::new(Box::pin(answers.take_until(self.stopped()))))
     }

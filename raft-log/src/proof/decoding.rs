@@ -5,7 +5,7 @@ use std::io;
 
 use bytes::Bytes;
 use openraft::entry::RaftEntry as _;
-use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
 use openraft::{EntryPayload, Membership};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -14,6 +14,7 @@ use super::{ME, identity, log_id};
 use crate::config::{Identity, VoterId};
 use crate::first_release::{Converters, values};
 use crate::network::decode;
+use crate::network::messages::VoteCall;
 use crate::recovery::{Position, Recovered};
 use crate::store::crc;
 use crate::store::format::Stored;
@@ -98,7 +99,7 @@ impl Kind {
                 let (first, second) = bytes.split_at(bytes.len() / 2);
                 entry(&[first, second])
             }
-            Kind::VoteCall => call::<VoteRequest<TypeConfig>>(bytes),
+            Kind::VoteCall => call::<VoteCall>(bytes),
             Kind::AppendCall => call::<AppendEntriesRequest<TypeConfig>>(bytes),
             Kind::TransferCall => call::<TransferLeaderRequest<TypeConfig>>(bytes),
             Kind::SnapshotCall => call::<(Vote, SnapshotMeta, u64)>(bytes),
@@ -201,14 +202,14 @@ pub fn samples() -> Vec<(Kind, Vec<u8>)> {
         }
     }
     fn body(message: &impl Serialize) -> io::Result<Vec<u8>> {
-        postcard::to_allocvec(message).map_err(io::Error::other)
+        postcard::to_vec(message).map_err(io::Error::other)
     }
     let last_log_id = Some(log_id(4, INDEX));
     // The first release stored what voters send each other.
     entries.iter().for_each(|entry| add(Kind::FirstRelease, body(entry)));
     add(Kind::FirstRelease, body(&vote));
     add(Kind::FirstRelease, body(&SnapshotMeta { last_log_id, ..SnapshotMeta::default() }));
-    add(Kind::VoteCall, body(&VoteRequest::<TypeConfig>::new(vote, last_log_id)));
+    add(Kind::VoteCall, body(&VoteCall { vote, last_log_id, is_transfer: false }));
     let append = AppendEntriesRequest::<TypeConfig> {
         vote,
         prev_log_id: last_log_id,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::stream::{self, Stream, StreamExt as _};
 use openraft::async_runtime::WatchReceiver as _;
-use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
 use openraft::storage::Snapshot;
 use openraft::vote::RaftLeaderId as _;
 use serde::Serialize;
@@ -21,6 +21,7 @@ use super::world::World;
 use super::{Simulated, executor};
 use crate::config::VoterId;
 use crate::identity::{Claim, Incarnation};
+use crate::network::messages::{VoteCall, append_answer};
 use crate::network::server::{check_directory, check_vote};
 use crate::network::{check_entries, decode, encode};
 use crate::type_config::{SnapshotMeta, Vote};
@@ -135,19 +136,19 @@ async fn handle(world: &World, life: &Life, caller: Caller, incoming: Incoming) 
     let sender = caller.voter;
     match incoming {
         Incoming::Call(Request::Vote(body)) => {
-            let request: VoteRequest<Simulated> = decode(&body).map_err(text)?;
+            let request: VoteCall = decode(&body).map_err(text)?;
             check_candidate(life, sender, &request)?;
             let vote = request.vote;
-            let response = life.raft.vote(request).await.map_err(text)?;
+            let response = life.raft.vote(request.request_to(&life.raft)).await.map_err(text)?;
             if response.vote_granted {
                 world.oracle.voted(life.voter, &vote, world.durable_vote(life.voter));
             }
             answer(&response)
         }
         Incoming::Call(Request::PreVote(body)) => {
-            let request: VoteRequest<Simulated> = decode(&body).map_err(text)?;
+            let request: VoteCall = decode(&body).map_err(text)?;
             check_candidate(life, sender, &request)?;
-            answer(&life.raft.pre_vote(request).await.map_err(text)?)
+            answer(&life.raft.pre_vote(request.request_to(&life.raft)).await.map_err(text)?)
         }
         Incoming::Call(Request::Transfer(body)) => {
             let request: TransferLeaderRequest<Simulated> = decode(&body).map_err(text)?;
@@ -158,7 +159,7 @@ async fn handle(world: &World, life: &Life, caller: Caller, incoming: Incoming) 
             let request: AppendEntriesRequest<Simulated> = decode(&body).map_err(text)?;
             check(sender, &request.vote)?;
             compare(world, life, &request)?;
-            answer(&life.raft.append_entries(request).await.map_err(text)?)
+            answer(&append_answer(life.raft.append_entries(request).await.map_err(text)?))
         }
         Incoming::Call(Request::Announce(address)) => {
             if !world.at(&address).is_some_and(|there| there.incarnation == caller.incarnation) {
@@ -189,7 +190,7 @@ async fn handle(world: &World, life: &Life, caller: Caller, incoming: Incoming) 
     }
 }
 
-fn check_candidate(life: &Life, sender: VoterId, request: &VoteRequest<Simulated>) -> Result<(), String> {
+fn check_candidate(life: &Life, sender: VoterId, request: &VoteCall) -> Result<(), String> {
     check(sender, &request.vote)?;
     life.history.check_candidate(request.last_log_id)?;
     let metrics = life.raft.server_metrics();
@@ -233,7 +234,7 @@ async fn appends(
             if let Ok(Some(matched)) = &result {
                 world.check_durable(life.voter, position(matched), term.load(Ordering::Relaxed));
             }
-            answer(&result)
+            answer(&append_answer(result))
         });
         if answers.send(body).is_err() {
             return;

@@ -58,7 +58,7 @@ impl State {
     }
 
     fn decode_recent(data: &[u8]) -> Vec<State> {
-        let states = data.chunks_exact(STATE_BYTES).skip(1).map_while(State::decode);
+        let states = data.as_chunks::<STATE_BYTES>().0.iter().skip(1).map_while(|bytes| State::decode(bytes));
         states.take_while(|state| state.index > 0).collect()
     }
 

@@ -16,8 +16,8 @@ use openraft::network::{
     RaftNetworkFactory,
 };
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, alias};
 use parking_lot::Mutex;
@@ -34,6 +34,7 @@ use super::runtime::{SimulatedRuntime, Sleep, spawn_as};
 use super::world::World;
 use crate::config::VoterId;
 use crate::network::addresses::Addresses;
+use crate::network::messages::{VoteCall, decode_append_answer};
 use crate::network::{check_entries, decode, encode};
 use crate::snapshot::SnapshotFile;
 use crate::type_config::Vote;
@@ -150,7 +151,7 @@ impl NetVote<Simulated> for Peer {
         option: RPCOption,
     ) -> Result<VoteResponse<Simulated>, RPCError<Simulated>> {
         self.world.asks_for_votes(self.me.voter, &rpc.vote);
-        let request = Request::Vote(self.body(&rpc)?);
+        let request = Request::Vote(self.body(&VoteCall::of(rpc))?);
         Ok(self.ask(option.soft_ttl(), request).await?)
     }
 
@@ -159,7 +160,7 @@ impl NetVote<Simulated> for Peer {
         rpc: VoteRequest<Simulated>,
         option: RPCOption,
     ) -> Result<VoteResponse<Simulated>, RPCError<Simulated>> {
-        let request = Request::PreVote(self.body(&rpc)?);
+        let request = Request::PreVote(self.body(&VoteCall::of(rpc))?);
         Ok(self.ask(option.soft_ttl(), request).await?)
     }
 }
@@ -182,10 +183,7 @@ impl NetStreamAppend<Simulated> for Peer {
         _option: RPCOption,
     ) -> BoxFuture<
         's,
-        Result<
-            BoxStream<'s, Result<StreamAppendResult<Simulated>, RPCError<Simulated>>>,
-            RPCError<Simulated>,
-        >,
+        Result<BoxStream<'s, Result<AppendResult<Simulated>, RPCError<Simulated>>>, RPCError<Simulated>>,
     >
     where
         S: Stream<Item = AppendEntriesRequest<Simulated>> + OptionalSend + Unpin + 'static,
@@ -219,7 +217,7 @@ impl NetStreamAppend<Simulated> for Peer {
                         }
                         Fate::After(delay) => {
                             Sleep::truly(delay).await;
-                            let result = decode(&answer).map_err(|error| failure(error).into());
+                            let result = decode_append_answer(&answer).map_err(|error| failure(error).into());
                             Some((result, Some((answers, open, address))))
                         }
                     },

@@ -176,7 +176,7 @@ impl Oracle {
     /// after the same entries, in every log.
     pub fn entry_written(&self, voter: VoterId, entry: &Entry, before: Option<Position>) {
         let at = position(&entry.log_id());
-        let crc = postcard::to_allocvec(&entry.payload).map(|bytes| crc(&[&bytes])).unwrap_or_default();
+        let crc = postcard::to_vec(&entry.payload).map(|bytes| crc(&[&bytes])).unwrap_or_default();
         let inner = &mut *self.inner.lock();
         let voters = match &entry.payload {
             EntryPayload::Membership(membership) => Some(membership.get_joint_config().clone()),

@@ -241,6 +241,14 @@ impl async_runtime::Instant for Instant {
     fn now() -> Instant {
         Instant(executor::now_ns())
     }
+
+    fn checked_add(&self, duration: Duration) -> Option<Instant> {
+        self.0.checked_add(nanos(duration)).map(Instant)
+    }
+
+    fn checked_sub(&self, duration: Duration) -> Option<Instant> {
+        self.0.checked_sub(nanos(duration)).map(Instant)
+    }
 }
 
 impl Add<Duration> for Instant {

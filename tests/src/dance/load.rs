@@ -229,7 +229,8 @@ impl Shared {
 
     /// `None`: the dance is over.
     async fn pass_gate(&self, site: Site) -> Option<RwLockReadGuard<'_, ()>> {
-        Some(self.gates[site].read().await).filter(|_| self.goes_on())
+        let passed = self.gates[site].read().await;
+        self.goes_on().then_some(passed)
     }
 
     fn attempt(&self) -> Attempt {

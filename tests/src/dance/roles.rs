@@ -64,7 +64,7 @@ impl Floor {
         if !self.features.bootstrap_listeners {
             return Ok(());
         }
-        let other = Some(self.cluster(1 - production)?).filter(|_| checks_other);
+        let other = checks_other.then_some(self.cluster(1 - production)?);
         await_open_at(self.cluster(production)?, other).await
     }
 

@@ -83,8 +83,8 @@ impl BatchReader {
     /// For the batch in the buffer. A sector of zeros is the mark of a power cut, and a marker cannot be done without.
     fn is_rotten(&mut self, header: &BatchHeader, position: u64, limit: i64) -> Result<bool, BadBatch> {
         let aligned = self.bytes.get((position.next_multiple_of(SECTOR_BYTES) - position) as usize..);
-        let mut sectors = aligned.unwrap_or_default().chunks_exact(SECTOR_BYTES as usize);
-        let is_torn = sectors.any(|sector| sector.iter().all(|byte| *byte == 0));
+        let (sectors, _) = aligned.unwrap_or_default().as_chunks::<{ SECTOR_BYTES as usize }>();
+        let is_torn = sectors.iter().any(|sector| sector.iter().all(|byte| *byte == 0));
         let end = header.next_offset();
         if is_torn || header.is_control() || end <= header.base_offset || end > limit {
             return Ok(false);

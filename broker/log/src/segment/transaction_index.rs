@@ -80,7 +80,7 @@ impl TransactionIndex {
             return Err(LogError::corrupt(path, "entries are missing or have changed"));
         }
         let mut entries = Vec::with_capacity(self.entries as usize);
-        for entry in bytes.chunks_exact(ENTRY_BYTES) {
+        for entry in bytes.as_chunks::<ENTRY_BYTES>().0 {
             entries.push(decode(entry).ok_or_else(|| LogError::corrupt(path, "unknown entry version"))?);
         }
         Ok(entries)
@@ -145,8 +145,8 @@ fn encode(aborted: AbortedTransaction) -> [u8; ENTRY_BYTES] {
     bytes[..2].copy_from_slice(&VERSION.to_be_bytes());
     let fields =
         [aborted.producer_id.0, aborted.first_offset.0, aborted.last_offset.0, aborted.last_stable_offset.0];
-    for (place, field) in bytes[2..].chunks_exact_mut(8).zip(fields) {
-        place.copy_from_slice(&field.to_be_bytes());
+    for (place, field) in bytes[2..].as_chunks_mut().0.iter_mut().zip(fields) {
+        *place = field.to_be_bytes();
     }
     bytes
 }
@@ -156,9 +156,7 @@ fn decode(bytes: &[u8]) -> Option<AbortedTransaction> {
     if i16::from_be_bytes(*version) != VERSION {
         return None;
     }
-    let mut fields = fields
-        .chunks_exact(8)
-        .map(|field| field.iter().fold(0_u64, |value, byte| value << 8 | u64::from(*byte)) as i64);
+    let mut fields = fields.as_chunks().0.iter().copied().map(i64::from_be_bytes);
     Some(AbortedTransaction {
         producer_id: ProducerId(fields.next()?),
         first_offset: Offset(fields.next()?),

@@ -205,7 +205,7 @@ impl Reader {
     fn warn_of_outage(&self, id: TopicIdPartition, why: &str) {
         let now_ms = self.now_ms();
         let is_due = |due_ms: u64| (due_ms <= now_ms).then_some(now_ms + WARN_EVERY_MS);
-        if self.next_warning_ms.fetch_update(Relaxed, Relaxed, is_due).is_ok() {
+        if self.next_warning_ms.try_update(Relaxed, Relaxed, is_due).is_ok() {
             warn!(partition = %id, "readers wait for the object store: {why}");
         }
     }

@@ -1,12 +1,12 @@
 //! PURE: the table of the readiness check: seven questions, such as "Would a failover finish?", with their answers.
 
 use kagami_mirror::status::answers::{Answer, Outcome};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Tone, marked, table};
 
 /// `subject` is a mirror or a cluster. `no` is the tone of that answer.
-pub fn shown(subject: &str, answers: &[Answer], no: Tone) -> Markup {
+pub fn shown(subject: &str, answers: &[Answer], no: Tone) -> Html {
     let rows = html! {
         @for answer in answers {
             tr {

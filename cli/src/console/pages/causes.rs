@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kagami_mirror::reason::ReasonCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Tone, marked};
 use crate::admin::gather::DescribedPartition;
@@ -45,7 +45,7 @@ impl<'a> Causes<'a> {
         Causes(causes.collect())
     }
 
-    pub fn list(&self) -> Markup {
+    pub fn list(&self) -> Html {
         html! {
             @for (index, cause) in self.0.iter().enumerate() {
                 @let (cluster, row) = cause.first;

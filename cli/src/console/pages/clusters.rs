@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kagami_report::status::report::Node;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Next, Page, Tone, answers, commands, list_of_findings, marked, or_not_known, table};
 use crate::console::seen::{Contact, Seen};
@@ -29,7 +29,7 @@ pub fn page(all: &[Arc<Seen>]) -> Page {
     Page::new("Clusters", all.iter().filter_map(|seen| seen.updated_ms()).min(), content)
 }
 
-pub fn overview(seen: &Seen, is_under_button: bool) -> Markup {
+pub fn overview(seen: &Seen, is_under_button: bool) -> Html {
     let status = &seen.status;
     let (tone, word) = match status.of_cluster.iter().map(|found| found.severity).max() {
         Some(severity) if severity.needs_attention() => (severity.into(), "needs attention"),
@@ -57,7 +57,7 @@ pub fn overview(seen: &Seen, is_under_button: bool) -> Markup {
     }
 }
 
-fn row(node: &Node, now_ms: i64) -> Markup {
+fn row(node: &Node, now_ms: i64) -> Html {
     let (tone, state) =
         if node.trouble.is_some() { (Tone::Bad, "no answer") } else { (Tone::Good, "answers") };
     let without_tls = node.program.highest_level.map(|_| "no TLS".to_owned());

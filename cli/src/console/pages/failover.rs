@@ -5,7 +5,7 @@ use std::time::Duration;
 use kagami_mirror::status::failover_report::shown::Keeping;
 use kagami_report::status::blocked::Blocked;
 use kagami_report::status::command::Access;
-use maud::{Markup, html};
+use maud::{Html, html};
 use protocol::mirror::failover_report::FailoverReport;
 
 use super::history::failover_report;
@@ -67,7 +67,7 @@ pub fn name_to_type<'a>(cluster: &'a str, mirrors: &'a str) -> &'a str {
 }
 
 /// The field has the name of the command's flag, which the findings recommend.
-fn choice(field: &str, title: &str, effect: &str) -> Markup {
+fn choice(field: &str, title: &str, effect: &str) -> Html {
     html! {
         label.choice {
             input type="checkbox" name=(field) value="true";
@@ -156,7 +156,7 @@ fn kept(keeping: Keeping) -> &'static str {
 }
 
 /// `again` is the address of the preview.
-fn fence(done: &Done, was_chosen: bool, again: &str) -> Markup {
+fn fence(done: &Done, was_chosen: bool, again: &str) -> Html {
     let source = &done.source;
     html! {
         p {
@@ -201,7 +201,7 @@ pub fn progress(wish: &Wish, runs: &[(String, Run)], now_ms: i64) -> Page {
     Page::new(&title(wish), Some(now_ms), content)
 }
 
-fn card(cluster: &str, mirror: &str, run: &Run) -> Markup {
+fn card(cluster: &str, mirror: &str, run: &Run) -> Html {
     let (tone, headline) = match &run.end {
         None => (Tone::Note, "The failover runs".to_owned()),
         Some(Ok(done)) if done.takes_writes() => (Tone::Good, format!("Done after {}", duration(done.took))),

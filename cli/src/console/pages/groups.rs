@@ -2,7 +2,7 @@
 
 use kagami_mirror::status::group_survey::{Arrival, Side, Survey};
 use kagami_report::status::command::Access;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Next, Page, Paging, Tone, Wish, address, commands, marked, table};
 use crate::console::surveys::Surveyed;
@@ -56,7 +56,7 @@ pub fn page(places: &[Place], place: &Place, surveyed: &Surveyed, wish: &Wish) -
     Page { has_input: true, ..Page::new("Groups", Some(surveyed.at_ms), content) }
 }
 
-fn warnings(place: &Place, surveyed: &Surveyed) -> Markup {
+fn warnings(place: &Place, surveyed: &Surveyed) -> Html {
     let warnings: Vec<String> = match &surveyed.survey {
         Ok(survey) => survey.sides().filter_map(Side::warning).collect(),
         Err(why) => vec![format!("Nothing is known of {}: {why}.", place.cluster.name)],
@@ -64,7 +64,7 @@ fn warnings(place: &Place, surveyed: &Surveyed) -> Markup {
     html! { div.stack { @for warning in &warnings { p.notice { (marked(Tone::Warning, warning)) } } } }
 }
 
-fn list(place: &Place, survey: &Survey, wish: &Wish) -> Markup {
+fn list(place: &Place, survey: &Survey, wish: &Wish) -> Html {
     let fits = |arrival: Arrival| wish.state != NOT_ARRIVED || arrival < Arrival::Arrived;
     let chosen: Vec<_> =
         survey.rows.iter().filter(|(arrival, id)| fits(*arrival) && id.contains(&wish.name)).collect();
@@ -96,7 +96,7 @@ fn list(place: &Place, survey: &Survey, wish: &Wish) -> Markup {
     }
 }
 
-fn filter(place: &Place, survey: &Survey, wish: &Wish) -> Markup {
+fn filter(place: &Place, survey: &Survey, wish: &Wish) -> Html {
     let has_failed_over = survey.has_failed_over();
     html! {
         form.padded.row action="/groups" data-keep={ (place.label()) " " (u8::from(has_failed_over)) } {
@@ -117,7 +117,7 @@ fn filter(place: &Place, survey: &Survey, wish: &Wish) -> Markup {
     }
 }
 
-fn row(place: &Place, survey: &Survey, arrival: Arrival, id: &str) -> Markup {
+fn row(place: &Place, survey: &Survey, arrival: Arrival, id: &str) -> Html {
     let word = show::arrival_word(arrival);
     let tone = match arrival {
         Arrival::Missing => Some(Tone::Bad),
@@ -134,7 +134,7 @@ fn row(place: &Place, survey: &Survey, arrival: Arrival, id: &str) -> Markup {
     }
 }
 
-fn cells(texts: &[String]) -> Markup {
+fn cells(texts: &[String]) -> Html {
     html! { @for text in texts { td.quiet[text == show::UNKNOWN] { (text) } } }
 }
 
@@ -159,7 +159,7 @@ pub fn one(place: &Place, surveyed: &Surveyed, id: &str) -> Page {
     Page::new("Group", Some(surveyed.at_ms), content)
 }
 
-fn rows(label: &str, headings: &[&str], all: &[Vec<String>]) -> Markup {
+fn rows(label: &str, headings: &[&str], all: &[Vec<String>]) -> Html {
     let shown = html! { @for texts in all.iter().take(MOST_ROWS) { tr { (cells(texts)) } } };
     html! {
         @if !all.is_empty() { (table(label, headings, shown)) }

@@ -1,6 +1,6 @@
 //! PURE: the commands that have changed mirrors, and the reports of failovers and drills.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use protocol::mirror::failover_report::FailoverReport;
 
 use super::{Answer, Page, address, facts, table};
@@ -28,7 +28,7 @@ pub fn page(answers: &[Answer<Entry>], now_ms: i64) -> Page {
     Page::new("History", Some(now_ms), content)
 }
 
-fn row(cluster: &str, entry: &Entry) -> Markup {
+fn row(cluster: &str, entry: &Entry) -> Html {
     const LONG_TEXT: usize = 30;
     let report = address("/report", &[("cluster", cluster), ("number", &entry.number.to_string())]);
     html! {
@@ -39,7 +39,7 @@ fn row(cluster: &str, entry: &Entry) -> Markup {
     }
 }
 
-pub(super) fn failover_report(report: &FailoverReport, source: &str) -> Markup {
+pub(super) fn failover_report(report: &FailoverReport, source: &str) -> Html {
     html! { h2 { (screen::title(report)) } (facts(&screen::rows(report, source, Tense::After))) }
 }
 

@@ -2,7 +2,7 @@
 //! readiness check, the lag and a synchronous mirror's promise to lose nothing are left out.
 
 use kagami_report::status::mirror::MirrorStatus;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::now::restore_outlook;
 use super::{Tone, address, facts, marked};
@@ -20,7 +20,7 @@ pub fn not_known(here: &str) -> String {
     format!("NOT KNOWN: no broker of {here} reports")
 }
 
-pub fn lead(seen: &Seen, mirror: &MirrorStatus, may_act: bool) -> Markup {
+pub fn lead(seen: &Seen, mirror: &MirrorStatus, may_act: bool) -> Html {
     let (here, now_ms) = (&seen.status.access.name, seen.status.at_ms);
     let mut rows =
         vec![("state then", headline::headline(mirror)), ("partitions then", headline::counts(mirror))];

@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 
 use kagami_report::status::command::{Access, Command};
 use kagami_report::status::finding::{Finding, SHOWN, Severity};
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 use serde::Deserialize;
 
 use crate::words::clock;
@@ -111,7 +111,7 @@ pub struct Answer<T> {
 }
 
 impl<T> Answer<T> {
-    fn trouble(&self) -> Markup {
+    fn trouble(&self) -> Html {
         html! {
             @if let Err(why) = &self.rows {
                 p.notice { (marked(Tone::Warning, &format!("Nothing is known of {}: {why}.", self.cluster))) }
@@ -138,7 +138,7 @@ impl Paging {
     }
 
     /// `link` makes the address from the number of a page.
-    fn footer(&self, total: &str, link: &dyn Fn(&str) -> String) -> Markup {
+    fn footer(&self, total: &str, link: &dyn Fn(&str) -> String) -> Html {
         let Paging { page, pages } = *self;
         html! {
             div.padded.row.apart {
@@ -160,11 +160,11 @@ pub struct Page {
     has_input: bool,
     /// Who has signed in.
     user: Option<String>,
-    content: Markup,
+    content: Html,
 }
 
 impl Page {
-    fn new(title: &str, updated_ms: Option<i64>, content: Markup) -> Page {
+    fn new(title: &str, updated_ms: Option<i64>, content: Html) -> Page {
         Page { title: title.to_owned(), updated_ms, has_input: false, user: None, content }
     }
 
@@ -172,15 +172,15 @@ impl Page {
         Page { user, ..self }
     }
 
-    pub fn freshness(&self) -> Markup {
+    pub fn freshness(&self) -> Html {
         html! { @if let Some(at_ms) = self.updated_ms { span id="updated" { "Updated " (clock(at_ms, at_ms)) } } }
     }
 
-    pub fn main(&self) -> Markup {
+    pub fn main(&self) -> Html {
         html! { main id="main" { h1 { (self.title) } (self.content) } }
     }
 
-    pub fn document(&self) -> Markup {
+    pub fn document(&self) -> Html {
         html! {
             (DOCTYPE)
             html lang="en" {
@@ -263,7 +263,7 @@ fn look(tone: Tone) -> (&'static str, &'static str) {
     }
 }
 
-fn marked(tone: Tone, text: &str) -> Markup {
+fn marked(tone: Tone, text: &str) -> Html {
     let (class, sign) = look(tone);
     html! {
         span class={ "marked " (class) } {
@@ -273,15 +273,15 @@ fn marked(tone: Tone, text: &str) -> Markup {
     }
 }
 
-fn or_not_known(value: Option<String>) -> Markup {
+fn or_not_known(value: Option<String>) -> Html {
     html! { @if let Some(value) = &value { (value) } @else { span.quiet { (NOT_KNOWN) } } }
 }
 
-fn facts(rows: &[(&str, String)]) -> Markup {
+fn facts(rows: &[(&str, String)]) -> Html {
     html! { dl { @for (name, text) in rows { dt { (name) } dd { (runbook::inline(text)) } } } }
 }
 
-fn table(label: &str, headings: &[&str], rows: Markup) -> Markup {
+fn table(label: &str, headings: &[&str], rows: Html) -> Html {
     html! {
         div.scrolls role="group" aria-label=(label) tabindex="0" {
             table { thead { tr { @for heading in headings { th scope="col" { (heading) } } } } tbody { (rows) } }
@@ -290,7 +290,7 @@ fn table(label: &str, headings: &[&str], rows: Markup) -> Markup {
 }
 
 /// Without their commands. Under the button of a failover, a red "Not ready" would read as "do not press".
-fn list_of_findings(all: &[Finding], is_under_button: bool) -> Markup {
+fn list_of_findings(all: &[Finding], is_under_button: bool) -> Html {
     let title = |found: &Finding| match found.severity {
         Severity::NotReady if is_under_button => marked(Tone::Warning, &format!("{}.", found.problem)),
         severity => marked(severity.into(), &format!("{}: {}.", severity.label(), found.problem)),
@@ -312,7 +312,7 @@ fn list_of_findings(all: &[Finding], is_under_button: bool) -> Markup {
 }
 
 /// Commands to copy. A runbook is a link.
-fn commands(all: &[Next]) -> Markup {
+fn commands(all: &[Next]) -> Html {
     let runbook = |next: &Next| next.command.strip_prefix("kagami runbook ").map(str::to_owned);
     html! {
         @for next in all.iter().filter(|next| runbook(next).is_none()) {
@@ -329,7 +329,7 @@ fn commands(all: &[Next]) -> Markup {
 }
 
 /// The script leaves a form as it is while `data-keep` stays the same.
-fn form(token: &str, verb: &str, cluster: &str, mirror: &str, controls: Markup) -> Markup {
+fn form(token: &str, verb: &str, cluster: &str, mirror: &str, controls: Html) -> Html {
     html! {
         form.row method="post" action="/act" data-keep={ (verb) " " (cluster) " " (mirror) } {
             @for (name, value) in [("token", token), ("verb", verb), ("cluster", cluster), ("mirror", mirror)] {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use kagami_report::status::command::{Access, Command};
 use kagami_report::status::mirror::{Condition, Kind, MirrorStatus};
 use kagami_report::vocabulary::{self, NamedStep};
-use maud::{Markup, html};
+use maud::{Html, html};
 use protocol::mirror::operations::DescribedOperation;
 use protocol::mirror::synchronous::SyncState;
 
@@ -63,7 +63,7 @@ pub fn page(all: &[Arc<Seen>], wish: &Wish, token: Option<&str>) -> Page {
     Page::new("Now", all.iter().filter_map(|seen| seen.updated_ms()).min(), content)
 }
 
-fn block(all: &[Arc<Seen>], seen: &Seen, mirror: &MirrorStatus, span: Span, token: Option<&str>) -> Markup {
+fn block(all: &[Arc<Seen>], seen: &Seen, mirror: &MirrorStatus, span: Span, token: Option<&str>) -> Html {
     let (here, tone) = (&seen.status.access, tone(mirror));
     let findings = mirror.findings(here);
     let has_outlook = last_known::offers_failover(mirror);
@@ -122,7 +122,7 @@ fn block(all: &[Arc<Seen>], seen: &Seen, mirror: &MirrorStatus, span: Span, toke
     }
 }
 
-fn lag(seen: &Seen, mirror: &MirrorStatus, span: Span) -> Markup {
+fn lag(seen: &Seen, mirror: &MirrorStatus, span: Span) -> Html {
     let here = seen.status.access.name.as_str();
     html! {
         @if let Some(series) = seen.series.get(&mirror.name).filter(|_| mirror.read_only().next().is_some()) {
@@ -152,7 +152,7 @@ pub(super) fn tone(mirror: &MirrorStatus) -> Tone {
     }
 }
 
-fn operations(seen: &Seen, mirror: &MirrorStatus) -> Markup {
+fn operations(seen: &Seen, mirror: &MirrorStatus) -> Html {
     let all = seen.operations.iter().flatten();
     let own: Vec<_> = all.filter(|operation| operation.mirror_name.as_str() == mirror.name).collect();
     html! {
@@ -178,7 +178,7 @@ fn operation_sentence(operation: &DescribedOperation, now_ms: i64) -> String {
     )
 }
 
-fn outlook(mirror: &MirrorStatus, here: &Access, token: Option<&str>) -> Markup {
+fn outlook(mirror: &MirrorStatus, here: &Access, token: Option<&str>) -> Html {
     let source = mirror.source_name();
     let missing = match mirror.missing_records() {
         None => NOT_KNOWN.to_owned(),
@@ -208,7 +208,7 @@ fn outlook(mirror: &MirrorStatus, here: &Access, token: Option<&str>) -> Markup 
 }
 
 /// Takes the place of `outlook` for a backup.
-pub(super) fn restore_outlook(mirror: &MirrorStatus, here: &Access, token: Option<&str>) -> Markup {
+pub(super) fn restore_outlook(mirror: &MirrorStatus, here: &Access, token: Option<&str>) -> Html {
     html! {
         @if let Some(backup) = &mirror.backup {
             div.padded.outlook {
@@ -220,7 +220,7 @@ pub(super) fn restore_outlook(mirror: &MirrorStatus, here: &Access, token: Optio
     }
 }
 
-fn pause_or_resume(mirror: &MirrorStatus, here: &Access, token: &str) -> Markup {
+fn pause_or_resume(mirror: &MirrorStatus, here: &Access, token: &str) -> Html {
     let (verb, controls) = match mirror.described.pause {
         Some(_) => ("resume", html! { button { "Resume" } }),
         None => ("pause", pause_controls()),
@@ -229,7 +229,7 @@ fn pause_or_resume(mirror: &MirrorStatus, here: &Access, token: &str) -> Markup 
     html! { @if mirror.sync.state == SyncState::Off { (form(token, verb, &here.name, &mirror.name, controls)) } }
 }
 
-fn pause_controls() -> Markup {
+fn pause_controls() -> Html {
     html! {
         button { "Pause" }
         select name="minutes" aria-label="Length of the pause" {
@@ -238,7 +238,7 @@ fn pause_controls() -> Markup {
     }
 }
 
-fn partitions(mirror: &MirrorStatus, here: &Access) -> Markup {
+fn partitions(mirror: &MirrorStatus, here: &Access) -> Html {
     html! {
         div.padded {
             div.row.apart {

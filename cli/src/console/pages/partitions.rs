@@ -2,7 +2,7 @@
 
 use kagami_report::status::mirror::Kind;
 use kagami_report::vocabulary;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::causes::Causes;
 use super::{Answer, Page, Paging, Tone, Wish, address, marked, or_not_known, table};
@@ -45,7 +45,7 @@ pub fn page(answers: &[Answer<DescribedPartition>], hides_topics: bool, wish: &W
     Page { has_input: true, ..Page::new("Partitions", Some(now_ms), content) }
 }
 
-fn filter(wish: &Wish) -> Markup {
+fn filter(wish: &Wish) -> Html {
     html! {
         form.padded.row action="/partitions" data-keep="filter" {
             input type="hidden" name="cluster" value=(wish.cluster);
@@ -63,7 +63,7 @@ fn filter(wish: &Wish) -> Markup {
     }
 }
 
-fn row(cluster: &str, row: &DescribedPartition, reason: &str, now_ms: i64) -> Markup {
+fn row(cluster: &str, row: &DescribedPartition, reason: &str, now_ms: i64) -> Html {
     let tone = match &*row.state {
         "FAILED" => Tone::Bad,
         _ if row.writable => Tone::Note,

@@ -1,6 +1,6 @@
 //! PURE: the text of `kagami runbook` as a page. In that text headings are in capitals, and commands are indented.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::Page;
 
@@ -14,7 +14,7 @@ pub fn page(text: &str) -> Page {
     Page::new(title, None, content)
 }
 
-fn block(text: &str) -> Markup {
+fn block(text: &str) -> Html {
     if let Some(code) = text.strip_prefix(INDENT) {
         html! { pre { (code.replace(&format!("\n{INDENT}"), "\n")) } }
     } else if text.contains(char::is_lowercase) {
@@ -25,7 +25,7 @@ fn block(text: &str) -> Markup {
 }
 
 /// What stands between backticks is code.
-pub fn inline(text: &str) -> Markup {
+pub fn inline(text: &str) -> Html {
     let parts = [false, true].into_iter().cycle().zip(text.split('`'));
     html! { @for (is_code, part) in parts { @if is_code { code { (part) } } @else { (part) } } }
 }

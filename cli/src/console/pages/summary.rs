@@ -6,7 +6,7 @@ use kagami_mirror::synchronous::witness::ACTOR;
 use kagami_report::status::mirror::{Condition, MirrorStatus};
 use kagami_report::status::production::Production;
 use kagami_report::vocabulary::history_verb;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::last_known::{not_known, offers_failover};
 use super::now::tone;
@@ -15,7 +15,7 @@ use crate::console::seen::{Seen, Takeover};
 use crate::status::headline;
 use crate::words::{clock, count};
 
-pub fn shown(mirrors: &[(&Seen, &MirrorStatus)], wish: &Wish, may_act: bool) -> Markup {
+pub fn shown(mirrors: &[(&Seen, &MirrorStatus)], wish: &Wish, may_act: bool) -> Html {
     let mut by_source: BTreeMap<(&str, &str), Vec<&MirrorStatus>> = BTreeMap::new();
     for &(seen, mirror) in mirrors {
         if let Some(id) = mirror.described.source_cluster_id.as_deref().filter(|_| offers_failover(mirror)) {
@@ -43,7 +43,7 @@ pub fn shown(mirrors: &[(&Seen, &MirrorStatus)], wish: &Wish, may_act: bool) -> 
     }
 }
 
-fn row(seen: &Seen, mirror: &MirrorStatus, wish: &Wish, verb: &str) -> Markup {
+fn row(seen: &Seen, mirror: &MirrorStatus, wish: &Wish, verb: &str) -> Html {
     let (here, is_current) = (&seen.status.access, seen.is_current(&mirror.name));
     let query = [("cluster", here.name.as_str()), ("mirror", mirror.name.as_str())];
     let chosen = wish.chooses(&here.name, &mirror.name).then_some("true");
@@ -72,7 +72,7 @@ fn row(seen: &Seen, mirror: &MirrorStatus, wish: &Wish, verb: &str) -> Markup {
 }
 
 /// Only the role calls clients, because writable topics may be left over from an earlier change of sides.
-pub fn takeover(seen: &Seen, mirror: &MirrorStatus) -> Markup {
+pub fn takeover(seen: &Seen, mirror: &MirrorStatus) -> Html {
     let Some(Takeover { entry, bootstrap }) = seen.takeovers.get(&mirror.name) else { return html! {} };
     let is_production = matches!(mirror.production, Production::ThisCluster { .. });
     html! {

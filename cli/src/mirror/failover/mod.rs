@@ -348,7 +348,7 @@ impl Preview {
         let mut skipped = self.look.verdict.topics_with(ReasonCode::TopicSkipped);
         skipped.retain(|topic| !self.topics.contains(topic));
         // The sync jobs no longer speak for the topics of a drill.
-        let syncs = Some(head).filter(|_| !self.is_done() && !has_topic_in_drill(&self.look));
+        let syncs = (!self.is_done() && !has_topic_in_drill(&self.look)).then_some(head);
         Facts {
             mirror: head.mirror_name.to_string(),
             source_bootstrap: head.source_bootstrap.as_deref().map(str::to_owned),
@@ -401,8 +401,8 @@ impl Preview {
 
     pub fn missing_value(&self) -> Value {
         // `missing` leaves out the topics of a drill, and the partitions that only the source has.
-        let missing = Some(&self.missing)
-            .filter(|_| !has_topic_in_drill(&self.look) && !self.look.verdict.lacks_partitions());
+        let missing = (!has_topic_in_drill(&self.look) && !self.look.verdict.lacks_partitions())
+            .then_some(&self.missing);
         json!({
             "records_at_most": missing.and_then(Missing::records_at_most),
             "unknown_since": missing.and_then(Missing::unknown_since_ms).map(words::rfc3339),

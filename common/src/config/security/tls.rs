@@ -111,7 +111,7 @@ pub fn definition(key: &str) -> Option<&'static ConfigDef> {
 /// Splits `listener.name.NAME.ssl.*` into the listener's name and the definition of the key.
 pub fn listener_key(key: &str) -> Option<(&str, &'static ConfigDef)> {
     let (listener, bare) = key.strip_prefix(LISTENER_PREFIX)?.split_once('.')?;
-    Some((listener, definition(bare)?)).filter(|_| !listener.contains(char::is_uppercase))
+    (!listener.contains(char::is_uppercase)).then_some((listener, definition(bare)?))
 }
 
 /// The listener whose stores this key changes while the broker runs.

@@ -33,7 +33,7 @@ pub(super) struct Cursor {
     turn_ms: i64,
 }
 
-type Tested<T> = Result<T, (Spot, Unread)>;
+type Tested<T> = Result<T, (Box<Spot>, Unread)>;
 
 impl ReplicaManager {
     pub(crate) fn test_chains(self: &Arc<Self>) {
@@ -133,7 +133,7 @@ impl Partition {
                 if !verdict.needs_new_test() {
                     warn!(partition = %self, "cannot read the backup of the compacted log: {unread}");
                 }
-                verdict.note_failure(&chain.tier, spot, &unread, self.context.steady_ms(), ms(patience));
+                verdict.note_failure(&chain.tier, *spot, &unread, self.context.steady_ms(), ms(patience));
                 running.news.notify_one();
             }
             // The sweep may have deleted a chain that was replaced meanwhile.
@@ -186,7 +186,7 @@ async fn within<T>(
     let read = timeout(limit, read)
         .await
         .unwrap_or_else(|_| Err(Unread::NotNow("the read has timed out".to_owned())));
-    read.map_err(|unread| (Spot { run: range.run.clone(), at }, unread))
+    read.map_err(|unread| (Box::new(Spot { run: range.run.clone(), at }), unread))
 }
 
 #[cfg(test)]
