@@ -70,20 +70,23 @@ impl Pulses {
         if !image.brokers.contains_key(&broker) {
             return;
         }
-        let new = Trace {
+        let trace_at = |last_offset, known_offset| Trace {
             steady_since_ms: now_ms,
             last_ms: now_ms,
             complained_ms: None,
-            last_offset: image.offset,
-            known_offset: self.brokers.get(&broker).map_or(image.offset, |trace| trace.last_offset),
+            last_offset,
+            known_offset,
         };
-        // A broker can fall silent before its first pulse counts here. Its silence then counts from now.
+        // A broker can fall silent before its first pulse counts here. Its silence then counts from now, and it may
+        // have heard of nothing after its registration.
         if self.traced_offset.replace(image.offset) != Some(image.offset) {
-            for id in image.brokers.keys() {
-                self.brokers.entry(*id).or_insert(Trace { known_offset: image.offset, ..new });
+            for (id, registration) in image.brokers.iter() {
+                let registered = MetadataOffset(registration.broker_epoch.0);
+                self.brokers.entry(*id).or_insert(trace_at(registered, registered));
             }
         }
-        let trace = self.brokers.entry(broker).or_insert(new);
+        let Some(trace) = self.brokers.get_mut(&broker) else { return };
+        let new = trace_at(image.offset, trace.last_offset);
         if !follows_answer {
             trace.complained_ms = Some(now_ms);
         } else if now_ms.saturating_sub(trace.last_ms) > 3 * self.times.interval_ms {
@@ -236,6 +239,21 @@ mod tests {
             }
             assert_eq!(pulses.given_up(&after, 0, 15_000), expected, "{later_pulses} pulses after the end");
         }
+    }
+
+    #[test]
+    fn a_first_pulse_after_a_failover_does_not_show_that_the_broker_has_heard_of_its_end() {
+        let mut image = with_brokers(&[1, 2, 3]);
+        let progress = Progress { step: Step::Releasing, state: State::Done, ..Progress::default() };
+        let revision = image.offset.next().0;
+        let operation = MirrorOperation { kind: Kind::Failover, progress, revision, ..Default::default() };
+        replay(&mut image, vec![MetadataRecord::MirrorOperation { operation: Arc::new(operation) }]);
+        let mut pulses = Pulses::new(PulseTimes::of_session(9_000));
+        for now_ms in (0..=7_000).step_by(500) {
+            let pulsing: &[i32] = if now_ms == 0 { &[1, 2, 3] } else { &[1, 2] };
+            ids(pulsing).into_iter().for_each(|id| pulses.note(&image, id, true, now_ms));
+        }
+        assert_eq!(pulses.given_up(&image, 0, 7_000), ids(&[3]));
     }
 
     #[test]
