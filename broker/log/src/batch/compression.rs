@@ -36,7 +36,7 @@ pub(crate) fn decompressor<'a>(compression: Compression, body: &'a [u8]) -> io::
         Compression::None => Box::new(body),
         Compression::Gzip => Box::new(GzipReader::new(body)?),
         Compression::Snappy => Box::new(SnappyReader::new(body)),
-        Compression::Lz4 => Box::new(lz4_flex::frame::FrameDecoder::new(lz4_blocks(body)?)),
+        Compression::Lz4 => Box::new(Lz4Reader(lz4_flex::frame::FrameDecoder::new(lz4_blocks(body)?))),
         Compression::Zstd => {
             let mut decoder = zstd::stream::read::Decoder::with_buffer(zstd_frames(body))?;
             decoder.window_log_max(ZSTD_MAX_WINDOW_LOG)?;
@@ -114,6 +114,18 @@ fn lz4_blocks(body: &[u8]) -> io::Result<&[u8]> {
             return if end <= body.len() { Ok(&body[..position]) } else { Err(cut_off()) };
         }
         position = position.checked_add(4 + size + has(BLOCK_CHECKSUM, 4)).ok_or_else(cut_off)?;
+    }
+}
+
+/// Reads the result of `lz4_blocks`. Each block there is whole, so the decoder can only miss the end mark.
+struct Lz4Reader<'a>(lz4_flex::frame::FrameDecoder<&'a [u8]>);
+
+impl Read for Lz4Reader<'_> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        match self.0.read(out) {
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(0),
+            read => read,
+        }
     }
 }
 
