@@ -47,6 +47,8 @@ struct View {
     /// The voters of the newest configuration.
     voters: BTreeSet<VoterId>,
     joint: bool,
+    /// The voters are joint, or are not committed yet. One more or one less takes a single entry, without a joint step.
+    is_changing: bool,
     nodes: BTreeMap<VoterId, String>,
     silent_for: BTreeMap<VoterId, Option<Duration>>,
     lag: BTreeMap<VoterId, u64>,
@@ -64,6 +66,8 @@ impl View {
         View {
             voters: configs.last().cloned().unwrap_or_default(),
             joint: configs.len() > 1,
+            is_changing: configs.len() > 1
+                || configs != metrics.committed_membership_config.get_joint_config(),
             nodes: membership.nodes().map(|(id, node)| (*id, node.addr.clone())).collect(),
             silent_for: heard.iter().map(|(id, at)| (*id, at.as_ref().map(|at| at.elapsed()))).collect(),
             lag: matched.iter().map(|(id, at)| (*id, end.saturating_sub(at.next_index()))).collect(),
@@ -116,7 +120,7 @@ impl View {
     /// A silent voter, and the observer that has its node id and its address. That node has lost its directory.
     fn replacement(&self, me: VoterId, silence: Duration) -> Option<(VoterId, VoterId)> {
         // The change needs a majority of the present voters too, and half a change would block all others.
-        if self.joint || self.check_majority(&self.voters, me, silence).is_err() {
+        if self.is_changing || self.check_majority(&self.voters, me, silence).is_err() {
             return None;
         }
         let mut silent = self.voters.iter().filter(|voter| !self.answers(**voter, me, silence));
@@ -199,7 +203,7 @@ impl<C: Types> Changer<C> {
             let view = self.view()?;
             if view.voters.contains(&voter) {
                 // Half a change can still be lost, so a repeated call must not hear that the work is done.
-                return Err(if view.joint {
+                return Err(if view.is_changing {
                     MembershipError::InProgress
                 } else {
                     MembershipError::AlreadyAVoter(voter)
@@ -225,7 +229,7 @@ impl<C: Types> Changer<C> {
         let turn = self.wait_turn(deadline).await?;
         let voters = loop {
             let view = self.view()?;
-            if view.joint {
+            if view.is_changing {
                 return Err(MembershipError::InProgress);
             }
             if view.has_caught_up(voter) && view.answers(voter, self.me, self.silence) {
@@ -250,7 +254,7 @@ impl<C: Types> Changer<C> {
         let operation = self.begin_operation()?;
         let turn = self.wait_turn(deadline).await?;
         let view = self.view()?;
-        if view.joint {
+        if view.is_changing {
             return Err(MembershipError::InProgress);
         }
         if view.observers().any(|observer| observer == voter) {
@@ -437,9 +441,9 @@ impl<C: Types> Changer<C> {
                 ClientWriteError::ForwardToLeader(_) | ClientWriteError::LogEntryDiscarded(_) => {
                     MembershipError::Lost
                 }
-                ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_)) => {
-                    MembershipError::InProgress
-                }
+                ClientWriteError::ChangeMembershipError(
+                    ChangeMembershipError::InProgress(_) | ChangeMembershipError::UncommittedLeaderLog(_),
+                ) => MembershipError::InProgress,
                 error => MembershipError::Refused(error.to_string()),
             }),
         }
@@ -526,6 +530,7 @@ mod tests {
         let view = View {
             voters: (1..=3).map(voter).collect(),
             joint: false,
+            is_changing: false,
             nodes: BTreeMap::new(),
             silent_for: BTreeMap::from([
                 (voter(2), Some(Duration::from_millis(10))),
@@ -553,6 +558,7 @@ mod tests {
             let mut view = View {
                 voters: (1..=3).map(voter).collect(),
                 joint: false,
+                is_changing: false,
                 nodes: members.map(|id| (id, format!("c{}:1", id.node_id))).into(),
                 silent_for: BTreeMap::from([(voter(2), heard), (voter(3), None), (new, heard)]),
                 lag: BTreeMap::from([(new, 0)]),
@@ -562,7 +568,7 @@ mod tests {
             view.replacement(voter(1), Duration::from_secs(1))
         };
         assert_eq!(replacement(&|_| {}), Some((voter(3), new)));
-        assert_eq!(replacement(&|view| view.joint = true), None);
+        assert_eq!(replacement(&|view| view.is_changing = true), None);
         assert_eq!(replacement(&|view| view.voters.retain(|id| id.node_id != 3)), None, "removed");
         assert_eq!(replacement(&|view| view.silent_for.extend([(voter(3), heard)])), None, "it answers");
         assert_eq!(replacement(&|view| view.silent_for.extend([(voter(2), None)])), None, "no majority");
@@ -577,6 +583,7 @@ mod tests {
         let view = View {
             voters: (1..=4).map(voter).collect(),
             joint: false,
+            is_changing: false,
             nodes: BTreeMap::new(),
             silent_for: BTreeMap::from([(voter(2), heard), (voter(3), heard), (voter(4), None)]),
             lag: BTreeMap::from([(voter(2), 5), (voter(3), CAUGHT_UP_ENTRIES + 1), (voter(4), 0)]),

@@ -53,6 +53,9 @@ fn log_id((term, index): OldLogId, converters: Converters) -> LogId {
 }
 
 fn membership((sets, nodes): OldMembership) -> io::Result<Membership<VoterId, BasicNode>> {
+    if sets.iter().any(|set| set.is_empty()) {
+        return Err(damaged("a set of voters is empty"));
+    }
     let nodes: BTreeMap<_, _> =
         nodes.into_iter().map(|(id, address)| (voter(id), BasicNode::new(address))).collect();
     Membership::new(sets.into_iter().map(voters).collect(), nodes).map_err(|error| damaged(error.to_string()))

@@ -70,3 +70,27 @@ async fn q08_a_leader_that_has_removed_itself_steps_down_and_then_observes() {
     first.shutdown().await;
     second.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_voter_whose_addition_is_not_committed_does_not_count_as_added() {
+    let directory = tempfile::tempdir().unwrap();
+    let [first, second] = voter_and_observer(&directory).await;
+    leads(&first).await;
+    let (added, wait) = (second.voter(), first.inner.raft.wait(Some(PATIENCE)));
+    wait.metrics(|now| now.committed_membership_config.get_node(&added).is_some(), "it observes")
+        .await
+        .unwrap();
+    second.shutdown().await;
+
+    let addition = first.inner.raft.change_membership(ChangeMembers::AddVoterIds([added].into()), false);
+    tokio::select! {
+        outcome = addition => panic!("the change has ended without a majority: {outcome:?}"),
+        seen = wait.metrics(|now| now.membership_config.voter_ids().count() == 2, "it is appended") => seen.unwrap(),
+    };
+    let repeated = first.add_voter(added, PATIENCE).await;
+    assert!(
+        matches!(repeated, Err(MembershipError::InProgress | MembershipError::NotLeader)),
+        "{repeated:?}"
+    );
+    first.shutdown().await;
+}

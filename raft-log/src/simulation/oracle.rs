@@ -341,8 +341,9 @@ impl Oracle {
             let detail = format!("{index} of term {term} is now of term {:?}", log.get(index));
             return inner.violate("nothing acknowledged is lost", detail);
         }
-        let unsafe_change =
-            memberships.windows(2).find(|pair| pair[0].iter().all(|voters| !pair[1].contains(voters)));
+        let unsafe_change = memberships.windows(2).find(|pair| {
+            !pair[0].iter().any(|before| pair[1].iter().any(|after| majorities_intersect(before, after)))
+        });
         if let Some(pair) = unsafe_change {
             let detail = format!("{:?} came after {:?}", pair[0], pair[1]);
             return inner.violate("one change of the voters at a time", detail);
@@ -350,6 +351,13 @@ impl Oracle {
         let changes = memberships.windows(2).filter(|pair| pair[0] != pair[1]).count();
         inner.counts.voter_changes += changes as u64;
     }
+}
+
+/// Whether each majority of the one set shares a voter with each majority of the other.
+fn majorities_intersect(one: &BTreeSet<VoterId>, other: &BTreeSet<VoterId>) -> bool {
+    let shared = one.intersection(other).count();
+    let needed_of_shared = |set: &BTreeSet<VoterId>| (set.len() / 2 + 1).saturating_sub(set.len() - shared);
+    needed_of_shared(one) + needed_of_shared(other) > shared
 }
 
 /// Whether a voter may go from one vote to the other: to a later term, or to the elected leader of the same term.

@@ -150,6 +150,9 @@ impl Stored for Membership<VoterId, BasicNode> {
     fn read(from: &mut Reader<'_>) -> Result<Self, FormatError> {
         let configurations: Vec<BTreeSet<VoterId>> = Stored::read(from)?;
         let nodes: BTreeMap<VoterId, BasicNode> = Stored::read(from)?;
+        if configurations.iter().any(BTreeSet::is_empty) {
+            return Err(FormatError::Membership);
+        }
         Membership::new(configurations, nodes).map_err(|_| FormatError::Membership)
     }
 }
