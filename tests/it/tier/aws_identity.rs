@@ -171,7 +171,6 @@ async fn a_source_that_fails_leads_to_no_other_identity() -> Result<()> {
         ("[default", "the AWS profiles are unreadable"),
         ("[default]\naws_access_key_id = half", "the AWS profile default gives no keys: it needs"),
         ("[default]\naws_access_key_id = a\naws_secret_access_key = \"b\"", "a key is in quotes"),
-        ("[default]\naws_access_key_id = a # new\naws_secret_access_key = b", "a comment follows it"),
         ("#\0 \0", "Save it as UTF-8"),
         ("[default]\ncredential_process = /bin/false", "Kagami runs no credential_process"),
     ] {
@@ -204,6 +203,7 @@ async fn a_profile_counts_in_each_spelling_that_amazons_tools_accept() -> Result
             format!("# new\n{}", profile("default")).replace('\n', "\r"),
             "default",
         ),
+        ("AWS_SHARED_CREDENTIALS_FILE", profile("default").replace('\n', " # new\n"), "default"),
         ("AWS_CONFIG_FILE", profile("profile default"), "default"),
         ("AWS_CONFIG_FILE", profile("profile berlin"), "berlin"),
     ] {

@@ -47,12 +47,12 @@ fn variable(context: &Context, name: &str) -> Option<String> {
     context.env_var(name).filter(|value| !value.is_empty())
 }
 
-/// reqsign takes both for a part of the key, and the server would only say that the key is wrong.
-fn has_quotes_or_comment(keys: &Credential) -> bool {
-    [&keys.access_key_id, &keys.secret_access_key].into_iter().chain(&keys.session_token).any(|value| {
-        ['"', '\''].into_iter().any(|quote| value.starts_with(quote) && value.ends_with(quote))
-            || value.split_whitespace().skip(1).any(|word| word.starts_with(['#', ';']))
-    })
+/// reqsign takes them for a part of the key, and the server would only say that the key is wrong.
+fn has_quotes(keys: &Credential) -> bool {
+    [&keys.access_key_id, &keys.secret_access_key]
+        .into_iter()
+        .chain(&keys.session_token)
+        .any(|value| ['"', '\''].into_iter().any(|quote| value.starts_with(quote) && value.ends_with(quote)))
 }
 
 impl Source {
@@ -94,10 +94,8 @@ impl Source {
                 let only_profile = only_profile.no_web_identity().no_ecs().no_imds().build();
                 let found =
                     only_profile.provide_credential(&context.clone().with_file_read(files.clone())).await?;
-                if found.as_ref().is_some_and(has_quotes_or_comment) {
-                    return Err(Error::config_invalid(
-                        "a key is in quotes, or a comment follows it. Write only the key after the =",
-                    ));
+                if found.as_ref().is_some_and(has_quotes) {
+                    return Err(Error::config_invalid("a key is in quotes. Write only the key after the ="));
                 }
                 (
                     found,
