@@ -104,7 +104,7 @@ impl RaftLogConfig {
             max_in_snapshot_log_to_keep: every / KEPT_DIVISOR,
             replication_lag_threshold: every.saturating_mul(2),
             enable_pre_vote: Some(true),
-            // After a stop of all nodes a restored leader could re-use indices of acknowledged entries.
+            // A former leader that starts anew waits for the ordinary election.
             enable_leader_restore: Some(false),
             // A voter whose directory was restored to an older copy gets again what it had acknowledged. Without this
             // the leader believes that it still has it, and sends on behind a hole for ever.

@@ -320,8 +320,7 @@ impl<C: Types> Changer<C> {
         }
     }
 
-    /// Asks another voter to lead. Never this one: openraft would then refuse all writes until the next leader is
-    /// there, and nobody would become the next leader.
+    /// Asks another voter to lead. Never this one: openraft would then refuse all writes until the next election.
     pub async fn begin_hand_over(&self, next: VoterId) -> Result<(), MembershipError> {
         if next == self.me {
             return Ok(());

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use super::copies;
 use super::executor::{self, WORLD};
-use super::mutation::Mutation;
 use super::oracle::name;
 use super::runtime::{Sleep, spawn_as};
 use super::world::World;
@@ -130,14 +129,7 @@ fn transfer(world: &World, node: u64) {
     let Some(target) = leader.raft.voter_ids().find(|voter| voter.node_id == node) else { return };
     world.oracle.count(|counts| counts.transfers += 1);
     world.oracle.trace(|| format!("leadership goes to {}", name(target)));
-    let unchecked = world.oracle.mutation() == Some(Mutation::HandedToItself);
-    later(async move {
-        if unchecked {
-            drop(leader.raft.trigger().transfer_leader(target).await);
-        } else {
-            drop(leader.changer.begin_hand_over(target).await);
-        }
-    });
+    later(async move { drop(leader.changer.begin_hand_over(target).await) });
 }
 
 /// A node whose disk has failed ends, as the product does, and starts anew. For anything else there is no

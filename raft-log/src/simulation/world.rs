@@ -97,11 +97,7 @@ impl World {
     }
 
     pub fn consensus(&self) -> Result<Config, OpenError> {
-        let mut config = self.profile().config().consensus()?;
-        if self.oracle.mutation() == Some(Mutation::LeaderRestored) {
-            config.enable_leader_restore = Some(true);
-        }
-        Ok(config)
+        self.profile().config().consensus()
     }
 
     pub fn silence(&self) -> Duration {
