@@ -142,7 +142,8 @@ func perform(words []string) error {
 	name, own := "", []kgo.Opt{}
 	if words[0] != "plain" {
 		name = words[1]
-		own = append(own, kgo.TransactionalID(name), kgo.TransactionTimeout(10*time.Minute))
+		// A commit dials the lost broker until the next refresh of the metadata.
+		own = append(own, kgo.TransactionalID(name), kgo.TransactionTimeout(10*time.Minute), kgo.MetadataMaxAge(10*time.Second))
 	}
 	if scripted[name] == nil {
 		scripted[name] = newClient(own...)

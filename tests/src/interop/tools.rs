@@ -28,11 +28,11 @@ struct Suite {
 }
 
 pub async fn clients() -> Result<()> {
-    Suite { script: "suites/client_matrix.sh", passes_at_least: 45, ..Suite::default() }.run().await
+    Suite { script: "suites/client_matrix.sh", passes_at_least: 46, ..Suite::default() }.run().await
 }
 
 pub async fn franz_go() -> Result<()> {
-    Suite { script: "suites/franz_go.sh", passes_at_least: 152, ..Suite::default() }.run().await
+    Suite { script: "suites/franz_go.sh", passes_at_least: 168, ..Suite::default() }.run().await
 }
 
 /// Kafka's own admin client, producer and consumer of 4.x, by the tools built on them.

@@ -48,11 +48,9 @@ pub async fn go_on(program: &mut Program, copy: &str) -> Result<()> {
     error_of(program, "send @-writes 1 1 aborted").await?;
     run(program, &["abort @-writes", "begin @-writes", "send @-writes 1 1 after", "commit @-writes"]).await?;
     let error = error_of(program, "commit @-commits").await?;
-    if program.library == "franz-go" {
-        // It does not repeat a commit at another coordinator, and its abort then asks no broker.
-        ensure!(error.contains("fenced") || error.contains("unable to dial"), "{error}");
-    } else {
-        ensure!(error.contains("fenced"), "{error}");
+    ensure!(error.contains("fenced"), "{error}");
+    // The abort of franz-go asks no broker.
+    if program.library != "franz-go" {
         error_of(program, "abort @-commits").await?;
     }
     for partition in [0, 1] {
