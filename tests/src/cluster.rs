@@ -643,7 +643,8 @@ pub fn binary(name: &str) -> Result<PathBuf> {
         return Ok(PathBuf::from(directory).join(name));
     }
     let own = std::env::current_exe()?;
-    for directory in own.ancestors().skip(1).take(2) {
+    // Cargo keeps a test in `build/PACKAGE/HASH/out`, below the folder of the programs.
+    for directory in own.ancestors().skip(1).take(5) {
         let candidate = directory.join(name);
         if candidate.is_file() {
             return Ok(candidate);
