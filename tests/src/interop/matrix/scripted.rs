@@ -49,10 +49,7 @@ pub async fn go_on(program: &mut Program, copy: &str) -> Result<()> {
     run(program, &["abort @-writes", "begin @-writes", "send @-writes 1 1 after", "commit @-writes"]).await?;
     let error = error_of(program, "commit @-commits").await?;
     ensure!(error.contains("fenced"), "{error}");
-    // The abort of franz-go asks no broker.
-    if program.library != "franz-go" {
-        error_of(program, "abort @-commits").await?;
-    }
+    error_of(program, "abort @-commits").await?;
     for partition in [0, 1] {
         let read = read_to_end(&mut Client::new(copy), program.library, partition).await?;
         let values = Vec::from_iter(read.iter().map(|(_, value)| value.as_str()));
