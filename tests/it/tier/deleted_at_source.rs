@@ -4,7 +4,7 @@ use anyhow::{Context, Result, ensure};
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::eventually::eventually;
 use kagami_tests::json_schema;
-use kagami_tests::rebuild::{command, machines, report};
+use kagami_tests::rebuild::{self, command, machines, report};
 use kagami_tests::s3::{Call, Fault, Rule, S3};
 use kagami_tests::sites::{BERLIN, PARIS, Sites};
 use kagami_tests::status::{STATUS, await_status};
@@ -295,4 +295,29 @@ async fn the_preview_of_a_rebuild_counts_the_records_that_are_past_their_retenti
     let (_, output, errors) = command(&new, &["--dry-run"])?;
     ensure!(output.contains("orders: about 137 of 150 offsets"), "{output}{errors}");
     Ok(())
+}
+
+#[tokio::test]
+async fn a_failover_does_not_take_the_log_of_a_new_leader_for_empty_while_the_bucket_has_its_records()
+-> Result<()> {
+    let s3 = S3::start()?;
+    let mut stage = with_old_and_recent_records(&s3).await?;
+    stage.sites.await_next_point().await?;
+    [1, 101].into_iter().try_for_each(|node| stage.berlin.kill(node))?;
+
+    let mut side = Side::of(rebuild::format(backup_machine(&s3), &[])?.0);
+    let lead = format!("replica.lead@{TOPIC}");
+    side.faults(1).hold(&lead)?;
+    [101, 1].into_iter().try_for_each(|node| side.restart(node))?;
+    side.faults(1).reached(&lead).await?;
+    let dry_run = format!("mirror failover --mirror {DR} --topic {TOPIC} --dry-run");
+    let early = kagami(&side, &dry_run).await?.1;
+    assert_eq!(early["past_retention"], of_orders(None, 0), "{early}");
+
+    side.faults(1).release(&lead)?;
+    eventually("the estimate", LIMIT, || async {
+        let estimate = kagami(&side, &dry_run).await?.1["past_retention"].take();
+        Ok((estimate == of_orders(Some(137), 150)).then_some(()))
+    })
+    .await
 }

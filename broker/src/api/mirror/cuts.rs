@@ -65,7 +65,8 @@ fn cut_of(
         _ if cuts.preparing_cut.is_none() => Some(CutDetail::default()),
         _ if cuts.stopping_cut.is_some() => made(&cuts.stopping_cut),
         cut_detail::FAILOVER_PREVIEW => {
-            let log = mirroring.replicas.partition(id).filter(|it| it.withheld().is_none())?.shared_log();
+            // Until a replica leads, its log may lack the records of the bucket.
+            let log = mirroring.replicas.partition(id).filter(|it| it.status().is_leader())?.shared_log();
             let tail = match image.sync_request_of(topic) {
                 Some(_) => Tail::of_synchronous_failover(&log),
                 None => Tail::of_failover(&log, None).ok()?,

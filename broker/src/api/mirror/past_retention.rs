@@ -72,5 +72,6 @@ fn suspended_log(mirroring: &Mirroring, id: TopicIdPartition) -> Option<Option<A
     if Retention::of(&partition.cleaning().0) == Retention::default() || partition.runs_retention() {
         return Some(None);
     }
-    partition.withheld().is_none().then(|| Some(partition.shared_log()))
+    // Until a replica leads, its log may lack the records of the bucket.
+    partition.status().is_leader().then(|| Some(partition.shared_log()))
 }
