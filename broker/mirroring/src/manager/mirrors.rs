@@ -187,7 +187,8 @@ impl Mirrors {
     pub fn start_client(&self, mirror: &str, image: &MetadataImage) -> Option<Arc<SourceClient>> {
         let name = image.mirrors.get(mirror)?.name.clone();
         let mut running = self.running.lock();
-        Some(self.ensure(&mut running, &name, image).client.clone())
+        // `reconcile` may have passed the caller's image, and would then not correct a client that is made from it.
+        Some(self.ensure(&mut running, &name, &self.deps.metadata.image()).client.clone())
     }
 
     pub fn asker(&self, mirror: &str, image: &MetadataImage) -> Option<Asker> {
@@ -773,4 +774,24 @@ fn has_topics(image: &MetadataImage, mirror: &str) -> bool {
         || image.topics.by_id.values().any(|topic| {
             topic.mirror.as_ref().is_some_and(|topic| &*topic.mirror == mirror && !topic.removed)
         })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::Cluster;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_client_gets_the_newest_settings_although_its_caller_has_an_older_image() {
+        let cluster = Cluster::start(1, 1).await;
+        cluster.create_topic(1);
+        cluster.add_to_mirror();
+        let older = cluster.image();
+        cluster.set_config(ConfigResourceType::Mirror, "m", "bootstrap.servers", Some("127.0.0.1:1"));
+
+        let mirrors = cluster.broker(1).context.mirroring.manager.mirrors();
+        let newest = mirrors.settings_of(&cluster.image(), "m");
+        assert!(newest != mirrors.settings_of(&older, "m"));
+        assert!(*mirrors.start_client("m", &older).unwrap().settings() == newest);
+    }
 }
