@@ -31,6 +31,7 @@ use super::operation::{
 };
 use super::pending::Pending;
 use super::state::Draft;
+use super::status::ControllerStatus;
 use crate::control::fast_detection::{self, Evidence, Suspect};
 use crate::control::hand_over::hand_over;
 use crate::control::health::Health;
@@ -59,14 +60,6 @@ const REFUSED_PAUSE: Duration = Duration::from_millis(10);
 pub const MAX_PAYLOAD_BYTES: usize = 24 << 20;
 
 /// What others may know of the writer.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ControllerStatus {
-    pub active: bool,
-    pub term: u64,
-    /// Node id of the quorum's leader.
-    pub leader: Option<u64>,
-}
-
 /// Handle of the writer. Clones share it.
 #[derive(Clone)]
 pub struct QuorumController {
@@ -300,11 +293,7 @@ impl Writer {
             self.activate(now.term);
         }
         self.status.send_if_modified(|status| {
-            let next = ControllerStatus {
-                active: self.draft.is_some(),
-                term: now.term,
-                leader: now.leader.map(|leader| leader.node_id),
-            };
+            let next = status.next(self.draft.is_some(), now.term, now.leader.map(|leader| leader.node_id));
             let changed = *status != next;
             *status = next;
             changed

@@ -12,8 +12,10 @@ pub mod operation;
 pub mod pending;
 pub mod publisher;
 pub mod state;
+mod status;
 
-pub use controller::{ControllerStatus, QuorumController};
+pub use controller::QuorumController;
 pub use listener::MetadataListener;
 pub use operation::{Committed, OperationContext, WriteError};
 pub use publisher::Publisher;
+pub use status::{ControllerStatus, await_election};

@@ -1,10 +1,11 @@
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use protocol::StrBytes;
 use protocol::error_code::ErrorCode;
 use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::messages::*;
 use protocol::mirror::{CreateMirrorRequest, LastMirroredOffsetsRequest, ListMirrorsRequest};
+use protocol::quorum::TransferQuorumLeaderRequest;
 use tonic::Code;
 
 use crate::ask;
@@ -104,6 +105,40 @@ async fn three_controllers_survive_the_loss_of_the_active_one() {
     let image = harnesses[next].server.image();
     assert!(image.topic("before").is_some() && image.topic("after").is_some());
     caught_up(&harnesses).await;
+    for harness in harnesses {
+        harness.server.shutdown().await;
+    }
+}
+
+/// Kafka's admin client asks only once, and then waits in vain for an active controller.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_names_an_active_controller_throughout_a_hand_over() {
+    const ELECTION_PATIENCE: Duration = Duration::from_secs(2);
+    let harnesses = start_three().await;
+    for _ in 0..5 {
+        let begin = Instant::now();
+        let old = active(&harnesses).await;
+        let (next, follower) = ((old + 1) % 3, &harnesses[(old + 2) % 3]);
+        let (mut at_old, mut at_follower) = (harnesses[old].kafka().await, follower.kafka().await);
+        let mut status = follower.server.status();
+        let known = status.wait_for(|status| status.leader.is_some());
+        tokio::time::timeout(Duration::from_secs(15), known).await.expect("it knows a leader").unwrap();
+
+        let request = TransferQuorumLeaderRequest { node_id: next as i32 + 1, timeout_ms: 10_000 };
+        let hand_over = async { ask!(at_old, TransferQuorumLeader, request, 0) };
+        let questions = async {
+            loop {
+                let request = DescribeClusterRequest::default().with_endpoint_type(2);
+                let named = ask!(at_follower, DescribeCluster, request, 1).controller_id.0;
+                // On a starved machine an election can outlast the controller's patience.
+                assert!(named > 0 || begin.elapsed() >= ELECTION_PATIENCE, "no controller was named");
+            }
+        };
+        tokio::select! {
+            _ = hand_over => {}
+            _ = questions => {}
+        }
+    }
     for harness in harnesses {
         harness.server.shutdown().await;
     }

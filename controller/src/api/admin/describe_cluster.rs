@@ -10,6 +10,7 @@ use protocol::rights::{Kind, Verb};
 
 use super::text;
 use crate::api::ApiContext;
+use crate::quorum::await_election;
 
 const ENDPOINT_TYPE_BROKER: i8 = 1;
 const ENDPOINT_TYPE_CONTROLLER: i8 = 2;
@@ -51,7 +52,8 @@ pub async fn handle(
         return response.with_error_code(code.code()).with_error_message(Some(text(message)));
     }
     let controllers = context.controller_endpoints().await;
-    let leader = context.controller.status().borrow().leader;
+    // After an answer without an active controller, Kafka's admin client does not ask again, and its call times out.
+    let leader = await_election(context.controller.status()).await;
     response.endpoint_type = ENDPOINT_TYPE_CONTROLLER;
     response.cluster_id = text(&*context.node.cluster_id);
     response.controller_id = BrokerId(leader.and_then(|leader| i32::try_from(leader).ok()).unwrap_or(-1));
