@@ -58,7 +58,9 @@ chmod -R u=rwX,go=rX "$root"
 
 # dpkg-shlibdeps works only in a folder that looks like a source package.
 printf 'Source: kagami\n\nPackage: kagami\nArchitecture: any\n' >debian/control
-libraries=$(dpkg-shlibdeps -O "$root"/usr/bin/*)
+# A newer GCC may have put its own libgcc_s first in the search path. The package must depend on Debian's.
+depends() { dpkg-shlibdeps -l"/lib/$(dpkg-architecture -qDEB_HOST_MULTIARCH)" -O "$@"; }
+libraries=$(depends "$root"/usr/bin/*)
 cat >"$root/DEBIAN/control" <<END
 Package: kagami
 Version: $version-1
@@ -91,7 +93,7 @@ if [ -e "$built/kagami-chaos" ]; then
   "$parts/licences.py" tests/Cargo.toml | gzip -9n >"$chaos/usr/share/doc/kagami-chaos/libraries.txt.gz"
   gzip -9n <"$parts/kagami-chaos.1" >"$chaos/usr/share/man/man1/kagami-chaos.1.gz"
   chmod -R u=rwX,go=rX "$chaos"
-  libraries=$(dpkg-shlibdeps -O "$chaos/usr/bin/kagami-chaos")
+  libraries=$(depends "$chaos/usr/bin/kagami-chaos")
   cat >"$chaos/DEBIAN/control" <<END
 Package: kagami-chaos
 Version: $version-1
