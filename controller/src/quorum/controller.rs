@@ -59,7 +59,6 @@ const REFUSED_PAUSE: Duration = Duration::from_millis(10);
 /// The largest single request.
 pub const MAX_PAYLOAD_BYTES: usize = 24 << 20;
 
-/// What others may know of the writer.
 /// Handle of the writer. Clones share it.
 #[derive(Clone)]
 pub struct QuorumController {
