@@ -5,7 +5,7 @@
 # each in a process of its own, because the runner ends its whole process at the first test that times out.
 # In quick mode some 26 tests do nothing and say PASSED, on real Kafka too. A pass within 0.2 s counts as skipped;
 # with RDK_FULL=1 such a test is run again in full.
-#   RDK_NPM            package and version (default @confluentinc/kafka-javascript@1.10.1: librdkafka 2.15.1)
+#   RDK_NPM            package and version (default @confluentinc/kafka-javascript@1.11.1: librdkafka 2.16.0)
 #   RDK_PARALLEL       tests at once (default 2)
 #   RDK_TEST_S         seconds for one test (default 400; full ones get four times as long)
 #   TEST_KAFKA_VERSION broker version that the tests assume (default 4.4.0: share groups on)
@@ -18,14 +18,15 @@
 # makes topics of replication factor 3; 0081, 0115 and 0119 want an authorizer that allows what no ACL forbids.
 # The tests of share groups want group.share.min.record.lock.duration.ms=1000.
 . "$(dirname -- "${BASH_SOURCE[0]}")/lib.sh"
-PKG=${RDK_NPM:-@confluentinc/kafka-javascript@1.10.1}
+PKG=${RDK_NPM:-@confluentinc/kafka-javascript@1.11.1}
 D=$SUITE_CACHE/librdkafka-$(printf '%s' "$PKG" | tr -c 'A-Za-z0-9.\n' '-')
 if [ ! -x "$D/src/tests/test-runner" ] || ! grep -q 'WITH_ZSTD 1' "$D/src/config.h"; then
   rm -rf "$D"; mkdir -p "$D/npm"
   (cd "$D/npm" && lo npm pack --silent "$PKG" && tar xzf ./*.tgz) >>"$SUITE_LOG" 2>&1 || setup_failed "npm pack $PKG"
   mv "$D/npm/package/deps/librdkafka" "$D/src" || setup_failed "$PKG carries no librdkafka"
   rm -rf "$D/npm"
-  (cd "$D/src" && lo ./configure --enable-zstd --disable-lz4-ext --disable-sasl --disable-curl && lo make -j2 libs && lo make -C tests -j2 test-runner) >>"$SUITE_LOG" 2>&1 || setup_failed "build"
+  # RapidJSON 1.1.0 has an error in an unused template, which GCC refuses. Four tests would then skip themselves.
+  (cd "$D/src" && lo ./configure --CXXFLAGS=-Wno-template-body --enable-zstd --disable-lz4-ext --disable-sasl --disable-curl && lo make -j2 libs && lo make -C tests -j2 test-runner) >>"$SUITE_LOG" 2>&1 || setup_failed "build"
 fi
 cd "$D/src/tests" || setup_failed "no sources"
 C=$D/test.conf
