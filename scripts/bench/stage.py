@@ -3,7 +3,6 @@ import contextlib
 import http.client
 import json
 import os
-import select
 import shutil
 import signal
 import subprocess
@@ -151,11 +150,13 @@ class Site:
     def kill(self, nodes: str = "*") -> None:
         """Unlike cluster.sh, this does not wait until init has collected each process."""
         for file in self.directory.glob(f"{nodes}/pid"):
-            with contextlib.suppress(ProcessLookupError):
-                process = os.pidfd_open(int(file.read_text()))
-                signal.pidfd_send_signal(process, signal.SIGKILL)
-                select.select([process], [], [])
-                os.close(process)
+            pid = int(file.read_text())
+            with contextlib.suppress(ProcessLookupError, FileNotFoundError):
+                os.kill(pid, signal.SIGKILL)
+                # Some builds of Python have no pidfd_open. The sockets are closed when only a zombie's thread is left.
+                while not {"State:\tZ (zombie)", "Threads:\t1"} <= set(
+                        Path(f"/proc/{pid}/status").read_text().splitlines()):
+                    time.sleep(0.0005)
             file.unlink()
 
     def behind_link(self) -> tuple[int, int]:
