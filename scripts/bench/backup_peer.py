@@ -51,6 +51,15 @@ def order(draw: random.Random, number: int) -> str:
     return text[:-2] + draw.randbytes(RECORD_BYTES).hex()[:RECORD_BYTES - len(text)] + text[-2:]
 
 
+def count_records(bootstrap: str, topics: list[str], partitions: int) -> int:
+    """Waits until the broker serves each partition."""
+    with kprobe.first_up(bootstrap, 60) as connection:
+        def ends() -> list[tuple[int, int]]:
+            return [it for topic in topics for it in connection.list_offsets(topic, range(partitions)).values()]
+        until("a leader for each partition", lambda: not any(error for error, _ in ends()))
+        return sum(end for _, end in ends())
+
+
 def fill(stage: Stage, paris: Kafka, cases: list[Case]) -> None:
     draw, file = random.Random(1), stage.work / "records"
     orders = [order(draw, number) + "\n" for number in range(max(case.records for case in cases))]
@@ -59,6 +68,8 @@ def fill(stage: Stage, paris: Kafka, cases: list[Case]) -> None:
         each = case.records // case.topics
         for number, topic in enumerate(case.topic_names):
             paris.create(topic, case.partitions)
+            # Kafka names a leader before it serves. If it refuses only a producer's first batch, kcat can lose it.
+            assert count_records(paris.bootstrap, [topic], case.partitions) == 0
             file.write_text("".join(orders[number * each:(number + 1) * each]))
             run("kcat", "-P", "-b", paris.bootstrap, "-t", topic, *(f"-X{one}" for one in settings), "-l", file)
     file.unlink()
@@ -126,12 +137,9 @@ def prefix_of(system: str, case: Case, turn: int) -> str:
 
 
 def count_and_delete(bootstrap: str, case: Case) -> None:
+    count = count_records(bootstrap, case.topic_names, case.partitions)
+    assert count == case.records, f"Kafka has {count}, and not {case.records} records"
     with kprobe.first_up(bootstrap, 60) as connection:
-        def ends() -> list[tuple[int, int]]:
-            return [it for topic in case.topic_names
-                    for it in connection.list_offsets(topic, range(case.partitions)).values()]
-        until("a leader for each partition", lambda: not any(error for error, _ in ends()))
-        assert sum(end for _, end in ends()) == case.records, f"Kafka has {ends()}, and not {case.records} records"
         connection.delete_topics(case.topic_names)
         until("the deletion", lambda: not set(case.topic_names) & set(connection.metadata(None)["topics"]))
 
