@@ -89,16 +89,12 @@ pub async fn silence(secured: &mut Secured, clients: usize, strangers: usize) ->
             anyhow::Ok(all_back)
         };
         let mut flood = std::pin::pin!(beside_strangers(&address, strangers, true, back));
-        let (mut most, mut earlier) = (0_usize, BTreeSet::new());
+        let mut most = 0_usize;
         loop {
             tokio::select! {
                 all_back = &mut flood => break anyhow::Ok((all_back?, most)),
                 () = sleep(Duration::from_millis(500)) => {
-                    // The listener does not wait for an evicted connection to close. So a socket counts only if
-                    // two listings in a row have it.
-                    let open = &sockets(pid)? - &before;
-                    most = most.max(open.intersection(&earlier).count());
-                    earlier = open;
+                    most = most.max(sockets(pid)?.difference(&before).count());
                 }
             }
         }
