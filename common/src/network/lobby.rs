@@ -20,6 +20,9 @@ use crate::process::descriptors;
 
 const BUSY_PAUSE: Duration = Duration::from_millis(10);
 const FEWEST_PLACES: usize = 1_000;
+/// A full lobby evicts one guest for this many places at once. On a loaded machine a close takes milliseconds, so
+/// clients would wait long behind a flood if the listener waited for each close in turn.
+const PLACES_PER_EVICTION: usize = 100;
 /// TLS with a client certificate and SCRAM together take less. A guest that has brought more is large.
 const USUAL_LOGIN_BYTES: usize = 8 << 10;
 
@@ -72,6 +75,8 @@ pub(super) struct Lobby {
 /// An older connection has a lower id.
 #[derive(Default)]
 struct Guests {
+    /// An evicted guest still counts, because its socket stays open until its task has run.
+    places_taken: usize,
     by_id: HashMap<u64, Guest>,
     by_silence: BTreeSet<(Instant, u64)>,
     large: BTreeSet<u64>,
@@ -121,30 +126,40 @@ impl Lobby {
             timeout_at(again, self.left.notified()).await.unwrap_or_default();
         }
         let (arrived, evicted) = (Instant::now(), CancellationToken::new());
-        self.guests.lock().insert(id, Guest { heard: arrived, bytes: 0, evicted: evicted.clone() });
+        let mut guests = self.guests.lock();
+        guests.places_taken += 1;
+        guests.insert(id, Guest { heard: arrived, bytes: 0, evicted: evicted.clone() });
         Place { lobby: self.clone(), id, arrived, evicted }
     }
 
     /// The error says when another try can succeed.
     fn make_room(&self, now: Instant, node_is_busy: bool) -> Result<(), Instant> {
+        let LoginLimits { connections, silence, .. } = self.limits;
         let mut guests = self.guests.lock();
-        if guests.by_id.len() >= self.limits.connections
-            && let Some(&(heard, id)) = guests.by_silence.first()
+        if guests.places_taken < connections {
+            return Ok(());
+        }
+        // If evicted guests are leaving, their places are enough.
+        if guests.by_id.len() == guests.places_taken
+            && let Some(&(heard, _)) = guests.by_silence.first()
         {
-            if now < heard + self.limits.silence {
-                return Err(heard + self.limits.silence);
+            if now < heard + silence {
+                return Err(heard + silence);
             }
             // The guest may be waiting for this node. If the node closed such guests, no handshake would ever end.
-            if node_is_busy {
-                return Err(now + BUSY_PAUSE);
+            if !node_is_busy {
+                let silent = guests.by_silence.iter().take_while(|(heard, _)| now >= *heard + silence);
+                let leaving = Vec::from_iter(silent.take(connections.div_ceil(PLACES_PER_EVICTION)).copied());
+                for (_, id) in leaving {
+                    guests.evict(id);
+                }
             }
-            guests.evict(id);
         }
-        Ok(())
+        Err(now + BUSY_PAUSE)
     }
 }
 
-/// A connection holds its place until it has logged in.
+/// A connection holds its place until it has logged in, or has closed its socket.
 pub(super) struct Place {
     lobby: Arc<Lobby>,
     id: u64,
@@ -183,7 +198,10 @@ impl Place {
 
 impl Drop for Place {
     fn drop(&mut self) {
-        self.lobby.guests.lock().remove(self.id);
+        let mut guests = self.lobby.guests.lock();
+        guests.remove(self.id);
+        guests.places_taken -= 1;
+        drop(guests);
         self.lobby.left.notify_one();
     }
 }
@@ -198,7 +216,37 @@ mod tests {
         let place = lobby.enter(1, || true).await;
         let later = place.arrived + lobby.limits.silence;
         assert!(lobby.make_room(later, true).is_err() && !place.evicted.is_cancelled());
-        assert!(lobby.make_room(later, false).is_ok() && place.evicted.is_cancelled());
+        assert!(lobby.make_room(later, false).is_err() && place.evicted.is_cancelled());
+    }
+
+    #[tokio::test]
+    async fn a_new_guest_waits_until_an_evicted_guest_has_left() {
+        let lobby = Lobby::new(LoginLimits { connections: 2, silence: Duration::ZERO, ..Default::default() });
+        let (oldest, other) = (lobby.enter(1, || false).await, lobby.enter(2, || false).await);
+        let mut entering = pin!(lobby.enter(3, || false));
+        assert!(futures::poll!(&mut entering).is_pending() && oldest.evicted.is_cancelled());
+        assert!(lobby.make_room(Instant::now(), false).is_err());
+        drop(oldest);
+        let newest = entering.await;
+        assert!(!other.evicted.is_cancelled() && !newest.evicted.is_cancelled());
+    }
+
+    #[tokio::test]
+    async fn a_full_lobby_evicts_a_hundredth_of_its_guests_at_once_and_only_silent_ones() {
+        for (silent, evicted) in [(1_000, 10), (3, 3)] {
+            let lobby = Lobby::new(LoginLimits { connections: 1_000, ..LoginLimits::default() });
+            let mut places = Vec::new();
+            for id in 0..1_000 {
+                if id == silent {
+                    tokio::time::sleep(BUSY_PAUSE).await;
+                }
+                places.push(lobby.enter(id, || false).await);
+            }
+            let later = places[silent as usize - 1].arrived + lobby.limits.silence;
+            assert!(lobby.make_room(later, false).is_err());
+            let ids = places.iter().filter(|place| place.evicted.is_cancelled()).map(|place| place.id);
+            assert_eq!(Vec::from_iter(ids), Vec::from_iter(0..evicted));
+        }
     }
 
     #[tokio::test]
