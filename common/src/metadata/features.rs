@@ -12,9 +12,9 @@ use super::record::MetadataRecord;
 /// The feature whose level tells which records the metadata log may hold.
 pub const METADATA_FEATURE: &str = "kagami.metadata.version";
 /// The newest level of it that this program knows. A new cluster starts with it.
-pub const METADATA_LEVEL: i16 = 7;
+pub const METADATA_LEVEL: i16 = 8;
 /// The level of the last release. Each new record or field belongs to a higher level.
-pub const RELEASED_METADATA_LEVEL: i16 = 6;
+pub const RELEASED_METADATA_LEVEL: i16 = 7;
 /// Level 1 allows the consumer protocol (KIP-848).
 pub const GROUP_FEATURE: &str = "group.version";
 /// Level 1 brings flexible records. From level 2 on, each end of a transaction raises the epoch (KIP-890).
