@@ -57,6 +57,7 @@ mod manual;
 mod master_key;
 mod mirror;
 mod output;
+mod point_time;
 mod quorum;
 mod quota;
 mod remote;

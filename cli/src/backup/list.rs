@@ -17,6 +17,7 @@ use super::history::{Incident, Point};
 use super::store::{Opened, Place, time};
 use crate::failure::Failure;
 use crate::output;
+use crate::point_time::PointTime;
 use crate::restore::bucket::{Bucket, unread};
 use crate::restore::point::{is_deleted_at_source, is_restorable};
 use crate::terminal::Progress;
@@ -38,6 +39,8 @@ pub struct Arguments {
     /// Show the topics of this restore point. The default is the newest one.
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(i64).range(0..))]
     point: Option<i64>,
+    #[command(flatten)]
+    at: PointTime,
 }
 
 struct Topic {
@@ -51,10 +54,11 @@ struct Topic {
 }
 
 pub async fn run(arguments: Arguments) -> Result<(), Failure> {
-    let Arguments { place, point } = &arguments;
+    let Arguments { place, point, at } = &arguments;
     let Opened { bucket, newest, history } = Box::pin(place.open(None)).await?;
     let (points, incidents) = (&history.points, history.incidents());
-    let id = point.unwrap_or(newest.id);
+    let mut owner = Some(newest.name.owner.id.to_string());
+    let id = point.or(Box::pin(at.in_store(bucket.objects.store(), &mut owner)).await?).unwrap_or(newest.id);
     let Some(chosen) = points.iter().position(|point| point.id == id) else {
         let list = output::next(format!("kagami backup list {} -o json", place.arguments()));
         return Err(Failure::refused(format!(

@@ -8,6 +8,7 @@ use serde_json::json;
 
 use super::{advised, points_command, restore_command, silent, time, timeout_ms};
 use crate::failure::Failure;
+use crate::point_time::PointTime;
 use crate::session::Session;
 use crate::stakes::{AtStake, Stakes};
 use crate::target::ServerTarget;
@@ -24,8 +25,10 @@ pub struct Arguments {
     #[command(flatten)]
     target: ServerTarget,
     /// The restore point, from `kagami remote points`.
-    #[arg(long, value_name = "ID", value_parser = clap::value_parser!(i64).range(0..))]
-    point: i64,
+    #[arg(long, value_name = "ID", required_unless_present = "at", value_parser = clap::value_parser!(i64).range(0..))]
+    point: Option<i64>,
+    #[command(flatten)]
+    at: PointTime,
     /// Restore only the offsets that the point has for this topic [default: all tiered topics].
     #[arg(long)]
     topic: Option<String>,
@@ -46,8 +49,12 @@ impl AtStake for RestoreGroupsResponse {
     }
 }
 
-pub async fn run(Arguments { target, point, topic, new_name, consent }: Arguments) -> Result<(), Failure> {
+pub async fn run(
+    Arguments { target, point, at, topic, new_name, consent }: Arguments,
+) -> Result<(), Failure> {
     let mut session = target.session()?;
+    let time_left_ms = timeout_ms(&session);
+    let point = point.or(at.in_cluster(&mut session, time_left_ms).await?).unwrap_or(-1);
     let (topic, new_name) = (topic.map(Into::into), new_name.map(Into::into));
     let mut request = RestoreGroupsRequest { point, topic, new_name, validate_only: true, timeout_ms: 0 };
     if consent.dry_run || consent.will_ask() {

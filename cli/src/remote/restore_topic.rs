@@ -10,6 +10,7 @@ use uuid::Uuid;
 
 use super::{advised, offsets, partitions, points_command, time, timeout_ms};
 use crate::failure::Failure;
+use crate::point_time::PointTime;
 use crate::session::Session;
 use crate::target::ServerTarget;
 use crate::terminal::Consent;
@@ -36,6 +37,8 @@ pub struct Arguments {
     /// the newest point that has the topic.
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(i64).range(0..))]
     point: Option<i64>,
+    #[command(flatten)]
+    at: PointTime,
     /// End each partition before its first batch that reaches this time, such as 2026-01-31T09:00:00Z.
     #[arg(long, value_name = "TIME")]
     before: Option<String>,
@@ -56,11 +59,13 @@ fn end_offset(text: &str) -> Result<EndOffset, &'static str> {
 }
 
 pub async fn run(
-    Arguments { target, topic, new_name, point, before, end_offsets, consent }: Arguments,
+    Arguments { target, topic, new_name, point, at, before, end_offsets, consent }: Arguments,
 ) -> Result<(), Failure> {
     let wrong_time = || Failure::usage("--before: give a time with its zone, such as 2026-01-31T09:00:00Z");
     let before_ms = before.map(|before| since_epoch_ms(&before).ok_or_else(wrong_time)).transpose()?;
     let mut session = target.session()?;
+    let time_left_ms = timeout_ms(&session);
+    let point = point.or(at.in_cluster(&mut session, time_left_ms).await?);
     let mut request = RestoreTopicRequest {
         topic: topic.clone().into(),
         new_name: new_name.clone().into(),

@@ -4,18 +4,23 @@ use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use common::metadata::quotas::{Entity, Quota};
-use common::security::acl::{Acl, Acls, Filter, Origin, Pattern, Permission, ResourceType, wire};
+use common::security::acl::{Acl, Acls, Filter, Operation, Origin, ResourceType, wire};
 use common::words::flag;
+use futures::future::try_join_all;
 use kagami_mirror::reason::CLUSTER_FLAGS;
 use kagami_mirror::reason::acl_command;
 use protocol::ErrorCode;
 use protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
-use protocol::messages::{AlterClientQuotasRequest, CreateAclsRequest, DescribeClientQuotasRequest};
+use protocol::messages::{
+    AlterClientQuotasRequest, CreateAclsRequest, DeleteAclsRequest, DescribeClientQuotasRequest,
+};
 use tokio::time::{Instant, sleep};
 
 use super::account::{Account, Kind, Outcome};
-use super::kafka::{Kafka, check, lasting, patiently};
+use super::closing::on_resource;
+use super::kafka::{Kafka, check, lasting};
 use super::plan::Plan;
+use super::survey;
 use crate::admin::text;
 use crate::failure::Failure;
 use crate::output;
@@ -25,7 +30,7 @@ const IN_A_REQUEST: usize = 5_000;
 /// A broker shows a change a moment after the controller has accepted it.
 const SHOWING_TIME: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(50);
-const PRINTED: &str = "the commands above add them";
+const PRINTED: &str = "the commands below add them";
 
 /// The types of an entity with their names. `None` stands for the default.
 type Parts = BTreeSet<(String, Option<String>)>;
@@ -46,9 +51,13 @@ pub fn quota_name((entity, quota): &(Entity, Quota)) -> String {
     format!("{} for {}", quota.key(), flags_of(entity))
 }
 
-/// The inner error is Kafka's code.
-pub async fn list_acls(kafka: &Kafka) -> Result<Result<Acls, ErrorCode>, Failure> {
-    let (listing, mut acls) = (kafka.ask(Filter::default().listing()).await?, Acls::default());
+/// As the broker at this address shows them, or any broker. The inner error is Kafka's code.
+pub async fn list_acls(kafka: &Kafka, address: Option<&str>) -> Result<Result<Acls, ErrorCode>, Failure> {
+    let (request, mut acls) = (Filter::default().listing(), Acls::default());
+    let listing = match address {
+        Some(address) => kafka.ask_at(address, request, 3).await?,
+        None => kafka.ask(request).await?,
+    };
     if lasting(check("the ACLs", listing.error_code, None))?.is_err() {
         return Ok(Err(ErrorCode::from_peer(listing.error_code)));
     }
@@ -58,12 +67,13 @@ pub async fn list_acls(kafka: &Kafka) -> Result<Result<Acls, ErrorCode>, Failure
 
 /// Turns each success into a failure that `look` does not confirm in time.
 async fn read_back(
+    kafka: &Kafka,
     results: &mut [Result<(), String>],
     look: impl AsyncFn() -> Result<Vec<bool>, Failure>,
 ) -> Result<(), Failure> {
     let until = Instant::now() + SHOWING_TIME;
     while results.iter().any(Result::is_ok) {
-        let shown = patiently(async || look().await).await?;
+        let shown = kafka.patiently(async || look().await).await?;
         let mut unseen =
             results.iter_mut().zip(shown).filter(|(result, is_shown)| result.is_ok() && !is_shown).peekable();
         if unseen.peek().is_none() {
@@ -80,7 +90,7 @@ async fn read_back(
 }
 
 /// One result for each ACL.
-pub async fn add_acls(kafka: &Kafka, acls: &[&Acl]) -> Result<Vec<Result<(), String>>, Failure> {
+async fn add_acls(kafka: &Kafka, acls: &[&Acl]) -> Result<Vec<Result<(), String>>, Failure> {
     let mut results = Vec::new();
     for some in acls.chunks(IN_A_REQUEST) {
         let request =
@@ -93,14 +103,100 @@ pub async fn add_acls(kafka: &Kafka, acls: &[&Acl]) -> Result<Vec<Result<(), Str
             };
             (0..some.len()).map(|index| lasting(result(index))).collect::<Result<Vec<_>, _>>()
         };
-        results.extend(patiently(adding).await?);
+        results.extend(kafka.patiently(adding).await?);
     }
-    let look = async || {
-        // The new ACLs can lock this user out. That shows that they are in force.
-        let listed = list_acls(kafka).await?.ok();
-        Ok(acls.iter().map(|acl| listed.as_ref().is_none_or(|listed| listed.origin(acl).is_some())).collect())
+    let look = async || shown_everywhere(kafka, acls, true).await;
+    read_back(kafka, &mut results, look).await.map(|()| results)
+}
+
+/// For each ACL, whether all brokers have it, or whether none has it.
+async fn shown_everywhere(kafka: &Kafka, acls: &[&Acl], is_wanted: bool) -> Result<Vec<bool>, Failure> {
+    let brokers = kafka.brokers().await?;
+    let listings = try_join_all(brokers.iter().map(|address| list_acls(kafka, Some(address)))).await?;
+    // The new ACLs can lock this user out. That shows that they are in force.
+    let is_shown =
+        |acl: &&Acl| listings.iter().flatten().all(|listed| listed.origin(acl).is_some() == is_wanted);
+    Ok(acls.iter().map(is_shown).collect())
+}
+
+async fn remove_acls(kafka: &Kafka, acls: &[&Acl]) -> Result<(), Failure> {
+    for some in acls.chunks(IN_A_REQUEST) {
+        let filters = some.iter().map(|acl| Filter::exactly(acl).deletion());
+        let request = DeleteAclsRequest::default().with_filters(filters.collect());
+        let removing = async || {
+            let answers = kafka.ask(request.clone()).await?.filter_results;
+            answers
+                .iter()
+                .try_for_each(|told| check("Kafka answers", told.error_code, told.error_message.as_deref()))
+        };
+        kafka.patiently(removing).await?;
+    }
+    let mut results = vec![Ok(()); acls.len()];
+    read_back(kafka, &mut results, async || shown_everywhere(kafka, acls, false).await).await?;
+    results.into_iter().collect::<Result<(), _>>().map_err(|_| Failure::refused("Kafka still shows it"))
+}
+
+/// Adds the ACLs that come before the first record, and checks that this user still gets into the topics.
+pub async fn close_topics(kafka: &Kafka, plan: &Plan<'_>, account: &mut Account) -> Result<(), Failure> {
+    let first = Vec::from_iter(plan.acls.lent.iter().chain(&plan.acls.first));
+    for (acl, result) in first.iter().zip(Box::pin(add_acls(kafka, &first)).await?) {
+        result.map_err(|why| {
+            Failure::refused(format!("the ACL {acl}: {why}. To go on without ACLs, add --no-acls"))
+        })?;
+    }
+    plan.acls.first.iter().for_each(|acl| account.settle(Kind::Acl, &acl.to_string(), Outcome::Restored));
+    let names = BTreeSet::from_iter(first.iter().map(|acl| &*acl.name));
+    for (name, told) in names.iter().zip(try_join_all(names.iter().map(|name| kafka.topic(name))).await?) {
+        if survey::lacking(&told.topic).iter().any(|operation| *operation != Operation::Delete) {
+            return Err(Failure::refused(format!(
+                "the ACLs of {name} lock this user out, because Kafka knows it by another name than its client file \
+                 shows. Allow it ALL on the topics, or add --no-acls"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// For a restore that ends before its first record.
+pub async fn reopen_topics(kafka: &Kafka, plan: &Plan<'_>) -> Result<(), Failure> {
+    Box::pin(remove_acls(kafka, &Vec::from_iter(plan.acls.lent.iter().chain(&plan.acls.first)))).await
+}
+
+/// Removes the stand-ins, and the `lent` ACLs of all runs. One stays if it is the source's too, or if nothing else keeps
+/// its topic closed.
+async fn take_back(kafka: &Kafka, plan: &Plan<'_>, lent: &[Acl]) -> Result<(), Failure> {
+    if lent.is_empty() && plan.acls.stand_ins.is_empty() {
+        return Ok(());
+    }
+    let listed = kafka.patiently(async || list_acls(kafka, None).await).await?;
+    let mut listed = listed.map_err(|code| Failure::refused(code.name()))?;
+    let is_of_source = |acl: &Acl| {
+        let saved = plan.backup.topics.iter().find(|saved| *saved.new_name == *acl.name);
+        let name = saved
+            .filter(|_| acl.resource_type == ResourceType::Topic)
+            .map_or(&*acl.name, |saved| &saved.name);
+        let at_point = on_resource(&plan.backup.acls, acl.resource_type, name);
+        at_point.iter().any(|it| Acl { name: acl.name.clone(), pattern: acl.pattern, ..it.clone() } == *acl)
     };
-    read_back(&mut results, look).await.map(|()| results)
+    let mut due = Vec::new();
+    for acl in plan.acls.stand_ins.iter().chain(lent.iter().filter(|acl| !is_of_source(acl))) {
+        if listed.origin(acl).is_some() && on_resource(&listed, acl.resource_type, &acl.name).len() > 1 {
+            listed.remove(acl);
+            due.push(acl);
+        }
+    }
+    Box::pin(remove_acls(kafka, &due)).await
+}
+
+/// False: one of them is missing.
+async fn add_and_settle(kafka: &Kafka, acls: &[&Acl], account: &mut Account) -> Result<bool, Failure> {
+    let results =
+        lasting(Box::pin(add_acls(kafka, acls)).await)?.unwrap_or_else(|why| vec![Err(why); acls.len()]);
+    let has_all = results.iter().all(Result::is_ok);
+    for (acl, result) in acls.iter().zip(results) {
+        account.settle(Kind::Acl, &acl.to_string(), outcome_of(result));
+    }
+    Ok(has_all)
 }
 
 /// They all have one key, because a request names an entity only once, and Kafka refuses an entity as a whole.
@@ -133,7 +229,7 @@ async fn set_quotas(
             |parts: &Parts| answers.get(parts).cloned().unwrap_or_else(|| Err(Failure::not_told("a quota")));
         limits.iter().map(|(parts, _)| lasting(result(parts))).collect::<Result<Vec<_>, _>>()
     };
-    let mut results = patiently(setting).await?;
+    let mut results = kafka.patiently(setting).await?;
     let look = async || {
         let (listing, mut shown) = (kafka.ask(DescribeClientQuotasRequest::default()).await?, HashMap::new());
         for told in listing.entries.unwrap_or_default() {
@@ -152,7 +248,7 @@ async fn set_quotas(
         };
         Ok(limits.iter().map(is_shown).collect())
     };
-    read_back(&mut results, look).await.map(|()| results)
+    read_back(kafka, &mut results, look).await.map(|()| results)
 }
 
 fn outcome_of(result: Result<(), String>) -> Outcome {
@@ -162,11 +258,11 @@ fn outcome_of(result: Result<(), String>) -> Outcome {
     )
 }
 
-/// The ACLs come last, because they can lock this user out. Applications get none for an `unfinished` topic itself.
+/// This user keeps its access for as long as a repetition may need it.
 pub async fn restore(
     kafka: &Kafka,
     plan: &Plan<'_>,
-    unfinished: &BTreeSet<&str>,
+    lent: &[Acl],
     account: &mut Account,
 ) -> Result<(), Failure> {
     let (quotas, printed) = (&plan.backup.quotas, Outcome::LeftToOperator(PRINTED.to_owned()));
@@ -184,27 +280,29 @@ pub async fn restore(
             }
         }
     }
-    let opens_unfinished = |acl: &&Acl| {
-        (acl.resource_type, acl.pattern, acl.permission)
-            == (ResourceType::Topic, Pattern::Literal, Permission::Allow)
-            && unfinished.contains(acl.texts()[0])
-    };
-    let (withheld, due): (Vec<&Acl>, Vec<&Acl>) =
-        plan.last_acls.iter().filter(|_| plan.adds_acls).partition(opens_unfinished);
-    let results =
-        lasting(Box::pin(add_acls(kafka, &due)).await)?.unwrap_or_else(|why| vec![Err(why); due.len()]);
-    let waiting = Outcome::Missing("it waits for the records of its topic".to_owned());
-    let outcomes = plan.printed_acls().map(|acl| (acl, printed.clone()));
-    let outcomes = outcomes.chain(withheld.into_iter().map(|acl| (acl, waiting.clone())));
-    for (acl, outcome) in outcomes.chain(due.into_iter().zip(results.into_iter().map(outcome_of))) {
-        account.settle(Kind::Acl, &acl.to_string(), outcome);
+    let waiting = Outcome::Missing("it waits for the rest of the restore".to_owned());
+    plan.acls.very_last.iter().for_each(|acl| account.settle(Kind::Acl, &acl.to_string(), waiting.clone()));
+    plan.acls.printed.iter().for_each(|acl| account.settle(Kind::Acl, &acl.to_string(), printed.clone()));
+    let (of_cluster, of_others): (Vec<&Acl>, Vec<&Acl>) =
+        plan.acls.very_last.iter().partition(|acl| acl.resource_type == ResourceType::Cluster);
+    // Without them, only a repetition would lack a permission.
+    _ = lasting(Box::pin(add_acls(kafka, &Vec::from_iter(&plan.acls.lent_last))).await)?;
+    if !add_and_settle(kafka, &Vec::from_iter(&plan.acls.last), account).await?
+        || !account.lacks_only_acls()
+        || !add_and_settle(kafka, &of_others, account).await?
+    {
+        return Ok(());
+    }
+    match lasting(Box::pin(take_back(kafka, plan, lent)).await)? {
+        Ok(()) => _ = add_and_settle(kafka, &of_cluster, account).await?,
+        Err(why) => account.settle(Kind::Acl, "of this user, which must go", outcome_of(Err(why))),
     }
     Ok(())
 }
 
 pub fn commands(plan: &Plan<'_>) -> Vec<String> {
     let (flags, mut commands) = (&plan.target.flags, Vec::new());
-    for acl in plan.printed_acls() {
+    for acl in &plan.acls.printed {
         commands.extend(acl_command::command("add", acl).map(|line| line.replacen(CLUSTER_FLAGS, flags, 1)));
     }
     for ((entity, quota), limit) in plan.backup.quotas.iter().filter(|_| !plan.adds_quotas) {

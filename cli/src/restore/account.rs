@@ -21,6 +21,7 @@ pub enum Kind {
     Configs,
     Replicas,
     GroupOffsets,
+    GroupConfigs,
     Acl,
     Quota,
 }
@@ -47,6 +48,7 @@ impl Kind {
             Kind::Configs => ("configs", "the configs of "),
             Kind::Replicas => ("replicas", "the replicas of "),
             Kind::GroupOffsets => ("group_offsets", "the offsets of "),
+            Kind::GroupConfigs => ("group_configs", "the configs of the group "),
             Kind::Acl => ("acl", "the ACL "),
             Kind::Quota => ("quota", "the quota "),
         }
@@ -86,7 +88,8 @@ impl Account {
             due.extend([Kind::Configs, Kind::Replicas].map(|kind| (kind, name.clone())));
         }
         due.extend(backup.groups.keys().map(|group| (Kind::GroupOffsets, group.clone())));
-        due.extend(plan.last_acls.iter().chain(&plan.shared_acls).map(|acl| (Kind::Acl, acl.to_string())));
+        due.extend(backup.group_configs.keys().map(|group| (Kind::GroupConfigs, group.clone())));
+        due.extend(plan.acls.all().map(|acl| (Kind::Acl, acl.to_string())));
         due.extend(backup.quotas.keys().map(|quota| (Kind::Quota, super::access::quota_name(quota))));
         let unreached = Outcome::Missing("the restore has not come so far".to_owned());
         let mut account = Account(due.into_iter().map(|entry| (entry, unreached.clone())).collect());
@@ -102,6 +105,13 @@ impl Account {
 
     pub fn settle(&mut self, kind: Kind, name: &str, outcome: Outcome) {
         self.0.insert((kind, name.to_owned()), outcome);
+    }
+
+    /// Whether only ACLs are left to do.
+    pub fn lacks_only_acls(&self) -> bool {
+        self.0
+            .iter()
+            .all(|((kind, _), outcome)| *kind == Kind::Acl || !matches!(outcome, Outcome::Missing(_)))
     }
 
     pub fn missing(&self) -> Vec<String> {

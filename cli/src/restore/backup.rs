@@ -19,8 +19,6 @@ const MOST_LEADING_PADS: i64 = 10_000;
 /// What Kafka stores for one offset without a record.
 pub const PAD_BYTES: u64 = 78;
 const FILLER_BYTES: u64 = 4;
-/// For a chain that has not counted its records.
-const SMALL_RECORD_BYTES: u64 = 20;
 pub const OLDER_VALUES: &str = "A key that was changed or deleted there is missing, or has an older value. An earlier point may be whole";
 
 /// The flags that decide which records Kafka gets, and at which offsets.
@@ -34,6 +32,8 @@ pub struct Choice {
     pub since_ms: Option<i64>,
     pub before_ms: Option<i64>,
     pub same_offsets: bool,
+    /// The patterns of `--shift-offsets`.
+    pub shifted: Vec<String>,
 }
 
 #[derive(Default)]
@@ -43,17 +43,32 @@ pub struct Backup {
     pub key: String,
     pub owner: String,
     pub time_ms: i64,
+    /// Each chosen partition has all its records up to this time. `None`: not known.
+    pub complete_ms: Option<i64>,
+    /// The groups repeat what they did after this time. `None`: not known.
+    pub groups_ms: Option<i64>,
+    /// The cluster ids of the sources.
+    pub sources: BTreeSet<String>,
+    /// The backup copies a topic anew by itself when its source has replaced it.
+    pub renews_topics: bool,
     /// A backup that still runs may delete the point from then on.
     pub expires_ms: i64,
     pub topics: Vec<SavedTopic>,
     /// An earlier restore has brought these back.
     pub skipped: Vec<String>,
-    /// An older point has most of the records of these topics, and this one has not.
-    pub wiped: BTreeSet<Uuid>,
     pub groups: BTreeMap<String, Vec<Position>>,
+    /// Those of `groups` whose offsets are start offsets.
+    pub share_groups: BTreeSet<String>,
+    /// The source had deleted their offsets of some chosen topic.
+    pub deleted_groups: BTreeSet<String>,
+    pub group_configs: BTreeMap<String, ConfigMap>,
     /// These two are the source's, and not those of the backup machine.
     pub acls: Acls,
     pub quotas: BTreeMap<(Entity, Quota), f64>,
+    /// Each stands for ACLs of the source that the backup has skipped, and lets nobody in.
+    pub placeholders: Acls,
+    /// The backup was told to copy no ACLs.
+    pub lacks_acls: bool,
     /// Apart from those of the partitions.
     pub losses: Vec<Loss>,
     /// The id and the time of the newest older point that has some of what this one lacks.
@@ -96,6 +111,8 @@ pub struct SavedPartition {
     pub records: Option<i64>,
     /// The offset of the first record. It is read only if the topic keeps its offsets.
     pub first_offset: Option<i64>,
+    /// So many later offsets lack a committed record, as far as samples tell.
+    pub sampled_pads: i64,
     /// The bucket has no usable object for these offsets.
     pub absent: Gaps,
     pub size_bytes: u64,
@@ -185,10 +202,6 @@ impl Choice {
         earlier.excluded.iter().all(|pattern| self.excluded.contains(pattern))
             && *self == Choice { excluded: self.excluded.clone(), ..earlier.clone() }
     }
-
-    pub fn keeps_offsets(&self, configs: &ConfigMap) -> bool {
-        self.same_offsets && (!self.topics.is_empty() || !configs::is_compacted(configs))
-    }
 }
 
 impl SavedTopic {
@@ -208,6 +221,11 @@ impl SavedTopic {
 
     pub fn needs_fillers(&self) -> bool {
         self.keeps_offsets && self.partitions.iter().any(|log| log.fillers() > 0)
+    }
+
+    /// Kafka deletes no filler from a topic that is only compacted.
+    pub fn needs_other_policy(&self) -> bool {
+        self.needs_fillers() && !configs::deletes(&self.configs)
     }
 
     /// All that one replica of the partition gets at Kafka.
@@ -231,6 +249,7 @@ impl SavedPartition {
             has_older_records: false,
             records: None,
             first_offset: None,
+            sampled_pads: 0,
             absent: Gaps::default(),
             size_bytes: 0,
             group_offsets: Vec::new(),
@@ -255,13 +274,11 @@ impl SavedPartition {
         self.first_offset.filter(|first| first - self.start() > MOST_LEADING_PADS).unwrap_or(self.start())
     }
 
-    /// An estimate of the later offsets that lack a record. The size has the markers of the source already.
+    /// An estimate of the later offsets that lack a committed record. Each gets a transaction marker, called a *pad*.
     pub fn pads(&self) -> i64 {
-        let guessed = || i64::try_from(self.size_bytes / SMALL_RECORD_BYTES).unwrap_or(i64::MAX);
-        match self.is_chain {
-            true => (self.end() - self.fillers()).saturating_sub(self.records.unwrap_or_else(guessed)).max(0),
-            false => self.absent.within(self.fillers()..self.end()).offsets(),
-        }
+        let uncounted =
+            self.records.map_or(0, |records| (self.end() - self.fillers()).saturating_sub(records));
+        self.absent.within(self.fillers()..self.end()).offsets().max(uncounted).max(self.sampled_pads)
     }
 
     /// An estimate of the bytes below this offset.

@@ -14,7 +14,7 @@ use super::backup::{Ages, Gaps, SavedPartition};
 use super::configs::{self, RETENTION_MS};
 use super::kafka::PATIENCE;
 use super::overdue::GRACE_MS;
-use super::records::Records;
+
 use crate::failure::Failure;
 use crate::storage::rebuild::{store_in, window_in};
 
@@ -90,17 +90,12 @@ impl Bucket {
         &self,
         log: &mut SavedPartition,
         configs: &ConfigMap,
-        keeps_offsets: bool,
+
         now_ms: i64,
     ) -> Result<(), Failure> {
         let history = History { objects: &self.objects, tier: &log.tier };
         log.size_bytes = history.size_bytes(log.tier.log_start..log.tier.remote_end).await.map_err(unread)?;
         log.ages = self.ages(log, configs, now_ms).await?;
-        // Only compaction and lost objects leave a long gap at the start of a log.
-        if keeps_offsets && (log.is_chain || !log.absent.is_empty()) {
-            let first = Box::pin(Records::passing_damage(self, log).first()).await?;
-            log.first_offset = Some(first.map_or(log.end(), |(offset, _)| offset));
-        }
         Ok(())
     }
 

@@ -1,6 +1,10 @@
 //! Reads one restored partition from Kafka, and compares it with the backup. Batches may have been merged in other
 //! places, so those that differ are compared record by record.
 
+use std::collections::HashSet;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::time::Duration;
+
 use broker::log::UNPACKED_CEILING_BYTES;
 use broker::mirror::to_kafka::push::Route;
 use bytes::Bytes;
@@ -9,7 +13,7 @@ use common::process::fault;
 use protocol::record_batch::{BatchHeader, HEADER_BYTES, TimestampType, batches, check_crc};
 
 use super::kafka::{ends, passing};
-use super::merging::Unpacked;
+use super::merging::{Seen, Unpacked};
 use super::push::Partition;
 use crate::failure::Failure;
 
@@ -22,6 +26,8 @@ struct Stored<'a> {
     end: i64,
     /// What is left of a batch whose first records have been compared.
     begun: Option<Unpacked<'static>>,
+    /// The hashes of the keys whose newest value so far Kafka lacks. `None`: Kafka must have each record.
+    uncovered: Option<HashSet<u64>>,
 }
 
 pub fn deleted_below(offset: i64) -> String {
@@ -48,6 +54,9 @@ impl Stored<'_> {
 
     /// Whether Kafka's next records are those of this batch. `shift` leads from its offsets to Kafka's, if they count.
     async fn go_on_with(&mut self, saved: &[u8], shift: Option<i64>) -> Result<bool, Failure> {
+        if self.uncovered.is_some() {
+            return Box::pin(self.go_on_with_cleaned(saved, shift)).await;
+        }
         let mut wanted = None;
         while wanted.as_ref().is_none_or(|wanted: &Unpacked<'_>| !wanted.is_empty()) {
             if self.begun.as_ref().is_none_or(Unpacked::is_empty) {
@@ -65,6 +74,24 @@ impl Stored<'_> {
             {
                 return Ok(false);
             }
+        }
+        Ok(true)
+    }
+
+    /// Kafka's cleaner may have removed a tombstone, or a record whose key comes again.
+    async fn go_on_with_cleaned(&mut self, saved: &[u8], shift: Option<i64>) -> Result<bool, Failure> {
+        let Some(mut wanted) = Unpacked::of(saved, UNPACKED_CEILING_BYTES) else { return Ok(false) };
+        while let Some(record) = wanted.take() {
+            while self.begun.as_ref().is_none_or(Unpacked::is_empty) {
+                let Some(found) = self.next_batch().await? else { break };
+                let Some(found) = Unpacked::of(&found, UNPACKED_CEILING_BYTES) else { return Ok(false) };
+                self.begun = Some(found.into_owned());
+            }
+            let is_there =
+                self.begun.as_mut().is_some_and(|it| it.take_if(|found| is_alike(&record, found, shift)));
+            let key = BuildHasherDefault::<DefaultHasher>::default().hash_one(record.key);
+            let uncovered = self.uncovered.get_or_insert_default();
+            _ = if is_there || record.is_tombstone { uncovered.remove(&key) } else { uncovered.insert(key) };
         }
         Ok(true)
     }
@@ -106,13 +133,17 @@ fn has_same_bytes(saved: &[u8], stored: &[u8], shift: Option<i64>) -> bool {
         && check_crc(stored).is_ok()
 }
 
-/// Takes records until one side has none left. A consumer must get the same keys, values, headers and timestamps.
+/// A consumer must get the same keys, values, headers and timestamps.
+fn is_alike(saved: &Seen<'_>, stored: &Seen<'_>, shift: Option<i64>) -> bool {
+    (saved.timestamp, saved.content) == (stored.timestamp, stored.content)
+        && shift.is_none_or(|shift| saved.offset + shift == stored.offset)
+}
+
+/// Takes records until one side has none left.
 pub fn begin_alike(saved: &mut Unpacked<'_>, stored: &mut Unpacked<'_>, shift: Option<i64>) -> bool {
     while !saved.is_empty() && !stored.is_empty() {
         let Some((one, other)) = saved.take().zip(stored.take()) else { return false };
-        if (one.timestamp, one.content) != (other.timestamp, other.content)
-            || shift.is_some_and(|it| one.offset + it != other.offset)
-        {
+        if !is_alike(&one, &other, shift) {
             return false;
         }
     }
@@ -125,8 +156,14 @@ pub async fn run(of: &Partition<'_>) -> Result<(), Failure> {
     let record = of.steps.record(of.place.topic, partition)?;
     let (mut from, next_offset) =
         record.map.first().map_or((0, 0), |first| (first.from, first.from + first.shift));
-    let mut stored =
-        Stored { of, rest: Bytes::new(), next_offset, end: record.window.kafka_end, begun: None };
+    let mut stored = Stored {
+        of,
+        rest: Bytes::new(),
+        next_offset,
+        end: record.window.kafka_end,
+        begun: None,
+        uncovered: of.topic.is_cleaned().then(HashSet::new),
+    };
     let (mut records, mut is_comparable) =
         (of.records(), !of.topic.state.borrow().beyond_bucket.contains(&partition));
     while from < of.log.end() && is_comparable {
@@ -154,7 +191,8 @@ pub async fn run(of: &Partition<'_>) -> Result<(), Failure> {
             Ok(())
         };
         tokio::join!(comparing, records.read_ahead(end)).0?;
-        of.meter.advance(of.log.bytes_below(end).saturating_sub(of.log.bytes_below(from)));
+        of.meter.advance(of.log.bytes_below(end).saturating_sub(of.log.bytes_below(from)), 0.0);
+        of.steps.kafka.advances_in(Duration::ZERO);
         from = end;
     }
     if !is_comparable {
@@ -163,6 +201,9 @@ pub async fn run(of: &Partition<'_>) -> Result<(), Failure> {
             .topic
             .change(|state| (state.is_compared, _) = (false, state.beyond_bucket.insert(partition)))
             .await;
+    }
+    if stored.uncovered.as_ref().is_some_and(|keys| !keys.is_empty()) {
+        return Err(of.topic.spoil("Kafka lacks the newest values of some keys"));
     }
     if stored.begun.as_ref().is_some_and(|rest| !rest.is_empty()) || stored.next_batch().await?.is_some() {
         return Err(of

@@ -4,13 +4,15 @@
 
 use std::collections::BTreeMap;
 
+use common::config::ConfigSource;
 use common::config::definition::split_list;
 use common::config::tiering::belongs_to_site;
-use common::config::topic::copying::{is_fence_size, is_same};
+use common::config::topic::copying::{self, is_fence_size};
 use common::config::topic::deleting::is_longer;
 use common::config::topic::topic_config_def;
 use common::metadata::image::ConfigMap;
 use common::metadata::uncopied::UncopiedSettings;
+use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use serde::{Deserialize, Serialize};
 
 use super::backup::SavedTopic;
@@ -27,9 +29,12 @@ const AHEAD: &str = "message.timestamp.after.max.ms";
 const DIFFERENCE: &str = "message.timestamp.difference.max.ms";
 const TIMESTAMP_TYPE: &str = "message.timestamp.type";
 const LARGEST_BATCH: &str = "max.message.bytes";
-const LEAST_LAG: &str = "min.compaction.lag.ms";
+pub const LEAST_LAG: &str = "min.compaction.lag.ms";
 const MOST_LAG: &str = "max.compaction.lag.ms";
+const TOMBSTONES_MS: &str = "delete.retention.ms";
 const ANY_TIME: &str = "9223372036854775807";
+/// 292 years. Redpanda stores this in place of a longer time, and Kafka can add it to a date without an overflow.
+const FOREVER_MS: i64 = 9_223_372_036_854;
 const DEFAULT_BATCH_BYTES: i64 = 1_048_588;
 /// The default of socket.request.max.bytes.
 const ANY_BATCH_BYTES: i64 = 104_857_600;
@@ -71,7 +76,19 @@ pub fn of_source(mut copy: ConfigMap, uncopied: Option<&UncopiedSettings>) -> Co
             belongs_to_site(key) || key.starts_with("mirror.") || key.ends_with(".throttled.replicas");
         !(is_local || (key == LARGEST_BATCH && is_fence_size(value)))
     });
+    // Redpanda's value for keeping tombstones, which Kafka refuses.
+    if number(&copy, TOMBSTONES_MS).is_some_and(|ms| ms < 0) {
+        copy.remove(TOMBSTONES_MS);
+        copy.extend(is_compacted(&copy).then(|| (TOMBSTONES_MS.to_owned(), FOREVER_MS.to_string())));
+    }
     copy
+}
+
+/// Whether both values have the same effect.
+fn is_same(key: &str, one: Option<&String>, other: &str) -> bool {
+    let is_forever = |value: &str| value.trim().parse().is_ok_and(|ms: i64| !(0..FOREVER_MS).contains(&ms));
+    copying::is_same(key, one, other)
+        || (key.ends_with(".ms") && one.is_some_and(|it| is_forever(it)) && is_forever(other))
 }
 
 pub fn number(configs: &ConfigMap, key: &str) -> Option<i64> {
@@ -82,10 +99,18 @@ pub fn is_compacted(configs: &ConfigMap) -> bool {
     configs.get(POLICY).is_some_and(|list| split_list(list).any(|word| word == "compact"))
 }
 
+pub fn deletes(configs: &ConfigMap) -> bool {
+    configs.get(POLICY).is_none_or(|list| split_list(list).any(|word| word == "delete"))
+}
+
+/// Whether Kafka may compact the topic at any time.
+pub fn is_cleaned(in_force: &ConfigMap) -> bool {
+    is_compacted(in_force) && !is_same(LEAST_LAG, in_force.get(LEAST_LAG), ANY_TIME)
+}
+
 /// `None`: this key deletes nothing.
 pub fn limit(configs: &ConfigMap, key: &str) -> Option<i64> {
-    let deletes = configs.get(POLICY).is_none_or(|list| split_list(list).any(|word| word == "delete"));
-    number(configs, key).filter(|limit| deletes && *limit >= 0)
+    number(configs, key).filter(|limit| deletes(configs) && *limit >= 0)
 }
 
 /// The size of the largest batch that a topic with these configs takes.
@@ -94,13 +119,9 @@ pub fn largest_batch_bytes(in_force: &ConfigMap) -> usize {
     usize::try_from(largest.min(number(in_force, "segment.bytes").unwrap_or(largest))).unwrap_or(0)
 }
 
-/// What the topic needs during the restore. It `stays_compacted` unless it gets records without keys.
-pub fn to_borrow(
-    saved: &SavedTopic,
-    stays_compacted: bool,
-    in_force: &ConfigMap,
-    replicas: i16,
-) -> Candidates {
+/// What the topic needs during the restore. It gets its final policy at once, because some targets never change that.
+pub fn to_borrow(saved: &SavedTopic, in_force: &ConfigMap, replicas: i16) -> Candidates {
+    let stays_compacted = is_compacted(&saved.configs);
     let mut needed = vec![
         (POLICY, saved.configs.get(POLICY).filter(|_| stays_compacted).map_or("delete", String::as_str)),
         (RETENTION_MS, UNLIMITED),
@@ -136,9 +157,13 @@ pub fn to_borrow(
     candidates
 }
 
-/// Without this borrowed key, Kafka could delete or change records. Without another one, it only refuses some.
+/// Without this borrowed key, Kafka could lose or change records. Without another one, it only refuses or compacts some.
 pub fn is_essential(key: &str) -> bool {
-    keeps_records(key) || key == TIMESTAMP_TYPE
+    [RETENTION_MS, RETENTION_BYTES, POLICY, TIMESTAMP_TYPE].contains(&key)
+}
+
+pub fn deleting_policy() -> ConfigMap {
+    ConfigMap::from([(POLICY.to_owned(), "delete".to_owned())])
 }
 
 pub fn as_changes(values: &ConfigMap) -> Changes {
@@ -146,6 +171,16 @@ pub fn as_changes(values: &ConfigMap) -> Changes {
 }
 
 impl Shown {
+    /// `own` is the source of the values that are set on the resource itself.
+    pub fn of(configs: Vec<DescribeConfigsResourceResult>, own: ConfigSource) -> Shown {
+        let mut shown = Shown::default();
+        for config in configs {
+            let (key, value) = (config.name.to_string(), config.value.unwrap_or_default().to_string());
+            shown.own.extend((config.config_source == own.code()).then(|| (key.clone(), value.clone())));
+            shown.in_force.insert(key, value);
+        }
+        shown
+    }
     /// Whether the topic has these changes, as far as Kafka shows their keys.
     pub fn has(&self, changes: &Changes) -> bool {
         changes.iter().all(|(key, value)| match value {
@@ -185,12 +220,10 @@ impl Loan {
 
     /// The needed values that somebody has changed, also those that the topic had without a loan. A higher limit for
     /// batches does no harm.
-    pub fn taken_away(&self, in_force: &ConfigMap) -> ConfigMap {
+    pub fn taken_away(&self, at_source: &ConfigMap, in_force: &ConfigMap) -> ConfigMap {
         let mut needed =
             vec![(RETENTION_MS, UNLIMITED), (RETENTION_BYTES, UNLIMITED), (TIMESTAMP_TYPE, "CreateTime")];
-        let may_be_compacted =
-            self.borrowed.contains_key(LEAST_LAG) || is_same(LEAST_LAG, in_force.get(LEAST_LAG), ANY_TIME);
-        needed.extend((is_compacted(in_force) && !may_be_compacted).then_some((POLICY, "delete")));
+        needed.extend((is_compacted(in_force) && !is_compacted(at_source)).then_some((POLICY, "delete")));
         let needed = needed.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned()));
         let mut changed = ConfigMap::from_iter(needed.chain(self.borrowed.clone()));
         changed.retain(|key, value| {
@@ -226,10 +259,19 @@ impl Loan {
     /// Whether Kafka would delete records that the source keeps, if the topic did not get the wanted value of this key.
     pub fn endangers_records(&self, key: &str, wanted: &ConfigMap, shown: &Shown) -> bool {
         let instead = if self.borrowed.contains_key(key) { &self.replaced } else { &shown.in_force };
-        let is_limit = KEEPING.contains(&key) || key == "delete.retention.ms";
+        let is_limit = if is_about_compaction(key) {
+            is_compacted(wanted)
+        } else {
+            KEEPING.contains(&key) && deletes(wanted)
+        };
         let keeps_less = |wanted: &String| instead.get(key).is_none_or(|instead| is_longer(wanted, instead));
         key == POLICY || (is_limit && wanted.get(key).is_some_and(keeps_less))
     }
+}
+
+/// With a lower value, Kafka only removes replaced values and tombstones sooner.
+pub fn is_about_compaction(key: &str) -> bool {
+    [LEAST_LAG, TOMBSTONES_MS].contains(&key)
 }
 
 /// After a change of this key, Kafka could delete records.

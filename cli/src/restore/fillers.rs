@@ -4,6 +4,8 @@
 //! nothing about them: a filler's sequence follows from its offset, so Kafka refuses one that comes late or twice.
 //! Fillers have no timestamp, which keeps them out of Kafka's time index. But see `hide_records`.
 
+use std::time::Duration;
+
 use broker::mirror::to_kafka::push::{Event, Load, Route};
 use bytes::Bytes;
 use common::process::fault;
@@ -16,7 +18,9 @@ use protocol::record_batch::{
     BatchBuilder, Compression, HEADER_BYTES, NO_TIMESTAMP, set_compression, set_producer,
 };
 
+use super::configs;
 use super::kafka::{Ends, Kafka, Place, TIMEOUT_MS, check, ends, passing, topic_name};
+use super::offsets::FILLERS_A_SECOND;
 use super::push::{Partition, foreign_write};
 use crate::failure::Failure;
 
@@ -27,9 +31,10 @@ const BATCHES_BEFORE_DELETION: usize = 100;
 const SEQUENCES: i64 = 1 << 31;
 const ZSTD_LEVEL: i32 = 3;
 
-pub fn batch(count: i64) -> Result<Vec<u8>, Failure> {
+/// A compacted topic takes only records with a key.
+pub fn batch(count: i64, has_keys: bool) -> Result<Vec<u8>, Failure> {
     let mut builder = BatchBuilder::new();
-    (0..count).for_each(|_| builder.push(NO_TIMESTAMP, None, None, &[]));
+    (0..count).for_each(|_| builder.push(NO_TIMESTAMP, has_keys.then_some(&[][..]), None, &[]));
     let plain = builder.build();
     let body = zstd::bulk::compress(&plain[HEADER_BYTES..], ZSTD_LEVEL);
     let mut packed =
@@ -67,7 +72,7 @@ async fn round(of: &Partition<'_>, start: i64, address: &str, route: &Route) -> 
             break;
         }
         if built.0 != count {
-            built = (count, batch(count)?);
+            built = (count, batch(count, configs::is_compacted(&of.topic.planned.saved.configs))?);
         }
         set_producer(&mut built.1, of.steps.producer_id, FILLER_EPOCH, (end % SEQUENCES) as i32);
         // A batch goes alone, because a producer that Kafka has forgotten may begin at any sequence.
@@ -82,6 +87,8 @@ async fn round(of: &Partition<'_>, start: i64, address: &str, route: &Route) -> 
             _ => return Err(Failure::not_told("a filler record")),
         }
         fault::point("restore.filled", of.name()).await;
+        of.meter.advance(0, count as f64 / FILLERS_A_SECOND);
+        of.steps.kafka.advances_in(Duration::ZERO);
         of.meter.say(&format!("Advanced {} to offset {} of {}.", of.name(), number(end), number(start)));
     }
     Ok(log_end == start)

@@ -2,12 +2,21 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use protocol::ErrorCode;
+use protocol::messages::alter_share_group_offsets_request::{
+    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
+};
+use protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use protocol::messages::{FindCoordinatorRequest, GroupId, OffsetCommitRequest, OffsetFetchRequest};
+use protocol::messages::{
+    AlterShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest, FindCoordinatorRequest, GroupId,
+    OffsetCommitRequest, OffsetFetchRequest,
+};
+use protocol::{ApiKey, ErrorCode};
 
-use super::kafka::{Kafka, address, check, topic_name};
+use super::account::Kind;
+use super::backup::{Backup, Loss};
+use super::kafka::{Kafka, address, check, lasting, topic_name};
 use super::topics::by_name;
 use crate::admin::text;
 use crate::failure::Failure;
@@ -16,6 +25,9 @@ use crate::failure::Failure;
 pub const OFFSETS_BY_NAME: i16 = 7;
 /// The same for OffsetFetch, which names several groups in it.
 const SEVERAL_GROUPS: i16 = 8;
+const SEVERAL_COORDINATORS: i16 = 4;
+/// Kafka 4.2 has brought it. Earlier versions set no start offset of a group that they do not know.
+const START_OFFSETS_WITH_LAG: i16 = 1;
 /// Each commit needs a connection of its own.
 pub const GROUPS_AT_ONCE: usize = 64;
 /// A group may have offsets of many partitions.
@@ -37,6 +49,11 @@ pub struct Commit<'a> {
 pub type Offsets = HashMap<(String, i32), i64>;
 
 async fn coordinator(kafka: &Kafka, group: &str) -> Result<String, Failure> {
+    if kafka.version(ApiKey::FindCoordinator) < Some(SEVERAL_COORDINATORS) {
+        let found = kafka.ask(FindCoordinatorRequest::default().with_key(text(group))).await?;
+        check("its coordinator", found.error_code, found.error_message.as_deref())?;
+        return Ok(address(&found.host, found.port));
+    }
     let send = async |groups: Vec<String>| {
         let request = FindCoordinatorRequest::default()
             .with_coordinator_keys(groups.iter().map(|it| text(it)).collect());
@@ -47,7 +64,42 @@ async fn coordinator(kafka: &Kafka, group: &str) -> Result<String, Failure> {
     Ok(address(&found.host, found.port))
 }
 
-async fn fetch_at(kafka: &Kafka, coordinator: &str, group: &str) -> Result<Offsets, Failure> {
+/// The answers for both kinds of groups, and for one or several groups, have the same fields under other types.
+macro_rules! offsets_of {
+    ($told:expr, $name:ident, $offset:ident) => {{
+        let (told, mut offsets) = ($told, Offsets::new());
+        check("Kafka answers", told.error_code, None)?;
+        for topic in &told.topics {
+            for partition in &topic.partitions {
+                check("Kafka answers", partition.error_code, None)?;
+                let key = (topic.$name.to_string(), partition.partition_index);
+                offsets.extend((partition.$offset >= 0).then_some((key, partition.$offset)));
+            }
+        }
+        Ok(offsets)
+    }};
+}
+
+async fn fetch_at(kafka: &Kafka, coordinator: &str, group: &str, is_share: bool) -> Result<Offsets, Failure> {
+    let id = GroupId(text(group));
+    if is_share {
+        let asked = DescribeShareGroupOffsetsRequestGroup::default().with_group_id(id).with_topics(None);
+        let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![asked]);
+        let told = kafka.ask_at(coordinator, request, 0).await?.groups.pop();
+        let told = told.ok_or_else(|| Failure::not_told("a share group"))?;
+        if told.error_code == ErrorCode::GroupIdNotFound.code() {
+            return Ok(Offsets::new());
+        }
+        return offsets_of!(told, topic_name, start_offset);
+    }
+    if kafka.version(ApiKey::OffsetFetch) < Some(SEVERAL_GROUPS) {
+        let request = OffsetFetchRequest::default().with_group_id(id).with_topics(None);
+        return offsets_of!(
+            kafka.ask_at(coordinator, request, SEVERAL_GROUPS).await?,
+            name,
+            committed_offset
+        );
+    }
     let send = async |groups: Vec<String>| {
         let asked = |id: &String| {
             OffsetFetchRequestGroup::default().with_group_id(GroupId(text(id))).with_topics(None)
@@ -57,21 +109,70 @@ async fn fetch_at(kafka: &Kafka, coordinator: &str, group: &str) -> Result<Offse
             it.group_id.as_str()
         }))
     };
-    let (told, mut offsets) =
-        (kafka.broker(coordinator).offsets.ask(group.to_owned(), WEIGHT, send).await?, Offsets::new());
-    check("Kafka answers", told.error_code, None)?;
-    for topic in &told.topics {
-        for partition in &topic.partitions {
-            check("Kafka answers", partition.error_code, None)?;
-            let key = (topic.name.to_string(), partition.partition_index);
-            offsets.extend((partition.committed_offset >= 0).then_some((key, partition.committed_offset)));
-        }
-    }
-    Ok(offsets)
+    offsets_of!(
+        kafka.broker(coordinator).offsets.ask(group.to_owned(), WEIGHT, send).await?,
+        name,
+        committed_offset
+    )
 }
 
-pub async fn fetch(kafka: &Kafka, group: &str) -> Result<Offsets, Failure> {
-    fetch_at(kafka, &coordinator(kafka, group).await?, group).await
+pub async fn fetch(kafka: &Kafka, group: &str, is_share: bool) -> Result<Offsets, Failure> {
+    kafka.patiently(async || fetch_at(kafka, &coordinator(kafka, group).await?, group, is_share).await).await
+}
+
+/// Turns each share group whose start offsets the target cannot take into a loss.
+pub async fn check_share_groups(kafka: &Kafka, backup: &mut Backup) -> Result<(), Failure> {
+    let is_served = kafka.version(ApiKey::AlterShareGroupOffsets).is_some()
+        && kafka.version(ApiKey::DescribeShareGroupOffsets) >= Some(START_OFFSETS_WITH_LAG);
+    for group in &backup.share_groups {
+        let refusal = match is_served {
+            true => lasting(Box::pin(fetch(kafka, group, true)).await)?.err(),
+            false => Some("Kafka takes them from version 4.2 on".to_owned()),
+        };
+        if let Some(refusal) = refusal {
+            backup.groups.remove(group);
+            backup.losses.push(Loss::new(
+                Kind::GroupOffsets,
+                group,
+                &format!("it is a share group. {refusal}"),
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Gives Kafka's error codes.
+async fn commit(
+    kafka: &Kafka,
+    coordinator: &str,
+    request: OffsetCommitRequest,
+    is_share: bool,
+) -> Result<Vec<i16>, Failure> {
+    if !is_share {
+        let answer = kafka.ask_at(coordinator, request, OFFSETS_BY_NAME).await?;
+        return Ok(answer
+            .topics
+            .iter()
+            .flat_map(|topic| &topic.partitions)
+            .map(|it| it.error_code)
+            .collect());
+    }
+    let topics = request.topics.into_iter().map(|OffsetCommitRequestTopic { name, partitions, .. }| {
+        let partitions = partitions.iter().map(|it| {
+            let partition =
+                AlterShareGroupOffsetsRequestPartition::default().with_partition_index(it.partition_index);
+            partition.with_start_offset(it.committed_offset)
+        });
+        AlterShareGroupOffsetsRequestTopic::default()
+            .with_topic_name(name)
+            .with_partitions(partitions.collect())
+    });
+    let request = AlterShareGroupOffsetsRequest::default()
+        .with_group_id(request.group_id)
+        .with_topics(topics.collect());
+    let answer = kafka.ask_at(coordinator, request, 0).await?;
+    let partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
+    Ok([answer.error_code].into_iter().chain(partitions.map(|it| it.error_code)).collect())
 }
 
 impl Commit<'_> {
@@ -85,9 +186,14 @@ impl Commit<'_> {
 }
 
 /// Describes each offset that the group has kept in place of the saved one.
-pub async fn restore(kafka: &Kafka, group: &str, commits: &[Commit<'_>]) -> Result<Vec<String>, Failure> {
+pub async fn restore(
+    kafka: &Kafka,
+    group: &str,
+    is_share: bool,
+    commits: &[Commit<'_>],
+) -> Result<Vec<String>, Failure> {
     let coordinator = coordinator(kafka, group).await?;
-    let present = fetch_at(kafka, &coordinator, group).await?;
+    let present = fetch_at(kafka, &coordinator, group, is_share).await?;
     let (mut due, mut kept) = (BTreeMap::<&str, Vec<OffsetCommitRequestPartition>>::new(), Vec::new());
     for commit in commits {
         let Commit { topic, partition, offset, .. } = *commit;
@@ -110,18 +216,20 @@ pub async fn restore(kafka: &Kafka, group: &str, commits: &[Commit<'_>]) -> Resu
     });
     let request =
         OffsetCommitRequest::default().with_group_id(GroupId(text(group))).with_topics(topics.collect());
-    let answer = kafka.ask_at(&coordinator, request, OFFSETS_BY_NAME).await?;
-    for partition in answer.topics.iter().flat_map(|topic| &topic.partitions) {
-        match ErrorCode::from_peer(partition.error_code) {
-            ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration | ErrorCode::RebalanceInProgress => {
+    for code in commit(kafka, &coordinator, request, is_share).await? {
+        match ErrorCode::from_peer(code) {
+            ErrorCode::NonEmptyGroup
+            | ErrorCode::UnknownMemberId
+            | ErrorCode::IllegalGeneration
+            | ErrorCode::RebalanceInProgress => {
                 return Err(Failure::refused(format!(
                     "group {group} has members, so Kafka refuses them. Stop its consumers, and repeat the command"
                 )));
             }
-            _ => check("Kafka answers", partition.error_code, None)?,
+            _ => check("Kafka answers", code, None)?,
         }
     }
-    let stored = fetch_at(kafka, &coordinator, group).await?;
+    let stored = fetch_at(kafka, &coordinator, group, is_share).await?;
     match commits.iter().find(|commit| commit.present(&stored).is_none()) {
         Some(Commit { topic, partition, .. }) => Err(Failure::timed_out(format!(
             "Kafka does not show the offset of {group} in {topic}-{partition}"

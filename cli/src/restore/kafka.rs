@@ -1,6 +1,6 @@
 //! The connections to the target. `Failure::TimedOut` stands here for each error that is worth a retry.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
@@ -9,6 +9,7 @@ use broker::mirror::to_kafka::push::{Event, Lines, Load, Route, Target, Want};
 use common::client::{Connection, Dialer};
 use common::config::HostPort;
 use common::ids::LeaderEpoch;
+use common::words::some_of;
 use futures::{StreamExt, TryStreamExt, stream};
 use kagami_mirror::reason::Reason;
 use protocol::messages::create_topics_request::CreatableTopic;
@@ -23,11 +24,12 @@ use protocol::messages::metadata_response::{MetadataResponseBroker, MetadataResp
 use protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use protocol::messages::{FetchRequest, InitProducerIdRequest, MetadataRequest, MetadataResponse, TopicName};
 use protocol::{ApiKey, ApiRequest, ErrorCode};
-use tokio::sync::{Mutex, Semaphore};
+use tokio::sync::{Mutex, OnceCell, Semaphore};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
 use super::combined::Combined;
+use super::configs::Changes;
 use crate::admin::text;
 use crate::failure::Failure;
 use crate::session::Session;
@@ -56,7 +58,48 @@ const LASTING: [ErrorCode; 8] = [
     ErrorCode::PolicyViolation,
 ];
 
+/// Each with the lowest version that will do. Metadata has the ids of topics since version 10.
+const NEEDED: [(ApiKey, i16); 12] = [
+    (ApiKey::Metadata, 10),
+    (ApiKey::CreateTopics, 5),
+    (ApiKey::DescribeConfigs, 1),
+    (ApiKey::IncrementalAlterConfigs, 0),
+    (ApiKey::InitProducerId, 0),
+    (ApiKey::Produce, 3),
+    (ApiKey::Fetch, 4),
+    (ApiKey::ListOffsets, 1),
+    (ApiKey::ListGroups, 0),
+    (ApiKey::FindCoordinator, 0),
+    (ApiKey::OffsetFetch, 2),
+    (ApiKey::OffsetCommit, 2),
+];
+/// Only some restores need these.
+const OPTIONAL: [ApiKey; 11] = [
+    ApiKey::AddPartitionsToTxn,
+    ApiKey::AlterClientQuotas,
+    ApiKey::AlterShareGroupOffsets,
+    ApiKey::CreateAcls,
+    ApiKey::DeleteAcls,
+    ApiKey::DeleteRecords,
+    ApiKey::DescribeAcls,
+    ApiKey::DescribeClientQuotas,
+    ApiKey::DescribeCluster,
+    ApiKey::DescribeShareGroupOffsets,
+    ApiKey::WriteTxnMarkers,
+];
+
+type Validation = Rc<OnceCell<CreatableTopicResult>>;
+
 pub struct Kafka {
+    site: Site,
+    /// The highest that one of the brokers serves.
+    versions: BTreeMap<ApiKey, i16>,
+    /// When some part of the restore has last advanced, or when Kafka has promised that one can.
+    advanced: Cell<Instant>,
+    told: Cell<Option<Instant>>,
+    turn: Cell<usize>,
+    /// By the replicas and the configs of a new topic.
+    pub validations: RefCell<HashMap<(i16, Changes), Validation>>,
     session: Mutex<Session>,
     dialer: Dialer,
     lines: Lines,
@@ -146,22 +189,6 @@ pub fn lasting_refusal(sent: &Event) -> Option<ErrorCode> {
     answers.iter().find_map(|it| it.err()).filter(|error| LASTING.contains(error))
 }
 
-/// Repeats the attempt while its trouble may pass.
-pub async fn patiently<T>(mut attempt: impl AsyncFnMut() -> Result<T, Failure>) -> Result<T, Failure> {
-    let (began, mut has_told) = (Instant::now(), false);
-    loop {
-        match attempt().await {
-            Err(Failure::TimedOut(why)) if began.elapsed() < PATIENCE => {
-                if began.elapsed() > SILENCE && !std::mem::replace(&mut has_told, true) {
-                    eprintln!("kagami: {why}; trying again");
-                }
-            }
-            other => return other,
-        }
-        sleep(PAUSE).await;
-    }
-}
-
 pub async fn ends(route: &Route) -> Result<Ends, Failure> {
     match route.ask(Want::Ends).await.map_err(passing)? {
         Event::Ends { log_start, log_end, high_watermark } => Ok(Ends { log_start, log_end, high_watermark }),
@@ -174,9 +201,16 @@ impl Kafka {
         Session::new(site, ANSWER_TIME, CLIENT_ID)
     }
 
-    pub fn new(site: &Site) -> Result<Kafka, Failure> {
+    /// Refuses a target that lacks a request, because the restore would find that only after its first writes.
+    pub async fn new(site: &Site) -> Result<Kafka, Failure> {
         let dialer = Dialer { security: site.security()?, ..Dialer::new(CLIENT_ID) };
-        Ok(Kafka {
+        let mut kafka = Kafka {
+            site: site.clone(),
+            versions: BTreeMap::new(),
+            advanced: Cell::new(Instant::now()),
+            told: Cell::default(),
+            turn: Cell::default(),
+            validations: RefCell::default(),
             session: Mutex::new(Kafka::session_of(site)?),
             lines: Lines::new(dialer.clone()),
             dialer,
@@ -188,7 +222,81 @@ impl Kafka {
             coordinators: Combined::default(),
             leaders: RefCell::default(),
             seen: RefCell::default(),
-        })
+        };
+        // The first request tells at once if no broker answers.
+        kafka.brokers().await?;
+        let connection = kafka.patiently(async || kafka.connect(&kafka.any_broker().await?).await).await?;
+        let keys = NEEDED.into_iter().map(|(key, _)| key).chain(OPTIONAL);
+        kafka.versions = keys.filter_map(|key| Some((key, connection.version_of(key)?))).collect();
+        let lacking = NEEDED.into_iter().filter(|(key, lowest)| kafka.version(*key) < Some(*lowest));
+        let lacking = some_of(lacking.map(|(key, lowest)| match kafka.version(key) {
+            Some(_) => format!("version {lowest} of {}", key.name()),
+            None => key.name().to_owned(),
+        }));
+        if !lacking.is_empty() {
+            return Err(Failure::refused(format!(
+                "the target does not serve {lacking}, so no restore could finish. Nothing was changed"
+            )));
+        }
+        Ok(kafka)
+    }
+
+    /// `None`: the target lacks the API.
+    pub fn version(&self, key: ApiKey) -> Option<i16> {
+        self.versions.get(&key).copied()
+    }
+
+    pub fn unserved(&self) -> Vec<ApiKey> {
+        OPTIONAL.into_iter().filter(|key| self.version(*key).is_none()).collect()
+    }
+
+    pub fn advances_in(&self, wait: Duration) {
+        self.advanced.set(self.advanced.get().max(Instant::now() + wait));
+    }
+
+    /// One part of the restore may wait behind all the others.
+    pub fn has_patience(&self, waiting_since: Instant) -> bool {
+        waiting_since.max(self.advanced.get()).elapsed() < PATIENCE
+    }
+
+    /// Repeats the attempt while its trouble may pass.
+    pub async fn patiently<T>(
+        &self,
+        mut attempt: impl AsyncFnMut() -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let (began, mut has_told) = (Instant::now(), false);
+        loop {
+            match attempt().await {
+                Err(Failure::TimedOut(why)) if self.has_patience(began) => {
+                    if began.elapsed() > SILENCE && !std::mem::replace(&mut has_told, true) && self.may_tell()
+                    {
+                        eprintln!("kagami: {why}; trying again");
+                    }
+                }
+                other => return other,
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    /// Hundreds of topics can wait for one cause.
+    fn may_tell(&self) -> bool {
+        let is_due = self.told.get().is_none_or(|told| told.elapsed() > SILENCE);
+        self.told.set(if is_due { Some(Instant::now()) } else { self.told.get() });
+        is_due
+    }
+
+    /// Kafka answers nothing else on a connection for as long as it throttles a request there.
+    pub async fn ask_apart<R: ApiRequest>(&self, request: R) -> Result<R::Response, Failure> {
+        Box::pin(Kafka::session_of(&self.site)?.call(request)).await
+    }
+
+    pub async fn any_broker(&self) -> Result<String, Failure> {
+        let brokers = self.brokers().await?;
+        // The last one may be down.
+        let turn = self.turn.replace(self.turn.get().wrapping_add(1));
+        let address = turn.checked_rem(brokers.len()).map(|index| brokers[index].clone());
+        address.ok_or_else(|| Failure::timed_out("the target names no broker"))
     }
 
     /// Asks any broker.
@@ -212,14 +320,6 @@ impl Kafka {
             });
         };
         Ok(connection)
-    }
-
-    /// `None`: the broker lacks the API.
-    pub async fn version_at(&self, address: &str, key: ApiKey) -> Result<Option<i16>, Failure> {
-        let connection = self.connect(address).await?;
-        let version = connection.version_of(key);
-        self.broker(address).idle.borrow_mut().push(connection);
-        Ok(version)
     }
 
     /// Asks one broker, in this version at most.
@@ -283,7 +383,7 @@ impl Kafka {
     }
 
     pub async fn new_producer_id(&self) -> Result<i64, Failure> {
-        patiently(async || {
+        self.patiently(async || {
             let request = InitProducerIdRequest::default().with_transactional_id(None);
             let told = self.ask(request.with_transaction_timeout_ms(i32::MAX)).await?;
             check("a producer id", told.error_code, None).map(|()| told.producer_id.0)
@@ -335,7 +435,7 @@ impl Kafka {
         place: Place<'_>,
         mut attempt: impl AsyncFnMut(&str, &Route) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
-        patiently(async || {
+        self.patiently(async || {
             let (address, route) = self.route(place).await?;
             attempt(&address, &route).await.inspect_err(|_| self.forget_leaders(place.topic))
         })
@@ -372,7 +472,8 @@ impl Kafka {
     /// Gives `Event::Sent`.
     pub async fn send(&self, place: Place<'_>, loads: VecDeque<Load>) -> Result<Event, Failure> {
         let (address, route) = self.route(place).await?;
-        if !loads.is_empty() && !Box::pin(self.has_id(&address, place)).await? {
+        let can_check = self.version(ApiKey::Fetch) >= Some(FETCH_BY_ID);
+        if can_check && !loads.is_empty() && !Box::pin(self.has_id(&address, place)).await? {
             return Err(Failure::timed_out(format!("{address} does not know the topic's id")));
         }
         route.ask(Want::Send(loads)).await.map_err(passing)

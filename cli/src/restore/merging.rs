@@ -21,6 +21,8 @@ pub struct Seen<'a> {
     pub timestamp: i64,
     /// The key, the value and the headers.
     pub content: &'a [u8],
+    pub key: Option<&'a [u8]>,
+    pub is_tombstone: bool,
 }
 
 /// The records of one batch that have not been taken yet.
@@ -64,7 +66,18 @@ impl<'a> Unpacked<'a> {
             TimestampType::CreateTime => self.header.base_timestamp.wrapping_add(record.timestamp_delta),
         };
         let offset = self.header.base_offset.saturating_add(record.offset_delta.into());
-        Some(Seen { offset, timestamp, content: content_of(&rest[..length]) })
+        let (key, is_tombstone) = (record.key, record.value.is_none());
+        Some(Seen { offset, timestamp, content: content_of(&rest[..length]), key, is_tombstone })
+    }
+
+    /// Takes the next record only if it is the wanted one.
+    pub fn take_if(&mut self, is_wanted: impl Fn(&Seen<'_>) -> bool) -> bool {
+        let before = (self.position, self.left);
+        let is_taken = self.take().is_some_and(|next| is_wanted(&next));
+        if !is_taken {
+            (self.position, self.left) = before;
+        }
+        is_taken
     }
 }
 
@@ -110,7 +123,7 @@ fn join(row: &[Batch<'_>], most_bytes: usize, out: &mut BytesMut) -> Result<(), 
             out.extend_from_slice(batch.bytes);
             continue;
         };
-        while let Some(Seen { offset, timestamp, content }) = records.take() {
+        while let Some(Seen { offset, timestamp, content, .. }) = records.take() {
             finish(
                 open.take_if(|it| it.piece.end() != offset || it.size_bytes() + content.len() > most_bytes),
                 out,

@@ -6,27 +6,35 @@
 //!
 //! The restore keeps one `account` of all that the point should hold (ADR 167). Only that decides how the command ends.
 //!
-//! - `point` reads the `backup` from the `bucket`, with `saved_access` and `older_points`. `survey` looks at the target.
-//! - `plan` decides, with the rules for `configs`, `overdue` records and the `room` on disks. `screen` shows it.
+//! - `point` reads the `backup` from the `bucket`, with `saved_groups`, `saved_access` and `older_points`. `gaps` counts
+//!   the offsets without a record, and `survey` looks at the target.
+//! - `plan` decides, with the rules for `offsets`, `closing` ACLs, `configs`, `overdue` records and the `room` on disks.
+//!   `screen` shows it.
 //! - `steps` carries the plan out, and `report` tells the result. `state` stores the `progress` of each topic,
 //!   and at the end its `receipt`.
-//! - `topic_run` borrows and gives back the configs. `fillers` advances an empty log. `push` sends the `records` after
-//!   their `merging`, while it watches the `disks`, and `compare` reads them back. `groups` and `access` come last.
+//! - `access` closes the topics. `topic_run` borrows and gives back the configs. `fillers` advances an empty log. `push`
+//!   sends the `records` after their `merging`, while it watches the `disks`, and `compare` reads them back.
+//!   `group_configs`, `groups` and the rest of `access` come last.
 //! - `kafka` has the connections, and `topics` the requests about topics. Many topics share a request (`combined`).
 
 mod access;
 pub mod account;
+mod arguments;
 pub mod backup;
 pub mod bucket;
+mod closing;
 mod combined;
 mod compare;
 mod configs;
 mod disks;
 mod fillers;
+mod gaps;
+mod group_configs;
 mod groups;
 mod kafka;
 mod merging;
 mod meter;
+mod offsets;
 mod older_points;
 mod overdue;
 mod plan;
@@ -38,6 +46,7 @@ pub mod records;
 mod report;
 mod room;
 mod saved_access;
+mod saved_groups;
 mod screen;
 mod state;
 mod steps;
@@ -48,118 +57,32 @@ mod topic_run;
 mod topics;
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 
-use clap::Args;
-use common::config::mirror::start::since_epoch_ms;
-use common::names::is_valid_topic_name;
 use common::process::clock::{Clock, SystemClock};
 use common::topic_patterns::TopicPatterns;
+use futures::future::try_join_all;
+use protocol::messages::MetadataResponse;
 use serde_json::json;
 
-use self::backup::{Choice, SavedTopic};
+pub use self::arguments::Arguments;
+use self::backup::{Backup, Choice, SavedTopic};
 use self::bucket::Bucket;
+use self::closing::AclMode;
 use self::kafka::Kafka;
 use self::plan::Plan;
 use self::point::Wanted;
 use self::progress::TopicState;
+use self::receipt::Receipt;
 use self::state::{Directory, Job};
 use self::steps::Steps;
 use crate::failure::{self, Failure};
-use crate::kafka_name::KafkaServers;
 use crate::session::Session;
-use crate::terminal::Consent;
 use crate::{dry_run, interrupt, output};
 
 /// A platform fills such topics by itself, so an excluded one shows no application at the target (ADR 80).
 const PLATFORM_PREFIXES: [&str; 2] = ["_", "strimzi."];
 const AFTER_LOST_POINT: &str = "An unfinished restore needs this point. Keep its topics at the target, because they \
     may have records that the bucket has lost";
-
-#[derive(Args)]
-#[command(after_help = examples!(
-    "kagami restore --from s3://bucket/paris --to kafka-admin.properties --same-offsets",
-    "kagami restore --from broker.properties --to paris --topic orders --as orders-restored --dry-run",
-))]
-pub struct Arguments {
-    /// The backup: an s3:// or az:// URL, a directory, or a broker's properties file. May be repeated: later ones win.
-    #[arg(long, value_name = "STORE", required = true)]
-    from: Vec<PathBuf>,
-    /// Apache Kafka 3.6 or later: a client properties file, a name as for --cluster, or HOST:PORT.
-    #[arg(long, value_name = "FILE|NAME|HOST:PORT")]
-    to: String,
-    #[command(flatten)]
-    servers: KafkaServers,
-    /// Only this topic. May be repeated. The default is all topics.
-    #[arg(long = "topic", value_name = "NAME")]
-    topics: Vec<String>,
-    /// Leave out the topics with this name, or those that match it as a regular expression. May be repeated.
-    #[arg(long = "exclude", value_name = "PATTERN")]
-    excluded: Vec<String>,
-    /// With one --topic: the name that the topic gets at Kafka.
-    #[arg(long = "as", value_name = "NAME", requires = "topics")]
-    new_name: Option<String>,
-    /// Begin each partition with its first batch that reaches this time. Compacted topics stay whole.
-    #[arg(long, value_name = "TIME")]
-    since: Option<String>,
-    /// With --topic: end each partition before its first batch that reaches this time, such as 2026-01-31T09:00:00Z.
-    #[arg(long, value_name = "TIME", requires = "topics")]
-    before: Option<String>,
-    /// Give each record its old offset. A compacted topic keeps its offsets only if --topic names it.
-    #[arg(long)]
-    same_offsets: bool,
-    /// The restore point, from `kagami remote points --config STORE`. The default is the newest one with the topics.
-    #[arg(long, value_name = "ID", value_parser = clap::value_parser!(i64).range(0..))]
-    point: Option<i64>,
-    /// If several clusters have written to the bucket: the owner whose points count.
-    #[arg(long, value_name = "ID", allow_hyphen_values = true)]
-    owner: Option<String>,
-    /// Where the command notes its progress, so that a repetition continues [default: below ~/.local/state/kagami].
-    #[arg(long, value_name = "DIRECTORY")]
-    directory: Option<PathBuf>,
-    /// The bytes a second that the command reads from the bucket, such as 500kB or 50MB.
-    #[arg(long, value_name = "RATE", value_parser = crate::brokers::rate)]
-    throttle: Option<u64>,
-    /// Do not read the restored records back from Kafka to compare them with the backup.
-    #[arg(long)]
-    no_compare: bool,
-    /// Restore the rest if the backup has lost some records or groups, also if that shows only during the restore.
-    #[arg(long)]
-    accept_loss: bool,
-    #[command(flatten)]
-    consent: Consent,
-}
-
-impl Arguments {
-    fn choice(&self) -> Result<Choice, Failure> {
-        let mut topics = self.topics.clone();
-        topics.sort();
-        topics.dedup();
-        if let Some(name) = topics.iter().chain(&self.new_name).find(|name| !is_valid_topic_name(name)) {
-            return Err(Failure::usage(format!("{name:?} is not the name of a topic")));
-        }
-        if self.new_name.is_some() && topics.len() > 1 {
-            return Err(Failure::usage("--as needs exactly one --topic"));
-        }
-        let time_ms = |flag: &str, time: &Option<String>| {
-            let wrong =
-                || Failure::usage(format!("{flag}: give a time with its zone, such as 2026-01-31T09:00:00Z"));
-            time.as_deref().map(|time| since_epoch_ms(time).ok_or_else(wrong)).transpose()
-        };
-        let (since_ms, before_ms) = (time_ms("--since", &self.since)?, time_ms("--before", &self.before)?);
-        if since_ms.zip(before_ms).is_some_and(|(since_ms, before_ms)| since_ms >= before_ms) {
-            return Err(Failure::usage("--since must be earlier than --before"));
-        }
-        Ok(Choice {
-            new_name: self.new_name.clone().filter(|name| !topics.contains(name)),
-            topics,
-            excluded: BTreeSet::from_iter(self.excluded.iter().cloned()).into_iter().collect(),
-            since_ms,
-            before_ms,
-            same_offsets: self.same_offsets,
-        })
-    }
-}
 
 fn refuse_for(obstacles: &[String]) -> Result<(), Failure> {
     if obstacles.is_empty() {
@@ -187,15 +110,60 @@ fn resumed(
     Ok(Some(state))
 }
 
+/// The receipts of the topics that the target has or hides, and those of them that a whole restore may rely on.
+async fn receipts(
+    (kafka, listing): (&Kafka, &MetadataResponse),
+    directory: &Directory,
+    (choice, shifted): (&Choice, &TopicPatterns),
+) -> Result<(Vec<Receipt>, Vec<Receipt>), Failure> {
+    let (all, mut present, mut valid) = (directory.receipts()?, Vec::new(), Vec::new());
+    let looks = try_join_all(all.iter().map(|receipt| Box::pin(receipt.still_holds(kafka)))).await?;
+    let ids = BTreeSet::from_iter(listing.topics.iter().map(|topic| topic.topic_id));
+    let shifted = shifted.choose(&all.iter().map(|receipt| receipt.name.as_str()).collect());
+    for (receipt, holds) in all.iter().zip(looks) {
+        present.extend((holds.is_none() || ids.contains(&receipt.id)).then(|| receipt.clone()));
+        let may_shift =
+            shifted.contains(receipt.name.as_str()) || (receipt.had_costly_gaps && choice.same_offsets);
+        valid.extend(
+            (holds != Some(false))
+                .then(|| Receipt { is_shifted: receipt.is_shifted && !may_shift, ..receipt.clone() }),
+        );
+    }
+    Ok((present, valid))
+}
+
+/// Decides which topics keep their offsets, and measures their gaps. Returns whether this user may pad them.
+async fn choose_offsets(
+    (kafka, bucket): (&Kafka, &Bucket),
+    backup: &mut Backup,
+    (choice, patterns): (&Choice, &TopicPatterns),
+    earlier: Option<&Job>,
+) -> Result<bool, Failure> {
+    let topics = &mut backup.topics;
+    let shifted = match earlier {
+        Some(job) => job.shifted.clone().unwrap_or_else(|| offsets::shifted_by_release(topics, choice)),
+        None => offsets::shifted_by_flags(topics, choice, patterns),
+    };
+    topics.iter_mut().for_each(|saved| saved.keeps_offsets = !shifted.contains(&saved.name));
+    let Some(kept) = topics.iter().find(|saved| saved.keeps_offsets) else { return Ok(false) };
+    let may_pad = kafka.patiently(async || survey::may_pad(kafka, &kept.new_name).await).await?;
+    Box::pin(bucket.measure_gaps(topics, !may_pad && earlier.is_none())).await?;
+    let costly = if earlier.is_none() { offsets::shifted_for_their_gaps(topics, choice) } else { Vec::new() };
+    topics.iter_mut().for_each(|saved| saved.keeps_offsets &= !costly.contains(&saved.name));
+    Ok(may_pad)
+}
+
 pub async fn run(arguments: Arguments) -> Result<(), Failure> {
     let (choice, site, consent) =
         (arguments.choice()?, arguments.servers.site(&arguments.to, "--to")?, arguments.consent);
     consent.require()?;
     common::process::descriptors::raise_limit();
-    let excluded = TopicPatterns::new(&choice.excluded)
-        .map_err(|error| Failure::usage(format!("--exclude: {error}")))?;
+    let patterns =
+        |flag: &str, all| TopicPatterns::new(all).map_err(|error| Failure::usage(format!("{flag}: {error}")));
+    let (excluded, shifted) =
+        (patterns("--exclude", &choice.excluded)?, patterns("--shift-offsets", &choice.shifted)?);
     let bucket = Bucket::open(&arguments.from, arguments.throttle)?;
-    let kafka = Kafka::new(&site)?;
+    let kafka = Box::pin(Kafka::new(&site)).await?;
     let cluster_id = kafka.cluster_id().await?;
     let directory = Directory::new(arguments.directory.as_deref(), &cluster_id, &choice);
 
@@ -204,8 +172,11 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
     let abandoned = earlier.take_if(|job| are_deleted && job.cluster_id == cluster_id);
     let (mut owner, mut point) = (arguments.owner.clone(), arguments.point);
     if let Some(job) = &earlier {
+        // A release without that flag shifted by default.
+        let shifted = if job.shifted.is_some() { &choice.shifted } else { &job.choice.shifted };
         let is_same = job.cluster_id == cluster_id
-            && choice.continues(&job.choice)
+            && Choice { shifted: shifted.clone(), ..choice.clone() }.continues(&job.choice)
+            && arguments.at.ms.is_none_or(|at_ms| job.at_ms == Some(at_ms))
             && point.is_none_or(|point| point == job.point)
             && owner.as_ref().is_none_or(|owner| *owner == job.owner);
         if !is_same {
@@ -216,11 +187,12 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
             )));
         }
         (owner, point) = (Some(job.owner.clone()), Some(job.point));
+    } else {
+        point = point.or(Box::pin(arguments.at.in_store(bucket.objects.store(), &mut owner)).await?);
     }
-    let now_ms = SystemClock::new().now_ms();
-    let (listing, mut receipts) = (kafka.metadata(None).await?, directory.receipts()?);
-    let present = BTreeSet::from_iter(listing.topics.iter().map(|topic| topic.topic_id));
-    receipts.retain(|receipt| present.contains(&receipt.id));
+    let (now_ms, listing) = (SystemClock::new().now_ms(), kafka.metadata(None).await?);
+    let (restored, mut receipts) =
+        Box::pin(receipts((&kafka, &listing), &directory, (&choice, &shifted))).await?;
     let wanted =
         Wanted { choice: &choice, excluded: &excluded, receipts: &receipts, owner: owner.as_deref(), point };
     let mut backup = Box::pin(bucket.read(wanted, now_ms)).await.map_err(|why| match (&earlier, &why) {
@@ -236,24 +208,44 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
     let names = listing.topics.iter().filter_map(|topic| topic.name.as_deref()).map(|name| name.as_str());
     let mut ours = excluded
         .choose(&names.filter(|name| PLATFORM_PREFIXES.iter().any(|it| name.starts_with(it))).collect());
-    ours.extend(receipts.iter().filter(|it| !it.has_all_access).map(|it| it.name.as_str()));
+    ours.extend(restored.iter().filter(|it| !it.has_all_access).map(|it| it.name.as_str()));
+    let may_pad =
+        Box::pin(choose_offsets((&kafka, &bucket), &mut backup, (&choice, &shifted), earlier.as_ref()))
+            .await?;
+    Box::pin(groups::check_share_groups(&kafka, &mut backup)).await?;
     let mut target =
         Box::pin(survey::take(&kafka, &site, &backup, (&listing, &|name| ours.contains(name)))).await?;
+    target.may_pad = may_pad;
+    target.acl_mode = match &earlier {
+        _ if arguments.no_acls => AclMode::Off,
+        Some(Job { shifted: None, .. }) => AclMode::OnlyLast,
+        _ => AclMode::Closing,
+    };
     if let Some(job) = &earlier {
-        target.began_empty = job.began_empty;
+        (target.began_empty, target.is_begun) = (job.began_empty, true);
         for (saved, there) in backup.topics.iter().zip(&mut target.topics) {
             there.begun = resumed(&directory, saved, there.id)?;
         }
     }
 
-    let plan = Plan::of(&backup, &target, &choice, arguments.accept_loss);
+    let mut plan = Plan::of(&backup, &target, &choice, arguments.accept_loss);
+    if let Some(rate) = arguments.throttle {
+        let bytes: f64 = backup.topics.iter().map(|saved| saved.size_bytes() as f64).sum();
+        plan.seconds = plan.seconds.max(bytes * if arguments.no_compare { 1.0 } else { 2.0 } / rate as f64);
+    }
+    if !plan.must_shift.is_empty() {
+        let command = output::next(arguments.command_that_shifts(&plan.must_shift));
+        plan.obstacles.push(format!(
+            "To let only these topics begin at offset 0, and their groups move with them, run:\n    {command}"
+        ));
+    }
     if let Some(Job { point, .. }) = &earlier {
         println!("This continues an unfinished restore from point {point}, not a newer one. {giving_up}.\n");
     } else if let Some(Job { point, .. }) = &abandoned {
         println!("This restore begins anew. The topics of an unfinished one (point {point}) were deleted.\n");
     }
-    println!("{}\n", screen::preview(&plan, now_ms));
-    output::fields(json!({ "restore": screen::value(&plan) }));
+    println!("{}\n", screen::preview(&plan, &choice, now_ms));
+    output::fields(json!({ "restore": screen::value(&plan, now_ms) }));
     refuse_for(&plan.obstacles)?;
     if consent.dry_run {
         access::print_commands(&plan);
@@ -275,10 +267,18 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
             point: backup.point,
             began_empty: target.began_empty,
             producer_id: kafka.new_producer_id().await?,
+            shifted: Some(
+                backup.topics.iter().filter(|it| !it.keeps_offsets).map(|it| it.name.clone()).collect(),
+            ),
+            at_ms: arguments.at.ms,
         },
     };
     let _lock = directory.begin(&job, abandoned.as_ref())?;
-    interrupt::last_line("interrupted. To continue the restore, repeat the command".to_owned());
+    let repetition = arguments.command(Some(backup.point));
+    interrupt::last_line(format!("interrupted. To continue the restore, run: {repetition}"));
+    let with_repetition = |why| {
+        failure::and(why, &format!("To continue the restore, run:\n  {}", output::next(repetition.clone())))
+    };
     let steps = Steps {
         kafka: &kafka,
         bucket: &bucket,
@@ -291,10 +291,12 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
         memory: steps::memory(),
         choice: &choice,
     };
-    let report = Box::pin(steps.run())
-        .await
-        .map_err(|why| failure::and(why, "To continue the restore, repeat the command"))?;
-    report.print(&plan)?;
+    // Of several receipts for one name, the newest counts.
+    let mut unseen =
+        BTreeSet::from_iter(backup.skipped.iter().filter(|name| !target.topic_ids.contains_key(*name)));
+    receipts.retain(|receipt| unseen.remove(&receipt.name));
+    let report = Box::pin(steps.run(&receipts)).await.map_err(with_repetition)?;
+    report.print(&plan, &choice, now_ms).map_err(with_repetition)?;
     directory.leave_receipt(&report.receipts)?;
     directory.remove()?;
     report.print_last_line(&plan)

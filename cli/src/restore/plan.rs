@@ -1,21 +1,28 @@
 //! PURE: what a restore will do at the target, and what stands in its way.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 
 use common::config::tiering::REMOTE_STORAGE_ENABLE;
 use common::metadata::image::ConfigMap;
-use common::security::acl::restored::{OpensWider, Original};
 use common::security::acl::wire::allows;
-use common::security::acl::{Acl, Acls, Operation, Policy, ResourceType};
+use common::security::acl::{Acls, Operation};
 use common::words::{count, flag, rfc3339, some_of};
+use protocol::ApiKey;
 use uuid::Uuid;
 
 use super::account::{Kind, partition_name};
-use super::backup::{Backup, Choice, SavedTopic};
+use super::backup::{Backup, Choice, SavedPartition, SavedTopic};
+use super::closing::{AclMode, AclPlan};
 use super::configs::{self, MIN_ISR};
+use super::offsets;
 use super::overdue::Overdue;
 use super::progress::{Stage, TopicState};
 use super::room::{self, LogDirectory};
+
+/// Of a restore with the comparison, while the bucket and Kafka are each 50 ms away (docs/benchmarks.md).
+pub const BYTES_A_SECOND: f64 = 50e6;
+pub const SECONDS_OF_A_PARTITION: f64 = 0.015;
 
 /// The groups that have members, each with the topics that they subscribe to. `None`: Kafka does not show them.
 pub type BusyGroups = BTreeMap<String, Option<BTreeSet<String>>>;
@@ -26,6 +33,15 @@ pub struct Target {
     /// They name the target in a command.
     pub flags: String,
     pub began_empty: bool,
+    /// An earlier run has begun this restore.
+    pub is_begun: bool,
+    /// It is the cluster that was backed up.
+    pub is_source: bool,
+    pub has_strimzi: bool,
+    pub unserved: Vec<ApiKey>,
+    /// Of this user, unless the target has rules that map names. `None`: an issuer of tokens chooses it.
+    pub principal: Option<String>,
+    pub acl_mode: AclMode,
     /// `None`: not known.
     pub directories: Option<Vec<LogDirectory>>,
     pub is_too_old: bool,
@@ -43,6 +59,17 @@ pub struct Target {
     pub denied_groups: Vec<String>,
 }
 
+impl Target {
+    pub fn serves(&self, key: ApiKey) -> bool {
+        !self.unserved.contains(&key)
+    }
+
+    /// On the cluster.
+    pub fn may(&self, operation: Operation) -> bool {
+        allows(self.cluster_operations, operation) != Some(false)
+    }
+}
+
 /// A topic as it is, or as Kafka would create it.
 #[derive(Default)]
 pub struct TargetTopic {
@@ -58,6 +85,10 @@ pub struct TargetTopic {
     pub borrowed: ConfigMap,
     /// Why Kafka would not take it.
     pub refusal: Option<String>,
+    /// Kafka refuses a config of the source, and would compact the topic sooner.
+    pub compacts_sooner: Option<String>,
+    /// Its `cleanup.policy` cannot change, or probably cannot.
+    pub has_fixed_policy: bool,
     /// An earlier run of this restore has begun with this very topic.
     pub begun: Option<TopicState>,
 }
@@ -90,14 +121,12 @@ pub struct Plan<'a> {
     pub topics: Vec<PlannedTopic<'a>>,
     /// The bytes that the brokers still have to store, with all replicas.
     pub needed_bytes: u64,
-    /// They close a new name before its first record arrives.
-    pub first_acls: Vec<Acl>,
-    /// The source's ACLs that the target lacks.
-    pub last_acls: Vec<Acl>,
-    /// With --topic: those of its groups and of all topics. They can lock others out, so the command only prints them.
-    pub shared_acls: Vec<Acl>,
+    /// An estimate for the whole restore.
+    pub seconds: f64,
+    /// If these topics shift, the others can keep their offsets.
+    pub must_shift: Vec<String>,
+    pub acls: AclPlan,
     /// Otherwise the command only prints how to add them.
-    pub adds_acls: bool,
     pub adds_quotas: bool,
     pub notes: Vec<(&'static str, String)>,
     /// As in `Backup`.
@@ -105,6 +134,15 @@ pub struct Plan<'a> {
     /// What the point should hold, and the restore cannot bring.
     pub losses: Vec<String>,
     pub obstacles: Vec<String>,
+}
+
+/// Each cause once, with the names that share it.
+pub fn by_cause<C: Ord, N: Display>(
+    entries: impl Iterator<Item = (C, N)>,
+) -> impl Iterator<Item = (C, String)> {
+    let mut names = BTreeMap::<C, Vec<N>>::new();
+    entries.for_each(|(cause, name)| names.entry(cause).or_default().push(name));
+    names.into_iter().map(|(cause, names)| (cause, some_of(names)))
 }
 
 /// A name to suggest for `--as`. It is short enough for Kafka.
@@ -116,17 +154,17 @@ fn free_name(saved: &SavedTopic, target: &Target) -> String {
 
 impl<'a> Plan<'a> {
     pub fn of(backup: &'a Backup, target: &'a Target, choice: &Choice, accepts_loss: bool) -> Plan<'a> {
-        let may = |operation| allows(target.cluster_operations, operation) != Some(false);
+        let serves_quotas =
+            target.serves(ApiKey::AlterClientQuotas) && target.serves(ApiKey::DescribeClientQuotas);
         let mut plan = Plan {
             backup,
             target,
             topics: Vec::new(),
             needed_bytes: 0,
-            first_acls: Vec::new(),
-            last_acls: Vec::new(),
-            shared_acls: Vec::new(),
-            adds_acls: target.began_empty && may(Operation::Alter),
-            adds_quotas: target.began_empty && may(Operation::AlterConfigs),
+            seconds: 0.0,
+            must_shift: Vec::new(),
+            acls: AclPlan::of(backup, target, choice),
+            adds_quotas: target.began_empty && target.may(Operation::AlterConfigs) && serves_quotas,
             notes: backup.notes.clone(),
             limits: backup.limits.clone(),
             losses: Vec::new(),
@@ -139,36 +177,54 @@ impl<'a> Plan<'a> {
         plan.check_losses(accepts_loss);
         plan.check_topics(choice);
         plan.check_permissions();
-        plan.choose_acls(choice);
-        if !plan.first_acls.is_empty() && !may(Operation::Alter) {
-            plan.obstacles
-                .push("This user lacks ALTER on the cluster, for the ACLs of the new name.".to_owned());
-        }
+        plan.check_times(choice);
+        plan.obstacles.extend(plan.acls.obstacles.clone());
         plan.check_room();
-        plan
+        let (obstacles, must_shift) = offsets::obstacles(&plan.topics, target, choice);
+        plan.obstacles.extend(obstacles);
+        Plan { must_shift, ..plan }
     }
 
-    pub fn printed_acls(&self) -> impl Iterator<Item = &Acl> {
-        self.last_acls.iter().filter(|_| !self.adds_acls).chain(&self.shared_acls)
+    /// Empty topics would stand in the way of the corrected command.
+    fn check_times(&mut self, choice: &Choice) {
+        let logs = || self.backup.topics.iter().flat_map(|saved| &saved.partitions);
+        let is_empty = |log: &SavedPartition| log.start() >= log.point_end;
+        let is_late =
+            choice.since_ms > Some(self.backup.time_ms) && logs().filter(|log| !log.is_chain).all(is_empty);
+        let has_times = choice.since_ms.or(choice.before_ms).is_some() && !self.topics.is_empty();
+        if has_times && !self.target.is_begun && (is_late || logs().all(is_empty)) {
+            let flags = [choice.since_ms.map(|_| "--since"), choice.before_ms.map(|_| "--before")];
+            let flags = Vec::from_iter(flags.into_iter().flatten()).join(" and ");
+            let time = rfc3339(self.backup.time_ms);
+            self.obstacles
+                .push(format!("The point of {time} has no record within {flags}. Choose another time."));
+        }
     }
 
     fn fit(&mut self, saved: &'a SavedTopic, there: &'a TargetTopic) -> PlannedTopic<'a> {
-        let (name, mut wanted) = (&saved.new_name, saved.configs.clone());
+        let mut wanted = saved.configs.clone();
         // Kafka 3 takes no write with acks=all if a topic has fewer replicas than it needs in sync.
         let needed = configs::number(&wanted, MIN_ISR).or(configs::number(&there.configs, MIN_ISR));
         if there.replicas > 0 && needed > Some(i64::from(there.replicas)) {
             wanted.insert(MIN_ISR.to_owned(), there.replicas.to_string());
-            let text = format!("{name} gets {MIN_ISR}={}, because it has no more replicas.", there.replicas);
-            self.notes.push(("Replicas", text));
         }
         let overdue = Overdue::of(saved, &Vec::from_iter(saved.partitions.iter().map(|log| log.ages)));
-        let state = there.begun.clone().unwrap_or_else(|| TopicState::new(saved));
+        let only_pads = there.has_fixed_policy && saved.needs_other_policy();
+        let state = there.begun.clone().unwrap_or_else(|| TopicState { only_pads, ..TopicState::new(saved) });
+        if state.stage == Stage::Copying {
+            self.seconds += saved.size_bytes() as f64 / BYTES_A_SECOND
+                + saved.partitions.len() as f64 * SECONDS_OF_A_PARTITION
+                + offsets::seconds(saved, state.only_pads);
+        }
         PlannedTopic { saved, there, state, configs: wanted, overdue }
     }
 
     fn check_losses(&mut self, accepts_loss: bool) {
         let mut names = BTreeMap::<(Kind, String), Vec<String>>::new();
         for topic in &self.topics {
+            if let Some(cause) = &topic.there.compacts_sooner {
+                names.entry((Kind::Configs, cause.clone())).or_default().push(topic.saved.new_name.clone());
+            }
             for (partition, lost) in &topic.state.lost {
                 names
                     .entry((Kind::Records, topic.saved.loss(lost)))
@@ -198,7 +254,7 @@ impl<'a> Plan<'a> {
             self.obstacles.push(format!("No topic of the point is left to restore.{better}"));
         } else if !self.losses.is_empty() && !accepts_loss {
             self.obstacles.push(format!(
-                "The backup lacks what the plan lists as missing.{better} To restore the rest of point {}, add --accept-loss.",
+                "The restore cannot bring what the plan lists as missing.{better} To restore the rest of point {}, add --accept-loss.",
                 self.backup.point
             ));
         }
@@ -237,20 +293,19 @@ impl<'a> Plan<'a> {
                     count(there.partitions, "partition"),
                     saved.partitions.len()
                 ));
-            } else if saved.needs_fillers() && there.is_tiered() {
-                self.obstacles.push(format!(
-                    "{name} uses Kafka's tiered storage, which would upload the filler records. Delete it there."
-                ));
             }
-            self.obstacles.extend(there.refusal.clone());
         }
+        let new = self.topics.iter().filter(|topic| topic.there.begun.is_none());
+        let refusals = by_cause(new.filter_map(|it| Some((it.there.refusal.clone()?, &it.saved.new_name))));
+        self.obstacles.extend(refusals.map(|(cause, names)| format!("{names}: {cause}")));
         let subscribed = self.subscribers(&target.busy_groups);
         self.obstacles.extend(subscribed);
         if let Some(first) = used.first() {
             let flags = Vec::from_iter(used.iter().map(|saved| flag("--exclude", &saved.name))).join(" ");
             let leaving_out = choice.topics.is_empty().then(|| format!(" To leave them out, add {flags}"));
             self.obstacles.push(format!(
-                "These topics have or had records at the target: {}. Restore each under a new name, as in {} {}.{}",
+                "These topics have or had records at the target: {}. If they are left from a rehearsal, delete them there. \
+                 Otherwise restore each under a new name, as in {} {}.{}",
                 some_of(used.iter().map(|saved| &saved.new_name)),
                 flag("--topic", &first.name),
                 flag("--as", &free_name(first, target)),
@@ -285,15 +340,13 @@ impl<'a> Plan<'a> {
     }
 
     fn check_permissions(&mut self) {
-        let (target, mut lacking, mut pads) = (self.target, BTreeMap::<Operation, Vec<&str>>::new(), false);
+        let (target, mut lacking) = (self.target, BTreeMap::<Operation, Vec<&str>>::new());
         for (topic, there) in self.topics.iter().zip(&target.topics) {
             if there.begun.as_ref().is_some_and(|begun| begun.stage == Stage::Configured) {
                 continue;
             }
-            pads |= topic.saved.keeps_offsets;
-            for operation in
-                there.lacks.iter().filter(|it| **it != Operation::Delete || topic.saved.keeps_offsets)
-            {
+            // Only fillers need DELETE.
+            for operation in there.lacks.iter().filter(|it| **it != Operation::Delete) {
                 lacking.entry(*operation).or_default().push(&topic.saved.new_name);
             }
         }
@@ -307,80 +360,6 @@ impl<'a> Plan<'a> {
         if !target.denied_groups.is_empty() {
             self.obstacles
                 .push(format!("This user lacks READ on the groups {}.", some_of(&target.denied_groups)));
-        }
-        if pads && !target.may_pad {
-            self.obstacles.push(
-                "This user lacks ALTER on the cluster (before Kafka 3.8: CLUSTER_ACTION), which --same-offsets needs."
-                    .to_owned(),
-            );
-        }
-    }
-
-    fn choose_acls(&mut self, choice: &Choice) {
-        let (backup, target) = (self.backup, self.target);
-        if !target.has_authorizer {
-            let mut text =
-                "The target has no authorizer, so the topics are open to all its clients.".to_owned();
-            if backup.acls.count() > 0 {
-                text += &format!(" It cannot take the backup's {}.", count(backup.acls.count(), "ACL"));
-            }
-            self.notes.push(("ACLs", text));
-            return;
-        }
-        let covers = |acl: &Acl, name: &str| acl.resource_type == ResourceType::Topic && acl.fits_name(name);
-        let present = || target.acls.iter().flat_map(|acls| acls.iter()).map(|(acl, _)| acl);
-        let is_there = |acl: &Acl| target.acls.as_ref().is_some_and(|acls| acls.origin(acl).is_some());
-        let lacking = || backup.acls.iter().map(|(acl, _)| acl).filter(|acl| !is_there(acl));
-        if !choice.topics.is_empty() {
-            let is_of_group = |acl: &&Acl| {
-                acl.resource_type == ResourceType::Group && backup.groups.keys().any(|it| acl.fits_name(it))
-            };
-            self.shared_acls = lacking().filter(is_of_group).cloned().collect();
-        }
-        if choice.new_name.is_none() {
-            let is_meant =
-                |acl: &Acl| choice.topics.is_empty() || choice.topics.iter().any(|name| covers(acl, name));
-            let is_shared = |acl: &Acl| !choice.topics.is_empty() && acl.is_for_all_names();
-            let (shared, own): (Vec<Acl>, _) =
-                lacking().filter(|acl| is_meant(acl)).cloned().partition(is_shared);
-            self.shared_acls.extend(shared);
-            self.last_acls = own;
-        } else if let (Some(saved), Some(now)) = (backup.topics.first(), &target.acls)
-            && target.topics.iter().all(|there| there.begun.is_none())
-        {
-            let is_replaced = target.topic_ids.get(&saved.name).is_some_and(|id| *id != saved.id);
-            let original = Original { name: &saved.name, acls_at_point: &backup.acls, is_replaced };
-            // Kafka hides its allow.everyone.if.no.acl.found (ADR 80).
-            let policy = Policy { allow_if_no_acl: true, ..Policy::default() };
-            match original.acls_for(&saved.new_name, now, &policy) {
-                Ok(acls) => self.first_acls = acls,
-                Err(OpensWider(wider)) => self.obstacles.push(format!(
-                    "{} would be more open than {}, because these ACLs apply to the new name: {}. Choose another name, \
-                     or remove these ACLs.",
-                    saved.new_name,
-                    saved.name,
-                    some_of(wider)
-                )),
-            }
-        }
-        let added = self.last_acls.iter().filter(|_| self.adds_acls).chain(&self.first_acls);
-        let closing = Vec::from_iter(present().chain(added.clone()));
-        let restored =
-            BTreeSet::from_iter(backup.topics.iter().map(|it| &it.new_name).chain(&backup.skipped));
-        let others =
-            target.topic_ids.keys().filter(|name| !restored.contains(name) && !name.starts_with("__"));
-        let others = some_of(others.filter(|name| added.clone().any(|acl| covers(acl, name))));
-        if !others.is_empty() {
-            let text = format!(
-                "They also apply to these topics of the target, and may lock their users out: {others}."
-            );
-            self.notes.push(("ACLs", text));
-        }
-        let names = backup.topics.iter().map(|saved| &saved.new_name);
-        let open = some_of(names.filter(|name| !closing.iter().any(|acl| covers(acl, name))));
-        if !open.is_empty() {
-            let text = format!("No known ACL covers these topics, so they may be open to all: {open}.");
-            self.notes.push(("ACLs", text));
         }
     }
 }

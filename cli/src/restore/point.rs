@@ -1,16 +1,15 @@
 //! Reads the restore point: which topics it should bring back, and what the bucket still has of them.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use broker::tier::moment::is_saved;
 use broker::tier::points::ends::{WantedEnd, survey};
-use broker::tier::points::format::{SavedGroup, Section};
+
 use broker::tier::points::older::Search;
-use broker::tier::points::reading::StoredPoint;
+
 use broker::tier::points::rebuild::defaults::{self, SavedDefaults};
-use broker::tier::points::rebuild::groups::SavedAt;
+
 use broker::tier::points::rebuild::losses::{Losses, leave_out_lost};
 use broker::tier::points::rebuild::{FoundPoint, whole_point};
 use broker::tier::points::uncopied;
@@ -18,7 +17,7 @@ use common::ids::{LeaderEpoch, Offset, TopicId, TopicIdPartition};
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::metadata::min_isr::COORDINATOR_TOPICS;
-use common::metadata::tier::{PartitionTier, RestoredEnd, RestoredPartition, TopicRestore};
+use common::metadata::tier::{PartitionTier, RestoredPartition, TopicRestore};
 use common::names::{DRILL_TOPIC_PREFIX, MIRROR_COMMITS_PREFIX, is_valid_topic_name};
 use common::topic_patterns::TopicPatterns;
 use common::words::{count, number, rfc3339, some_of, total};
@@ -26,8 +25,8 @@ use futures::{StreamExt, TryStreamExt, stream};
 use tokio::time::Instant;
 
 use super::account::Kind;
-use super::backup::{Backup, Choice, Gaps, Loss, Position, SavedPartition, SavedTopic};
-use super::bucket::{Bucket, unread, unusable};
+use super::backup::{Backup, Choice, Gaps, Loss, SavedPartition, SavedTopic};
+use super::bucket::{Bucket, unread};
 use super::older_points::{self, Sizes};
 use super::receipt::Receipt;
 use super::{configs, saved_access};
@@ -36,15 +35,13 @@ use crate::storage::rebuild::shortfalls;
 use crate::terminal::Progress;
 
 const PARTITIONS_AT_ONCE: usize = 96;
-/// Each holds a piece of its log.
-const CHAINS_AT_ONCE: usize = 16;
 /// For the older records behind the ends of `--before`.
 const COUNTING_TIME: Duration = Duration::from_secs(10);
 
 pub struct Wanted<'a> {
     pub choice: &'a Choice,
     pub excluded: &'a TopicPatterns,
-    /// Of the topics that the target still has.
+    /// Of the topics of which the target still has all that was restored.
     pub receipts: &'a [Receipt],
     pub owner: Option<&'a str>,
     pub point: Option<i64>,
@@ -65,11 +62,9 @@ pub fn is_deleted_at_source(topic: &TopicImage) -> bool {
 fn skip(receipt: &Receipt, choice: &Choice, backup: &mut Backup) {
     let name = &receipt.name;
     backup.skipped.push(name.clone());
-    if let Some(cause) = receipt.shortfall(choice, backup.point) {
+    if let Some(cause) = receipt.shortfall(choice) {
         let cause = format!("{cause}. --topic with --as restores it under a new name");
         backup.losses.push(Loss::new(Kind::Topic, name, &cause));
-    } else if receipt.point < backup.point {
-        backup.limits.push(("Short topics", format!("{name} is from the earlier point {}.", receipt.point)));
     }
 }
 
@@ -106,7 +101,7 @@ fn choose<'a>(
             true => sizes.deleted.extend(offsets.map(|offsets| (topic.id, offsets))),
             false => sizes.others.extend(offsets),
         }
-        match wanted.receipts.iter().find(|it| it.saved_id == topic.id.0 && *it.name == *topic.name) {
+        match wanted.receipts.iter().find(|it| it.has_all_of(point, topic)) {
             Some(receipt) => skip(receipt, wanted.choice, backup),
             None if is_deleted_at_source(topic) => deleted.push(topic.name.to_string()),
             None => chosen.push(topic),
@@ -193,7 +188,7 @@ impl Bucket {
         progress.show("Measuring the topics.");
         Box::pin(self.keep_the_chosen_times(&mut backup, choice)).await?;
         Box::pin(self.measure_all(&mut backup, now_ms)).await?;
-        Box::pin(self.read_groups(found, &mut backup)).await?;
+        Box::pin(self.read_groups(found, choice, &mut backup)).await?;
         note_the_point(found, &ids, &mut backup);
         saved_access::take(&found.snapshot, choice, &mut backup);
 
@@ -248,19 +243,11 @@ impl Bucket {
     }
 
     async fn measure_all(&self, backup: &mut Backup, now_ms: i64) -> Result<(), Failure> {
-        let (mut listing, mut reading) = (Vec::new(), Vec::new());
-        for SavedTopic { configs, partitions, keeps_offsets, .. } in &mut backup.topics {
-            for log in partitions {
-                let work = if *keeps_offsets && (log.is_chain || !log.absent.is_empty()) {
-                    &mut reading
-                } else {
-                    &mut listing
-                };
-                work.push(Box::pin(self.measure(log, configs, *keeps_offsets, now_ms)));
-            }
+        let mut work = Vec::new();
+        for SavedTopic { configs, partitions, .. } in &mut backup.topics {
+            work.extend(partitions.iter_mut().map(|log| Box::pin(self.measure(log, configs, now_ms))));
         }
-        stream::iter(listing).buffer_unordered(PARTITIONS_AT_ONCE).try_collect::<()>().await?;
-        stream::iter(reading).buffer_unordered(CHAINS_AT_ONCE).try_collect().await
+        stream::iter(work).buffer_unordered(PARTITIONS_AT_ONCE).try_collect().await
     }
 
     async fn end_before(
@@ -298,51 +285,6 @@ impl Bucket {
                 "Short topics",
                 format!("{name}: partition {index} {behind} from before {time} behind its end."),
             ));
-        }
-        Ok(())
-    }
-
-    async fn read_groups(&self, found: &FoundPoint, backup: &mut Backup) -> Result<(), Failure> {
-        let stored = StoredPoint::open(self.objects.store(), &found.name).await.map_err(unread)?;
-        let bytes = stored.section(Section::Groups).await.map_err(unread)?;
-        // The offsets are lowered as for a cluster that is rebuilt with these ends.
-        let mut image = found.snapshot.clone();
-        for saved in &backup.topics {
-            let end = |log: &SavedPartition| RestoredEnd {
-                offset: Offset(log.point_end),
-                leader_epoch: LeaderEpoch::UNKNOWN,
-            };
-            image
-                .tiers
-                .restored
-                .insert(TopicId(saved.id), Arc::new(saved.partitions.iter().map(end).collect()));
-        }
-        let saved_at =
-            SavedAt { snapshot: found.snapshot.clone(), groups_read_at: found.summary.groups_read_at };
-        let places: HashMap<TopicId, usize> =
-            backup.topics.iter().map(|saved| TopicId(saved.id)).zip(0..).collect();
-        let (mut rest, mut skipping) = (&bytes[..], BTreeSet::new());
-        while !rest.is_empty() {
-            let group = SavedGroup::take(&mut rest).map_err(unusable)?;
-            for saved in group.offsets {
-                let (Some(&topic), partition) = (places.get(&saved.id.topic_id), saved.id.partition) else {
-                    continue;
-                };
-                let log = usize::try_from(partition)
-                    .ok()
-                    .and_then(|at| backup.topics[topic].partitions.get_mut(at));
-                let (Some(log), Some(offset)) = (log, saved_at.lowered(&image, &saved)) else { continue };
-                skipping.extend((log.has_older_records && offset.0 < log.start()).then(|| group.id.clone()));
-                let offset = offset.0.clamp(log.start(), log.point_end);
-                log.group_offsets.push(offset);
-                let position = Position { topic, partition, offset, metadata: saved.metadata };
-                backup.groups.entry(group.id.clone()).or_default().push(position);
-            }
-        }
-        if !skipping.is_empty() {
-            let text =
-                format!("These groups skip older records that they had not read: {}.", some_of(skipping));
-            backup.limits.push(("Left out", text));
         }
         Ok(())
     }
@@ -386,7 +328,7 @@ fn saved_topic(
         new_name: choice.new_name.clone().unwrap_or_else(|| topic.name.to_string()),
         id: topic.id.0,
         partitions: partitions.collect(),
-        keeps_offsets: choice.keeps_offsets(&configs),
+        keeps_offsets: false,
         configs,
         replicas: replicas.filter(|replicas| *replicas > 0),
     }
@@ -403,7 +345,7 @@ fn note_shortfalls(found: &FoundPoint, chosen: &[&TopicImage], backup: &mut Back
         if found.summary.moment.is_some() && !is_uploaded {
             let cause = "the backup machine has not uploaded the records of the topic";
             backup.losses.push(Loss::new(Kind::Topic, &topic.name, cause));
-        } else if !late.is_empty() {
+        } else if !late.is_empty() && found.moment_of(topic.id).is_none() {
             lacking.entry(("Short topics", late)).or_default().push(&topic.name);
         } else if !found.snapshot.is_saved(topic.id) {
             lacking
@@ -429,7 +371,6 @@ fn note_the_point(found: &FoundPoint, topics: &BTreeSet<TopicId>, backup: &mut B
             let text =
                 format!("{name} has lost most of its records since {time}. To get them, add --point {id}.");
             backup.limits.push(("Wiped topics", text));
-            backup.wiped.insert(wipe.topic_id.0);
         }
     }
     if !found.summary.silent.is_empty() {

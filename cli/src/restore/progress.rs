@@ -30,6 +30,8 @@ pub struct TopicState {
     /// What the bucket had of the topic when its restore began.
     pub offsets: i64,
     pub stage: Stage,
+    /// Pads take the place of the fillers, which the topic's `cleanup.policy` does not allow.
+    pub only_pads: bool,
     /// It is copied, and still has the configs under which Kafka deletes nothing.
     pub still_keeps_all: bool,
     /// Some run has found all its records equal to the backup.

@@ -18,8 +18,9 @@ use tokio::time::{Instant, sleep};
 use super::account::partition_name;
 use super::backup::{PAD_BYTES, SavedPartition};
 use super::fillers::{self, FILLER_EPOCH};
-use super::kafka::{PATIENCE, Place, lasting_refusal, passing};
+use super::kafka::{Place, lasting_refusal, passing};
 use super::meter::Meter;
+use super::offsets;
 use super::records::Records;
 use super::steps::Steps;
 use super::topic_run::TopicRun;
@@ -47,6 +48,14 @@ impl<'a> Partition<'a> {
 
     pub fn keeps_offsets(&self) -> bool {
         self.topic.planned.saved.keeps_offsets
+    }
+
+    pub fn fillers_and_pads(&self) -> (i64, i64) {
+        if self.keeps_offsets() {
+            offsets::fillers_and_pads(self.log, self.topic.only_pads())
+        } else {
+            (0, 0)
+        }
     }
 
     /// Another partition has spoiled the topic, so this one may end early.
@@ -135,7 +144,7 @@ pub async fn run(of: &Partition<'_>) -> Result<(), Failure> {
                 let why = machine
                     .trouble()
                     .map_or("Kafka has not confirmed the last batches", |it| it.detail.as_str());
-                if troubled_since.get_or_insert_with(Instant::now).elapsed() > PATIENCE {
+                if !of.steps.kafka.has_patience(*troubled_since.get_or_insert_with(Instant::now)) {
                     return Err(Failure::timed_out(why));
                 }
                 of.meter.say(&format!("{} waits: {why}", of.name()));
@@ -200,7 +209,7 @@ impl Pushing<'_> {
                 Event::Read(LocalRead {
                     pieces: self.held.pieces(),
                     end: self.held.end,
-                    log_start: of.log.start(),
+                    log_start: if of.topic.only_pads() { 0 } else { of.log.start() },
                     stable_end: self.end,
                     log_end: self.end,
                     ..LocalRead::default()
@@ -218,7 +227,7 @@ impl Pushing<'_> {
     async fn prepare(&mut self) -> Result<Prepared, Failure> {
         let (of, mut start, mut kafka_end) = (self.of, self.of.log.start(), 0);
         if of.keeps_offsets() {
-            start = of.log.fillers();
+            start = of.fillers_and_pads().0;
             // The fillers must not pass records that the bucket has lost, unless the operator has accepted that.
             if start > of.log.start() {
                 self.records.first().await?;
@@ -253,11 +262,15 @@ impl Pushing<'_> {
             of.topic.change(|state| _ = state.lost.insert(partition, lost.and(found))).await?;
         }
         of.steps.directory.store_push(of.place.topic, of.place.partition, write).await?;
-        match self.counted.replace(reached) {
-            Some(before) => {
-                of.meter.advance(of.log.bytes_below(reached).saturating_sub(of.log.bytes_below(before)))
-            }
-            None => of.meter.skip(of.log.bytes_below(reached)),
+        let (pads, before) = (offsets::pad_seconds(of.fillers_and_pads().1), self.counted.replace(reached));
+        let from = before.unwrap_or(0);
+        let bytes = of.log.bytes_below(reached).saturating_sub(of.log.bytes_below(from));
+        let seconds = pads * (of.log.share_below(reached) - of.log.share_below(from));
+        if before.is_none() {
+            of.meter.skip(bytes, seconds);
+        } else if from < reached {
+            of.meter.advance(bytes, seconds);
+            of.steps.kafka.advances_in(Duration::ZERO);
         }
         Ok(())
     }

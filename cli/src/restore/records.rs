@@ -54,7 +54,7 @@ impl<'a> Records<'a> {
             log,
             piece: Piece::default(),
             aborted_in_chain: None,
-            skipped: log.absent.and(lost),
+            skipped: log.absent.and(lost).and(&Gaps::of(Some(0..log.start()))),
             passed_damage: Gaps::default(),
             damage: None,
             passes_damage: false,

@@ -1,32 +1,27 @@
-//! The last lines of a restore, and its exit code. The account alone decides whether the restore has succeeded.
+//! The last lines of a restore, and its exit code. The account alone decides whether the restore has succeeded. The
+//! result comes first, and each later line appears only if it applies.
 
-use common::words::{count, flag, some_of};
+use std::collections::{BTreeMap, BTreeSet};
+
+use common::words::{clock, count, flag, some_of};
 use serde::Serialize;
 use serde_json::json;
 
 use super::account::Account;
-use super::backup::SavedTopic;
+use super::backup::{Choice, SavedTopic};
 use super::plan::Plan;
 use super::receipt::Receipt;
-use super::{access, configs};
+use super::{access, configs, screen};
 use crate::failure::Failure;
 use crate::output;
-
-const OUTSIDE_KAFKA: [&str; 2] = [
-    "  - If an offset that is stored outside Kafka lies above the listed end, lower it to that end.",
-    "  - Wipe the local state of Kafka Streams applications.",
-];
-const RESUMING: [&str; 3] = [
-    "The topics have new ids, so they are new topics to the backup. To resume it:",
-    "  - For a new Kafka, begin a new backup with `kagami backup run`, into another prefix or folder.",
-    "  - In the old Kafka, `kagami backup run` copies a topic anew. Otherwise delete its old copy at the backup machine.",
-];
 
 #[derive(Serialize)]
 pub struct End {
     pub topic: String,
     pub partition: i32,
+    pub start: i64,
     pub end: i64,
+    pub backup_start: i64,
     pub backup_end: i64,
 }
 
@@ -40,18 +35,9 @@ pub struct Report {
     pub hidden: Vec<String>,
     pub kept_groups: Vec<String>,
     pub refused_groups: Vec<String>,
-    /// The commands that set the source's retention again.
-    pub lowering: Vec<String>,
+    /// By the flags that set the source's retention again: the topics whose retention is raised.
+    raised: BTreeMap<String, Vec<String>>,
     pub receipts: Vec<Receipt>,
-}
-
-/// `None`: the topic has the source's retention already.
-pub fn lowering_command(plan: &Plan<'_>, saved: &SavedTopic, raised: &[String]) -> Option<String> {
-    let value =
-        |key: &String| configs::number(&saved.configs, key).map(|value| format!(" --config {key}={value}"));
-    let (values, name) =
-        (String::from_iter(raised.iter().filter_map(value)), flag("--topic", &saved.new_name));
-    (!values.is_empty()).then(|| format!("kagami topic alter {} {name}{values}", plan.target.flags))
 }
 
 fn print_list(heading: &str, lines: &[String]) {
@@ -65,42 +51,60 @@ impl Report {
         Report { account: Account::of(plan), ..Report::default() }
     }
 
+    pub fn note_raised(&mut self, saved: &SavedTopic, keys: &[String]) {
+        let value = |key: &String| {
+            configs::number(&saved.configs, key).map(|value| format!(" --config {key}={value}"))
+        };
+        let flags = String::from_iter(keys.iter().filter_map(value));
+        if !flags.is_empty() {
+            self.raised.entry(flags).or_default().push(flag("--topic", &saved.new_name));
+        }
+    }
+
+    fn result(&self, plan: &Plan<'_>, choice: &Choice, now_ms: i64) -> String {
+        if !self.account.missing().is_empty() {
+            return "The restore is not finished.".to_owned();
+        }
+        let (backup, is_whole) = (plan.backup, self.account.accepted_losses().is_empty());
+        let is_all = choice.topics.is_empty() && choice.excluded.is_empty() && choice.since_ms.is_none();
+        let what = match (is_whole, is_all) {
+            (true, true) => "everything",
+            (true, false) => "everything that you chose",
+            (false, _) => "all but the losses below",
+        };
+        let until_ms = screen::complete_ms(backup, choice);
+        let repeating = match backup.groups_ms.min(until_ms) {
+            None if until_ms.is_some() => "from the start of their topics".to_owned(),
+            Some(time_ms) if Some(time_ms) < until_ms => format!("from {}", clock(time_ms, now_ms)),
+            _ => "from then on".to_owned(),
+        };
+        format!(
+            "Kafka has {what} {}.\nApplications will repeat their work {repeating}.",
+            screen::up_to(until_ms, now_ms)
+        )
+    }
+
     /// Prints all but the last line, and fails if anything is missing.
-    pub fn print(&self, plan: &Plan<'_>) -> Result<(), Failure> {
+    pub fn print(&self, plan: &Plan<'_>, choice: &Choice, now_ms: i64) -> Result<(), Failure> {
         let Report { account, ends, kept_groups, refused_groups, .. } = self;
+        let (result, advice) = (self.result(plan, choice, now_ms), self.advice(plan));
         output::fields(json!({
             "account": account.value(), "ends": ends, "kept_groups": kept_groups, "refused_groups": refused_groups,
+            "advice": advice,
         }));
-        if !ends.is_empty() {
-            let row = |it: &End| {
-                vec![
-                    it.topic.clone(),
-                    it.partition.to_string(),
-                    it.end.to_string(),
-                    it.backup_end.to_string(),
-                ]
-            };
-            output::print_table(
-                &["topic", "partition", "end", "end in the backup"],
-                ends.iter().map(row).collect(),
-            );
-            let lines = self.advice(plan);
-            println!("\n{}\n", lines.join("\n"));
-            output::fields(json!({ "advice": lines }));
-        }
-        access::print_commands(plan);
+        println!("{result}\n");
+        print_list("Missing, as --accept-loss allows:", &account.accepted_losses());
+        print_list("Before the applications start:", &advice);
         let limits = plan.limits.iter().map(|(label, text)| format!("{label}: {text}"));
         print_list("Not part of this restore:", &Vec::from_iter(limits));
         print_list("Left to you:", &account.left_to_operator());
-        print_list("Missing, as --accept-loss allows:", &account.accepted_losses());
-        let missing = account.missing().join("\n  ");
-        if missing.is_empty() {
-            return Ok(());
+        access::print_commands(plan);
+        match account.missing().join("\n  ") {
+            missing if missing.is_empty() => Ok(()),
+            missing => {
+                Err(Failure::refused(format!("the restore is not finished. This is missing:\n  {missing}")))
+            }
         }
-        if plan.adds_acls && !plan.last_acls.is_empty() {
-            println!("The source's ACLs now also apply to the user who repeats this command.\n");
-        }
-        Err(Failure::refused(format!("the restore is not finished. This is missing:\n  {missing}")))
     }
 
     pub fn print_last_line(&self, plan: &Plan<'_>) -> Result<(), Failure> {
@@ -117,25 +121,22 @@ impl Report {
     }
 
     fn advice(&self, plan: &Plan<'_>) -> Vec<String> {
-        let mut shifted =
-            Vec::from_iter(self.ends.iter().filter(|it| it.end < it.backup_end).map(|it| &it.topic));
-        shifted.dedup();
-        shifted.retain(|name| {
-            !plan.backup.topics.iter().any(|saved| saved.keeps_offsets && saved.new_name == **name)
-        });
-        let renamed = plan.backup.topics.iter().find(|saved| saved.name != saved.new_name);
-        let moving = renamed.map(|it| format!("If applications move from {} to {}:", it.name, it.new_name));
-        let mut lines = vec![moving.unwrap_or_else(|| "Before producers start:".to_owned())];
+        let (backup, mut lines) = (plan.backup, Vec::new());
+        if self.ends.is_empty() {
+            return lines;
+        }
+        let shifted = BTreeSet::from_iter(self.receipts.iter().filter(|it| it.is_shifted).map(|it| &it.name));
         if !shifted.is_empty() {
-            let names = some_of(shifted);
             lines.push(format!(
-                "  - Reset all offsets that applications store outside Kafka for these topics: {names}."
+                "Reset all offsets that are stored outside Kafka for these topics: {}.",
+                some_of(&shifted)
             ));
         }
-        lines.extend(OUTSIDE_KAFKA.map(str::to_owned));
-        match renamed.map(|saved| &saved.new_name) {
-            Some(name) => lines.push(format!("The backup copies {name} only if its mirror includes it.")),
-            None => lines.extend(RESUMING.map(str::to_owned)),
+        if shifted.len() < backup.topics.len() {
+            lines.push("If an offset that is stored outside Kafka lies above its partition's end, lower it to that end.".to_owned());
+        }
+        if backup.topics.iter().any(|saved| saved.new_name.ends_with("-changelog")) {
+            lines.push("Wipe the local state of Kafka Streams applications.".to_owned());
         }
         if !self.hidden.is_empty() {
             lines.push(format!(
@@ -144,11 +145,25 @@ impl Report {
                 some_of(&self.hidden)
             ));
         }
-        if !self.lowering.is_empty() {
+        if !plan.target.is_source {
+            lines.push(
+                "Begin a new backup of this Kafka with `kagami backup run`, into another prefix or folder."
+                    .to_owned(),
+            );
+        } else if !backup.renews_topics && backup.topics.iter().all(|saved| saved.name == saved.new_name) {
+            lines.push(
+                "To resume the backup of a restored topic, delete its old copy at the backup machine."
+                    .to_owned(),
+            );
+        }
+        if !self.raised.is_empty() {
             lines.push(
                 "A raised retention keeps overdue records. In three days, set the source's again:".to_owned(),
             );
-            lines.extend(self.lowering.iter().map(|command| format!("  {}", output::next(command.clone()))));
+        }
+        for (configs, topics) in &self.raised {
+            let command = format!("kagami topic alter {} {}{configs}", plan.target.flags, topics.join(" "));
+            lines.push(format!("  {}", output::next(command)));
         }
         lines
     }

@@ -2,18 +2,29 @@
 
 use std::collections::BTreeSet;
 
+use common::config::mirror::acls;
 use common::metadata::MetadataImage;
-use common::security::acl::Origin;
+use common::metadata::record::ConfigResourceType;
+use common::security::acl::{Include, Origin};
 use common::words::{count, some_of};
 
 use super::account::Kind;
 use super::backup::{Backup, Choice, Loss};
 
+const MIRROR_OF_BACKUP_RUN: &str = "backup-run";
+
 pub fn take(snapshot: &MetadataImage, choice: &Choice, backup: &mut Backup) {
     for (acl, origin) in snapshot.acls.iter() {
-        if !origin.mirrors.is_empty() && !acl.is_placeholder() {
-            backup.acls.set(acl.clone(), Origin::operator());
+        if !origin.mirrors.is_empty() {
+            let all = if acl.is_placeholder() { &mut backup.placeholders } else { &mut backup.acls };
+            all.set(acl.clone(), Origin::operator());
         }
+    }
+    for (name, mirror) in &snapshot.mirrors {
+        let rules = snapshot.config(ConfigResourceType::Mirror, name).and_then(|it| it.get(acls::INCLUDE));
+        backup.lacks_acls |= rules.is_some_and(|rules| Include::turns_off(rules));
+        backup.sources.extend(mirror.source_cluster_id.clone());
+        backup.renews_topics |= &**name == MIRROR_OF_BACKUP_RUN;
     }
     if !choice.topics.is_empty() {
         return;
@@ -40,12 +51,11 @@ pub fn take(snapshot: &MetadataImage, choice: &Choice, backup: &mut Backup) {
         }
         users.extend(gaps.users.missing.iter().map(|user| user.name.clone()));
     }
-    let known =
-        if users.is_empty() { String::new() } else { format!(" The backup knows {}.", some_of(&users)) };
-    let lines = [
-        format!("SCRAM users, because Kafka cannot take their stored passwords. Create them again.{known}"),
-        "Share groups, transactional ids, broker configs, and the ACLs that the backup has not copied."
-            .to_owned(),
-    ];
-    backup.limits.extend(lines.map(|line| ("Not restored", line)));
+    if !users.is_empty() || backup.acls.count() > 0 {
+        let known =
+            if users.is_empty() { String::new() } else { format!(" The backup knows {}.", some_of(&users)) };
+        backup
+            .limits
+            .push(("Not restored", format!("SCRAM users. Create them again at a new Kafka.{known}")));
+    }
 }

@@ -1,17 +1,30 @@
 //! PURE: the plan of a restore, as text and as JSON.
 
-use std::time::Duration;
+use std::cmp::Reverse;
 
-use common::words::{bytes, count, duration, duration_ms, number, rfc3339, some_of, total};
+use common::words::{bytes, clock, count, duration_ms, number, rfc3339, some_of};
 use serde_json::{Value, json};
 
-use super::plan::{Plan, PlannedTopic};
+use super::backup::{Backup, Choice};
+use super::configs::MIN_ISR;
+use super::offsets;
+use super::plan::{Plan, PlannedTopic, by_cause};
 use super::topic_run::PAUSING;
 use crate::output::table;
 
-/// Measured once with Kafka 4.4, for each second of its processor time.
-const FILLERS_A_SECOND: i64 = 3_700_000;
-const PADS_A_SECOND: i64 = 11_000;
+/// The table has the largest topics, and the JSON has all.
+const MOST_ROWS: usize = 8;
+/// The plan warns of a point that may expire within this time after twice the estimated duration.
+const EXPIRY_MARGIN_MS: i64 = 3_600_000;
+
+pub fn complete_ms(backup: &Backup, choice: &Choice) -> Option<i64> {
+    backup.complete_ms.map(|time_ms| choice.before_ms.unwrap_or(time_ms).min(time_ms))
+}
+
+pub fn up_to(time_ms: Option<i64>, now_ms: i64) -> String {
+    let unknown = || "as far as the backup has it, and the backup does not know up to when".to_owned();
+    time_ms.map_or_else(unknown, |time_ms| format!("up to {}", clock(time_ms, now_ms)))
+}
 
 /// The most by which the first record of a partition moves.
 fn shift(topic: &PlannedTopic<'_>) -> i64 {
@@ -40,62 +53,41 @@ fn row(topic: &PlannedTopic<'_>) -> Vec<String> {
     ]
 }
 
-fn offsets(plan: &Plan<'_>) -> Vec<String> {
-    let (kept, shifted): (Vec<&PlannedTopic<'_>>, Vec<_>) =
-        plan.topics.iter().partition(|it| it.saved.keeps_offsets);
-    if kept.is_empty() {
-        return vec![
-            "may shift down, and the groups move with them. To keep the offsets, add --same-offsets."
-                .to_owned(),
-        ];
+fn shifting(plan: &Plan<'_>) -> String {
+    let shifted = plan.topics.iter().filter(|topic| !topic.saved.keeps_offsets);
+    match shifted.clone().count() {
+        0 => "stay the same.".to_owned(),
+        all if all == plan.topics.len() => "shift down, and the groups move with them.".to_owned(),
+        _ => {
+            format!("shift down in {}. The others stay the same.", some_of(shifted.map(|it| &it.saved.name)))
+        }
     }
-    let logs = Vec::from_iter(kept.iter().flat_map(|topic| &topic.saved.partitions));
-    let fillers = total(logs.iter().map(|log| log.fillers()));
-    let pads = total(logs.iter().map(|log| log.pads()));
-    let mut lines =
-        vec!["stay the same. Each transaction's marker and each gap costs Kafka extra writes.".to_owned()];
-    let seconds = fillers / FILLERS_A_SECOND + pads / PADS_A_SECOND;
-    if seconds > 0 {
-        lines.push(format!(
-            "The log starts and the known gaps take an estimated {} of Kafka's processor time.",
-            duration(Duration::from_secs(seconds.unsigned_abs()))
-        ));
-    }
-    if !shifted.is_empty() {
-        let names = some_of(shifted.iter().map(|topic| &topic.saved.name));
-        lines.push(format!("Compacted topics shift, unless you restore them with --topic: {names}."));
-    }
-    lines
 }
 
-fn retention(topic: &PlannedTopic<'_>) -> Option<String> {
-    let overdue = match topic.overdue.offsets {
-        Some(0) if !topic.overdue.raises_age => return None,
-        Some(0) => "unread records that would expire within three days".to_owned(),
-        Some(offsets) => format!("about {} past the source's retention", count(offsets, "offset")),
-        None => "records that may be past the source's retention".to_owned(),
-    };
-    let result = match (topic.overdue.raises_age, topic.overdue.lifts_size) {
-        (true, true) => "It gets retention.bytes=-1, and a retention.ms that keeps them for three more days.",
-        (true, false) => "It gets a retention.ms that keeps them for three more days.",
-        (false, true) => "It gets retention.bytes=-1 to keep them, until you set the limit again.",
-        (false, false) => "Kafka may delete them soon after the restore.",
-    };
-    Some(format!("{} has {overdue}. {result}", topic.saved.new_name))
+fn retention(topic: &PlannedTopic<'_>) -> Option<&'static str> {
+    Some(match (topic.overdue.raises_age, topic.overdue.lifts_size) {
+        (true, true) => {
+            "retention.bytes=-1 and a raised retention.ms keep expiring records for three more days"
+        }
+        (true, false) => "a raised retention.ms keeps expiring records for three more days",
+        (false, true) => "retention.bytes=-1 keeps the records beyond that limit, until you set it again",
+        (false, false) if topic.overdue.offsets == Some(0) => return None,
+        (false, false) => "Kafka soon deletes the oldest records, which are past the source's retention",
+    })
 }
 
 fn free_bytes(plan: &Plan<'_>) -> Option<u64> {
     Some(plan.target.directories.as_ref()?.iter().map(|it| it.free_bytes).fold(0, u64::saturating_add))
 }
 
-fn rows(plan: &Plan<'_>) -> Vec<(&'static str, String)> {
+fn rows(plan: &Plan<'_>, now_ms: i64) -> Vec<(&'static str, String)> {
     let (backup, target) = (plan.backup, plan.target);
-    let mut rows = Vec::from_iter(offsets(plan).into_iter().map(|line| ("Offsets", line)));
-    let groups = count(backup.groups.len(), "group");
-    rows.push((
-        "Group offsets",
-        format!("{groups}. An offset that a consumer commits for restored records stays."),
-    ));
+    let free = free_bytes(plan).map_or_else(|| "not known".to_owned(), bytes);
+    let (time, space) = (offsets::in_words(plan.seconds), bytes(plan.needed_bytes));
+    let mut rows = vec![
+        ("Offsets", shifting(plan)),
+        ("Estimate", format!("about {time}, and {space} on the disks with all replicas. Free: {free}.")),
+    ];
     let busy = some_of(backup.groups.keys().filter(|group| target.busy_groups.contains_key(*group)));
     if !busy.is_empty() {
         rows.push((
@@ -110,62 +102,68 @@ fn rows(plan: &Plan<'_>) -> Vec<(&'static str, String)> {
         );
         rows.push(("Subscribers", text));
     }
-    rows.extend(plan.topics.iter().filter_map(retention).map(|line| ("Retention", line)));
-    let free = free_bytes(plan).map_or_else(|| "not known".to_owned(), bytes);
-    rows.push(("Disk space", format!("about {} with all replicas. Free: {free}.", bytes(plan.needed_bytes))));
-    rows.extend(plan.first_acls.iter().map(|acl| ("ACLs", format!("added first, for the new name: {acl}"))));
+    let retentions = by_cause(plan.topics.iter().filter_map(|it| Some((retention(it)?, &it.saved.new_name))));
+    rows.extend(retentions.map(|(text, names)| ("Retention", format!("{names}: {text}."))));
+    let lowered = plan.topics.iter().filter(|it| it.configs.get(MIN_ISR) != it.saved.configs.get(MIN_ISR));
+    let lowered = by_cause(lowered.map(|it| (it.there.replicas, &it.saved.new_name)));
+    rows.extend(lowered.map(|(replicas, names)| {
+        ("Replicas", format!("{names}: {MIN_ISR} is lowered to their {replicas}."))
+    }));
+    let (acls, quotas) = (&plan.acls, backup.quotas.len());
     let access = [
-        ("ACLs", "ACL", plan.last_acls.len(), plan.adds_acls),
-        ("Quotas", "quota", backup.quotas.len(), plan.adds_quotas),
+        ("ACLs", acls.first.len(), "added before the first record"),
+        ("ACLs", acls.last.len() + acls.very_last.len(), "added last"),
+        ("ACLs", acls.printed.len(), "only printed as commands"),
+        ("Quotas", quotas, if plan.adds_quotas { "added last" } else { "only printed as commands" }),
     ];
-    for (label, noun, number, is_added) in access.into_iter().filter(|(_, _, number, _)| *number > 0) {
-        let fate = match (is_added, target.began_empty) {
-            (true, _) => "added last",
-            (false, true) => "only printed as commands, because this user may not add them",
-            (false, false) => "only printed as commands, because the target has other users",
-        };
-        rows.push((label, format!("{} of the source, {fate}.", count(number, noun))));
-    }
-    if !plan.shared_acls.is_empty() {
+    let access = access.into_iter().filter(|(_, all, _)| *all > 0);
+    rows.extend(access.map(|(label, all, fate)| (label, format!("{} {fate}.", number(all)))));
+    if target.has_strimzi {
         rows.push((
-            "ACLs",
-            format!(
-                "{} of the groups or of all topics, only printed as commands.",
-                count(plan.shared_acls.len(), "ACL")
-            ),
+            "Configs",
+            format!("Nothing may change them during the restore, or while a retention is raised. {PAUSING}."),
         ));
     }
-    rows.push((
-        "Configs",
-        format!("Nothing may change them during the restore, or while a retention is raised. {PAUSING}."),
-    ));
     rows.extend(plan.notes.iter().chain(&plan.limits).cloned());
-    let expiry =
-        format!("If the backup still runs, it may delete this point after {}.", rfc3339(backup.expires_ms));
-    rows.push(("Restore point", expiry));
+    if backup.expires_ms.saturating_sub(now_ms)
+        <= ((2_000.0 * plan.seconds) as i64).saturating_add(EXPIRY_MARGIN_MS)
+    {
+        let time = clock(backup.expires_ms, now_ms);
+        rows.push((
+            "Restore point",
+            format!("If the backup still runs, it may delete this point after {time}."),
+        ));
+    }
     let labels = Vec::from_iter(rows.iter().map(|(label, _)| *label));
     rows.sort_by_key(|(label, _)| labels.iter().position(|first| first == label));
     rows
 }
 
-pub fn preview(plan: &Plan<'_>, now_ms: i64) -> String {
+pub fn preview(plan: &Plan<'_>, choice: &Choice, now_ms: i64) -> String {
+    let until_ms = complete_ms(plan.backup, choice);
+    let mut largest = Vec::from_iter(&plan.topics);
+    largest.sort_by_key(|topic| Reverse(topic.saved.size_bytes()));
+    let mut topics = Vec::from_iter(largest.iter().take(MOST_ROWS).map(|topic| row(topic)));
+    topics.extend(
+        (largest.len() > MOST_ROWS).then(|| vec![format!("and {} more", number(largest.len() - MOST_ROWS))]),
+    );
     let mut lines = vec![
         format!(
-            "The restore writes {} to {}, from restore point {} of {} ({} ago).\n",
+            "The restore writes {} and {} to {}, from restore point {}, {}{}.\n",
             count(plan.topics.len(), "topic"),
+            count(plan.backup.groups.len(), "group"),
             plan.target.name,
             plan.backup.point,
-            rfc3339(plan.backup.time_ms),
-            duration_ms(now_ms.saturating_sub(plan.backup.time_ms).max(0))
+            up_to(until_ms, now_ms),
+            until_ms
+                .map(|time_ms| format!(" ({} ago)", duration_ms(now_ms.saturating_sub(time_ms))))
+                .unwrap_or_default()
         ),
-        table(
-            &["topic", "partitions", "replicas", "offsets", "size", "shift"],
-            plan.topics.iter().map(row).collect(),
-        ),
+        table(&["topic", "partitions", "replicas", "offsets", "size", "shift"], topics),
         String::new(),
     ];
     let mut last_label = "";
-    for (label, text) in rows(plan) {
+    for (label, text) in rows(plan, now_ms) {
         lines.push(format!("  {:<15}{text}", if label == last_label { "" } else { label }));
         last_label = label;
     }
@@ -176,7 +174,7 @@ pub fn preview(plan: &Plan<'_>, now_ms: i64) -> String {
     lines.join("\n")
 }
 
-pub fn value(plan: &Plan<'_>) -> Value {
+pub fn value(plan: &Plan<'_>, now_ms: i64) -> Value {
     let topics = plan.topics.iter().map(|topic| {
         json!({
             "topic": topic.saved.name,
@@ -195,11 +193,14 @@ pub fn value(plan: &Plan<'_>) -> Value {
         "point": plan.backup.point,
         "owner": plan.backup.owner,
         "time": rfc3339(plan.backup.time_ms),
+        "complete_until": plan.backup.complete_ms.map(rfc3339),
+        "estimated_seconds": plan.seconds.ceil() as u64,
         "topics": Vec::from_iter(topics),
         "groups": plan.backup.groups.len(),
+        "deleted_groups": plan.backup.deleted_groups,
         "needed_bytes": plan.needed_bytes,
         "free_bytes": free_bytes(plan),
-        "notes": Vec::from_iter(rows(plan).into_iter().map(|(label, text)| format!("{label}: {text}"))),
+        "notes": Vec::from_iter(rows(plan, now_ms).into_iter().map(|(label, text)| format!("{label}: {text}"))),
         "obstacles": plan.obstacles,
         "losses": plan.losses,
         "point_before_losses": plan.backup.better_point.filter(|_| !plan.losses.is_empty()).map(|(id, _)| id),

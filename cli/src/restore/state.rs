@@ -3,6 +3,8 @@
 //! `job.json` names the point and the target. Each topic has a folder with `topic.json`, and with the stored window of
 //! each partition. A file is replaced as a whole. A finished restore leaves only a *receipt*, in a folder beside that one.
 
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::DirBuilderExt;
@@ -10,11 +12,13 @@ use std::path::{Path, PathBuf};
 
 use bytes::BytesMut;
 use common::process::concurrent::spawn_blocking;
+use common::security::acl::{Acl, Operation, Resource, ResourceType};
 use protocol::mirror::push_state::StoredPush;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::backup::Choice;
+
 use super::progress::TopicState;
 use super::receipt::Receipt;
 use crate::failure::Failure;
@@ -23,6 +27,7 @@ use crate::failure::Failure;
 const FOLDER: &str = "kagami-restore";
 const RECEIPTS: &str = "kagami-receipts";
 const JOB: &str = "job.json";
+const LENT: &str = "lent.json";
 const TOPICS: &str = "topics";
 const TOPIC: &str = "topic.json";
 
@@ -35,6 +40,10 @@ pub struct Job {
     pub point: i64,
     pub began_empty: bool,
     pub producer_id: i64,
+    /// The topics whose offsets shift. `None`: version 0.7.0 or an earlier one has begun the restore.
+    pub shifted: Option<BTreeSet<String>>,
+    /// It has chosen the point, and may choose another one by now.
+    pub at_ms: Option<i64>,
 }
 
 pub struct Directory {
@@ -97,15 +106,36 @@ impl Directory {
         format!("To give it up, delete {}", self.folder.display())
     }
 
+    /// The newest first.
     pub fn receipts(&self) -> Result<Vec<Receipt>, Failure> {
-        let mut all = Vec::new();
+        let (mut all, mut paths) = (Vec::new(), Vec::new());
         for entry in fs::read_dir(&self.receipts).into_iter().flatten() {
-            let path = entry.map_err(|error| failed(&self.receipts, error))?.path();
-            if path.extension().is_some_and(|extension| extension == "json") {
-                all.extend(read_json::<Vec<Receipt>>(&path)?.unwrap_or_default());
-            }
+            paths.push(entry.map_err(|error| failed(&self.receipts, error))?.path());
+        }
+        paths.sort_by_cached_key(|path| Reverse(path.metadata().and_then(|it| it.modified()).ok()));
+        for path in paths.iter().filter(|path| path.extension().is_some_and(|extension| extension == "json"))
+        {
+            all.extend(read_json::<Vec<Receipt>>(path)?.unwrap_or_default());
         }
         Ok(all)
+    }
+
+    /// Notes these ACLs before the target gets them, and returns those of all runs.
+    pub fn lend<'a>(&self, more: impl Iterator<Item = &'a Acl>) -> Result<Vec<Acl>, Failure> {
+        let path = self.folder.join(LENT);
+        let mut all: BTreeSet<(String, bool, String)> = read_json(&path)?.unwrap_or_default();
+        all.extend(more.map(|acl| {
+            (acl.principal.to_string(), acl.resource_type == ResourceType::Group, acl.name.to_string())
+        }));
+        write_json(&path, &all)?;
+        let acl = |(principal, is_group, name): &(String, bool, String)| {
+            Acl::allow(
+                principal,
+                Operation::All,
+                if *is_group { Resource::Group(name) } else { Resource::Topic(name) },
+            )
+        };
+        Ok(all.iter().map(acl).collect())
     }
 
     pub fn leave_receipt(&self, topics: &[Receipt]) -> Result<(), Failure> {

@@ -15,24 +15,24 @@ use super::backup::{Choice, Position, SavedPartition, SavedTopic};
 use super::bucket::Bucket;
 use super::disks::Watch;
 use super::groups::{self, Commit, GROUPS_AT_ONCE};
-use super::kafka::{Kafka, Place, lasting, patiently};
+use super::kafka::{Kafka, Place, lasting};
 use super::meter::Meter;
-use super::plan::Plan;
+use super::plan::{Plan, SECONDS_OF_A_PARTITION};
 use super::progress::Stage;
 use super::push::{self, Partition};
-use super::receipt::Receipt;
+use super::receipt::{Receipt, Restored};
 use super::records::PIECE_BYTES;
 use super::report::{End, Report};
 use super::state::Directory;
 use super::topic_run::{GroupOffsets, TopicRun};
-use super::{access, compare, configs, fillers, topics};
+use super::{access, compare, configs, fillers, group_configs, offsets, topics};
 use crate::failure::Failure;
 
 /// A partition holds a few pieces of its log at a time, so this bounds the memory. Small partitions count by their size.
 const PIECES_AT_ONCE: usize = 16;
 const SHARES_OF_A_PIECE: u64 = 32;
 const AT_ONCE: usize = PIECES_AT_ONCE * SHARES_OF_A_PIECE as usize;
-const BEGIN_ANEW: &str = "Delete the topic at the target, and repeat the command";
+
 const KEEP_TOPIC: &str = "Do not delete the topic at the target, because it may have records that the bucket has \
     lost. To finish without it, repeat the command with --exclude and its name. To get what the bucket still has, \
     restore it under a new name with --as and another --directory";
@@ -118,13 +118,31 @@ impl<'a> Steps<'a> {
         self.directory.push(topic, partition)?.map(|stored| stored.record).ok_or_else(lost)
     }
 
-    pub async fn run(&'a self) -> Result<Report, Failure> {
+    /// `hidden` has the receipts of the skipped topics that this user could not see without a lent ACL.
+    async fn close_topics(&self, hidden: &[Receipt], report: &mut Report) -> Result<(), Failure> {
+        Box::pin(access::close_topics(self.kafka, self.plan, &mut report.account)).await?;
+        for receipt in hidden {
+            if Box::pin(receipt.still_holds(self.kafka)).await? != Some(true) {
+                return Err(Failure::refused(format!(
+                    "{} no longer has what an earlier restore has brought, and its ACLs hide it. Allow this user ALL on it",
+                    receipt.name
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    pub async fn run(&'a self, hidden: &[Receipt]) -> Result<Report, Failure> {
         let (plan, mut report) = (self.plan, Report::new(self.plan));
         fault::point("restore.begin", &plan.target.name).await;
-        let first_acls = Vec::from_iter(&plan.first_acls);
-        for (acl, result) in first_acls.iter().zip(Box::pin(access::add_acls(self.kafka, &first_acls)).await?)
-        {
-            result.map_err(|why| Failure::refused(format!("the ACL {acl}: {why}")))?;
+        let lent = self.directory.lend(plan.acls.lent.iter().chain(&plan.acls.lent_last))?;
+        if let Err(why) = lasting(Box::pin(self.close_topics(hidden, &mut report)).await)? {
+            if self.directory.topics()?.is_empty()
+                && lasting(access::reopen_topics(self.kafka, plan).await)?.is_ok()
+            {
+                self.directory.remove()?;
+            }
+            return Err(Failure::refused(why));
         }
         let progress = |planned| Progress { run: TopicRun::new(self, planned), failures: RefCell::default() };
         let topics = Vec::from_iter(plan.topics.iter().map(progress));
@@ -147,11 +165,13 @@ impl<'a> Steps<'a> {
             report.hidden.extend(is_hidden.then(|| topic.run.name.to_owned()));
             self.settle_records(topic, &mut report)?;
         }
+        for (group, configs) in &plan.backup.group_configs {
+            let outcome = Box::pin(group_configs::restore(self.kafka, group, configs)).await?;
+            report.account.settle(Kind::GroupConfigs, group, outcome);
+        }
         Box::pin(self.restore_groups(&topics, &mut report)).await?;
         fault::point("restore.access", &plan.target.name).await;
-        let unfinished =
-            BTreeSet::from_iter(topics.iter().filter(|it| it.has_failed()).map(|it| it.run.name));
-        Box::pin(access::restore(self.kafka, plan, &unfinished, &mut report.account)).await?;
+        Box::pin(access::restore(self.kafka, plan, &lent, &mut report.account)).await?;
         Ok(report)
     }
 
@@ -163,8 +183,10 @@ impl<'a> Steps<'a> {
         };
         let groups = plan.backup.groups.iter().filter(|(_, positions)| positions.iter().any(is_waiting));
         let fetches = stream::iter(groups).map(async |(group, _)| {
-            lasting(Box::pin(patiently(async || groups::fetch(self.kafka, group).await)).await)
-                .map(|offsets| (group, offsets))
+            lasting(
+                Box::pin(groups::fetch(self.kafka, group, plan.backup.share_groups.contains(group))).await,
+            )
+            .map(|offsets| (group, offsets))
         });
         for (group, offsets) in fetches.buffer_unordered(AT_ONCE).try_collect::<Vec<_>>().await? {
             for ((topic, partition), offset) in offsets.unwrap_or_default() {
@@ -184,7 +206,10 @@ impl<'a> Steps<'a> {
             );
         }
         let all_bytes = due.iter().map(|(_, (_, log))| log.size_bytes).fold(0, u64::saturating_add);
-        let meter = Meter::begin(if pass == Pass::Push { "Restored" } else { "Compared" }, all_bytes);
+        let gaps = topics.iter().filter(|topic| pass == Pass::Push && topic.run.stage() == Stage::Copying);
+        let seconds: f64 = gaps.map(|it| offsets::seconds(it.run.planned.saved, it.run.only_pads())).sum();
+        let verb = if pass == Pass::Push { "Restored" } else { "Compared" };
+        let meter = Meter::begin(verb, all_bytes, seconds + due.len() as f64 * SECONDS_OF_A_PARTITION);
         let running = for_each(&due, async |&(topic, (partition, log))| {
             let place = Place { topic: topic.run.name, topic_id: topic.run.id(), partition };
             let of = Partition { steps: self, topic: &topic.run, meter: &meter, place, log };
@@ -193,6 +218,7 @@ impl<'a> Steps<'a> {
                 Pass::Push => Box::pin(push::run(&of)).await,
                 Pass::Compare => Box::pin(compare::run(&of)).await,
             };
+            meter.advance(0, SECONDS_OF_A_PARTITION);
             let stalled = |stall: Failure| match stall {
                 Failure::TimedOut(why) => Failure::timed_out(format!("{}: {why}", of.name())),
                 other => other,
@@ -242,7 +268,7 @@ impl<'a> Steps<'a> {
     }
 
     async fn replicas(&self, run: &TopicRun<'_>) -> Result<Outcome, Failure> {
-        let found = lasting(patiently(async || topics::find(self.kafka, run.name).await).await)?;
+        let found = lasting(self.kafka.patiently(async || topics::find(self.kafka, run.name).await).await)?;
         Ok(
             match (found.unwrap_or_default().filter(|found| found.id == run.id()), run.planned.saved.replicas)
             {
@@ -306,7 +332,12 @@ impl<'a> Steps<'a> {
                 may_delete = may_delete
                     && self.bucket.still_has(&self.plan.backup.key, log, &state.lost_of(partition)).await;
             }
-            more += &format!(". {}", if may_delete { BEGIN_ANEW } else { KEEP_TOPIC });
+            // A backup that runs may copy the failed topic into a newer point.
+            let anew = format!(
+                "Delete the topic at the target, and repeat the command with --point {}",
+                self.plan.backup.point
+            );
+            more += &format!(". {}", if may_delete { &anew } else { KEEP_TOPIC });
         }
         topic.failures.borrow_mut().values_mut().for_each(|why| *why += &more);
         if run.is_spoiled.get() {
@@ -316,7 +347,7 @@ impl<'a> Steps<'a> {
 
     fn settle_records(&self, topic: &Progress<'_>, report: &mut Report) -> Result<(), Failure> {
         let (name, state, saved) = (topic.run.name, topic.run.state.borrow(), topic.run.planned.saved);
-        let (backup, mut is_shifted) = (self.plan.backup, false);
+        let (backup, mut is_shifted, mut partitions) = (self.plan.backup, false, Vec::new());
         for (partition, log) in topic.partitions() {
             let outcome = match (topic.failures.borrow().get(&partition), state.lost.get(&partition)) {
                 (Some(why), _) => Outcome::Missing(why.clone()),
@@ -325,13 +356,24 @@ impl<'a> Steps<'a> {
             };
             report.account.settle(Kind::Records, &partition_name(name, partition), outcome);
             if !topic.has_failed() {
-                let end = self.record(name, partition)?.window.kafka_end;
-                is_shifted |= end != log.point_end;
-                report.ends.push(End { topic: name.to_owned(), partition, end, backup_end: log.point_end });
+                let record = self.record(name, partition)?;
+                let (start, end) =
+                    (record.map.first().map_or(0, |it| it.from + it.shift), record.window.kafka_end);
+                is_shifted |= end != log.point_end && !saved.keeps_offsets;
+                let (backup_start, backup_end) = (log.start(), log.point_end);
+                report.ends.push(End {
+                    topic: name.to_owned(),
+                    partition,
+                    start,
+                    end,
+                    backup_start,
+                    backup_end,
+                });
+                partitions.push(Restored { saved: backup_start..backup_end, at_kafka: start..end });
             }
         }
         report.uncompared.extend((!state.is_compared).then(|| name.to_owned()));
-        report.lowering.extend(super::report::lowering_command(self.plan, saved, &state.raised));
+        report.note_raised(saved, &state.raised);
         report.receipts.push(Receipt {
             name: name.to_owned(),
             id: topic.run.id(),
@@ -344,9 +386,13 @@ impl<'a> Steps<'a> {
             is_partial: self.choice.before_ms.is_some()
                 || !state.lost.is_empty()
                 || backup.losses.iter().any(|loss| loss.kind == Kind::Topic && loss.name == saved.name),
-            was_wiped: backup.wiped.contains(&saved.id),
-            is_shifted: is_shifted && !saved.keeps_offsets && !configs::is_compacted(&saved.configs),
-            has_all_access: self.choice.topics.is_empty() && self.plan.adds_acls && self.plan.adds_quotas,
+            partitions,
+            groups: Vec::new(),
+            is_shifted,
+            had_costly_gaps: self.choice.same_offsets
+                && self.choice.topics.is_empty()
+                && configs::is_compacted(&saved.configs),
+            has_all_access: self.choice.topics.is_empty() && self.plan.acls.adds_all && self.plan.adds_quotas,
         });
         Ok(())
     }
@@ -388,16 +434,27 @@ impl<'a> Steps<'a> {
                     early_offset,
                 })
             }));
+            let is_share = self.plan.backup.share_groups.contains(group);
             let kept = match commits.is_empty() {
                 true => Ok(Vec::new()),
                 false => lasting(
-                    Box::pin(patiently(async || groups::restore(self.kafka, group, &commits).await)).await,
+                    Box::pin(
+                        self.kafka
+                            .patiently(async || groups::restore(self.kafka, group, is_share, &commits).await),
+                    )
+                    .await,
                 )?,
             };
             Ok::<_, Failure>((group.clone(), (kept, commits.len() == positions.len())))
         };
         let results = stream::iter(&self.plan.backup.groups).map(&restore).buffer_unordered(GROUPS_AT_ONCE);
         for (group, (kept, has_all)) in results.try_collect::<BTreeMap<_, _>>().await? {
+            // The receipts are in the order of the topics.
+            for topic in BTreeSet::from_iter(self.plan.backup.groups[&group].iter().map(|it| it.topic)) {
+                report.receipts[topic]
+                    .groups
+                    .push((group.clone(), self.plan.backup.share_groups.contains(&group)));
+            }
             report.refused_groups.extend(kept.is_err().then(|| group.clone()));
             report
                 .kept_groups

@@ -1,4 +1,5 @@
 use std::collections::BTreeSet;
+use std::slice;
 
 use broker::log::AbortedTransaction;
 use broker::mirror::to_kafka::push::held::AbortedSpans;
@@ -6,21 +7,23 @@ use common::ids::{Offset, ProducerId, TopicId};
 use common::metadata::image::ConfigMap;
 use common::metadata::tier::PartitionTier;
 use common::metadata::uncopied::UncopiedSettings;
-use common::security::acl::{Acl, Acls, Operation, Origin, Resource};
+use common::security::acl::{Acl, Acls, Operation, Origin, Pattern, Resource};
 use protocol::record_batch::{BatchBuilder, BatchHeader, NO_TIMESTAMP, batches, check_crc};
 use uuid::Uuid;
 
 use super::account::{Account, Kind, Outcome};
 use super::backup::{Ages, Backup, Choice, Gaps, Position, SavedPartition, SavedTopic};
+use super::closing::{AclMode, AclPlan};
 use super::configs::{self, Candidates, Loan, Shown};
 use super::merging::{Unpacked, merged};
+use super::meter::Forecast;
 use super::older_points::Sizes;
 use super::overdue::{Overdue, raised_retention_ms};
 use super::plan::{Plan, Target, TargetTopic};
 use super::progress::TopicState;
 use super::room::{self, LogDirectory};
 use super::state::{Directory, Job};
-use super::{access, compare, fillers, screen};
+use super::{access, compare, fillers, offsets};
 
 fn map(pairs: &[(&str, &str)]) -> ConfigMap {
     pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
@@ -113,37 +116,128 @@ fn a_subscribed_group_or_a_full_disk_stands_in_the_way() {
     assert!(told.contains("subscribe to orders: billing."), "{told}");
 }
 
-#[test]
-fn acls_are_added_only_at_a_target_that_began_without_topics() {
-    let (backup, live) = (backup(), target(TargetTopic::default()));
-    let plan = Plan::of(&backup, &live, &Choice::default(), false);
-    let (commands, text) = (access::commands(&plan), screen::preview(&plan, 0));
-    assert!(commands.len() == 1 && commands[0].starts_with("kagami acl add --cluster lyon "), "{commands:?}");
-    assert!(!plan.adds_acls && text.contains("may be open to all: orders"), "{text}");
+fn acls_of(all: &[Acl]) -> Acls {
+    let mut acls = Acls::default();
+    all.iter().for_each(|acl| acls.set(acl.clone(), Origin::operator()));
+    acls
+}
 
-    let empty = Target { began_empty: true, ..target(TargetTopic::default()) };
-    let plan = Plan::of(&backup, &empty, &Choice::default(), false);
-    assert!(plan.adds_acls && access::commands(&plan).is_empty());
-    assert_eq!(plan.last_acls, [read_by_alice("orders")]);
+fn of_admin(topic: &str) -> Acl {
+    Acl::allow("User:admin", Operation::All, Resource::Topic(topic))
+}
+
+fn as_admin() -> Target {
+    Target { principal: Some("User:admin".to_owned()), ..target(TargetTopic::default()) }
+}
+
+#[test]
+fn a_prefix_closes_the_topic_as_a_literal_acl_and_is_added_only_if_it_locks_nobody_out() {
+    let prefixed = Acl { pattern: Pattern::Prefixed, ..read_by_alice("ord") };
+    let backup = Backup { acls: acls_of(slice::from_ref(&prefixed)), ..backup() };
+    for (began_empty, other, is_added) in [(false, "x", false), (true, "ordinary", false), (true, "x", true)]
+    {
+        let target =
+            Target { began_empty, topic_ids: [(other.to_owned(), Uuid::nil())].into(), ..as_admin() };
+        let plan = Plan::of(&backup, &target, &Choice::default(), false);
+        assert_eq!(access::commands(&plan).len(), usize::from(!is_added));
+        let AclPlan { lent, first, last, stand_ins, .. } = plan.acls;
+        assert_eq!((lent, &first), (vec![of_admin("orders")], &vec![read_by_alice("orders")]));
+        assert_eq!([last == [prefixed.clone()], stand_ins == first], [is_added; 2]);
+    }
+}
+
+#[test]
+fn a_topic_that_was_open_stays_open_and_a_denial_of_the_restoring_user_waits() {
+    let plan_for = |acls: &[Acl]| {
+        AclPlan::of(&Backup { acls: acls_of(acls), ..backup() }, &as_admin(), &Choice::default())
+    };
+    let open = plan_for(&[read_by_alice("other")]);
+    assert!(open.lent.is_empty() && open.first.is_empty());
+    let denial = Acl::deny("User:*", Operation::Write, Resource::Topic("orders"));
+    let frozen = plan_for(&[denial, read_by_alice("orders")]);
+    assert_eq!((frozen.lent.len(), frozen.first.len(), frozen.very_last.len()), (1, 0, 2));
+}
+
+#[test]
+fn a_topic_that_cannot_be_closed_needs_no_acls() {
+    let of_all = acls_of(&[Acl::allow("User:*", Operation::Read, Resource::Topic("*"))]);
+    let targets = [
+        (Target { has_authorizer: false, acls: None, ..as_admin() }, "no authorizer"),
+        (Target { cluster_operations: 0, ..as_admin() }, "lacks ALTER"),
+        (Target { acls: Some(of_all), ..as_admin() }, "the target has ALLOW User:*"),
+    ];
+    for (target, words) in targets {
+        let told = obstacles(&target);
+        assert!(told.contains(words) && told.contains("--no-acls"), "{told}");
+        assert_eq!(obstacles(&Target { acl_mode: AclMode::Off, ..target }), "");
+    }
+    let unknown = Backup { lacks_acls: true, acls: Acls::default(), ..backup() };
+    assert_eq!(AclPlan::of(&unknown, &as_admin(), &Choice::default()).obstacles.len(), 1);
 }
 
 #[test]
 fn a_new_name_is_closed_before_its_first_record() {
     let mut backup = backup();
     backup.topics[0].new_name = "old".to_owned();
-    let live = Target { acls: Some(of_alice()), ..target(TargetTopic::default()) };
     let choice =
         Choice { topics: vec!["orders".to_owned()], new_name: Some("old".to_owned()), ..Choice::default() };
-    let plan = Plan::of(&backup, &live, &choice, false);
-    assert_eq!((plan.first_acls, plan.last_acls), (vec![read_by_alice("old")], Vec::new()));
+    for acls in [of_alice(), Acls::default()] {
+        let plan = AclPlan::of(&backup, &Target { acls: Some(acls), ..as_admin() }, &choice);
+        assert_eq!(
+            (plan.lent, plan.first, plan.last),
+            (vec![of_admin("old")], vec![read_by_alice("old")], Vec::new())
+        );
+    }
+}
+
+/// Each topic keeps its offsets, and its gaps take so many minutes. A name that begins with c is compacted.
+fn with_gaps(minutes: &[(&str, i64)]) -> (Backup, Target) {
+    let topic = |(name, minutes): &(&str, i64)| {
+        let mut saved = SavedTopic { keeps_offsets: true, ..backup().topics.remove(0) };
+        (saved.name, saved.partitions[0].sampled_pads) = ((*name).to_owned(), minutes * 660_000);
+        saved
+            .configs
+            .extend(name.starts_with('c').then(|| ("cleanup.policy".to_owned(), "compact".to_owned())));
+        saved
+    };
+    let topics = minutes.iter().map(|_| TargetTopic::default()).collect();
+    (
+        Backup { topics: minutes.iter().map(topic).collect(), ..Backup::default() },
+        Target { topics, ..as_admin() },
+    )
 }
 
 #[test]
-fn a_compacted_topic_keeps_its_offsets_only_if_it_is_named() {
-    for (topics, keeps) in [(Vec::new(), false), (vec!["orders".to_owned()], true)] {
-        let choice = Choice { topics, same_offsets: true, ..Choice::default() };
-        assert_eq!(choice.keeps_offsets(&map(&[("cleanup.policy", "compact")])), keeps);
-    }
+fn only_the_costliest_topics_and_those_that_the_target_cannot_pad_must_shift() {
+    let (backup, target) =
+        with_gaps(&[("none", 0), ("long", 9), ("short", 4), ("changelog", 600), ("cache", 5)]);
+    let (plain, same) = (Choice::default(), Choice { same_offsets: true, ..Choice::default() });
+    assert_eq!(Plan::of(&backup, &target, &plain, false).must_shift, ["long", "changelog"]);
+    assert!(Plan::of(&backup, &target, &same, false).obstacles.is_empty());
+    assert_eq!(offsets::shifted_for_their_gaps(&backup.topics, &same), ["changelog"]);
+    let named = Choice { topics: vec!["changelog".to_owned()], ..same.clone() };
+    assert!(offsets::shifted_for_their_gaps(&backup.topics, &named).is_empty());
+    let target = Target { may_pad: false, ..target };
+    assert_eq!(Plan::of(&backup, &target, &same, false).must_shift, ["long", "short", "changelog", "cache"]);
+}
+
+#[test]
+fn the_forecast_does_not_count_a_slow_start() {
+    let mut forecast = Forecast::default();
+    forecast.all_work = 1_000.0;
+    assert_eq!(forecast.advance(1.0, 5.0), None);
+    let all = Vec::from_iter((6..105).filter_map(|second| forecast.advance(10.0, second.into())));
+    assert!(all.len() > 80 && all.iter().all(|left| *left < 100.0), "{all:?}");
+}
+
+#[test]
+fn configs_are_compared_by_their_effect() {
+    let stored = Shown { in_force: map(&[(configs::BEHIND, "9223372036854")]), ..Shown::default() };
+    assert!(stored.has(&configs::as_changes(&map(&[(configs::BEHIND, "9223372036854775807")]))));
+    let of_redpanda =
+        |policy| configs::of_source(map(&[("cleanup.policy", policy), ("delete.retention.ms", "-1")]), None);
+    assert!(!of_redpanda("delete").contains_key("delete.retention.ms"));
+    assert_eq!(of_redpanda("compact")["delete.retention.ms"], "9223372036854");
 }
 
 #[test]
@@ -205,10 +299,10 @@ fn first_values(candidates: &Candidates) -> Vec<String> {
 #[test]
 fn only_what_the_target_lacks_is_borrowed_and_a_compacted_topic_stays_compacted() {
     let (mut saved, defaults) = (backup().topics.remove(0), defaults_of_kafka());
-    assert_eq!(first_values(&configs::to_borrow(&saved, false, &defaults, 1)), ["retention.ms=-1"]);
+    assert_eq!(first_values(&configs::to_borrow(&saved, &defaults, 1)), ["retention.ms=-1"]);
     saved.configs = map(&[("cleanup.policy", "compact"), ("max.message.bytes", "2000000")]);
     saved.partitions[0].size_bytes = 1 << 30;
-    let borrowed = configs::to_borrow(&saved, true, &defaults, 1);
+    let borrowed = configs::to_borrow(&saved, &defaults, 1);
     let lag = format!("min.compaction.lag.ms={}", i64::MAX);
     assert_eq!(
         first_values(&borrowed),
@@ -242,13 +336,16 @@ fn the_topic_gets_those_of_the_sources_configs_that_differ_and_none_that_was_bor
         ["compression.type=lz4", "max.message.bytes=default", "retention.ms=5", "segment.ms=7"]
     );
     assert_eq!(
-        Vec::from_iter(loan.taken_away(&shown(&own).in_force).keys()),
+        Vec::from_iter(loan.taken_away(&wanted, &shown(&own).in_force).keys()),
         Vec::from_iter(borrowed.keys())
     );
 
     let mut drifted = shown(&borrowed).in_force;
     drifted.extend(map(&[("retention.bytes", "5"), ("cleanup.policy", "compact")]));
-    assert_eq!(loan.taken_away(&drifted), map(&[("retention.bytes", "-1"), ("cleanup.policy", "delete")]));
+    assert_eq!(
+        loan.taken_away(&wanted, &drifted),
+        map(&[("retention.bytes", "-1"), ("cleanup.policy", "delete")])
+    );
 
     let endangers = |key, value| loan.endangers_records(key, &map(&[(key, value)]), &shown(&borrowed));
     assert!(endangers("cleanup.policy", "compact") && endangers("retention.ms", "604800001"));
@@ -280,19 +377,6 @@ fn a_loss_in_a_compacted_topic_warns_of_older_values() {
 }
 
 #[test]
-fn an_acl_of_all_topics_is_added_only_by_a_whole_restore_which_names_the_other_topics() {
-    let (mut backup, mut empty) = (backup(), Target { began_empty: true, ..target(TargetTopic::default()) });
-    backup.acls.set(read_by_alice("*"), Origin::operator());
-    empty.topic_ids.insert("_confluent-command".to_owned(), Uuid::nil());
-    let one =
-        Plan::of(&backup, &empty, &Choice { topics: vec!["orders".to_owned()], ..Choice::default() }, false);
-    assert_eq!((one.last_acls, one.shared_acls), (vec![read_by_alice("orders")], vec![read_by_alice("*")]));
-    let whole = Plan::of(&backup, &empty, &Choice::default(), false);
-    assert_eq!(whole.last_acls.len(), 2);
-    assert!(screen::preview(&whole, 0).contains("lock their users out: _confluent-command."));
-}
-
-#[test]
 fn an_entry_that_no_step_has_settled_is_missing() {
     let (backup, live) = (backup(), target(TargetTopic::default()));
     let mut account = Account::of(&Plan::of(&backup, &live, &Choice::default(), false));
@@ -317,7 +401,7 @@ fn offsets_that_the_bucket_loses_after_they_have_arrived_are_no_loss() {
         saved.partitions[0].absent = gaps(earlier);
         let mut state = TopicState::new(&saved);
         saved.partitions[0].absent = gaps(absent);
-        state.resume(&saved, std::slice::from_ref(&(150..160)));
+        state.resume(&saved, slice::from_ref(&(150..160)));
         (state.lost_of(0), state.beyond_bucket.contains(&0))
     };
     assert_eq!(resumed(&[], &[(100, 140)]), (gaps(&[]), true));
@@ -386,7 +470,7 @@ fn small_batches_are_merged_up_to_a_gap_an_aborted_batch_or_the_targets_limit() 
 
 #[test]
 fn fillers_take_their_offsets_in_little_space_and_have_no_time() {
-    let batch = fillers::batch(10_000).unwrap();
+    let batch = fillers::batch(10_000, true).unwrap();
     let header = BatchHeader::parse(&batch).unwrap();
     assert_eq!((header.next_offset(), header.max_timestamp), (10_000, NO_TIMESTAMP));
     assert!(check_crc(&batch).is_ok() && batch.len() < 40_000, "{} bytes", batch.len());
@@ -415,8 +499,16 @@ fn one_restore_at_a_time_uses_a_directory_and_removes_only_its_own_files() {
     std::fs::write(given.path().join("notes"), "").unwrap();
     let directory = Directory::new(Some(given.path()), "id", &Choice::default());
     let (cluster_id, owner) = ("id".to_owned(), "owner".to_owned());
-    let job =
-        Job { cluster_id, choice: Choice::default(), owner, point: 7, began_empty: true, producer_id: 1 };
+    let job = Job {
+        cluster_id,
+        choice: Choice::default(),
+        owner,
+        point: 7,
+        began_empty: true,
+        producer_id: 1,
+        shifted: None,
+        at_ms: None,
+    };
     let _lock = directory.begin(&job, None).unwrap();
     assert!(directory.begin(&job, None).is_err());
     assert_eq!(directory.job().unwrap().map(|job| job.point), Some(7));

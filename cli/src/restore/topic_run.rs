@@ -12,13 +12,14 @@ use tokio::sync::Mutex;
 use uuid::Uuid;
 
 use super::configs::{self, Changes, Loan, POLICY, RETENTION_BYTES, RETENTION_MS, Shown, UNLIMITED};
-use super::kafka::{lasting, patiently};
+use super::kafka::lasting;
 use super::overdue::{Overdue, raised_retention_ms};
 use super::plan::PlannedTopic;
 use super::progress::{Stage, TopicState};
 use super::records::Records;
 use super::steps::Steps;
 use super::topics::{self, Negotiated};
+use super::{offsets, survey};
 use crate::failure::Failure;
 
 pub const PAUSING: &str = "If Strimzi manages the topic, first give its KafkaTopic the annotation \
@@ -94,10 +95,11 @@ impl<'a> TopicRun<'a> {
     /// long. `early_offsets` are from before any of its records.
     pub async fn open(&self, early_offsets: GroupOffsets) -> Result<(), Failure> {
         let (kafka, name) = (self.steps.kafka, self.name);
-        let found = patiently(async || topics::find(kafka, name).await).await?;
+        let found = kafka.patiently(async || topics::find(kafka, name).await).await?;
         let begun = self.state.borrow().id;
         if begun.is_none() {
-            return Box::pin(self.begin(found.is_some(), early_offsets)).await;
+            Box::pin(self.begin(found.is_some(), early_offsets)).await?;
+            return Box::pin(self.allow_fillers()).await;
         }
         if found.map(|found| found.id) != begun {
             return Err(Failure::refused("somebody has deleted the topic at the target. Repeat the command"));
@@ -106,11 +108,42 @@ impl<'a> TopicRun<'a> {
         if self.state.borrow().loan.is_none() {
             self.change(|state| state.adopt_from_release(self.planned.saved, &shown.in_force)).await?;
         }
-        self.borrow(&self.taken_away(&shown), shown).await
+        self.borrow(&self.taken_away(&shown), shown).await?;
+        Box::pin(self.allow_fillers()).await
+    }
+
+    /// If the target refuses another policy, pads take the place of the fillers, unless they are too slow.
+    async fn allow_fillers(&self) -> Result<(), Failure> {
+        let saved = self.planned.saved;
+        if !saved.needs_other_policy() || self.only_pads() || self.stage() != Stage::Copying {
+            return Ok(());
+        }
+        match lasting(Box::pin(self.stop_compaction(false)).await)? {
+            Ok(_) => Ok(()),
+            Err(_)
+                if self.steps.plan.target.may_pad
+                    && offsets::seconds(saved, true) <= offsets::MOST_SECONDS =>
+            {
+                self.change(|state| state.only_pads = true).await
+            }
+            Err(why) => Err(Failure::refused(format!(
+                "{why}. To let its offsets shift, finish with --exclude, and restore it with --topic and --shift-offsets"
+            ))),
+        }
+    }
+
+    pub fn only_pads(&self) -> bool {
+        self.state.borrow().only_pads
+    }
+
+    /// The target allows no compaction lag, so Kafka may remove records before the comparison.
+    pub fn is_cleaned(&self) -> bool {
+        configs::is_cleaned(&self.in_force.borrow())
     }
 
     fn taken_away(&self, shown: &Shown) -> ConfigMap {
-        let (mut changed, state) = (self.loan().taken_away(&shown.in_force), self.state.borrow());
+        let (mut changed, state) =
+            (self.loan().taken_away(&self.planned.saved.configs, &shown.in_force), self.state.borrow());
         changed.retain(|key, _| {
             state.stage == Stage::Copying || (state.still_keeps_all && configs::keeps_records(key))
         });
@@ -132,8 +165,7 @@ impl<'a> TopicRun<'a> {
             let replicas = if planned.there.replicas > 0 { planned.there.replicas } else { -1 };
             let told = topics::create(
                 kafka,
-                planned.saved,
-                replicas,
+                (name, planned.saved.partitions.len(), replicas),
                 &configs::as_changes(&planned.there.borrowed),
                 false,
             )
@@ -144,8 +176,11 @@ impl<'a> TopicRun<'a> {
                     told.error_code,
                     told.error_message.as_deref(),
                 )?;
+                // The answer has the id since version 7.
+                let id =
+                    if told.topic_id.is_nil() { topics::shown(kafka, name).await?.id } else { told.topic_id };
                 return self
-                    .change(|state| (state.id, state.early_offsets) = (Some(told.topic_id), early_offsets))
+                    .change(|state| (state.id, state.early_offsets) = (Some(id), early_offsets))
                     .await;
             }
         }
@@ -159,10 +194,10 @@ impl<'a> TopicRun<'a> {
         }
         // Its creator may have chosen other configs than the plan has seen.
         let shown = topics::describe(kafka, name, found.id).await?;
+        let validate = async |changes: &Changes| topics::alter(kafka, name, changes, true).await;
         let borrowed =
-            super::survey::borrowed_of_existing(kafka, planned.saved, &shown.in_force, found.replicas)
-                .await?;
-        self.borrow(&borrowed.map_err(Failure::refused)?, shown).await?;
+            Box::pin(survey::borrowed(planned.saved, (&shown.in_force, found.replicas), validate)).await?;
+        self.borrow(&borrowed.map_err(Failure::refused)?.0, shown).await?;
         self.change(|state| (state.id, state.early_offsets) = (Some(found.id), early_offsets)).await
     }
 
@@ -181,8 +216,7 @@ impl<'a> TopicRun<'a> {
     /// `had_stopped` is from before the write, because another partition may have been first.
     pub async fn stop_compaction(&self, had_stopped: bool) -> Result<bool, Failure> {
         let _turn = self.changing_the_policy.lock().await;
-        let (shown, policy) =
-            (self.describe().await?, ConfigMap::from([(POLICY.to_owned(), "delete".to_owned())]));
+        let (shown, policy) = (self.describe().await?, configs::deleting_policy());
         if !configs::is_compacted(&shown.in_force) {
             return Ok(!had_stopped && self.has_stopped_compaction.get());
         }
@@ -190,7 +224,7 @@ impl<'a> TopicRun<'a> {
             topics::alter(self.steps.kafka, self.name, &configs::as_changes(&policy), true).await?
         {
             return Err(Failure::refused(format!(
-                "it has records without keys, which need {POLICY}=delete for now. {refusal}"
+                "its log start or its records without keys need {POLICY}=delete for now. {refusal}"
             )));
         }
         self.borrow(&policy, shown).await?;
@@ -249,19 +283,16 @@ impl<'a> TopicRun<'a> {
         let validate = async |changes: &Changes| topics::alter(kafka, name, changes, true).await;
         let mut candidates = loan.giving_back(&wanted, &shown);
         let Negotiated { accepted, refused } = Box::pin(topics::negotiate(&candidates, &validate)).await?;
+        let is_accepted = |key: &str| self.steps.accepts_loss && configs::is_about_compaction(key);
         if let Some((key, answer)) =
-            refused.iter().find(|(key, _)| loan.endangers_records(key, &wanted, &shown))
+            refused.iter().find(|(key, _)| loan.endangers_records(key, &wanted, &shown) && !is_accepted(key))
         {
             candidates.retain(|key, _| !configs::keeps_records(key));
             let harmless = Box::pin(topics::negotiate(&candidates, &validate)).await?;
             Box::pin(topics::alter_everywhere(kafka, name, &harmless.accepted)).await?;
-            let way_round = match key == POLICY && self.planned.saved.needs_fillers() {
-                true => ". A restore with --as and without --same-offsets creates a compacted topic",
-                false => "",
-            };
             return Err(Failure::refused(format!(
                 "without {key}={}, Kafka would delete records, so the topic keeps its unlimited retention. {answer}. \
-                 Allow that value, and repeat the command{way_round}",
+                 Allow that value, and repeat the command",
                 wanted.get(key).map_or("its default", String::as_str)
             )));
         }

@@ -1,6 +1,7 @@
 //! The requests that create the topics at the target, and that read and change their configs.
 
 use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
 
 use common::config::ConfigSource;
 use protocol::ErrorCode;
@@ -9,11 +10,11 @@ use protocol::messages::create_topics_response::CreatableTopicResult;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
 use protocol::messages::{CreateTopicsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest};
+use tokio::time::sleep;
 use uuid::Uuid;
 
-use super::backup::SavedTopic;
 use super::configs::{Candidates, Changes, Shown};
-use super::kafka::{Kafka, TIMEOUT_MS, check, lasting, patiently, topic_name};
+use super::kafka::{Kafka, TIMEOUT_MS, check, lasting, topic_name};
 use super::state::Directory;
 use crate::admin::configs::wire_changes;
 use crate::admin::text;
@@ -22,6 +23,8 @@ use crate::topic::TOPIC_RESOURCE;
 
 /// An answer has about so many configs for each topic.
 const CONFIGS_OF_A_TOPIC: usize = 40;
+/// Between two requests that Kafka throttles.
+const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 
 /// The answers in the order of the names.
 pub fn by_name<T>(names: &[String], answers: Vec<T>, name_of: impl Fn(&T) -> &str) -> Vec<Option<T>> {
@@ -33,8 +36,7 @@ pub fn by_name<T>(names: &[String], answers: Vec<T>, name_of: impl Fn(&T) -> &st
 /// The result may be a refusal.
 pub async fn create(
     kafka: &Kafka,
-    saved: &SavedTopic,
-    replicas: i16,
+    (name, partitions, replicas): (&str, usize, i16),
     configs: &Changes,
     validate_only: bool,
 ) -> Result<CreatableTopicResult, Failure> {
@@ -42,26 +44,45 @@ pub async fn create(
         CreatableTopicConfig::default().with_name(text(key)).with_value(value.as_deref().map(text))
     });
     let topic = CreatableTopic::default()
-        .with_name(topic_name(&saved.new_name))
-        .with_num_partitions(i32::try_from(saved.partitions.len()).unwrap_or(i32::MAX))
+        .with_name(topic_name(name))
+        .with_num_partitions(i32::try_from(partitions).unwrap_or(i32::MAX))
         .with_replication_factor(replicas)
         .with_configs(configs.collect());
     let send = async |topics: Vec<CreatableTopic>| {
         let names = Vec::from_iter(topics.iter().map(|topic| topic.name.to_string()));
         let request = CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(TIMEOUT_MS);
-        let answer = kafka.ask(request.with_validate_only(validate_only)).await?;
+        let answer = kafka.ask_apart(request.with_validate_only(validate_only)).await?;
+        let has = |code: ErrorCode| answer.topics.iter().any(|told| told.error_code == code.code());
+        let throttle = Duration::from_millis(answer.throttle_time_ms.try_into().unwrap_or(0));
+        if has(ErrorCode::None) || has(ErrorCode::ThrottlingQuotaExceeded) {
+            kafka.advances_in(throttle);
+        }
+        if has(ErrorCode::ThrottlingQuotaExceeded) {
+            sleep(throttle.min(LONGEST_PAUSE)).await;
+        }
         Ok(by_name(&names, answer.topics, |told| told.name.as_str()))
     };
-    let (combined, weight) =
-        (&kafka.creations[usize::from(validate_only)], saved.partitions.len() + CONFIGS_OF_A_TOPIC);
-    patiently(async || {
-        let told = combined.ask(topic.clone(), weight, &send).await?;
-        match check(&saved.new_name, told.error_code, told.error_message.as_deref()) {
-            Err(passing @ Failure::TimedOut(_)) => Err(passing),
-            _ => Ok(told),
-        }
-    })
-    .await
+    let (combined, weight) = (&kafka.creations[usize::from(validate_only)], partitions + CONFIGS_OF_A_TOPIC);
+    kafka
+        .patiently(async || {
+            let told = combined.ask(topic.clone(), weight, &send).await?;
+            match check(name, told.error_code, told.error_message.as_deref()) {
+                Err(passing @ Failure::TimedOut(_)) => Err(passing),
+                _ => Ok(told),
+            }
+        })
+        .await
+}
+
+/// Kafka charges its quota for new partitions also for a validation. So it gets each question once, with one partition.
+pub async fn validate_creation(
+    kafka: &Kafka,
+    name: &str,
+    replicas: i16,
+    configs: &Changes,
+) -> Result<CreatableTopicResult, Failure> {
+    let shared = kafka.validations.borrow_mut().entry((replicas, configs.clone())).or_default().clone();
+    shared.get_or_try_init(|| Box::pin(create(kafka, (name, 1, replicas), configs, true))).await.cloned()
 }
 
 /// `None`: Kafka agrees.
@@ -84,15 +105,7 @@ async fn describe_at(kafka: &Kafka, address: &str, name: &str) -> Result<Shown, 
     };
     let told = kafka.broker(address).descriptions.ask(name.to_owned(), CONFIGS_OF_A_TOPIC / 4, send).await?;
     check(name, told.error_code, told.error_message.as_deref())?;
-    let mut shown = Shown::default();
-    for config in told.configs {
-        let (key, value) = (config.name.to_string(), config.value.unwrap_or_default().to_string());
-        shown.own.extend(
-            (config.config_source == ConfigSource::Topic.code()).then(|| (key.clone(), value.clone())),
-        );
-        shown.in_force.insert(key, value);
-    }
-    Ok(shown)
+    Ok(Shown::of(told.configs, ConfigSource::Topic))
 }
 
 /// As the leader of the first partition shows them.
@@ -122,18 +135,20 @@ pub async fn alter(
         let answer = kafka.ask(request.with_validate_only(validate_only)).await?;
         Ok(by_name(&names, answer.responses, |told| told.resource_name.as_str()))
     };
-    patiently(async || {
-        let told =
-            kafka.alterations[usize::from(validate_only)].ask(resource.clone(), changes.len(), &send).await?;
-        let (code, message) = (told.error_code, told.error_message.as_deref());
-        match ErrorCode::from_peer(code) {
-            ErrorCode::InvalidConfig | ErrorCode::InvalidRequest | ErrorCode::PolicyViolation => {
-                Ok(Some(Failure::words("Kafka answers", code, message)))
+    kafka
+        .patiently(async || {
+            let told = kafka.alterations[usize::from(validate_only)]
+                .ask(resource.clone(), changes.len(), &send)
+                .await?;
+            let (code, message) = (told.error_code, told.error_message.as_deref());
+            match ErrorCode::from_peer(code) {
+                ErrorCode::InvalidConfig | ErrorCode::InvalidRequest | ErrorCode::PolicyViolation => {
+                    Ok(Some(Failure::words("Kafka answers", code, message)))
+                }
+                _ => check(&format!("the configs of {name}"), code, message).map(|()| None),
             }
-            _ => check(&format!("the configs of {name}"), code, message).map(|()| None),
-        }
-    })
-    .await
+        })
+        .await
 }
 
 /// Changes the configs, and waits until each broker shows that. A change reaches each broker at another time.
@@ -144,18 +159,19 @@ pub async fn alter_everywhere(kafka: &Kafka, name: &str, changes: &Changes) -> R
     if changes.is_empty() {
         return Ok(());
     }
-    patiently(async || {
-        let brokers = kafka.brokers().await?;
-        let shown =
-            futures::future::try_join_all(brokers.iter().map(|it| describe_at(kafka, it, name))).await?;
-        match brokers.iter().zip(shown).find(|(_, shown)| !shown.has(changes)) {
-            Some((address, _)) => {
-                Err(Failure::timed_out(format!("{address} does not show the new configs of {name}")))
+    kafka
+        .patiently(async || {
+            let brokers = kafka.brokers().await?;
+            let shown =
+                futures::future::try_join_all(brokers.iter().map(|it| describe_at(kafka, it, name))).await?;
+            match brokers.iter().zip(shown).find(|(_, shown)| !shown.has(changes)) {
+                Some((address, _)) => {
+                    Err(Failure::timed_out(format!("{address} does not show the new configs of {name}")))
+                }
+                None => Ok(()),
             }
-            None => Ok(()),
-        }
-    })
-    .await
+        })
+        .await
 }
 
 #[derive(Default)]
@@ -228,7 +244,7 @@ pub async fn find(kafka: &Kafka, name: &str) -> Result<Option<Found>, Failure> {
 /// Waits for a topic that has been created.
 pub async fn shown(kafka: &Kafka, name: &str) -> Result<Found, Failure> {
     let unseen = || Failure::timed_out(format!("the target does not show {name}"));
-    patiently(async || find(kafka, name).await?.ok_or_else(unseen)).await
+    kafka.patiently(async || find(kafka, name).await?.ok_or_else(unseen)).await
 }
 
 /// Whether an earlier run has begun topics, and somebody has deleted them all. Their borrowed configs went with them.
@@ -236,7 +252,9 @@ pub async fn are_all_deleted(kafka: &Kafka, directory: &Directory) -> Result<boo
     let names = directory.topics()?;
     for name in &names {
         // The restored ACLs can hide a topic from this user.
-        let Ok(found) = lasting(patiently(async || find(kafka, name).await).await)? else { return Ok(false) };
+        let Ok(found) = lasting(kafka.patiently(async || find(kafka, name).await).await)? else {
+            return Ok(false);
+        };
         let Some(found) = found else { continue };
         // An application may have created another topic of this name.
         if directory.topic(name)?.and_then(|state| state.id).is_none_or(|begun| begun == found.id) {

@@ -50,7 +50,8 @@ fn lagging_groups(image: &MetadataImage) -> Vec<Bytes> {
             offset: tier.remote_end.plus(-random.between(0, 100_000)),
             metadata: String::new(),
         });
-        SavedGroup { id: format!("group-{group}"), offsets: offsets.collect() }.put(&mut bytes);
+        SavedGroup { id: format!("group-{group}"), kind: GroupKind::Consumer, offsets: offsets.collect() }
+            .put(&mut bytes);
     }
     vec![bytes.into()]
 }

@@ -149,6 +149,7 @@ fn change_scenarios() -> Vec<Scenario> {
         "round-trip-guards", 600, Shared, round_trip::guards, "the cases of the round trip that guard records at Kafka";
         "restore-topics", 600, Shared, restore::topics, "`kagami restore` into a live Kafka 4.4: old and new names, the same offsets, kills, a foreign write, busy groups, a point of 0.5.0";
         "restore-account", 600, Shared, restore::account, "`kagami restore` ends with 0 only if Kafka has everything: lost objects, a disaster, a hosted Kafka, a small disk";
+        "restore-plain", 900, Shared, restore::plain, "`kagami restore` with its defaults, from `backup run`: closed topics, costly gaps, open transactions, share groups, a quota, --at";
         "backup-run", 900, Shared, backup_run::run, "`kagami backup run` at Kafka 4.4: a restore, kills, a lost directory, two processes, nightly runs with a wipe, a recreated topic, --keep";
         "chain", 180, Shared, chain::run, "Kafka to Kagami to Kagami, transactions carried along";
         "streams", 360, Shared, streams::run, "Kafka Streams counts words exactly once through a kill; Kafka's tools read our internal topics";

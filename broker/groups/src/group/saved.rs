@@ -2,14 +2,19 @@
 
 use std::sync::Arc;
 
+use broker_coordinator::share_states::ShareStates;
 use broker_tier::moment::is_saved;
-use broker_tier::points::format::{SavedGroup, SavedOffset};
+use broker_tier::points::format::{GROUP_KINDS_LEVEL, GroupKind, SavedGroup, SavedOffset};
 use common::ids::*;
 use common::metadata::MetadataImage;
 use common::process::concurrent::spawn_blocking;
+use protocol::messages::alter_share_group_offsets_request::{
+    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
+};
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use protocol::messages::{GroupId, OffsetCommitRequest, TopicName};
+use protocol::messages::share_group_state::Summarize;
+use protocol::messages::{AlterShareGroupOffsetsRequest, GroupId, OffsetCommitRequest, TopicName};
 use protocol::{ApiKey, ErrorCode, StrBytes};
 
 use super::rebalance::text;
@@ -25,36 +30,54 @@ pub struct SavedPage {
     pub groups: Vec<u8>,
     pub continues_after: Option<StrBytes>,
     pub metadata_offset: MetadataOffset,
+    /// Only the share coordinators know their offsets.
+    share_groups: Vec<String>,
 }
 
 impl GroupShard {
     /// Only the offsets of the topics that a point holds, because no other topic comes back with records.
-    fn saved(&self, image: &MetadataImage, id: &str) -> SavedGroup {
+    fn saved(&self, image: &MetadataImage, id: &str) -> [SavedGroup; 2] {
         let request = OffsetFetchRequestGroup::default().with_group_id(GroupId(text(id))).with_topics(None);
-        let mut offsets = Vec::new();
+        let mut groups = [GroupKind::Consumer, GroupKind::Deleted].map(|kind| SavedGroup {
+            id: id.to_owned(),
+            kind,
+            offsets: Vec::new(),
+        });
         for topic in self.fetch(image, &request, false).topics {
             let topic_id = TopicId(topic.topic_id);
             if !is_saved(image, topic_id) {
                 continue;
             }
-            let committed = topic.partitions.iter().filter(|partition| partition.committed_offset >= 0);
-            offsets.extend(committed.map(|partition| SavedOffset {
-                id: TopicIdPartition::new(topic_id, partition.partition_index),
-                offset: Offset(partition.committed_offset),
-                metadata: partition.metadata.as_deref().unwrap_or_default().to_owned(),
-            }));
+            let stored = self.group(id).and_then(|group| group.topics.get(&topic.name));
+            for partition in topic.partitions.iter().filter(|partition| partition.committed_offset >= 0) {
+                let committed = stored.and_then(|offsets| offsets.get(partition.partition_index));
+                let is_deleted = image.metadata_level() >= GROUP_KINDS_LEVEL
+                    && committed.is_some_and(|it| it.mirrored().is_gone_at_source);
+                groups[usize::from(is_deleted)].offsets.push(SavedOffset {
+                    id: TopicIdPartition::new(topic_id, partition.partition_index),
+                    offset: Offset(partition.committed_offset),
+                    metadata: partition.metadata.as_deref().unwrap_or_default().to_owned(),
+                });
+            }
         }
-        SavedGroup { id: id.to_owned(), offsets }
+        groups
     }
 
     fn saved_page(&self, image: &MetadataImage, after: Option<&str>) -> SavedPage {
         let mut ids: Vec<&str> = self.groups.keys().map(|id| &**id).filter(|id| Some(*id) > after).collect();
         ids.sort_unstable();
-        let mut page = SavedPage { groups: Vec::new(), continues_after: None, metadata_offset: image.offset };
+        let mut page = SavedPage {
+            groups: Vec::new(),
+            continues_after: None,
+            metadata_offset: image.offset,
+            share_groups: Vec::new(),
+        };
         for id in ids {
-            let group = self.saved(image, id);
-            if !group.offsets.is_empty() {
+            for group in self.saved(image, id).iter().filter(|group| !group.offsets.is_empty()) {
                 group.put(&mut page.groups);
+            }
+            if image.metadata_level() >= GROUP_KINDS_LEVEL && self.share_group(id).is_some() {
+                page.share_groups.push(id.to_owned());
             }
             if page.groups.len() >= PAGE_BYTES {
                 page.continues_after = Some(text(id));
@@ -87,15 +110,68 @@ fn commit_of(image: &MetadataImage, group: &GroupId, offsets: &[SavedOffset]) ->
 
 impl GroupCoordinator {
     /// The groups of one partition of `__consumer_offsets`. Holds up no operation of a client.
-    pub async fn saved_page(&self, partition: i32, after: Option<StrBytes>) -> Result<SavedPage, ErrorCode> {
+    pub async fn saved_page(
+        &self,
+        states: &ShareStates,
+        partition: i32,
+        after: Option<StrBytes>,
+    ) -> Result<SavedPage, ErrorCode> {
         let shard = self.runtime.read(partition, GroupShard::clone).map_err(|error| error.code())?;
         let image = self.metadata.image();
         let page = spawn_blocking(move || shard.saved_page(&image, after.as_deref())).await;
-        page.map_err(|_| ErrorCode::UnknownServerError)
+        let mut page = page.map_err(|_| ErrorCode::UnknownServerError)?;
+        for id in std::mem::take(&mut page.share_groups) {
+            let offsets = self.start_offsets(states, &id).await?;
+            if !offsets.is_empty() {
+                SavedGroup { id, kind: GroupKind::Share, offsets }.put(&mut page.groups);
+            }
+        }
+        Ok(page)
+    }
+
+    async fn start_offsets(&self, states: &ShareStates, group: &str) -> Result<Vec<SavedOffset>, ErrorCode> {
+        let (image, mut questions) = (self.metadata.image(), Vec::new());
+        for (topic, partitions) in self.share_partitions(&GroupId(text(group))).await? {
+            let saved = partitions.into_iter().filter(|_| is_saved(&image, topic));
+            questions.extend(saved.map(|partition| (topic, Summarize { partition, leader_epoch: -1 })));
+        }
+        let mut offsets = Vec::new();
+        for (id, summary) in states.ask(&group.into(), questions).await {
+            let offset = Offset(summary.map_err(|why| why.code)?.start_offset);
+            offsets.extend((offset.0 >= 0).then(|| SavedOffset { id, offset, metadata: String::new() }));
+        }
+        offsets.sort_by_key(|saved| saved.id);
+        Ok(offsets)
+    }
+
+    async fn restore_start_offsets(&self, states: &ShareStates, group: &SavedGroup) -> Result<(), ErrorCode> {
+        let id = GroupId(text(&group.id));
+        let commit =
+            commit_of(&self.metadata.image(), &id, &group.offsets).ok_or(ErrorCode::UnknownTopicId)?;
+        let topics = commit.topics.into_iter().map(|topic| {
+            let partitions = topic.partitions.iter().map(|it| {
+                AlterShareGroupOffsetsRequestPartition::default()
+                    .with_partition_index(it.partition_index)
+                    .with_start_offset(it.committed_offset)
+            });
+            let partitions = partitions.collect();
+            AlterShareGroupOffsetsRequestTopic::default()
+                .with_topic_name(topic.name)
+                .with_partitions(partitions)
+        });
+        let request =
+            AlterShareGroupOffsetsRequest::default().with_group_id(id).with_topics(topics.collect());
+        let answers = self.alter_share_offsets(states, request).await.map_err(|why| why.code)?;
+        answers.into_values().try_for_each(|answer| answer.map_err(|why| why.code))
     }
 
     /// Commits as an administrator does. NON_EMPTY_GROUP: the group has members.
-    pub async fn restore(&self, group: &SavedGroup, validate_only: bool) -> Result<(), ErrorCode> {
+    pub async fn restore(
+        &self,
+        states: &ShareStates,
+        group: &SavedGroup,
+        validate_only: bool,
+    ) -> Result<(), ErrorCode> {
         let (id, name) = (GroupId(text(&group.id)), group.id.clone());
         let has_members =
             self.run(&id, move |shard, soft, _, caller| answered(caller, shard.has_members(soft, &name)));
@@ -104,6 +180,9 @@ impl GroupCoordinator {
         }
         if validate_only {
             return Ok(());
+        }
+        if group.kind == GroupKind::Share {
+            return Box::pin(self.restore_start_offsets(states, group)).await;
         }
         for offsets in group.offsets.chunks(OFFSETS_AT_ONCE) {
             let request = commit_of(&self.metadata.image(), &id, offsets).ok_or(ErrorCode::UnknownTopicId)?;

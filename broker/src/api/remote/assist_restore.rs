@@ -55,7 +55,8 @@ pub(super) async fn handle(
     let results = commit(broker, &request.commit, request.validate_only).await?;
     let mut response = AssistRestoreResponse { results, ..Default::default() };
     if let Some(asked) = &request.read {
-        let page = broker.groups.saved_page(asked.partition_index, asked.after.clone()).await;
+        let page =
+            broker.groups.saved_page(&broker.share_states, asked.partition_index, asked.after.clone()).await;
         let page = page.map_err(|code| Refusal::new(code, code.message()))?;
         response.metadata_offset = page.metadata_offset.0;
         (response.groups, response.continues_after) = (page.groups.into(), page.continues_after);
@@ -130,7 +131,7 @@ async fn restore(
     until: Instant,
 ) -> Result<(), ErrorCode> {
     loop {
-        match broker.groups.restore(group, validate_only).await {
+        match broker.groups.restore(&broker.share_states, group, validate_only).await {
             Err(ErrorCode::CoordinatorLoadInProgress | ErrorCode::NotCoordinator)
                 if Instant::now() < until => {}
             other => return other,

@@ -19,7 +19,7 @@ use tracing::info;
 use super::{Refusal, objects, propose};
 use crate::api::BrokerContext;
 use crate::coordinator::locator::partition_for;
-use crate::tier::points::format::{PointName, SavedGroup, Section};
+use crate::tier::points::format::{GroupKind, PointName, SavedGroup, Section};
 use crate::tier::points::reading::StoredPoint;
 use crate::tier::points::rebuild::groups::SavedAt;
 
@@ -105,7 +105,8 @@ async fn commit_due(broker: &BrokerContext, saved: &mut Option<SavedGroups>) -> 
             let group =
                 SavedGroup::take(&mut rest).map_err(|error| Refusal::new(ErrorCode::InvalidRecord, error))?;
             let partition = partition_for(&group.id, topic.partitions.len() as i32);
-            groups.extend(partitions.contains(&partition).then_some((partition, group)));
+            let is_due = group.kind == GroupKind::Consumer && partitions.contains(&partition);
+            groups.extend(is_due.then_some((partition, group)));
         }
         let asked = Vec::from_iter(
             groups.iter().map(|(partition, group)| broker.groups.rebuild(*partition, group, &point)),

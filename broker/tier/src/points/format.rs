@@ -284,9 +284,22 @@ pub fn encode_needs(needs: &[RemoteRange]) -> Vec<u8> {
     out
 }
 
+/// The first metadata level whose points have other kinds of groups than `GroupKind::Consumer`.
+pub const GROUP_KINDS_LEVEL: i16 = 8;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GroupKind {
+    Consumer,
+    /// Its offsets are start offsets.
+    Share,
+    /// The source has deleted these offsets while it still had their topics. The same group may have other offsets too.
+    Deleted,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SavedGroup {
     pub id: String,
+    pub kind: GroupKind,
     /// Those of one topic follow each other.
     pub offsets: Vec<SavedOffset>,
 }
@@ -302,11 +315,13 @@ impl SavedGroup {
     /// Groups follow each other without a count, so the writer can join the answers of the coordinators.
     pub fn put(&self, out: &mut Vec<u8>) {
         put_text(out, &self.id);
-        put_list(out, &self.offsets, |out, saved| {
+        // A section has no room for so many offsets that their count would need its first byte.
+        out.put_u32((self.kind as u32) << 24 | self.offsets.len() as u32);
+        for saved in &self.offsets {
             put_partition(out, &saved.id);
             out.put_i64(saved.offset.0);
             put_text(out, &saved.metadata);
-        });
+        }
     }
 
     /// Takes the first group off `bytes`. After an error nothing is left.
@@ -502,7 +517,10 @@ impl<'a> Input<'a> {
     }
 
     fn group(&mut self) -> Option<SavedGroup> {
-        Some(SavedGroup { id: self.text()?.to_owned(), offsets: self.list(Input::saved_offset)? })
+        let (id, head) = (self.text()?.to_owned(), self.u32()?);
+        let kind = *[GroupKind::Consumer, GroupKind::Share, GroupKind::Deleted].get((head >> 24) as usize)?;
+        let offsets = (0..head & 0xff_ffff).map(|_| self.saved_offset()).collect::<Option<_>>()?;
+        Some(SavedGroup { id, kind, offsets })
     }
 
     fn saved_offset(&mut self) -> Option<SavedOffset> {

@@ -10,7 +10,7 @@ use common::metadata::tier::{Chain, RemoteRange};
 use common::metadata::{History, MetadataImage};
 use protocol::restore::RestoredGroup;
 
-use super::format::{SavedGroup, SavedOffset};
+use super::format::{GroupKind, SavedGroup, SavedOffset};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unfit {
@@ -129,6 +129,9 @@ impl Targets {
 
     /// The offsets to commit, and their report. `None`: the group has no offset for these topics.
     pub fn place(&self, group: &SavedGroup) -> Option<(SavedGroup, RestoredGroup)> {
+        if group.kind == GroupKind::Deleted {
+            return None;
+        }
         let mut report = RestoredGroup { id: group.id.clone().into(), ..Default::default() };
         let mut offsets = Vec::new();
         for saved in &group.offsets {
@@ -152,6 +155,7 @@ impl Targets {
         }
         // A commit names each topic once.
         offsets.sort_by_key(|saved| saved.id);
-        (report.partitions > 0).then(|| (SavedGroup { id: group.id.clone(), offsets }, report))
+        (report.partitions > 0)
+            .then(|| (SavedGroup { id: group.id.clone(), kind: group.kind, offsets }, report))
     }
 }

@@ -61,7 +61,7 @@ fn group(offset: i64) -> SavedGroup {
         offset: Offset(offset),
         metadata: "m".to_owned(),
     };
-    SavedGroup { id: "g".to_owned(), offsets: vec![saved] }
+    SavedGroup { id: "g".to_owned(), kind: super::format::GroupKind::Consumer, offsets: vec![saved] }
 }
 
 /// Each run with the end of its range.

@@ -30,12 +30,14 @@ pub use self::preview::shortfalls;
 use super::first_users::FirstUsers;
 use super::restore::Restore;
 use crate::failure::Failure;
+use crate::point_time::PointTime;
 use crate::terminal::Progress;
 use crate::{output, store_name};
 
 const OTHER_WAYS: [&str; 2] = ["cluster_id", "restore"];
 
 #[derive(Args)]
+#[command(mut_arg("at", |at| at.conflicts_with_all(OTHER_WAYS)))]
 pub struct Rebuild {
     /// After all nodes are lost: make this controller the only voter, with a restore point from this store. That is
     /// an s3:// or az:// URL, a directory, or a broker's properties file. May be repeated: later ones win.
@@ -48,6 +50,8 @@ pub struct Rebuild {
     /// With --rebuild-from: the restore point. The default is the newest one that can be read.
     #[arg(long, value_name = "ID", conflicts_with_all = OTHER_WAYS)]
     point: Option<i64>,
+    #[command(flatten)]
+    at: PointTime,
     /// With --rebuild-from: the node ids of the new brokers. The default is those of the lost cluster.
     #[arg(long, value_name = "ID,...", value_delimiter = ',', conflicts_with_all = OTHER_WAYS)]
     brokers: Vec<i32>,
@@ -96,10 +100,11 @@ impl Rebuild {
         users: FirstUsers,
         dry_run: bool,
     ) -> Result<(), Failure> {
-        let Rebuild { rebuild_from, owner, point, brokers, replication_factor } = self;
+        let Rebuild { rebuild_from, mut owner, point, at, brokers, replication_factor } = self;
+        let store = Store::open(&store_in(&rebuild_from, "--rebuild-from")?).map_err(refused)?;
+        let point = point.or(Box::pin(at.in_store(&store, &mut owner)).await?);
         let brokers = brokers.into_iter().map(BrokerId).collect();
         let wanted = Wanted { owner, point, brokers, replication_factor, may_drop_secrets: false, users };
-        let store = Store::open(&store_in(&rebuild_from, "--rebuild-from")?).map_err(refused)?;
         let mut plan = Plan::read(&store, config, &wanted).await?;
         // `kagami dev --from` lifts the retention, so only a rebuild needs this estimate.
         let (snapshot, now_ms) = (&plan.preview.found.snapshot, SystemClock::new().now_ms());

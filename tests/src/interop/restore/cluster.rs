@@ -27,8 +27,8 @@ const PARTITIONS: i32 = 3;
 const RECORDS: i64 = 10;
 const BILLING: GroupOffset<'static> = GroupOffset { group: "billing", topic: ORDERS };
 const QUOTA: &str = "123000000";
-const RESTORE: &str = "restore --from store.properties --directory state --same-offsets --yes";
-const DEFAULT_RESTORE: &str = "restore --from store.properties --directory state --yes";
+const RESTORE: &str = "restore --from store.properties --directory state --yes";
+
 /// The new name under which bob restores the orders.
 const COPY: &str = "copy";
 
@@ -92,7 +92,7 @@ pub async fn run() -> Result<()> {
 
     let stranger = name_cluster(&sites, "stranger", &kafka, kafka.settings(Protocol::SaslSsl, "bob")?)?;
     let refusal = report(&sites, &format!("{RESTORE} --to {stranger}"), 1).await?["error"].to_string();
-    for words in ["lacks WRITE on the topics orders", "lacks READ on the groups billing", "CLUSTER_ACTION"] {
+    for words in ["lacks WRITE on the topics orders", "lacks READ on the groups billing", "--no-acls"] {
         ensure!(refusal.contains(words), "no {words:?} in {refusal}");
     }
 
@@ -107,7 +107,11 @@ pub async fn run() -> Result<()> {
     let outcome = running.finish().await?;
     ensure!(outcome.code == -1, "the command was not killed before the ACLs: {outcome:?}");
     let found = acls::list(&kafka).await?;
-    ensure!(found.is_empty(), "Kafka has ACLs before the last step: {found:?}");
+    let is_for_orders = |acl: &Acl| &*acl.name == ORDERS;
+    ensure!(
+        found.contains(&of_application()) && found.iter().all(is_for_orders),
+        "before the last step: {found:?}"
+    );
     let state = text_below(&sites.directory().join("state"))?;
     ensure!(state.contains("producer_id"), "the state is missing: {state}");
     for secret in [password("admin").as_str(), SECRET] {
@@ -141,15 +145,17 @@ async fn printed_commands_give_the_acls_and_quotas(sites: &Sites, kafka: &Access
     kagami(kafka, "quota delete --user shop").await?;
     // A broker that has seen this deletion has also seen the changes above.
     kagami(kafka, &format!("topic delete --topic {ORDERS} --yes")).await?;
-    let line = format!("{DEFAULT_RESTORE} --to {to}");
+    let line = format!("{RESTORE} --to {to}");
     sites.run_until(&format!("{line} --dry-run"), |told| told.code == 0).await?;
 
     let told = sites.kagami(&line).await?;
     let (found, quotas) = (acls::list(kafka).await?, kagami(kafka, "quota list").await?);
+    let (closing, others): (Vec<Acl>, Vec<Acl>) = found.into_iter().partition(|acl| &*acl.name == ORDERS);
     ensure!(
-        found.len() == of_bob().len() && !quotas.contains(QUOTA),
-        "the restore itself has added some of {found:?} and {quotas}:\n{told}"
+        closing.contains(&of_application()) && others.len() == of_bob().len() && !quotas.contains(QUOTA),
+        "the restore itself has added {closing:?}, and some of {others:?} and {quotas}:\n{told}"
     );
+    wanted.extend(closing.into_iter().filter(|acl| &*acl.principal == "User:alice"));
     for command in told.lines().filter_map(|line| line.strip_prefix("  kagami ")) {
         if command.starts_with("acl ") || command.starts_with("quota ") {
             sites.kagami(command).await?;
@@ -160,7 +166,8 @@ async fn printed_commands_give_the_acls_and_quotas(sites: &Sites, kafka: &Access
 }
 
 async fn no_permission_on_the_cluster_is_needed(sites: &Sites, kafka: &Access, to: &str) -> Result<()> {
-    let told = report(sites, &format!("{DEFAULT_RESTORE} --to {to} --topic {ORDERS} --as {COPY}"), 0).await?;
+    let told =
+        report(sites, &format!("{RESTORE} --to {to} --topic {ORDERS} --as {COPY} --no-acls"), 0).await?;
     ensure!(told["compared"] == true, "{told:#}");
     ensure_records(kafka, COPY).await?;
     GroupOffset { topic: COPY, ..BILLING }.becomes(admin(kafka)?, 4).await

@@ -2,6 +2,8 @@
 
 mod account;
 mod cluster;
+mod plain;
+mod relay;
 mod topics;
 
 use std::pin::Pin;
@@ -14,6 +16,7 @@ use tokio::time::timeout;
 
 pub use self::account::run as account;
 pub use self::cluster::run as whole_cluster;
+pub use self::plain::run as plain;
 pub use self::topics::{high_start, run as topics};
 use crate::client::Client;
 use crate::cluster::ClusterSpec;

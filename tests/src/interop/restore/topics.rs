@@ -307,17 +307,17 @@ impl Scene {
         billing.becomes(&self.kafka, -1).await?;
         let plan = self.sites.kagami(&line(ORDERS, ORDERS, "--dry-run")).await?;
         note(&plan);
-        for words in [" ago)", "up to -7", "Free: ", "may delete this point", "stop all producers"] {
+        for words in [" ago)", "stay the same", "Free: ", "stop all producers"] {
             ensure!(plan.contains(words), "no {words:?} in {plan}");
         }
         ensure!(self.kafka.configs(ORDERS).await.is_err(), "the dry run has created the topic");
 
         let told = self.sites.kagami(&line(ORDERS, ORDERS, "")).await?;
         note(&told);
-        ensure!(told.contains("To resume it") && told.contains("equal the backup"), "{told}");
-        self.ensure_has(ORDERS, 0, &renumbered(&self.orders)).await?;
+        ensure!(told.contains("To resume the backup") && told.contains("equal the backup"), "{told}");
+        self.ensure_has(ORDERS, 7, &self.orders).await?;
         ensure!(self.kafka.end(ORDERS, 1).await? == 0, "the empty partition has records");
-        billing.becomes(&self.kafka, 5).await?;
+        billing.becomes(&self.kafka, 12).await?;
         self.await_config(ORDERS, "retention.ms", |value| value == "2592000123").await?;
         self.await_config(ORDERS, "segment.bytes", |value| value == "4194304").await?;
         ensure!(!self.sites.directory().join("orders/kagami-restore").exists(), "the state is left");
@@ -356,11 +356,7 @@ impl Scene {
         let listed = listed.with_context(|| format!("the end is not {end}: {told:#}"))?;
         let (stored, advice) = (fs::read_to_string(&ahead)?.parse::<i64>()?, told["advice"].to_string());
         ensure!(stored > listed && advice.contains("lower it to that end"), "offset {stored}: {told:#}");
-        ensure!(advice.contains("from ledger to same") && !advice.contains("To resume it"), "{advice}");
-        ensure!(
-            advice.contains("The backup copies same only if") && !advice.contains("searches by time"),
-            "{advice}"
-        );
+        ensure!(!advice.contains("To resume") && !advice.contains("searches by time"), "{advice}");
         fs::write(&ahead, listed.to_string())?;
         self.kafka.write(topic, 0, "new", 1).await?;
         let read = self.consume(topic, &ahead, usize::MAX).await?;
@@ -414,8 +410,11 @@ impl Scene {
 
     async fn a_topic_ends_before_a_time(&self) -> Result<()> {
         let time = rfc3339(SystemClock::new().now_ms() - 40 * DAY_MS);
-        let plan = self.sites.kagami(&line(ARCHIVE, "early", &format!("--before {time} --dry-run"))).await?;
-        ensure!(plan.contains(&format!("archive: no record is from before {time}.")), "{plan}");
+        self.ensure_refused(
+            &line(ARCHIVE, "early", &format!("--before {time}")),
+            "no record within --before",
+        )
+        .await?;
 
         let time = rfc3339(SystemClock::new().now_ms() - 25 * DAY_MS);
         let compacted = line(TABLE, "early-table", &format!("--before {time}"));
@@ -512,7 +511,7 @@ impl Scene {
 
     async fn the_advice_resumes_the_backup(&self, berlin: &mut Cluster) -> Result<()> {
         self.delete_topic(LEDGER).await?;
-        let told = self.restore(LEDGER, LEDGER, "").await?;
+        let told = self.restore(LEDGER, LEDGER, "--shift-offsets ledger").await?;
         let advice = "delete its old copy at the backup machine";
         ensure!(told["advice"].to_string().contains(advice), "{told:#}");
 
@@ -568,9 +567,11 @@ impl Scene {
         faults.release(place)?;
         let outcome = running.finish().await?;
         ensure!(outcome.code == 1 && outcome.errors.contains("a batch at offset 2 "), "{outcome:?}");
+        let advice = outcome.errors.lines().find_map(|line| line.strip_prefix("  kagami "));
+        let advice = advice.filter(|it| it.contains(" --point ")).with_context(|| outcome.errors.clone())?;
 
         self.delete_topic("disturbed").await?;
-        report(&self.sites, &line, 0).await?;
+        report(&self.sites, advice, 0).await?;
         self.ensure_has("disturbed", 0, &renumbered(&self.ledger)).await
     }
 

@@ -57,7 +57,7 @@ impl Here<'_> {
         refused.and_then(|found| found.error_message).map_or(Ok(()), |message| Err(message.to_string()))
     }
 
-    fn coordinator(self, group: &Group) -> Option<BrokerId> {
+    pub fn coordinator(self, group: &Group) -> Option<BrokerId> {
         Locator { broker: self.broker, topic: OFFSETS_TOPIC }.coordinator(self.image, &group.id)
     }
 

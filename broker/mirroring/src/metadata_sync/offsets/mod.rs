@@ -11,9 +11,11 @@
 //! - `source` and `here` ask the two clusters through `node`, and `coordinators` drops answers of deposed coordinators.
 //! - `barrier` waits for the records, `plan` decides what to write, and `renewals` rewrites offsets before they expire.
 //! - `pace` times the rounds, and `report` describes them. `horizon` is a job of its own.
+//! - `backup` has what differs for a mirror that feeds a backup.
 //!
-//! A copied offset is never above the copy's last stable offset, and no round deletes an offset.
+//! A copied offset is never above the copy's last stable offset, and no round of a standby deletes an offset.
 
+mod backup;
 mod barrier;
 mod coordinators;
 mod here;
@@ -43,6 +45,7 @@ use common::metadata::operations::{Kind, MirrorOperation, Step};
 use common::process::clock::Clock;
 use futures::stream::{self, StreamExt};
 use kagami_mirror::reason::ReasonCode;
+use kagami_mirror::status::backup::is_judged_as_backup;
 use parking_lot::Mutex;
 use tracing::{info, warn};
 
@@ -348,7 +351,17 @@ impl OffsetSync {
         let consumers = memory.ledger.consumers();
         self.differences.lock().consumers = consumers;
         let search = Box::pin(leftovers::find(here, &self.client, &self.config, &memory.ledger));
-        if let Ok(Some((found, deleted))) = tokio::time::timeout(SEARCH_PATIENCE, search).await {
+        let searched = tokio::time::timeout(SEARCH_PATIENCE, search).await;
+        // A coordinator may still be loading, and a short run of a backup cannot wait for a long pause.
+        let is_backup = is_judged_as_backup(here.image, &self.client.mirror);
+        if is_backup && matches!(searched, Ok(None)) {
+            return;
+        }
+        if let Ok(Some((found, deleted))) = searched {
+            if is_backup {
+                let deleting = Box::pin(backup::delete_share_groups(here, &found, &memory.ledger));
+                let _ = tokio::time::timeout(SEARCH_PATIENCE, deleting).await;
+            }
             if here.image.metadata_level() >= TRUE_OFFSETS_LEVEL {
                 let telling =
                     Box::pin(leftovers::tell_coordinators(here, &found, &mut memory.told_leftovers));
@@ -430,7 +443,8 @@ impl OffsetSync {
         ends.retain(|id, end| topics.by_id.contains_key(&id.topic_id) || *end != Some(Offset::ZERO));
         let excluded = self.take_excluded(&mut ends, awaited);
         let (began_ms, mut pause) = (self.clock.steady_ms(), FIRST_PAUSE);
-        let mut inquiry = Inquiry::new(began_ms);
+        let (mut inquiry, mut holding_ms) = (Inquiry::new(began_ms), began_ms + backup::HOLDING_PAUSE_MS);
+        let mut standstill = (None, began_ms);
         loop {
             let image = self.metadata.image();
             let present = Topics::unfenced(&image, &self.client.mirror);
@@ -441,7 +455,12 @@ impl OffsetSync {
             // A partition without an end may belong to another topic of the same name, so it gets no offset.
             copies.retain(|id, _| excluded.get(id) != Some(&None));
             let now_ms = self.clock.steady_ms();
-            match barrier.look(&ends, copies, now_ms, self.config.wait_max_ms) {
+            let is_backup = is_judged_as_backup(&image, &self.client.mirror);
+            if is_backup && now_ms >= holding_ms {
+                holding_ms = Box::pin(self.hold_at_log_starts(self.here(&image, topics), &copies)).await;
+            }
+            let wait_max_ms = if is_backup { i64::MAX } else { self.config.wait_max_ms };
+            match barrier.look(&ends, copies, now_ms, wait_max_ms) {
                 Verdict::Passed => return Ok(Some(image)),
                 Verdict::EndUnknown(id) => {
                     return Err(format!("the source did not tell where {} ends", awaited.shown(id)));
@@ -456,7 +475,13 @@ impl OffsetSync {
                     (report.obstacle, report.is_waiting) = (Some(why.clone()), true);
                     report.open_transaction = open;
                     let has_coming = ends.keys().any(|id| !present.by_id.contains_key(&id.topic_id));
-                    if has_coming && now_ms - began_ms >= COMING_TOPIC_MS {
+                    // The source may have lost the awaited records. A copy that still moves keeps its round.
+                    let copied = barrier.copies().get(&id).map(|copy| (id, copy.last_stable));
+                    if copied != standstill.0 {
+                        standstill = (copied, now_ms);
+                    }
+                    let is_stuck = is_backup && now_ms - standstill.1 >= backup::STANDSTILL_MS;
+                    if is_stuck || (has_coming && now_ms - began_ms >= COMING_TOPIC_MS) {
                         return Err(why);
                     }
                 }

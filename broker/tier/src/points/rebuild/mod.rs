@@ -25,7 +25,7 @@ use self::choice::{Backup, Content, NoChoice, candidates, needs_backups};
 use super::audit::if_readable;
 use super::catalog::Catalog;
 use super::folders::{release_of, whole_catalog};
-use super::format::{PointName, SavedGroup, Section, Summary};
+use super::format::{GroupKind, PointName, SavedGroup, Section, Summary};
 use super::reading::{ReadError, StoredPoint};
 use crate::moment::{Moment, is_saved};
 use crate::store::{Store, StoreError};
@@ -137,8 +137,8 @@ async fn read_whole(store: &Store, name: &PointName) -> Result<(Summary, Metadat
     let bytes = point.section(Section::Groups).await?;
     let (mut rest, mut groups) = (&bytes[..], 0);
     while !rest.is_empty() {
-        SavedGroup::take(&mut rest).map_err(|error| point.unreadable(error))?;
-        groups += 1;
+        let group = SavedGroup::take(&mut rest).map_err(|error| point.unreadable(error))?;
+        groups += usize::from(group.kind == GroupKind::Consumer);
     }
     Ok((point.summary().await?, point.snapshot().await?, groups))
 }

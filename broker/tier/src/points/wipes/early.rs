@@ -42,7 +42,7 @@ fn is_filler(batch: &Batch<'_>) -> bool {
     header.max_timestamp == NO_TIMESTAMP
         && header.compression().is_ok_and(|codec| {
             let visit = |record: &RecordPlace| {
-                is_empty = record.key_bytes.is_none() && record.value_is_null;
+                is_empty = record.key_bytes.is_none_or(|bytes| bytes == 0) && record.value_is_null;
                 if is_empty { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
             };
             walk_records(codec, batch.body(), header.records_count, MOST_FILLER_BYTES, visit).is_ok()
@@ -98,7 +98,7 @@ impl Survey<'_> {
         Ok(offsets.end)
     }
 
-    /// `kagami restore --same-offsets` advances a log with empty records, and deletes them again.
+    /// `kagami restore` advances a log with empty records, and deletes them again.
     async fn begins_with_fillers(self, tier: &PartitionTier, from: Offset) -> bool {
         let history = History { objects: self.objects, tier };
         let read = Box::pin(history.batches_from(from)).await;

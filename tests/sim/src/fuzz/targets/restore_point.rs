@@ -62,7 +62,9 @@ impl Target for RestorePoints {
         let frame = compress(&[DICTIONARY, &needs].concat(), DICTIONARY).expect("a small section");
         let offsets = vec![SavedOffset { id, offset: Offset(450), metadata: "m".to_owned() }];
         let mut groups = Vec::new();
-        SavedGroup { id: "g".to_owned(), offsets }.put(&mut groups);
+        for kind in [GroupKind::Consumer, GroupKind::Share, GroupKind::Deleted] {
+            SavedGroup { id: "g".to_owned(), kind, offsets: offsets.clone() }.put(&mut groups);
+        }
         let sections = [summary.encode(), lists.encode(), needs, b"snapshot".to_vec(), groups];
         let parts =
             assemble(&name, 2, sections.map(|section| vec![Bytes::from(section)])).expect("a small point");

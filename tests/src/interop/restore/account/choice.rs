@@ -55,13 +55,10 @@ impl Scene {
     ) -> Result<()> {
         let _s3 = self.begin().await?;
         self.restore(&format!("--topic {SHIFTED}"), 0).await?;
-        self.restore(
-            &format!("--topic {EVENTS} --since {}", rfc3339(SystemClock::new().now_ms() - 25 * DAY_MS)),
-            0,
-        )
-        .await?;
-        let since = format!("--since {}", rfc3339(SystemClock::new().now_ms() - 25 * DAY_MS));
-        let told = self.refused(&format!("{since} --same-offsets"), "add --accept-loss").await?;
+        let plain = format!("--since {}", rfc3339(SystemClock::new().now_ms() - 25 * DAY_MS));
+        let since = format!("{plain} --shift-offsets {EVENTS}");
+        self.restore(&format!("--topic {EVENTS} {since}"), 0).await?;
+        let told = self.refused(&plain, "add --accept-loss").await?;
         let losses = told["restore"]["losses"].to_string();
         ensure!(
             losses.contains("events: an earlier restore has given") && !losses.contains(SHIFTED),
@@ -97,7 +94,8 @@ impl Scene {
         let _s3 = self.begin().await?;
         self.lyon.client().create_topic(ORDERS, 1, 1, &[]).await?;
         let told = self.restore("--exclude orders", 0).await?;
-        self.await_access(0).await?;
+        // It closes the events.
+        self.await_access(1).await?;
         self.run_printed_commands(&told, &["acl ", "quota "]).await?;
         self.await_access(ACCESS.len()).await
     }
@@ -114,11 +112,12 @@ impl Scene {
         self.refused("--dry-run", "add --accept-loss").await?;
         drop(s3);
 
-        // A lost object before that time is no loss.
+        // A lost object before that time is no loss. A time after the point chooses nothing.
         let s3 = self.begin().await?;
         s3.delete(self.saved.object_with("order-000")?)?;
-        self.restore(&format!("--since {}", rfc3339(now_ms + DAY_MS)), 0).await?;
-        self.ensure_has(ORDERS, 0, &[]).await?;
+        self.refused(&format!("--since {}", rfc3339(now_ms + DAY_MS)), "no record within --since").await?;
+        self.restore(&format!("--since {}", rfc3339(self.saved.last_orders_ms)), 0).await?;
+        self.ensure_has(ORDERS, 0, &self.saved.records[&(ORDERS, 0)][80..]).await?;
         self.ensure_whole(SCHEMAS).await
     }
 }

@@ -59,8 +59,7 @@ impl Scene {
         ];
         let states = states.map(|(kind, name)| state_of(&told, kind, name));
         ensure!(states == ["missing", "restored", "restored", "missing"], "{told:#}");
-        // Only the ACL of the orders waits.
-        self.await_access(ACCESS.len() - 1).await?;
+        self.await_access(ACCESS.len()).await?;
 
         let told = self.restore("--same-offsets --accept-loss", 0).await?;
         let (wanted, found) = (without_losses(saved, &told, "orders-0")?, self.values(ORDERS, 0).await?);

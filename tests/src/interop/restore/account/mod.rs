@@ -18,6 +18,7 @@ use serde_json::Value;
 use tokio::process::Command;
 
 use self::source::{Saved, TOPICS};
+use super::relay::{Relay, Server, State};
 use super::{Case, LIMIT, committed, report, run_cases, write_store_file};
 use crate::cluster::ClusterSpec;
 use crate::eventually::eventually;
@@ -31,7 +32,7 @@ use crate::small_disk::SmallDisk;
 
 const DAY_MS: i64 = 86_400_000;
 const DISK_BYTES: usize = 200 << 20;
-const RESTORE: &str = "restore --from store.properties --to lyon --directory state --yes";
+const RESTORE: &str = "restore --from store.properties --to relay --directory state --yes";
 /// While this file exists, the target has the rules of a hosted service.
 const HOSTED: &str = "hosted";
 
@@ -41,6 +42,8 @@ struct Scene {
     sites: Sites,
     saved: Saved,
     lyon: Side,
+    /// The restore reaches Kafka through it.
+    relay: Relay,
     /// `None`: this user may not mount one.
     disk: Option<SmallDisk>,
 }
@@ -75,11 +78,13 @@ pub async fn run() -> Result<()> {
     let saved = Box::pin(source::back_up(&mut sites)).await.context("the backup")?;
     let disk = SmallDisk::mount(sites.directory().join("disk"), DISK_BYTES)?;
     let kafka = Box::pin(start_target(&sites, disk.as_ref())).await?;
+    let relay = Relay::start(&kafka.bootstrap(), Server::Kafka).await?;
     for site in [PARIS, BERLIN] {
         sites.write_cluster_file(site, "lyon", &kafka.bootstrap())?;
+        sites.write_cluster_file(site, "relay", &relay.address)?;
     }
-    let scene = Scene { sites, saved, lyon: Side::new(&kafka.bootstrap()), disk };
-    let cases: [Case<'_>; 21] = [
+    let scene = Scene { sites, saved, lyon: Side::new(&kafka.bootstrap()), relay, disk };
+    let cases: [Case<'_>; 23] = [
         ("whole", Box::pin(scene.everything_returns_with_the_sources_effective_configs())),
         ("lost-object", Box::pin(scene.a_lost_object_needs_an_earlier_point_or_consent())),
         ("wrong-bit", Box::pin(scene.a_wrong_bit_withholds_only_what_depends_on_it())),
@@ -97,13 +102,18 @@ pub async fn run() -> Result<()> {
         ("overdue-later", Box::pin(scene.records_that_expire_during_the_restore_stay())),
         ("small-disk", Box::pin(scene.no_disk_of_the_target_fills())),
         ("hosted", Box::pin(scene.a_hosted_kafka_takes_all_but_what_its_rules_refuse())),
-        ("never-compacted", Box::pin(scene.a_topic_that_cannot_become_compacted_keeps_its_keys())),
+        (
+            "fixed-policy",
+            Box::pin(scene.a_compacted_topic_keeps_its_log_start_where_its_policy_cannot_change()),
+        ),
         ("operator", Box::pin(scene.a_changed_config_is_named_as_the_cause())),
         ("early-commit", Box::pin(scene.an_offset_from_the_empty_topic_is_replaced())),
         ("exclude-later", Box::pin(scene.a_repetition_can_leave_out_a_failed_topic())),
         ("merged", Box::pin(scene.small_batches_arrive_merged())),
         ("no-keys", Box::pin(scene.a_compacted_topic_returns_with_its_records_without_keys())),
-        ("drawn", Box::pin(scene.the_advice_leads_to_all_that_the_plan_promises())),
+        ("warpstream", Box::pin(scene.a_target_without_a_later_request_is_refused_before_the_first_write())),
+        ("drawn", Box::pin(scene.the_advice_leads_to_all_that_the_applications_need(0..5))),
+        ("drawn-more", Box::pin(scene.the_advice_leads_to_all_that_the_applications_need(5..12))),
     ];
     run_cases(cases).await
 }
@@ -129,13 +139,14 @@ impl Scene {
         objects.iter().for_each(|(key, bytes)| s3.put(key, bytes.clone()));
         write_store_file(&self.sites, "store.properties", &s3)?;
         self.set_hosted(false)?;
+        *self.relay.state() = State::default();
         if self.sites.directory().join("state").exists() {
             fs::remove_dir_all(self.sites.directory().join("state"))?;
         }
         // These two fail if there is nothing to remove.
         self.sites.run("acl remove --cluster lyon --all").await?;
         self.sites.run("quota delete --cluster lyon --user shop").await?;
-        for topic in TOPICS.into_iter().chain([source::NEW_TOPIC, "canary"]) {
+        for topic in TOPICS.into_iter().chain([source::NEW_TOPIC, "canary", "stray"]) {
             self.delete_topic(topic).await?;
         }
         eventually("a target without access", LIMIT, || async {

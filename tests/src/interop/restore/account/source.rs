@@ -17,6 +17,7 @@ use crate::kafka::RealKafka;
 use crate::process::last_lines;
 use crate::s3::S3;
 use crate::sites::{BERLIN, PARIS, Sites};
+use crate::transactional::{Producer, Version};
 
 /// Its first partition has batches of one record, in several objects.
 pub const ORDERS: &str = "orders";
@@ -32,7 +33,9 @@ pub const SHIFTED: &str = "shifted";
 pub const MIXED: &str = "mixed";
 /// It has 12 MB.
 pub const LARGE: &str = "large";
-pub const TOPICS: [&str; 7] = [ORDERS, SCHEMAS, EVENTS, METRICS, SHIFTED, MIXED, LARGE];
+/// It has the marker of a transaction between two records.
+pub const LEDGER: &str = "ledger";
+pub const TOPICS: [&str; 8] = [ORDERS, SCHEMAS, EVENTS, METRICS, SHIFTED, MIXED, LARGE, LEDGER];
 /// An application has created it after all other topics were deleted.
 pub const NEW_TOPIC: &str = "newcomer";
 pub const BILLING: GroupOffset<'static> = GroupOffset { group: "billing", topic: ORDERS };
@@ -54,6 +57,8 @@ pub struct Saved {
     pub objects: Objects,
     /// The same bucket after the deletion of all topics and ACLs.
     pub after_disaster: Objects,
+    /// When the orders of the last point began.
+    pub last_orders_ms: i64,
     pub records: BTreeMap<(&'static str, i32), Values>,
 }
 
@@ -83,6 +88,12 @@ async fn fill(kafka: &Side) -> Result<()> {
     }
     client.create_topic(MIXED, MIXED_PARTITIONS, 1, &[]).await?;
     client.create_topic(LARGE, 1, 1, &[]).await?;
+    client.create_topic(LEDGER, 1, 1, &[]).await?;
+    let mut producer = Producer::start(kafka, "writer", Version::Two, 60_000).await?;
+    for value in ["debit", "credit"] {
+        producer.send(LEDGER, 0, &[value.to_owned()]).await?;
+        producer.end(true).await?;
+    }
     kafka.write(ORDERS, 1, "other", 5).await?;
     kafka.write(METRICS, 0, "metric", 5).await?;
     for (topic, count) in [(SCHEMAS, 100), (SHIFTED, 55)] {
@@ -110,12 +121,15 @@ async fn fill(kafka: &Side) -> Result<()> {
     Ok(())
 }
 
-async fn copy_all(sites: &Sites, kafka: &Side, copy: &Side) -> Result<()> {
+/// Returns when the orders of the last point began.
+async fn copy_all(sites: &Sites, kafka: &Side, copy: &Side) -> Result<i64> {
+    let mut began_ms = 0;
     for command in ACCESS {
         sites.kagami(&format!("{command} --cluster paris")).await?;
     }
     sites.kagami("mirror create dr --cluster berlin --source paris --topic '.*' --config 'mirror.quotas.include=*'").await?;
     for point in 0..3 {
+        began_ms = SystemClock::new().now_ms();
         for number in point * ORDERS_IN_A_POINT..(point + 1) * ORDERS_IN_A_POINT {
             kafka.write(ORDERS, 0, &format!("order-{number:03}"), 1).await?;
         }
@@ -131,7 +145,7 @@ async fn copy_all(sites: &Sites, kafka: &Side, copy: &Side) -> Result<()> {
         }
         sites.await_next_point().await?;
     }
-    Ok(())
+    Ok(began_ms)
 }
 
 async fn delete_all(sites: &Sites, kafka: &Side, copy: &Side) -> Result<()> {
@@ -166,7 +180,8 @@ pub async fn back_up(sites: &mut Sites) -> Result<Saved> {
     Sites::launch(&mut [&mut berlin]).await?;
     let (kafka, copy) = (Side::new(&paris.bootstrap()), Side::new(&berlin.bootstrap()));
     Box::pin(fill(&kafka)).await?;
-    Box::pin(copy_all(sites, &kafka, &copy)).await.with_context(|| last_lines(&berlin.log(1)))?;
+    let last_orders_ms =
+        Box::pin(copy_all(sites, &kafka, &copy)).await.with_context(|| last_lines(&berlin.log(1)))?;
     let (objects, mut records) = (objects_of(&s3), BTreeMap::new());
     for (topic, partition) in
         TOPICS.map(|topic| (topic, 0)).into_iter().chain([(ORDERS, 1), (MIXED, 1), (MIXED, 2)])
@@ -175,5 +190,5 @@ pub async fn back_up(sites: &mut Sites) -> Result<Saved> {
         records.insert((topic, partition), committed(kafka.client(), topic, partition, start).await?);
     }
     Box::pin(delete_all(sites, &kafka, &copy)).await.with_context(|| last_lines(&berlin.log(1)))?;
-    Ok(Saved { objects, after_disaster: objects_of(&s3), records })
+    Ok(Saved { objects, after_disaster: objects_of(&s3), last_orders_ms, records })
 }

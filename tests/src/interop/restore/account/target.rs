@@ -3,6 +3,7 @@
 use anyhow::{Result, ensure};
 use protocol::record_batch::batches;
 
+use super::super::relay::Server;
 use super::source::{BILLING, BILLING_OFFSET, EVENTS, LARGE, METRICS, MIXED, ORDERS, SCHEMAS, SHIFTED};
 use super::{DAY_MS, LIMIT, Scene, state_of};
 use crate::eventually::eventually;
@@ -60,33 +61,31 @@ impl Scene {
         Ok(())
     }
 
-    pub(super) async fn a_topic_that_cannot_become_compacted_keeps_its_keys(&self) -> Result<()> {
-        let (_s3, flags) = (self.begin().await?, format!("--topic {SHIFTED} --same-offsets"));
+    pub(super) async fn a_compacted_topic_keeps_its_log_start_where_its_policy_cannot_change(
+        &self,
+    ) -> Result<()> {
+        let _s3 = self.begin().await?;
         self.set_hosted(true)?;
-        self.refused(&flags, "keeps its unlimited retention").await?;
-        let configs = self.lyon.configs(SHIFTED).await?;
-        ensure!(configs["retention.ms"] == "-1", "{configs:?}");
-        self.set_hosted(false)?;
-        // A repetition must see what the topic has lost meanwhile.
-        self.lyon.delete_records(SHIFTED, 0, 10).await?;
-        self.refused(&flags, "Delete the topic").await?;
-        self.delete_topic(SHIFTED).await?;
-        self.set_hosted(true)?;
-        self.refused(&flags, "keeps its unlimited retention").await?;
-        self.set_hosted(false)?;
-        self.restore(&flags, 0).await?;
+        self.restore(&format!("--topic {SHIFTED}"), 0).await?;
         ensure!(self.lyon.configs(SHIFTED).await?["cleanup.policy"] == "compact,delete");
+        ensure!(self.start_of(SHIFTED, 0).await? == 5);
         self.ensure_whole(SHIFTED).await
+    }
+
+    pub(super) async fn a_target_without_a_later_request_is_refused_before_the_first_write(
+        &self,
+    ) -> Result<()> {
+        let _s3 = self.begin().await?;
+        self.relay.state().server = Server::WarpStream;
+        for flags in ["--dry-run", ""] {
+            self.refused(flags, "does not serve IncrementalAlterConfigs").await?;
+        }
+        ensure!(self.lyon.configs(ORDERS).await.is_err() && self.access().await?.is_empty());
+        Ok(())
     }
 
     pub(super) async fn a_changed_config_is_named_as_the_cause(&self) -> Result<()> {
         let (_s3, flags) = (self.begin().await?, format!("--topic {EVENTS} --topic {ORDERS}"));
-        ensure!(
-            self.restore(&format!("{flags} --dry-run"), 0)
-                .await?
-                .to_string()
-                .contains("pause-reconciliation")
-        );
         let reconcile = async {
             self.lyon.set_configs(EVENTS, &[("retention.ms", Some("1"))]).await?;
             let is_deleted = || async { Ok((self.start_of(EVENTS, 0).await? > 0).then_some(())) };
@@ -97,6 +96,7 @@ impl Scene {
         ensure!(
             code == 1
                 && error.contains("has changed retention.ms from -1 to 1")
+                && error.contains("pause-reconciliation")
                 && error.contains("Delete the topic"),
             "{told:#}"
         );
