@@ -11,16 +11,21 @@ use common::config::properties::Properties;
 use common::config::remote_store::StoreConfig;
 use common::ids::BrokerId;
 use common::process::{cgroup, storage};
+use common::security::authority::Holder;
+use common::security::node_name::NodeName;
 use common::security::sealing::{self, KEYS_FILE, KEYS_VARIABLE};
 use controller::server::ControllerServer;
 
+use crate::certificate::new_authority;
 use crate::failure::Failure;
+use crate::standby::folder::write_private;
 use crate::storage::random_uuid;
 use crate::storage::rebuild::{Plan, Wanted};
 
 pub const CONTROLLER_ID: i32 = 100;
 pub const BROKER_ID: i32 = 1;
 pub const HOST: &str = "127.0.0.1";
+const CERTIFICATE_DAYS: u16 = 36_500;
 
 /// Ports of an embedded cluster.
 #[derive(Clone, Copy, Debug)]
@@ -127,6 +132,48 @@ impl Setup {
         let port = self.ports.broker;
         self.broker.set("listeners", format!("PLAINTEXT://0.0.0.0:{port}"));
         self.broker.set("advertised.listeners", format!("PLAINTEXT://{HOST}:{port}"));
+    }
+
+    /// Makes the controller's ports demand a certificate of a CA that exists only for this start. Its key is never
+    /// stored, so only those who can read `directory` get in. Returns the keys of a client with the name `user`.
+    pub fn require_certificates(
+        &mut self,
+        directory: &Path,
+        cluster_id: &str,
+        user: &str,
+    ) -> Result<Properties, Failure> {
+        let authority = new_authority(CERTIFICATE_DAYS)?;
+        let write = |name: &str, pem: &str| {
+            let path = directory.join(format!("{name}.pem"));
+            write_private(&path, pem).map(|()| path.display().to_string())
+        };
+        let issue = |name: &str, holder: Holder| {
+            write(name, &authority.issue(&holder.valid_for_days(CERTIFICATE_DAYS))?.keystore())
+        };
+        let tls = Properties::from_iter([
+            ("ssl.truststore.type", "PEM".to_owned()),
+            ("ssl.truststore.location", write("ca", authority.certificate())?),
+            ("ssl.keystore.type", "PEM".to_owned()),
+            ("ssl.keystore.location", issue("user", Holder::server(user, &[HOST]))?),
+        ]);
+        let nodes = [
+            (&mut self.controller, NodeName::Controller(CONTROLLER_ID)),
+            (&mut self.broker, NodeName::Broker(BROKER_ID)),
+        ];
+        for (keys, name) in nodes {
+            keys.overlay(tls.clone());
+            keys.set("ssl.client.auth", "required");
+            keys.set(
+                "quorum.ssl.truststore.location",
+                tls.get("ssl.truststore.location").unwrap_or_default(),
+            );
+            keys.set(
+                "quorum.ssl.keystore.location",
+                issue(&name.to_string(), Holder::node(cluster_id, name, &[HOST]))?,
+            );
+        }
+        self.controller.set("listener.security.protocol.map", "CONTROLLER:SSL");
+        Ok(tls)
     }
 
     /// Reads a restore point, and gives all its partitions to the one broker.

@@ -1,9 +1,11 @@
 //! `kagami dev`: a cluster of one controller and one broker in this process, for trying things out.
 
 mod isolation;
+mod private;
 
 use std::path::{Path, PathBuf};
 
+use broker::tier::store::Store;
 use clap::Args;
 use common::config::remote_store::StoreConfig;
 use common::config::witness_store;
@@ -12,12 +14,14 @@ use common::process::properties_file;
 
 use crate::embedded::{Ports, Setup};
 use crate::failure::Failure;
+use crate::point_time::PointTime;
 use crate::storage::rebuild::store_in;
 use crate::topic::key_values;
 use crate::{interrupt, output};
 
 #[derive(Args)]
 #[command(after_help = examples!("kagami dev", "kagami dev --from broker.properties --port 19092 --directory data"))]
+#[command(mut_arg("at", |at| at.requires("from")))]
 pub struct DevCommand {
     /// Where to keep the data; removed afterwards when absent.
     #[arg(long, value_name = "DIRECTORY")]
@@ -44,6 +48,11 @@ pub struct DevCommand {
     /// With --from: this restore point, and not the newest.
     #[arg(long, value_name = "ID", requires = "from")]
     point: Option<i64>,
+    #[command(flatten)]
+    at: PointTime,
+    /// With --from: ask for no password, so that each user of this machine can read the backup.
+    #[arg(long, requires = "from")]
+    open: bool,
 }
 
 pub async fn run(command: DevCommand) -> Result<(), Failure> {
@@ -68,17 +77,24 @@ pub async fn run(command: DevCommand) -> Result<(), Failure> {
             ports.broker
         );
     }
-    let (store, point) = Box::pin(open_backup(&command, &setup)).await?.unzip();
+    let (store, point) = Box::pin(open_backup(&command, &setup, &directory)).await?.unzip();
+    let is_private = store.is_some() && !command.open && !command.all_interfaces;
+    let client_file =
+        is_private.then(|| private::require_password(&mut setup, &directory, ports)).transpose()?;
     let cluster = Box::pin(setup.start(store)).await?;
     println!("broker      {}", cluster.bootstrap);
     println!("controller  {}", cluster.bootstrap_controller);
     println!("cluster id  {}", cluster.cluster_id);
     println!("data        {}", directory.display());
+    if let Some(file) = &client_file {
+        println!("client file {} (for kcat -F, and for --command-config)", file.display());
+    }
     println!("Ctrl-C ends it.");
     if output::is_json() {
         output::print_json(&serde_json::json!({
             "broker": cluster.bootstrap, "controller": cluster.bootstrap_controller,
             "cluster_id": cluster.cluster_id, "directory": directory.to_string_lossy(), "point": point,
+            "client_file": client_file.as_deref().map(Path::to_string_lossy),
         }))?;
     }
     let ended = tokio::select! {
@@ -107,12 +123,20 @@ fn witness_keys(path: &Path) -> Result<Vec<(String, String)>, Failure> {
 }
 
 /// Fills the directory from a restore point. Gives the store, which refuses all writes, and the point's id.
-async fn open_backup(command: &DevCommand, setup: &Setup) -> Result<Option<(StoreConfig, i64)>, Failure> {
+async fn open_backup(
+    command: &DevCommand,
+    setup: &Setup,
+    directory: &Path,
+) -> Result<Option<(StoreConfig, i64)>, Failure> {
     if command.from.is_empty() {
         return Ok(None);
     }
     let store = store_in(&command.from, "--from")?;
-    let mut plan = setup.plan_rebuild(&store, command.owner.clone(), command.point).await?;
+    let opened = Store::open(&store).map_err(|error| Failure::refused(format!("object store: {error}")))?;
+    let mut owner = command.owner.clone();
+    let point = command.point.or(Box::pin(command.at.in_store(&opened, &mut owner)).await?);
+    let mut plan = setup.plan_rebuild(&store, owner, point).await?;
+    private::close_directory(directory)?;
     println!("{}\n", plan.content_preview());
     println!(
         "All topics are writable. What you write stays on this machine, and the bucket does not change.\n"

@@ -2,6 +2,7 @@
 
 use std::io::ErrorKind;
 use std::net::TcpListener;
+use std::os::unix::fs::PermissionsExt;
 
 use anyhow::{Context, Result, ensure};
 use common::network::ports::unused_ports;
@@ -63,7 +64,7 @@ async fn dev_serves_a_point_without_the_master_key_and_touches_neither_bucket_no
     let changes = || [Call::Put, Call::Delete].map(|call| s3.requests(call, ""));
     let (before, port, file) = (changes(), unused_ports(3)?, berlin.cluster.properties(1).display());
     let often = "--override log.remote.upload.deadline.ms=1 --override remote.log.sweep.interval.ms=100";
-    let line = format!("dev --from {file} --point {point} --port {port} --directory look {often}");
+    let line = format!("dev --from {file} --point {point} --port {port} --directory look --open {often}");
     let mut dev = sites.spawn(&format!("{line} -o json"))?;
     dev.await_text("\"point\"").await?;
     let address = format!("127.0.0.1:{port}");
@@ -90,6 +91,43 @@ async fn dev_serves_a_point_without_the_master_key_and_touches_neither_bucket_no
     let refusal = sites.run(&line).await?;
     ensure!(refusal.code == 1 && refusal.errors.contains("Choose another --directory"), "{refusal:?}");
     Ok(())
+}
+
+#[tokio::test]
+async fn dev_serves_a_backup_only_to_those_who_can_read_its_private_directory() -> Result<()> {
+    let s3 = S3::start()?;
+    let berlin =
+        s3.tiering(ClusterSpec::new(1, 1)).with_master_key().with("log.remote.storage.enable", "true");
+    let berlin = berlin.with("remote.log.backup.compacted.enable", "true");
+    let mut stage = Stage::start(ClusterSpec::new(1, 1), berlin).await?;
+    let point = back_up(&mut stage).await?;
+    let Stage { sites, berlin, .. } = &stage;
+    let (_, listed) = sites.json("remote points --cluster berlin").await?;
+    let listed = listed["points"].as_array().and_then(|all| all.iter().find(|it| it["point"] == point));
+    let time = listed.and_then(|it| it["time"].as_str()).context("no time")?;
+    let (port, file) = (unused_ports(3)?, berlin.cluster.properties(1).display());
+    for verb in ["topic restore --topic orders --as old", "group restore"] {
+        let (_, told) = sites.json(&format!("{verb} --cluster berlin --at {time} --dry-run")).await?;
+        assert_eq!(told["restore"]["point"], point, "{told:#}");
+    }
+
+    let mut dev = sites.spawn(&format!("dev --from {file} --at {time} --port {port} -o json"))?;
+    dev.await_text("}").await?;
+    let told: Value = serde_json::from_str(&dev.output())?;
+    json_schema::check("dev", &told);
+    assert_eq!(told["point"], point);
+    let client_file = told["client_file"].as_str().context("no client file")?;
+    for (path, mode) in [(client_file, 0o600), (told["directory"].as_str().context("no directory")?, 0o700)] {
+        assert_eq!(std::fs::metadata(path)?.permissions().mode() & 0o777, mode, "{path}");
+    }
+    let at = format!("--bootstrap-server 127.0.0.1:{port}");
+    sites.kagami(&format!("status {at} --command-config {client_file} --wait")).await?;
+    for port in [port, port + 1] {
+        let answer = Client::new(&format!("127.0.0.1:{port}")).metadata(None).await;
+        ensure!(answer.is_err(), "port {port} answers without the client file");
+    }
+    dev.signal("TERM")?;
+    dev.finish().await?.success("dev").map(drop)
 }
 
 async fn use_as_application(address: &str) -> Result<()> {

@@ -98,7 +98,7 @@ pub(super) async fn back_up(mut side: Side) -> Result<Vec<String>> {
 /// Serves the backup with `kagami dev --from`.
 async fn read_back(store: &str) -> Result<Vec<String>> {
     let (sites, port) = (Sites::without_clusters()?, unused_ports(3)?);
-    let mut dev = sites.spawn(&format!("dev --from {store} --port {port} --directory look"))?;
+    let mut dev = sites.spawn(&format!("dev --from {store} --port {port} --directory look --open"))?;
     dev.await_text("Ctrl-C ends it").await?;
     let records = eventually("the records", LIMIT, || async {
         read_to_end(&mut Client::new(&format!("127.0.0.1:{port}")), TOPIC, 0).await.map(Some)

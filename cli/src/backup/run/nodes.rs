@@ -6,12 +6,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::config::Properties;
 use common::config::tiering::{SYSTEM_ENABLE, TIER_NEW_TOPICS};
 use common::metadata::MetadataImage;
 use common::metadata::tier::MOST_POINTS;
-use common::security::authority::Holder;
-use common::security::node_name::NodeName;
 use common::words::{duration_ms, some_of};
 use kagami_mirror::reason::evidence::ms;
 use tokio::time::sleep;
@@ -19,8 +16,7 @@ use tokio::time::sleep;
 use super::directory::State;
 use super::origin::Origin;
 use super::{Arguments, Job};
-use crate::certificate::new_authority;
-use crate::embedded::{BROKER_ID, CONTROLLER_ID, Embedded, HOST, Ports, Setup};
+use crate::embedded::{Embedded, HOST, Ports, Setup};
 use crate::failure::Failure;
 use crate::site::Site;
 use crate::standby::configs::text;
@@ -29,7 +25,6 @@ use crate::topic::key_values;
 
 /// A mirror copies no ACL of a super user, so no user of Kafka should have this name.
 const USER: &str = "kagami-backup-run";
-const CERTIFICATE_DAYS: u16 = 36_500;
 const WINDOW: &str = "remote.log.restore.window.ms";
 const DEFAULT_WINDOW_MS: i64 = 3 * 24 * 3_600_000;
 /// Another value of such a key could open a port, or would not fit the rest of the process.
@@ -171,37 +166,13 @@ impl Nodes {
 
 /// Also writes the client file.
 fn require_certificates(job: &Job, setup: &mut Setup, ports: Ports, cluster_id: &str) -> Result<(), Failure> {
-    let authority = new_authority(CERTIFICATE_DAYS)?;
-    let write = |name: &str, pem: &str| {
-        let path = job.directory.nodes().join(format!("{name}.pem"));
-        write_private(&path, pem).map(|()| path.display().to_string())
-    };
-    let issue = |name: &str, holder: Holder| {
-        write(name, &authority.issue(&holder.valid_for_days(CERTIFICATE_DAYS))?.keystore())
-    };
-    let tls = Properties::from_iter([
-        ("ssl.truststore.type", "PEM".to_owned()),
-        ("ssl.truststore.location", write("ca", authority.certificate())?),
-        ("ssl.keystore.type", "PEM".to_owned()),
-        ("ssl.keystore.location", issue("user", Holder::server(USER, &[HOST]))?),
-    ]);
-    let nodes = [
-        (&mut setup.controller, NodeName::Controller(CONTROLLER_ID)),
-        (&mut setup.broker, NodeName::Broker(BROKER_ID)),
-    ];
-    for (keys, name) in nodes {
-        keys.overlay(tls.clone());
-        keys.set("ssl.client.auth", "required");
-        keys.set("quorum.ssl.truststore.location", tls.get("ssl.truststore.location").unwrap_or_default());
-        keys.set(
-            "quorum.ssl.keystore.location",
-            issue(&name.to_string(), Holder::node(cluster_id, name, &[HOST]))?,
-        );
+    let tls = setup.require_certificates(&job.directory.nodes(), cluster_id, USER)?;
+    for keys in [&mut setup.controller, &mut setup.broker] {
         // Without an authorizer, a mirror copies no ACLs.
         keys.set("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
         keys.set("super.users", format!("User:CN={USER}"));
     }
-    setup.controller.set("listener.security.protocol.map", "CONTROLLER:SSL");
+
     setup.broker.set("listeners", format!("SSL://{HOST}:{}", ports.broker));
     setup.broker.set("inter.broker.listener.name", "SSL");
 

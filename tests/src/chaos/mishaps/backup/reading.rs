@@ -48,8 +48,9 @@ fn ensure_among(returned: &Records, wanted: &Records) -> Result<()> {
 
 async fn read_point(scene: &Scene, flags: &str) -> Result<Records> {
     let (file, port) = (scene.berlin.cluster.properties(1).display(), unused_ports(3)?);
-    let mut dev =
-        scene.sites.spawn(&format!("dev --from {file} --port {port} --directory look-{port} {flags}"))?;
+    let mut dev = scene
+        .sites
+        .spawn(&format!("dev --from {file} --port {port} --directory look-{port} --open {flags}"))?;
     let preview = dev.await_text("Ctrl-C ends it").await?;
     let address = format!("127.0.0.1:{port}");
     let read = eventually("the point is served", LIMIT / 2, || async {

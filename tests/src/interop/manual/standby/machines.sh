@@ -20,7 +20,7 @@ check_backup() { eventually is_in_backup "$@"; }
 is_in_backup() {
     local viewer port records
     port=$((20000 + RANDOM % 10000))
-    kagami dev --from "$1" --port $port >viewer.log 2>&1 &
+    kagami dev --from "$1" --port $port --open >viewer.log 2>&1 &
     viewer=$!
     # If the port is taken or no point exists yet, the viewer ends.
     until grep -qs "^broker .*:$port" viewer.log; do
