@@ -13,6 +13,30 @@ pub const MIRROR_COMMITS_PREFIX: &str = "__mirror_commits-";
 /// With the id of a drill, the topic that its test client uses for a moment.
 pub const DRILL_TOPIC_PREFIX: &str = "__kagami_drill-";
 
+/// How the names of the topics begin that brokers and their tools keep about their own cluster. In another cluster,
+/// their records would be wrong.
+const BROKERS_OWN: [&str; 14] = [
+    OFFSETS_TOPIC,
+    TRANSACTION_TOPIC,
+    SHARE_STATE_TOPIC,
+    "__cluster_metadata",
+    "__remote_log_metadata",
+    "__confluent.support.metrics",
+    "__amazon_msk_canary",
+    "__redpanda",
+    "__strimzi",
+    "__CruiseControlMetrics",
+    "__KafkaCruiseControl",
+    "__mirror_state",
+    MIRROR_COMMITS_PREFIX,
+    DRILL_TOPIC_PREFIX,
+];
+
+/// No regular expression chooses such a topic. Only its own name does.
+pub fn is_brokers_own(topic: &str) -> bool {
+    BROKERS_OWN.iter().any(|start| topic.starts_with(start))
+}
+
 pub fn drill_topic(drill: Uuid) -> String {
     format!("{DRILL_TOPIC_PREFIX}{drill}")
 }

@@ -5,9 +5,8 @@ use std::collections::BTreeSet;
 use thiserror::Error;
 
 use crate::expression::{Alternative, Expression, PROGRAM_BYTES};
+use crate::names::is_brokers_own;
 
-/// Names that begin so are internal. An expression does not choose them, only their own name does.
-const INTERNAL_PREFIX: &str = "__";
 /// The patterns of one list share these bytes.
 const ALL_PROGRAMS_BYTES: usize = 32 << 20;
 const ALL_TEXTS_BYTES: usize = 256 << 10;
@@ -65,7 +64,7 @@ impl TopicPatterns {
                     topics
                         .iter()
                         .take_while(|_| has_time())
-                        .filter(|topic| !topic.starts_with(INTERNAL_PREFIX) && expression.is_match(topic)),
+                        .filter(|topic| !is_brokers_own(topic) && expression.is_match(topic)),
                 ),
             }
         }
@@ -160,7 +159,7 @@ mod tests {
     fn expressions_match_whole_names_and_leave_internal_topics_alone() {
         let topics = ["__consumer_offsets", "__x", "ab", "b", "my-orders", "orders", "orders-1"];
         assert_eq!(choose(&["orders.*", "a|b", "__x"], &topics), ["__x", "b", "orders", "orders-1"]);
-        assert_eq!(choose(&[".*"], &["__x", "t"]), ["t"]);
+        assert_eq!(choose(&[".*"], &["__amazon_msk_canary", "__x", "t"]), ["__x", "t"]);
         assert_eq!(choose(&["none"], &topics), [""; 0]);
     }
 

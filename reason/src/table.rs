@@ -703,9 +703,6 @@ reason_codes! {
         so "The topic has the other mirror's synchronous mode, and fails over only with that mirror."
         fix "name the topic in mirror.topics.exclude of the mirror that should not have it. To move it to this mirror, \
             then fail over only that topic, and add it here.",
-    TopicLeftOut "topic_left_out" Fails Coverage
-        "mirror.topics.include leaves out a topic because its name looks internal"
-        so "A failover would lack this topic." fix "add the topic by its name, or name it in mirror.topics.exclude.",
     ConfigsUnreadable "configs_unreadable" Fails Applications "the mirror cannot read the topic configs of the source"
         so "The copy may keep, compact or refuse records differently from the source."
         fix "give the mirror's user DESCRIBE and DESCRIBE_CONFIGS on these topics at the source, and remove any DENY \

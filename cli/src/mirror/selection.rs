@@ -84,7 +84,7 @@ mod tests {
             ("orders pay", None),
             ("orders ord.* .* __own", None),
             ("orders pya", Some("pya")),
-            ("pa .* __o.*", Some("pa, '__o.*'")),
+            ("pa .* __o.* __x.*", Some("pa, '__x.*'")),
         ] {
             let values: Vec<String> = values.split(' ').map(str::to_owned).collect();
             let refusal = Selection::new(&values).unwrap().require_matches(topics(), "here").err();

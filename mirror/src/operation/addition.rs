@@ -9,6 +9,7 @@ use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::metadata::operations::{Kind, MirrorOperation, OperationTopic};
 use common::metadata::record::OffsetRange;
+use common::names::is_brokers_own;
 use protocol::ErrorCode;
 use protocol::mirror::PlanMirrorRequest;
 use protocol::mirror::operations::StepProposal;
@@ -189,7 +190,7 @@ fn resolved(
         Some(here) => {
             allowed.contains(&*here.name) && (operation.kind == Kind::Add || here.id.0 == topic.topic_id)
         }
-        None => operation.kind == Kind::Add && !topic.name.starts_with("__"),
+        None => operation.kind == Kind::Add && !is_brokers_own(&topic.name),
     };
     let topics: Vec<OperationTopic> = at_source.into_values().filter(is_meant).cloned().collect();
     if topics.is_empty() {

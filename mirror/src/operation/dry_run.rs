@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use common::metadata::MetadataImage;
 use common::metadata::operations::{Kind, MirrorOperation};
+use common::names::is_brokers_own;
 use common::words::total_if_known;
 use protocol::mirror::plan_mirror::{PlannedPartition, PlannedTopic};
 use protocol::mirror::preview::{PreviewMirrorOperationRequest, PreviewReason, PreviewSummary, TopicCounts};
@@ -167,7 +168,7 @@ pub fn of_switchover(
     let produced =
         image.topics.by_id.values().filter(|topic| topic.mirror.as_ref().is_none_or(|of| of.removed));
     let mut staying = BTreeSet::from_iter(produced.map(|topic| &*topic.name));
-    staying.retain(|name| !moved.contains(name) && !name.starts_with("__"));
+    staying.retain(|name| !moved.contains(name) && !is_brokers_own(name));
     summary.reasons.extend(staying.into_iter().map(|name| warning(ReasonCode::TopicStays, name)));
     summary
 }

@@ -7,6 +7,7 @@ use common::config::mirror::topics::{EXCLUDE, INCLUDE, StandingPatterns, express
 use common::ids::TopicId;
 use common::metadata::MetadataImage;
 use common::metadata::operations::{Kind, MirrorOperation, OperationTopic, Step};
+use common::names::is_brokers_own;
 use protocol::mirror::operations::StepProposal;
 use protocol::mirror::patterns::{Coverage, TopicFilter};
 use protocol::mirror::preview::PreviewReason;
@@ -116,7 +117,7 @@ pub(super) fn warnings(
         let arriving = BTreeSet::from_iter(arriving(operation, image, listed).into_iter().map(|it| &it.name));
         let others =
             listed.iter().filter(|topic| !arriving.contains(&topic.name)).map(|topic| topic.name.as_str());
-        let absent = others.filter(|name| image.topic(name).is_none() && !name.starts_with("__"));
+        let absent = others.filter(|name| image.topic(name).is_none() && !is_brokers_own(name));
         warnings.extend(absent.map(|name| warning(ReasonCode::OnlyAtSource, name)));
     }
     if let Some(patterns) = filter(operation, image).and_then(|filter| StandingPatterns::of(&filter)) {

@@ -13,6 +13,7 @@ use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::metadata::record::ConfigResourceType;
 use common::mirror_state::MirrorState;
+use common::names::is_brokers_own;
 use common::security::acl::Include;
 use protocol::mirror::describe_mirrors::{DescribedMirror, GroupOffsets, PartitionDetail};
 use protocol::mirror::reason::DescribedReason;
@@ -242,7 +243,7 @@ const MOST_IN_A_LIST: usize = 50;
 pub fn shortened(mut reasons: Vec<DescribedReason>, most: usize) -> Vec<DescribedReason> {
     reasons.sort_by_cached_key(|it| {
         // Internal topics must not take the places of the topics that an operator looks for.
-        let is_internal = it.topic.as_deref().is_some_and(|name| name.starts_with("__"));
+        let is_internal = it.topic.as_deref().is_some_and(is_brokers_own);
         (!it.fails, it.code.clone(), is_internal, it.topic.clone(), it.text.clone())
     });
     // Each broker tells what the metadata alone shows, and an older broker does so without arguments.

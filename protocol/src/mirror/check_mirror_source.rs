@@ -82,6 +82,8 @@ structure! {
         0 => gaps: Vec<StrBytes>,
         /// The most replicas that a surveyed topic gets here. 0: `default.replication.factor` decides.
         1 => replication_factor: i16,
+        /// The brokers' own topics, which the patterns of the given configs match but do not choose.
+        2 => left_out: Vec<StrBytes>,
     }
 
     pub struct SurveyedTopic {

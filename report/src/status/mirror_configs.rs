@@ -206,7 +206,7 @@ mod tests {
 
     #[test]
     fn the_new_list_has_the_exact_names_of_the_topics() {
-        let found = Finding::of(ReasonCode::TopicLeftOut).of_topics(["__a.b"]);
+        let found = Finding::of(ReasonCode::PatternsOverlap).of_topics(["__a.b"]);
         let advice = |has_file| mirror().advised(found.clone(), &berlin(has_file)).advice;
         let alter = r"`kagami mirror alter --cluster berlin --mirror dr --config 'mirror.topics.exclude=old,__a\.b'`.";
         assert!(advice(false).ends_with(alter), "{}", advice(false));

@@ -179,15 +179,7 @@ impl Verdict {
             Some(topic) => moves(topic),
             None => !matches!(
                 code(reason),
-                Some(
-                    PatternsStopped
-                        | ListingFails
-                        | TopicNotFound
-                        | TopicLeftOut
-                        | TopicSkipped
-                        | LeftBehind
-                        | NameClash
-                )
+                Some(PatternsStopped | ListingFails | TopicNotFound | TopicSkipped | LeftBehind | NameClash)
             ),
         })
     }

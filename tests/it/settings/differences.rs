@@ -41,21 +41,30 @@ async fn mend(stage: &Stage, reason: &Value) -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_mistyped_name_and_a_topic_that_looks_internal_are_named() -> Result<()> {
+async fn a_mistyped_name_and_the_brokers_own_topics_are_named() -> Result<()> {
     const HEARTBEAT: &str = "__debezium-heartbeat.shop";
     let mut stage = Stage::small().await?;
-    for topic in ["orders", HEARTBEAT] {
+    for topic in ["orders", HEARTBEAT, "__amazon_msk_canary"] {
         stage.paris.client.create_topic(topic, 1, 1, &[]).await?;
     }
     let create = "mirror create --cluster berlin --mirror dr --source paris --topic '.*' --topic odrers";
     let told = stage.sites.kagami(create).await?;
-    ensure!(told.contains(HEARTBEAT) && told.contains(TopicNotFound.text()), "{told}");
+    ensure!(
+        told.contains("exact names choose: __amazon_msk_canary") && told.contains(TopicNotFound.text()),
+        "{told}"
+    );
     await_reason(&stage, TopicNotFound, "odrers").await?;
-    mend(&stage, &await_reason(&stage, TopicLeftOut, HEARTBEAT).await?).await?;
+    stage.paris.client.create_topic("__later", 1, 1, &[]).await?;
+    let copies = stage
+        .sites
+        .run_until("mirror describe --cluster berlin -o json", |told| told.output.contains("__later"))
+        .await?
+        .output;
+    ensure!(copies.contains(HEARTBEAT) && !copies.contains("canary"), "{copies}");
     stage.sites.kagami("mirror alter --cluster berlin --config mirror.topics.include='.*'").await?;
     stage.berlin.add("dr", "pyaments").await?;
     mend(&stage, &await_reason(&stage, TopicNotFound, "pyaments").await?).await?;
-    await_ready_without(&stage, TopicLeftOut).await
+    await_ready_without(&stage, TopicNotFound).await
 }
 
 #[tokio::test]
@@ -96,20 +105,20 @@ async fn a_replaced_list_that_weakens_a_copy_is_named_until_the_advice_is_follow
 #[tokio::test]
 async fn the_advice_to_extend_a_list_keeps_its_items() -> Result<()> {
     let mut stage = Stage::small().await?;
-    for topic in ["orders", "__old", "__new"] {
-        stage.paris.client.create_topic(topic, 1, 1, &[]).await?;
-    }
+    stage.paris.client.create_topic("orders", 1, 1, &[]).await?;
     let create = "mirror create --cluster berlin --mirror dr --source paris --topic '.*'";
-    stage.sites.kagami(&format!("{create} --config mirror.topics.exclude=__old")).await?;
+    stage.sites.kagami(&format!("{create} --config mirror.topics.exclude=old")).await?;
+    stage.berlin.client.create_topic("new", 1, 1, &[]).await?;
+    stage.paris.client.create_topic("new", 1, 1, &[]).await?;
     let alter = |told: &Outcome| {
         let (_, rest) = told.output.split_once("To extend mirror.topics.exclude, run `kagami ")?;
         Some(rest.split_once('`')?.0.to_owned())
     };
     let line =
         alter(&stage.sites.run_until(STATUS, |told| alter(told).is_some()).await?).context("no advice")?;
-    ensure!(line.ends_with("mirror.topics.exclude=__old,__new"), "{line}");
+    ensure!(line.ends_with("mirror.topics.exclude=old,new"), "{line}");
     stage.sites.kagami(&line).await?;
-    await_ready_without(&stage, TopicLeftOut).await
+    await_ready_without(&stage, TopicSkipped).await
 }
 
 #[tokio::test]

@@ -154,11 +154,13 @@ async fn apply_keeps_the_bucket_and_stops_at_the_first_broker_that_gets_worse() 
     assert_eq!(station.read("second/units")?, units);
     station.expect(&edited("", ""), 0, "berlin is ready.").await?;
 
-    source.run("kagami topic create --cluster berlin --topic __audit.v1").await?;
+    for site in [&station, &source] {
+        site.run("kagami topic create --cluster berlin --topic audit.v1").await?;
+    }
     let line = eventually("the line for the file", LIMIT, || async {
         let status: Value = station.run("kagami status --cluster berlin -o json || true").await?.parse()?;
         let found =
-            status["findings"].as_array().into_iter().flatten().find(|it| it["code"] == "topic_left_out");
+            status["findings"].as_array().into_iter().flatten().find(|it| it["code"] == "topic_skipped");
         let line = found.and_then(|found| found["advice"].as_str()?.split('`').nth(1));
         Ok(Some(line.with_context(|| status.to_string())?.to_owned()))
     })

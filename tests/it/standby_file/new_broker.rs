@@ -62,12 +62,14 @@ async fn init_names_the_topics_that_a_pattern_skips() -> Result<()> {
     let station = Workstation::new(&["m"], &["m"])?;
     let source = paris.cluster.bootstrap();
     station.append("kafka.properties", &format!("bootstrap.servers={source}"))?;
-    for topic in ["orders", "__audit"] {
+    for topic in ["__audit", "__strimzi_canary"] {
         station.run(&format!("kagami topic create --bootstrap-server {source} --topic {topic}")).await?;
     }
     let init = "kagami standby init other.toml --source kafka.properties --dry-run";
-    let says = "2 topics. The mirror will copy 1, and not __audit.\n\
-        A pattern skips the names that begin with __: __audit.";
+    let says = "2 topics. The mirror will copy 1, and not __strimzi_canary.\n\
+        Left out are the brokers' own topics";
     eventually("both topics", LIMIT, || async { station.expect(init, 0, says).await.map(Some) }).await?;
-    station.expect(&format!("{init} --topic '.*' --topic __audit"), 0, "The mirror will copy all.").await
+    station
+        .expect(&format!("{init} --topic '.*' --topic __strimzi_canary"), 0, "The mirror will copy all.")
+        .await
 }

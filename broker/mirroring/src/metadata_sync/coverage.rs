@@ -10,7 +10,7 @@ use common::metadata::MetadataImage;
 use common::metadata::image::ConfigMap;
 use common::metadata::record::ConfigResourceType;
 use common::metadata::synchronous::SyncMode;
-use common::names::is_valid_topic_name;
+use common::names::{is_brokers_own, is_valid_topic_name};
 use common::security::acl::{Pattern, ResourceType};
 use common::topic_patterns::SubscriptionPattern;
 use kagami_mirror::reason::{BOOTSTRAP, CLUSTER_FLAGS, Reason, ReasonCode};
@@ -124,11 +124,6 @@ pub fn of_patterns(
             || image.topic(name).is_some_and(|here| id_there.is_none_or(|id| id == here.id))
     };
     let mut reasons = Vec::new();
-    for name in names.iter().filter(|name| patterns.leaves_out(name) && !is_added(name)) {
-        let reason = Reason::new(ReasonCode::TopicLeftOut, format!("add the topic, or name it in {EXCLUDE}"));
-        let command = format!("kagami mirror add {CLUSTER_FLAGS} --mirror {mirror} --topic {name}");
-        reasons.push(reason.of_topic(*name).mended_by(command));
-    }
     // A new topic goes to whichever mirror sees it first.
     reasons.extend(bounded(names.iter().filter_map(|name| {
         let other = image.topic(name)?.mirror.as_ref().filter(|of| *of.mirror != *mirror && !of.removed)?;
@@ -152,6 +147,14 @@ pub fn of_patterns(
     reasons
 }
 
+/// The brokers' own topics that the patterns of these configs would otherwise choose.
+pub fn left_out<'a>(configs: &ConfigMap, listing: &'a SourceMetadata) -> Vec<&'a str> {
+    let list = |key: &str| configs.get(key).map_or("", String::as_str);
+    let Some(patterns) = StandingPatterns::parse(list(INCLUDE), list(EXCLUDE)) else { return Vec::new() };
+    let names = listing.topics.values().filter(|topic| !topic.internal).map(|topic| &*topic.name);
+    names.filter(|name| is_valid_topic_name(name) && patterns.leaves_out(name)).collect()
+}
+
 /// A mistyped item of `mirror.sync.topics` leaves a topic without its promise. Each topic here counts, because a mirror
 /// back inherits the list, and may copy only some of its topics.
 pub fn of_synchronous_topics(image: &MetadataImage, mirror: &str) -> Vec<Reason> {
@@ -162,7 +165,7 @@ pub fn of_synchronous_topics(image: &MetadataImage, mirror: &str) -> Vec<Reason>
     }
     let names = image.topics.by_name.keys().chain(image.pending_mirror_topics.keys());
     let unmatched =
-        unmatched(list, &names.map(|name| &**name).filter(|name| !name.starts_with("__")).collect());
+        unmatched(list, &names.map(|name| &**name).filter(|name| !is_brokers_own(name)).collect());
     let fits_nothing = unmatched.len() == expressions(list).count();
     let command = format!(
         "kagami mirror alter {CLUSTER_FLAGS} --mirror {mirror} --config {SYNC_TOPICS}=LIST --dry-run"
@@ -207,7 +210,7 @@ mod tests {
     use crate::source::SourceTopic;
 
     #[test]
-    fn mistyped_names_and_topics_that_only_look_internal_are_named() {
+    fn mistyped_names_are_named() {
         let topics = ["orders.v1", "__heartbeat", "__consumer_offsets"].map(|name| {
             let (internal, partitions) = (name.ends_with("offsets"), Default::default());
             (name.into(), SourceTopic { name: name.into(), id: None, internal, error: None, partitions })
@@ -218,8 +221,7 @@ mod tests {
             (r"ord.*,odrers\.v1", "", "topic_not_found odrers.v1"),
             ("gone", "gone", ""),
             ("ord.*,pay.*", "", "pattern_fits_nothing "),
-            (".*", "", "topic_left_out __heartbeat"),
-            (".*", "__.*", ""),
+            (".*", "", ""),
         ] {
             let configs = [(INCLUDE.into(), include.into()), (EXCLUDE.into(), exclude.into())].into();
             let found = of_patterns(&MetadataImage::default(), "m", &configs, &listing);

@@ -294,9 +294,11 @@ async fn survey_topics(
     let chosen = search::bounded(move |has_time| {
         let gaps =
             wanted.filters.as_ref().map(|filters| coverage::of_patterns(&image, &mirror, filters, &listing));
-        (wanted.among(&listing, has_time), findings::bounded(gaps.unwrap_or_default()), listing)
+        let own = wanted.filters.iter().flat_map(|filters| coverage::left_out(filters, &listing));
+        let left_out = Vec::from_iter(own.map(text));
+        (wanted.among(&listing, has_time), findings::bounded(gaps.unwrap_or_default()), left_out, listing)
     });
-    let (names, mut gaps, mut listing) =
+    let (names, mut gaps, left_out, mut listing) =
         chosen.await.ok_or_else(|| SourceFailure::CouldNotAsk(too_slow().1))?;
     Box::pin(count_staying_replicas(client, &mut listing, names.clone())).await;
     let mut survey = survey::survey(client, nodes, &names, &*mirroring.clock).await?;
@@ -325,6 +327,7 @@ async fn survey_topics(
     let sentence =
         |gap: &Reason| gap.topic.as_ref().map_or(gap.to_string(), |topic| format!("{topic}: {gap}"));
     survey.gaps = gaps.iter().map(sentence).map(text).collect();
+    survey.left_out = left_out;
     Ok((survey, listing))
 }
 

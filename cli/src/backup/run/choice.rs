@@ -5,14 +5,11 @@ use std::time::Duration;
 
 use common::config::mirror::own_retention;
 use common::config::mirror::topics::{INCLUDE, StandingPatterns};
-use common::metadata::min_isr::COORDINATOR_TOPICS;
 use kagami_mirror::reason::evidence::ms;
 
 use crate::failure::Failure;
 use crate::mirror::wish::Wish;
 
-/// Such topics mostly belong to Kafka's brokers, and must not be restored into another Kafka.
-const INTERNAL: &str = "__.*";
 /// Kafka Streams deletes the records of these topics as soon as it has processed them. `#` stands for a digit.
 const REPARTITION_ENDINGS: [&str; 5] = [
     "-repartition",
@@ -27,7 +24,6 @@ pub struct Choice {
     pub include: String,
     pub exclude: String,
     patterns: StandingPatterns,
-    named: Vec<String>,
     /// Matches all names but those of repartition topics.
     lasting: String,
     pub keep_ms: Option<i64>,
@@ -36,18 +32,16 @@ pub struct Choice {
 impl Choice {
     pub fn new(topics: &[String], excluded: &[String], keep: Option<Duration>) -> Result<Choice, Failure> {
         let include = if topics.is_empty() { ".*".to_owned() } else { list(topics.to_vec())? };
-        let exclude = list([excluded, &[INTERNAL.to_owned()]].concat())?;
+        let exclude = list(excluded.to_vec())?;
         let patterns = StandingPatterns::parse(&include, &exclude).ok_or_else(|| {
             Failure::usage("--topic and --exclude: these patterns are not valid, or too large")
         })?;
         let lasting = without_endings(&REPARTITION_ENDINGS).unwrap_or_default();
-        Ok(Choice { include, exclude, patterns, named: topics.to_vec(), lasting, keep_ms: keep.map(ms) })
+        Ok(Choice { include, exclude, patterns, lasting, keep_ms: keep.map(ms) })
     }
 
-    /// No pattern chooses a name with two leading underscores, but the name itself does.
     pub fn has(&self, topic: &str) -> bool {
-        let is_named = topic.starts_with("__") && self.named.iter().any(|name| name == topic);
-        self.patterns.fits(topic) || (is_named && !COORDINATOR_TOPICS.contains(&topic))
+        self.patterns.fits(topic)
     }
 
     pub fn is_repartition_topic(&self, topic: &str) -> bool {
@@ -112,13 +106,14 @@ mod tests {
     }
 
     #[test]
-    fn only_its_own_name_chooses_a_topic_with_two_leading_underscores() {
-        let topics = [".*", "__mine", "__consumer_offsets"].map(str::to_owned);
+    fn only_its_exact_name_chooses_a_topic_of_the_brokers() {
+        let topics = [".*", "__confluent.support.metrics", "__consumer_offsets"].map(str::to_owned);
         let choice = Choice::new(&topics, &["a.b".to_owned()], None).unwrap();
-        let names = ["_schemas", "a.b", "a-b", "__mine", "__canary", "__consumer_offsets"];
-        assert_eq!(
-            Vec::from_iter(names.into_iter().filter(|it| choice.has(it))),
-            ["_schemas", "a-b", "__mine"]
-        );
+        for chosen in ["_schemas", "a-b", "__amazon_msk_connect_offsets_x", "__confluent.support.metrics"] {
+            assert!(choice.has(chosen), "{chosen}");
+        }
+        for other in ["a.b", "__amazon_msk_canary", "__consumer_offsets"] {
+            assert!(!choice.has(other), "{other}");
+        }
     }
 }

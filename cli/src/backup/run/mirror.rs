@@ -31,13 +31,14 @@ pub fn configs(job: &Job) -> Result<BTreeMap<String, String>, Failure> {
     let fixed = [
         (purpose::PURPOSE, purpose::BACKUP),
         (INCLUDE, job.choice.include.as_str()),
-        (EXCLUDE, job.choice.exclude.as_str()),
         ("mirror.quotas.include", "*"),
         ("mirror.acl.include", "*,CLUSTER"),
         // The earlier points have a deleted ACL, and a short run would never see the end of a delay.
         ("mirror.acl.sync.delete.delay.ms", "0"),
     ];
-    let all = fixed.into_iter().chain(job.choice.own_retention().map(|list| (OWN_RETENTION, list)));
+    let excluded = Some((EXCLUDE, job.choice.exclude.as_str())).filter(|(_, list)| !list.is_empty());
+    let all =
+        fixed.into_iter().chain(excluded).chain(job.choice.own_retention().map(|list| (OWN_RETENTION, list)));
     job.kafka.mirror_configs_with(all.map(|(key, value)| (key.to_owned(), value.to_owned())).collect())
 }
 
@@ -69,7 +70,9 @@ pub async fn apply(
     // No node shows a secret, so each start sets the secrets again.
     let is_stored =
         |key: &str, value: &String| stored.get(key).is_some_and(|old| old.as_ref() == Some(value));
-    let gone = stored.keys().filter(|key| is_connection_key(key) || *key == OWN_RETENTION);
+    let gone = stored
+        .keys()
+        .filter(|key| is_connection_key(key) || [EXCLUDE, OWN_RETENTION].contains(&key.as_str()));
     let mut changes: Stored =
         gone.filter(|key| !configs.contains_key(*key)).map(|key| (key.clone(), None)).collect();
     changes.extend(
@@ -119,8 +122,8 @@ pub async fn delete_topic(nodes: &Nodes, local: &mut Session, id: TopicId) -> Re
     Ok(())
 }
 
-/// The chosen topics of Kafka whose partitions do not all have a copy yet. It adds those that no pattern will add: a
-/// name with two leading underscores, and a topic whose copy was deleted.
+/// The chosen topics of Kafka whose partitions do not all have a copy yet. It adds those that no pattern will add,
+/// because their copy was deleted.
 pub async fn add_missing(
     job: &Job,
     nodes: &Nodes,
@@ -141,7 +144,7 @@ pub async fn add_missing(
                 continue;
             }
             None if !image.pending_mirror_topics.contains_key(name.as_str())
-                && (name.starts_with("__") || !has_id || image.deleted_topics.contains(id)) =>
+                && (!has_id || image.deleted_topics.contains(id)) =>
             {
                 added.push(name.clone());
             }

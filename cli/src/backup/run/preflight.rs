@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use common::config::mirror::topics::expressions;
 use common::security::acl::{Operation, Resource, WILDCARD};
 use common::words::{bytes, some_of};
-use kagami_mirror::compatibility::source_check::{COMPLETE, Grade, IDENTITY, REACHABLE};
+use kagami_mirror::compatibility::source_check::{COMPLETE, Grade, IDENTITY, LEFT_OUT, REACHABLE};
 use kagami_mirror::reason::kafka_tools::KafkaTools;
 use protocol::ErrorCode;
 use protocol::messages::{DescribeGroupsRequest, GroupId};
@@ -19,7 +19,7 @@ use crate::output;
 use crate::session::Session;
 
 /// The other checks are about a failover.
-const CHECKS: [&str; 6] = [REACHABLE, IDENTITY, "rights", "topics", "disk", COMPLETE];
+const CHECKS: [&str; 7] = [REACHABLE, IDENTITY, "rights", "topics", "disk", LEFT_OUT, COMPLETE];
 
 /// A backup that exists only warns, because one forbidden topic must not stop the others.
 pub async fn check(
@@ -45,6 +45,7 @@ pub async fn check(
             // Such a topic was created again, and will be copied anew.
             Grade::Failed if row.check == "topics" => {}
             Grade::Failed | Grade::Warn => eprintln!("warning: {detail}"),
+            Grade::Ok if row.check == LEFT_OUT => println!("The backup leaves out {detail}."),
             Grade::Ok | Grade::Unknown => {}
         }
     }
@@ -55,8 +56,7 @@ pub async fn check(
         let commands = Vec::from_iter(commands.into_iter().map(output::next)).join("\n  ");
         eprintln!("To grant the missing permissions, Kafka's administrator runs:\n  {commands}");
     }
-    let is_named = job.arguments.topics.iter().any(|name| name.starts_with("__"));
-    if is_new && checks.topics.as_ref().is_some_and(Vec::is_empty) && !is_named {
+    if is_new && checks.topics.as_ref().is_some_and(Vec::is_empty) {
         failures.push("Kafka shows this user no topic to back up".to_owned());
     }
     if !failures.is_empty() {

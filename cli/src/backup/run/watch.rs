@@ -312,12 +312,9 @@ impl<'a> Watch<'a> {
         }
     }
 
-    /// Asks Kafka only if the mirror has skipped a topic, or cannot see that it does.
+    /// Asks Kafka only if the mirror has skipped a topic.
     async fn add_deleted_copies(&mut self) -> Result<Vec<String>, Failure> {
-        let image = self.nodes.image();
-        let lacks_named =
-            self.job.arguments.topics.iter().any(|it| it.starts_with("__") && image.topic(it).is_none());
-        if !lacks_named && kagami_mirror::topics::skipped::stored(&image, MIRROR).is_empty() {
+        if kagami_mirror::topics::skipped::stored(&self.nodes.image(), MIRROR).is_empty() {
             return Ok(Vec::new());
         }
         mirror::add_missing(self.job, self.nodes, &mut self.local, &mut self.kafka).await

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::config::mirror::topics::{EXCLUDE, INCLUDE, StandingPatterns, expressions};
-use common::names::{OFFSETS_TOPIC, is_valid_topic_name};
+use common::names::{OFFSETS_TOPIC, is_brokers_own, is_valid_topic_name};
 use common::security::acl::{Acl, Operation, Pattern, Permission, Resource, ResourceType, WILDCARD};
 
 use super::scope::{Fit, Scope, fits};
@@ -163,10 +163,10 @@ pub fn surplus(principal: &str, wanted: &Wanted, existing: &BTreeSet<Acl>, is_ka
     };
     let possible = widest.wanted(principal, &Grant::ALL, is_kagami);
     let own = existing.iter().filter(|acl| &*acl.principal == principal && !wanted.contains_key(acl));
-    // The names that begin so are internal, like those that a synchronous mirror needs.
+    // No pattern has asked for the brokers' own names, such as those that a synchronous mirror needs.
     own.filter(|acl| {
         possible.contains_key(acl)
-            || (!acl.name.starts_with("__") && possible.contains_key(&Scope::ALL.apply(acl)))
+            || (!is_brokers_own(&acl.name) && possible.contains_key(&Scope::ALL.apply(acl)))
     })
     .cloned()
     .collect()

@@ -15,7 +15,8 @@ use std::path::{Path, PathBuf, absolute};
 use std::time::Duration;
 
 use clap::Args;
-use common::config::mirror::topics::{EXCLUDE, StandingPatterns};
+use common::config::mirror::topics::StandingPatterns;
+use kagami_mirror::compatibility::source_check::left_out;
 use serde_json::json;
 
 use self::survey::Survey;
@@ -85,13 +86,10 @@ pub async fn run(arguments: InitArguments) -> Result<(), Failure> {
         },
     );
     let patterns = StandingPatterns::parse(&choices.topic.join(","), "");
-    let skipped =
-        words::some_of(others.iter().filter(|name| patterns.as_ref().is_some_and(|it| it.leaves_out(name))));
-    if !skipped.is_empty() {
-        println!(
-            "A pattern skips the names that begin with __: {skipped}. The standby is not ready until the file names \
-             each in `topics`, or in \"{EXCLUDE}\" of `config`."
-        );
+    let own =
+        Vec::from_iter(others.iter().filter(|name| patterns.as_ref().is_some_and(|it| it.leaves_out(name))));
+    if !own.is_empty() {
+        println!("Left out are {}.", left_out(&own));
     }
     let mut survey = Box::pin(Survey::make(&mut kafka, &chosen)).await;
     survey.drop_refused_settings(&text_with(&[], false));

@@ -100,9 +100,9 @@ fn five_faults_are_five_findings() {
         held_back("billing", "orders"),
         held_back("billing", "payments"),
         held_back("search", "orders"),
-        Reason::new(TopicLeftOut, "")
-            .of_topic("__heartbeat")
-            .mended_by("kagami mirror add $CLUSTER_FLAGS --mirror dr --topic __heartbeat"),
+        Reason::new(TopicNotFound, "").of_topic("odrers").mended_by(
+            "kagami mirror alter $CLUSTER_FLAGS --mirror dr --config mirror.topics.include=orders",
+        ),
         Reason::new(ConfigDiffers, "min.insync.replicas is 1 in this cluster and 2 at the source")
             .of_topic("payments")
             .mended_by("kagami topic alter $CLUSTER_FLAGS --topic payments --config min.insync.replicas=2"),

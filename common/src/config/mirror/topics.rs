@@ -9,7 +9,9 @@ use crate::config::definition::{ConfigDef, ValueType};
 use crate::expression::split_expressions;
 use crate::ids::TopicId;
 use crate::metadata::MetadataImage;
+use crate::metadata::min_isr::COORDINATOR_TOPICS;
 use crate::metadata::record::ConfigResourceType;
+use crate::names::is_brokers_own;
 
 pub const INCLUDE: &str = "mirror.topics.include";
 pub const EXCLUDE: &str = "mirror.topics.exclude";
@@ -68,6 +70,8 @@ pub fn replication_factor(image: &MetadataImage, file: &Properties, at_source: u
 pub struct StandingPatterns {
     include: Patterns,
     exclude: Patterns,
+    /// The brokers' own topics that `include` names.
+    named: Vec<String>,
 }
 
 impl StandingPatterns {
@@ -98,19 +102,26 @@ impl StandingPatterns {
     }
 
     pub fn parse(include: &str, exclude: &str) -> Option<StandingPatterns> {
+        let names = expressions(include).map(|pattern| pattern.replace(r"\.", "."));
+        let named = names
+            .filter(|name| is_brokers_own(name) && !COORDINATOR_TOPICS.contains(&name.as_str()))
+            .collect();
         let (include, exclude) =
             (Patterns::parse(INCLUDE, include).ok()?, Patterns::parse(EXCLUDE, exclude).ok()?);
-        Some(StandingPatterns { include, exclude })
+        Some(StandingPatterns { include, exclude, named })
     }
 
-    /// Names that begin with two underscores mostly belong to the brokers of the source.
     pub fn fits(&self, name: &str) -> bool {
-        !name.starts_with("__") && self.include.is_match(name) && !self.excludes(name)
+        !self.needs_name(name) && self.include.is_match(name) && !self.excludes(name)
     }
 
-    /// Only its two underscores keep the name from fitting.
+    /// The name would fit, if it were not that of one of the brokers' own topics.
     pub fn leaves_out(&self, name: &str) -> bool {
-        name.starts_with("__") && self.include.is_match(name) && !self.excludes(name)
+        self.needs_name(name) && self.include.is_match(name) && !self.excludes(name)
+    }
+
+    fn needs_name(&self, name: &str) -> bool {
+        is_brokers_own(name) && !self.named.iter().any(|named| named == name)
     }
 
     pub fn excludes(&self, name: &str) -> bool {

@@ -19,6 +19,8 @@ pub const REACHABLE: &str = "reachable";
 pub const IDENTITY: &str = "identity";
 /// The check with a row for each gap.
 pub const COMPLETE: &str = "complete";
+/// The row appears only if the source has such topics.
+pub const LEFT_OUT: &str = "left out";
 /// The released name in JSON.
 const WAY_BACK: &str = "way back";
 const CLOCK_TOLERANCE_MS: i64 = 1_000;
@@ -138,6 +140,9 @@ impl Facts {
             findings.push(("topics", of_survey(&topics)));
             findings.push(("disk", of_survey(&|survey| self.disk(survey))));
             findings.push(("clock", of_survey(&clock)));
+        }
+        if let Some(survey) = self.survey.as_ref().filter(|survey| !survey.left_out.is_empty()) {
+            findings.push((LEFT_OUT, (Grade::Ok, left_out(&survey.left_out))));
         }
         let gaps = self.survey.iter().flat_map(|survey| &survey.gaps);
         findings.extend(gaps.map(|gap| (COMPLETE, (Grade::Warn, gap.to_string()))));
@@ -263,6 +268,10 @@ fn topics(survey: &SourceSurvey) -> Finding {
     } else {
         (Grade::Ok, format!("{size}; none of the names exists here with another id"))
     }
+}
+
+pub fn left_out(names: &[impl std::fmt::Display]) -> String {
+    format!("the brokers' own topics, which only their exact names choose: {}", some_of(names))
 }
 
 fn clock(survey: &SourceSurvey) -> Finding {

@@ -30,10 +30,7 @@ pub fn stops_switchover(reason: &DescribedReason, moves: impl Fn(&str) -> bool) 
         (Some(topic), _) if !moves(topic) => false,
         (
             None,
-            Some(
-                PatternsStopped | ListingFails | TopicNotFound | TopicLeftOut | TopicSkipped | LeftBehind
-                | NameClash,
-            ),
+            Some(PatternsStopped | ListingFails | TopicNotFound | TopicSkipped | LeftBehind | NameClash),
         ) => false,
         // Before `--writers-stopped`, an operator may have set the same fence by hand.
         (Some(_), Some(SourceSuperseded)) => false,

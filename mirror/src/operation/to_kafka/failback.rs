@@ -6,6 +6,7 @@ use common::ids::{TopicId, TopicIdPartition};
 use common::metadata::image::TopicImage;
 use common::metadata::operations::{State, Step};
 use common::metadata::pushes::{PushStage, PushStart};
+use common::names::is_brokers_own;
 use common::security::acl::{Operation, Resource};
 use protocol::ErrorCode;
 use protocol::mirror::PlanMirrorRequest;
@@ -381,7 +382,7 @@ impl Homeward<'_> {
         let named = HashSet::<_>::from_iter(self.topics().map(|topic| topic.id));
         let stays = self.image.topics.by_id.values().filter(|topic| {
             let is_away = self.image.running_push(topic.id).is_some() || !topic.is_writable(0);
-            !named.contains(&topic.id) && !is_away && !topic.name.starts_with("__")
+            !named.contains(&topic.id) && !is_away && !is_brokers_own(&topic.name)
         });
         for topic in stays.take(NAMED_TOPICS) {
             preview.warn(

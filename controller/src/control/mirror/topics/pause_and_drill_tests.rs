@@ -432,7 +432,8 @@ fn a_pattern_takes_only_what_this_cluster_never_had_and_stops_with_the_last_topi
         ("c", 1, false),
         ("b", 2, false),
         ("b", 3, true),
-        ("__x", 3, false),
+        ("__x", 3, true),
+        ("__amazon_msk_canary", 3, false),
     ];
     for (name, id, taken) in table {
         assert_eq!(patterns.takes(&image, name, topic_id(id)), taken, "{name} {id}");
