@@ -186,7 +186,8 @@ impl BrokerServer {
         let transport = Transport::open(&config.security.quorum, &storage.cluster_id, Some(me))?;
         let entrances = Entrances::load(&config.listeners, &config.security)?;
         entrances.register(transport.tls(), &metrics);
-        let store = config.remote_store.as_ref().map(Store::open).transpose()?;
+        let store = config.remote_store.as_ref().map(|store| Store::open_with(store, points.patience(store)));
+        let store = store.transpose()?;
         let witness_store = config.witness_store.as_ref().map(Store::open).transpose()?;
         let bound = Bound::bind(&config).await?;
         let (http, status_slot) = (TaskGroup::new(), StatusSlot::default());

@@ -4,7 +4,6 @@
 use std::path::{Path, PathBuf};
 
 use broker::server::BrokerServer;
-use broker::tier::store::Store;
 use common::config::broker::BrokerConfig;
 use common::config::controller::ControllerConfig;
 use common::config::properties::Properties;
@@ -189,7 +188,7 @@ impl Setup {
                 used.display()
             )));
         }
-        let store = Store::open(store).map_err(|error| failed("object store", &error))?;
+        let store = crate::store_name::open(store).map_err(|error| failed("object store", &error))?;
         let wanted = Wanted {
             owner,
             point,

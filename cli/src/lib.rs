@@ -226,7 +226,13 @@ enum Command {
 }
 
 pub fn main() -> std::process::ExitCode {
-    let parsed = Cli::command().try_get_matches().and_then(|matches| {
+    let line = Vec::from_iter(std::env::args_os());
+    #[cfg(feature = "embedded")]
+    let line = match backup::unit_file::expand(line) {
+        Ok(line) => line,
+        Err(failure) => return output::finish(Err(failure)).into(),
+    };
+    let parsed = Cli::command().try_get_matches_from(line).and_then(|matches| {
         let cli = Cli::from_arg_matches(&matches)?;
         #[cfg(feature = "embedded")]
         if matches!(cli.command, Command::Backup(backup::BackupCommand::Run(_))) {

@@ -22,6 +22,7 @@ pub const PER_MIRROR: &str = "per_mirror";
 static ENDED: OnceLock<ErrorKind> = OnceLock::new();
 static MODE: OnceLock<Mode> = OnceLock::new();
 static ACTION: LazyLock<Mutex<Action>> = LazyLock::new(Mutex::default);
+static RENAMED: Mutex<Vec<(String, String)>> = Mutex::new(Vec::new());
 
 /// What the command line says about the output.
 pub struct Mode {
@@ -89,7 +90,21 @@ pub fn write(text: Arguments<'_>) {
 /// Writes to standard error. Where that is closed too, nobody is left to tell.
 pub fn write_error(text: Arguments<'_>) {
     crate::terminal::clear_progress();
-    let _ = std::io::stderr().write_all(visible(&text.to_string()).as_bytes());
+    let _ = std::io::stderr().write_all(visible(&renamed(text.to_string())).as_bytes());
+}
+
+/// The code that the command shares with the daemons advises their config keys. From now on, warnings and errors say
+/// what this user types instead.
+#[cfg(feature = "embedded")]
+pub fn rename(words: &str, typed: &str) {
+    RENAMED.lock().unwrap_or_else(PoisonError::into_inner).push((words.to_owned(), typed.to_owned()));
+}
+
+fn renamed(text: String) -> String {
+    RENAMED.lock().unwrap_or_else(PoisonError::into_inner).iter().fold(text, |text, (words, typed)| {
+        // The typed words may contain the others, and the text may have them already.
+        Vec::from_iter(text.split(typed.as_str()).map(|part| part.replace(words, typed))).join(typed)
+    })
 }
 
 /// As `write_text`, for the command's own control sequences.
@@ -196,7 +211,7 @@ fn envelope(mode: &Mode, action: Action, failure: Option<&Failure>) -> Value {
 
 pub fn add_result(object: &mut Value, failure: Option<&Failure>) {
     object["result"] = json!(failure.map_or("done", Failure::result));
-    object["error"] = json!(failure.map(Failure::to_string));
+    object["error"] = json!(failure.map(Failure::to_string).map(renamed));
 }
 
 /// An offset, or `-` where it is not known.

@@ -21,6 +21,7 @@ const RUNBOOKS: &[(&str, &str)] = runbooks![
     "failback",
     "site-lost",
     "cluster-lost",
+    "backup-fails",
     "backup-lost",
     "partition-failed",
     "not-ready",

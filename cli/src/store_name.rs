@@ -1,7 +1,10 @@
 //! How a command names a store: by a URL, by the path of a directory, or by a properties file such as a broker's.
 
 use std::path::{Component, Path, PathBuf};
+use std::sync::mpsc;
+use std::time::Duration;
 
+use broker::tier::store::{OpenError, Patience, Store};
 use common::client::s3_settings;
 use common::config::remote_store::{
     self, CERTIFICATES, ENDPOINT, KEY_ID, KEY_PREFIX, MACHINE_IDENTITY, MEMORY, REGION, SECRET_KEY,
@@ -10,19 +13,55 @@ use common::config::remote_store::{
 use common::config::{Properties, azure};
 use common::process::properties_file;
 
-use crate::command_config;
 use crate::failure::Failure;
+use crate::{command_config, output};
+
+const LONGEST_OUTAGE: Duration = Duration::from_secs(120);
+/// A share may first have to be mounted, or to start its disks.
+const FIRST_ANSWER: Duration = Duration::from_secs(30);
+
+/// Each call of this store survives a passing error.
+pub fn open(config: &StoreConfig) -> Result<Store, OpenError> {
+    let patience = Patience::new(LONGEST_OUTAGE, |error| eprintln!("kagami: {error}; trying again"));
+    Store::open_with(config, Some(patience))
+}
+
+/// For a system call about a store that is not open yet. A dead share blocks it for ever.
+pub fn look_at<T: Send + 'static>(
+    path: &Path,
+    look: impl FnOnce(&Path) -> T + Send + 'static,
+) -> Result<T, Failure> {
+    let ((answer, answers), owned) = (mpsc::channel(), path.to_owned());
+    let thread = std::thread::Builder::new().spawn(move || answer.send(look(&owned)).is_ok());
+    thread.map_err(|error| Failure::refused(format!("cannot start a thread: {error}")))?;
+    answers.recv_timeout(FIRST_ANSWER).map_err(|_| {
+        let (path, time) = (path.display(), common::words::duration(FIRST_ANSWER));
+        Failure::timed_out(format!(
+            "{path} has not responded for {time}. Check its share and the network link"
+        ))
+    })
+}
 
 /// The keys `remote.log.store.*` for a broker, and `remote.log.memory.bytes` if a file sets it. Later names win. What
 /// no file says about a bucket's URL comes from where the cloud's tools find it. `flag` has given the names.
 pub fn properties(names: &[PathBuf], flag: &str) -> Result<Properties, Failure> {
-    read(names).map_err(|why| Failure::refused(format!("{flag}: {why}")))
+    with_overrides(names, &[], flag)
 }
 
-fn read(names: &[PathBuf]) -> Result<Properties, String> {
+pub fn with_overrides(
+    names: &[PathBuf],
+    overrides: &[(String, String)],
+    flag: &str,
+) -> Result<Properties, Failure> {
+    let looked = names.iter().map(|name| Ok((name.as_path(), look_at(name, url_of)?)));
+    let names = looked.collect::<Result<_, Failure>>()?;
+    read(names, overrides).map_err(|why| Failure::refused(format!("{flag}: {why}")))
+}
+
+fn read(names: Vec<(&Path, UrlOfName)>, overrides: &[(String, String)]) -> Result<Properties, String> {
     let (mut written, mut has_url) = (Properties::new(), false);
-    for name in names {
-        if let Some(url) = url_of(name)? {
+    for (name, url) in names {
+        if let Some(url) = url? {
             written.set(URL, url);
             has_url = true;
         } else {
@@ -31,6 +70,7 @@ fn read(names: &[PathBuf]) -> Result<Properties, String> {
             written.overlay(file);
         }
     }
+    overrides.iter().for_each(|(key, value)| written.set(key.as_str(), value.as_str()));
     let unknown = remote_store::unknown_keys(&written);
     let mut keys = command_config::resolved(&written, |key| key.starts_with(KEY_PREFIX) || key == MEMORY)?;
     let url = keys.get(URL).and_then(|url| StoreUrl::parse(url.trim()));
@@ -56,11 +96,44 @@ fn read(names: &[PathBuf]) -> Result<Properties, String> {
     }
     unknown.iter().for_each(|warning| eprintln!("warning: {warning}"));
     StoreConfig::for_reading(&keys).map_err(|error| error.to_string())?;
+    output::rename("the broker uses", "the command uses");
+    if kind == Some(StoreKind::Directory) {
+        output::rename(
+            &format!("Check that {ENDPOINT} names the store's server"),
+            "Check the store's directory",
+        );
+    }
+    if let Some(kind) = kind.filter(|_| has_url) {
+        output::rename(URL, "the store's URL");
+        for (key, variable) in variables(kind).into_iter().filter(|(key, _)| !is_set(&written, key)) {
+            output::rename(key, variable);
+        }
+    }
     Ok(keys)
 }
 
+/// What the user of a URL sets in place of each key.
+fn variables(kind: StoreKind) -> Vec<(&'static str, &'static str)> {
+    let stronger_or = |stronger, usual| if std::env::var_os(stronger).is_some() { stronger } else { usual };
+    match kind {
+        StoreKind::S3 => vec![
+            (ENDPOINT, stronger_or("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL")),
+            (REGION, "AWS_REGION"),
+            (TRUSTSTORE, "AWS_CA_BUNDLE"),
+            (KEY_ID, "AWS_ACCESS_KEY_ID"),
+            (SECRET_KEY, "AWS_SECRET_ACCESS_KEY"),
+        ],
+        StoreKind::Azure => {
+            vec![(ENDPOINT, stronger_or("AZURE_STORAGE_CONNECTION_STRING", "AZURE_STORAGE_SERVICE_ENDPOINT"))]
+        }
+        StoreKind::Directory => Vec::new(),
+    }
+}
+
 /// `None`: the name is that of a file.
-fn url_of(name: &Path) -> Result<Option<String>, String> {
+type UrlOfName = Result<Option<String>, String>;
+
+fn url_of(name: &Path) -> UrlOfName {
     let (text, shown) = (name.to_string_lossy(), name.display());
     if text.contains("://") {
         return Ok(Some(text.into_owned()));

@@ -4,6 +4,10 @@ use std::io;
 
 use rustix::process::{getegid, geteuid};
 
+pub fn is_root() -> bool {
+    geteuid().is_root()
+}
+
 /// Lets "Permission denied" say to whom. The error keeps its kind.
 pub fn named_in(error: io::Error) -> io::Error {
     if error.kind() != io::ErrorKind::PermissionDenied || error.raw_os_error().is_none() {

@@ -2,7 +2,7 @@
 # Each alert has a case that fires, and a case that stays quiet.
 rule_files: [alerts.yml]
 evaluation_interval: 1m
-group_eval_order: [kagami, kagami-readiness, kagami-quarter]
+group_eval_order: [kagami, kagami-backup, kagami-readiness, kagami-quarter]
 tests:
   - name: KagamiSourceSilent fires
     interval: 5s
@@ -1309,3 +1309,131 @@ tests:
         eval_time: 20m
         exp_samples:
           - {labels: 'kagami:rpo_met:ratio_90d{cluster="berlin",mirror="dr"}', value: 1}
+
+  - name: KagamiKafkaBackupDown fires in place of KagamiNodeDown
+    interval: 1m
+    input_series:
+      - series: up{cluster="paris-backup",instance="a",job="kagami"}
+        values: 1x2 0x20
+      - series: kagami_backup_interval_seconds{cluster="paris-backup",instance="a"}
+        values: 300x2 stale
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: KagamiKafkaBackupDown
+        exp_alerts:
+          - exp_labels: {severity: page, cluster: paris-backup, instance: a, job: kagami}
+            exp_annotations:
+              summary: The backup at a has not answered for 10 minutes.
+              next: kagami runbook backup-fails
+              runbook: backup-fails
+      - eval_time: 20m
+        alertname: KagamiNodeDown
+        exp_alerts: []
+  - name: KagamiKafkaBackupDown is quiet during a restart
+    interval: 1m
+    input_series:
+      - series: up{cluster="paris-backup",instance="a",job="kagami"}
+        values: 1x17 0x3
+      - series: kagami_backup_interval_seconds{cluster="paris-backup",instance="a"}
+        values: 300x17 stale
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: KagamiKafkaBackupDown
+        exp_alerts: []
+  - name: KagamiKafkaBackupOld fires without new points
+    interval: 1m
+    input_series:
+      - series: kagami_backup_interval_seconds{cluster="paris-backup",instance="a"}
+        values: 300x60
+      - series: kagami_remote_restore_point_timestamp_seconds{cluster="paris-backup",instance="a"}
+        values: 0x60
+      - series: kagami_mirror_complete_timestamp_seconds{cluster="paris-backup",instance="a",mirror="backup-run"}
+        values: 0+60x60
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: KagamiKafkaBackupOld
+        exp_alerts:
+          - exp_labels: {severity: page, cluster: paris-backup, instance: a}
+            exp_annotations:
+              summary: The backup at a lacks Kafka's newer records.
+              next: kagami runbook backup-fails
+              runbook: backup-fails
+  - name: KagamiKafkaBackupOld fires if the copy stands still
+    interval: 1m
+    input_series:
+      - series: kagami_backup_interval_seconds{cluster="paris-backup",instance="a"}
+        values: 300x60
+      - series: kagami_remote_restore_point_timestamp_seconds{cluster="paris-backup",instance="a"}
+        values: 0+60x60
+      - series: kagami_mirror_complete_timestamp_seconds{cluster="paris-backup",instance="a",mirror="backup-run"}
+        values: 0x60
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: KagamiKafkaBackupOld
+        exp_alerts:
+          - exp_labels: {severity: page, cluster: paris-backup, instance: a}
+            exp_annotations:
+              summary: The backup at a lacks Kafka's newer records.
+              next: kagami runbook backup-fails
+              runbook: backup-fails
+  - name: KagamiKafkaBackupOld is quiet during the first copy
+    interval: 1m
+    input_series:
+      - series: kagami_backup_interval_seconds{cluster="paris-backup",instance="a"}
+        values: 300x60
+      - series: kagami_remote_restore_point_timestamp_seconds{cluster="paris-backup",instance="a"}
+        values: 0+60x60
+      - series: kagami_mirror_complete_timestamp_seconds{cluster="paris-backup",instance="a",mirror="backup-run"}
+        values: NaN NaN NaN NaN NaN NaN NaN NaN NaN NaN NaN NaN NaN NaN NaN NaN NaN NaN NaN NaN NaN
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: KagamiKafkaBackupOld
+        exp_alerts: []
+  - name: KagamiKafkaBackupIncident fires
+    interval: 1m
+    input_series:
+      - series: kagami_backup_incidents{cluster="paris-backup",instance="a"}
+        values: 0 1x5
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: KagamiKafkaBackupIncident
+        exp_alerts:
+          - exp_labels: {severity: page, cluster: paris-backup, instance: a}
+            exp_annotations:
+              summary: The backup at a holds records that Kafka has lost.
+              next: kagami runbook backup-fails
+              runbook: backup-fails
+  - name: KagamiKafkaBackupIncident ends with the acceptance
+    interval: 1m
+    input_series:
+      - series: kagami_backup_incidents{cluster="paris-backup",instance="a"}
+        values: 1x3 0x2
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: KagamiKafkaBackupIncident
+        exp_alerts: []
+  - name: KagamiKafkaBackupProblem fires
+    interval: 1m
+    input_series:
+      - series: kagami_backup_interval_seconds{cluster="paris-backup",instance="a"}
+        values: 300x60
+      - series: kagami_remote_finding{cluster="paris-backup",instance="a",code="sweep_stopped"}
+        values: 1x60
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: KagamiKafkaBackupProblem
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: paris-backup, instance: a}
+            exp_annotations:
+              summary: The backup at a has had a problem for 30 minutes.
+              next: kagami runbook backup-fails
+              runbook: backup-fails
+  - name: KagamiKafkaBackupProblem is quiet for a cluster
+    interval: 1m
+    input_series:
+      - series: kagami_remote_finding{cluster="paris-backup",instance="a",code="sweep_stopped"}
+        values: 1x60
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: KagamiKafkaBackupProblem
+        exp_alerts: []

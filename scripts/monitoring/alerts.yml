@@ -2,12 +2,15 @@
 # On Kubernetes, the label `namespace` tells clusters of the same name apart. Elsewhere it may be absent.
 # `severity: page` wakes somebody. `severity: ticket` can wait for the morning.
 # `kagami runbook NAME` prints the runbook that an alert names.
+# Only `kagami backup run` has kagami_backup_interval_seconds. It is no cluster, so it has a group of its own.
 groups:
   - name: kagami
     rules:
       # A broker calls its source silent after about 5 s without an answer.
       - alert: KagamiSourceSilent
-        expr: min by (namespace, cluster, mirror) (kagami_mirror_source_up) == 0
+        expr: >-
+          min by (namespace, cluster, mirror)
+          (kagami_mirror_source_up unless on (namespace, cluster, instance) kagami_backup_interval_seconds) == 0
         for: 25s
         labels: {severity: page}
         annotations:
@@ -20,7 +23,8 @@ groups:
       # A pause has an alert of its own.
       - alert: KagamiCopyBehind
         expr: >-
-          time() - min by (namespace, cluster, mirror) (kagami_mirror_complete_timestamp_seconds) > 60
+          time() - min by (namespace, cluster, mirror) (kagami_mirror_complete_timestamp_seconds
+          unless on (namespace, cluster, instance) kagami_backup_interval_seconds) > 60
           unless on (namespace, cluster, mirror)
           (kagami_mirror_paused == 1 and on (namespace, cluster, instance) kagami_quorum_has_leader == 1)
         for: 1m
@@ -151,8 +155,10 @@ groups:
       # copy whose sync jobs run at no broker, which no single broker can know.
       - alert: KagamiCopyNotReady
         expr: >-
-          (min by (namespace, cluster, mirror) (kagami_mirror_ready) == 0
-          or count by (namespace, cluster, mirror) (kagami_readiness_answer{question="failover",answer="yes"})
+          (min by (namespace, cluster, mirror)
+          (kagami_mirror_ready unless on (namespace, cluster, instance) kagami_backup_interval_seconds) == 0
+          or count by (namespace, cluster, mirror) (kagami_readiness_answer{question="failover",answer="yes"}
+          unless on (namespace, cluster, instance) kagami_backup_interval_seconds)
           unless on (namespace, cluster, mirror) kagami_readiness_answer{question="coverage",answer!="not_used"})
           unless on (namespace, cluster, mirror)
           ((kagami_mirror_paused == 1 or kagami_mirror_drill_active == 1)
@@ -170,7 +176,8 @@ groups:
       - alert: KagamiClusterCheckFails
         expr: >-
           max by (namespace, cluster, question)
-          (kagami_readiness_answer{mirror="",answer="no"} or kagami_readiness_evidence_overdue) == 1
+          ((kagami_readiness_answer{mirror="",answer="no"} or kagami_readiness_evidence_overdue)
+          unless on (namespace, cluster, instance) kagami_backup_interval_seconds) == 1
         for: 15m
         labels: {severity: ticket}
         annotations:
@@ -193,7 +200,9 @@ groups:
       # Also fires if brokers answer and all controllers are down.
       - alert: KagamiQuorumWithoutLeader
         expr: >-
-          count by (namespace, cluster) (kagami_node_info) unless on (namespace, cluster) kagami_controller_active == 1
+          count by (namespace, cluster)
+          (kagami_node_info unless on (namespace, cluster, instance) kagami_backup_interval_seconds)
+          unless on (namespace, cluster) kagami_controller_active == 1
         for: 15s
         labels: {severity: page}
         annotations:
@@ -236,7 +245,9 @@ groups:
           runbook: disk-full
 
       - alert: KagamiNodeDown
-        expr: up{job="kagami"} == 0
+        expr: >-
+          up{job="kagami"} == 0
+          unless on (namespace, cluster, instance) last_over_time(kagami_backup_interval_seconds[1d])
         for: 1m
         labels: {severity: page}
         annotations:
@@ -300,7 +311,9 @@ groups:
           runbook: quorum-lost
 
       - alert: KagamiMirrorPartitionFailed
-        expr: sum by (namespace, cluster, mirror) (kagami_mirror_partitions{state="FAILED"}) > 0
+        expr: >-
+          sum by (namespace, cluster, mirror) (kagami_mirror_partitions{state="FAILED"}
+          unless on (namespace, cluster, instance) kagami_backup_interval_seconds) > 0
         for: 5m
         labels: {severity: ticket}
         annotations:
@@ -322,8 +335,9 @@ groups:
       # The second condition is for a disk that is full already.
       - alert: KagamiDiskFillsUp
         expr: >-
-          predict_linear(kagami_log_directory_free_bytes[6h], 24 * 3600) < 0
-          or kagami_log_directory_free_bytes / kagami_log_directory_size_bytes < 0.02
+          (predict_linear(kagami_log_directory_free_bytes[6h], 24 * 3600) < 0
+          or kagami_log_directory_free_bytes / kagami_log_directory_size_bytes < 0.02)
+          unless on (namespace, cluster, instance) last_over_time(kagami_backup_interval_seconds[6h])
         for: 30m
         labels: {severity: ticket}
         annotations:
@@ -362,7 +376,9 @@ groups:
           runbook: drill
 
       - alert: KagamiMixedVersions
-        expr: count by (namespace, cluster) (count by (namespace, cluster, version) (kagami_node_info)) > 1
+        expr: >-
+          count by (namespace, cluster) (count by (namespace, cluster, version)
+          (kagami_node_info unless on (namespace, cluster, instance) kagami_backup_interval_seconds)) > 1
         for: 1d
         labels: {severity: ticket}
         annotations:
@@ -373,7 +389,9 @@ groups:
 
       # The brokers report the findings of `kagami status`. They have already waited a minute for a store that is down.
       - alert: KagamiRemoteUnreachable
-        expr: max by (namespace, cluster) (kagami_remote_finding{code="remote_unreachable"}) == 1
+        expr: >-
+          max by (namespace, cluster) (kagami_remote_finding{code="remote_unreachable"}
+          unless on (namespace, cluster, instance) kagami_backup_interval_seconds) == 1
         for: 1m
         labels: {severity: page}
         annotations:
@@ -393,7 +411,9 @@ groups:
           runbook: not-ready
 
       - alert: KagamiUploadBehind
-        expr: max by (namespace, cluster) (kagami_remote_finding{code="upload_behind"}) == 1
+        expr: >-
+          max by (namespace, cluster) (kagami_remote_finding{code="upload_behind"}
+          unless on (namespace, cluster, instance) kagami_backup_interval_seconds) == 1
         for: 10m
         labels: {severity: ticket}
         annotations:
@@ -403,7 +423,9 @@ groups:
           runbook: not-ready
 
       - alert: KagamiUploadsOff
-        expr: max by (namespace, cluster) (kagami_remote_finding{code="uploads_off"}) == 1
+        expr: >-
+          max by (namespace, cluster) (kagami_remote_finding{code="uploads_off"}
+          unless on (namespace, cluster, instance) kagami_backup_interval_seconds) == 1
         for: 10m
         labels: {severity: ticket}
         annotations:
@@ -412,7 +434,9 @@ groups:
           runbook: not-ready
 
       - alert: KagamiRestorePointOld
-        expr: max by (namespace, cluster) (kagami_remote_finding{code="restore_point_old"}) == 1
+        expr: >-
+          max by (namespace, cluster) (kagami_remote_finding{code="restore_point_old"}
+          unless on (namespace, cluster, instance) kagami_backup_interval_seconds) == 1
         for: 10m
         labels: {severity: ticket}
         annotations:
@@ -422,7 +446,9 @@ groups:
           runbook: not-ready
 
       - alert: KagamiRecordsForgotten
-        expr: max by (namespace, cluster) (kagami_remote_finding{code=~"records_forgotten|earlier_backup"}) == 1
+        expr: >-
+          max by (namespace, cluster) (kagami_remote_finding{code=~"records_forgotten|earlier_backup"}
+          unless on (namespace, cluster, instance) kagami_backup_interval_seconds) == 1
         for: 10m
         labels: {severity: ticket}
         annotations:
@@ -433,7 +459,9 @@ groups:
 
       # The bucket keeps the records only for the restore window, which a weekend can use up.
       - alert: KagamiRecordsWiped
-        expr: max by (namespace, cluster) (kagami_remote_finding{code="records_wiped"}) == 1
+        expr: >-
+          max by (namespace, cluster) (kagami_remote_finding{code="records_wiped"}
+          unless on (namespace, cluster, instance) kagami_backup_interval_seconds) == 1
         for: 1m
         labels: {severity: page}
         annotations:
@@ -444,7 +472,9 @@ groups:
 
       # After a restore, `kagami remote adopt` is refused for an hour.
       - alert: KagamiSweepStopped
-        expr: max by (namespace, cluster) (kagami_remote_finding{code="sweep_stopped"}) == 1
+        expr: >-
+          max by (namespace, cluster) (kagami_remote_finding{code="sweep_stopped"}
+          unless on (namespace, cluster, instance) kagami_backup_interval_seconds) == 1
         for: 2h
         labels: {severity: ticket}
         annotations:
@@ -452,6 +482,62 @@ groups:
             {{ $labels.cluster }} has not deleted unused objects for 2 hours, so its bucket grows.
           next: kagami status --cluster {{ $labels.cluster }}
           runbook: not-ready
+
+  - name: kagami-backup
+    rules:
+      # After a day, KagamiNodeDown takes over.
+      - alert: KagamiKafkaBackupDown
+        expr: >-
+          up{job="kagami"} == 0
+          and on (namespace, cluster, instance) last_over_time(kagami_backup_interval_seconds[1d])
+        for: 10m
+        labels: {severity: page}
+        annotations:
+          summary: The backup at {{ $labels.instance }} has not answered for 10 minutes.
+          next: kagami runbook backup-fails
+          runbook: backup-fails
+
+      # The first copy has neither time yet, and may take days.
+      - alert: KagamiKafkaBackupOld
+        expr: >-
+          max by (namespace, cluster, instance)
+          (time() - kagami_remote_restore_point_timestamp_seconds > on (namespace, cluster, instance)
+          3 * kagami_backup_interval_seconds + 60
+          or time() - kagami_mirror_complete_timestamp_seconds > on (namespace, cluster, instance) group_left ()
+          3 * kagami_backup_interval_seconds + 60)
+        for: 10m
+        labels: {severity: page}
+        annotations:
+          summary: The backup at {{ $labels.instance }} lacks Kafka's newer records.
+          next: kagami runbook backup-fails
+          runbook: backup-fails
+
+      - alert: KagamiKafkaBackupIncident
+        expr: >-
+          kagami_backup_incidents > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: The backup at {{ $labels.instance }} holds records that Kafka has lost.
+          next: kagami runbook backup-fails
+          runbook: backup-fails
+
+      # The backup repairs most of these by itself, and fills a small disk on purpose.
+      - alert: KagamiKafkaBackupProblem
+        expr: >-
+          count by (namespace, cluster, instance)
+          (kagami_readiness_answer{answer="no",question!="current"} == 1
+          or kagami_remote_finding{code=~"remote_unreachable|restore_point_unreadable|sweep_stopped"} == 1
+          or kagami_mirror_partitions{state="FAILED"} > 0
+          or kagami_mirror_source_up == 0
+          or kagami_log_directory_free_bytes / kagami_log_directory_size_bytes < 0.02)
+          and on (namespace, cluster, instance) kagami_backup_interval_seconds
+        for: 30m
+        labels: {severity: ticket}
+        annotations:
+          summary: The backup at {{ $labels.instance }} has had a problem for 30 minutes.
+          next: kagami runbook backup-fails
+          runbook: backup-fails
 
   - name: kagami-readiness
     rules:

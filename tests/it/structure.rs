@@ -180,6 +180,7 @@ const EMBEDDED: &[&str] = &[
     "cli/src/storage/rebuild/mod.rs",
     "cli/src/storage/rebuild/preview.rs",
     "cli/src/storage/restore.rs",
+    "cli/src/store_name.rs",
     "cli/src/storage/separate.rs",
     "cli/src/topic/dump.rs",
 ];

@@ -15,6 +15,7 @@ pub mod dance;
 pub mod eventually;
 pub mod fault;
 pub mod foreign;
+pub mod fuse;
 pub mod group_offset;
 pub mod history;
 pub mod http;

@@ -11,6 +11,7 @@ mod history;
 mod list;
 mod run;
 mod store;
+pub mod unit_file;
 
 use clap::Subcommand;
 

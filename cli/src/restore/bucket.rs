@@ -7,12 +7,11 @@ use broker::tier::points::ends::first_reaching;
 use broker::tier::points::reading::ReadError;
 use broker::tier::points::rebuild::FindError;
 use broker::tier::reader::history::{History, Unread};
-use broker::tier::store::{Patience, Store, StoreError};
+use broker::tier::store::StoreError;
 use common::metadata::image::ConfigMap;
 
 use super::backup::{Ages, Gaps, SavedPartition};
 use super::configs::{self, RETENTION_MS};
-use super::kafka::PATIENCE;
 use super::overdue::GRACE_MS;
 
 use crate::failure::Failure;
@@ -78,9 +77,7 @@ impl Bucket {
 
     /// An error says that `argument` has named the store.
     pub fn open_named(files: &[PathBuf], argument: &str, throttle: Option<u64>) -> Result<Bucket, Failure> {
-        let patience =
-            Patience::new(PATIENCE, |error| eprintln!("kagami: the bucket: {error}; trying again"));
-        let store = Store::open_with(&store_in(files, argument)?, Some(patience)).map_err(unusable)?;
+        let store = crate::store_name::open(&store_in(files, argument)?).map_err(unusable)?;
         let window_ms = window_in(files);
         let fetch = throttle.and_then(|rate| i64::try_from(rate).ok()).unwrap_or(i64::MAX);
         Ok(Bucket { objects: Objects::new(store, move || Rates { copy: i64::MAX, fetch }), window_ms })

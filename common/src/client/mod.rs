@@ -19,7 +19,7 @@ mod reach;
 mod security;
 mod token;
 
-pub use aws::{MachineIdentity, s3_settings};
+pub use aws::{MachineIdentity, NoKeys, s3_settings};
 pub use cluster::{CallError, Changed, Cluster, NodeKind, QUICK, Reasons, controller_address};
 pub use connection::{Connection, LargeAnswers};
 pub use current::find_current;

@@ -31,6 +31,7 @@ mod restores;
 mod restoring;
 mod source_facts;
 mod status;
+mod unattended;
 mod upload_lag;
 mod uploading;
 mod wipes;

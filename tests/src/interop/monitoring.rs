@@ -53,6 +53,7 @@ pub async fn case_37_prometheus_takes_alerts_and_dashboard() -> Result<()> {
     await_data(&address, "abs(time() - kagami_mirror_complete_timestamp_seconds) < 30").await?;
     await_data(&address, r#"absent(ALERTS{severity="page"})"#).await?;
     case_07_a_stall_of_the_source_fires_no_alert(&address, &paris).await?;
+    Box::pin(a_healthy_backup_fires_no_alert(&sites, &paris)).await?;
 
     // An open transaction and a refused write give the remaining panels their data.
     let values = ["a".to_owned()];
@@ -88,6 +89,33 @@ async fn case_07_a_stall_of_the_source_fires_no_alert(address: &str, source: &Cl
     // An alert that is still pending could fire later.
     await_data(address, r#"absent(ALERTS{severity="page"})"#).await?;
     await_data(address, r#"absent_over_time(ALERTS{alertname=~"Shipped.+",alertstate="firing"}[1h])"#).await
+}
+
+/// The rules get three hours of what the process serves once it has caught up.
+async fn a_healthy_backup_fires_no_alert(sites: &Sites, source: &Cluster) -> Result<()> {
+    let (directory, address) = (sites.directory(), format!("{}:{PORT}", source.host()));
+    fs::create_dir(directory.join("store"))?;
+    let line =
+        format!("backup run --from {} --to store --directory data --metrics {address}", source.bootstrap());
+    let mut backup = sites.spawn(&line)?;
+    backup.await_text("The backup has caught up").await?;
+    let (page, file) = (http::get(&address, "/metrics").await?.body, directory.join("backup.test.yml"));
+    let samples = page.lines().filter(|line| !line.starts_with('#') && !line.contains("_bucket{"));
+    let series = samples.chain(["up 1"]).filter_map(|line| {
+        let (series, value) = line.rsplit_once(' ').filter(|(_, value)| *value != "NaN")?;
+        let (name, labels) = series.split_once('{').unwrap_or((series, "}"));
+        let is_recent_time = name.ends_with("_timestamp_seconds") && !name.contains("expiry");
+        Some(json!({
+            "series": format!(r#"{name}{{job="kagami",cluster="backup",instance="a",{labels}"#),
+            "values": if is_recent_time { "0+240x45".to_owned() } else { format!("{value}x45") },
+        }))
+    });
+    let silence = json!({"expr": "count_over_time(ALERTS[3h])", "eval_time": "3h", "exp_samples": []});
+    let test =
+        json!({"interval": "4m", "input_series": Vec::from_iter(series), "promql_expr_test": [silence]});
+    let rules = [script("monitoring/alerts.yml")];
+    fs::write(&file, json!({"rule_files": rules, "evaluation_interval": "4m", "tests": [test]}).to_string())?;
+    promtool(&["test", "rules", &file.to_string_lossy()]).await
 }
 
 /// With values in the place of Grafana's variables.
@@ -140,7 +168,7 @@ async fn prometheus(
 async fn promtool(arguments: &[&str]) -> Result<()> {
     let mut command = Command::new("promtool");
     command.args(arguments);
-    process::run("promtool", command, LIMIT)
+    process::run("promtool", command, 2 * LIMIT)
         .await?
         .success(&format!("promtool {}", arguments.join(" ")))
         .map(drop)

@@ -32,6 +32,7 @@ mod restore_warnings;
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::config::remote_store::StoreConfig;
 use common::metadata::tier::TierProposal;
 use common::service::Call;
 use common::words::duration;
@@ -48,7 +49,7 @@ use crate::metadata::ChannelError;
 use crate::tier::objects::{ObjectError, Objects};
 use crate::tier::ownership::OwnerProblem;
 use crate::tier::points::reading::ReadError;
-use crate::tier::store::StoreError;
+use crate::tier::store::{Patience, StoreError};
 
 /// Each may hold a metadata snapshot and all groups of a point.
 const REQUESTS_AT_ONCE: usize = 2;
@@ -62,7 +63,7 @@ pub struct Points {
     job: Mutex<Option<keeper::Job>>,
     rebuild_trouble: Mutex<Option<String>>,
     /// A program orders the first point, and counts on further ones even if no topic has a record.
-    takes_orders: bool,
+    pub(crate) takes_orders: bool,
     pub point_orders: Orders,
     pub sweep_orders: Orders,
 }
@@ -70,6 +71,11 @@ pub struct Points {
 impl Points {
     pub fn taking_orders() -> Points {
         Points { takes_orders: true, ..Points::default() }
+    }
+
+    /// An order has no next round, so it must survive a failed request. The findings tell of a longer outage.
+    pub(crate) fn patience(&self, store: &StoreConfig) -> Option<Patience> {
+        self.takes_orders.then(|| Patience::new(store.timeout * 3 / 2, |_| ()))
     }
 }
 

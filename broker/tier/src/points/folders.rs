@@ -7,6 +7,7 @@ use bytes::Bytes;
 use common::ids::{MetadataOffset, OwnerId};
 use common::metadata::MetadataImage;
 use common::metadata::tier::{Owner, Run};
+use common::process::storage::check_cluster_id;
 use protocol::restore::{DescribeRestorePointsResponse, DescribedOwner, UnnamedObjects};
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -29,6 +30,13 @@ async fn folders_in(store: &Store, folder: &str) -> Result<Vec<String>, StoreErr
         folders.extend(page.folders);
     }
     Ok(folders)
+}
+
+/// A store may have other people's folders too, which this user may not read.
+async fn cluster_ids(store: &Store) -> Result<Vec<String>, StoreError> {
+    let folders = folders_in(store, "").await?;
+    let names = folders.iter().map(|folder| folder.trim_end_matches('/'));
+    Ok(names.filter(|name| check_cluster_id(name).is_ok()).map(str::to_owned).collect())
 }
 
 pub async fn owners_of(store: &Store, cluster_id: &str) -> Result<Vec<Owner>, StoreError> {
@@ -75,8 +83,8 @@ pub async fn catalog(store: &Store, image: &MetadataImage) -> Result<Catalog, St
 /// The points of all cluster ids, without the owners that have no point.
 pub async fn whole_catalog(store: &Store) -> Result<Catalog, StoreError> {
     let mut owners = Vec::new();
-    for cluster in folders_in(store, "").await? {
-        owners.extend(owners_of(store, cluster.trim_end_matches('/')).await?);
+    for cluster in cluster_ids(store).await? {
+        owners.extend(owners_of(store, &cluster).await?);
     }
     let mut catalog = catalog_of(store, owners).await?;
     catalog.0.retain(|_, points| !points.is_empty());
@@ -89,8 +97,8 @@ pub async fn describe_bucket(
     topic: Option<&str>,
 ) -> Result<DescribeRestorePointsResponse, StoreError> {
     let mut response = DescribeRestorePointsResponse::default();
-    for cluster in folders_in(store, "").await? {
-        let catalog = catalog_of(store, owners_of(store, cluster.trim_end_matches('/')).await?).await?;
+    for cluster in cluster_ids(store).await? {
+        let catalog = catalog_of(store, owners_of(store, &cluster).await?).await?;
         response.points.extend(describe_catalog(store, &catalog, topic, None).await?);
         for owner in catalog.0.keys() {
             let cluster_id = owner.cluster_id.to_string().into();

@@ -27,8 +27,9 @@ fn joined(problems: &[StoreError]) -> String {
 }
 
 impl Unusable {
+    /// The machine's identity is no part of the broker's config.
     pub fn is_passing(&self) -> bool {
-        self.problems.iter().all(StoreError::is_passing)
+        self.problems.iter().all(|it| it.is_passing() || matches!(it, StoreError::NoIdentity { .. }))
     }
 }
 

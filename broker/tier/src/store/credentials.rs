@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use common::client::MachineIdentity;
+use common::client::{MachineIdentity, NoKeys};
 use common::config::remote_store::StoreCredentials;
 use common::security::sasl::iam::AwsKeys;
 use object_store::CredentialProvider;
@@ -56,9 +56,12 @@ impl CredentialProvider for Credentials {
     async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
         let keys = match self {
             Credentials::Keys(keys) => keys.clone(),
-            Credentials::OfMachine(identity) => identity.keys().await.map_err(|why| {
-                object_store::Error::Generic { store: "S3", source: Box::new(StoreError::NoIdentity(why)) }
-            })?,
+            Credentials::OfMachine(identity) => {
+                identity.keys().await.map_err(|NoKeys { why, is_passing }| {
+                    let source = Box::new(StoreError::NoIdentity { why, is_passing });
+                    object_store::Error::Generic { store: "S3", source }
+                })?
+            }
         };
         Ok(Arc::new(AwsCredential {
             key_id: keys.id,

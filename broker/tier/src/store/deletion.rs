@@ -35,6 +35,7 @@ impl Bucket {
             match self.request_deletion(delete_all(s3.client.clone(), paths.to_vec())).await {
                 // Stores do not agree on how to say that they lack the request.
                 Err(StoreError::Unexpected(words)) => answer = Some(words),
+                Err(StoreError::Refused(said)) => answer = Some(said.to_string()),
                 outcome => return outcome,
             }
         }

@@ -69,8 +69,8 @@ pub enum StoreError {
         "the object store refuses the credentials ({0}). Check {KEY_ID} and {SECRET_KEY}, or the machine's identity"
     )]
     Credentials(Said),
-    #[error("the broker cannot authenticate at the object store: {0}")]
-    NoIdentity(String),
+    #[error("cannot authenticate at the object store: {why}")]
+    NoIdentity { why: String, is_passing: bool },
     #[error(
         "the credentials lack the permission {} at the object store ({said}). Grant it for {URL}{}",
         .call.permission(),
@@ -89,7 +89,7 @@ pub enum StoreError {
     #[error("the bucket is in another region. Set {REGION} to {}", .0.as_deref().unwrap_or("the bucket's region"))]
     Region(Option<String>),
     #[error(
-        "the object store refuses this machine's time. Synchronise the clocks of the broker and of the store"
+        "the object store refuses this machine's time. Synchronise the clocks of this machine and of the store"
     )]
     Clock,
     #[error(
@@ -101,12 +101,17 @@ pub enum StoreError {
         "the object store gave an unexpected answer: {0}. Check that {ENDPOINT} names the store's server"
     )]
     Unexpected(String),
+    /// With a code of its own, so the server is a store.
+    #[error("the object store refuses the request ({0})")]
+    Refused(Said),
     #[error("this cluster only looks into a backup, and changes nothing in the bucket")]
     ReadOnly,
     #[error(
-        "the store's directory {path} is unavailable: {why}. Check that its share is mounted, responds and has space"
+        "the store's directory {path} is unavailable: {why}. Check that its share is mounted and responds"
     )]
     DirectoryUnavailable { path: String, why: String },
+    #[error("the store's directory {0} is full. Make room on its disk, or raise the quota")]
+    DirectoryFull(String),
     #[error(
         "cannot use {path} in the store's directory: {why}. Check its owner, its permissions and the mount's options"
     )]
@@ -122,6 +127,11 @@ pub enum StoreError {
          account's firewall"
     )]
     AzureAccess(Said),
+    #[error(
+        "the Azure account forbids its keys, and the SAS tokens that they sign ({0}). Use a user delegation SAS token, \
+         or turn on \"Allow storage account key access\" for the account"
+    )]
+    AzureKeysForbidden(Said),
 }
 
 fn other_cause_of_denial(call: Call) -> String {
@@ -192,7 +202,10 @@ impl StoreError {
     pub fn is_passing(&self) -> bool {
         matches!(
             self,
-            StoreError::Unavailable(_) | StoreError::NoIdentity(_) | StoreError::DirectoryUnavailable { .. }
+            StoreError::Unavailable(_)
+                | StoreError::NoIdentity { is_passing: true, .. }
+                | StoreError::DirectoryUnavailable { .. }
+                | StoreError::DirectoryFull(_)
         )
     }
 
@@ -263,6 +276,8 @@ impl StoreError {
             }
             ("AuthenticationFailed" | "AuthorizationFailure", _) => StoreError::AzureAccess(said),
             (code, _) if code.starts_with("Authorization") => StoreError::AzurePermission { call, said },
+            ("KeyBasedAuthenticationNotPermitted", _) => StoreError::AzureKeysForbidden(said),
+            (code, _) if matches!(status, 401 | 403) && !code.is_empty() => StoreError::AzureAccess(said),
             _ => StoreError::of(answer),
         })
     }
@@ -341,7 +356,8 @@ impl StoreError {
             | (_, 408 | 429 | 500 | 502..) => StoreError::Unavailable(format!("it answers with {said}")),
             // Amazon writes `KMS.DisabledException`, and MinIO `kms:KeyNotFound`.
             (code, _) if code.to_ascii_lowercase().starts_with("kms") => StoreError::KmsKey(said),
-            _ => StoreError::Unexpected(said.to_string()),
+            ("", _) => StoreError::Unexpected(said.to_string()),
+            _ => StoreError::Refused(said),
         }
     }
 }
@@ -396,6 +412,20 @@ mod tests {
         assert!(
             refused.contains("credentials (SignatureDoesNotMatch: It's so)") && !refused.contains("canary")
         );
+    }
+
+    #[test]
+    fn a_refusal_with_a_code_is_not_blamed_on_the_endpoint() {
+        for (status, code, words) in [
+            (403, "KeyBasedAuthenticationNotPermitted", "user delegation SAS token"),
+            (403, "AccountIsDisabled", "Azure refuses this client"),
+            (409, "BlobImmutableDueToPolicy", "refuses the request (BlobImmutableDueToPolicy)"),
+        ] {
+            let body = format!("<Error><Code>{code}</Code></Error>");
+            let answer = Refusal { call: Call::Put, path: "/tier/a", status, region: None, body: &body };
+            let told = StoreError::of_azure(&answer).unwrap().to_string();
+            assert!(told.contains(words) && !told.contains(ENDPOINT), "{told}");
+        }
     }
 
     #[test]

@@ -72,7 +72,7 @@ impl Listing {
             return Ok(None);
         }
         let Listing { store, wanted, token, cursor, is_over } = self;
-        match &store.0.backend {
+        match &store.shared.backend {
             Backend::Bucket(bucket) => {
                 let (wanted, asked) = (&*wanted, &*token);
                 let (page, next) = store.patiently(|| bucket.page(wanted, asked.clone())).await?;

@@ -1,7 +1,7 @@
 //! The calls of a store, which is a `bucket` at an S3 server or at `azure`, or a `directory`. All behave alike.
 //!
-//! Each call is one try, unless a command has opened the store with `Patience`. It runs on the tier's runtime,
-//! whoever awaits it, and ends when its future is dropped. Keys are relative to the prefix of the store's URL.
+//! Each call has a time limit, and is one try unless the store was opened with `Patience`. It runs on the tier's
+//! runtime, whoever awaits it, and ends when its future is dropped. Keys are relative to the prefix of the store's URL.
 
 mod azure;
 mod bucket;
@@ -20,6 +20,7 @@ mod pauses;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
 use common::config::ConfigError;
@@ -52,13 +53,15 @@ pub enum OpenError {
 
 /// Clones share the connections and the runtime. The runtime ends with the last clone.
 #[derive(Clone)]
-pub struct Store(Arc<Shared>);
+pub struct Store {
+    shared: Arc<Shared>,
+    patience: Option<Arc<Patience>>,
+}
 
 struct Shared {
     config: StoreConfig,
     backend: Backend,
     counters: Arc<Counters>,
-    patience: Option<Patience>,
     runtime: SideRuntime,
 }
 
@@ -70,10 +73,6 @@ enum Backend {
 impl Store {
     /// Reads the truststore, and starts the runtime. Connects to nothing.
     pub fn open(config: &StoreConfig) -> Result<Store, OpenError> {
-        Store::open_with(config, None)
-    }
-
-    pub fn open_with(config: &StoreConfig, patience: Option<Patience>) -> Result<Store, OpenError> {
         let threads = std::thread::available_parallelism().map_or(2, usize::from).clamp(2, 4);
         let runtime = SideRuntime::new("tier", threads).map_err(OpenError::Threads)?;
         let (handle, counters) = (runtime.handle().clone(), Arc::<Counters>::default());
@@ -85,36 +84,49 @@ impl Store {
                 Backend::Directory(Arc::new(Directory::new(config, handle, counters.clone())))
             }
         };
-        if let (Backend::Bucket(bucket), Some(_)) = (&backend, &patience) {
+        Ok(Store {
+            shared: Arc::new(Shared { config: config.clone(), backend, counters, runtime }),
+            patience: None,
+        })
+    }
+
+    pub fn open_with(config: &StoreConfig, patience: Option<Patience>) -> Result<Store, OpenError> {
+        let store = Store::open(config)?;
+        if let (Backend::Bucket(bucket), Some(_)) = (&store.shared.backend, &patience) {
             // A command serves no clients beside its reads, so it gets twice the turns.
             bucket.other_turns.add_permits(OTHERS_AT_ONCE);
         }
-        Ok(Store(Arc::new(Shared { config: config.clone(), backend, counters, patience, runtime })))
+        Ok(Store { patience: patience.map(Arc::new), ..store })
+    }
+
+    /// For a caller whose call must not arrive late.
+    pub fn without_retries(&self) -> Store {
+        Store { shared: self.shared.clone(), patience: None }
     }
 
     /// While `has_begun` holds, a directory without a backup is a share that is not mounted, and no empty store.
     pub fn expect_backup_if(&self, has_begun: impl Fn() -> bool + Send + Sync + 'static) {
-        if let Backend::Directory(directory) = &self.0.backend {
+        if let Backend::Directory(directory) = &self.shared.backend {
             let _ = directory.has_begun.set(Box::new(has_begun));
         }
     }
 
     pub fn config(&self) -> &StoreConfig {
-        &self.0.config
+        &self.shared.config
     }
 
     /// For all work of the tier, so that a slow store holds up nothing else.
     pub fn runtime(&self) -> &Handle {
-        self.0.runtime.handle()
+        self.shared.runtime.handle()
     }
 
     pub fn counters(&self) -> &Counters {
-        &self.0.counters
+        &self.shared.counters
     }
 
     /// For a loop of tries. The longest pause is the time-out of a call.
     pub fn pauses(&self) -> Pauses {
-        Pauses::up_to(self.0.config.timeout)
+        Pauses::up_to(self.shared.config.timeout)
     }
 
     /// Repeats a call with growing pauses while its error is passing. The caller sets the time limit.
@@ -134,24 +146,25 @@ impl Store {
 
     /// The object appears whole or not at all. None of the parts is copied.
     pub async fn put(&self, key: &str, parts: Vec<Bytes>) -> Result<(), StoreError> {
-        self.write(key, parts, true).await
+        self.patiently(|| self.write(key, parts.clone(), true)).await
     }
 
-    /// In a bucket, one PUT with `If-None-Match: *`. The store's refusal to replace an object is `Exists`.
+    /// In a bucket, one PUT with `If-None-Match: *`. The store's refusal to replace an object is `Exists`, which
+    /// after a retry may be about the caller's own object.
     pub async fn create(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
-        self.write(key, vec![bytes], false).await
+        self.patiently(|| self.write(key, vec![bytes.clone()], false)).await
     }
 
     /// With other headers than the configured ones.
     async fn put_with(&self, headers: &PutHeaders, key: &str, bytes: Bytes) -> Result<(), StoreError> {
-        match &self.0.backend {
-            Backend::Bucket(bucket) => bucket.put_with(headers, key, bytes).await,
+        match &self.shared.backend {
+            Backend::Bucket(bucket) => self.patiently(|| bucket.put_with(headers, key, bytes.clone())).await,
             Backend::Directory(_) => self.put(key, vec![bytes]).await,
         }
     }
 
     async fn write(&self, key: &str, parts: Vec<Bytes>, may_replace: bool) -> Result<(), StoreError> {
-        match &self.0.backend {
+        match &self.shared.backend {
             Backend::Bucket(bucket) => bucket.write(key, parts, may_replace).await,
             Backend::Directory(directory) => {
                 let key = key.to_owned();
@@ -162,7 +175,11 @@ impl Store {
 
     /// A missing object is no error. After an error, any of the objects may be gone.
     pub async fn delete(&self, keys: &[String]) -> Result<(), StoreError> {
-        match &self.0.backend {
+        self.patiently(|| self.delete_once(keys)).await
+    }
+
+    async fn delete_once(&self, keys: &[String]) -> Result<(), StoreError> {
+        match &self.shared.backend {
             _ if keys.is_empty() => Ok(()),
             Backend::Bucket(bucket) => bucket.delete(keys).await,
             Backend::Directory(directory) => {
@@ -185,7 +202,7 @@ impl Store {
         }
         let bytes = self.read(key, Some(positions), length).await?;
         if bytes.len() < length {
-            let url = &self.0.config.url;
+            let url = &self.shared.config.url;
             return Err(StoreError::TooShort(format!("{}/{}{key}", url.bucket, url.prefix)));
         }
         Ok(bytes)
@@ -211,7 +228,7 @@ impl Store {
         range: Option<Range<u64>>,
         most_bytes: usize,
     ) -> Result<Bytes, StoreError> {
-        match &self.0.backend {
+        match &self.shared.backend {
             Backend::Bucket(bucket) => bucket.read(key, range, most_bytes).await,
             Backend::Directory(directory) => {
                 let key = key.to_owned();
@@ -220,15 +237,15 @@ impl Store {
         }
     }
 
-    async fn patiently<T, F>(&self, mut read: impl FnMut() -> F) -> Result<T, StoreError>
+    async fn patiently<T, F>(&self, mut call: impl FnMut() -> F) -> Result<T, StoreError>
     where
         F: Future<Output = Result<T, StoreError>>,
     {
-        let (mut pauses, mut tries) = (self.pauses(), 0);
+        let (mut pauses, mut tries, began) = (self.pauses(), 0, Instant::now());
         loop {
-            let result = read().await;
+            let result = call().await;
             tries += 1;
-            if !self.0.patience.as_ref().is_some_and(|it| it.tries_again(result.as_ref().err(), tries)) {
+            if !self.patience.as_ref().is_some_and(|it| it.tries_again(result.as_ref().err(), tries, began)) {
                 return result;
             }
             drop(result);

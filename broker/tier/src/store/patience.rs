@@ -1,4 +1,4 @@
-//! For a command, which has no loop that comes back later: each read and each listing survives passing errors.
+//! For a command, which has no loop that comes back later: each call survives passing errors.
 
 use std::time::{Duration, Instant};
 
@@ -24,9 +24,12 @@ impl Patience {
         Patience { longest_outage, tell, outage: Mutex::default() }
     }
 
-    pub(super) fn tries_again(&self, error: Option<&StoreError>, tries: usize) -> bool {
+    pub(super) fn tries_again(&self, error: Option<&StoreError>, tries: usize, began: Instant) -> bool {
         let mut outage = self.outage.lock();
-        let Some(error) = error.filter(|error| error.is_passing()) else {
+        // A full share has answered, and it may be up to the caller to make room.
+        let Some(error) =
+            error.filter(|error| error.is_passing() && !matches!(error, StoreError::DirectoryFull(_)))
+        else {
             *outage = None;
             return false;
         };
@@ -34,6 +37,6 @@ impl Patience {
         if since.elapsed() > SILENCE && !std::mem::replace(is_told, true) {
             (self.tell)(error);
         }
-        tries < MOST_TRIES && since.elapsed() < self.longest_outage
+        tries < MOST_TRIES && began.min(*since).elapsed() < self.longest_outage
     }
 }

@@ -73,6 +73,7 @@ impl Claim {
 
     /// Ends when another process has the claim. The broker reports a store that fails.
     pub async fn keep_writing(&mut self, store: &Store) {
+        let store = &store.without_retries();
         loop {
             sleep(Duration::from_millis(self.pause_ms)).await;
             // After an outage, the process should learn of a successor before it writes another point.

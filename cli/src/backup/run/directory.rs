@@ -2,10 +2,11 @@
 
 use std::fs::{self, DirBuilder};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use common::process::storage::{DirectoryLock, StorageError};
+use common::process_user::is_root;
 use rustix::fs::{FsWord, statfs};
 use serde::{Deserialize, Serialize};
 
@@ -14,6 +15,7 @@ use super::refused;
 use crate::embedded::Setup;
 use crate::failure::Failure;
 use crate::standby::folder::write_private;
+use crate::store_name::look_at;
 
 /// A start can delete this folder, so no other program may use its name.
 const NODES: &str = "kagami-nodes";
@@ -40,39 +42,66 @@ fn create_private(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(path)
 }
 
-/// The directory has the key to Kafka's passwords, which must not lie beside the backup. It may not exist yet.
-pub fn require_outside(directory: &Path, store: &Path) -> Result<(), Failure> {
+/// For a store that is a directory. The working directory may not exist yet.
+pub fn check_store(directory: &Path, store: &Path) -> Result<(), Failure> {
+    let (resolved, kind) =
+        look_at(store, |store| (store.canonicalize().ok(), statfs(store).map(|it| it.f_type)))?;
     let absolute = std::path::absolute(directory).unwrap_or_default();
-    let existing = absolute.ancestors().find_map(|folder| folder.canonicalize().ok());
-    if existing.zip(store.canonicalize().ok()).is_some_and(|(existing, store)| existing.starts_with(store)) {
+    let existing = look_at(&absolute, |path| path.ancestors().find_map(|folder| folder.canonicalize().ok()))?;
+    if existing.zip(resolved).is_some_and(|(existing, store)| existing.starts_with(store)) {
         return Err(Failure::usage(
             "--directory lies inside the store, but it holds the key to the backup's secrets. Choose a folder on a \
              local disk",
         ));
     }
+    if let Some(danger) = kind.ok().and_then(danger_of) {
+        eprintln!("warning: the store {} lies {danger}.", store.display());
+    }
     Ok(())
 }
 
-/// Each check of a backup passes there, until the container is removed or the machine restarts.
-pub fn warn_if_temporary(store: &Path) {
+/// Each check of a backup passes on these file systems, until the backup is gone.
+fn danger_of(file_system: FsWord) -> Option<&'static str> {
     const OVERLAYFS_SUPER_MAGIC: FsWord = 0x794c_7630;
     const TMPFS_MAGIC: FsWord = 0x0102_1994;
-    let (place, end) = match statfs(store).map(|found| found.f_type) {
-        Ok(OVERLAYFS_SUPER_MAGIC) => {
-            ("on an overlay, such as a container's own files", "the container is removed")
+    const FUSE_SUPER_MAGIC: FsWord = 0x6573_5546;
+    Some(match file_system {
+        OVERLAYFS_SUPER_MAGIC => {
+            "on an overlay, such as a container's own files. The backup is lost when the container is removed. Mount a \
+             disk or a share there"
         }
-        Ok(TMPFS_MAGIC) => ("in memory (tmpfs)", "the machine or the container restarts"),
-        _ => return,
+        TMPFS_MAGIC => {
+            "in memory (tmpfs). The backup is lost when the machine or the container restarts. Mount a disk or a share \
+             there"
+        }
+        FUSE_SUPER_MAGIC => {
+            "on a FUSE mount. If that has a write cache, as rclone's does, the backup can be lost with this machine. \
+             For a bucket, give its URL as --to. Otherwise run `kagami backup check` on another machine"
+        }
+        _ => return None,
+    })
+}
+
+/// Root's files would lock the directory's user out. Some mounts give all files one owner, so a new file decides.
+fn require_owner(directory: &Path) -> Result<(), Failure> {
+    let Ok(found) = fs::metadata(directory.join(NODES)).or_else(|_| fs::metadata(directory)) else {
+        return Ok(());
     };
-    eprintln!(
-        "warning: the store {} lies {place}. The backup is lost when {end}. Mount a disk or a share there.",
-        store.display()
-    );
+    let (owner, new_file) = (found.uid(), || tempfile::tempfile_in(directory)?.metadata());
+    if !is_root() || owner == 0 || new_file().is_ok_and(|new| new.uid() == owner) {
+        return Ok(());
+    }
+    Err(refused(format!(
+        "the directory {} belongs to the user with the id {owner}, who could not use it after a run as root. Nothing \
+         was changed. Run the command as that user, with: sudo -u '#{owner}'",
+        directory.display()
+    )))
 }
 
 impl Directory {
     pub fn lock(path: &Path) -> Result<Directory, Failure> {
         let failed = |error: io::Error| crate::embedded::unusable_directory(path, error);
+        look_at(path, require_owner)??;
         create_private(path).map_err(failed)?;
         let lock = DirectoryLock::acquire(path).map_err(|error| match error {
             StorageError::Locked(_) => {

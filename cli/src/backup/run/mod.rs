@@ -13,6 +13,7 @@
 //! The invariant: each step looks at the nodes and the store, and does what is still missing. So a kill needs no
 //! recovery, and the directory holds nothing that the store and Kafka cannot give back.
 
+mod advice;
 mod choice;
 mod claim;
 mod directory;
@@ -127,15 +128,14 @@ impl Job {
         let choice = Choice::new(&arguments.topics, &arguments.excluded, arguments.keep)?;
         nodes::check_arguments(&arguments)?;
         let kafka = arguments.servers.site(&arguments.from, "--from")?;
-        let store_keys = store_name::properties(std::slice::from_ref(&arguments.to), "--to")?;
+        let store_keys = advice::store_keys(&arguments)?;
+        advice::speak_of_flags(&kafka);
         let config = StoreConfig::for_reading(&store_keys)
             .map_err(|error| Failure::usage(format!("--to: {error}")))?;
         if config.url.kind == StoreKind::Directory {
-            let folder = Path::new(&config.url.bucket);
-            directory::require_outside(&arguments.directory, folder)?;
-            directory::warn_if_temporary(folder);
+            directory::check_store(&arguments.directory, Path::new(&config.url.bucket))?;
         }
-        let store = Store::open(&StoreConfig { is_read_only: false, ..config }).map_err(refused)?;
+        let store = store_name::open(&StoreConfig { is_read_only: false, ..config }).map_err(refused)?;
         let directory = Directory::lock(&arguments.directory)?;
         Ok(Job { arguments, choice, kafka, store, store_keys, directory, began, began_ms })
     }

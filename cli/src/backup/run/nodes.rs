@@ -28,7 +28,7 @@ const USER: &str = "kagami-backup-run";
 const WINDOW: &str = "remote.log.restore.window.ms";
 const DEFAULT_WINDOW_MS: i64 = 3 * 24 * 3_600_000;
 /// Another value of such a key could open a port, or would not fit the rest of the process.
-const FIXED_KEYS: [&str; 13] = [
+const FIXED_KEYS: [&str; 14] = [
     "listener",
     "advertised.",
     "ssl.",
@@ -40,7 +40,8 @@ const FIXED_KEYS: [&str; 13] = [
     "admin.",
     "secret.",
     "log.dir",
-    "remote.log.store.",
+    "remote.log.store.url",
+    "remote.log.store.secret.",
     "remote.log.restore.interval.ms",
 ];
 const KIB: u64 = 1 << 10;

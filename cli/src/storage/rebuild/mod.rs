@@ -146,7 +146,8 @@ pub fn store_in(names: &[PathBuf], flag: &str) -> Result<StoreConfig, Failure> {
 pub fn window_in(files: &[PathBuf]) -> i64 {
     const WINDOW: &str = "remote.log.restore.window.ms";
     const DEFAULT_WINDOW_MS: i64 = 3 * 24 * 3_600_000;
-    let window = |path: &PathBuf| properties_file::load(path).ok()?.get(WINDOW)?.trim().parse::<i64>().ok();
+    let load = |path: &PathBuf| store_name::look_at(path, properties_file::load).ok()?.ok();
+    let window = |path| load(path)?.get(WINDOW)?.trim().parse::<i64>().ok();
     files.iter().rev().find_map(window).unwrap_or(DEFAULT_WINDOW_MS)
 }
 

@@ -61,7 +61,11 @@ impl IamAccount {
         })?;
         // The way to the machine's own identity is the machine's affair, and often leads to a link-local address.
         let reach = reach.filter(|_| !self.config.needs_identity_of_machine());
-        let keys = self.keys.get(self.config.clone(), reach.cloned()).await?;
+        let keys = self.keys.get(self.config.clone(), reach.cloned()).await.map_err(|error| match error {
+            // Whoever repairs the machine's identity changes nothing in Kagami, so a login waits and tries again.
+            IssuerError::Refused(why) if self.config.role.is_none() => IssuerError::Away(why),
+            other => other,
+        })?;
         let now = UNIX_EPOCH.elapsed().unwrap_or_default();
         let message = match self.config.as_bearer {
             true => {
@@ -77,6 +81,12 @@ impl IamAccount {
 /// The keys of this machine, renewed before they end. Only `keys` asks anybody.
 pub struct MachineIdentity(Keyring);
 
+pub struct NoKeys {
+    pub why: String,
+    /// Another try may work although nobody acts.
+    pub is_passing: bool,
+}
+
 impl Default for MachineIdentity {
     fn default() -> MachineIdentity {
         MachineIdentity(Keyring::new())
@@ -84,9 +94,11 @@ impl Default for MachineIdentity {
 }
 
 impl MachineIdentity {
-    pub fn keys(&self) -> BoxFuture<'_, Result<AwsKeys, String>> {
+    pub fn keys(&self) -> BoxFuture<'_, Result<AwsKeys, NoKeys>> {
         let config = IamConfig { as_bearer: false, profile: None, role: None };
-        Box::pin(self.0.get(config, None).map_err(|error| words_of(&error)))
+        let no_keys =
+            |error| NoKeys { why: words_of(&error), is_passing: matches!(error, IssuerError::Away(_)) };
+        Box::pin(self.0.get(config, None).map_err(no_keys))
     }
 
     /// Such as "the container's role". `None`: no source has given keys yet.
@@ -187,7 +199,9 @@ async fn find(config: &IamConfig, reach: Option<Reach>) -> Result<Found, IssuerE
     let (identity, first) = match &role.keys {
         Some(keys) => (format!("the role {}", role.arn), keys.clone()),
         None => {
-            let Found { identity, credential } = search.of_machine(config).await?;
+            let found = search.of_machine(config).await;
+            let Found { identity, credential } =
+                found.map_err(|error| IssuerError::Away(words_of(&error)))?;
             (format!("the role {} of {identity}", role.arn), keys_of(credential))
         }
     };
@@ -218,17 +232,13 @@ struct Search {
 impl Search {
     async fn of_machine(&self, config: &IamConfig) -> Result<Found, IssuerError> {
         let first = Source::first_present(&self.context, config.profile.is_some());
-        let found = async {
-            let source = self.ask("the AWS profiles are unreadable", Box::pin(first)).await?;
-            let failure = match source {
-                Source::Instance => format!("{NO_OTHER_SOURCE}, and {source} gives none"),
-                _ => format!("{source} gives no keys"),
-            };
-            let credential = self.ask(&failure, Box::pin(source.keys(&self.context))).await?;
-            Ok::<_, IssuerError>(Found { identity: source.to_string().into(), credential })
+        let source = self.ask("the AWS profiles are unreadable", Box::pin(first)).await?;
+        let failure = match source {
+            Source::Instance => format!("{NO_OTHER_SOURCE}, and {source} gives none"),
+            _ => format!("{source} gives no keys"),
         };
-        // Whoever repairs the machine's identity changes nothing in Kagami, so a login waits and tries again.
-        found.await.map_err(|error| IssuerError::Away(words_of(&error)))
+        let credential = self.ask(&failure, Box::pin(source.keys(&self.context))).await?;
+        Ok(Found { identity: source.to_string().into(), credential })
     }
 
     /// An error begins with `failure`.

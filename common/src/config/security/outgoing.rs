@@ -9,8 +9,8 @@ use crate::security::sasl::{Credentials, Jaas, Mechanism};
 use crate::security::tls::TlsSettings;
 
 const ALLOWED_HOSTS: &str = "mirror.source.allowed.hosts";
-const AWS_HOSTS: &str = "mirror.source.aws.hosts";
-const KERBEROS_HOSTS: &str = "mirror.source.kerberos.hosts";
+pub const AWS_HOSTS: &str = "mirror.source.aws.hosts";
+pub const KERBEROS_HOSTS: &str = "mirror.source.kerberos.hosts";
 pub const KEYTAB: &str = "mirror.source.kerberos.keytab";
 const INTER_BROKER_MECHANISM: &str = "sasl.mechanism.inter.broker.protocol";
 const JAAS: &str = "sasl.jaas.config";

@@ -97,7 +97,10 @@ impl Operator {
         let (line, code) = (self.localized(line), std::mem::take(&mut self.expected_code));
         // An operator looks again.
         let asks_levels = line.contains(" upgrade ") && line.contains("--dry-run");
-        let only_looks = line.contains(" status ") || line.contains(" describe ") || asks_levels;
+        let only_looks = line.contains(" status ")
+            || line.contains(" describe ")
+            || line.contains(" backup check ")
+            || asks_levels;
         if only_looks && !line.contains("--wait") {
             let this = &*self;
             return eventually(&line, LIMIT, || async { this.shell(&line, code, prints).await.map(Some) })
@@ -110,7 +113,10 @@ impl Operator {
         let (site, node, own) = (self.site, self.node, self.stage.sites.directory().to_owned());
         let line = line.replace("POINT_ID", &self.point.to_string()).replace("EARLIER_OWNER", &self.owner);
         let cluster = &self.side(site).cluster;
-        let line = line.replace("--for 15m", "--for 1s").replace("berlin-1.example.org", cluster.host());
+        let line = line
+            .replace("--max-age 15m", "--max-age 10s")
+            .replace("--for 15m", "--for 1s")
+            .replace("berlin-1.example.org", cluster.host());
         let paths = [
             ("/etc/kagami/controller.properties", cluster.properties(node).to_owned()),
             ("/etc/kagami/broker.properties", cluster.properties(node).to_owned()),
@@ -119,6 +125,7 @@ impl Operator {
             ("/var/lib/kagami/salvage", salvage_directory(cluster, node)),
             ("/etc/kagami", own.clone()),
             ("/var/backups/kagami", own.clone()),
+            ("/mnt/backup", own.clone()),
             ("/mnt/spare", own),
         ];
         paths.iter().fold(line, |line, (packaged, here)| line.replace(packaged, &here.to_string_lossy()))
@@ -234,6 +241,11 @@ async fn the_runbook_continues_the_earlier_backup_of_a_machine_that_was_set_up_a
     Operator { bucket: Some(s3), ..Operator::at(Stage::start(paris, berlin).await?) }
         .follow("backup-lost")
         .await
+}
+
+#[tokio::test]
+async fn the_runbook_of_a_backup_that_has_stopped_makes_its_check_pass() -> Result<()> {
+    Operator::start(ClusterSpec::new(1, 1)).await?.follow("backup-fails").await
 }
 
 #[tokio::test]

@@ -49,6 +49,16 @@ impl Operator {
                     .kagami("mirror alter --cluster berlin --mirror dr --config mirror.topics.include=oders")
                     .await?;
             }
+            ["paris", "has", "a", "backup", ..] | ["the", "backup", "of", "paris", ..] => {
+                if !sites.directory().join(PARIS).exists() {
+                    fs::create_dir(sites.directory().join(PARIS))?;
+                    paris.client.create_topic(TOPIC, 1, 1, &[]).await?;
+                }
+                paris.write(TOPIC, 0, batch(&values(PARIS, 3))).await?;
+                let line =
+                    format!("backup run --from {} --to {PARIS} --directory data --once", paris.bootstrap());
+                sites.kagami(&line).await?;
+            }
             ["berlin", "creates", "a", "topic"] => {
                 berlin.client.create_topic("new", 1, 1, &[]).await?;
             }

@@ -2,7 +2,7 @@
 
 use std::time::UNIX_EPOCH;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use common::security::sasl::Jaas;
 use common::security::sasl::iam::{AwsKeys, bearer_token, payload};
 use serde_json::{Value, json};
@@ -84,6 +84,22 @@ fn sts(head: &str, _: &str) -> Result<(u16, String)> {
     Ok((200, answer))
 }
 
+/// The mocks have addresses and no common domain, so the advice cannot know the advertised one.
+async fn a_backup_follows_its_advice(operator: Operator<'_>, advertised: &str) -> Result<()> {
+    let (store, data) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let (store, data, address) = (store.path().display(), data.path().display(), operator.address);
+    let line = format!("backup run --once --to {store} --directory {data} --bootstrap-server {address}");
+    let refused = operator.kagami(&format!("{line} --from")).await?;
+    let advice =
+        refused.errors.split_once(" Add --override ").and_then(|(_, rest)| rest.split_whitespace().next());
+    let advice = advice.with_context(|| format!("{refused:?}"))?.trim_matches(['\'', '.']);
+    operator
+        .kagami(&format!("{line} --override {advice},{advertised} --from"))
+        .await?
+        .success("backup run")
+        .map(drop)
+}
+
 pub async fn run() -> Result<()> {
     signatures_equal_those_of_amazons_library()?;
     let mut source = Secured::start(SecuredSpec::new(1, 1)).await?;
@@ -129,6 +145,7 @@ pub async fn run() -> Result<()> {
     let mirror = SecuredMirror { source: &source, here: &here, name: "container" };
     let operator = Operator { mirror, address, file: &file, variables: &variables };
     operator.lists_and_mirrors().await?;
+    Box::pin(a_backup_follows_its_advice(operator, &advertised.host)).await?;
     outlives_its_credentials(mirror, || advertised.keys_seen("CONTAINER")).await?;
     container.set_away(true);
     waits_for_its_issuer(mirror).await?;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, lchown};
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -52,6 +52,7 @@ impl Directory {
     fn fill(&self, partial: &Path, parts: &[Bytes]) -> io::Result<()> {
         self.make_folders_above(partial)?;
         let mut file = File::options().write(true).create_new(true).mode(FILE_MODE).open(partial)?;
+        self.hand_over(partial);
         self.remove_abandoned(file.metadata()?.modified()?);
         let mut unsynced_bytes = 0;
         for bytes in parts.iter().flat_map(|part| part.chunks(STEP_BYTES)) {
@@ -109,11 +110,20 @@ impl Directory {
     fn make_folders_above(&self, path: &Path) -> io::Result<()> {
         for folder in self.folders_above(path).rev().skip(1) {
             match DirBuilder::new().mode(FOLDER_MODE).create(folder) {
+                Ok(()) => self.hand_over(folder),
                 Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error),
-                _ => {}
+                Err(_) => {}
             }
         }
         Ok(())
+    }
+
+    /// What root adds to another user's backup must stay usable for that user. A share may refuse this.
+    fn hand_over(&self, path: &Path) {
+        let backup = self.proof.lock().clone().filter(|_| common::process_user::is_root());
+        if let Some(found) = backup.and_then(|folder| fs::metadata(folder).ok()) {
+            let _ = lchown(path, Some(found.uid()), Some(found.gid()));
+        }
     }
 
     /// A restore point that came back after a power cut would lack the objects that were deleted after it. So each

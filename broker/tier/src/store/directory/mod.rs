@@ -8,13 +8,15 @@
 //! begun, each call needs the folder of some owner as a proof that this is the store. Without one, it is unreachable.
 //!
 //! A dead share blocks a system call for ever. So each call runs on a thread of its own, and its caller gives up when
-//! no call of that kind has made a step for the time-out. The thread keeps its turn, which limits their number.
+//! no call of that kind has made a step for the time-out, or the call itself for much longer. The thread keeps its
+//! turn, which limits their number.
 
 mod changes;
 mod pages;
 #[cfg(test)]
 mod tests;
 
+use std::cell::RefCell;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::ops::Range;
@@ -39,6 +41,14 @@ pub(super) use pages::Cursor;
 const LOOKS: u32 = 10;
 /// A step of a read or a write has at most so many bytes.
 const STEP_BYTES: usize = 8 << 20;
+
+/// Calls share the bandwidth, so one of them may stand still for so many time-outs while others move.
+const TIMEOUTS_FOR_ONE_STEP: u32 = 30;
+
+thread_local! {
+    /// Those of the call that this thread works on.
+    static OWN_STEPS: RefCell<Arc<AtomicU64>> = RefCell::default();
+}
 
 type Question = Box<dyn Fn() -> bool + Send + Sync>;
 
@@ -94,8 +104,11 @@ impl Directory {
             (if call == Call::Put { &self.put_turns } else { &self.other_turns }, self.clone());
         let working = async {
             let turn = turns.clone().acquire_owned().await;
+            let own_steps = Arc::<AtomicU64>::default();
+            let of_thread = own_steps.clone();
             let thread = self.runtime.spawn_blocking(move || {
                 let _turn = turn;
+                OWN_STEPS.set(of_thread);
                 this.require_store()?;
                 let outcome = work(&this);
                 // The share may have gone meanwhile, and then the outcome says nothing about the store.
@@ -103,30 +116,33 @@ impl Directory {
                 this.moved(call);
                 outcome
             });
-            thread.await.unwrap_or_else(|_| Err(self.away("the call was broken off")))
+            tokio::select! {
+                biased;
+                outcome = thread => outcome.unwrap_or_else(|_| Err(self.away("the call was broken off"))),
+                error = self.standstill(&own_steps, self.timeout * TIMEOUTS_FOR_ONE_STEP) => Err(error),
+            }
         };
         let outcome = tokio::select! {
             biased;
             outcome = working => outcome,
-            () = self.standstill(call) => {
-                Err(self.away(&format!("it has not responded for {} ms", self.timeout.as_millis())))
-            }
+            error = self.standstill(&self.steps[call as usize], self.timeout) => Err(error),
         };
         outcome.inspect_err(|_| self.counters.count_failure(call))
     }
 
     fn moved(&self, call: Call) {
         self.steps[call as usize].fetch_add(1, Relaxed);
+        OWN_STEPS.with_borrow(|steps| steps.fetch_add(1, Relaxed));
     }
 
-    async fn standstill(&self, call: Call) {
-        let steps = &self.steps[call as usize];
+    async fn standstill(&self, steps: &AtomicU64, limit: Duration) -> StoreError {
         let (mut seen, mut still) = (steps.load(Relaxed), 0);
         while still < LOOKS {
-            tokio::time::sleep(self.timeout / LOOKS).await;
+            tokio::time::sleep(limit / LOOKS).await;
             let now = steps.load(Relaxed);
             (seen, still) = (now, if now == seen { still + 1 } else { 0 });
         }
+        self.away(&format!("it has not responded for {} ms", limit.as_millis()))
     }
 
     fn require_store(&self) -> Result<(), StoreError> {
@@ -228,14 +244,18 @@ impl Directory {
                 let why = named.as_ref().unwrap_or(error).to_string();
                 StoreError::DirectoryPermission { path: path.display().to_string(), why }
             }
+            ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
+                StoreError::DirectoryFull(self.root.display().to_string())
+            }
             _ => self.away(&error.to_string()),
         }
     }
 }
 
-/// Only root may read the folder `lost+found` of a disk.
+/// File systems and NAS keep folders such as `#recycle`, `@eaDir` and `$RECYCLE.BIN`, which often only root may read.
 fn is_name(name: &str) -> bool {
-    !name.is_empty() && !name.starts_with('.') && name != "lost+found" && !name.contains(char::is_control)
+    let is_foreign = name.starts_with(['.', '#', '@', '$', '~']) || name == "lost+found";
+    !name.is_empty() && !is_foreign && !name.contains(char::is_control)
 }
 
 fn is_absent(error: &io::Error) -> bool {

@@ -53,8 +53,12 @@ impl Directory {
         for key in cursor.ahead.drain(..most_entries.min(cursor.ahead.len())) {
             cursor.after.clone_from(&key);
             if key.ends_with('/') {
-                // A bucket has no empty folders.
-                page.folders.extend(self.has_object(&key).map_err(failed)?.then_some(key));
+                // A bucket has no empty folders. One that cannot be read fails only those who enter it.
+                let is_listed = match self.has_object(&key) {
+                    Err(error) if error.kind() == io::ErrorKind::PermissionDenied => true,
+                    found => found.map_err(failed)?,
+                };
+                page.folders.extend(is_listed.then_some(key));
             } else if let Some(found) = if_present(fs::metadata(self.root.join(&key))).map_err(failed)? {
                 let age = found.modified().map_err(failed)?.duration_since(UNIX_EPOCH).unwrap_or_default();
                 let modified_ms = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);

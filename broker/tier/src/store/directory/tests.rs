@@ -37,7 +37,7 @@ fn open(root: &Path, timeout: Duration) -> (Store, Arc<Directory>) {
     let keys = Properties::from_iter([(URL, format!("file://{}", root.display()))]);
     let config = StoreConfig { is_read_only: false, timeout, ..StoreConfig::for_reading(&keys).unwrap() };
     let store = Store::open(&config).unwrap();
-    let Backend::Directory(directory) = &store.0.backend else { panic!("no directory") };
+    let Backend::Directory(directory) = &store.shared.backend else { panic!("no directory") };
     let directory = directory.clone();
     (store, directory)
 }
@@ -210,5 +210,22 @@ proptest! {
             cursor = next;
         }
         prop_assert_eq!(listed, expected);
+    }
+}
+
+#[tokio::test]
+async fn a_call_that_hangs_ends_although_others_move() {
+    let root = TempDir::new().unwrap();
+    let (store, directory) = open(root.path(), Duration::from_millis(100));
+    let (_release, held) = std::sync::mpsc::channel::<()>();
+    let hanging = directory.run(crate::store::Call::Get, move |_| Ok(held.recv()));
+    let others = async {
+        loop {
+            let _ = store.get("a", 1).await;
+        }
+    };
+    tokio::select! {
+        outcome = tokio::time::timeout(Duration::from_secs(60), hanging) => assert!(outcome.unwrap().is_err()),
+        () = others => {}
     }
 }
