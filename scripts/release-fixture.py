@@ -3,7 +3,8 @@
 
 The cluster berlin copies the cluster paris. From metadata level 5 on, the folder `armed` has a second pair with a
 witness, and `standby.tar.gz` has what `kagami standby render` wrote. From level 6 on, the folder `restore` has an
-interrupted `kagami restore`. tests/it/releases opens all this with today's programs.
+interrupted `kagami restore`. From level 7 on, the folder `backup-run` has the directory and the store of that command.
+tests/it/releases opens all this with today's programs.
 """
 
 import argparse
@@ -514,6 +515,40 @@ def save_interrupted_restore(programs: Path, scratch: Path, network: str, level:
     return {"paris": paris.host, "command": {"line": line, "fields": sorted(set(fields(json.loads(output), "")))}}
 
 
+def save_backup_run(programs: Path, scratch: Path, network: str, level: int, target: Path) -> str:
+    """Two nights with `--keep`. Between them, `prices` is wiped, `gone` is deleted, and `logs` is created again.
+
+    The cluster paris stands for Apache Kafka. Returns its host.
+    """
+    bucket = Bucket(scratch / "run-bucket", f"{network}.12")
+    paris = Cluster(programs, scratch / "run/paris", f"{network}.11", 1, level, [])
+    store, values = scratch / "run/store.properties", [str(number) for number in range(10)]
+    store.write_text("\n".join(bucket.store("remote.log")) + "\n")
+    line = f"backup run --from {paris.bootstrap} --to {store} --directory {scratch}/run/data --keep 36500d --once"
+
+    target.mkdir(exist_ok=True)
+    with bucket.running():
+        with paris.running():
+            paris.create("prices", "--config cleanup.policy=compact")
+            for topic in ["orders", "gone", "logs"]:
+                paris.create(topic)
+            for topic in ["orders", "gone", "logs", "prices"]:
+                paris.produce(topic, *values)
+                paris.commit("billing", topic, 4)
+            run(programs / "kagami", *line.split())
+            paris.produce_lines("prices", 0, [f"{value}:" for value in values], "-K : -Z")
+            for topic in ["gone", "logs"]:
+                paris.kagami(f"topic delete --topic {topic}")
+            paris.create("logs")
+            paris.produce("logs", "new")
+            run(programs / "kagami", *line.split())
+        paris.save(target)
+        bucket.save(target / "bucket.tar.gz")
+    with tarfile.open(target / "directory.tar.gz", "w:gz") as archive:
+        archive.add(scratch / "run/data", "data")
+    return paris.host
+
+
 def save_armed_pair(programs: Path, scratch: Path, network: str, level: int, target: Path) -> dict[str, str]:
     """The source has won one term at the witness, and the standby is armed again for the next."""
     witness = Bucket(scratch / "witness", f"{network}.6")
@@ -697,6 +732,8 @@ def main() -> None:
             save_standby_folder(programs, Path(scratch, "standby"), f"{network}.7", target / "standby.tar.gz")
         if level >= 6:
             recorded["restore"] = save_interrupted_restore(programs, Path(scratch), network, level, target / "restore")
+        if level >= 7:
+            recorded["backup_run"] = save_backup_run(programs, Path(scratch), network, level, target / "backup-run")
         (target / "interface.json").write_text(json.dumps(recorded, indent=1) + "\n")
 
 

@@ -162,3 +162,8 @@ async fn each_verb_keeps_its_json_at_level_5() -> Result<()> {
 async fn each_verb_keeps_its_json_at_level_6() -> Result<()> {
     fields_stay(6).await
 }
+
+#[tokio::test]
+async fn each_verb_keeps_its_json_at_level_7() -> Result<()> {
+    fields_stay(7).await
+}
