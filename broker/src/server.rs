@@ -59,6 +59,7 @@ use crate::api::BrokerContext;
 use crate::api::admin::coordinator_topics::prepare_for_transactions;
 use crate::api::mirror::resume::count_overdue_pauses;
 use crate::api::moving::Moving;
+use crate::api::remote::backup::Backup;
 use crate::api::remote::{Points, keeper, rebuilding};
 use crate::coordinator::ProducerIds;
 use crate::coordinator::share_states::ShareStates;
@@ -87,8 +88,9 @@ use crate::replica::salvage::FollowerSalvage;
 use crate::replica::{ReplicaManager, ReplicaManagerConfig};
 use crate::share::delivery::{ShareDelivery, Surroundings};
 use crate::share::state::ShareCoordinator;
+use crate::tier::backup::BackupRules;
 use crate::tier::objects::{Objects, Rates};
-use crate::tier::store::{OpenError, Store, Unusable};
+use crate::tier::store::{OpenError, Patience, Store, Unusable};
 use crate::tier::{Tiering, upkeep_interval};
 use crate::transaction::TransactionCoordinator;
 use common::client::{Dialer, Security, Timeouts};
@@ -161,15 +163,18 @@ pub struct BrokerServer {
 impl BrokerServer {
     /// Returns when everything is started; [`BrokerServer::ready`] tells when it serves.
     pub fn start(config: BrokerConfig) -> BoxFuture<'static, Result<BrokerServer, StartError>> {
-        Box::pin(BrokerServer::start_parts(config, Points::default()))
+        Box::pin(BrokerServer::start_parts(config, None))
     }
 
-    /// As `start`, for a program that orders restore points and sweeps through [`BrokerServer::points`].
-    pub fn start_taking_orders(config: BrokerConfig) -> BoxFuture<'static, Result<BrokerServer, StartError>> {
-        Box::pin(BrokerServer::start_parts(config, Points::taking_orders()))
+    /// As `start`, for `kagami backup run`, which steers it through [`BrokerServer::backup`].
+    pub fn start_for_backup(config: BrokerConfig) -> BoxFuture<'static, Result<BrokerServer, StartError>> {
+        Box::pin(BrokerServer::start_parts(config, Some(BackupRules::default())))
     }
 
-    async fn start_parts(mut config: BrokerConfig, points: Points) -> Result<BrokerServer, StartError> {
+    async fn start_parts(
+        mut config: BrokerConfig,
+        backup: Option<BackupRules>,
+    ) -> Result<BrokerServer, StartError> {
         config.security.master_keys = sealing::load(&config.properties)?;
         let config = Arc::new(config);
         let storage = Storage::open(&config)?;
@@ -186,7 +191,10 @@ impl BrokerServer {
         let transport = Transport::open(&config.security.quorum, &storage.cluster_id, Some(me))?;
         let entrances = Entrances::load(&config.listeners, &config.security)?;
         entrances.register(transport.tls(), &metrics);
-        let store = config.remote_store.as_ref().map(|store| Store::open_with(store, points.patience(store)));
+        // The order of a backup has no next round, so it must survive a failed request. Findings tell of a longer outage.
+        let store = config.remote_store.as_ref().map(|store| {
+            Store::open_with(store, backup.is_some().then(|| Patience::new(store.timeout * 3 / 2, |_| ())))
+        });
         let store = store.transpose()?;
         let witness_store = config.witness_store.as_ref().map(Store::open).transpose()?;
         let bound = Bound::bind(&config).await?;
@@ -208,7 +216,7 @@ impl BrokerServer {
         let dynamic_config = Arc::new(DynamicBrokerConfig::new(config.clone()));
         let objects = store.map(|store| objects(store, dynamic_config.clone()));
         let tiering = Tiering::new(objects, applied.clone(), config.tiering.object_bytes as u64);
-        let tiering = Arc::new(Tiering { compression: config.tiering.compression, ..tiering });
+        let tiering = Arc::new(Tiering { compression: config.tiering.compression, backup, ..tiering });
         tiering.start(&config, channel.clone(), &control);
         let replicas =
             start_replicas(&config, &logs.manager, &channel, &between_brokers, &control, &runtimes, tiering);
@@ -356,7 +364,7 @@ impl BrokerServer {
             old_metadata: Default::default(),
             copy_contacts: Default::default(),
             moving: Moving::new(&config, &storage.cluster_id),
-            points,
+            points: Points::default(),
             topic_bytes: config.metrics_topic_bytes.then(Default::default),
         });
         metrics::register(&metrics, &config, &context);
@@ -451,6 +459,10 @@ impl BrokerServer {
 
     pub fn points(&self) -> &Points {
         &self.context.points
+    }
+
+    pub fn backup(&self) -> Backup<'_> {
+        Backup(&self.context)
     }
 
     /// Resolves when the controller has unfenced this broker: clients are told of it from then on.

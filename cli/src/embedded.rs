@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use broker::server::BrokerServer;
+use broker::server::{BrokerServer, StartError as BrokerError};
 use common::config::broker::BrokerConfig;
 use common::config::controller::ControllerConfig;
 use common::config::properties::Properties;
@@ -13,7 +13,7 @@ use common::process::{cgroup, storage};
 use common::security::authority::Holder;
 use common::security::node_name::NodeName;
 use common::security::sealing::{self, KEYS_FILE, KEYS_VARIABLE};
-use controller::server::ControllerServer;
+use controller::server::{ControllerServer, StartError as ControllerError};
 
 use crate::certificate::new_authority;
 use crate::failure::Failure;
@@ -64,8 +64,8 @@ pub struct Setup {
     data: PathBuf,
     pub controller: Properties,
     pub broker: Properties,
-    /// The caller orders restore points and sweeps.
-    pub takes_orders: bool,
+    /// `kagami backup run` steers the broker.
+    pub is_backup: bool,
 }
 
 impl Setup {
@@ -123,7 +123,7 @@ impl Setup {
         if let Some(warning) = cgroup::memory_limit().fit(&mut broker) {
             eprintln!("warning: {warning}");
         }
-        Ok(Setup { ports, controller_data, data, controller, broker, takes_orders: false })
+        Ok(Setup { ports, controller_data, data, controller, broker, is_backup: false })
     }
 
     /// A container's published port does not arrive at its loopback address. The controller stays there.
@@ -212,8 +212,14 @@ impl Setup {
 
     /// Formats the directories where that was not done before, and starts both nodes. `store` wins over the settings.
     pub async fn start(self, store: Option<StoreConfig>) -> Result<Embedded, Failure> {
+        Box::pin(self.try_start(store)).await?
+    }
+
+    /// The inner error is that of a node that cannot read its files. No node runs after it.
+    pub async fn try_start(self, store: Option<StoreConfig>) -> Result<Result<Embedded, Failure>, Failure> {
         let cluster_id = match storage::load(&self.controller_data) {
             Ok(formatted) => formatted.cluster_id,
+            Err(error) if self.is_backup => return Ok(Err(failed("controller", &error))),
             Err(_) => {
                 let cluster_id = random_uuid();
                 self.format(&cluster_id)?;
@@ -222,17 +228,27 @@ impl Setup {
         };
         let (config, _) = ControllerConfig::from_properties(&self.controller)
             .map_err(|error| failed("controller", &error))?;
-        let controller =
-            ControllerServer::start(config).await.map_err(|error| failed("controller", &error))?;
+        let controller = match ControllerServer::start(config).await {
+            Err(error @ ControllerError::Open(_)) => return Ok(Err(failed("controller", &error))),
+            other => other.map_err(|error| failed("controller", &error))?,
+        };
 
         let (mut config, _) =
             BrokerConfig::from_properties(&self.broker).map_err(|error| failed("broker", &error))?;
         config.remote_store = store.or(config.remote_store);
-        let start = if self.takes_orders { BrokerServer::start_taking_orders } else { BrokerServer::start };
-        let broker = start(config).await.map_err(|error| failed("broker", &error))?;
+        let start = if self.is_backup { BrokerServer::start_for_backup } else { BrokerServer::start };
+        let broker = match start(config).await {
+            Err(
+                error @ (BrokerError::Storage(_) | BrokerError::Logs(_) | BrokerError::NoDirectoryLeft(_)),
+            ) => {
+                controller.shutdown().await;
+                return Ok(Err(failed("broker", &error)));
+            }
+            other => other.map_err(|error| failed("broker", &error))?,
+        };
         let [bootstrap, bootstrap_controller] =
             [self.ports.broker, self.ports.controller].map(|port| format!("{HOST}:{port}"));
-        Ok(Embedded { cluster_id, bootstrap, bootstrap_controller, data: self.data, controller, broker })
+        Ok(Ok(Embedded { cluster_id, bootstrap, bootstrap_controller, data: self.data, controller, broker }))
     }
 }
 

@@ -14,6 +14,7 @@
 //! Invariant: no other module reads our own sentences, so their wording cannot change a decision elsewhere.
 
 pub mod acl_command;
+pub mod bearing;
 pub mod evidence;
 pub mod kafka_tools;
 pub mod past_retention;

@@ -2,7 +2,7 @@
 //! Where a typed field can come with a sentence, that field wins. The words that this module reads never change.
 
 use common::config::mirror::COPIES_NO_GROUPS;
-use common::config::mirror::topics::INCLUDE;
+use common::config::mirror::topics::{EXCLUDE, INCLUDE};
 use common::metadata::commands::MirrorCommand;
 use protocol::mirror::describe_mirrors::{DescribedMirror, GroupOffsets, PartitionDetail};
 use protocol::mirror::reason::DescribedReason;
@@ -149,6 +149,15 @@ pub fn with_http_fields(refusal: &str) -> String {
         .replace("add --standby-is-disarmed", "set `standby_is_disarmed` to true")
         .replace("with --fence-source, and", "with `fence_source`, and")
         .replace("add --accept-two-writers", "set `consent.two_writers` to true")
+}
+
+/// Leaves out the clauses that advise a command for a cluster, and names the backup's flag in place of the mirror's key.
+pub fn for_backup(detail: &str) -> String {
+    // A name or an error of Kafka must not begin a line of its own.
+    let detail = detail.replace(char::is_control, " ").replace(EXCLUDE, "--exclude");
+    let clauses = detail.split_inclusive("; ").flat_map(|clause| clause.split_inclusive(". "));
+    let is_ours = |clause: &&str| !clause.contains("kagami ") && !clause.contains(" mirror.");
+    String::from_iter(clauses.filter(is_ours)).trim_end_matches([' ', ';', '.']).to_owned()
 }
 
 #[cfg(test)]

@@ -35,8 +35,12 @@ impl ReplicaManager {
         let pause = config.scrub_interval.min(LONGEST_BETWEEN_SAMPLES);
         self.every("tier-samples", pause, true, ReplicaManager::ask_for_samples);
         self.every("log-retention", config.retention_check_interval, true, |manager| {
+            let is_backup = manager.tiering().backup.is_some();
+            if is_backup {
+                manager.partitions().iter().for_each(|partition| partition.apply_bound_retention());
+            }
             let runs_retention =
-                |id| manager.partition(id).is_some_and(|partition| partition.runs_retention());
+                |id| !is_backup && manager.partition(id).is_some_and(|partition| partition.runs_retention());
             manager.log_manager.maintain_where(
                 manager.context.clock.now_ms(),
                 manager.violations(),

@@ -26,13 +26,13 @@ pub fn write(
     requests(page, objects);
     memory(page, objects);
     let job = broker.points.facts();
-    let is_backup = broker.points.takes_orders;
+    let is_backup = broker.replicas.tiering().backup.is_some();
     let help = "The time between two restore points. Only `kagami backup run` has this gauge";
     let interval_ms = broker.config.current().tiering.restore_interval_ms;
     page.gauge("backup_interval_seconds", help).set(is_backup.then_some(interval_ms as f64 / 1e3));
     let help = "Losses of records at Kafka that nobody has accepted. Only `kagami backup run` has this gauge";
     page.gauge("backup_incidents", help)
-        .set(job.as_ref().filter(|_| is_backup).map(|it| it.wipes.len() as f64));
+        .set(job.as_ref().and_then(|it| it.incidents.as_ref()).map(|all| all.len() as f64));
     for (name, help, count) in [
         (
             "remote_swept_objects",

@@ -19,6 +19,7 @@
 // Tests start tasks as they like: the names and owners of clippy.toml are for the daemons.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
+pub mod backup;
 pub mod base_note;
 mod batch_search;
 pub mod chains;

@@ -463,10 +463,10 @@ impl Objects {
     }
 }
 
-/// `None`: something else lies in the folder. An interrupted copy of a folder can leave an empty file.
+/// `None`: something else lies in the folder. An object with a wrong size counts as lost.
 fn object_of(folder: &str, entry: &Entry) -> Option<RemoteObject> {
     let name = ObjectName::parse(entry.key.strip_prefix(folder)?)?;
-    (entry.size_bytes > 0).then_some(RemoteObject { name, size_bytes: entry.size_bytes })
+    name.fits_size(entry.size_bytes).then_some(RemoteObject { name, size_bytes: entry.size_bytes })
 }
 
 async fn list(store: Store, question: Question) -> Result<Arc<Listed>, StoreError> {
@@ -516,6 +516,7 @@ async fn read_trailer(
 /// `tail` is an end of the object.
 fn own_trailer(object: RemoteObject, tail: &[u8]) -> Result<Arc<Trailer>, TrailerError> {
     let (length, (own_name, trailer)) = (Trailer::length_in(tail)? as u64, Trailer::parse(tail)?);
+    let own_name = ObjectName { size_bytes: object.name.size_bytes, ..own_name };
     if own_name != object.name || trailer.stored_bytes().checked_add(length) != Some(object.size_bytes) {
         return Err(TrailerError::Damaged("its trailer does not fit its name or its size"));
     }

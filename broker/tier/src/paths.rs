@@ -82,7 +82,7 @@ pub fn place_of(owner: &Owner, key: &str) -> Option<Place> {
     }
 }
 
-/// `FIRST-END-EPOCH-TIME-CRC`, and `-BYTES` if the object is compressed.
+/// `FIRST-END-EPOCH-TIME-CRC`, and `-BYTES` if the object is compressed. A backup's names end with `_SIZE`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ObjectName {
     pub first: Offset,
@@ -96,12 +96,15 @@ pub struct ObjectName {
     pub crc: u32,
     /// Of a compressed object. So a listing tells the size of the log.
     pub batch_bytes: Option<u64>,
+    /// Of the whole object. So a listing shows an object that was cut.
+    pub size_bytes: Option<u64>,
 }
 
 impl ObjectName {
     /// Each object has one spelling, so its key can be made again from the name.
     pub fn parse(text: &str) -> Option<ObjectName> {
-        let mut fields = text.split('-');
+        let (head, size) = text.split_once('_').unwrap_or((text, ""));
+        let mut fields = head.split('-');
         let name = ObjectName {
             first: Offset(number(fields.next()?)?),
             end: Offset(number(fields.next()?)?),
@@ -112,12 +115,18 @@ impl ObjectName {
             },
             crc: u32::from_str_radix(fields.next()?, 16).ok()?,
             batch_bytes: fields.next().and_then(|bytes| bytes.parse().ok()).filter(|bytes| *bytes > 0),
+            size_bytes: size.parse().ok(),
         };
         (name.first < name.end && name.to_string() == text).then_some(name)
     }
 
     pub fn offsets(&self) -> Range<Offset> {
         self.first..self.end
+    }
+
+    /// Whether a listed size can be that of the whole object. An interrupted copy of a folder can leave an empty file.
+    pub fn fits_size(&self, size_bytes: u64) -> bool {
+        size_bytes > 0 && self.size_bytes.is_none_or(|named| named == size_bytes)
     }
 }
 
@@ -128,7 +137,8 @@ impl fmt::Display for ObjectName {
             time @ 0.. => write!(formatter, "{time}-{:08x}", self.crc),
             _ => write!(formatter, "{NO_TIME}-{:08x}", self.crc),
         }?;
-        self.batch_bytes.map_or(Ok(()), |bytes| write!(formatter, "-{bytes}"))
+        self.batch_bytes.map_or(Ok(()), |bytes| write!(formatter, "-{bytes}"))?;
+        self.size_bytes.map_or(Ok(()), |bytes| write!(formatter, "_{bytes}"))
     }
 }
 
@@ -163,6 +173,7 @@ mod tests {
             newest_timestamp_ms,
             crc: 0xab,
             batch_bytes: None,
+            size_bytes: None,
         }
     }
 

@@ -86,6 +86,7 @@ pub(super) fn object(first: i64, end: i64, epoch: i32) -> RemoteObject {
         newest_timestamp_ms,
         crc: 0,
         batch_bytes: None,
+        size_bytes: None,
     };
     RemoteObject { name, size_bytes: 100 * first.abs_diff(end) }
 }

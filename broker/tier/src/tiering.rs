@@ -10,6 +10,7 @@ use common::config::tiering::ObjectCompression;
 use common::process::task::TaskGroup;
 use tokio::sync::Semaphore;
 
+use super::backup::BackupRules;
 use super::chains::turns::Turns;
 use super::objects::Objects;
 use super::ownership::{OwnerCheck, Ownership};
@@ -41,6 +42,8 @@ pub struct Tiering {
     /// For the leaders' listings, so that the readers' calls do not wait behind thousands of them.
     pub listing_turns: Semaphore,
     pub chain_turns: Turns,
+    /// Only in `kagami backup run`.
+    pub backup: Option<BackupRules>,
 }
 
 impl Tiering {
@@ -68,6 +71,7 @@ impl Tiering {
             disk_turns: Arc::new(Semaphore::new(DISK_TURNS)),
             listing_turns: Semaphore::new(LISTING_TURNS),
             chain_turns: Turns::default(),
+            backup: None,
         }
     }
 

@@ -15,13 +15,15 @@ use common::words::{bytes, count, duration_ms, number, rfc3339, some_of};
 use futures::{StreamExt, TryStreamExt, stream};
 use serde_json::{Value, json};
 
-use super::history::{History, Incident};
-use super::store::{Opened, Place, time};
+use super::history::History;
+use super::judge::Incident;
+use super::reading::Judged;
+use super::store::{Place, time};
 use crate::failure::Failure;
 use crate::restore::account::{Kind, partition_name};
-use crate::restore::backup::{Backup, Choice, SavedPartition, SavedTopic};
+use crate::restore::backup::{Backup, Choice, Gaps, SavedPartition, SavedTopic};
 use crate::restore::bucket::Bucket;
-use crate::restore::point::{Wanted, is_deleted_at_source, is_restorable};
+use crate::restore::point::{Wanted, is_restorable};
 use crate::restore::records::Records;
 use crate::terminal::Progress;
 use crate::{interrupt, output};
@@ -43,7 +45,7 @@ pub struct Arguments {
     /// Each partition must have all records that Kafka had so long ago, such as 15m or 26h.
     #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = age_ms)]
     max_age: i64,
-    /// Wipes and deletions of topics up to this time were intended, such as 2026-01-31T09:00:00Z.
+    /// Pass for one window although topics were wiped or deleted up to this time, such as 2026-01-31T09:00:00Z.
     #[arg(long, value_name = "TIME", value_parser = time_ms)]
     intended_until: Option<i64>,
     /// Also download all records of the point, and verify their checksums.
@@ -75,13 +77,18 @@ enum Trouble {
     Uncopied,
 }
 
-/// The names that share each trouble and its cause.
+/// The names that share each trouble and its cause, and the topics that have lost objects.
 #[derive(Default)]
-struct Problems(BTreeMap<(Trouble, String), Vec<String>>);
+struct Problems(BTreeMap<(Trouble, String), Vec<String>>, BTreeSet<String>);
 
 impl Problems {
     fn add(&mut self, trouble: Trouble, name: String, cause: String) {
         self.0.entry((trouble, cause)).or_default().push(name);
+    }
+
+    fn add_lost(&mut self, topic: &str, partition: String, cause: String) {
+        self.add(Trouble::Loss(Kind::Records), partition, cause);
+        self.1.insert(topic.to_owned());
     }
 
     fn print(&self) {
@@ -122,16 +129,22 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
     interrupt::last_line("interrupted. The check has not finished, and has changed nothing".to_owned());
     // A long read must not make the point look older than it was at the start.
     let now_ms = SystemClock::new().now_ms();
-    let Opened { bucket, newest, history } = Box::pin(place.open(arguments.throttle)).await?;
-    let mut backup = Box::pin(read_all_topics(&bucket, &newest, now_ms)).await?;
+    let (bucket, judged) = Box::pin(place.open(arguments.throttle)).await?;
+    let Judged { newest, history, verdict } = &judged;
+    let mut backup = Box::pin(read_all_topics(&bucket, &judged, now_ms)).await?;
     if arguments.read_data {
         Box::pin(read_data(&bucket, &mut backup)).await?;
     }
-    let mut problems = losses(&newest, &backup);
-    let complete_ms = add_ages(&mut problems, (&newest, &history), &backup, now_ms, arguments.max_age);
-    let incidents = history.incidents();
-    let (intended, open): (Vec<_>, Vec<_>) =
-        incidents.iter().partition(|it| it.is_intended(arguments.intended_until));
+    let mut problems = losses(&judged, &backup);
+    for lost in Box::pin(judged.lost(bucket.objects.store(), true)).await? {
+        let (name, point) =
+            (partition_name(&lost.topic, lost.id.partition), lost.held_at.unwrap_or_default());
+        let cause = format!("{}, as it is held from point {point}", Gaps::of([lost.offsets]).as_loss());
+        problems.add_lost(&lost.topic, name, cause);
+    }
+    let complete_ms = add_ages(&mut problems, (newest, history), &backup, now_ms, arguments.max_age);
+    let is_intended = |it: &Incident| verdict.is_intended(it, arguments.intended_until, now_ms);
+    let (intended, open): (Vec<_>, Vec<_>) = verdict.open().partition(|it| is_intended(it));
 
     let partitions: usize = backup.topics.iter().map(|topic| topic.partitions.len()).sum();
     let (point, size_bytes) = (newest.id, size_of_topics(&backup));
@@ -145,7 +158,7 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
     );
     let incident = |it: &Incident| {
         let mut value = place.incident_value(it);
-        value["intended"] = json!(it.is_intended(arguments.intended_until));
+        value["intended"] = json!(it.is_accepted || is_intended(it));
         value
     };
     output::fields(json!({
@@ -159,7 +172,7 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
         "read_data": arguments.read_data,
         "problems": problems.value(),
         "point_before_losses": backup.better_point.map(|(id, _)| id),
-        "incidents": Value::from_iter(incidents.iter().map(incident)),
+        "incidents": Value::from_iter(verdict.incidents.iter().map(incident)),
     }));
     if !intended.is_empty() {
         let topics = BTreeSet::from_iter(intended.iter().map(|incident| &incident.topic));
@@ -178,9 +191,6 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
     problems.print();
     advise(place, &problems, &backup, &open);
     if problems.0.is_empty() && open.is_empty() {
-        if backup.losses.iter().any(|loss| loss.is_deletion) {
-            println!("Most topics were deleted, so a restore of the rest needs --exclude for them.");
-        }
         return output::done("The backup has passed the check.", json!({}));
     }
     let reasons = [
@@ -198,10 +208,10 @@ fn size_of_topics(backup: &Backup) -> u64 {
     backup.topics.iter().map(SavedTopic::size_bytes).fold(0, u64::saturating_add)
 }
 
-/// As a whole restore reads the point, and then as a restore of the deleted topics does, which a whole one leaves out.
-async fn read_all_topics(bucket: &Bucket, found: &FoundPoint, now_ms: i64) -> Result<Backup, Failure> {
-    let excluded =
-        TopicPatterns::new(&Choice::default().excluded).map_err(|why| Failure::usage(why.to_string()))?;
+/// As a whole restore reads the point, and then as a restore does of the topics that a whole one leaves out.
+async fn read_all_topics(bucket: &Bucket, judged: &Judged, now_ms: i64) -> Result<Backup, Failure> {
+    let (found, excluded) = (&judged.newest, TopicPatterns::new(&Choice::default().excluded));
+    let excluded = excluded.map_err(|why| Failure::usage(why.to_string()))?;
     let read = async |topics: Vec<String>| {
         let choice = Choice { topics, ..Choice::default() };
         let wanted = Wanted {
@@ -211,21 +221,19 @@ async fn read_all_topics(bucket: &Bucket, found: &FoundPoint, now_ms: i64) -> Re
             owner: None,
             point: Some(found.id),
         };
-        Box::pin(bucket.read_point(found, wanted, now_ms)).await
+        Box::pin(bucket.read_point((judged, found), wanted, now_ms)).await
     };
     let topics =
         Vec::from_iter(found.snapshot.topics.by_id.values().filter(|topic| is_restorable(&topic.name)));
     if topics.is_empty() {
-        return Err(Failure::refused(format!(
-            "the check has failed: restore point {} has no topic",
-            found.id
-        )));
+        return Ok(Backup { time_ms: found.summary.written_ms, ..Backup::default() });
     }
     let mut backup = read(Vec::new()).await?;
-    let deleted = topics.iter().filter(|topic| is_deleted_at_source(topic));
-    let deleted = Vec::from_iter(deleted.map(|topic| topic.name.to_string()));
-    if !deleted.is_empty() {
-        backup.topics.extend(read(deleted).await?.topics);
+    let read_ids = BTreeSet::from_iter(backup.topics.iter().map(|saved| saved.id));
+    let others = topics.iter().filter(|topic| !read_ids.contains(&topic.id.0));
+    let others = Vec::from_iter(others.map(|topic| topic.name.to_string()));
+    if !others.is_empty() {
+        backup.topics.extend(read(others).await?.topics);
     }
     Ok(backup)
 }
@@ -250,25 +258,24 @@ async fn read_data(bucket: &Bucket, backup: &mut Backup) -> Result<(), Failure> 
     stream::iter(logs.map(|log| Box::pin(read(log)))).buffer_unordered(PARTITIONS_AT_ONCE).try_collect().await
 }
 
-fn losses(found: &FoundPoint, backup: &Backup) -> Problems {
+fn losses(Judged { newest, verdict, .. }: &Judged, backup: &Backup) -> Problems {
     let mut problems = Problems::default();
-    for (id, why) in &found.skipped {
+    for (id, why) in &newest.skipped {
         problems.add(Trouble::Point, id.to_string(), format!("is newer, but cannot be read: {why}"));
     }
-    for note in broker::tier::points::uncopied::notes(&found.snapshot) {
-        problems.add(Trouble::Uncopied, found.id.to_string(), note);
+    for mark in &verdict.account.marks {
+        problems.add(Trouble::Uncopied, newest.id.to_string(), mark.text.clone());
     }
     for topic in &backup.topics {
-        for (index, log) in (0..).zip(&topic.partitions).filter(|(_, log)| !log.absent.is_empty()) {
-            problems.add(
-                Trouble::Loss(Kind::Records),
-                partition_name(&topic.name, index),
-                log.absent.as_loss(),
-            );
+        for (index, log) in (0..).zip(&topic.partitions) {
+            let id = TopicIdPartition::new(TopicId(topic.id), index);
+            let absent = Gaps::of(log.absent.iter().filter(|gap| !verdict.acceptances.has_lost(id, gap)));
+            if !absent.is_empty() {
+                problems.add_lost(&topic.name, partition_name(&topic.name, index), absent.as_loss());
+            }
         }
     }
-    // Each deleted topic is an incident, which the operator can excuse.
-    for loss in backup.losses.iter().filter(|loss| !loss.is_deletion) {
+    for loss in &backup.losses {
         problems.add(Trouble::Loss(loss.kind), loss.name.clone(), loss.cause.clone());
     }
     problems
@@ -290,7 +297,8 @@ fn add_ages(
     for topic in &backup.topics {
         let (topic_id, image) = (TopicId(topic.id), found.snapshot.topic_by_id(TopicId(topic.id)));
         // Nothing is left to copy of such a topic. If Kafka has a new one of its name, that is missing.
-        if image.and_then(|it| it.mirror.as_ref()?.source_gone) == Some(SourceGone::Deleted) {
+        let is_set_aside = image.is_some_and(|it| super::set_aside_by_name(it).is_some());
+        if is_set_aside || image.and_then(|it| it.mirror.as_ref()?.source_gone) == Some(SourceGone::Deleted) {
             continue;
         }
         for index in (0..).take(topic.partitions.len()) {
@@ -320,25 +328,27 @@ fn advise(place: &Place, problems: &Problems, backup: &Backup, open: &[&Incident
         );
     }
     if problems.has(|it| it == Trouble::Uncopied) {
-        println!("Check the permissions of the backup's user at Kafka, and remove each DENY that covers it.");
-    }
-    if problems.has(|it| it == Trouble::Loss(Kind::Records)) {
         println!(
-            "If Kafka still has these records, start `kagami backup run` with an empty --directory, and it copies them \
-             again. After damage that only --read-data finds, begin a new backup in another prefix or folder."
+            "Check the backup's --topic, and the permissions of its user at Kafka. If Kafka's ACLs cannot be copied, \
+             give `kagami backup run` the flag --no-acls."
+        );
+    }
+    if !problems.1.is_empty() {
+        println!(
+            "The next `kagami backup run` uploads these records again, if Kafka or its directory has them. After damage \
+             that only --read-data finds, give it that flag once. To give up what it cannot repair, run:\n  {}",
+            output::next(place.accept(problems.1.iter().map(String::as_str)))
         );
     }
     if let Some((id, time_ms)) =
         backup.better_point.filter(|_| problems.has(|it| matches!(it, Trouble::Loss(_))))
     {
         println!("The newest point from before that loss is of {}. To restore it, run:", time(time_ms));
-        println!("  {}", output::next(place.restore(id)));
+        println!("  {}", output::next(place.restore(&format!("--point {id}"))));
     }
     place.print_incidents(open);
-    for incident in open {
-        output::next(place.restore_after(incident));
-    }
-    if let Some(until_ms) = open.iter().map(|incident| incident.seen_ms.unwrap_or(backup.time_ms)).max() {
-        println!("\nIf all that was intended, add --intended-until {} to the check.", rfc3339(until_ms));
+    if !open.is_empty() {
+        println!("\nThe check fails until you accept the loss, which lets the backup delete these records:");
+        println!("  {}", output::next(place.accept(open.iter().map(|it| it.topic.as_str()))));
     }
 }

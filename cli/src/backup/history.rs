@@ -7,9 +7,10 @@ use broker::tier::points::format::{PointName, Summary, TieredTopic};
 use broker::tier::points::wipes::{Cause, Loss};
 use common::ids::{MetadataOffset, Offset, TopicId, TopicIdPartition};
 use common::metadata::MetadataImage;
-use common::mirror_state::SourceGone;
+use common::metadata::tier::LossCause;
 use common::words::{count, total};
 
+use super::judge::Incident;
 use crate::restore::point::{is_deleted_at_source, is_restorable};
 
 pub struct Point {
@@ -28,27 +29,9 @@ pub struct Content {
     pub lacks_groups: bool,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Accident {
-    Wiped(Cause),
-    Deleted,
-    /// Kafka has another topic of the same name.
-    Recreated,
-}
-
-pub struct Incident {
-    pub topic: String,
-    pub accident: Accident,
-    /// The time of the first point that shows all of it. `None`: it is older than all points.
-    pub seen_ms: Option<i64>,
-    /// The id and the time of the point that has the records.
-    pub point: (i64, i64),
-}
-
 /// A topic that the source no longer has at the newest point.
 struct Gone {
     incident: Incident,
-    has_records: bool,
     /// The place in `points` of the oldest one that shows the deletion, as far as the walk has come.
     shown_by: Option<usize>,
     /// The walk has reached a point from before the deletion.
@@ -82,18 +65,11 @@ impl Point {
     }
 }
 
-impl Incident {
-    /// An incident is known to lie before a time only once a point of that time shows it.
-    pub fn is_intended(&self, until_ms: Option<i64>) -> bool {
-        until_ms.is_some_and(|until_ms| self.seen_ms.is_none_or(|seen_ms| seen_ms <= until_ms))
-    }
-}
-
 impl Gone {
-    fn new(topic: &str, is_name_used: bool, point: (i64, i64)) -> Gone {
-        let accident = if is_name_used { Accident::Recreated } else { Accident::Deleted };
-        let incident = Incident { topic: topic.to_owned(), accident, seen_ms: None, point };
-        Gone { incident, has_records: false, shown_by: None, is_dated: false }
+    fn new(topic: &str, id: TopicId, (point, point_ms): (i64, i64)) -> Gone {
+        let incident =
+            Incident { has_records: false, ..Incident::new(topic, id, LossCause::Deleted, point, point_ms) };
+        Gone { incident, shown_by: None, is_dated: false }
     }
 }
 
@@ -109,12 +85,8 @@ impl History {
     /// The arguments are those of the newest readable point, which must be added too.
     pub fn new(id: i64, summary: &Summary, snapshot: &MetadataImage) -> History {
         let topics = snapshot.topics.by_id.values();
-        let gone =
-            topics.filter(|topic| is_restorable(&topic.name) && is_deleted_at_source(topic)).map(|topic| {
-                let is_name_used =
-                    topic.mirror.as_ref().and_then(|of| of.source_gone) == Some(SourceGone::MadeAnew);
-                (topic.id, Gone::new(&topic.name, is_name_used, (id, summary.written_ms)))
-            });
+        let gone = topics.filter(|topic| is_restorable(&topic.name) && is_deleted_at_source(topic));
+        let gone = gone.map(|topic| (topic.id, Gone::new(&topic.name, topic.id, (id, summary.written_ms))));
         let late = summary.moment.iter().flat_map(|moment| &moment.late);
         let undated = late
             .filter(|(_, complete_ms)| complete_ms.is_none())
@@ -140,18 +112,19 @@ impl History {
             offsets = offsets.saturating_add(offsets_of(topic));
             self.date_partitions(topic, summary);
             if self.newest.topic_by_id(topic.id).is_none() {
-                let is_name_used = self.newest.topic(&topic.name).is_some();
-                let new = || Gone::new(&topic.name, is_name_used, (id, summary.written_ms));
+                let new = || Gone::new(&topic.name, topic.id, (id, summary.written_ms));
                 self.gone.entry(topic.id).or_insert_with(new);
             }
             let Some(gone) = self.gone.get_mut(&topic.id) else { continue };
-            if !gone.has_records && offsets_of(topic) > 0 {
-                (gone.has_records, gone.incident.point) = (true, (id, summary.written_ms));
+            let incident = &mut gone.incident;
+            if !incident.has_records && offsets_of(topic) > 0 {
+                (incident.has_records, incident.point, incident.point_ms) = (true, id, summary.written_ms);
             }
             let watched = summary.watch.as_ref().and_then(|watch| watch.topics.get(index));
             if !gone.is_dated {
                 gone.is_dated = !watched.is_some_and(|watched| watched.is_deleted_at_source);
                 gone.shown_by = if gone.is_dated { newer } else { Some(place) };
+                incident.last_alive = gone.is_dated.then_some(id);
             }
         }
         for wipe in summary.watch.iter().flat_map(|watch| watch.wipes()) {
@@ -179,7 +152,7 @@ impl History {
     pub fn vanished(&self) -> BTreeMap<PointName, Vec<TopicId>> {
         let mut by_point = BTreeMap::<PointName, Vec<TopicId>>::new();
         for (id, gone) in self.gone.iter().filter(|(id, _)| self.newest.topic_by_id(**id).is_none()) {
-            if let Some(point) = self.points.iter().find(|point| point.id == gone.incident.point.0) {
+            if let Some(point) = self.points.iter().find(|point| point.id == gone.incident.point) {
                 by_point.entry(point.name.clone()).or_default().push(*id);
             }
         }
@@ -190,30 +163,35 @@ impl History {
         self.gone.remove(&topic);
     }
 
-    /// The oldest first. An incident ends when the last point with its records has left the bucket.
+    pub fn point(&self, id: i64) -> Option<&Point> {
+        self.points.iter().find(|point| point.id == id)
+    }
+
+    /// Those that the points show. Each ends when the last point with its records has left the store.
     pub fn incidents(&self) -> Vec<Incident> {
         let wipes = self.wipes.values().filter_map(|(wipe, place)| {
-            let is_whole = |point: &&Point| point.name.offset == wipe.whole_point && point.content.is_ok();
+            // If the last whole point is damaged, the one before it has most of the records.
+            let is_whole = |point: &&Point| point.name.offset <= wipe.whole_point && point.content.is_ok();
             let whole = self.points[*place..].iter().find(is_whole)?;
+            let cause = match wipe.cause {
+                Cause::RemovedEarly => LossCause::RemovedEarly,
+                Cause::Tombstones => LossCause::KeysDeleted,
+            };
             Some(Incident {
-                topic: wipe.topic.clone(),
-                accident: Accident::Wiped(wipe.cause),
+                id: (wipe.topic_id.0, Some(wipe.whole_point.0)),
                 seen_ms: Some(wipe.risen_ms),
-                point: (whole.id, whole.time_ms),
+                ..Incident::new(&wipe.topic, wipe.topic_id, cause, whole.id, whole.time_ms)
             })
         });
         let oldest = self.points.iter().rposition(|point| point.content.is_ok());
         let deletions = self.gone.values().map(|gone| Incident {
-            topic: gone.incident.topic.clone(),
             seen_ms: gone
                 .shown_by
                 .filter(|place| Some(*place) != oldest)
                 .map(|place| self.points[place].time_ms),
-            ..gone.incident
+            ..gone.incident.clone()
         });
-        let mut all = Vec::from_iter(wipes.chain(deletions));
-        all.sort_by(|a, b| (a.seen_ms, &a.topic).cmp(&(b.seen_ms, &b.topic)));
-        all
+        wipes.chain(deletions).collect()
     }
 }
 
@@ -271,9 +249,7 @@ pub(super) mod tests {
             (&[lacks, deleted, deleted], None, 999),
         ] {
             let incident = history(points).incidents().remove(0);
-            assert_eq!((incident.seen_ms, incident.point.0), (seen_ms, point), "{points:?}");
-            let excused = [None, Some(997), Some(999)].map(|until_ms| incident.is_intended(until_ms));
-            assert_eq!(excused, [false, seen_ms.is_none(), true]);
+            assert_eq!((incident.seen_ms, incident.point), (seen_ms, point), "{points:?}");
         }
     }
 }

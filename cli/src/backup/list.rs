@@ -9,12 +9,14 @@ use clap::Args;
 use common::ids::TopicIdPartition;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
-use common::words::{bytes, count, number, rfc3339, some_of, total};
+use common::words::{bytes, count, duration_ms, number, rfc3339, some_of, total};
 use futures::{StreamExt, TryStreamExt, stream};
 use serde_json::{Value, json};
 
-use super::history::{Incident, Point};
-use super::store::{Opened, Place, time};
+use super::history::Point;
+use super::judge::Incident;
+use super::reading::Judged;
+use super::store::{Place, time};
 use crate::failure::Failure;
 use crate::output;
 use crate::point_time::PointTime;
@@ -55,8 +57,8 @@ struct Topic {
 
 pub async fn run(arguments: Arguments) -> Result<(), Failure> {
     let Arguments { place, point, at } = &arguments;
-    let Opened { bucket, newest, history } = Box::pin(place.open(None)).await?;
-    let (points, incidents) = (&history.points, history.incidents());
+    let (bucket, Judged { newest, history, verdict }) = Box::pin(place.open(None)).await?;
+    let (points, incidents) = (&history.points, [verdict.incidents, verdict.set_aside].concat());
     let mut owner = Some(newest.name.owner.id.to_string());
     let id = point.or(Box::pin(at.in_store(bucket.objects.store(), &mut owner)).await?).unwrap_or(newest.id);
     let Some(chosen) = points.iter().position(|point| point.id == id) else {
@@ -92,12 +94,14 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
     print_points(points, &shown, &sizes, &incidents);
     println!("\nPoint {id} of {} has {}:", time(points[chosen].time_ms), count(topics.len(), "topic"));
     print_topics(&topics);
-    println!("\nTo restore it into Kafka, run:\n  {}", output::next(place.restore(id)));
-    place.print_incidents(&Vec::from_iter(&incidents));
+    println!("\nTo restore it into Kafka, run:\n  {}", output::next(place.restore(&format!("--point {id}"))));
+    println!("Restore points stay for {}.", duration_ms(verdict.window_ms));
+    place.print_incidents(&Vec::from_iter(incidents.iter().filter(|it| !it.is_accepted)));
     let listed = points.iter().enumerate().rev().map(|(at, point)| point_value(point, sizes.get(&at)));
     output::fields(json!({
         "points": Value::from_iter(listed),
         "point": id,
+        "window_ms": verdict.window_ms,
         "topics": Value::from_iter(topics.iter().map(topic_value)),
         "incidents": Value::from_iter(incidents.iter().map(|incident| place.incident_value(incident))),
     }));
@@ -106,7 +110,7 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
 
 /// The places in `points` that get a row.
 fn shown_places(points: &[Point], chosen: usize, incidents: &[Incident]) -> BTreeSet<usize> {
-    let (all, before_incidents) = (points.len(), BTreeSet::from_iter(incidents.iter().map(|it| it.point.0)));
+    let (all, before_incidents) = (points.len(), BTreeSet::from_iter(incidents.iter().map(|it| it.point)));
     let mut shown = BTreeSet::from_iter((0..all).step_by(all.div_ceil(SPREAD_ROWS).max(1)));
     shown.extend((0..all.min(NEWEST_ROWS)).chain([chosen, all.saturating_sub(1)]));
     shown.extend(points.iter().position(Point::is_complete));
@@ -181,7 +185,7 @@ fn print_points(
         }
         let mut notes = point.notes();
         let saved =
-            BTreeSet::from_iter(incidents.iter().filter(|it| it.point.0 == point.id).map(|it| &it.topic));
+            BTreeSet::from_iter(incidents.iter().filter(|it| it.point == point.id).map(|it| &it.topic));
         notes.extend((!saved.is_empty()).then(|| format!("still has {}", some_of(&saved))));
         let [topics, size] = match sizes.get(&at) {
             Some((topics, size_bytes)) => [number(topics), bytes(*size_bytes)],

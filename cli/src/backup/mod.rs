@@ -1,21 +1,30 @@
 //! `kagami backup`: a backup of Apache Kafka in a bucket (ADR 172), which `run` writes (ADR 171).
 //!
-//! A *restore point* is the backup of one moment. `list` and `check` only read the `store`, so they need no cluster.
-//! Both walk through the `history` of the points, which shows the *incidents*: topics that were wiped or deleted.
+//! A *restore point* is the backup of one moment. `list`, `check` and `accept` need only the `store`, and no cluster.
+//! `reading` walks through the `history` of the points, and reads the `acceptances`. The `judge` then tells the
+//! *incidents*: topics that were wiped or deleted. `run` holds their records until `accept` gives them up (ADR 176).
 //!
-//! The invariant: `check` finds losses with the code of `kagami restore`, so the two cannot disagree about a point.
+//! The invariant: `check`, `run` and `kagami restore` have one judge, so they cannot disagree about a backup.
 
+mod accept;
+pub mod acceptances;
 pub mod allocator;
 mod check;
 mod history;
+pub mod judge;
 mod list;
+pub mod reading;
 mod run;
-mod store;
+pub mod store;
 pub mod unit_file;
 
 use clap::Subcommand;
 
+pub use self::run::set_aside_by_name;
 use crate::failure::Failure;
+
+/// Only a backup of `kagami backup run` has a mirror of this name.
+const MIRROR: &str = "backup-run";
 
 #[derive(Subcommand)]
 pub enum BackupCommand {
@@ -25,6 +34,8 @@ pub enum BackupCommand {
     List(list::Arguments),
     /// Check that the newest restore point is recent and has all its objects. Exit code 1 if not.
     Check(check::Arguments),
+    /// Give up the records of a wiped or deleted topic, or of a lost object. The backup then deletes them.
+    Accept(accept::Arguments),
 }
 
 pub async fn run(command: BackupCommand) -> Result<(), Failure> {
@@ -32,5 +43,6 @@ pub async fn run(command: BackupCommand) -> Result<(), Failure> {
         BackupCommand::Run(arguments) => Box::pin(run::run(arguments)).await,
         BackupCommand::List(arguments) => Box::pin(list::run(arguments)).await,
         BackupCommand::Check(arguments) => Box::pin(check::run(arguments)).await,
+        BackupCommand::Accept(arguments) => Box::pin(accept::run(arguments)).await,
     }
 }

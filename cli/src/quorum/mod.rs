@@ -8,7 +8,7 @@ mod preview;
 mod recover;
 mod sealed;
 mod shrink;
-mod upgrade;
+pub mod upgrade;
 
 use clap::{Args, Subcommand};
 

@@ -48,14 +48,24 @@ fn raises(node: &ApiVersionsResponse) -> Vec<Raise> {
     all.filter(|raise| raise.from < raise.to).collect()
 }
 
-pub async fn run(UpgradeArgs { consent, target }: UpgradeArgs) -> Result<(), Failure> {
-    let mut session = target.session()?;
+async fn ask_for_raises(session: &mut Session) -> Result<Vec<Raise>, Failure> {
     let request = ApiVersionsRequest::default()
         .with_client_software_name(StrBytes::from_static_str("kagami"))
         .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
     let node = session.call(request).await?;
-    Failure::check("feature levels", node.error_code, None)?;
-    let raises = raises(&node);
+    Failure::check("feature levels", node.error_code, None).map(|()| raises(&node))
+}
+
+/// For the nodes that the command itself embeds.
+#[cfg(feature = "embedded")]
+pub async fn raise_all(session: &mut Session) -> Result<(), Failure> {
+    let raises = ask_for_raises(session).await?;
+    if raises.is_empty() { Ok(()) } else { update(session, &raises, false).await }
+}
+
+pub async fn run(UpgradeArgs { consent, target }: UpgradeArgs) -> Result<(), Failure> {
+    let mut session = target.session()?;
+    let raises = ask_for_raises(&mut session).await?;
     let rows = raises
         .iter()
         .map(|Raise { feature, from, to }| json!({ "feature": feature, "from": from, "to": to }));

@@ -141,6 +141,14 @@ impl Arguments {
         format!("kagami restore {}", Vec::from_iter(values.chain(switches)).join(" "))
     }
 
+    /// Another restore between the same store and Kafka.
+    pub(super) fn command_with(&self, flags: &str) -> String {
+        let from = self.from.iter().map(|path| flag("--from", &path.to_string_lossy()));
+        let servers = self.servers.bootstrap_server.iter().map(|it| flag("--bootstrap-server", it));
+        let places = Vec::from_iter(from.chain([flag("--to", &self.to)]).chain(servers));
+        format!("kagami restore {} {flags}", places.join(" "))
+    }
+
     /// It names no further point, because that would accept the incidents before it.
     pub(super) fn command_that_shifts(&self, topics: &[String]) -> String {
         let patterns = match topics.len() > MOST_FLAGS {

@@ -73,6 +73,10 @@ pub struct Backup {
     pub losses: Vec<Loss>,
     /// The id and the time of the newest older point that has some of what this one lacks.
     pub better_point: Option<(i64, i64)>,
+    /// The store has lost objects, and `kagami backup accept` has given them all up.
+    pub are_losses_accepted: bool,
+    /// Earlier records that the backup holds: what has happened, and the flags that restore them.
+    pub held: Vec<(String, String)>,
     /// Each has a label for the plan.
     pub notes: Vec<(&'static str, String)>,
     /// The report repeats these notes: what is late, and what no restore brings.
@@ -83,8 +87,6 @@ pub struct Loss {
     pub kind: Kind,
     pub name: String,
     pub cause: String,
-    /// The bucket has lost nothing. The source has deleted so much that nobody is likely to have meant it.
-    pub is_deletion: bool,
 }
 
 #[derive(Default)]
@@ -144,7 +146,7 @@ pub struct Position {
 
 impl Loss {
     pub fn new(kind: Kind, name: &str, cause: &str) -> Loss {
-        Loss { kind, name: name.to_owned(), cause: cause.to_owned(), is_deletion: false }
+        Loss { kind, name: name.to_owned(), cause: cause.to_owned() }
     }
 }
 

@@ -391,6 +391,11 @@ impl Kafka {
         .await
     }
 
+    /// From now on, an answer without this topic means that it was deleted.
+    pub fn note_seen(&self, topic_id: Uuid) {
+        self.seen.borrow_mut().insert(topic_id);
+    }
+
     /// The next question for a leader of this topic goes to Kafka.
     pub fn forget_leaders(&self, topic: &str) {
         self.leaders.borrow_mut().remove(topic);
@@ -415,7 +420,7 @@ impl Kafka {
             });
         }
         check(topic, found.error_code, None)?;
-        self.seen.borrow_mut().insert(topic_id);
+        self.note_seen(topic_id);
         let led = found.partitions.iter().find(|it| it.partition_index == partition).and_then(|it| {
             Some((told.brokers.iter().find(|broker| broker.node_id == it.leader_id)?, it.leader_epoch))
         });

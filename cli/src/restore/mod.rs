@@ -31,6 +31,7 @@ mod fillers;
 mod gaps;
 mod group_configs;
 mod groups;
+mod incidents;
 mod kafka;
 mod merging;
 mod meter;
@@ -60,6 +61,7 @@ use std::collections::BTreeSet;
 
 use common::process::clock::{Clock, SystemClock};
 use common::topic_patterns::TopicPatterns;
+use common::words::{number, rfc3339};
 use futures::future::try_join_all;
 use protocol::messages::MetadataResponse;
 use serde_json::json;
@@ -81,6 +83,7 @@ use crate::{dry_run, interrupt, output};
 
 /// A platform fills such topics by itself, so an excluded one shows no application at the target (ADR 80).
 const PLATFORM_PREFIXES: [&str; 2] = ["_", "strimzi."];
+const SHOWN_HELD: usize = 3;
 const AFTER_LOST_POINT: &str = "An unfinished restore needs this point. Keep its topics at the target, because they \
     may have records that the bucket has lost";
 
@@ -199,6 +202,14 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
         (Some(_), Failure::Refused(_)) => failure::and(why, &format!("{AFTER_LOST_POINT}. {giving_up}")),
         _ => why,
     })?;
+    backup.losses.retain(|loss| !(arguments.no_acls && loss.kind == account::Kind::Acl));
+    for (sentence, flags) in backup.held.iter().take(SHOWN_HELD) {
+        let text = format!("{sentence}. To restore the earlier records: {}", arguments.command_with(flags));
+        backup.limits.push(("Left out", text));
+    }
+    if let Some(more @ 1..) = backup.held.len().checked_sub(SHOWN_HELD) {
+        backup.limits.push(("Left out", format!("`kagami backup list` shows {} more of these.", number(more))));
+    }
     if earlier.is_some() {
         let mut given_up = directory.topics()?;
         given_up.retain(|name| !backup.topics.iter().any(|saved| saved.new_name == *name));
@@ -232,6 +243,10 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
     if let Some(rate) = arguments.throttle {
         let bytes: f64 = backup.topics.iter().map(|saved| saved.size_bytes() as f64).sum();
         plan.seconds = plan.seconds.max(bytes * if arguments.no_compare { 1.0 } else { 2.0 } / rate as f64);
+    }
+    if let Some((id, time_ms)) = plan.better_point {
+        let (time, command) = (rfc3339(time_ms), output::next(arguments.command(Some(id))));
+        plan.obstacles.push(format!("To restore the point from before that loss, of {time}, run:\n    {command}"));
     }
     if !plan.must_shift.is_empty() {
         let command = output::next(arguments.command_that_shifts(&plan.must_shift));

@@ -125,6 +125,8 @@ pub struct Plan<'a> {
     pub seconds: f64,
     /// If these topics shift, the others can keep their offsets.
     pub must_shift: Vec<String>,
+    /// The id and the time of the point to advise, because losses stand in the way.
+    pub better_point: Option<(i64, i64)>,
     pub acls: AclPlan,
     /// Otherwise the command only prints how to add them.
     pub adds_quotas: bool,
@@ -163,6 +165,7 @@ impl<'a> Plan<'a> {
             needed_bytes: 0,
             seconds: 0.0,
             must_shift: Vec::new(),
+            better_point: None,
             acls: AclPlan::of(backup, target, choice),
             adds_quotas: target.began_empty && target.may(Operation::AlterConfigs) && serves_quotas,
             notes: backup.notes.clone(),
@@ -235,28 +238,24 @@ impl<'a> Plan<'a> {
         for loss in &self.backup.losses {
             names.entry((loss.kind, loss.cause.clone())).or_default().push(loss.name.clone());
         }
+        let is_accepted = accepts_loss
+            || (self.backup.are_losses_accepted && names.keys().all(|(kind, _)| *kind == Kind::Records));
         self.losses = names
             .into_iter()
             .map(|((kind, cause), names)| kind.line(&some_of(names), &cause) + ".")
             .collect();
         let has_begun = self.topics.iter().any(|topic| topic.there.begun.is_some());
-        let better = self.backup.better_point.filter(|_| !has_begun && !self.losses.is_empty()).map(
-            |(id, time_ms)| {
-                format!(
-                    "The newest point from before that is of {}. To take it, add --point {id}.",
-                    rfc3339(time_ms)
-                )
-            },
-        );
-        self.notes.extend(self.losses.iter().chain(&better).map(|line| ("Missing", line.clone())));
-        let better = better.map_or_else(String::new, |line| format!(" {line}"));
+        self.better_point = self.backup.better_point.filter(|_| !has_begun && !self.losses.is_empty());
+        self.notes.extend(self.losses.iter().map(|line| ("Missing", line.clone())));
         if self.topics.is_empty() && self.backup.skipped.is_empty() {
-            self.obstacles.push(format!("No topic of the point is left to restore.{better}"));
-        } else if !self.losses.is_empty() && !accepts_loss {
+            self.obstacles.push("No topic of the point is left to restore.".to_owned());
+        } else if !self.losses.is_empty() && !is_accepted {
             self.obstacles.push(format!(
-                "The restore cannot bring what the plan lists as missing.{better} To restore the rest of point {}, add --accept-loss.",
+                "The restore cannot bring what the plan lists as missing. To restore the rest of point {}, add --accept-loss.",
                 self.backup.point
             ));
+        } else {
+            self.better_point = None;
         }
     }
 

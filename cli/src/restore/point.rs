@@ -5,31 +5,30 @@ use std::time::Duration;
 
 use broker::tier::moment::is_saved;
 use broker::tier::points::ends::{WantedEnd, survey};
-
 use broker::tier::points::older::Search;
-
 use broker::tier::points::rebuild::defaults::{self, SavedDefaults};
 
 use broker::tier::points::rebuild::losses::{Losses, leave_out_lost};
 use broker::tier::points::rebuild::{FoundPoint, whole_point};
-use broker::tier::points::uncopied;
 use common::ids::{LeaderEpoch, Offset, TopicId, TopicIdPartition};
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::metadata::min_isr::COORDINATOR_TOPICS;
-use common::metadata::tier::{PartitionTier, RestoredPartition, TopicRestore};
+use common::metadata::tier::{LossCause, PartitionTier, RestoredPartition, TopicRestore};
 use common::names::{DRILL_TOPIC_PREFIX, MIRROR_COMMITS_PREFIX, is_valid_topic_name};
 use common::topic_patterns::TopicPatterns;
-use common::words::{count, number, rfc3339, some_of, total};
+use common::words::{count, number, rfc3339, some_of};
 use futures::{StreamExt, TryStreamExt, stream};
 use tokio::time::Instant;
 
 use super::account::Kind;
 use super::backup::{Backup, Choice, Gaps, Loss, SavedPartition, SavedTopic};
 use super::bucket::{Bucket, unread};
-use super::older_points::{self, Sizes};
 use super::receipt::Receipt;
-use super::{configs, saved_access};
+use super::{configs, incidents, older_points, saved_access};
+use crate::backup::judge::Incident;
+use crate::backup::reading::{Judged, add_known_damage};
+use crate::backup::set_aside_by_name;
 use crate::failure::Failure;
 use crate::storage::rebuild::shortfalls;
 use crate::terminal::Progress;
@@ -38,6 +37,7 @@ const PARTITIONS_AT_ONCE: usize = 96;
 /// For the older records behind the ends of `--before`.
 const COUNTING_TIME: Duration = Duration::from_secs(10);
 
+#[derive(Clone, Copy)]
 pub struct Wanted<'a> {
     pub choice: &'a Choice,
     pub excluded: &'a TopicPatterns,
@@ -70,10 +70,10 @@ fn skip(receipt: &Receipt, choice: &Choice, backup: &mut Backup) {
 
 /// The topics to restore. It notes why the others are left out.
 fn choose<'a>(
-    point: &'a MetadataImage,
+    (point, recently_deleted): (&'a MetadataImage, &BTreeSet<TopicId>),
     wanted: &Wanted<'_>,
     backup: &mut Backup,
-) -> (Vec<&'a TopicImage>, Sizes) {
+) -> Vec<&'a TopicImage> {
     let all = point.topics.by_name.values().filter_map(|id| point.topic_by_id(*id)).map(|topic| &**topic);
     let mut all = Vec::from_iter(all.filter(|topic| is_restorable(&topic.name)));
     let (named, mut skipped) = (&wanted.choice.topics, BTreeSet::new());
@@ -86,37 +86,23 @@ fn choose<'a>(
     }
     let names = all.iter().map(|topic| &*topic.name).chain(skipped.iter().map(String::as_str));
     let excluded = wanted.excluded.choose(&names.collect());
-    let (mut chosen, mut deleted, mut sizes) = (Vec::new(), Vec::new(), Sizes::default());
+    let (mut chosen, mut deleted) = (Vec::new(), Vec::new());
     for topic in all.into_iter().filter(|topic| !excluded.contains(&*topic.name)) {
         if !named.is_empty() {
             chosen.push(topic);
             continue;
         }
-        let logs = (0..)
-            .take(topic.partitions.len())
-            .filter_map(|it| point.saved(TopicIdPartition::new(topic.id, it)));
-        let offsets =
-            Some(total(logs.map(|log| log.remote_end.0 - log.log_start.0))).filter(|offsets| *offsets > 0);
-        match is_deleted_at_source(topic) {
-            true => sizes.deleted.extend(offsets.map(|offsets| (topic.id, offsets))),
-            false => sizes.others.extend(offsets),
-        }
         match wanted.receipts.iter().find(|it| it.has_all_of(point, topic)) {
             Some(receipt) => skip(receipt, wanted.choice, backup),
-            None if is_deleted_at_source(topic) => deleted.push(topic.name.to_string()),
+            None if set_aside_by_name(topic).is_some() => {}
+            None if is_deleted_at_source(topic) && !recently_deleted.contains(&topic.id) => {
+                deleted.push(topic.name.to_string());
+            }
             None => chosen.push(topic),
         }
     }
     for name in skipped.iter().filter(|name| !excluded.contains(name.as_str())) {
         backup.losses.push(Loss::new(Kind::Topic, name, "the backup had not copied the topic"));
-    }
-    if sizes.is_disaster() {
-        let mut lose = |kind, name: &str, cause: &str| {
-            backup.losses.push(Loss { is_deletion: true, ..Loss::new(kind, name, cause) })
-        };
-        let cause = "the source has deleted most of the backup's topics. --topic restores a deleted topic";
-        deleted.drain(..).for_each(|name| lose(Kind::Topic, &name, cause));
-        lose(Kind::Acl, "entries of the deleted topics", "the source may have deleted them too");
     }
     let left_out = [
         (some_of(&backup.skipped), "an earlier restore has brought them back, so they stay as they are"),
@@ -125,26 +111,31 @@ fn choose<'a>(
     ];
     let left_out = left_out.into_iter().filter(|(names, _)| !names.is_empty());
     backup.limits.extend(left_out.map(|(names, why)| ("Left out", format!("{names}: {why}."))));
-    (chosen, sizes)
+    chosen
 }
 
 impl Bucket {
     pub async fn read(&self, wanted: Wanted<'_>, now_ms: i64) -> Result<Backup, Failure> {
-        let (choice, store) = (wanted.choice, self.objects.store());
-        let found =
-            Box::pin(older_points::with_topics(store, &choice.topics, wanted.owner, wanted.point)).await?;
-        let mut backup = Box::pin(self.read_point(&found, wanted, now_ms)).await?;
+        let (judged, mut found) = Box::pin(older_points::judge_and_choose(self, &wanted)).await?;
+        let is_deleted = |it: &&Incident| {
+            it.cause == LossCause::Deleted
+                && found.snapshot.topic_by_id(it.topic_id()).is_some_and(|it| is_deleted_at_source(it))
+        };
+        let deleted = Vec::from_iter(judged.verdict.incidents.iter().filter(is_deleted));
+        Box::pin(judged.add_earlier_acls(self.objects.store(), &deleted, &mut found.snapshot)).await?;
+        let mut backup = Box::pin(self.read_point((&judged, &found), wanted, now_ms)).await?;
         for (id, why) in &found.skipped {
             let name = format!("what the newer point {id} adds");
             backup.losses.push(Loss::new(Kind::Topic, &name, &format!("it cannot be read: {why}")));
         }
+        incidents::note(&judged, &found, &wanted, &mut backup);
         Ok(backup)
     }
 
     /// `kagami backup check` reads its point here too, so both commands find the same losses.
     pub async fn read_point(
         &self,
-        found: &FoundPoint,
+        (judged, found): (&Judged, &FoundPoint),
         wanted: Wanted<'_>,
         now_ms: i64,
     ) -> Result<Backup, Failure> {
@@ -154,17 +145,18 @@ impl Bucket {
             key: found.name.key(),
             owner: found.name.owner.id.to_string(),
             time_ms: found.summary.written_ms,
-            expires_ms: found.summary.written_ms.saturating_add(self.window_ms),
+            expires_ms: found.summary.written_ms.saturating_add(judged.verdict.window_ms),
             ..Backup::default()
         };
-        let (chosen, sizes) = choose(&found.snapshot, &wanted, &mut backup);
+        let chosen =
+            choose((&found.snapshot, &incidents::recently_deleted(judged, found)), &wanted, &mut backup);
         let is_empty = chosen.is_empty() && backup.limits.is_empty() && backup.losses.is_empty();
         let is_known =
             |name: &String| is_restorable(name) && found.snapshot.topics.by_name.contains_key(name.as_str());
         if is_empty || !choice.topics.iter().all(is_known) {
             return Err(Failure::refused(format!(
-                "restore point {} lacks the topics to restore. `kagami remote points --config FILE --topic NAME` lists \
-                 the points that have a topic",
+                "restore point {} lacks the topics to restore. `kagami backup list` shows the points, their topics, and \
+                 the topics that the backup holds",
                 found.id
             )));
         }
@@ -179,6 +171,7 @@ impl Bucket {
             ));
         });
         let mut losses = Box::pin(checking).await.map_err(unread)?.losses;
+        add_known_damage(&judged.verdict, &found.snapshot, &mut losses);
         backup.topics = chosen
             .iter()
             .map(|topic| saved_topic(&found.snapshot, topic, (&usable, &losses), choice))
@@ -189,7 +182,7 @@ impl Bucket {
         Box::pin(self.keep_the_chosen_times(&mut backup, choice)).await?;
         Box::pin(self.measure_all(&mut backup, now_ms)).await?;
         Box::pin(self.read_groups(found, choice, &mut backup)).await?;
-        note_the_point(found, &ids, &mut backup);
+        note_silent_groups(found, &mut backup);
         saved_access::take(&found.snapshot, choice, &mut backup);
 
         progress.show("Looking at the older restore points.");
@@ -199,12 +192,7 @@ impl Bucket {
         losses.retain(|id, _| damaged.contains(&id.topic_id));
         let is_chosen = |id: TopicId| ids.contains(&id);
         backup.better_point =
-            Box::pin(older_points::before_losses(store, found, (&losses, &is_chosen), &sizes)).await?;
-        if wanted.point.is_none() {
-            let names = chosen.iter().map(|topic| (topic.name.to_string(), topic.id)).collect();
-            let notes = Box::pin(older_points::recreated(store, found, names)).await?;
-            backup.limits.extend(notes.into_iter().map(|note| ("Wiped topics", note)));
-        }
+            Box::pin(older_points::before_losses(store, (judged, found), (&losses, &is_chosen))).await?;
         Ok(backup)
     }
 
@@ -325,7 +313,12 @@ fn saved_topic(
     };
     SavedTopic {
         name: topic.name.to_string(),
-        new_name: choice.new_name.clone().unwrap_or_else(|| topic.name.to_string()),
+        new_name: choice
+            .new_name
+            .as_deref()
+            .or(set_aside_by_name(topic).map(|it| it.0))
+            .unwrap_or(&topic.name)
+            .to_owned(),
         id: topic.id.0,
         partitions: partitions.collect(),
         keeps_offsets: false,
@@ -359,20 +352,7 @@ fn note_shortfalls(found: &FoundPoint, chosen: &[&TopicImage], backup: &mut Back
     );
 }
 
-fn note_the_point(found: &FoundPoint, topics: &BTreeSet<TopicId>, backup: &mut Backup) {
-    let notes = uncopied::notes(&found.snapshot);
-    backup
-        .limits
-        .extend(notes.iter().map(|note| ("Not copied", format!("When the point was written, {note}."))));
-    let wipes = found.summary.watch.iter().flat_map(|watch| watch.wipes());
-    for wipe in wipes.filter(|wipe| topics.contains(&wipe.topic_id)) {
-        if let Some((id, _)) = found.older.iter().find(|(_, name)| name.offset == wipe.whole_point) {
-            let (name, time) = (&wipe.topic, rfc3339(wipe.whole_point_ms));
-            let text =
-                format!("{name} has lost most of its records since {time}. To get them, add --point {id}.");
-            backup.limits.push(("Wiped topics", text));
-        }
-    }
+fn note_silent_groups(found: &FoundPoint, backup: &mut Backup) {
     if !found.summary.silent.is_empty() {
         let cause = "their coordinator did not answer when the point was written";
         backup.losses.push(Loss::new(Kind::GroupOffsets, "some groups", cause));

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use broker::tier::moment::Moment;
 use broker::tier::points::format::{GROUP_KINDS_LEVEL, GroupKind, PointName, SavedGroup, Section};
+use broker::tier::points::held::groups_of;
 use broker::tier::points::reading::{self, ReadError, StoredPoint};
 use broker::tier::points::rebuild::FoundPoint;
 use broker::tier::points::rebuild::groups::SavedAt;
@@ -57,10 +58,7 @@ fn wait_max_ms(point: &MetadataImage, id: TopicId) -> Option<i64> {
 impl Bucket {
     async fn groups_of(&self, point: &PointName) -> Result<Vec<SavedGroup>, Failure> {
         let stored = StoredPoint::open(self.objects.store(), point).await.map_err(unread)?;
-        let bytes = stored.section(Section::Groups).await.map_err(unread)?;
-        let mut rest = &bytes[..];
-        std::iter::from_fn(|| (!rest.is_empty()).then(|| SavedGroup::take(&mut rest).map_err(unusable)))
-            .collect()
+        groups_of(&stored.section(Section::Groups).await.map_err(unread)?).map_err(unusable)
     }
 
     /// Sets the times of `backup`. Returns the newest point whose offsets have their results in `found`.
@@ -147,7 +145,7 @@ impl Bucket {
         let places: HashMap<TopicId, usize> =
             backup.topics.iter().map(|saved| TopicId(saved.id)).zip(0..).collect();
         let (mut skipping, mut repeating) = (BTreeSet::new(), BTreeSet::new());
-        for SavedGroup { id, kind, offsets } in self.groups_of(&found.name).await? {
+        for SavedGroup { id, kind, offsets } in groups_of(&found.group_bytes).map_err(unusable)? {
             for saved in offsets {
                 let (Some(&topic), partition) = (places.get(&saved.id.topic_id), saved.id.partition) else {
                     continue;

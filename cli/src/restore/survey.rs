@@ -188,6 +188,7 @@ pub fn lacking(told: &MetadataResponseTopic) -> Vec<Operation> {
 async fn look_at_topic(kafka: &Kafka, saved: &SavedTopic, cluster: &Cluster) -> Result<TargetTopic, Failure> {
     let name = saved.new_name.as_str();
     let told = &kafka.topic(name).await?.topic;
+    kafka.note_seen(told.topic_id);
     let mut there = TargetTopic { lacks: lacking(told), ..TargetTopic::default() };
     match ErrorCode::from_peer(told.error_code) {
         ErrorCode::TopicAuthorizationFailed => {}

@@ -3,7 +3,7 @@ use std::slice;
 
 use broker::log::AbortedTransaction;
 use broker::mirror::to_kafka::push::held::AbortedSpans;
-use common::ids::{Offset, ProducerId, TopicId};
+use common::ids::{Offset, ProducerId};
 use common::metadata::image::ConfigMap;
 use common::metadata::tier::PartitionTier;
 use common::metadata::uncopied::UncopiedSettings;
@@ -17,7 +17,6 @@ use super::closing::{AclMode, AclPlan};
 use super::configs::{self, Candidates, Loan, Shown};
 use super::merging::{Unpacked, merged};
 use super::meter::Forecast;
-use super::older_points::Sizes;
 use super::overdue::{Overdue, raised_retention_ms};
 use super::plan::{Plan, Target, TargetTopic};
 use super::progress::TopicState;
@@ -408,16 +407,6 @@ fn offsets_that_the_bucket_loses_after_they_have_arrived_are_no_loss() {
     assert_eq!(resumed(&[], &[(140, 170)]), (gaps(&[(150, 170)]), true));
     assert_eq!(resumed(&[(110, 120), (180, 190)], &[]), (gaps(&[(110, 120)]), false));
     assert_eq!(resumed(&[(110, 120)], &[(110, 120), (170, 200)]), (gaps(&[(110, 120), (170, 200)]), false));
-}
-
-#[test]
-fn the_deletion_of_most_topics_or_of_most_records_is_a_disaster() {
-    let is_disaster = |deleted: &[i64], others: &[i64]| {
-        let deleted = (0..).zip(deleted).map(|(id, offsets)| (TopicId(Uuid::from_u128(id)), *offsets));
-        Sizes { deleted: deleted.collect(), others: others.to_vec() }.is_disaster()
-    };
-    assert!(is_disaster(&[5], &[]) && is_disaster(&[1, 1], &[900]) && is_disaster(&[900], &[1, 1]));
-    assert!(!is_disaster(&[], &[]) && !is_disaster(&[5], &[5]) && !is_disaster(&[5], &[9, 9]));
 }
 
 #[test]

@@ -278,6 +278,21 @@ fn samples() -> Vec<MetadataRecord> {
             },
         },
         R::LastRun { number: RunId(71) },
+        R::HeldTopic {
+            held: Arc::new(super::tier::HeldTopic {
+                name: "orders".to_owned(),
+                id: topic_id,
+                point: MetadataOffset(40),
+                point_ms: 41,
+                cause: super::tier::LossCause::KeysDeleted,
+                seen_ms: 42,
+                ranges: partition_tier().ranges,
+                snapshot: vec![1, 200],
+                groups: vec![3],
+            }),
+        },
+        R::ReleasedTopic { point: MetadataOffset(40), topic_id },
+        R::ExpiredPoints { below: MetadataOffset(43) },
         R::RestoredTopic {
             topic_id,
             ends: Arc::new(vec![super::tier::RestoredEnd {
@@ -917,7 +932,7 @@ const CHAIN_BASE: ChainBase =
     ChainBase { compacted_end: Offset(300), lowest_end: Offset(310), stale_below: Some(Offset(150)) };
 
 const COUNTS: super::tier::RecordCounts =
-    super::tier::RecordCounts { records: 300, values: 280, tombstones: 40 };
+    super::tier::RecordCounts { records: 300, values: 280, tombstones: 40, keys: Some(90) };
 
 fn chain_state() -> ChainState {
     let chain = Chain {

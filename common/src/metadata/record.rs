@@ -40,7 +40,8 @@ use super::settlements::SettledTopic;
 use super::start_points::{FirstListing, StartPoint};
 use super::synchronous::{InSync, SyncHold, SyncRequest};
 use super::tier::{
-    ChainCommit, ChainState, Mark, OpenRun, Owner, PartitionTier, RemoteStore, RestorePoint, RestoredEnd,
+    ChainCommit, ChainState, HeldTopic, Mark, OpenRun, Owner, PartitionTier, RemoteStore, RestorePoint,
+    RestoredEnd,
 };
 pub use super::topics::{LeaderRecoveryState, PartitionChange, PartitionRegistration};
 use super::uncopied::UncopiedSettings;
@@ -404,6 +405,15 @@ records! {
 
     /// The replication factor of the source's topic, and its configs that the copy does not take.
     180 @6 UncopiedSettings { topic_id: TopicId, settings: Arc<UncopiedSettings> },
+
+    /// A backup keeps a topic as a restore point had it (ADR 176).
+    230 @8 HeldTopic { held: Arc<HeldTopic> },
+
+    /// The backup no longer keeps that topic.
+    231 @8 ReleasedTopic { point: MetadataOffset, topic_id: TopicId },
+
+    /// The restore points below this one are no longer listed.
+    232 @8 ExpiredPoints { below: MetadataOffset },
 
     // From here on: records of snapshots. They restate what the image holds, and decide nothing.
 

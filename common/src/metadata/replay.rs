@@ -283,6 +283,9 @@ impl MetadataImage {
                 self.set_cleaned_below(id(*topic_id, *partition), *offset, delta)?;
             }
             R::RestoredTopic { topic_id, ends } => self.set_restored(*topic_id, ends)?,
+            R::HeldTopic { held } => drop(self.tiers.held.insert((held.point, held.id), held.clone())),
+            R::ReleasedTopic { point, topic_id } => drop(self.tiers.held.remove(&(*point, *topic_id))),
+            R::ExpiredPoints { below } => self.tiers.expire_points(*below),
             R::Rebuilt { rebuilt } => self.rebuilt = Some(rebuilt.clone()),
             R::CompactedBackup { is_enabled } => self.set_compacted_backup(*is_enabled, delta),
             R::PartitionChain { topic_id, partition, state } => {

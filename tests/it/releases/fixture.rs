@@ -49,6 +49,8 @@ pub struct Interface {
     pub armed: Option<Hosts>,
     /// From metadata level 6 on.
     pub restore: Option<InterruptedRestore>,
+    /// The host of the Kafka of a `kagami backup run`, from metadata level 7 on.
+    pub backup_run: Option<String>,
 }
 
 #[derive(Deserialize)]

@@ -2,6 +2,7 @@
 
 mod armed;
 mod backup;
+mod backup_run;
 mod bucket;
 mod data;
 pub mod fixture;

@@ -259,15 +259,17 @@ async fn a_wipe_fails_the_check_until_it_is_called_intended_and_its_command_rest
     follow(&stage.sites, &told["next"][0]).await?;
     assert_eq!(committed_from(&mut stage.paris, "orders-restored", 0).await?, written);
 
-    let text = stage.sites.run(CHECK).await?.output;
-    let (_, flag) = text.split_once("was intended, add ").with_context(|| text.clone())?;
-    let excused = format!("{CHECK} {}", flag.trim_end().trim_end_matches(" to the check."));
+    let excused =
+        format!("{CHECK} --intended-until {}", rfc3339(time_ms(&told["incidents"][0]["seen"])? + 1_000));
     await_offsets(&stage.sites, "orders-restored", 100).await?;
     until(&stage.sites, &excused, 0, |told| told["incidents"][0]["intended"] == true).await?;
     stage.paris.delete_records("orders-restored", 0, 100).await?;
-    until(&stage.sites, &excused, 1, |told| all(&told["incidents"], "intended") == [true, false])
-        .await
-        .map(drop)
+    until(&stage.sites, &excused, 1, |told| all(&told["incidents"], "intended") == [true, false]).await?;
+    let text = stage.sites.run(CHECK).await?.output;
+    let accept =
+        text.lines().find_map(|line| line.strip_prefix("  kagami ").filter(|it| it.contains("accept")));
+    stage.sites.kagami(&format!("{} --yes", accept.with_context(|| text.clone())?)).await?;
+    expect(&stage.sites, CHECK, 0).await.map(drop)
 }
 
 #[tokio::test]

@@ -42,6 +42,7 @@ fn name(offsets: Range<Offset>) -> ObjectName {
         newest_timestamp_ms: 0,
         crc: 0,
         batch_bytes: None,
+        size_bytes: None,
     }
 }
 

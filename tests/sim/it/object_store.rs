@@ -349,6 +349,7 @@ async fn a_long_run_is_listed_once_and_then_only_where_it_is_read() -> Result<()
             newest_timestamp_ms,
             crc: 0,
             batch_bytes: None,
+            size_bytes: None,
         };
         s3.put(&object_key(&run, &name), vec![0; (end - first) as usize]);
         RemoteObject { name, size_bytes: (end - first) as u64 }

@@ -151,6 +151,8 @@ fn change_scenarios() -> Vec<Scenario> {
         "restore-account", 600, Shared, restore::account, "`kagami restore` ends with 0 only if Kafka has everything: lost objects, a disaster, a hosted Kafka, a small disk";
         "restore-plain", 900, Shared, restore::plain, "`kagami restore` with its defaults, from `backup run`: closed topics, costly gaps, open transactions, share groups, a quota, --at";
         "backup-run", 900, Shared, backup_run::run, "`kagami backup run` at Kafka 4.4: a restore, kills, a lost directory, two processes, nightly runs with a wipe, a recreated topic, --keep";
+        "backup-accidents", 900, Shared, backup_run::accidents, "a backup holds what a wipe or a deletion took until it is accepted, also with a wrong clock";
+        "backup-mishaps", 900, Shared, backup_run::mishaps, "the next run of a backup ends a damaged or full store, an old directory, and a log that has lost its end";
         "chain", 180, Shared, chain::run, "Kafka to Kagami to Kagami, transactions carried along";
         "streams", 360, Shared, streams::run, "Kafka Streams counts words exactly once through a kill; Kafka's tools read our internal topics";
         "streams-lost-site", 300, Shared, streams_lost_site::run, "Kafka Streams dies with the source of a strict mirror, and counts exactly once at the copy";
@@ -207,6 +209,7 @@ fn release_scenarios() -> Vec<Scenario> {
         "backup-rebuild", 1200, Whole, frameworks::backup::run, "a small machine backs up a secured Kafka 4.4 to MinIO, and both are lost: Streams and Connect go on at three rebuilt brokers, and then at a new Kafka; Maven fetches them";
         "restore-cluster", 600, Whole, restore::whole_cluster, "`kagami restore` fills three secured brokers of Kafka 3.6 with records, groups, ACLs and quotas, while one of them dies";
         "backup-run-secured", 600, Shared, backup_run::secured, "`kagami backup run` at Kafka 3.9 with TLS, SCRAM and ACLs: it names the missing permissions, keeps its ports closed, and all comes back in a new Kafka";
+        "backup-month", 1800, Whole, backup_run::month, "a seeded month of nightly backups of three Kafka brokers, with accidents, and mishaps of the store, the directory and the clock";
         "backup-run-stores", 600, Shared, backup_run::stores, "the four commands of a backup, with kills and a lost directory, with S3, a directory and Azurite";
         "backup-run-small-disk", 300, Shared, backup_run::small_disk, "`kagami backup run` copies a topic of three times its disk, and refuses a compacted one of that size";
         "backup-points", 600, Whole, backup_points::run, "each point of a standby of Kafka 4.4 in MinIO is one moment; a rebuild skips a damaged point and resumes; an outdated rebuild and `dev --from` change nothing";

@@ -12,7 +12,9 @@ use broker_tier::serving::RemoteObject;
 use broker_tier::store::{Pauses, StoreError};
 use common::config::mirror::purpose;
 use common::ids::{Offset, ProducerId};
+use common::metadata::MetadataImage;
 use common::metadata::record::ConfigResourceType;
+use common::metadata::tier::HELD_LEVEL;
 use common::metadata::tier::{Mark, Run, TierChange};
 use common::process::concurrent::spawn_blocking;
 use common::process::fault;
@@ -95,14 +97,18 @@ pub(super) async fn on_disk<T: Send + 'static>(
 }
 
 impl Partition {
-    /// Whether its next object is compressed.
-    pub(crate) fn compresses_objects(&self) -> bool {
-        let image = self.context.image.load();
+    pub(crate) fn is_in_backup(&self, image: &MetadataImage) -> bool {
         let mirror = image.topic_by_id(self.id.topic_id).and_then(|topic| topic.mirror.as_ref());
         let configs = mirror.and_then(|of| image.config(ConfigResourceType::Mirror, &of.mirror));
-        self.tiering()
-            .compression
-            .applies(image.metadata_level(), configs.is_some_and(|it| purpose::is_backup(it)))
+        configs.is_some_and(|it| purpose::is_backup(it))
+    }
+
+    /// Gives a builder the form of this log's next object.
+    pub(crate) fn object_form(&self) -> impl FnOnce(ObjectBuilder) -> ObjectBuilder + Send + use<> {
+        let image = self.context.image.load();
+        let (level, is_backup) = (image.metadata_level(), self.is_in_backup(&image));
+        let compresses = self.tiering().compression.applies(level, is_backup);
+        move |builder| builder.compressing(compresses).naming_size(is_backup && level >= HELD_LEVEL)
     }
 }
 
@@ -125,12 +131,11 @@ impl Lead {
         let source =
             self.if_serving(|inner| UploadSource::begin(&inner.log, from)).ok_or(Failure::Changed)??;
         let (epoch, pauses) = (self.epoch, objects.store().pauses());
-        let (now_ms, compresses) =
-            (self.partition.context.clock.now_ms(), self.partition.compresses_objects());
+        let (now_ms, form) = (self.partition.context.clock.now_ms(), self.partition.object_form());
         let read = move || -> Result<Option<(Object, Predecessor)>, Failure> {
             let known = predecessor.filter(|it| it.source.check().is_ok()).map(|it| it.producers);
             let Some(upload) = source.read(most_bytes as usize, known, now_ms)? else { return Ok(None) };
-            let mut builder = ObjectBuilder::new(from, upload.producers_before).compressing(compresses);
+            let mut builder = form(ObjectBuilder::new(from, upload.producers_before));
             builder.push(upload.batches)?;
             let built = builder.finish(epoch, &upload.epochs)?;
             memory.shrink_to(built.object.size_bytes);

@@ -1,6 +1,8 @@
 //! The leader asks the controller to commit a higher log start, after retention, DeleteRecords or a deletion at a
 //! mirror's source. The log start of a tiered log moves only by such a commit, which works while the bucket is down.
 
+use broker_log::Retention;
+use broker_tier::points::wipes::is_repartition_topic;
 use common::ids::Offset;
 use common::metadata::tier::TierChange;
 use common::process::fault;
@@ -9,7 +11,7 @@ use tracing::debug;
 
 use super::lead::Lead;
 use super::own_start;
-use crate::partition::Inner;
+use crate::partition::{Inner, Partition};
 
 impl Inner {
     /// For DeleteRecords, retention and a copy that follows its source. The wish ends with the leader epoch.
@@ -34,6 +36,35 @@ impl Inner {
     }
 }
 
+impl Partition {
+    /// The time by which the retention counts.
+    pub(crate) fn retention_time_ms(&self) -> i64 {
+        self.tiering().backup.as_ref().map_or_else(|| self.context.clock.now_ms(), |it| it.believed_ms())
+    }
+
+    /// A backup never drops a record that its source still serves.
+    pub(crate) fn bound_retention(&self, inner: &Inner, start: Offset) -> Offset {
+        let log_start = inner.log.read().log_start_offset();
+        match self.tiering().backup {
+            Some(_) => start.min(inner.repair.end_of_own_records(log_start).unwrap_or(log_start)),
+            None => start,
+        }
+    }
+
+    /// Blocks. For a log of a backup that is not tiered, in place of the log's own retention.
+    pub(crate) fn apply_bound_retention(&self) {
+        let runs = self.runs_retention();
+        let inner = self.lock();
+        let (log, high_watermark) = (inner.log.clone(), inner.state.high_watermark());
+        if runs && !log.read().is_tiered() && Retention::of(log.read().config()) != Retention::default() {
+            let start = log.read().retention_start(&[], high_watermark, self.retention_time_ms());
+            if let Ok(start) = start.map(|start| self.bound_retention(&inner, start)) {
+                log.write().increase_log_start_offset(start);
+            }
+        }
+    }
+}
+
 impl Lead {
     pub(super) async fn commit_starts(&self) {
         let (mut news, mut pauses) = (self.news.subscribe(), Lead::pauses());
@@ -44,7 +75,7 @@ impl Lead {
                 continue;
             };
             fault::point("tier.start.commit", self.partition.id).await;
-            match self.partition.propose_tier(self.epoch, change).await {
+            match self.propose_start(change).await {
                 Ok(()) => pauses.reset(),
                 Err(error) => {
                     debug!(partition = %self.partition, %error, "the log start is not committed yet");
@@ -52,6 +83,27 @@ impl Lead {
                 }
             }
         }
+    }
+
+    async fn propose_start(&self, change: TierChange) -> Result<(), String> {
+        let (Some(backup), TierChange::MoveLogStart { log_start }) = (&self.tiering().backup, &change) else {
+            return self.partition.propose_tier(self.epoch, change).await.map_err(|it| it.to_string());
+        };
+        let (status, noted) = self
+            .when_serving(|inner| {
+                let (log, leading) = (inner.log.read(), inner.tiered.leading.as_ref());
+                (log.log_start_offset()..log.log_end_offset(), leading.and_then(|it| it.for_points.wish))
+            })
+            .await;
+        let is_emptied = log_start.0 > status.start.0.midpoint(status.end.0)
+            && !is_repartition_topic(self.partition.topic());
+        let drops_unsaved = noted.is_some_and(|noted| noted.end < status.end.min(*log_start));
+        let _allowed = backup.may_move_start(is_emptied && drops_unsaved).await;
+        self.partition.propose_tier(self.epoch, change).await.map_err(|it| it.to_string())?;
+        if is_emptied {
+            backup.want_report();
+        }
+        Ok(())
     }
 
     fn due_change(&self, inner: &mut Inner) -> Option<TierChange> {

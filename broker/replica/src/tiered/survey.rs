@@ -126,7 +126,7 @@ impl Lead {
         if retention == Retention::default() || !self.partition.runs_retention() {
             return Ok(());
         }
-        let now_ms = self.partition.context.clock.now_ms();
+        let now_ms = self.partition.retention_time_ms();
         // The disk shares bytes with the bucket, so this may go on for too long. The log then counts each byte once.
         let may_go = |newest_ms: i64, newer_remote_bytes: u64| {
             newest_ms < 0 || !retention.keeps(newest_ms, newer_remote_bytes + local_bytes, now_ms)
@@ -142,6 +142,7 @@ impl Lead {
         let start =
             on_disk(self.tiering(), find).await?.map_err(|error| Stall::Unreadable(error.to_string()))?;
         self.if_serving(|inner| {
+            let start = self.partition.bound_retention(inner, start);
             // A bucket repair may have added older records, which nobody has judged yet.
             if inner.tier.as_ref().is_none_or(|now| now.log_start >= tier.log_start)
                 && self.partition.may_move_log_start(inner, start, None)

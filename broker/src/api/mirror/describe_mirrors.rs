@@ -13,6 +13,7 @@ use common::process::loaded_files;
 use common::security::acl::{Operation, Resource};
 use common::service::Call;
 use kagami_mirror::handlers::shown;
+use kagami_mirror::reason::bearing::Mark;
 use kagami_mirror::reason::evidence::Evidence;
 use kagami_mirror::reason::{Reason, ReasonCode};
 use kagami_mirror::sides::rebuilt;
@@ -210,12 +211,12 @@ pub fn faults_outside_mirrors(broker: &BrokerContext, image: &MetadataImage) -> 
 }
 
 /// What the mirrors of a backup cannot copy, as far as this broker knows it.
-pub fn uncopied(broker: &BrokerContext, image: &MetadataImage) -> Vec<String> {
+pub fn marks(broker: &BrokerContext, image: &MetadataImage, earlier: &[Mark]) -> Vec<Mark> {
     let request = DescribeMirrorsRequest { include_readiness: true, ..Default::default() };
     let of_mirror = |name: &str| {
         let described = describe(&broker.mirroring, image, name, &request, &HashMap::new());
         let reasons = broker.mirroring.readiness(image, &described, &|_| true);
-        kagami_mirror::status::backup::uncopied(image, &described, &reasons)
+        kagami_mirror::status::backup::marks(image, &described, &reasons, earlier)
     };
     image
         .mirrors

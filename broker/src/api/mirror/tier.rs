@@ -82,7 +82,9 @@ pub fn survey(broker: &BrokerContext, image: &MetadataImage) -> Option<(Tiered, 
     if let Some(facts) = broker.points.facts() {
         add_points_and_sweep(broker, &facts, &mut summary.reasons);
         let window_ms = broker.config.current().tiering.restore_window_ms;
-        summary.reasons.extend(wipes::reasons(image, &facts.wipes, window_ms));
+        summary.reasons.extend(
+            facts.incidents.clone().unwrap_or_else(|| wipes::reasons(image, &facts.wipes, window_ms)),
+        );
     }
     findings::add(broker, image, &mut summary.reasons);
     summary.reasons.extend(due_for_adoption(image).into_iter().map(|owner| {

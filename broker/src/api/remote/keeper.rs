@@ -4,7 +4,7 @@
 mod moment;
 pub mod wipes;
 
-use std::pin::pin;
+use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,11 +15,10 @@ use common::metadata::tier::{EarlierOwner, NewPoint, TierProposal, WIPES_LEVEL};
 use common::names::OFFSETS_TOPIC;
 use common::process::clock::{Clock, SystemClock};
 use common::process::concurrent::{join_all, spawn_blocking};
-use futures::future::select;
 use kagami_mirror::reason::Reason;
 use protocol::ErrorCode;
 use protocol::restore::{AssistRestoreRequest, GroupPage};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
@@ -34,14 +33,16 @@ use crate::api::BrokerContext;
 use crate::api::mirror::describe_mirrors;
 use crate::metadata::lifecycle::is_unfenced;
 use crate::mirror::metadata_sync::defaults::KnownFiles;
+use crate::tier::backup::{BackupRules, Extra};
 use crate::tier::moment::MOMENT_LEVEL;
 use crate::tier::ownership::{OwnerCheck, OwnerProblem};
+use crate::tier::points::account::Account;
 use crate::tier::points::format::{self, MOST_SECTION_BYTES, PointName, Summary, TieredTopic};
 use crate::tier::points::rebuild::defaults;
 use crate::tier::points::release::MISSED_POINTS;
 use crate::tier::points::sweeping::{Deleted, MOST_REQUESTS, SweepError, Sweeper};
 use crate::tier::points::wipes::Loss;
-use crate::tier::points::{needs_of, uncopied, writing};
+use crate::tier::points::{needs_of, writing};
 use crate::tier::store::StoreError;
 
 const PARTITIONS_AT_ONCE: usize = 16;
@@ -50,7 +51,10 @@ const COORDINATOR_PATIENCE: Duration = Duration::from_secs(5);
 const POINT_PATIENCE: Duration = Duration::from_secs(300);
 /// After a failure. The pause doubles up to the usual interval.
 const FIRST_POINT_PAUSE: Duration = Duration::from_secs(1);
+/// The partitions of a topic are not emptied at the same instant.
+const REPORT_PAUSE: Duration = Duration::from_secs(1);
 const FIRST_SWEEP_PAUSE: Duration = Duration::from_secs(60);
+const SWEEP_STOPPED: &str = "the sweep has stopped";
 const AUDIT_PAUSE: Duration = Duration::from_secs(20);
 /// A look for forgotten records is followed by a pause of at least so many times its length.
 const AUDIT_REST: u32 = 10;
@@ -79,6 +83,8 @@ pub struct PointFacts {
     pub audited: Vec<Reason>,
     /// Those of the newest point.
     pub wipes: Vec<Loss>,
+    /// Only in `kagami backup run`, and in place of `wipes`: the incidents that nobody has accepted.
+    pub incidents: Option<Vec<Reason>>,
     /// Since this broker has taken the job.
     pub swept_objects: u64,
     pub swept_bytes: u64,
@@ -101,7 +107,9 @@ pub(super) struct Job {
 impl Points {
     /// `None`: this broker does not have the job, or nothing is left to save or to sweep.
     pub fn facts(&self) -> Option<PointFacts> {
+        let told = self.told.borrow();
         self.job.lock().as_ref().map(|job| PointFacts {
+            incidents: told.has_begun.then(|| told.incidents.clone()),
             point_age: job.point_at.elapsed(),
             read_age: job.read_at.elapsed(),
             ..job.facts.clone()
@@ -147,6 +155,18 @@ async fn await_job(broker: &BrokerContext, rest: Option<&Rest>, is_wanted: bool)
     let _ = images.wait_for(|image| has_job(broker, image, rest) == is_wanted).await;
 }
 
+fn backup_rules(broker: &BrokerContext) -> Option<&BackupRules> {
+    broker.replicas.tiering().backup.as_ref()
+}
+
+/// Ends when a partition or the process of a backup wants a point outside the interval.
+async fn await_extra(broker: &BrokerContext) {
+    let Some(rules) = backup_rules(broker) else { return pending().await };
+    let mut extras = rules.extras.subscribe();
+    let _ = extras.wait_for(|it| it.rescue == Extra::Wanted || it.report == Extra::Wanted).await;
+    let _ = timeout(REPORT_PAUSE, extras.wait_for(|it| it.rescue == Extra::Wanted)).await;
+}
+
 pub async fn run(broker: Arc<BrokerContext>, shutdown: CancellationToken) {
     shutdown.run_until_cancelled(keep(&broker)).await;
 }
@@ -157,13 +177,15 @@ async fn keep(broker: &BrokerContext) {
         await_job(broker, rest.as_ref(), true).await;
         *broker.points.job.lock() =
             Some(Job { point_at: Instant::now(), read_at: Instant::now(), facts: PointFacts::default() });
+        // The process of a backup decides itself what the store keeps.
+        let is_daemon = backup_rules(broker).is_none();
         rest = tokio::select! {
             () = await_job(broker, None, false) => None,
             () = Box::pin(keep_writing(broker)) => None,
             () = Box::pin(keep_reading_back(broker)) => None,
-            () = Box::pin(keep_auditing(broker)) => None,
+            () = Box::pin(keep_auditing(broker)), if is_daemon => None,
             () = Box::pin(keep_searching(broker)) => None,
-            rest = Box::pin(keep_sweeping(broker)) => Some(rest),
+            rest = Box::pin(keep_sweeping(broker)), if is_daemon => Some(rest),
         };
         *broker.points.job.lock() = None;
     }
@@ -180,8 +202,9 @@ async fn keep_writing(broker: &BrokerContext) {
     let interval = Duration::from_millis(broker.config.current().tiering.restore_interval_ms);
     let mut pause = FIRST_POINT_PAUSE.min(interval);
     let (mut moments, mut files, mut previous) = (Moments::new(broker), KnownFiles::new(), None);
-    let orders = &broker.points.point_orders;
-    if broker.points.takes_orders {
+    let (orders, mut is_regular) = (&broker.points.orders, true);
+    if backup_rules(broker).is_some() {
+        let _ = broker.points.told.subscribe().wait_for(|told| told.has_begun).await;
         let _ = timeout(interval, orders.arrival()).await;
     }
     loop {
@@ -200,13 +223,23 @@ async fn keep_writing(broker: &BrokerContext) {
             tell(&mut job.facts.point_trouble, trouble, "cannot write a restore point");
         });
         if is_written {
+            if let Some(rules) = backup_rules(broker).filter(|_| is_regular) {
+                rules
+                    .extras
+                    .send_modify(|it| [&mut it.rescue, &mut it.report].into_iter().for_each(Extra::renew));
+            }
             // An adopter must learn soon that this cluster runs.
             let mut owner = broker.replicas.tiering().ownership.watch();
             let adopted =
                 owner.wait_for(|it| matches!(it.check, OwnerCheck::Invalid(OwnerProblem::Adopted(_))));
             // The interval counts from start to start, so that the next point comes before the upload deadlines pass.
             let rest = interval.saturating_sub(began.elapsed()).max(interval / 4);
-            let _ = timeout(rest, select(pin!(adopted), pin!(orders.arrival()))).await;
+            is_regular = tokio::select! {
+                () = sleep(rest) => true,
+                _ = adopted => false,
+                () = orders.arrival() => false,
+                () = await_extra(broker) => false,
+            };
         } else {
             let _ = timeout(pause, orders.arrival()).await;
         }
@@ -238,55 +271,57 @@ async fn keep_sweeping(broker: &BrokerContext) -> Rest {
     let interval = Duration::from_millis(tiering.sweep_interval_ms);
     let mut pause = FIRST_SWEEP_PAUSE.min(interval);
     let mut sweeper = Sweeper::new(MOST_REQUESTS);
-    let orders = &broker.points.sweep_orders;
     // Brokers that restart often must still sweep.
-    let _ = timeout(interval.min(Duration::from_millis(tiering.restore_interval_ms)), orders.arrival()).await;
+    sleep(interval.min(Duration::from_millis(tiering.restore_interval_ms))).await;
     loop {
-        let taken = orders.take();
-        let (before, mut deleted) = (broker.metadata.image(), Deleted::default());
-        let swept = sweep(broker, &mut sweeper, &before, &mut deleted).await;
-        if deleted.objects > 0 {
-            info!(objects = deleted.objects, bytes = deleted.bytes, "the sweep has deleted objects");
-        }
-        broker.points.note(|job| {
-            job.facts.swept_objects += deleted.objects;
-            job.facts.swept_bytes = job.facts.swept_bytes.saturating_add(deleted.bytes);
-            tell(&mut job.facts.sweep_trouble, swept.clone().err(), "the sweep has stopped");
-        });
-        taken.answer(swept.as_ref().err());
+        let before = broker.metadata.image();
+        let swept = sweep(broker, &mut sweeper, &before).await;
+        broker.points.note(|job| tell(&mut job.facts.sweep_trouble, swept.clone().err(), SWEEP_STOPPED));
         // The metadata can have runs that no point has yet.
         let has_findings = broker.points.facts().is_some_and(|facts| !facts.audited.is_empty());
-        if swept == Ok(true) && needs_of(&before).is_empty() && !has_findings && !broker.points.takes_orders {
+        if swept == Ok(true) && needs_of(&before).is_empty() && !has_findings {
             return Rest::of(&before);
         }
         drop(before);
-        let _ = timeout(if swept.is_ok() { interval } else { pause }, orders.arrival()).await;
+        sleep(if swept.is_ok() { interval } else { pause }).await;
         pause = if swept.is_ok() { FIRST_SWEEP_PAUSE } else { pause.saturating_mul(2) }.min(interval);
     }
 }
 
-async fn sweep(
-    broker: &BrokerContext,
-    sweeper: &mut Sweeper,
-    image: &MetadataImage,
-    deleted: &mut Deleted,
-) -> Result<bool, String> {
+async fn sweep(broker: &BrokerContext, sweeper: &mut Sweeper, image: &MetadataImage) -> Result<bool, String> {
     broker.replicas.tiering().ownership.check(image).map_err(|problem| problem.to_string())?;
     let objects = objects(broker).map_err(|refusal| refusal.why)?;
     let Some(owner) = image.tiers.confirmed_owner() else { return Ok(false) };
-    let mut gaps = Vec::new();
-    let swept = sweeper.sweep(&objects, &broker.metadata, owner, deleted, &mut gaps).await;
+    let (mut gaps, mut deleted) = (Vec::new(), Deleted::default());
+    let swept = sweeper.sweep(&objects, &broker.metadata, owner, &mut deleted, &mut gaps).await;
     for gaps in gaps.chunks(PARTITIONS_AT_ONCE) {
         let asked: Vec<_> =
             gaps.iter().map(|(id, offset)| broker.replicas.suspect_at_leader(*id, *offset)).collect();
         join_all(asked).await;
     }
+    note_sweep(broker, swept, deleted)
+}
+
+pub(super) fn note_sweep<T>(
+    broker: &BrokerContext,
+    swept: Result<T, SweepError>,
+    deleted: Deleted,
+) -> Result<T, String> {
+    if deleted.objects > 0 {
+        info!(objects = deleted.objects, bytes = deleted.bytes, "the sweep has deleted objects");
+    }
     if let Err(SweepError::Violation(violation)) = &swept {
         broker.replicas.violations().note_of_sweep(*violation);
     }
     let error = if let Err(SweepError::Store(error)) = &swept { Some(error.clone()) } else { None };
-    broker.points.note(|job| job.facts.sweep_error = error);
-    swept.map_err(|error| error.to_string())
+    let swept = swept.map_err(|error| error.to_string());
+    broker.points.note(|job| {
+        job.facts.swept_objects += deleted.objects;
+        job.facts.swept_bytes = job.facts.swept_bytes.saturating_add(deleted.bytes);
+        job.facts.sweep_error = error;
+        tell(&mut job.facts.sweep_trouble, swept.as_ref().err().cloned(), SWEEP_STOPPED);
+    });
+    swept
 }
 
 /// The groups come first. So no offset lies in records that a later cut has put in the place of the snapshot's.
@@ -296,7 +331,14 @@ async fn write_point(
     files: &mut KnownFiles,
     previous: &mut Option<Watched>,
 ) -> Result<(), Refusal> {
+    let frozen = match backup_rules(broker) {
+        Some(rules) => Some(rules.freeze_starts().await),
+        None => None,
+    };
     let before = broker.metadata.image();
+    // A purge proves that its records were processed, so the copies must have all that Kafka had by then.
+    let has_purges = frozen.is_some() && before.all_saved().any(|(_, log)| log.log_start.0 > 0);
+    let complete_from_ms = has_purges.then(|| moments.steady_ms());
     let ownership = broker.replicas.tiering().ownership.check(&before);
     // An adopted cluster still writes points, without listing them. They stop the adopter's sweep.
     if !matches!(ownership, Err(OwnerProblem::Adopted(_))) {
@@ -306,14 +348,17 @@ async fn write_point(
     let topic_defaults = broker.mirroring.manager.mirrors().broker_defaults().distinct(&before, files).await;
     let Gathered { pages, silent, metadata_offset } = gather(broker, &before).await;
     let has_moment = ownership.is_ok() && before.metadata_level() >= MOMENT_LEVEL;
-    let seen = if has_moment { Some(moments.observe(size_bytes(&pages) > 0).await) } else { None };
+    let seen =
+        if has_moment { Some(moments.observe(size_bytes(&pages) > 0, complete_from_ms).await) } else { None };
     let metadata_offset = seen.as_ref().map_or(metadata_offset, |it| it.metadata_offset.max(metadata_offset));
     let outdated = |why: &str| Refusal::new(ErrorCode::InvalidUpdateVersion, why);
     if !broker.metadata.wait_for(metadata_offset, METADATA_PATIENCE).await {
         return Err(outdated("this broker's metadata is behind that of the other brokers"));
     }
     let image = broker.metadata.image();
-    let point = NewPoint::of(&image, broker.config.current().tiering.restore_window_ms);
+    // The process of a backup drops the old points itself, by a time that it believes.
+    let window_ms = frozen.map_or(broker.config.current().tiering.restore_window_ms, |_| i64::MAX);
+    let point = NewPoint::of(&image, window_ms);
     let owner = image.tiers.owner.clone().filter(|owner| before.tiers.owner.as_ref() == Some(owner));
     let (mut point, owner) = point.zip(owner).ok_or_else(|| outdated("the cluster has a new owner"))?;
     let name = PointName { owner, offset: image.offset, term: image.term };
@@ -321,7 +366,7 @@ async fn write_point(
     if image.metadata_level() >= MOMENT_LEVEL {
         defaults::save(&mut snapshot, &topic_defaults);
     }
-    uncopied::save(&mut snapshot, describe_mirrors::uncopied(broker, &image));
+    account(broker, &image).save(&mut snapshot);
     let seen = seen.filter(|_| image.metadata_level() >= MOMENT_LEVEL);
     let (moment_ms, moment) = seen.map(|seen| moments.conclude(seen, &before, &mut snapshot)).unzip();
     let written_ms = moment_ms.unwrap_or_else(|| SystemClock::new().now_ms());
@@ -352,6 +397,18 @@ async fn write_point(
         *previous = Some(watched);
     }
     Ok(())
+}
+
+fn account(broker: &BrokerContext, image: &MetadataImage) -> Account {
+    let told = broker.points.told.borrow().clone();
+    let marks = describe_mirrors::marks(broker, image, &told.earlier_marks);
+    broker.points.told.send_modify(|told| told.earlier_marks.clone_from(&marks));
+    let mut account = told.account;
+    account.marks.extend(marks);
+    if !account.damaged.is_empty() {
+        account.damaged = account.damage_in(&[needs_of(image), image.tiers.held_ranges()].concat());
+    }
+    account
 }
 
 struct Gathered {
@@ -406,7 +463,7 @@ async fn await_groups(
         if groups.is_some() || Instant::now() >= until {
             return groups;
         }
-        tokio::time::sleep(LOADING_PAUSE).await;
+        sleep(LOADING_PAUSE).await;
     }
 }
 

@@ -13,6 +13,7 @@
 
 mod adopt_owner;
 mod assist_restore;
+pub mod backup;
 pub mod complete_point;
 mod describe_restore_points;
 mod find_point;
@@ -32,24 +33,23 @@ mod restore_warnings;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::config::remote_store::StoreConfig;
 use common::metadata::tier::TierProposal;
 use common::service::Call;
 use common::words::duration;
 use parking_lot::Mutex;
 use protocol::outcome::refuse;
 use protocol::{ErrorCode, Request, Response};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 
 pub use self::keeper::PointFacts;
-pub use self::orders::Orders;
+use self::orders::Orders;
 use super::BrokerContext;
 use crate::metadata::ChannelError;
 use crate::tier::objects::{ObjectError, Objects};
 use crate::tier::ownership::OwnerProblem;
 use crate::tier::points::reading::ReadError;
-use crate::tier::store::{Patience, StoreError};
+use crate::tier::store::StoreError;
 
 /// Each may hold a metadata snapshot and all groups of a point.
 const REQUESTS_AT_ONCE: usize = 2;
@@ -62,21 +62,9 @@ pub struct Points {
     turns: Semaphore,
     job: Mutex<Option<keeper::Job>>,
     rebuild_trouble: Mutex<Option<String>>,
-    /// A program orders the first point, and counts on further ones even if no topic has a record.
-    pub(crate) takes_orders: bool,
-    pub point_orders: Orders,
-    pub sweep_orders: Orders,
-}
-
-impl Points {
-    pub fn taking_orders() -> Points {
-        Points { takes_orders: true, ..Points::default() }
-    }
-
-    /// An order has no next round, so it must survive a failed request. The findings tell of a longer outage.
-    pub(crate) fn patience(&self, store: &StoreConfig) -> Option<Patience> {
-        self.takes_orders.then(|| Patience::new(store.timeout * 3 / 2, |_| ()))
-    }
+    /// These two serve `kagami backup run`.
+    orders: Orders,
+    told: watch::Sender<backup::Told>,
 }
 
 impl Default for Points {
@@ -85,9 +73,8 @@ impl Default for Points {
             turns: Semaphore::new(REQUESTS_AT_ONCE),
             job: Mutex::new(None),
             rebuild_trouble: Mutex::new(None),
-            takes_orders: false,
-            point_orders: Orders::default(),
-            sweep_orders: Orders::default(),
+            orders: Orders::default(),
+            told: watch::Sender::default(),
         }
     }
 }

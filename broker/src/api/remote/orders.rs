@@ -1,11 +1,10 @@
-//! Lets a program that embeds the broker order a restore point or a sweep, and wait for it (ADR 171).
+//! Lets a program that embeds the broker order a restore point, and wait for it (ADR 171).
 
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
 type Outcome = Result<(), String>;
 
-/// The orders for one kind of work.
 #[derive(Default)]
 pub struct Orders {
     waiting: Mutex<Vec<oneshot::Sender<Outcome>>>,

@@ -10,6 +10,7 @@
 //! The invariant: a chain has the last committed value of each key (rules.md#tier-chains).
 
 pub mod counting;
+pub mod keys;
 pub mod rules;
 pub mod turns;
 pub mod verdict;

@@ -46,6 +46,7 @@ pub struct ObjectBuilder {
     parts: Vec<Bytes>,
     blocks: Vec<Block>,
     compresses: bool,
+    names_size: bool,
     /// For each block, the bytes of the batches that their producers have compressed well already.
     dense_bytes: Vec<u64>,
     /// The checksum of the last block.
@@ -64,6 +65,7 @@ impl ObjectBuilder {
             parts: Vec::new(),
             blocks: Vec::new(),
             compresses: false,
+            names_size: false,
             dense_bytes: Vec::new(),
             digest: Digest::new(CrcAlgorithm::Crc32Iscsi),
             aborted: Vec::new(),
@@ -74,6 +76,11 @@ impl ObjectBuilder {
     /// Whether `finish` compresses the blocks for which that pays.
     pub fn compressing(self, compresses: bool) -> ObjectBuilder {
         ObjectBuilder { compresses, ..self }
+    }
+
+    /// Whether the object's name has its size.
+    pub fn naming_size(self, names_size: bool) -> ObjectBuilder {
+        ObjectBuilder { names_size, ..self }
     }
 
     pub fn end(&self) -> Offset {
@@ -180,13 +187,15 @@ impl ObjectBuilder {
             after: Producers::of(&self.producers, end),
         };
         let last_batch = self.last_batch.ok_or(BuildError::Inconsistent)?;
-        let (name, bytes) = trailer.encode();
+        let (mut name, bytes) = trailer.encode();
         if bytes.len() > trailer::MOST_BYTES {
             return Err(BuildError::TooLarge(bytes.len()));
         }
         // The records may leave the disks, so their object must be readable.
         Trailer::parse(&bytes).map_err(|_| BuildError::Inconsistent)?;
-        let object = RemoteObject { name, size_bytes: trailer.stored_bytes() + bytes.len() as u64 };
+        let size_bytes = trailer.stored_bytes() + bytes.len() as u64;
+        name.size_bytes = self.names_size.then_some(size_bytes);
+        let object = RemoteObject { name, size_bytes };
         self.parts.push(bytes.into());
         Ok(BuiltObject { object, parts: self.parts, last_batch, producers: self.producers })
     }

@@ -210,6 +210,7 @@ impl Trailer {
             newest_timestamp_ms,
             crc,
             batch_bytes: self.is_compressed().then(|| self.batch_bytes()),
+            size_bytes: None,
         }
     }
 

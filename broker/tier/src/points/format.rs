@@ -404,6 +404,10 @@ fn whole<'a, T>(bytes: &'a [u8], read: impl FnOnce(&mut Input<'a>) -> Option<T>)
 pub(super) struct Input<'a>(&'a [u8]);
 
 impl<'a> Input<'a> {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     pub(super) fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
         let (first, rest) = self.0.split_first_chunk::<N>()?;
         self.0 = rest;

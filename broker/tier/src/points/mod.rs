@@ -10,10 +10,11 @@
 //! all points. To restore a topic, `history` suggests a point, `ends` finds where the partitions end, and `offsets`
 //! places the groups. `rebuild` does so for a whole cluster, and `wipes` notices mass deletions. `sweep` decides what
 //! may go, and `sweeping` deletes it. `forgotten` and `audit` find forgotten records, and `rehearsals` and `release`
-//! judge the other owners.
+//! judge the other owners. A backup's points also have its `account`, and the topics that it has `held`.
 //!
 //! The invariant: only the sweep deletes a log's objects, and none that a listed point needs (rules.md#tier-sweep).
 
+pub mod account;
 pub mod anchor;
 pub mod audit;
 pub mod catalog;
@@ -22,7 +23,9 @@ pub mod ends;
 pub mod folders;
 mod forgotten;
 pub mod format;
+pub mod held;
 mod history;
+pub mod keeping;
 pub mod offsets;
 pub mod older;
 pub mod reading;
@@ -32,7 +35,6 @@ pub mod release;
 mod sweep;
 mod sweep_position;
 pub mod sweeping;
-pub mod uncopied;
 mod unlisted;
 pub mod wipes;
 pub mod writing;

@@ -72,6 +72,10 @@ impl Needed {
         }
     }
 
+    pub fn forget(&mut self, run: &Run) {
+        self.0.remove(run);
+    }
+
     pub fn touches(&self, run: &Run, offsets: Range<Offset>) -> bool {
         self.0
             .get(run)
@@ -88,12 +92,24 @@ impl Needed {
     }
 }
 
+/// What a sweep may delete in one folder, unless it is kept or needed. Anything newer may be unknown to its points.
+#[derive(Clone, Copy, Debug)]
+pub struct Reach {
+    pub last_point: MetadataOffset,
+    pub last_run: Option<RunId>,
+}
+
+impl Reach {
+    pub const ALL: Reach = Reach { last_point: MetadataOffset(i64::MAX), last_run: Some(RunId(i64::MAX)) };
+}
+
 #[derive(Debug)]
 pub struct Sweep {
     kept: BTreeSet<PointName>,
-    oldest: PointName,
+    oldest: MetadataOffset,
     /// They come from the oldest kept point. An adoption shows there one window later.
-    lists: Lists,
+    adopted: Vec<Owner>,
+    reaches: BTreeMap<Owner, Reach>,
     /// The caller adds the needs of each kept point.
     pub needed: Needed,
 }
@@ -104,9 +120,17 @@ impl Sweep {
     /// `None`: nothing may be deleted yet. Under a new owner, all objects are newer than the oldest point. And in a
     /// cluster's first window, no point may have given a clone away.
     pub fn new(owner: &Owner, kept: &[PointName], lists: Lists) -> Option<Sweep> {
-        let oldest =
-            kept.first().filter(|oldest| oldest.owner == *owner && !lists.points.is_empty())?.clone();
-        Some(Sweep { kept: kept.iter().cloned().collect(), oldest, lists, needed: Needed::default() })
+        let oldest = kept.first().filter(|oldest| oldest.owner == *owner && !lists.points.is_empty())?.offset;
+        // A recovery can forget higher offsets than the present ones, so nothing in an adopted folder is newer.
+        let mut reaches = BTreeMap::from_iter(lists.adopted.iter().map(|owner| (owner.clone(), Reach::ALL)));
+        reaches.insert(owner.clone(), Reach { last_point: oldest, last_run: lists.last_run });
+        Some(Sweep { oldest, adopted: lists.adopted, ..Sweep::within(reaches, kept) })
+    }
+
+    /// For a backup, whose claim shows that it is the only writer.
+    pub fn within(reaches: BTreeMap<Owner, Reach>, kept: &[PointName]) -> Sweep {
+        let (kept, oldest) = (kept.iter().cloned().collect(), MetadataOffset::ZERO);
+        Sweep { kept, oldest, adopted: Vec::new(), reaches, needed: Needed::default() }
     }
 
     /// Keeps a point that has left the window, but not the objects that it names.
@@ -116,27 +140,24 @@ impl Sweep {
 
     /// Whether each kept point knows all that the metadata had at this offset.
     pub fn has_passed(&self, offset: MetadataOffset) -> bool {
-        self.oldest.offset >= offset
+        self.oldest >= offset
     }
 
     /// The sweep covers such a folder only while its objects `owner` and `adoption` name this cluster's owner.
     pub fn adopted(&self) -> &[Owner] {
-        &self.lists.adopted
+        &self.adopted
     }
 
     pub fn deletes(&self, folder: &Owner, place: &Place) -> bool {
-        // A recovery can forget higher offsets than the present ones, so nothing in an adopted folder is newer.
-        let covers = |is_newer: bool| {
-            if *folder == self.oldest.owner { !is_newer } else { self.lists.adopted.contains(folder) }
-        };
+        let Some(reach) = self.reaches.get(folder) else { return false };
         match place {
             Place::Owner => false,
             Place::Point(offset, term) => {
                 let name = PointName { owner: folder.clone(), offset: *offset, term: *term };
-                covers(*offset > self.oldest.offset) && !self.kept.contains(&name)
+                *offset <= reach.last_point && !self.kept.contains(&name)
             }
             Place::Log(run, name) => {
-                covers(Some(run.number) > self.lists.last_run) && !self.needed.touches(run, name.offsets())
+                Some(run.number) <= reach.last_run && !self.needed.touches(run, name.offsets())
             }
         }
     }

@@ -15,6 +15,7 @@ use super::audit::{self, Cleared, TermChange, if_readable};
 use super::catalog::Catalog;
 use super::folders::{catalog, owner_object, release_of, runs_of};
 use super::format::PointName;
+use super::keeping::Keeping;
 use super::reading::{self, ReadError, next_page};
 use super::release::MISSED_POINTS;
 use super::sweep::{Needed, Sweep, is_foreign, needs_of};
@@ -123,40 +124,60 @@ impl Sweeper {
             return Err(SweepError::NotOwner);
         }
         sweep.needed.add(needs_of(&metadata.image()));
+        sweep.needed.add(now.tiers.held_ranges());
         if decides_wrongly("wrong.sweep", owner.id) {
             sweep.needed = Needed::default();
         }
-        folders.sort_by_cached_key(owner_folder);
-        let unlisted = Unlisted::of(&now, &folders);
-        let mut walk = Walk {
-            store,
-            metadata,
-            sweep: &sweep,
-            catalog: &catalog,
-            deleted,
-            unneeded: Unneeded::default(),
-            unlisted,
-            has_logs: false,
-        };
+        let adoptions =
+            image.tiers.earlier_owners.iter().filter(|earlier| earlier.adopted_ms.is_some()).count();
+        let has_all_folders = adoptions + 1 == folders.len();
+        let mut walk = Walk::new(store, metadata, (&sweep, &catalog), deleted, Unlisted::of(&now, &folders));
         let (began, stopped) = if now.metadata_level() >= POSITION_LEVEL {
-            self.list_part(&mut walk, owner, &folders, pages).await?
+            self.list_part(&mut walk, owner, &mut folders, pages).await?
         } else {
             walk.sweep_whole(&folders, owner_folder).await?;
             (None, None)
         };
-        let is_whole = began.is_none() && stopped.is_none();
-        if !is_whole {
-            // Points are large, so they do not wait for their turn.
-            walk.sweep_whole(&folders, points_folder).await?;
-        }
         gaps.extend(walk.unlisted.gaps(began.as_deref(), stopped.as_deref()));
-        let adoptions =
-            image.tiers.earlier_owners.iter().filter(|earlier| earlier.adopted_ms.is_some()).count();
-        Ok(is_whole && !walk.has_logs && sweep.needed.is_empty() && adoptions + 1 == folders.len())
+        let is_whole = began.is_none() && stopped.is_none();
+        Ok(is_whole && !walk.has_logs && sweep.needed.is_empty() && has_all_folders)
+    }
+
+    /// For `kagami backup run`, which is the only writer of its folders, and decides itself which points stay.
+    pub async fn sweep_backup(
+        &mut self,
+        store: &Store,
+        metadata: &MetadataCache,
+        keeping: &Keeping,
+        deleted: &mut Deleted,
+    ) -> Result<(), SweepError> {
+        let image = metadata.image();
+        let Some(owner) = &image.tiers.owner else { return Ok(()) };
+        store.delete(&[format!("{PROBES}sweep")]).await?;
+        let catalog = catalog(store, &image).await?;
+        let (sweep, mut folders) = keeping.plan(store, &image, &catalog).await?;
+        let mut walk = Walk::new(store, metadata, (&sweep, &catalog), deleted, Unlisted::of(&image, &[]));
+        self.list_part(&mut walk, owner, &mut folders, self.most_requests).await.map(drop)
     }
 
     /// Returns the keys behind which it has begun and stopped. `None` is the start or the end of all folders.
     async fn list_part(
+        &mut self,
+        walk: &mut Walk<'_>,
+        owner: &Owner,
+        folders: &mut [Owner],
+        most_pages: u64,
+    ) -> Result<(Option<String>, Option<String>), SweepError> {
+        folders.sort_by_cached_key(owner_folder);
+        let (began, stopped) = self.list_pages(walk, owner, folders, most_pages).await?;
+        if began.is_some() || stopped.is_some() {
+            // Points are large, so they do not wait for their turn.
+            walk.sweep_whole(folders, points_folder).await?;
+        }
+        Ok((began, stopped))
+    }
+
+    async fn list_pages(
         &mut self,
         walk: &mut Walk<'_>,
         owner: &Owner,
@@ -286,7 +307,26 @@ struct Walk<'a> {
     has_logs: bool,
 }
 
-impl Walk<'_> {
+impl<'a> Walk<'a> {
+    fn new(
+        store: &'a Store,
+        metadata: &'a MetadataCache,
+        (sweep, catalog): (&'a Sweep, &'a Catalog),
+        deleted: &'a mut Deleted,
+        unlisted: Unlisted,
+    ) -> Walk<'a> {
+        Walk {
+            store,
+            metadata,
+            sweep,
+            catalog,
+            deleted,
+            unneeded: Unneeded::default(),
+            unlisted,
+            has_logs: false,
+        }
+    }
+
     async fn sweep_whole(&mut self, folders: &[Owner], part: fn(&Owner) -> String) -> Result<(), SweepError> {
         for folder in folders {
             let mut listing = self.store.list(&part(folder));
@@ -314,7 +354,9 @@ impl Walk<'_> {
                 }
                 Some(Place::Log(run, name)) => {
                     self.has_logs = true;
-                    self.unlisted.note_object(&run, &name.offsets());
+                    if name.fits_size(entry.size_bytes) {
+                        self.unlisted.note_object(&run, &name.offsets());
+                    }
                 }
                 _ => {}
             }

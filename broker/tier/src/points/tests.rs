@@ -190,6 +190,7 @@ fn the_sweep_deletes_only_what_no_kept_point_needs_and_what_is_older_than_all_of
     ] {
         let name = ObjectName {
             batch_bytes: None,
+            size_bytes: None,
             first: Offset(first),
             end: Offset(end),
             epoch: EPOCH,

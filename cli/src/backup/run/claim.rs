@@ -3,14 +3,19 @@
 //! Each start raises the *generation* of the claim. A process that finds a later generation than its own gives up, and
 //! one that finds an earlier generation overwrites it. So the newest start wins, without clocks or conditional writes.
 
+use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use broker::tier::store::{Store, StoreError};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::believed_time::BelievedTime;
+use super::window::Window;
+
 const KEY: &str = "running";
-const MOST_BYTES: usize = 64 << 10;
+const MOST_BYTES: usize = 1 << 20;
 const LONGEST_PAUSE: Duration = Duration::from_secs(10);
 const LONGEST_WATCH: Duration = Duration::from_secs(30);
 /// A process that has missed so many writes counts as stopped.
@@ -30,6 +35,19 @@ pub struct Claim {
     pub has_stopped: bool,
     /// `--keep`, which must outlive the directory.
     pub keep_ms: Option<i64>,
+    #[serde(default)]
+    pub memory: Memory,
+}
+
+/// What else must outlive the directory.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Memory {
+    pub window: Option<Window>,
+    pub time: Option<BelievedTime>,
+    /// The working directory. If that one is out of date, it was put back from a snapshot.
+    pub directory: Option<PathBuf>,
+    /// The values of `--topic` that have ever matched a topic.
+    pub matched: BTreeSet<String>,
 }
 
 impl Claim {
@@ -72,7 +90,7 @@ impl Claim {
     }
 
     /// Ends when another process has the claim. The broker reports a store that fails.
-    pub async fn keep_writing(&mut self, store: &Store) {
+    pub async fn keep_writing(&mut self, store: &Store, memory: impl Fn() -> Memory) {
         let store = &store.without_retries();
         loop {
             sleep(Duration::from_millis(self.pause_ms)).await;
@@ -84,7 +102,7 @@ impl Claim {
                     Err(_) => sleep(LOOK_PAUSE).await,
                 }
             }
-            self.writes += 1;
+            (self.writes, self.memory) = (self.writes + 1, memory());
             let _ = self.write(store).await;
         }
     }

@@ -31,6 +31,9 @@ pub struct State {
     pub claim: Claim,
     /// The user has been told what the points up to this one lack.
     pub reported_point: Option<i64>,
+    /// This start has a shorter `--keep` than the last one.
+    #[serde(skip)]
+    pub has_shortened: bool,
 }
 
 pub struct Directory {
@@ -120,23 +123,17 @@ impl Directory {
         self.path.join(CLIENT_FILE)
     }
 
-    /// `None`: the directory is empty, or has lost a node.
+    /// `None`: the directory is empty, or has lost a node or this file. The backup then continues from the store.
     pub fn load(&self) -> Result<Option<State>, Failure> {
         if !Setup::data_directories(&self.nodes()).iter().all(|data| data.exists()) {
             return Ok(None);
         }
         let path = self.nodes().join(STATE);
-        let state = match fs::read(&path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            Err(error) => Err(error.to_string()),
-            Ok(bytes) => serde_json::from_slice(&bytes).map_err(|error| error.to_string()),
-        };
-        state.map(Some).map_err(|why| {
-            refused(format!(
-                "cannot read {}: {why}. With an empty --directory, the backup continues from the store",
-                path.display()
-            ))
-        })
+        match fs::read(&path) {
+            Ok(bytes) => Ok(serde_json::from_slice(&bytes).ok()),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(refused(format!("cannot read {}: {error}", path.display()))),
+        }
     }
 
     pub fn save(&self, state: &State) -> Result<(), Failure> {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use common::config::mirror::own_retention::TOPICS as OWN_RETENTION;
 use common::config::mirror::purpose;
-use common::config::mirror::topics::{EXCLUDE, INCLUDE};
+use common::config::mirror::topics::{EXCLUDE, INCLUDE, stopped_patterns};
 use common::ids::TopicId;
 use common::metadata::MetadataImage;
 use common::words::some_of;
@@ -32,7 +32,7 @@ pub fn configs(job: &Job) -> Result<BTreeMap<String, String>, Failure> {
         (purpose::PURPOSE, purpose::BACKUP),
         (INCLUDE, job.choice.include.as_str()),
         ("mirror.quotas.include", "*"),
-        ("mirror.acl.include", "*,CLUSTER"),
+        ("mirror.acl.include", if job.arguments.no_acls { "NONE" } else { "*,CLUSTER" }),
         // The earlier points have a deleted ACL, and a short run would never see the end of a delay.
         ("mirror.acl.sync.delete.delay.ms", "0"),
     ];
@@ -50,10 +50,17 @@ pub async fn apply(
     configs: BTreeMap<String, String>,
 ) -> Result<bool, Failure> {
     local.renew();
-    let Some(stored) = configs_of(local, MIRROR).await? else {
+    let Some(mut stored) = configs_of(local, MIRROR).await? else {
         return create_mirror(local, MIRROR, &configs, Purpose::Ordinary).await.map(|_| false);
     };
     let (image, delete_older_records) = (nodes.image(), job.arguments.delete_older_records);
+    if stopped_patterns(&image, MIRROR).is_some() {
+        // Only a new value starts the patterns again after a failover.
+        let removal = Stored::from([(INCLUDE.to_owned(), None)]);
+        Box::pin(exclusion::alter(local, MIRROR, &removal, ConfigConsent { delete_older_records }, None))
+            .await?;
+        stored.remove(INCLUDE);
+    }
     let copies = image.topics.by_id.values().filter(|topic| topic.is_copy_in(MIRROR));
     let unwanted = Vec::from_iter(copies.filter(|topic| !job.choice.has(&topic.name)));
     let names = some_of(unwanted.iter().map(|topic| &topic.name));
@@ -97,7 +104,12 @@ pub async fn apply(
             "Deleted from the backup: {names}. The earlier restore points keep them for the restore window."
         );
     }
-    if image.is_paused_by_rebuild(MIRROR) {
+    resume(nodes, local).await.map(|()| has_same_topics)
+}
+
+/// After a rebuild from the store, or if somebody has paused the mirror.
+pub async fn resume(nodes: &Nodes, local: &mut Session) -> Result<(), Failure> {
+    if nodes.image().mirrors.get(MIRROR).is_some_and(|mirror| mirror.mode.pause.is_some()) {
         nodes.await_image(|image| !image.is_rebuilding()).await;
         let mut resume = Operation::new(Kind::Resume, MIRROR, Command::new("resume").note());
         // A running backup would have followed Kafka's log start too, and the earlier points keep these records.
@@ -105,7 +117,7 @@ pub async fn apply(
         local.renew();
         Box::pin(resume.start(local)).await?;
     }
-    Ok(has_same_topics)
+    Ok(())
 }
 
 pub async fn delete_topic(nodes: &Nodes, local: &mut Session, id: TopicId) -> Result<(), Failure> {

@@ -1,23 +1,26 @@
 //! `kagami backup run`: one process that backs Kafka up to an object store, and needs no file of ours (ADR 171).
 //!
-//! The process embeds a controller and a broker. The broker has one mirror of Kafka, uploads all copies, writes the
-//! restore points and sweeps, exactly as a daemon does. So this folder holds only the steps of an operator:
+//! The process embeds a controller and a broker. The broker has one mirror of Kafka, uploads all copies, and
+//! writes the restore points, as a daemon does. So this folder holds only the steps of an operator:
 //!
 //! - `origin` decides whether the process begins a backup, goes on with its `directory`, or continues from the store.
 //!   The `claim`, a small object that the process rewrites, keeps a second process away.
 //! - `nodes` starts both nodes behind mutual TLS, `preflight` names missing permissions, and `mirror` makes the mirror
 //!   follow the command line, which is in `choice`.
 //! - `watch` orders a point when the copy has caught up (`readiness`), and reports changes (`problems`, `missed`).
-//!   `renewal` copies a topic anew, `retention` applies `--keep`, and `lost` reads the objects back for `--once`.
+//!   `renewal` copies a topic anew, `retention` applies `--keep`, and `repair` uploads lost objects again.
+//! - `tending` holds the topics of incidents (`holding`), and deletes the points that have left the `window`, by a
+//!   `believed_time` (ADR 176).
 //!
 //! The invariant: each step looks at the nodes and the store, and does what is still missing. So a kill needs no
 //! recovery, and the directory holds nothing that the store and Kafka cannot give back.
 
 mod advice;
+mod believed_time;
 mod choice;
 mod claim;
 mod directory;
-mod lost;
+mod holding;
 mod mirror;
 mod missed;
 mod nodes;
@@ -26,37 +29,52 @@ mod preflight;
 mod problems;
 mod readiness;
 mod renewal;
+mod repair;
 mod retention;
+mod tending;
 mod watch;
+mod window;
 
+use std::cell::{Cell, RefCell};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use broker::tier::owner_object::OwnerObject;
+use broker::tier::paths::owner_key;
+use broker::tier::points::folders::{catalog, owner_object};
 use broker::tier::store::{self, Store};
 use clap::Args;
 use common::config::Properties;
 use common::config::remote_store::{StoreConfig, StoreKind};
+use common::metadata::tier::HELD_LEVEL;
 use common::process::daemon::SHUTDOWN_DEADLINE;
-use common::words::quoted;
+use common::words::duration;
+use kagami_mirror::reason::evidence::ms;
 use tokio::time::{Instant, timeout};
 
+use self::believed_time::BelievedTime;
 use self::choice::Choice;
-use self::claim::Claim;
+use self::claim::{Claim, Memory};
 use self::directory::{Directory, State};
 use self::nodes::Nodes;
 use self::origin::Origin;
+pub use self::renewal::set_aside_by_name;
+use self::window::{Window, in_words};
+use super::MIRROR;
+use super::store::Place;
 use crate::admin::metadata::all_topics;
 use crate::failure::Failure;
 use crate::kafka_name::KafkaServers;
 use crate::session::Session;
 use crate::site::Site;
 use crate::status::observe::now_ms;
-use crate::{interrupt, store_name};
+use crate::topic::key_values;
+use crate::{interrupt, output, store_name};
 
-/// Only a backup of this command has a mirror of this name.
-const MIRROR: &str = "backup-run";
 /// For one request to the nodes.
 const PATIENCE: Duration = Duration::from_secs(60);
+/// For the last point. A container gets only a few seconds more to stop.
+const LAST_POINT_PATIENCE: Duration = Duration::from_secs(6);
 const KAFKA_PATIENCE: Duration = Duration::from_secs(30);
 
 #[derive(Args)]
@@ -82,22 +100,31 @@ pub struct Arguments {
     /// Leave out the topics with this name or pattern; may be repeated.
     #[arg(long = "exclude", value_name = "REGEX")]
     excluded: Vec<String>,
-    /// The time between two restore points, at most a third of the restore window.
+    /// The time between two restore points.
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = length)]
     every: Duration,
     /// Keep records at least so long, such as 90d, even if Kafka deletes them earlier.
-    #[arg(long, value_name = "DURATION", value_parser = length)]
+    #[arg(long, value_name = "DURATION", value_parser = keeping_time)]
     keep: Option<Duration>,
+    /// Keep each restore point so long. The store remembers it [default: 7d].
+    #[arg(long, value_name = "DURATION", value_parser = length)]
+    window: Option<Duration>,
+    /// Copy no ACLs, for a Kafka whose ACLs cannot be read, as at some hosted services.
+    #[arg(long)]
+    no_acls: bool,
+    /// First verify all records in the store, and upload damaged ones again. Without it, each run reads a sample.
+    #[arg(long)]
+    read_data: bool,
     /// For cron: end after one complete restore point. Exit code 1 if Kafka has deleted records that the backup never got.
     #[arg(long)]
     once: bool,
-    /// Go on although a shorter or missing --keep, or a narrower choice of topics, deletes records from the backup.
+    /// Go on although a shorter --window, a shorter or missing --keep, or a narrower choice of topics deletes records from the backup.
     #[arg(long)]
     delete_older_records: bool,
     /// Serve /metrics, /livez and /readyz over HTTP at this address, without authentication.
     #[arg(long, value_name = "HOST:PORT")]
     metrics: Option<String>,
-    /// A broker config, such as remote.log.restore.window.ms; may be repeated.
+    /// A broker config, such as mirror.source.aws.hosts; may be repeated.
     #[arg(long = "override", value_name = "KEY=VALUE")]
     overrides: Vec<String>,
 }
@@ -109,7 +136,33 @@ fn length(text: &str) -> Result<Duration, &'static str> {
         .ok_or("give a time with its unit, such as 30s, 5m or 90d: at least a second, and at most 100 years")
 }
 
-/// What stays the same while the process runs.
+fn keeping_time(text: &str) -> Result<Duration, &'static str> {
+    let mut units = text.split(|letter: char| !letter.is_ascii_alphabetic());
+    match units.any(|unit| matches!(unit, "m" | "min" | "mins" | "minute" | "minutes")) {
+        true => Err("m would mean minutes here, and not months. Give days, such as 180d"),
+        false => length(text),
+    }
+}
+
+impl Arguments {
+    fn overridden(&self, key: &str) -> Result<Option<i64>, Failure> {
+        let value = key_values(&self.overrides)?.into_iter().rfind(|(other, _)| other == key);
+        let number = |(_, value): (_, String)| value.trim().parse().ok().filter(|number| *number > 0);
+        let wrong = || Failure::usage(format!("--override: {key} must be a number above 0"));
+        value.map(|value| number(value).ok_or_else(wrong)).transpose()
+    }
+
+    fn window_wish(&self) -> Result<window::Wish, Failure> {
+        Ok(window::Wish {
+            window: self.window,
+            overridden_ms: self.overridden(nodes::WINDOW)?,
+            every: (!self.once).then_some(self.every),
+            may_shorten: self.delete_older_records,
+        })
+    }
+}
+
+/// What all steps of the process share.
 struct Job {
     arguments: Arguments,
     choice: Choice,
@@ -120,6 +173,9 @@ struct Job {
     directory: Directory,
     began: Instant,
     began_ms: i64,
+    memory: RefCell<Memory>,
+    /// When the believed time has last advanced.
+    advanced_at: Cell<Instant>,
 }
 
 impl Job {
@@ -127,6 +183,7 @@ impl Job {
         let (began, began_ms) = (Instant::now(), now_ms());
         let choice = Choice::new(&arguments.topics, &arguments.excluded, arguments.keep)?;
         nodes::check_arguments(&arguments)?;
+        Window::choose(&arguments.window_wish()?, None)?;
         let kafka = arguments.servers.site(&arguments.from, "--from")?;
         let store_keys = advice::store_keys(&arguments)?;
         advice::speak_of_flags(&kafka);
@@ -137,23 +194,61 @@ impl Job {
         }
         let store = store_name::open(&StoreConfig { is_read_only: false, ..config }).map_err(refused)?;
         let directory = Directory::lock(&arguments.directory)?;
-        Ok(Job { arguments, choice, kafka, store, store_keys, directory, began, began_ms })
+        let (memory, advanced_at) = (RefCell::default(), Cell::new(began));
+        Ok(Job {
+            arguments,
+            choice,
+            kafka,
+            store,
+            store_keys,
+            directory,
+            began,
+            began_ms,
+            memory,
+            advanced_at,
+        })
     }
 
-    /// The store, for a command to copy.
-    fn store_name(&self) -> String {
-        quoted(&self.arguments.to.to_string_lossy())
+    /// The store, for the commands that the process prints.
+    fn place(&self) -> Place {
+        Place { store: vec![self.arguments.to.clone()], owner: None }
     }
 
-    /// Brings a topic of an earlier point back, beside the one that Kafka has now.
-    fn restore_command(&self, topic: &str, point: Option<i64>) -> String {
-        let [name, new_name] = [("--topic", topic.to_owned()), ("--as", format!("{topic}-restored"))]
-            .map(|(flag, name)| common::words::flag(flag, &name));
-        let point = point.map(|id| format!(" --point {id}")).unwrap_or_default();
-        format!(
-            "kagami restore --from {} --to kafka-admin.properties {name} {new_name}{point}",
-            self.store_name()
-        )
+    fn check_command(&self) -> String {
+        output::next(format!("kagami backup check {}", self.place().arguments()))
+    }
+
+    fn window(&self) -> Window {
+        self.memory.borrow().window.unwrap_or_default()
+    }
+
+    fn kept_window_ms(&self) -> i64 {
+        self.window().kept_ms((!self.arguments.once).then_some(self.arguments.every))
+    }
+
+    /// With the believed time as it is now.
+    fn memory(&self) -> Memory {
+        let (mut memory, passed_ms) = (self.memory.borrow_mut(), ms(self.advanced_at.get().elapsed()));
+        self.advanced_at.update(|at| at + Duration::from_millis(passed_ms.unsigned_abs()));
+        memory.time = memory.time.map(|time| time.after(passed_ms, now_ms()));
+        memory.clone()
+    }
+
+    fn believed_time(&self) -> BelievedTime {
+        self.memory().time.unwrap_or(BelievedTime::new(0))
+    }
+
+    fn terms(&self) -> String {
+        let (kept_ms, every) = (self.kept_window_ms(), duration(self.arguments.every));
+        let window = match kept_ms < self.window().ms {
+            true => {
+                format!("The window shortens to {}, to fit a restore point every {every}.", in_words(kept_ms))
+            }
+            false => format!("Restore points stay for {}.", in_words(kept_ms)),
+        };
+        let keep =
+            self.choice.keep_ms.map(|keep_ms| format!(" Records stay for at least {}.", in_words(keep_ms)));
+        window + &keep.unwrap_or_default()
     }
 }
 
@@ -168,22 +263,14 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
     let job = Job::new(arguments)?;
     // The work leaves these two here, because a signal drops it at any point.
     let (mut claim, mut nodes) = (None, None);
-    let stopped = || match job.arguments.once {
-        true => Err(Failure::Interrupted(
-            "stopped before a complete restore point. The next run goes on from here".to_owned(),
-        )),
-        false => {
-            println!(
-                "Stopping. What Kafka got after the last restore point is not in the backup yet. The next run goes on \
-                 from here."
-            );
-            Ok(())
-        }
-    };
     let outcome = tokio::select! {
-        outcome = Box::pin(work(&job, &mut claim, &mut nodes)) => outcome,
-        () = interrupts.pressed() => stopped(),
-        _ = terminate.recv() => stopped(),
+        outcome = Box::pin(work(&job, &mut claim, &mut nodes)) => Some(outcome),
+        () = interrupts.pressed() => None,
+        _ = terminate.recv() => None,
+    };
+    let outcome = match outcome {
+        Some(outcome) => outcome,
+        None => Box::pin(stop(&job, nodes.as_ref())).await,
     };
     if let Some(nodes) = nodes
         && timeout(SHUTDOWN_DEADLINE, Box::pin(nodes.cluster.shutdown())).await.is_err()
@@ -191,47 +278,119 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
         // The broker may still write, so the claim must not say that it has stopped.
         eprintln!("warning: the shutdown took longer than {SHUTDOWN_DEADLINE:?}, and was cut short");
     } else if let Some(claim) = claim {
-        claim.release(&job.store).await;
+        Claim { memory: job.memory(), ..claim }.release(&job.store).await;
     }
     outcome
 }
 
+/// After a signal.
+async fn stop(job: &Job, nodes: Option<&Nodes>) -> Result<(), Failure> {
+    if job.arguments.once {
+        let why = "stopped before a complete restore point. The next run goes on from here";
+        return Err(Failure::Interrupted(why.to_owned()));
+    }
+    let mut has_point = false;
+    if let Some(backup) = nodes.map(Nodes::backup) {
+        backup.tell(|told| (told.is_hasty, has_point) = (true, told.has_begun));
+        has_point = has_point && timeout(LAST_POINT_PATIENCE, backup.write_point()).await == Ok(Ok(()));
+    }
+    let news = match has_point {
+        true => "A last restore point has what the backup had copied.",
+        false => "What Kafka got after the last restore point is not in the backup yet.",
+    };
+    println!("Stopping. {news} The next run goes on from here.");
+    Ok(())
+}
+
+/// If the nodes cannot use the directory, it begins again from the store.
 async fn work(job: &Job, claimed: &mut Option<Claim>, started: &mut Option<Nodes>) -> Result<(), Failure> {
+    let Err(why) = Box::pin(attempt(job, claimed, started, false)).await? else { return Ok(()) };
+    eprintln!("The backup cannot go on from its directory: {why}.");
+    if let Some(nodes) = started.take() {
+        Box::pin(nodes.cluster.shutdown()).await;
+    }
+    Box::pin(attempt(job, claimed, started, true)).await?
+}
+
+/// The inner error is one that an empty directory ends.
+async fn attempt(
+    job: &Job,
+    claimed: &mut Option<Claim>,
+    started: &mut Option<Nodes>,
+    is_spoiled: bool,
+) -> Result<Result<(), Failure>, Failure> {
     let mut kafka = job.kafka.session(KAFKA_PATIENCE)?;
     let listing = all_topics(&mut kafka).await?;
     let kafka_id = listing.cluster_id.as_deref().ok_or_else(|| Failure::not_told("Kafka's cluster id"))?;
-    let (origin, state) = Box::pin(Origin::find(job, kafka_id)).await?;
-    Box::pin(store::check(&job.store)).await.map_err(refused)?;
-    if matches!(origin, Origin::Directory) {
+    let (origin, state) = Box::pin(Origin::find(job, kafka_id, is_spoiled)).await?;
+    job.memory.replace(state.claim.memory.clone());
+    // A full store fails the check too, and only this process can make room in it.
+    let unusable = Box::pin(store::check(&job.store)).await.err().map(refused);
+    match (&origin, &unusable) {
+        (Origin::Nothing, Some(failure)) => return Err(refused(failure)),
         // Otherwise a kill could leave a claim in the store that the directory takes for another process's.
-        job.directory.save(&state)?;
+        (Origin::Directory, _) => job.directory.save(&state)?,
+        _ => {}
     }
     let claim = claimed.insert(state.claim.clone());
-    claim.write(&job.store).await.map_err(refused)?;
+    if unusable.is_none() {
+        claim.write(&job.store).await.map_err(refused)?;
+    }
 
     let chosen = listing.topics.iter().filter(|it| it.name.as_ref().is_some_and(|name| job.choice.has(name)));
     let partitions = chosen.map(|topic| topic.partitions.len()).sum();
     let backing_up = async {
-        let nodes = started.insert(Box::pin(Nodes::start(job, &origin, &state, partitions)).await?);
+        let nodes = match Box::pin(Nodes::start(job, &origin, &state, partitions)).await? {
+            Ok(nodes) => started.insert(nodes),
+            Err(damage) => return Ok(Err(damage)),
+        };
+        let fits = tokio::select! {
+            why = nodes.cluster.failed() => Err(refused(why)),
+            fits = Box::pin(fits_store(job, nodes)) => fits?,
+        };
+        if fits.is_err() {
+            return Ok(fits);
+        }
         tokio::select! {
             why = nodes.cluster.failed() => Err(refused(why)),
-            outcome = Box::pin(back_up(job, nodes, kafka, &origin, state)) => outcome,
+            outcome = Box::pin(back_up(job, nodes, kafka, (&origin, state), unusable.is_some())) => outcome.map(Ok),
         }
     };
     tokio::select! {
         outcome = Box::pin(backing_up) => outcome,
-        () = claim.keep_writing(&job.store) => Err(origin::continued_elsewhere(job)),
+        () = claim.keep_writing(&job.store, || job.memory()) => Err(origin::continued_elsewhere(job)),
     }
+}
+
+/// The inner error: the directory was put back from a snapshot, so the store has points that it does not know.
+async fn fits_store(job: &Job, nodes: &Nodes) -> Result<Result<(), Failure>, Failure> {
+    nodes.await_ready().await;
+    let image = nodes.image();
+    let catalog = Box::pin(catalog(&job.store, &image)).await.map_err(refused)?;
+    let is_outdated = catalog.foreign(&image).next().is_some();
+    Ok(if is_outdated { Err(refused("the store has restore points that it does not know")) } else { Ok(()) })
+}
+
+/// Without this object the broker uploads nothing. Only the backup's points show that this is the right store.
+async fn mend_owner(job: &Job, nodes: &Nodes) -> Result<(), Failure> {
+    let image = nodes.image();
+    let Some(owner) = image.tiers.confirmed_owner() else { return Ok(()) };
+    if owner_object(&job.store, owner).await.map_err(refused)?.is_none()
+        && Box::pin(catalog(&job.store, &image)).await.map_err(refused)?.of(owner).next().is_some()
+    {
+        let object = OwnerObject { owner: owner.clone(), adopter: None };
+        job.store.put(&owner_key(owner), vec![object.encode().into()]).await.map_err(refused)?;
+    }
+    Ok(())
 }
 
 async fn back_up(
     job: &Job,
     nodes: &Nodes,
     mut kafka: Session,
-    origin: &Origin,
-    state: State,
+    (origin, state): (&Origin, State),
+    is_store_full: bool,
 ) -> Result<(), Failure> {
-    nodes.await_ready().await;
     let mut local = nodes.site.session(PATIENCE)?;
     let configs = mirror::configs(job)?;
     let is_new = !nodes.image().mirrors.contains_key(MIRROR);
@@ -241,7 +400,11 @@ async fn back_up(
         return Err(origin::continued_elsewhere(job));
     }
     job.directory.save(&state)?;
+    local.renew();
+    Box::pin(crate::quorum::upgrade::raise_all(&mut local)).await?;
+    nodes.await_image(|image| image.metadata_level() >= HELD_LEVEL).await;
     let has_same_topics = Box::pin(mirror::apply(job, nodes, &mut local, configs)).await?;
-    println!("{}", origin.announcement(job));
-    Box::pin(watch::Watch::new(job, nodes, (local, kafka), state, has_same_topics)?.run()).await
+    println!("{}\n{}", origin.announcement(job), job.terms());
+    let watch = watch::Watch::new(job, nodes, (local, kafka), state, has_same_topics)?;
+    Box::pin(watch.run(is_store_full)).await
 }

@@ -6,10 +6,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker::api::remote::backup::Backup;
 use common::config::tiering::{SYSTEM_ENABLE, TIER_NEW_TOPICS};
 use common::metadata::MetadataImage;
-use common::metadata::tier::MOST_POINTS;
-use common::words::{duration_ms, some_of};
+use common::words::some_of;
 use kagami_mirror::reason::evidence::ms;
 use tokio::time::sleep;
 
@@ -25,8 +25,7 @@ use crate::topic::key_values;
 
 /// A mirror copies no ACL of a super user, so no user of Kafka should have this name.
 const USER: &str = "kagami-backup-run";
-const WINDOW: &str = "remote.log.restore.window.ms";
-const DEFAULT_WINDOW_MS: i64 = 3 * 24 * 3_600_000;
+pub const WINDOW: &str = "remote.log.restore.window.ms";
 /// Another value of such a key could open a port, or would not fit the rest of the process.
 const FIXED_KEYS: [&str; 14] = [
     "listener",
@@ -58,24 +57,6 @@ pub fn check_arguments(arguments: &Arguments) -> Result<(), Failure> {
     let fixed = some_of(fixed.map(|(key, _)| key));
     if !fixed.is_empty() {
         return Err(Failure::usage(format!("--override: the command itself sets {fixed}")));
-    }
-    let window = overrides.iter().rfind(|(key, _)| key == WINDOW).and_then(|(_, value)| value.parse().ok());
-    let window_ms = window.unwrap_or(DEFAULT_WINDOW_MS);
-    // After each restart, the sweep waits for three intervals. With longer ones, frequent runs would never delete.
-    if ms(arguments.every) > window_ms / 3 {
-        return Err(Failure::usage(format!(
-            "--every may be at most a third of the restore window of {}. With --once, leave it out",
-            duration_ms(window_ms)
-        )));
-    }
-    // The list also has the points of starts and of renewed topics.
-    let shortest_ms = window_ms / (MOST_POINTS as i64 * 9 / 10);
-    if ms(arguments.every) < shortest_ms {
-        return Err(Failure::usage(format!(
-            "--every: the restore window would need too many points. Give at least {}, or shorten the window with \
-             --override {WINDOW}=MILLISECONDS",
-            duration_ms(shortest_ms + 1_000)
-        )));
     }
     Ok(())
 }
@@ -114,16 +95,18 @@ fn settings(job: &Job, partitions: usize) -> Result<Vec<(String, String)>, Failu
     // A new copy with its own retention gets this, or Kafka's value if that is longer.
     settings.extend(job.choice.keep_ms.map(|keep_ms| ("log.retention.ms", keep_ms.to_string())));
     let settings = settings.into_iter().map(|(key, value)| (key.to_owned(), value));
-    Ok(settings.chain(key_values(&arguments.overrides)?).collect())
+    let window = (WINDOW.to_owned(), job.kept_window_ms().to_string());
+    Ok(settings.chain(key_values(&arguments.overrides)?).chain([window]).collect())
 }
 
 impl Nodes {
+    /// The inner error is that of a node that cannot read its files.
     pub async fn start(
         job: &Job,
         origin: &Origin,
         state: &State,
         partitions: usize,
-    ) -> Result<Nodes, Failure> {
+    ) -> Result<Result<Nodes, Failure>, Failure> {
         let (ports, cluster_id) = (Ports::free()?, &state.claim.cluster_id);
         if !matches!(origin, Origin::Directory) {
             job.directory.clear()?;
@@ -142,11 +125,18 @@ impl Nodes {
         if let Some(address) = &job.arguments.metrics {
             setup.broker.set("metrics.listener", address.as_str());
         }
-        setup.takes_orders = true;
-        let cluster = Box::pin(setup.start(None)).await?;
+        setup.is_backup = true;
+        let cluster = match Box::pin(setup.try_start(None)).await? {
+            Ok(cluster) => cluster,
+            Err(damage) => return Ok(Err(damage)),
+        };
         let site = Site::parse(&cluster.bootstrap, "the broker")?
             .with_client_file(Some(&job.directory.client_file()));
-        Ok(Nodes { cluster, site })
+        Ok(Ok(Nodes { cluster, site }))
+    }
+
+    pub fn backup(&self) -> Backup<'_> {
+        self.cluster.broker.backup()
     }
 
     pub fn image(&self) -> Arc<MetadataImage> {

@@ -1,12 +1,15 @@
 //! Decides from what the process starts, and refuses a start that could harm a backup. It only reads.
 
+use broker::tier::points::account::Account;
 use broker::tier::points::folders::owners_of;
 use broker::tier::points::rebuild::choice::NoChoice;
 use broker::tier::points::rebuild::{FindError, FoundPoint, find};
-use common::words::{clock, duration, duration_ms};
+use common::words::{clock, duration};
 
-use super::claim::{self, Claim};
+use super::believed_time::BelievedTime;
+use super::claim::{self, Claim, Memory};
 use super::directory::State;
+use super::window::{Window, flag_value};
 use super::{Job, MIRROR, refused};
 use crate::failure::Failure;
 use crate::storage::random_uuid;
@@ -15,17 +18,22 @@ pub enum Origin {
     /// A new backup.
     Nothing,
     Directory,
-    /// The directory is empty, and the store has this point.
+    /// The directory is empty, out of date or damaged, and the store has this point.
     Store {
         owner: String,
         point: i64,
         time_ms: i64,
+        was_empty: bool,
     },
 }
 
 impl Origin {
-    /// Also gives the state of this start, with its new claim.
-    pub async fn find(job: &Job, kafka_cluster_id: &str) -> Result<(Origin, State), Failure> {
+    /// Also gives the state of this start, with its new claim. `is_spoiled`: the nodes could not use the directory.
+    pub async fn find(
+        job: &Job,
+        kafka_cluster_id: &str,
+        is_spoiled: bool,
+    ) -> Result<(Origin, State), Failure> {
         let store = job.store.config().url.to_string();
         let unusable = |error: &dyn ToString| refused(format!("{store}: {}", error.to_string()));
         let saved = job.directory.load()?;
@@ -41,10 +49,7 @@ impl Origin {
             }
             Err(error) => return Err(unusable(&error)),
         };
-        let next = |earlier: Option<&Claim>, cluster_id: String| {
-            Claim::after(earlier, cluster_id, job.arguments.every, job.choice.keep_ms)
-        };
-        if let Some(saved) = saved {
+        if let Some(saved) = &saved {
             require_same_kafka(job, Some(&saved.kafka_cluster_id), kafka_cluster_id)?;
             let own = &saved.claim;
             let is_own_store = match &found {
@@ -52,14 +57,23 @@ impl Origin {
                 None => !owners_of(&job.store, &own.cluster_id).await.map_err(|it| unusable(&it))?.is_empty(),
             };
             if !is_own_store {
-                return Err(of_another_store(job, &saved));
+                return Err(of_another_store(job, saved));
             }
-            if found.as_ref().is_some_and(|found| own.yields_to(found)) {
+            let successor = found.as_ref().filter(|found| own.yields_to(found));
+            if successor
+                .and_then(|it| it.memory.directory.as_ref())
+                .is_some_and(|it| *it != job.directory.path)
+            {
                 return Err(continued_elsewhere(job));
             }
-            require_same_keep(job, own.keep_ms)?;
-            let claim = next(found.as_ref().or(Some(own)), own.cluster_id.clone());
-            return Ok((Origin::Directory, State { claim, ..saved }));
+            if successor.is_none() && !is_spoiled {
+                require_same_keep(job, own.keep_ms)?;
+                // The store may have taken no writes.
+                let earlier = found.as_ref().filter(|it| it.generation >= own.generation).unwrap_or(own);
+                let claim = next_claim(job, Some(earlier), own.cluster_id.clone(), None)?;
+                let has_shortened = own.keep_ms > job.choice.keep_ms;
+                return Ok((Origin::Directory, State { claim, has_shortened, ..saved.clone() }));
+            }
         }
 
         let point = match Box::pin(find(&job.store, None, None)).await {
@@ -70,27 +84,31 @@ impl Origin {
             require_own_kind(job, point, kafka_cluster_id)?;
             require_same_keep(job, found.as_ref().and_then(|claim| claim.keep_ms))?;
         }
-        if point.is_some() || found.is_some() {
+        let is_own = saved
+            .as_ref()
+            .zip(found.as_ref())
+            .is_some_and(|(saved, found)| saved.claim.process == found.process);
+        if (point.is_some() || found.is_some()) && !is_own {
             require_silence(job, found.as_ref()).await?;
         }
         let cluster_id = point.as_ref().map_or_else(random_uuid, |it| it.name.owner.cluster_id.to_string());
         let state = State {
             store: store.clone(),
             kafka_cluster_id: kafka_cluster_id.to_owned(),
-            claim: next(found.as_ref(), cluster_id),
+            claim: next_claim(job, found.as_ref(), cluster_id, point.as_ref())?,
+            has_shortened: found.as_ref().is_some_and(|claim| claim.keep_ms > job.choice.keep_ms),
             reported_point: point.as_ref().map(|point| point.name.offset.0),
         };
-        let Some(FoundPoint { id, name, summary, snapshot, .. }) = point else {
+        let Some(FoundPoint { id, name, summary, .. }) = point else {
             return Ok((Origin::Nothing, state));
         };
-        if snapshot.tiers.points.iter().any(|listed| listed.owner != name.owner) {
-            eprintln!(
-                "warning: the directory was lost twice within the restore window. After each loss, the backup deletes \
-                 nothing for a whole window, so the store can grow without a limit. Give --directory a disk that lasts."
-            );
-        }
         Ok((
-            Origin::Store { owner: name.owner.id.to_string(), point: id, time_ms: summary.written_ms },
+            Origin::Store {
+                owner: name.owner.id.to_string(),
+                point: id,
+                time_ms: summary.written_ms,
+                was_empty: saved.is_none(),
+            },
             state,
         ))
     }
@@ -100,12 +118,36 @@ impl Origin {
         match self {
             Origin::Nothing => format!("Beginning a backup of {kafka} in {store}."),
             Origin::Directory => format!("Continuing the backup of {kafka} in {store}."),
-            Origin::Store { time_ms, .. } => format!(
-                "The directory was empty. Continuing the backup of {kafka} in {store} from its restore point of {}.",
+            Origin::Store { time_ms, was_empty, .. } => format!(
+                "The directory was {}. Continuing the backup of {kafka} in {store} from its restore point of {}.",
+                if *was_empty { "empty" } else { "out of date or damaged" },
                 clock(*time_ms, job.began_ms)
             ),
         }
     }
+}
+
+/// Without a claim, the newest point tells the window and the time.
+fn next_claim(
+    job: &Job,
+    earlier: Option<&Claim>,
+    cluster_id: String,
+    point: Option<&FoundPoint>,
+) -> Result<Claim, Failure> {
+    let Memory { window, time, matched, .. } = earlier.map(|claim| claim.memory.clone()).unwrap_or_default();
+    let of_point =
+        point.and_then(|it| Account::of(&it.snapshot).window_ms).map(|ms| Window { ms, chosen_ms: None });
+    let window = Window::choose(&job.arguments.window_wish()?, window.or(of_point))?;
+    let time = time.or(point.map(|it| BelievedTime::new(it.summary.written_ms)));
+    // Of a backup of 0.7.0 nothing is believed until its newest point has been read.
+    let time = time.or(earlier.is_none().then(|| BelievedTime::new(job.began_ms)));
+    let memory = Memory {
+        window: Some(window),
+        time: time.map(|time| time.at_start(job.began_ms, window.ms)),
+        directory: Some(job.directory.path.clone()),
+        matched,
+    };
+    Ok(Claim { memory, ..Claim::after(earlier, cluster_id, job.arguments.every, job.choice.keep_ms) })
 }
 
 fn of_another_store(job: &Job, saved: &State) -> Failure {
@@ -154,16 +196,9 @@ fn require_own_kind(job: &Job, point: &FoundPoint, kafka_cluster_id: &str) -> Re
 
 fn require_same_keep(job: &Job, earlier_ms: Option<i64>) -> Result<(), Failure> {
     match earlier_ms.filter(|_| earlier_ms > job.choice.keep_ms && !job.arguments.delete_older_records) {
-        Some(earlier_ms) => Err(shorter_keep(&format!("--keep {}", keep_value(earlier_ms)))),
+        Some(earlier_ms) => Err(shorter_keep(&format!("--keep {}", flag_value(earlier_ms)))),
         None => Ok(()),
     }
-}
-
-/// In the largest unit that divides it, so that the user can copy it.
-fn keep_value(keep_ms: i64) -> String {
-    let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1_000, "s"), (1, "ms")];
-    let fitting = units.into_iter().find(|(unit_ms, _)| keep_ms % unit_ms == 0);
-    fitting.map_or_else(|| duration_ms(keep_ms), |(unit_ms, unit)| format!("{}{unit}", keep_ms / unit_ms))
 }
 
 /// `earlier` is the flag of the earlier run.

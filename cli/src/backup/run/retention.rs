@@ -5,13 +5,10 @@ use std::collections::BTreeMap;
 use common::config::topic::deleting::is_longer;
 use common::metadata::record::ConfigResourceType;
 
-use super::mirror::delete_topic;
 use super::nodes::Nodes;
-use super::renewal::set_aside_ms;
 use super::{Job, MIRROR};
 use crate::failure::Failure;
 use crate::session::Session;
-use crate::status::observe::now_ms;
 use crate::topic::alter::alter;
 use crate::topic::configs::{TOPICS_IN_A_REQUEST, of_topics};
 
@@ -28,14 +25,6 @@ pub async fn apply(
     may_shorten: bool,
 ) -> Result<(), Failure> {
     let image = nodes.image();
-    // The retention alone would never empty a compacted topic.
-    for topic in image.topics.by_id.values().filter(|topic| topic.mirror.is_none()) {
-        let keep_ms = job.choice.keep_ms.unwrap_or(0);
-        if set_aside_ms(&topic.name).is_some_and(|since_ms| now_ms().saturating_sub(since_ms) > keep_ms) {
-            delete_topic(nodes, local, topic.id).await?;
-            println!("Deleted {} from the backup, because its time of --keep is over.", topic.name);
-        }
-    }
     let Some(keep_ms) = job.choice.keep_ms.map(|keep_ms| keep_ms.to_string()) else { return Ok(()) };
     let copies = image.topics.by_id.values().filter(|it| it.is_copy_in(MIRROR) && !it.is_orphan_in(MIRROR));
     let names =

@@ -4,25 +4,33 @@ use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use std::time::Duration;
 
-use broker::tier::points::due_for_adoption;
+use broker::tier::points::account::Account;
 use broker::tier::points::format::{PointName, Summary};
 use broker::tier::points::reading::{self, ReadError};
+use broker::tier::points::wipes::is_deleted_at_source;
+use broker::tier::store;
 use common::ids::{MetadataOffset, TopicId, TopicIdPartition};
+use common::metadata::MetadataImage;
+use common::names::is_valid_topic_name;
 use common::words::{clock, count, duration, some_of, total};
+use kagami_mirror::reason::bearing::{Bearing, Lack, Mark, Place};
 use kagami_mirror::reason::evidence::ms;
 use kagami_mirror::status::backup::uncopied_offsets;
 use protocol::mirror::cut_detail::NO_CUTS;
-use protocol::restore::AdoptOwnerRequest;
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::believed_time::BelievedTime;
 use super::directory::State;
 use super::missed::Ledger;
 use super::nodes::Nodes;
 use super::problems::Problems;
 use super::readiness::{self, Wait};
-use super::{Job, MIRROR, PATIENCE, lost, mirror, refused, renewal, retention};
+use super::{Job, MIRROR, mend_owner, mirror, refused, renewal, repair, retention, tending};
 use crate::admin::gather::{MirrorLook, look_with_verdict};
+use crate::admin::metadata::topic_names_at;
+use crate::backup::acceptances::{Acceptances, matching};
+use crate::backup::reading::Judged;
 use crate::failure::Failure;
 use crate::output;
 use crate::session::Session;
@@ -34,10 +42,18 @@ const SHORT_PAUSE: Duration = Duration::from_millis(250);
 const LONG_PAUSE: Duration = Duration::from_secs(10);
 /// `--once` gives up after so long without progress, or earlier if it knows of a problem.
 const LONGEST_STANDSTILL: Duration = Duration::from_secs(3_600);
-/// Each try lists the objects of the earlier owner.
-const POINTS_BETWEEN_ADOPTIONS: u32 = 6;
+/// Each tending reads all points, and lists all objects.
+const LONGEST_TENDING_PAUSE_MS: i64 = 3_600_000;
+/// The pause is at least so many times the length of a tending.
+const TENDING_REST: u32 = 10;
+const SETTLING_POINTS: usize = 3;
+const SETTLING_PAUSE: Duration = Duration::from_secs(2);
 /// Longer than the broker tries to write a point.
 const POINT_PATIENCE: Duration = Duration::from_secs(330);
+
+const SWEEP_INTERVAL: &str = "remote.log.sweep.interval.ms";
+const IF_FULL: &str = "If the store is full, add space, or shrink the backup with --delete-older-records and either \
+    --exclude, a shorter --window or a shorter --keep";
 
 /// When regular work is due next.
 struct Timer(Instant);
@@ -50,6 +66,36 @@ impl Timer {
         }
         is_due
     }
+}
+
+/// When one of these changes, the store is tended at once.
+#[derive(PartialEq)]
+struct Signs {
+    wipes: Vec<(TopicId, MetadataOffset)>,
+    /// All topics of the newest point, each with whether Kafka has deleted it and the point has all of it.
+    topics: Vec<(TopicId, bool)>,
+    acceptances: Vec<String>,
+    has_damage: bool,
+    is_store_failing: bool,
+}
+
+impl Signs {
+    /// A new topic or the end of a trouble is no reason to tend.
+    fn covers(&self, now: &Signs) -> bool {
+        let (before, after) = (BTreeSet::from_iter(&self.topics), BTreeSet::from_iter(&now.topics));
+        before.is_subset(&after)
+            && after.difference(&before).all(|(_, is_deleted)| !is_deleted)
+            && now.wipes.iter().all(|wipe| self.wipes.contains(wipe))
+            && now.acceptances.iter().all(|key| self.acceptances.contains(key))
+            && now.has_damage <= self.has_damage
+            && now.is_store_failing <= self.is_store_failing
+    }
+}
+
+/// The newest point, and how many topics Kafka has deleted.
+fn news_of(image: &MetadataImage) -> (Option<MetadataOffset>, usize) {
+    let deleted = image.topics.by_id.values().filter(|topic| is_deleted_at_source(topic));
+    (image.tiers.points.back().map(|point| point.offset), deleted.count())
 }
 
 pub struct Watch<'a> {
@@ -65,7 +111,14 @@ pub struct Watch<'a> {
     newest: Option<(i64, Summary)>,
     /// The topics of which Kafka has deleted records before a point had them.
     missed: BTreeSet<String>,
-    known_wipes: BTreeSet<(TopicId, MetadataOffset)>,
+    /// What the last tending has seen, and when the next is due anyway.
+    tended: Option<Signs>,
+    tending_at: Instant,
+    acceptances: (Timer, Vec<String>),
+    reads_all: bool,
+    has_lost_objects: bool,
+    /// Without `--keep`, Kafka has all records of a copy. So a new copy replaces lost objects that no repair has.
+    unrepaired: BTreeSet<TopicId>,
     most_offsets: i64,
     /// Since then all copies have what Kafka had at the start.
     current_since: Option<Instant>,
@@ -95,7 +148,12 @@ impl<'a> Watch<'a> {
             ledger: Ledger::default(),
             newest: None,
             missed: BTreeSet::new(),
-            known_wipes: BTreeSet::new(),
+            tended: None,
+            tending_at: Instant::now(),
+            acceptances: (Timer(Instant::now()), Vec::new()),
+            reads_all: job.arguments.read_data,
+            has_lost_objects: false,
+            unrepaired: BTreeSet::new(),
             most_offsets: 0,
             current_since: None,
             order_at: Instant::now(),
@@ -105,8 +163,9 @@ impl<'a> Watch<'a> {
         })
     }
 
-    pub async fn run(mut self) -> Result<(), Failure> {
+    pub async fn run(mut self, is_store_full: bool) -> Result<(), Failure> {
         let (job, pause) = (self.job, LONG_PAUSE.min(self.job.arguments.every));
+        Box::pin(self.begin(is_store_full)).await?;
         let caught_up = Box::pin(self.catch_up(pause)).await;
         if job.arguments.once {
             return Box::pin(self.finish(caught_up, pause)).await;
@@ -114,18 +173,166 @@ impl<'a> Watch<'a> {
         println!(
             "A new point follows every {}. To check the backup: {}",
             duration(job.arguments.every),
-            output::next(format!("kagami backup check {}", job.store_name()))
+            job.check_command()
         );
-        let mut adoptions = Timer(Instant::now());
+        let mut news = news_of(&self.nodes.image());
         loop {
-            if adoptions.is_due(job.arguments.every * POINTS_BETWEEN_ADOPTIONS) {
-                Box::pin(self.adopt()).await;
+            let mut stepped = Box::pin(self.step()).await.map(drop);
+            stepped = stepped.and(Box::pin(self.add_deleted_copies()).await.map(drop));
+            stepped = stepped.and(Box::pin(self.tend_if_due()).await);
+            self.problems.look(self.nodes, stepped.err().as_ref()).await;
+            let _ = timeout(pause, async {
+                while news == news_of(&self.nodes.image()) {
+                    sleep(SHORT_PAUSE).await;
+                }
+            })
+            .await;
+            let before = std::mem::replace(&mut news, news_of(&self.nodes.image()));
+            if news.1 > before.1 {
+                self.nodes.backup().want_report();
             }
-            sleep(pause).await;
-            let stepped = Box::pin(self.step()).await;
-            let added = Box::pin(self.add_deleted_copies()).await;
-            self.problems.look(self.nodes, stepped.err().or(added.err()).as_ref()).await;
         }
+    }
+
+    /// Takes over what the newest point knew, and lets the broker write points.
+    async fn begin(&mut self, is_store_full: bool) -> Result<(), Failure> {
+        let (job, nodes) = (self.job, self.nodes);
+        // If no point can be read, a new one is needed all the more.
+        let newest = match Box::pin(tending::newest_point(job, nodes)).await {
+            Err(Failure::Refused(_)) => None,
+            other => other?,
+        };
+        let time_ms = newest.as_ref().map_or(job.began_ms, |it| it.summary.written_ms.min(job.began_ms));
+        let time = BelievedTime::new(time_ms).at_start(job.began_ms, job.window().ms);
+        job.memory.borrow_mut().time.get_or_insert(time);
+        let Account { marks, damaged, .. } = newest.map(|it| Account::of(&it.snapshot)).unwrap_or_default();
+        nodes.backup().tell(|told| {
+            told.account = Account { window_ms: Some(job.kept_window_ms()), marks: Vec::new(), damaged };
+            told.earlier_marks = marks.into_iter().filter(|mark| mark.lack != Lack::Unmatched).collect();
+            told.has_shortened = self.state.has_shortened;
+        });
+        Box::pin(self.note_unmatched(true)).await?;
+        if is_store_full {
+            let judged = Box::pin(tending::judge(job, nodes)).await?;
+            if let Some(judged) = &judged {
+                Box::pin(tending::act(job, nodes, &mut self.local, judged)).await?;
+            }
+            let swept = Box::pin(tending::sweep(job, nodes, judged.as_ref(), true)).await;
+            Box::pin(store::check(&job.store)).await.map_err(|why| refused(format!("{why}. {IF_FULL}")))?;
+            swept?;
+        }
+        Box::pin(mend_owner(job, nodes)).await?;
+        nodes.backup().tell(|told| told.has_begun = true);
+        Ok(())
+    }
+
+    /// A name that no topic has ever had is a mistake, and the backup would lack that topic without a word.
+    async fn note_unmatched(&mut self, warns: bool) -> Result<(), Failure> {
+        let (job, image) = (self.job, self.nodes.image());
+        let mut unmatched = Vec::from_iter(
+            job.arguments.topics.iter().filter(|it| !job.memory.borrow().matched.contains(*it)),
+        );
+        if unmatched.is_empty() {
+            return Ok(());
+        }
+        let at_kafka = if warns { topic_names_at(&mut self.kafka).await? } else { Vec::new() };
+        let held = image.tiers.held.values().map(|held| held.name.as_str());
+        let names = image
+            .topics
+            .by_name
+            .keys()
+            .map(|name| &**name)
+            .chain(held)
+            .chain(at_kafka.iter().map(String::as_str));
+        let names = BTreeSet::from_iter(names);
+        // A name with a dot is an expression too.
+        let has_matched =
+            |it: &str| !matching(it, &names).is_empty() || !matching(&format!("(?:{it})"), &names).is_empty();
+        job.memory.borrow_mut().matched.extend(unmatched.extract_if(.., |it| has_matched(it)).cloned());
+        let sentence =
+            |pattern: &str| format!("--topic '{pattern}' matches no topic that Kafka shows to this user");
+        unmatched.iter().filter(|_| warns).for_each(|pattern| eprintln!("warning: {}.", sentence(pattern)));
+        let names = unmatched.into_iter().filter(|it| is_valid_topic_name(it));
+        let marks =
+            names.map(|name| Mark { lack: Lack::Unmatched, topic: Some(name.clone()), text: sentence(name) });
+        self.nodes.backup().tell(|told| told.account.marks = marks.collect());
+        Ok(())
+    }
+
+    fn signs(&self) -> Signs {
+        let summary = self.newest.as_ref().map(|(_, summary)| summary);
+        let watch = summary.and_then(|summary| summary.watch.as_ref());
+        let late = summary.and_then(|it| it.moment.as_ref()).into_iter().flat_map(|it| it.late.keys());
+        let late = BTreeSet::from_iter(late.map(|id| id.topic_id));
+        let topics =
+            summary.into_iter().flat_map(|it| &it.topics).zip(watch.into_iter().flat_map(|it| &it.topics));
+        Signs {
+            wipes: watch
+                .into_iter()
+                .flat_map(|it| it.wipes())
+                .map(|it| (it.topic_id, it.whole_point))
+                .collect(),
+            topics: topics
+                .map(|(it, watched)| (it.id, watched.is_deleted_at_source && !late.contains(&it.id)))
+                .collect(),
+            acceptances: self.acceptances.1.clone(),
+            has_damage: self.problems.has(Bearing::Damage),
+            is_store_failing: self.problems.has(Bearing::Hinders(Place::Store)),
+        }
+    }
+
+    async fn tend_if_due(&mut self) -> Result<(), Failure> {
+        if self.acceptances.0.is_due(self.job.arguments.every) {
+            self.acceptances.1 =
+                Acceptances::read(&self.job.store).await.map_err(refused)?.0.into_keys().collect();
+        }
+        let (signs, began) = (self.signs(), Instant::now());
+        if self.tended.as_ref().is_some_and(|tended| tended.covers(&signs)) && began < self.tending_at {
+            self.tended = Some(signs);
+            return Ok(());
+        }
+        let (every_ms, asked_ms) =
+            (ms(self.job.arguments.every), self.job.arguments.overridden(SWEEP_INTERVAL)?);
+        let pause_ms = asked_ms
+            .unwrap_or(LONGEST_TENDING_PAUSE_MS)
+            .min(self.job.window().ms / 4)
+            .min(every_ms.saturating_mul(100));
+        let tended = Box::pin(self.tend(None)).await;
+        let pause =
+            if tended.is_ok() { Duration::from_millis(pause_ms.unsigned_abs()) } else { Duration::ZERO };
+        (self.tended, self.tending_at) =
+            (Some(signs), Instant::now() + pause.max(began.elapsed() * TENDING_REST));
+        tended.map(drop)
+    }
+
+    /// With `look_pause`, a repair is followed by a complete point. Returns the judgement of the newest point.
+    async fn tend(&mut self, look_pause: Option<Duration>) -> Result<Option<Judged>, Failure> {
+        let (job, nodes) = (self.job, self.nodes);
+        let is_store_full = self.problems.has(Bearing::Hinders(Place::Store));
+        Box::pin(mend_owner(job, nodes)).await?;
+        let mut judged = Box::pin(tending::judge(job, nodes)).await?;
+        let mut written = Ok(());
+        if let Some(before) = &judged {
+            let needs_point = Box::pin(tending::act(job, nodes, &mut self.local, before)).await?;
+            if !is_store_full {
+                let repaired = Box::pin(repair::run(job, nodes, &before.verdict, self.reads_all)).await?;
+                self.unrepaired =
+                    if job.choice.keep_ms.is_none() { repaired.unrepaired } else { BTreeSet::new() };
+                (self.reads_all, self.has_lost_objects) = (false, repaired.has_found_loss);
+                if let Some(pause) =
+                    look_pause.filter(|_| repaired.needs_point || !self.unrepaired.is_empty())
+                {
+                    self.current_since = None;
+                    written = Box::pin(self.catch_up(pause)).await;
+                    judged = Box::pin(tending::judge(job, nodes)).await?;
+                } else if needs_point || repaired.needs_point {
+                    written = self.order_point().await;
+                    judged = Box::pin(tending::judge(job, nodes)).await?;
+                }
+            }
+        }
+        Box::pin(tending::sweep(job, nodes, judged.as_ref(), is_store_full)).await?;
+        written.map(|()| judged)
     }
 
     /// Only `--once` gives up.
@@ -152,6 +359,13 @@ impl<'a> Watch<'a> {
             }
             if looks.is_due(look_pause) {
                 self.problems.look(self.nodes, failure.as_ref()).await;
+                // A copy that never catches up must not keep the store from shrinking, or an incident from being held.
+                if !self.job.arguments.once {
+                    let _ = Box::pin(self.tend_if_due()).await;
+                } else if self.problems.has(Bearing::Hinders(Place::Store)) && self.tended.is_none() {
+                    self.tended = Some(self.signs());
+                    let _ = Box::pin(self.tend(None)).await;
+                }
             }
             let patience = if self.problems.exist() {
                 self.job.arguments.every.max(2 * LONG_PAUSE)
@@ -186,7 +400,8 @@ impl<'a> Watch<'a> {
         let image = self.nodes.image();
         let copies = image.topics.by_id.values().filter(|topic| topic.is_copy_in(MIRROR));
         let unseen = copies.filter(|it| !described.contains(&(&*it.name, it.partitions.len() as i32 - 1)));
-        let stuck = renewal::stuck(&look.partitions).into_keys();
+        let stuck = renewal::stuck(&look.partitions, &image, &self.unrepaired).into_keys();
+        let stuck = stuck.filter_map(|id| Some(&*image.topic_by_id(id)?.name));
         let names = some_of(BTreeSet::from_iter(
             missing.iter().map(String::as_str).chain(stuck).chain(unseen.map(|it| &*it.name)),
         ));
@@ -216,7 +431,10 @@ impl<'a> Watch<'a> {
                 position: total(saved),
             }));
         }
-        let copies = summary.topics.iter().filter(|topic| renewal::set_aside_ms(&topic.name).is_none());
+        let copies = summary
+            .topics
+            .iter()
+            .filter(|it| image.topic_by_id(it.id).is_some_and(|it| it.is_copy_in(MIRROR)));
         let offsets = copies.flat_map(|topic| &topic.partitions).map(|it| it.end.0 - it.start.0);
         let (topics, time_ms) =
             (image.topics.by_id.values().filter(|it| it.is_copy_in(MIRROR)).count(), summary.written_ms);
@@ -228,34 +446,51 @@ impl<'a> Watch<'a> {
         );
         output::fields(json!({ "point": id, "time": common::words::rfc3339(time_ms) }));
         self.ledger.is_whole = true;
+        self.nodes.backup().tell(|told| told.has_shortened = false);
         Ok(None)
     }
 
     async fn finish(&mut self, caught_up: Result<(), Failure>, look_pause: Duration) -> Result<(), Failure> {
-        Box::pin(self.adopt()).await;
-        let lost = match caught_up {
-            Ok(()) => Box::pin(self.sweep_and_read_back(look_pause)).await,
-            Err(failure) => Err(failure),
-        };
+        let (job, may_repair) = (self.job, caught_up.is_ok());
+        let mut tended = Box::pin(self.tend(may_repair.then_some(look_pause))).await;
+        // A topic that Kafka has just deleted looks hidden for a moment, and the check would fail until the next run.
+        for _ in 0..SETTLING_POINTS {
+            let marks = tended.iter().flatten().flat_map(|judged| &judged.verdict.account.marks);
+            if !may_repair || marks.into_iter().all(|mark| mark.lack == Lack::Unmatched) {
+                break;
+            }
+            sleep(SETTLING_PAUSE).await;
+            self.order_point().await?;
+            tended = Box::pin(self.tend(None)).await;
+        }
         self.problems.look(self.nodes, None).await;
         self.problems.print(|_| true);
-        let losses = self.problems.losses();
-        if lost.is_ok() && !losses.is_empty() {
-            // The point may be older than the problem, and `backup check` sees only the point.
-            let _ = self.order_point().await;
-        }
         output::fields(json!({ "topics_with_missed_records": self.missed }));
         self.save_reported()?;
-        let lost = lost?;
+        let judged = caught_up.and(tended)?.ok_or_else(|| refused("the backup has no restore point"))?;
+        let open = BTreeSet::from_iter(judged.verdict.open().map(|it| &it.topic));
+        output::fields(json!({ "topics_with_incidents": open }));
+        if !open.is_empty() {
+            println!(
+                "Nobody has accepted the loss of records of {}. See: {}",
+                some_of(open),
+                job.check_command()
+            );
+        }
+        let mut lost = Box::pin(judged.lost(&job.store, true)).await?;
+        if self.has_lost_objects {
+            lost.extend(Box::pin(judged.lost(&job.store, false)).await?);
+        }
         if !lost.is_empty() {
             return Err(refused(format!(
-                "the store has lost objects of {}. To see what is missing and how to repair it, run: {}",
-                some_of(lost),
-                output::next(format!("kagami backup check {}", self.job.store_name()))
+                "the store has lost objects of {}, which no repair has brought back. To see what is missing, run: {}",
+                some_of(BTreeSet::from_iter(lost.iter().map(|it| &it.topic))),
+                job.check_command()
             )));
         }
-        if !losses.is_empty() {
-            return Err(refused(format!("the restore point lacks something: {}", losses.join(", and "))));
+        let marks = some_of(judged.verdict.account.marks.iter().map(|mark| &mark.text));
+        if !marks.is_empty() {
+            return Err(refused(format!("the restore point lacks something: {marks}")));
         }
         if self.missed.is_empty() {
             return Ok(());
@@ -267,24 +502,11 @@ impl<'a> Watch<'a> {
         )))
     }
 
-    /// Returns the topics of which the store lacks objects. The sweep tells the broker of them, which repairs what it can.
-    async fn sweep_and_read_back(&mut self, look_pause: Duration) -> Result<BTreeSet<String>, Failure> {
-        let lost_before = lost::topics(self.job, self.nodes).await?;
-        self.nodes.cluster.broker.points().sweep_orders.place().await.map_err(|why| {
-            refused(format!("the restore point is complete, but unused objects could not be deleted: {why}"))
-        })?;
-        if lost_before.is_empty() {
-            return Ok(lost_before);
-        }
-        println!("The store has lost objects of {}. Trying to upload them again.", some_of(lost_before));
-        lost::await_repair(self.job, self.nodes).await?;
-        self.current_since = None;
-        Box::pin(self.catch_up(look_pause)).await?;
-        lost::topics(self.job, self.nodes).await
-    }
-
     async fn step(&mut self) -> Result<MirrorLook, Failure> {
+        self.nodes.backup().believe(self.job.believed_time().now_ms());
         self.read_points().await?;
+        Box::pin(self.note_unmatched(false)).await?;
+        Box::pin(mirror::resume(self.nodes, &mut self.local)).await?;
         self.local.renew();
         let look = Box::pin(look_with_verdict(&mut self.local, MIRROR, NO_CUTS)).await?;
         Box::pin(self.renew_stuck_copies(&look)).await?;
@@ -300,18 +522,6 @@ impl<'a> Watch<'a> {
         Ok(look)
     }
 
-    /// The broker refuses in the first hour, and as long as the sweep would delete records that only an earlier owner
-    /// has. Its objects then simply stay.
-    async fn adopt(&mut self) {
-        for owner in due_for_adoption(&self.nodes.image()) {
-            let timeout_ms = PATIENCE.as_millis() as i32 * 10;
-            let request =
-                AdoptOwnerRequest { owner: owner.0, validate_only: false, timeout_ms, accepts_loss: false };
-            self.local.go_on_until(Instant::now() + PATIENCE * 11);
-            let _ = self.local.call(request).await;
-        }
-    }
-
     /// Asks Kafka only if the mirror has skipped a topic.
     async fn add_deleted_copies(&mut self) -> Result<Vec<String>, Failure> {
         if kagami_mirror::topics::skipped::stored(&self.nodes.image(), MIRROR).is_empty() {
@@ -321,21 +531,22 @@ impl<'a> Watch<'a> {
     }
 
     async fn renew_stuck_copies(&mut self, look: &MirrorLook) -> Result<(), Failure> {
-        let (image, mut stuck) = (self.nodes.image(), Vec::new());
-        for (name, cause) in renewal::stuck(&look.partitions) {
-            let is_described = |id: TopicId| look.partitions.iter().any(|it| it.topic_id == id.0);
-            let Some(copy) = image.topic(name).filter(|copy| is_described(copy.id)) else { continue };
-            stuck.push((copy, cause, renewal::offsets(&mut self.local, copy).await?));
+        let (image, mut all) = (self.nodes.image(), Vec::new());
+        for (id, stuck) in renewal::stuck(&look.partitions, &image, &self.unrepaired) {
+            let Some(copy) = image.topic_by_id(id) else { continue };
+            all.push((copy, stuck, renewal::offsets(&mut self.local, copy).await?));
         }
-        if stuck.is_empty() || !self.order_point_unless_resting().await? {
+        if all.is_empty() || !self.order_point_unless_resting().await? {
             return Ok(());
         }
-        let Some((point, summary)) = &self.newest else { return Ok(()) };
-        for (copy, cause, offsets) in stuck {
-            let at = (self.job, self.nodes, &mut self.local);
-            Box::pin(renewal::replace(at, (&**copy, cause, &offsets[..]), (*point, summary))).await?;
+        let Some(found) = Box::pin(tending::newest_point(self.job, self.nodes)).await? else { return Ok(()) };
+        for (copy, stuck, offsets) in all {
+            let sessions = (&mut self.local, &mut self.kafka);
+            Box::pin(renewal::replace((self.job, self.nodes), sessions, (copy, &stuck, &offsets), &found))
+                .await?;
+            self.unrepaired.remove(&copy.id);
         }
-        Ok(())
+        Box::pin(mirror::add_missing(self.job, self.nodes, &mut self.local, &mut self.kafka)).await.map(drop)
     }
 
     /// An order that does not help must not fill the list of points, so the pauses grow up to `--every`.
@@ -353,7 +564,7 @@ impl<'a> Watch<'a> {
 
     /// Afterwards `newest` is a point that began after this call.
     async fn order_point(&mut self) -> Result<(), Failure> {
-        let order = timeout(POINT_PATIENCE, self.nodes.cluster.broker.points().point_orders.place()).await;
+        let order = timeout(POINT_PATIENCE, self.nodes.backup().write_point()).await;
         let written = order.unwrap_or_else(|_| Err("the store does not answer".to_owned()));
         written.map_err(|why| refused(format!("cannot write a restore point: {why}")))?;
         self.read_points().await
@@ -380,24 +591,16 @@ impl<'a> Watch<'a> {
 
     fn report(&mut self, point: i64, summary: &Summary) {
         let (job, is_known) = (self.job, Some(point) == self.state.reported_point);
-        let counts =
-            |name: &str| !job.choice.is_repartition_topic(name) && renewal::set_aside_ms(name).is_none();
-        for topic in summary.topics.iter().filter(|topic| counts(&topic.name)) {
+        let image = self.nodes.image();
+        let counts = |id, name: &str| {
+            !job.choice.is_repartition_topic(name)
+                && image.topic_by_id(id).is_none_or(|it| it.mirror.is_some())
+        };
+        for topic in summary.topics.iter().filter(|topic| counts(topic.id, &topic.name)) {
             let Some(missed) = self.ledger.note(topic) else { continue };
             // A topic with a very short retention would get a line for each point.
             if self.missed.insert(topic.name.clone()) {
                 eprintln!("warning: Kafka has deleted records that the backup never got: {missed}.");
-            }
-        }
-        for wipe in summary.watch.iter().flat_map(|watch| watch.wipes()) {
-            if self.known_wipes.insert((wipe.topic_id, wipe.whole_point)) && !is_known {
-                eprintln!(
-                    "warning: {} has lost most of its records at Kafka. They stay for the restore window. To restore \
-                     them as of {}:\n  {}",
-                    wipe.topic,
-                    clock(wipe.whole_point_ms, now_ms()),
-                    output::next(job.restore_command(&wipe.topic, Some(wipe.whole_point.0)))
-                );
             }
         }
         if is_known {
@@ -411,7 +614,7 @@ impl<'a> Watch<'a> {
         if newest <= self.state.reported_point {
             return Ok(());
         }
-        self.state.reported_point = newest;
+        (self.state.reported_point, self.state.claim.memory) = (newest, self.job.memory());
         self.job.directory.save(&self.state)
     }
 }

@@ -124,6 +124,10 @@ impl StandingPatterns {
         is_brokers_own(name) && !self.named.iter().any(|named| named == name)
     }
 
+    pub fn includes(&self, name: &str) -> bool {
+        self.include.is_match(name)
+    }
+
     pub fn excludes(&self, name: &str) -> bool {
         self.exclude.is_match(name)
     }

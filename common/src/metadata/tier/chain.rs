@@ -23,16 +23,20 @@ pub struct RecordCounts {
     /// These two count each record once, and go on when a new chain replaces the old one.
     pub values: u64,
     pub tombstones: u64,
+    /// The keys that have a value at the end of the chain or the upload. Only a backup counts them.
+    pub keys: Option<u64>,
 }
 
-fields!(RecordCounts { records, values, tombstones });
+fields!(RecordCounts { records, values, tombstones, @8 keys });
 
 impl RecordCounts {
+    /// For a later part of the same log.
     pub fn plus(self, other: RecordCounts) -> RecordCounts {
         RecordCounts {
             records: self.records.saturating_add(other.records),
             values: self.values.saturating_add(other.values),
             tombstones: self.tombstones.saturating_add(other.tombstones),
+            keys: other.keys,
         }
     }
 }
@@ -182,7 +186,7 @@ impl ChainState {
                 cut_to: None,
                 counts: counts.map(|new| {
                     let earlier = old.as_ref().and_then(|old| old.counts).unwrap_or_default();
-                    new.plus(RecordCounts { records: 0, ..earlier })
+                    RecordCounts { records: 0, ..earlier }.plus(new)
                 }),
             },
             (None, Some(old)) if old.end() == from && old.cut_to.is_none() => Chain {

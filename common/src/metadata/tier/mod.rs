@@ -6,12 +6,13 @@
 //! point* is a snapshot of the metadata in the bucket. A `Mend` is a bucket repair, which replaces lost objects.
 //!
 //! `partition` has a log's ranges, and `packed` their short form. `chain` has the backup of a compacted log, and
-//! `owners` the owners and the points. `proposal` and `restore` are what brokers send to the controller's
-//! `control::tier`.
+//! `owners` the owners and the points. `held` has the topics that a backup keeps after an accident. `proposal` and
+//! `restore` are what brokers send to the controller's `control::tier`.
 //!
 //! The invariant: a partition's ranges reach from its log start to its remote end without a gap.
 
 mod chain;
+mod held;
 mod owners;
 mod packed;
 mod partition;
@@ -27,6 +28,7 @@ use super::image::{MetadataImage, TopicImage};
 use super::record::{CutKind, MetadataRecord};
 
 pub use chain::{CHAIN_LEVEL, Chain, ChainBase, ChainCommit, ChainState, RecordCounts, WIPES_LEVEL};
+pub use held::{HELD_LEVEL, HeldTopic, HeldTopics, LossCause};
 pub use owners::{EarlierOwner, MOST_POINTS, Owner, QUIET_BEFORE_ADOPTION_MS, RemoteStore, RestorePoint};
 pub use packed::PACKED_LEVEL;
 pub use partition::{Mark, OpenRun, PartitionTier, RemoteRange, Run};
@@ -57,6 +59,7 @@ pub struct Tiers {
     /// `remote.log.backup.compacted.enable` of the active controller.
     pub backs_up_compacted: bool,
     pub chains: imbl::OrdMap<TopicIdPartition, Arc<ChainState>>,
+    pub held: HeldTopics,
 }
 
 impl MetadataImage {
@@ -166,6 +169,7 @@ impl Tiers {
             restored,
             backs_up_compacted,
             chains,
+            held,
         } = self;
         let owners = earlier_owners.iter().map(|earlier| &earlier.owner).chain(owner);
         out.extend(owners.map(|owner| MetadataRecord::RemoteOwner { owner: owner.clone() }));
@@ -176,6 +180,7 @@ impl Tiers {
         out.extend(
             points.iter().map(|point| MetadataRecord::RestorePoint { point: point.clone(), dropped: 0 }),
         );
+        out.extend(held.values().map(|held| MetadataRecord::HeldTopic { held: held.clone() }));
         out.extend(last_run.map(|number| MetadataRecord::LastRun { number }));
         out.extend(partitions.iter().map(|(id, tier)| MetadataRecord::PartitionTier {
             topic_id: id.topic_id,

@@ -7,7 +7,7 @@ use crate::ids::*;
 use crate::metadata::fields::{Field, FieldError, Reader, Writer, fields};
 use crate::metadata::image::MetadataImage;
 
-use super::{ChainCommit, Mark, Owner, RemoteRange, TopicRestore};
+use super::{ChainCommit, HeldTopic, Mark, Owner, RemoteRange, TopicRestore};
 
 /// One item of the call ProposeTier.
 #[derive(Clone, Debug, PartialEq)]
@@ -39,6 +39,17 @@ pub enum TierProposal {
     /// After a rebuild: these partitions of `__consumer_offsets` have the offsets of the point.
     GroupsRebuilt {
         partitions: Vec<i32>,
+    },
+    /// These three come only from `kagami backup run`, which decides what its store keeps.
+    HoldTopic {
+        held: Arc<HeldTopic>,
+    },
+    ReleaseTopic {
+        point: MetadataOffset,
+        topic_id: TopicId,
+    },
+    ExpirePoints {
+        below: MetadataOffset,
     },
 }
 
@@ -194,6 +205,9 @@ variants!(TierProposal {
     4 ListPoint { point },
     5 RestoreTopic { restore, validate_only },
     10 GroupsRebuilt { partitions },
+    11 HoldTopic { held },
+    12 ReleaseTopic { point, topic_id },
+    13 ExpirePoints { below },
 });
 
 variants!(TierChange {

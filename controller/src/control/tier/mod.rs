@@ -61,6 +61,11 @@ pub fn propose(
             }
             TierProposal::GroupsRebuilt { partitions } => (groups_committed(&draft, partitions), false),
             TierProposal::ListPoint { point } => (points::list(&draft, point, wall_ms)?, false),
+            TierProposal::HoldTopic { held } => (points::hold(&draft, held)?, false),
+            TierProposal::ReleaseTopic { point, topic_id } => {
+                (points::release(&draft, *point, *topic_id), false)
+            }
+            TierProposal::ExpirePoints { below } => (points::expire(&draft, *below)?, false),
             TierProposal::RestoreTopic { restore: asked, validate_only } => {
                 (restore::restore_topic(&draft, settings, asked, random)?, *validate_only)
             }

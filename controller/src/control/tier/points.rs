@@ -1,6 +1,10 @@
 //! Adds a broker's new restore point to the list in the metadata, and drops points that have left the restore window.
+//! `kagami backup run` drops its points itself, and holds topics beyond them.
 
-use common::metadata::tier::{MOST_POINTS, NewPoint, RestorePoint};
+use std::sync::Arc;
+
+use common::ids::{MetadataOffset, TopicId};
+use common::metadata::tier::{HELD_LEVEL, HeldTopic, MOST_POINTS, NewPoint, RestorePoint};
 use common::metadata::{History, MetadataImage, MetadataRecord};
 use kagami_mirror::status::backup::is_judged_as_backup;
 use protocol::error_code::ErrorCode;
@@ -41,4 +45,26 @@ pub fn list(image: &MetadataImage, new: &NewPoint, wall_ms: i64) -> Decided {
     let point = RestorePoint { owner: owner.clone(), offset, term, listed_ms: wall_ms };
     let listed = MetadataRecord::RestorePoint { point, dropped: dropped as u8 };
     Ok([vec![listed], history::of_wipes(image, wall_ms, wiped)].concat())
+}
+
+fn at_held_level(image: &MetadataImage, record: MetadataRecord) -> Decided {
+    if image.metadata_level() < HELD_LEVEL {
+        return refuse(ErrorCode::UnsupportedVersion, format!("this needs metadata level {HELD_LEVEL}"));
+    }
+    Ok(vec![record])
+}
+
+pub fn hold(image: &MetadataImage, held: &Arc<HeldTopic>) -> Decided {
+    at_held_level(image, MetadataRecord::HeldTopic { held: held.clone() })
+}
+
+pub fn release(image: &MetadataImage, point: MetadataOffset, topic_id: TopicId) -> Vec<MetadataRecord> {
+    let is_held = image.tiers.held.contains_key(&(point, topic_id));
+    Vec::from_iter(is_held.then_some(MetadataRecord::ReleasedTopic { point, topic_id }))
+}
+
+/// The newest listed point always stays, because the next one is compared with it.
+pub fn expire(image: &MetadataImage, below: MetadataOffset) -> Decided {
+    let Some(newest) = image.tiers.points.back() else { return Ok(Vec::new()) };
+    at_held_level(image, MetadataRecord::ExpiredPoints { below: below.min(newest.offset) })
 }

@@ -30,7 +30,11 @@ pub(super) async fn start_kafka() -> Result<RealKafka> {
 pub async fn run() -> Result<()> {
     let kafka = start_kafka().await?;
     let side = Side::new(&kafka.bootstrap());
-    let cases: [Case<'_>; 14] = [
+    let cases: [Case<'_>; 12] = [
+        (
+            "all-recreated",
+            Box::pin(a_restore_after_a_recreation_prints_the_command_for_the_old_records(&side)),
+        ),
         ("ordinary", Box::pin(a_running_backup_can_be_restored(&side))),
         ("kills", Box::pin(a_kill_loses_nothing(&side))),
         ("lost-directory", Box::pin(a_lost_directory_is_continued_from_the_store(&side))),
@@ -40,9 +44,6 @@ pub async fn run() -> Result<()> {
         ("recreated", Box::pin(a_recreated_topic_is_copied_anew(&side))),
         ("keep", Box::pin(keep_outlasts_kafkas_deletions_and_a_gap(&side))),
         ("narrower", Box::pin(a_narrower_choice_needs_consent(&side))),
-        ("lost-object", Box::pin(the_advice_of_the_check_copies_a_lost_object_again(&side))),
-        ("emptied-object", Box::pin(an_empty_object_counts_as_lost_and_is_copied_again(&side))),
-        ("lost-compacted", Box::pin(once_fails_if_the_store_has_lost_a_compacted_topic(&side))),
         ("no-record", Box::pin(a_restore_from_before_the_first_upload_is_refused(&side))),
         ("outage", Box::pin(a_failing_store_is_reported_and_outlasted(&side))),
     ];
@@ -69,52 +70,6 @@ pub(super) async fn ensure_restored(
     let found = machine.restored(kafka.client(), topic).await?;
     ensure!(found == expected, "the restore of {topic} has {found:?}");
     Ok(())
-}
-
-async fn the_advice_of_the_check_copies_a_lost_object_again(kafka: &Side) -> Result<()> {
-    let (machine, check) = (begin(kafka, "holed").await?, format!("backup check {STORE} --read-data"));
-    machine.once(DATA, "", 0).await?;
-    machine.s3.keys("/logs/").iter().try_for_each(|key| machine.s3.delete(key).map(drop))?;
-    let advice = said(machine.sites.run(&check).await?, 1)?;
-    ensure!(advice.contains("with an empty --directory"), "{advice}");
-    machine.once("empty", "", 0).await?;
-    machine.sites.kagami(&check).await?;
-    ensure_restored(&machine, kafka, "holed", &values(&[("old", 5)])).await
-}
-
-async fn an_empty_object_counts_as_lost_and_is_copied_again(kafka: &Side) -> Result<()> {
-    let (machine, check) = (begin(kafka, "emptied").await?, format!("backup check {STORE}"));
-    machine.once(DATA, "", 0).await?;
-    let older = machine.s3.keys("/logs/").pop().context("no object")?;
-    kafka.write("emptied", 0, "new", 2).await?;
-    machine.once(DATA, "", 0).await?;
-    machine.s3.put(&older, Vec::new());
-    let advice = said(machine.sites.run(&check).await?, 1)?;
-    ensure!(
-        advice.contains("lost the offsets 0 to 4") && advice.contains("an empty --directory"),
-        "{advice}"
-    );
-    machine.once("empty", "", 0).await?;
-    machine.sites.kagami(&check).await?;
-    ensure_restored(&machine, kafka, "emptied", &values(&[("old", 5), ("new", 2)])).await
-}
-
-async fn once_fails_if_the_store_has_lost_a_compacted_topic(kafka: &Side) -> Result<()> {
-    let (machine, check) = (begin(kafka, "keyed").await?, format!("backup check {STORE} --read-data"));
-    let uploads = async || machine.once(DATA, "", 0).await.map(|_| machine.s3.keys("/logs/"));
-    let others = uploads().await?;
-    kafka.client().create_topic("keyed-table", 1, 1, &[("cleanup.policy", "compact")]).await?;
-    kafka.write_keys("keyed-table", 0, &[("ada", Some("London"))]).await?;
-    for key in uploads().await?.iter().filter(|key| !others.contains(key)) {
-        machine.s3.delete(key)?;
-    }
-    let told = machine.once(DATA, "", 1).await?;
-    ensure!(told.contains("lost objects of keyed-table") && told.contains("kagami backup check"), "{told}");
-    let advice = said(machine.sites.run(&check).await?, 1)?;
-    ensure!(advice.contains("with an empty --directory"), "{advice}");
-    machine.once("empty", "", 0).await?;
-    machine.sites.kagami(&check).await?;
-    ensure_restored(&machine, kafka, "keyed-table", &["London".to_owned()]).await
 }
 
 async fn a_restore_from_before_the_first_upload_is_refused(kafka: &Side) -> Result<()> {
@@ -155,7 +110,7 @@ async fn a_running_backup_can_be_restored(kafka: &Side) -> Result<()> {
     machine.await_offsets("shop", 7).await?;
     let said = stop(running, "TERM").await?;
     ensure!(!said.contains("warning"), "{said}");
-    ensure!(said.contains("after the last restore point is not in the backup yet"), "{said}");
+    ensure!(said.contains("A last restore point has what"), "{said}");
     let check = said.lines().find_map(|line| line.split_once("To check the backup: kagami "));
     machine.sites.kagami(check.context("no advice")?.1).await?;
     let listed = machine.sites.kagami(&format!("backup list {STORE}")).await?;
@@ -207,16 +162,12 @@ async fn a_lost_directory_is_continued_from_the_store(kafka: &Side) -> Result<()
     ensure!(machine.s3.keys("/logs/").len() == uploads.len() + 1, "it has uploaded the old records again");
     machine.await_offsets("lost", 5).await?;
 
-    let earlier = uploads[0].split("/logs/").next().context("no folder")?;
-    ensure!(machine.s3.keys("/adoption").is_empty(), "it has adopted within the first hour");
-    machine.s3.age(earlier, Duration::from_secs(7_200));
-    eventually("the adoption", LIMIT, || async { Ok(machine.s3.keys("/adoption").pop()) }).await?;
     let said = stop(running, "TERM").await?;
     ensure!(!said.contains("warning"), "{said}");
 
     machine.lose(&format!("{DATA}/kagami-nodes/controller"))?;
     let said = machine.once(DATA, "", 0).await?;
-    ensure!(said.contains("lost twice") && !said.contains("Waiting up to"), "{said}");
+    ensure!(said.contains("from its restore point") && !said.contains("Waiting up to"), "{said}");
     machine.sites.kagami(&format!("backup check {STORE} --read-data")).await?;
     ensure_restored(&machine, kafka, "lost", &values(&[("old", 5), ("new", 2)])[2..]).await
 }
@@ -264,8 +215,6 @@ async fn a_second_process_and_another_store_are_refused(kafka: &Side) -> Result<
 async fn the_run_that_copies_a_wipe_keeps_the_point_before_it(kafka: &Side) -> Result<()> {
     let (mut machine, short) = (begin(kafka, "night").await?, window(6, "--every 2s"));
     machine.arguments += " --exclude night-restored";
-    let said = machine.once(DATA, "--every 7d", 2).await?;
-    ensure!(said.contains("a third of the restore window"), "{said}");
     let (code, told) = machine.sites.json(&machine.line(DATA, &format!("--once {short}"))).await?;
     json_schema::check("backup-run", &told);
     ensure!(code == 0 && told["point"].is_i64(), "{told}");
@@ -282,6 +231,7 @@ async fn the_run_that_copies_a_wipe_keeps_the_point_before_it(kafka: &Side) -> R
     let found = machine.follow(kafka.client(), &said).await?;
     ensure!(found == values(&[("old", 5)]), "{found:?}");
 
+    machine.sites.kagami(&format!("backup accept {STORE} --topic night --yes")).await?;
     eventually("the sweep of a later run", LIMIT, || async {
         machine.once(DATA, &short, 0).await?;
         Ok(wiped.iter().all(|key| machine.s3.object(key).is_none()).then_some(()))
@@ -306,10 +256,11 @@ async fn once_fails_if_kafka_has_deleted_what_the_backup_never_got(kafka: &Side)
     );
     ensure!(!said.contains(PURGED), "{said}");
     machine.once(DATA, "", 0).await?;
+    machine.sites.kagami(&format!("backup accept {STORE} --topic missed --yes")).await?;
     ensure_restored(&machine, kafka, "missed", &values(&[("new", 2)])).await
 }
 
-async fn create_again(kafka: &Side, topic: &str) -> Result<()> {
+pub(super) async fn create_again(kafka: &Side, topic: &str) -> Result<()> {
     kafka.delete_topic(topic).await?;
     eventually("the new topic", LIMIT, || async {
         kafka.client().create_topic(topic, 1, 1, &[]).await.map(Some)
@@ -324,9 +275,31 @@ async fn a_recreated_topic_is_copied_anew(kafka: &Side) -> Result<()> {
     create_again(kafka, "again").await?;
     running.await_text("The topic again was deleted and created again at Kafka").await?;
     machine.await_offsets("again", 2).await?;
-    let found = machine.follow(kafka.client(), &stop(running, "TERM").await?).await?;
+    // A warning on standard error may be from the moment in which the name was free.
+    let printed = running.output();
+    stop(running, "TERM").await?;
+    let found = machine.follow(kafka.client(), &printed).await?;
     ensure!(found == values(&[("old", 5)]), "{found:?}");
+    machine.sites.kagami(&format!("backup accept {STORE} --topic again --yes")).await?;
     ensure_restored(&machine, kafka, "again", &values(&[("new", 2)])).await
+}
+
+async fn a_restore_after_a_recreation_prints_the_command_for_the_old_records(kafka: &Side) -> Result<()> {
+    let machine = begin(kafka, "anew").await?;
+    machine.once(DATA, "", 0).await?;
+    create_again(kafka, "anew").await?;
+    machine.once(DATA, "", 0).await?;
+    machine.lose(DATA)?;
+    machine.once(DATA, "", 0).await?;
+    kafka.delete_topic("anew").await?;
+    let restore = format!("restore --from {STORE} --to {ADMIN} --directory restoring --yes");
+    let refusal =
+        machine.sites.run_until(&restore, |told| !told.errors.contains("deleted the topic")).await?;
+    ensure!(refusal.code == 1 && refusal.output.contains("was deleted and created again"), "{refusal:?}");
+    machine.sites.follow_advice(&restore, 1).await?;
+    let records = Vec::from_iter(kafka.records("anew", 0, 0).await?.into_iter().filter_map(|it| it.value));
+    ensure!(records == values(&[("old", 5)]), "{records:?}");
+    Ok(())
 }
 
 async fn keep_outlasts_kafkas_deletions_and_a_gap(kafka: &Side) -> Result<()> {
@@ -360,7 +333,7 @@ async fn keep_outlasts_kafkas_deletions_and_a_gap(kafka: &Side) -> Result<()> {
 
     kafka.delete_records("kept", 0, 9).await?;
     let said = machine.once(DATA, "--exclude '.*-restored' --delete-older-records", 0).await?;
-    ensure!(said.contains("Deleted kept-until-") && said.contains("has 1 offset in 1 topic"), "{said}");
+    ensure!(said.contains("has 1 offset in 1 topic"), "{said}");
     Ok(())
 }
 

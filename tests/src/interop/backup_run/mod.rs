@@ -1,6 +1,9 @@
 //! `kagami backup run` against Apache Kafka. Each case has its own topics, store and directory.
 
+mod accidents;
 mod cases;
+mod mishaps;
+mod month;
 mod secured;
 mod stores;
 
@@ -9,7 +12,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
+pub use self::accidents::run as accidents;
 pub use self::cases::{run, small_disk};
+pub use self::mishaps::run as mishaps;
+pub use self::month::run as month;
 pub use self::secured::run as secured;
 pub use self::stores::run as stores;
 use super::restore::{committed, write_store_file};
@@ -22,6 +28,9 @@ use crate::sites::{Running, Sites};
 const LIMIT: Duration = Duration::from_secs(60);
 const CAUGHT_UP: &str = "The backup has caught up";
 const STORE: &str = "store.properties";
+const DAY_MS: i64 = 86_400_000;
+/// With it, a test can look for a value in the objects.
+const PLAIN: &str = "--override remote.log.compression.type=none";
 /// The file that the printed commands name.
 const ADMIN: &str = "kafka-admin.properties";
 
@@ -48,8 +57,7 @@ impl Machine {
 
     /// Returns when the process has caught up.
     async fn start(&self, directory: &str, more: &str) -> Result<Running> {
-        let mut running =
-            self.sites.spawn(&self.line(directory, &format!("--every 2s {}", window(3_600, more))))?;
+        let mut running = self.sites.spawn(&self.line(directory, &format!("--every 2s {more}")))?;
         running.await_text(CAUGHT_UP).await?;
         Ok(running)
     }
@@ -63,6 +71,51 @@ impl Machine {
         let said = self.once(directory, more, 1).await?;
         ensure!(said.contains(words) && !said.contains(CAUGHT_UP), "no refusal with {words:?}:\n{said}");
         Ok(())
+    }
+
+    /// One run on each of these days, counted from today. Returns what the last has printed.
+    async fn nights(&self, days: &[i64]) -> Result<String> {
+        let mut said = String::new();
+        for day in days {
+            self.sites.faults().skew_clock(day * DAY_MS)?;
+            said = self.once(cases::DATA, "", 0).await.with_context(|| format!("day {day}"))?;
+        }
+        Ok(said)
+    }
+
+    async fn check(&self, more: &str, code: i32) -> Result<String> {
+        said(self.sites.run(&format!("backup check {STORE} {more}")).await?, code)
+    }
+
+    fn keys_with(&self, value: &str) -> Vec<String> {
+        let has = |bytes: bytes::Bytes| bytes.windows(value.len()).any(|it| it == value.as_bytes());
+        self.s3.keys("/logs/").into_iter().filter(|key| self.s3.object(key).is_some_and(has)).collect()
+    }
+
+    fn stores(&self, value: &str) -> bool {
+        !self.keys_with(value).is_empty()
+    }
+
+    /// As a snapshot of the machine does, in either direction.
+    fn copy_folder(&self, from: &str, to: &str) -> Result<()> {
+        let _ = self.lose(to);
+        let mut copy = std::process::Command::new("cp");
+        ensure!(
+            copy.args(["-a", from, to]).current_dir(self.sites.directory()).status()?.success(),
+            "{copy:?}"
+        );
+        Ok(())
+    }
+
+    /// Until the running process has copied the first partition up to this offset.
+    async fn await_copy(&self, topic: &str, end: i64) -> Result<()> {
+        let line = format!("mirror describe --command-config {}/client.properties", cases::DATA);
+        eventually(&format!("the copy of {topic}"), LIMIT, || async {
+            let (_, rows) = self.sites.json(&line).await?;
+            let mut rows = rows.as_array().into_iter().flatten();
+            Ok(rows.any(|row| row["topic"] == topic && row["destination_offset"] == end).then_some(()))
+        })
+        .await
     }
 
     fn lose(&self, directory: &str) -> Result<()> {
@@ -101,7 +154,7 @@ impl Machine {
     }
 }
 
-/// A short `--every` needs a short window.
+/// The spelling of version 0.7.0.
 fn window(seconds: u32, more: &str) -> String {
     format!("--override remote.log.restore.window.ms={seconds}000 {more}")
 }

@@ -110,10 +110,23 @@ async fn what_kafka_hides_fails_the_run_and_the_check(
         let checked = super::said(machine.sites.run(&check).await?, 1)?;
         ensure!(said.contains(words) && checked.contains("Not copied: "), "{said}\n{checked}");
         let plan = machine.sites.run(&format!("restore --from {STORE} --to {ADMIN} --dry-run")).await?;
-        ensure!(plan.output.contains("When the point was written"), "{plan:?}");
+        ensure!(plan.output.contains("when the point was written"), "{plan:?}");
     }
     acls::set(kafka, all).await?;
-    machine.once(DATA, "", 0).await?;
+    let admin = machine.sites.directory().join(ADMIN).display().to_string();
+    let (servers, principal) = (kafka.bootstrap(Protocol::SaslSsl), format!("User:{}", "x".repeat(5_000)));
+    for (change, code) in [("--add", 1), ("--remove", 0)] {
+        let tool =
+            ["kafka-acls", "--bootstrap-server", &servers, "--command-config", &admin, "--force", change];
+        let acl = ["--allow-principal", &principal, "--operation", "Read", "--topic", ORDERS];
+        foreign::kafka_tool(&[&tool[..], &acl].concat()).await?.success(change)?;
+        machine.once(DATA, &quick, code).await?;
+        let told = machine.check("", code).await?;
+        if told.contains("the flag --no-acls") {
+            machine.once(DATA, "--no-acls", 0).await?;
+            machine.check("", 0).await?;
+        }
+    }
     machine.sites.kagami(&check).await.map(drop)
 }
 

@@ -553,7 +553,7 @@ impl Scene {
         // The plan shows the topic without its fillers once a point has their deletion.
         let plan = line(topic, "again", "--dry-run -o json");
         let told = self.sites.run_until(&plan, |told| told.output.contains("\"offsets\": 13")).await?;
-        ensure!(!told.output.contains("Wiped topics"), "{}", told.output);
+        ensure!(!told.output.contains("was wiped"), "{}", told.output);
         Ok(())
     }
 
@@ -633,27 +633,29 @@ impl Scene {
         Ok(())
     }
 
+    async fn advised_point(&self, line: &str) -> Result<String> {
+        let told = self.sites.run(line).await?;
+        let point = told.errors.rsplit_once(" --point ").and_then(|(_, rest)| rest.split_whitespace().next());
+        point.filter(|_| told.code == 1).map(str::to_owned).with_context(|| format!("no advice: {told:?}"))
+    }
+
     async fn the_plan_names_the_last_whole_point(&self) -> Result<()> {
-        let plan = self.sites.kagami(&line(WIPED, "whole", "--dry-run")).await?;
-        let flags = plan.split_once("To get them, add ").and_then(|(_, rest)| rest.split('.').next());
-        self.restore(WIPED, "whole", flags.with_context(|| plan.clone())?).await?;
+        let point = self.advised_point(&line(WIPED, "whole", "--dry-run")).await?;
+        self.restore(WIPED, "whole", &format!("--point {point}")).await?;
         let wanted = Vec::from_iter((0..5_i64).map(|offset| (offset, format!("lost-{offset}"))));
         self.ensure_has("whole", 0, &wanted).await
     }
 
     async fn a_restore_keeps_its_earlier_point_until_its_topic_is_deleted(&self) -> Result<()> {
         let dry_run = line(RENEWED, RENEWED, "--dry-run");
-        let plan = self.sites.kagami(&dry_run).await?;
-        let note = "renewed: deleted and created again. To get the earlier records, add --point ";
-        let point = plan.split_once(note).and_then(|(_, rest)| rest.split('.').next());
-        let point = point.with_context(|| plan.clone())?;
+        let point = self.advised_point(&dry_run).await?;
         self.kill_at("restore.ends@renewed", &line(RENEWED, RENEWED, &format!("--point {point}"))).await?;
         self.ensure_has(RENEWED, 0, &[(0, "earlier-0".to_owned())]).await?;
         let told = self.sites.kagami(&dry_run).await?;
         ensure!(told.contains(&format!("continues an unfinished restore from point {point},")), "{told}");
 
         self.delete_topic(RENEWED).await?;
-        let told = self.sites.kagami(&line(RENEWED, RENEWED, "")).await?;
+        let told = self.sites.kagami(&line(RENEWED, RENEWED, "--accept-loss")).await?;
         ensure!(told.contains("begins anew") && !told.contains("This continues"), "{told}");
         self.ensure_has(RENEWED, 0, &[(0, "later-0".to_owned())]).await
     }

@@ -95,10 +95,8 @@ impl<'a> RepairRun<'a> {
             log.config().producer_id_expiration_ms
         };
         let end = builder.end();
-        let built = builder
-            .compressing(attempt.partition.compresses_objects())
-            .finish(attempt.under, &epochs)
-            .map_err(failure)?;
+        let built =
+            attempt.partition.object_form()(builder).finish(attempt.under, &epochs).map_err(failure)?;
         let run = match &self.uploaded {
             Some(uploaded) => uploaded.run.clone(),
             None => self.open()?,

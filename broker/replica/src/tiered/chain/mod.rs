@@ -17,10 +17,12 @@ mod upload;
 use std::sync::Arc;
 
 use broker_log::CleanerBound;
-use broker_tier::chains::verdict::Verdict;
+use broker_tier::chains::keys::LiveKeys;
+use broker_tier::chains::verdict::{Spot, Verdict};
 use broker_tier::moment::Wish;
 use common::ids::{LeaderEpoch, MetadataOffset, Offset};
 use common::metadata::MetadataImage;
+use common::metadata::tier::RemoteRange;
 use kagami_reason::evidence::Observation;
 use protocol::restore::SavedEnd;
 use tokio::sync::Notify;
@@ -72,6 +74,10 @@ struct Progress {
     first_saved_at: Option<MetadataOffset>,
     cursor: Option<test_reads::Cursor>,
     verdict: Verdict,
+    /// The process of a backup could not read the chain there.
+    distrusted: Option<Spot>,
+    /// With the offset up to which they are counted.
+    keys: Option<(Offset, LiveKeys)>,
 }
 
 impl Chained {
@@ -145,6 +151,17 @@ impl ReplicaManager {
 }
 
 impl Partition {
+    /// The store lacks these offsets, or has damaged them. The leader uploads them again, or a whole new chain.
+    pub fn upload_again(&self, lost: RemoteRange) {
+        let mut inner = self.lock_for_job();
+        let Chained { task: Some(running), progress, is_wanted: true, .. } = &mut inner.tiered.chain else {
+            drop(inner);
+            return self.suspect_remote(lost.from..lost.end);
+        };
+        progress.distrusted = Some(Spot { run: lost.run, at: lost.from });
+        running.news.notify_one();
+    }
+
     /// Whether restore points shall hold this log as a chain.
     pub(super) fn has_chain(&self) -> bool {
         self.lock_for_job().tiered.chain.is_wanted

@@ -8,12 +8,13 @@ use broker_tier::chains::rules::{Cause, LeaderLog, Next};
 use broker_tier::marks::batch_mark;
 use broker_tier::ownership::OwnerProblem;
 use common::ids::{LeaderEpoch, Offset};
-use common::metadata::tier::{ChainChange, Run, TierChange, WIPES_LEVEL};
+use common::metadata::MetadataImage;
+use common::metadata::tier::{ChainChange, HELD_LEVEL, Run, TierChange, WIPES_LEVEL};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 
-use super::Chained;
+use super::{Chained, Progress};
 use crate::partition::{Inner, Partition};
 use crate::tiered::facts::Stall;
 use crate::tiered::lead::{LOOK_AGAIN, Lead};
@@ -119,6 +120,10 @@ impl ChainTask {
         self.partition.propose_tier(self.epoch, TierChange::Chain { change }).await.map_err(Stall::Controller)
     }
 
+    pub fn counts_keys(&self, image: &MetadataImage) -> bool {
+        image.metadata_level() >= HELD_LEVEL && self.partition.is_in_backup(image)
+    }
+
     /// The caller holds the log's lock, so the cleaner changes nothing before the caller has pinned the batches.
     pub fn decide(&mut self, inner: &Inner, log: &Log) -> Result<(Next, LeaderLog), Stall> {
         let end = log.last_batch_end();
@@ -132,10 +137,14 @@ impl ChainTask {
             chain.and_then(|chain| Some(log.standing(chain.end(), Some(batch_mark(chain.tier.mark?)))));
         let standing = standing.transpose().map_err(|error| Stall::Unreadable(error.to_string()))?;
         let missed = inner.missed_cleaning(log);
-        let is_unreadable =
-            chain.is_some_and(|chain| inner.tiered.chain.progress.verdict.rejects(&chain.tier));
-        let is_uncounted =
-            image.metadata_level() >= WIPES_LEVEL && chain.is_some_and(|chain| chain.counts.is_none());
+        let Progress { verdict, distrusted, .. } = &inner.tiered.chain.progress;
+        let is_unreadable = chain.is_some_and(|chain| {
+            verdict.rejects(&chain.tier) || distrusted.as_ref().is_some_and(|spot| spot.is_in(&chain.tier))
+        });
+        let is_uncounted = chain.is_some_and(|chain| match chain.counts {
+            Some(counts) => counts.keys.is_none() && self.counts_keys(&image),
+            None => image.metadata_level() >= WIPES_LEVEL,
+        });
         let seen = LeaderLog {
             log_start: log.log_start_offset(),
             high_watermark: inner.state.high_watermark().clamp(log.log_start_offset(), end),

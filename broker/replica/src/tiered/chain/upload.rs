@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use broker_log::refill::shows_cleaning;
 use broker_log::{PinnedBatches, ProducerState, SharedLog};
+use broker_tier::chains::keys::LiveKeys;
 use broker_tier::chains::rules::{Cause, Next};
 use broker_tier::chains::{CHAIN_EPOCH, counting};
 use broker_tier::format::{BuiltObject, ObjectBuilder};
@@ -22,6 +23,7 @@ use crate::tiered::object::{Failure, on_disk};
 
 /// Pinned segments take room on the disk after the cleaner has replaced them.
 const PUT_PATIENCE_MS: i64 = 600_000;
+const COUNTED_AT_ONCE_BYTES: usize = 4 << 20;
 
 struct Pinned {
     log: Arc<SharedLog>,
@@ -29,6 +31,9 @@ struct Pinned {
     may_have_gaps: bool,
     /// Where the records begin that no earlier chain had.
     new_from: Offset,
+    /// Up to the end of the commit, once the `earlier` batches are counted. `None`: this chain counts no keys.
+    keys: Option<LiveKeys>,
+    earlier: Option<PinnedBatches>,
     /// Covers the objects that the bucket has so far.
     commit: ChainCommit,
 }
@@ -48,13 +53,13 @@ impl ChainTask {
         let pinned_ms = partition.context.steady_ms();
         self.note_queued(false);
         let pinned = self.if_serving(|task, inner| task.pin(inner, &run, begins))??;
-        let Some(commit) = self.send(&run, pinned).await? else {
+        let Some((commit, keys)) = self.send(&run, pinned).await? else {
             self.flaw = Some(Cause::Cleaned);
             return Ok(());
         };
         drop(turns);
         fault::point("tier.chain.commit", partition.id).await;
-        let has_records = commit.mark.is_some();
+        let (has_records, end) = (commit.mark.is_some(), commit.end);
         let is_first = partition.context.image.load().chain(partition.id).is_none();
         self.propose(ChainChange::Commit { commit }).await?;
         (self.run, self.flaw) = (Some(run), None);
@@ -62,7 +67,7 @@ impl ChainTask {
         self.if_serving(|_, inner| {
             let (image, progress) = (partition.context.image.load(), &mut inner.tiered.chain.progress);
             let since_ms = progress.waits_since_ms.replace(pinned_ms).unwrap_or(pinned_ms);
-            progress.stall = None;
+            (progress.stall, progress.keys) = (None, keys.map(|keys| (end, keys)));
             if has_records {
                 progress.unsaved.note(image.offset, since_ms, image.tiers.points.back().map(|it| it.offset));
                 progress.first_saved_at = progress.first_saved_at.or(is_first.then_some(image.offset));
@@ -89,7 +94,8 @@ impl ChainTask {
     }
 
     /// Decides again, because the log may have changed while the task waited.
-    fn pin(&mut self, inner: &Inner, run: &Run, begins: bool) -> Result<Pinned, Failure> {
+    fn pin(&mut self, inner: &mut Inner, run: &Run, begins: bool) -> Result<Pinned, Failure> {
+        let counted = inner.tiered.chain.progress.keys.take();
         let log = inner.log.read();
         let (next, seen) = self.decide(inner, &log)?;
         let (from, may_have_gaps) = match next {
@@ -120,21 +126,33 @@ impl ChainTask {
             objects: 0,
             counts: (image.metadata_level() >= WIPES_LEVEL).then(RecordCounts::default),
         };
-        Ok(Pinned { log: inner.log.clone(), batches, may_have_gaps, new_from, commit })
+        let (keys, earlier) = match counted {
+            _ if !self.counts_keys(&image) => (None, None),
+            Some((end, keys)) if end == from && !begins => (Some(keys), None),
+            _ => (Some(LiveKeys::default()), Some(log.pin(seen.log_start..from)?)),
+        };
+        Ok(Pinned { log: inner.log.clone(), batches, may_have_gaps, new_from, keys, earlier, commit })
     }
 
     /// `None`: a cleaner has removed records that the chain needs.
-    async fn send(&mut self, run: &Run, mut pinned: Pinned) -> Result<Option<ChainCommit>, Failure> {
+    async fn send(
+        &mut self,
+        run: &Run,
+        mut pinned: Pinned,
+    ) -> Result<Option<(ChainCommit, Option<LiveKeys>)>, Failure> {
         let partition = self.partition.clone();
         let (tiering, objects) = (partition.tiering(), partition.own_objects()?);
+        while pinned.earlier.as_ref().is_some_and(|earlier| earlier.left_bytes() > 0) {
+            pinned = on_disk(tiering, move || pinned.count_earlier().map(|()| pinned)).await??;
+        }
         while pinned.batches.left_bytes() > 0 {
             // An object has at least one batch, however large that is.
             let batch_bytes = u64::from(pinned.log.read().config().max_message_bytes);
             let needed_bytes = pinned.batches.left_bytes().min(tiering.object_bytes.max(batch_bytes));
             let mut memory = objects.upload_memory().reserve(needed_bytes).await;
-            let (most_bytes, compresses) = (tiering.object_bytes as usize, partition.compresses_objects());
+            let (most_bytes, form) = (tiering.object_bytes as usize, partition.object_form());
             let (built, rest) =
-                on_disk(tiering, move || (pinned.next_object(most_bytes, compresses), pinned)).await?;
+                on_disk(tiering, move || (pinned.next_object(most_bytes, form), pinned)).await?;
             pinned = rest;
             let Some(built) = built? else { return Ok(None) };
             memory.shrink_to(built.object.size_bytes);
@@ -143,7 +161,11 @@ impl ChainTask {
                 *tiering.chain_turns.moved_ms.lock() = Some(partition.context.steady_ms());
             }
         }
-        Ok(Some(pinned.commit))
+        let Pinned { mut commit, keys, .. } = pinned;
+        if let Some(counts) = &mut commit.counts {
+            counts.keys = keys.as_ref().map(|keys| keys.count_from(commit.log_start));
+        }
+        Ok(Some((commit, keys)))
     }
 
     /// Each try sends the same bytes under the same name, because a failed request may still arrive.
@@ -181,16 +203,28 @@ impl ChainTask {
 }
 
 impl Pinned {
+    /// Blocks.
+    fn count_earlier(&mut self) -> Result<(), Failure> {
+        if let Some((earlier, keys)) = self.earlier.as_mut().zip(self.keys.as_mut()) {
+            keys.add(&earlier.read(&self.log, COUNTED_AT_ONCE_BYTES)?);
+        }
+        Ok(())
+    }
+
     /// Blocks. A restore replays all batches, so the trailer needs neither the earlier producers nor the epochs.
-    fn next_object(&mut self, most_bytes: usize, compresses: bool) -> Result<Option<BuiltObject>, Failure> {
+    fn next_object(
+        &mut self,
+        most_bytes: usize,
+        form: impl FnOnce(ObjectBuilder) -> ObjectBuilder,
+    ) -> Result<Option<BuiltObject>, Failure> {
         let (batches, commit) = (self.batches.read(&self.log, most_bytes)?, &mut self.commit);
         if !self.may_have_gaps && shows_cleaning(commit.end, &batches) {
             return Ok(None);
         }
         commit.bytes += batches.len() as u64;
         commit.counts = commit.counts.map(|counts| counts.plus(counting::count(&batches, self.new_from)));
-        let mut builder =
-            ObjectBuilder::new(commit.end, ProducerState::at(commit.end)).compressing(compresses);
+        self.keys.iter_mut().for_each(|keys| keys.add(&batches));
+        let mut builder = form(ObjectBuilder::new(commit.end, ProducerState::at(commit.end)));
         builder.push(batches)?;
         let built = builder.finish(CHAIN_EPOCH, &[])?;
         (commit.end, commit.mark) = (built.object.name.end, Some(mark_of(built.last_batch)));

@@ -20,6 +20,7 @@ use crate::tier::moment::{
     Moment, Note, Observed, Patience, Progress, Saved, end_at, history, in_snapshot, saved_partitions,
 };
 
+const HASTY_MS: i64 = 1_000;
 const NOTE_PATIENCE: Duration = Duration::from_secs(2);
 /// The leader reads headers of each partition.
 const SAVE_PATIENCE: Duration = Duration::from_secs(20);
@@ -55,19 +56,25 @@ impl<'a> Moments<'a> {
         Moments { broker, clock: SystemClock::new(), interval_ms, progress: HashMap::new() }
     }
 
-    /// After the groups were read.
-    pub async fn observe(&self, has_groups: bool) -> Observations {
+    pub fn steady_ms(&self) -> i64 {
+        self.clock.steady_ms()
+    }
+
+    /// After the groups were read. It waits for a while until each copy is complete up to `complete_from_ms`.
+    pub async fn observe(&self, has_groups: bool, complete_from_ms: Option<i64>) -> Observations {
         let ids = saved_partitions(&self.broker.metadata.image());
         let mut partitions: HashMap<_, _> = ids.into_iter().map(|id| (id, Observed::default())).collect();
-        let until_ms = self.clock.steady_ms() + Patience::of(self.interval_ms).moment_ms;
+        let (began_ms, patience_ms) = (self.clock.steady_ms(), Patience::of(self.interval_ms).moment_ms);
         let Round { notes, answered_ms: moment_ms, mut metadata_offset } = loop {
             let (round, mut is_good) = (self.note_ends().await, true);
             for (id, observed) in &mut partitions {
                 observed.note(round.notes.get(id).map(|(.., note)| *note));
                 is_good &=
                     observed.is_current(round.answered_ms) && (!has_groups || observed.are_results_stable());
+                is_good &= observed.at_moment.and_then(|note| note.complete_ms) >= complete_from_ms;
             }
-            if is_good || self.clock.steady_ms() >= until_ms {
+            let is_hasty = self.broker.points.told.borrow().is_hasty;
+            if is_good || self.clock.steady_ms() - began_ms >= if is_hasty { HASTY_MS } else { patience_ms } {
                 break round;
             }
             sleep(self.pause()).await;

@@ -20,6 +20,8 @@ use crate::tier::store::Store;
 
 /// The search for a point with a watch passes over so many that are unreadable or have none.
 const MOST_PASSED: usize = 100;
+/// Two clocks that differ by less are both taken for right.
+const MOST_AHEAD_MS: i64 = 3_600_000;
 /// As many as a finding lists in its JSON.
 const MOST_NAMED: usize = 100;
 
@@ -47,7 +49,7 @@ pub(super) async fn watch(
     defaults: &[ConfigMap],
 ) -> Vec<TopicId> {
     summary.watch = Some(Watch::of(snapshot, summary, defaults));
-    let (watch, new) = match compare(broker, objects, previous, summary).await {
+    let (watch, new) = match compare(broker, objects, previous, (summary, snapshot)).await {
         Ok(Some(concluded)) => concluded,
         Ok(None) => return Vec::new(),
         Err(error) => {
@@ -67,11 +69,14 @@ async fn compare(
     broker: &BrokerContext,
     objects: &Objects,
     previous: &mut Option<Watched>,
-    next: &Summary,
+    (next, snapshot): (&Summary, &MetadataImage),
 ) -> Result<Option<(Watch, Vec<Loss>)>, ReadError> {
-    recall(broker, objects.store(), previous).await?;
+    recall(broker, objects.store(), previous, next.written_ms).await?;
     let (Some(previous), image) = (previous, broker.metadata.image()) else { return Ok(None) };
-    let comparison = Comparison { previous_point: previous.name.offset, previous: &previous.summary, next };
+    let (previous_point, has_shortened) = (previous.name.offset, broker.points.told.borrow().has_shortened);
+    let renewed = snapshot.topics.by_id.values().filter(|topic| topic.created_at > previous_point);
+    let renewed = &renewed.map(|topic| topic.id).collect();
+    let comparison = Comparison { previous_point, previous: &previous.summary, next, renewed, has_shortened };
     let (removals, mut early) = (comparison.removals(), Default::default());
     if !removals.is_empty() {
         let snapshot = match previous.snapshot.take() {
@@ -81,7 +86,7 @@ async fn compare(
                 other => other?,
             },
         };
-        let now_ms = SystemClock::new().now_ms();
+        let now_ms = SystemClock::new().now_ms().max(previous.summary.written_ms);
         let survey = Survey { objects, comparison, previous: &snapshot, present: &image, now_ms };
         early = survey.early_offsets(&removals).await;
         previous.snapshot = Some(snapshot);
@@ -90,26 +95,36 @@ async fn compare(
     Ok(Some(comparison.conclude(&early, |point| point >= oldest)))
 }
 
-/// Another broker or another run of this one may have written the newest points.
-async fn recall(broker: &BrokerContext, store: &Store, known: &mut Option<Watched>) -> Result<(), ReadError> {
-    let image = broker.metadata.image();
-    known.take_if(|known| !is_listed(&image, &known.name));
+/// Another broker or another run of this one may have written the newest points. A point from the future took each
+/// removed record for overdue, so the comparison goes back to the point before it, if there is one.
+async fn recall(
+    broker: &BrokerContext,
+    store: &Store,
+    known: &mut Option<Watched>,
+    now_ms: i64,
+) -> Result<(), ReadError> {
+    let (image, mut from_future) = (broker.metadata.image(), None);
+    let is_past = |summary: &Summary| summary.written_ms <= now_ms.saturating_add(MOST_AHEAD_MS);
+    known.take_if(|known| !is_listed(&image, &known.name) || !is_past(&known.summary));
     let names = Vec::from_iter(image.tiers.points.iter().rev().take(MOST_PASSED).map(PointName::from));
     for name in names {
         if known.as_ref().is_some_and(|known| known.name == name) {
-            break;
+            return Ok(());
         }
         match reading::summary(store, &name).await {
-            Ok(summary) if summary.watch.is_some() => {
-                let found = Watched { name, summary, snapshot: None };
-                broker.points.note(|job| job.facts.wipes = found.wipes());
-                *known = Some(found);
+            Ok(summary) if summary.watch.is_some() && is_past(&summary) => {
+                *known = Some(Watched { name, summary, snapshot: None });
                 break;
+            }
+            Ok(summary) if summary.watch.is_some() && from_future.is_none() => {
+                from_future = Some(Watched { name, summary, snapshot: None });
             }
             Ok(_) | Err(ReadError::Unreadable { .. }) => {}
             Err(error) => return Err(error),
         }
     }
+    *known = known.take().or(from_future);
+    broker.points.note(|job| job.facts.wipes = known.iter().flat_map(Watched::wipes).collect());
     Ok(())
 }
 

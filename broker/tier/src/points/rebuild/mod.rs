@@ -16,6 +16,7 @@ pub mod groups;
 pub mod losses;
 pub mod whole_point;
 
+use bytes::Bytes;
 use common::ids::TopicId;
 use common::metadata::MetadataImage;
 use common::metadata::tier::Owner;
@@ -44,6 +45,7 @@ pub enum FindError {
     NoneReadable(i64, String),
 }
 
+#[derive(Clone)]
 pub struct FoundPoint {
     /// As `kagami remote points --config` shows it.
     pub id: i64,
@@ -51,6 +53,8 @@ pub struct FoundPoint {
     pub summary: Summary,
     pub snapshot: MetadataImage,
     pub groups: usize,
+    /// The section `Groups`.
+    pub group_bytes: Bytes,
     /// The ids of the newer points, each with the reason why it cannot be read.
     pub skipped: Vec<(i64, String)>,
     /// These have points too.
@@ -82,7 +86,7 @@ pub async fn find(store: &Store, owner: Option<&str>, point: Option<i64>) -> Res
     for name in candidates(&catalog, &backups, owner, point)? {
         let id = id_of(&name);
         match read_whole(store, &name).await {
-            Ok((summary, snapshot, groups)) => {
+            Ok((summary, snapshot, (groups, group_bytes))) => {
                 let other_owners = catalog.0.keys().filter(|other| **other != name.owner).cloned().collect();
                 let rehearsals =
                     backups.iter().filter(|it| *it.owner() != name.owner && it.is_rehearsal(&backups));
@@ -95,6 +99,7 @@ pub async fn find(store: &Store, owner: Option<&str>, point: Option<i64>) -> Res
                     summary,
                     snapshot,
                     groups,
+                    group_bytes,
                     skipped,
                     other_owners,
                     rehearsals,
@@ -129,7 +134,10 @@ async fn backups(store: &Store, catalog: &Catalog) -> Result<Vec<Backup>, StoreE
 }
 
 /// The new cluster lists the point, so its sweep and its coordinators need the other sections later.
-async fn read_whole(store: &Store, name: &PointName) -> Result<(Summary, MetadataImage, usize), ReadError> {
+async fn read_whole(
+    store: &Store,
+    name: &PointName,
+) -> Result<(Summary, MetadataImage, (usize, Bytes)), ReadError> {
     let point = StoredPoint::open(store, name).await?;
     for section in [Section::Lists, Section::Needs] {
         point.section(section).await?;
@@ -140,5 +148,5 @@ async fn read_whole(store: &Store, name: &PointName) -> Result<(Summary, Metadat
         let group = SavedGroup::take(&mut rest).map_err(|error| point.unreadable(error))?;
         groups += usize::from(group.kind == GroupKind::Consumer);
     }
-    Ok((point.summary().await?, point.snapshot().await?, groups))
+    Ok((point.summary().await?, point.snapshot().await?, (groups, bytes)))
 }

@@ -7,6 +7,8 @@ use common::metadata::tier::RecordCounts;
 use super::{Cause, Loss, Retention, Watch, WatchedTopic};
 use crate::points::format::{Input, put_list, put_text};
 
+const NOT_COUNTED: u64 = u64::MAX;
+
 impl Watch {
     pub(in crate::points) fn put(&self, out: &mut Vec<u8>) {
         put_list(out, &self.topics, |out, topic| {
@@ -17,7 +19,7 @@ impl Watch {
                 out.put_i64(left);
             }
             out.put_u8(topic.counts.is_some().into());
-            if let Some(RecordCounts { records, values, tombstones }) = topic.counts {
+            if let Some(RecordCounts { records, values, tombstones, .. }) = topic.counts {
                 [records, values, tombstones].into_iter().for_each(|count| out.put_u64(count));
             }
             out.put_slice(&[u8::from(topic.has_caught_up), u8::from(topic.is_deleted_at_source)]);
@@ -31,10 +33,23 @@ impl Watch {
             }
             out.put_u8(loss.is_wipe.into());
         });
+        // No chain counts its keys below metadata level 8, so an older reader never meets this list.
+        let keys = Vec::from_iter(self.topics.iter().map(|topic| topic.counts?.keys));
+        if keys.iter().any(Option::is_some) {
+            put_list(out, &keys, |out, keys| out.put_u64(keys.unwrap_or(NOT_COUNTED)));
+        }
     }
 
     pub(in crate::points) fn take(input: &mut Input<'_>) -> Option<Watch> {
-        Some(Watch { topics: input.list(topic)?, losses: input.list(loss)? })
+        let mut watch = Watch { topics: input.list(topic)?, losses: input.list(loss)? };
+        if input.is_empty() {
+            return Some(watch);
+        }
+        let keys = input.list(|input| input.array().map(u64::from_be_bytes))?;
+        for (topic, keys) in watch.topics.iter_mut().zip(&keys).filter(|(_, keys)| **keys != NOT_COUNTED) {
+            topic.counts.as_mut()?.keys = Some(*keys);
+        }
+        (keys.len() == watch.topics.len() && keys.iter().any(|keys| *keys != NOT_COUNTED)).then_some(watch)
     }
 }
 
@@ -57,7 +72,7 @@ fn retention(input: &mut Input<'_>) -> Option<Retention> {
 
 fn counts(input: &mut Input<'_>) -> Option<RecordCounts> {
     let mut count = || input.array().map(u64::from_be_bytes);
-    Some(RecordCounts { records: count()?, values: count()?, tombstones: count()? })
+    Some(RecordCounts { records: count()?, values: count()?, tombstones: count()?, keys: None })
 }
 
 fn topic(input: &mut Input<'_>) -> Option<WatchedTopic> {

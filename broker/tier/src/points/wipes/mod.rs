@@ -6,8 +6,8 @@
 //!
 //! - A record is removed *early* if the retention under which it was backed up would have kept it. That is so after
 //!   DeleteRecords or a shorter retention, and never after ordinary retention. `early` counts such records.
-//! - A *loss* begins when a topic loses records early between two points, or gets more tombstones than values. It names
-//!   the first of the two points, which is the *last whole point*.
+//! - A *loss* begins when a topic loses records early between two points, or has fewer keys with a value. It names
+//!   the first of the two points, which is the *last whole point*. Without a count of the keys, tombstones count.
 //! - An accident can last for several points, so the loss keeps a *balance*. Further losses raise it, and new records
 //!   lower it. The loss ends when the balance is used up, or has not risen for an hour.
 //! - A loss whose balance reaches about half of the last whole point is a *wipe*. It stays until that point expires.
@@ -34,11 +34,13 @@ const QUIET_MS: u64 = 3_600_000;
 const SMALLEST_SHARE: i64 = 50;
 /// Deleting one of two connectors is no wipe.
 const FEWEST_TOMBSTONES: i64 = 5;
-/// An application that deletes what it has read must not fill the history.
+/// An application that deletes what it has read must not fill the watch. The oldest wipe and the newest ones stay.
 const MOST_WIPES_OF_A_TOPIC: usize = 3;
 /// Kafka Streams deletes the records of these topics as soon as it has processed them.
 const REPARTITION_SUFFIXES: [&str; 3] =
     ["-repartition", "-subscription-registration-topic", "-subscription-response-topic"];
+/// Kafka Streams writes a tombstone for each window, session or buffered record that ends.
+const CHANGELOG_SUFFIX: &str = "-changelog";
 const UNNAMED_JOIN: &str = "-KTABLE-FK-JOIN-SUBSCRIPTION-";
 
 /// `i64::MAX` stands for no limit.
@@ -73,7 +75,7 @@ pub struct Loss {
     pub cause: Cause,
     pub whole_point: MetadataOffset,
     pub whole_point_ms: i64,
-    /// What that point has of the topic: offsets that were not overdue, or else the records of its chains.
+    /// What that point has of the topic: offsets that were not overdue, or else its keys or the records of its chains.
     pub size: i64,
     /// 0: the loss has ended.
     pub balance: i64,
@@ -120,7 +122,11 @@ impl Retention {
 /// `None`: the topic has no chain, or one that was not counted.
 pub fn counts_of(image: &MetadataImage, topic: &TieredTopic) -> Option<RecordCounts> {
     let chains = ids(topic).filter_map(|id| image.chain(id));
-    chains.map(|chain| chain.counts).reduce(|sum, counts| Some(sum?.plus(counts?))).flatten()
+    let add = |sum: RecordCounts, counts: RecordCounts| RecordCounts {
+        keys: sum.keys.zip(counts.keys).map(|(sum, keys)| sum.saturating_add(keys)),
+        ..sum.plus(counts)
+    };
+    chains.map(|chain| chain.counts).reduce(|sum, counts| Some(add(sum?, counts?))).flatten()
 }
 
 pub fn is_deleted_at_source(topic: &TopicImage) -> bool {
@@ -135,7 +141,7 @@ fn length(offsets: &Range<Offset>) -> i64 {
     offsets.end.0.saturating_sub(offsets.start.0).max(0)
 }
 
-fn is_repartition_topic(name: &str) -> bool {
+pub fn is_repartition_topic(name: &str) -> bool {
     REPARTITION_SUFFIXES.iter().any(|suffix| name.ends_with(suffix)) || name.contains(UNNAMED_JOIN)
 }
 
@@ -218,13 +224,20 @@ impl Step<'_> {
         (left > 0 && present.longest(longer) != present).then_some((longer, left))
     }
 
-    /// The new tombstones less the new values, and the records that the chains had before.
-    fn tombstones(&self, now: &WatchedTopic) -> Option<(i64, i64)> {
-        let (old, new) = self.was.counts.zip(now.counts).filter(|_| self.was.has_caught_up)?;
+    /// How many keys fewer have a value, and how many had one. Without a count of the keys, these are the new tombstones
+    /// less the new values, and the records that the chains had.
+    fn deleted_keys(&self, now: &WatchedTopic) -> Option<(i64, i64)> {
+        let counts = self.was.has_caught_up && !self.after.name.ends_with(CHANGELOG_SUFFIX);
+        let (old, new) = self.was.counts.zip(now.counts).filter(|_| counts)?;
+        let signed = |count: u64| i64::try_from(count).unwrap_or(i64::MAX);
+        if let Some((old, new)) = old.keys.map(signed).zip(new.keys.map(signed)) {
+            // The keys that went with the log start are judged as removed records.
+            let removed = self.removed_offsets().min((old - new).max(0));
+            return Some((old - new - removed, old - removed));
+        }
         // The counts begin again with a chain that was dropped.
         let (tombstones, values) =
             (new.tombstones.checked_sub(old.tombstones)?, new.values.checked_sub(old.values)?);
-        let signed = |count: u64| i64::try_from(count).unwrap_or(i64::MAX);
         Some((signed(tombstones) - signed(values), signed(old.records)))
     }
 }
@@ -235,6 +248,10 @@ pub struct Comparison<'a> {
     pub previous_point: MetadataOffset,
     pub previous: &'a Summary,
     pub next: &'a Summary,
+    /// The backup has copied these anew in between, so their two states have nothing to do with each other.
+    pub renewed: &'a HashSet<TopicId>,
+    /// The operator has given up the records that a longer `--keep` had saved.
+    pub has_shortened: bool,
 }
 
 impl<'a> Comparison<'a> {
@@ -246,6 +263,7 @@ impl<'a> Comparison<'a> {
         let topics =
             self.next.topics.iter().enumerate().filter(|(_, topic)| !is_repartition_topic(&topic.name));
         topics
+            .filter(|(_, topic)| !self.renewed.contains(&topic.id))
             .filter_map(|(place, after)| {
                 known.get(&after.id).map(|&(before, was)| (place, Step { before, was, after }))
             })
@@ -255,7 +273,7 @@ impl<'a> Comparison<'a> {
     /// Those of which `conclude` must know how many offsets went early.
     pub fn removals(self) -> Vec<Removal> {
         let mut removals = Vec::new();
-        for (_, step) in self.steps() {
+        for (_, step) in self.steps().into_iter().filter(|_| !self.has_shortened) {
             if step.removed_offsets().saturating_mul(SMALLEST_SHARE) >= step.offsets_before() {
                 let retention = step.retention();
                 removals.extend(step.removed().map(|(id, offsets)| Removal { id, offsets, retention }));
@@ -283,7 +301,7 @@ impl<'a> Comparison<'a> {
         for (place, step) in self.steps() {
             let Some(now) = watch.topics.get_mut(place) else { continue };
             now.has_caught_up |= step.was.has_caught_up;
-            now.former = step.former(now.retention);
+            now.former = step.former(now.retention).filter(|_| !self.has_shortened);
             let (own, early) =
                 (losses.entry(step.after.id).or_default(), early.get(&step.after.id).copied().unwrap_or(0));
             let overdue = step.removed_offsets().saturating_sub(early);
@@ -293,14 +311,19 @@ impl<'a> Comparison<'a> {
                 step.new_offsets(),
                 step.offsets_before().saturating_sub(overdue),
             );
-            let deleted =
-                step.tombstones(now).map(|(net, size)| (Cause::Tombstones, net.max(0), (-net).max(0), size));
+            let deleted = step
+                .deleted_keys(now)
+                .map(|(net, size)| (Cause::Tombstones, net.max(0), (-net).max(0), size));
             for (cause, lost, gained, size) in [removed].into_iter().chain(deleted) {
                 let Some(loss) = self.book(own, step.after, cause, (lost, gained), size) else { continue };
                 if !loss.is_wipe && loss.is_large() {
                     (loss.is_wipe, now.former) = (true, None);
                     new_wipes.push(loss.clone());
                 }
+            }
+            let wipes = Vec::from_iter((0..own.len()).filter(|place| own[*place].is_wipe));
+            if wipes.len() > MOST_WIPES_OF_A_TOPIC {
+                own.remove(wipes[1]);
             }
         }
         watch.losses =
@@ -321,14 +344,17 @@ impl<'a> Comparison<'a> {
         if let Some(place) = own.iter().position(|loss| loss.cause == cause && loss.balance > 0) {
             let loss = &mut own[place];
             loss.balance = loss.balance.saturating_add(lost).saturating_sub(gained).max(0);
-            if lost > 0 {
+            // A wipe that has stopped, or that would take more than its point has, must not swallow the next one.
+            if loss.is_wipe && (lost == 0 || loss.balance > loss.size.saturating_add(loss.size / 10)) {
+                loss.balance = 0;
+            } else if lost > 0 {
                 loss.risen_ms = self.next.written_ms;
             }
             if loss.balance > 0 {
                 return own.get_mut(place);
             }
         }
-        if lost == 0 || size <= 0 || own.iter().filter(|loss| loss.is_wipe).count() >= MOST_WIPES_OF_A_TOPIC {
+        if lost == 0 || size <= 0 {
             return None;
         }
         own.push(Loss {

@@ -14,6 +14,7 @@ struct Row {
     retention: Retention,
     counts: Option<RecordCounts>,
     has_caught_up: bool,
+    has_shortened: bool,
     points: Vec<Summary>,
     oldest_listed: i64,
     /// The last whole point of each alarm.
@@ -27,6 +28,7 @@ impl Row {
             retention: WEEK,
             counts: None,
             has_caught_up: true,
+            has_shortened: false,
             points: Vec::new(),
             oldest_listed: 0,
             alarms: Vec::new(),
@@ -49,7 +51,8 @@ impl Row {
         };
         if let Some(previous) = self.points.last() {
             let previous_point = MetadataOffset(self.points.len() as i64 - 1);
-            let comparison = Comparison { previous_point, previous, next: &next };
+            let (renewed, has_shortened) = (&HashSet::new(), self.has_shortened);
+            let comparison = Comparison { previous_point, previous, next: &next, renewed, has_shortened };
             let removals = comparison.removals().into_iter().filter(|it| it.retention == WEEK);
             let early = removals.map(|it| (ORDERS, length(&it.offsets) - overdue)).collect();
             let (watch, new) = comparison.conclude(&early, |point| point.0 >= self.oldest_listed);
@@ -72,9 +75,19 @@ impl Row {
                 records: values + tombstones,
                 values,
                 tombstones,
+                keys: None,
             });
             self.counts = Some(counts);
             self.point_with(0..(counts.values + counts.tombstones) as i64, 0);
+        }
+        self
+    }
+
+    /// Each point with the keys that have a value. It shows no tombstone.
+    fn keys(&mut self, all: impl IntoIterator<Item = u64>) -> &mut Row {
+        for keys in all {
+            self.counts = Some(RecordCounts { records: 10_000, keys: Some(keys), ..RecordCounts::default() });
+            self.point_with(0..10_000, 0);
         }
         self
     }
@@ -121,12 +134,35 @@ fn a_former_retention_counts_only_for_the_records_of_its_time() {
 }
 
 #[test]
-fn a_topic_that_is_filled_and_wiped_again_raises_at_most_three_alarms() {
+fn each_wipe_of_a_topic_raises_an_alarm_and_the_oldest_and_the_newest_ones_stand() {
     let mut row = Row::new("orders");
     row.points(
         (0..5).flat_map(|turn| [(turn * 100, turn * 100 + 100), (turn * 100 + 100, turn * 100 + 100)]),
     );
-    assert_eq!(row.alarms, [0, 2, 4]);
+    assert_eq!((&row.alarms, row.standing()), (&vec![0, 2, 4, 6, 8], vec![0, 6, 8]));
+}
+
+#[test]
+fn a_wipe_does_not_swallow_the_next_one() {
+    assert_eq!(Row::new("orders").points([(0, 100), (100, 150), (150, 150)]).alarms, [0, 1]);
+    assert_eq!(Row::new("orders").points([(0, 100), (60, 100), (60, 101), (101, 101)]).alarms, [0, 2]);
+}
+
+#[test]
+fn keys_that_vanish_raise_an_alarm_without_any_tombstone_unless_the_topic_is_a_changelog() {
+    assert_eq!(Row::new("table").keys([100, 100, 0]).alarms, [1]);
+    assert_eq!(Row::new("table").keys([100, 80, 59]).alarms, [0]);
+    assert_eq!(Row::new("table").keys([100, 61, 100, 70]).alarms, [0; 0]);
+    assert_eq!(Row::new("shop-sessions-changelog").keys([100, 0]).alarms, [0; 0]);
+}
+
+#[test]
+fn what_the_operator_gives_up_is_no_wipe_now_or_later() {
+    let mut row = Row::new("orders");
+    row.points([(0, 100)]);
+    (row.retention, row.has_shortened) = (SECOND, true);
+    row.points([(60, 100)]).has_shortened = false;
+    assert_eq!(row.points([(100, 100)]).alarms, [0; 0]);
 }
 
 #[test]
@@ -145,7 +181,7 @@ fn only_tombstones_for_about_half_of_a_log_that_are_not_replaced_raise_an_alarm(
 
 #[test]
 fn the_bytes_of_a_watch_are_fixed() {
-    let counts = Some(RecordCounts { records: 1, values: 2, tombstones: 3 });
+    let counts = Some(RecordCounts { records: 1, values: 2, tombstones: 3, keys: None });
     let topic = WatchedTopic {
         retention: SECOND,
         former: Some((WEEK, 9)),

@@ -373,6 +373,25 @@ pub fn batches() -> Vec<MetadataBatch> {
                 }
                 .into(),
             },
+            MetadataRecord::HeldTopic {
+                held: common::metadata::tier::HeldTopic {
+                    name: "orders".to_owned(),
+                    id: TopicId(Uuid::from_bytes([11; 16])),
+                    point: common::ids::MetadataOffset(7),
+                    point_ms: 8,
+                    cause: common::metadata::tier::LossCause::Deleted,
+                    seen_ms: 9,
+                    ranges: Vec::new(),
+                    snapshot: vec![1, 2],
+                    groups: vec![3],
+                }
+                .into(),
+            },
+            MetadataRecord::ReleasedTopic {
+                point: common::ids::MetadataOffset(7),
+                topic_id: TopicId(Uuid::from_bytes([11; 16])),
+            },
+            MetadataRecord::ExpiredPoints { below: common::ids::MetadataOffset(7) },
             MetadataRecord::RestoredTopic {
                 topic_id: TopicId(Uuid::from_bytes([11; 16])),
                 ends: vec![common::metadata::tier::RestoredEnd {

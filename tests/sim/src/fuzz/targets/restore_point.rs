@@ -1,12 +1,17 @@
 //! The parts of a restore point, and the note of an adoption. The target `metadata` has its snapshot.
 
+use std::sync::Arc;
+
 use broker::tier::moment::Moment;
+use broker::tier::points::account::Account;
 use broker::tier::points::compression::{compress, decompress};
 use broker::tier::points::format::*;
 use broker::tier::points::release::Release;
 use broker::tier::points::wipes::{Cause, Loss, Retention, Watch, WatchedTopic};
 use bytes::Bytes;
 use common::ids::{BrokerId, MetadataOffset, Offset, OwnerId, RunId, Term, TopicId, TopicIdPartition};
+use common::metadata::MetadataImage;
+use common::metadata::record::{ConfigResource, ConfigResourceType};
 use common::metadata::tier::{Owner, RecordCounts, RemoteRange, Run};
 
 use crate::fuzz::{Target, Trail, bound};
@@ -36,7 +41,7 @@ impl Target for RestorePoints {
                 topics: vec![WatchedTopic {
                     retention: Retention { ms: 1, bytes: 1_000 },
                     former: Some((Retention::UNLIMITED, 400)),
-                    counts: Some(RecordCounts { records: 400, values: 300, tombstones: 100 }),
+                    counts: Some(RecordCounts { records: 400, values: 300, tombstones: 100, keys: Some(50) }),
                     has_caught_up: true,
                     is_deleted_at_source: false,
                 }],
@@ -71,7 +76,8 @@ impl Target for RestorePoints {
         let newest_points = vec![(OwnerId::ZERO, MetadataOffset(9))];
         let release = Release { adopter: OwnerId::ZERO, at: MetadataOffset(12), newest_points };
         let others = [encode_footer(300_000), Bytes::from(release.encode()), packed.into(), frame.into()];
-        parts.iter().chain(&others).map(|part| part.to_vec()).collect()
+        let account = Bytes::from("000 acls orders=no ACLs\ndamaged=00\nwindow.ms=604800000");
+        parts.iter().chain(&others).chain([&account]).map(|part| part.to_vec()).collect()
     }
 
     fn repair(&self, input: &mut Vec<u8>, random: &mut Random) {
@@ -110,6 +116,13 @@ impl Target for RestorePoints {
             trail.accept();
             assert_eq!(bytes, input, "each section has one encoding");
         }
+        let (text, mut snapshot) = (String::from_utf8_lossy(input), MetadataImage::default());
+        let entries = text.lines().filter_map(|line| line.split_once('=')).take(8);
+        let resource = ConfigResource { resource_type: ConfigResourceType::Broker, name: "uncopied".into() };
+        snapshot
+            .configs
+            .insert(resource, Arc::new(entries.map(|(key, it)| (key.to_owned(), it.to_owned())).collect()));
+        assert!(Account::of(&snapshot).marks.iter().all(|mark| !mark.text.contains(char::is_control)));
         let (mut rest, mut bytes) = (input, Vec::new());
         while let Ok(group) = SavedGroup::take(&mut rest) {
             trail.accept();

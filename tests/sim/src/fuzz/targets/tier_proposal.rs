@@ -57,7 +57,12 @@ fn chain_commit(from: i64, end: i64) -> ChainCommit {
         mark,
         bytes: 900,
         objects: 1,
-        counts: Some(common::metadata::tier::RecordCounts { records: 10, values: 6, tombstones: 4 }),
+        counts: Some(common::metadata::tier::RecordCounts {
+            records: 10,
+            values: 6,
+            tombstones: 4,
+            keys: Some(2),
+        }),
     }
 }
 
@@ -157,6 +162,7 @@ impl Target for TierProposals {
         seeds.extend([
             TierProposal::DrawOwner,
             TierProposal::GroupsRebuilt { partitions: vec![0, 2] },
+            TierProposal::ExpirePoints { below: common::ids::MetadataOffset(3) },
             TierProposal::ConfirmOwner { owner: adopter, url: "s3://tier".into() },
             TierProposal::Adopt { adoption, validate_only: false },
             TierProposal::ListPoint {

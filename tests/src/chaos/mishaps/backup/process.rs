@@ -79,7 +79,7 @@ async fn restore(scene: &Scene, line: &str) -> Result<String> {
     }
 }
 
-/// Runs each printed restore once, and then declares the incidents as intended. Returns when the check passes.
+/// Runs each printed restore once, and then accepts the incidents. Returns when the check passes.
 pub(super) async fn follow_advice(
     scene: &Scene,
     before: &Backup,
@@ -87,11 +87,11 @@ pub(super) async fn follow_advice(
     story: &mut Vec<String>,
 ) -> Result<()> {
     let check = format!("kagami backup check {} --read-data", scene.berlin.cluster.properties(1).display());
-    let (mut followed, mut excuse) = (BTreeSet::new(), String::new());
+    let mut followed = BTreeSet::new();
     let (mut calm_from, deadline) = (believed_from + STEADY, Instant::now() + RECOVERY);
     loop {
         sleep(POLL).await;
-        let told = scene.operator.shell(&format!("{check}{excuse}")).await?;
+        let told = scene.operator.shell(&check).await?;
         if told.code == 0 && Instant::now() >= calm_from {
             return Ok(());
         } else if told.code == 0 {
@@ -109,9 +109,8 @@ pub(super) async fn follow_advice(
                 ensure_returned(scene, &before.point.flags(), &before.records).await?;
             }
         }
-        let mut words = told.output.split_whitespace().skip_while(|word| *word != "--intended-until");
-        if let Some(time) = words.nth(1) {
-            excuse = format!(" --intended-until {time}");
+        for line in told.output.lines().map(str::trim).filter(|it| it.starts_with("kagami backup accept ")) {
+            scene.operator.succeed(&format!("{line} --yes")).await.context(Rule::AdviceWorks)?;
         }
         calm_from = believed_from.max(Instant::now() + STEADY);
     }

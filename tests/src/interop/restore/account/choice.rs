@@ -1,6 +1,6 @@
 //! Which point and which topics a whole restore takes.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use common::process::clock::{Clock as _, SystemClock};
 use common::words::rfc3339;
 
@@ -8,17 +8,11 @@ use super::source::{ACCESS, BILLING, EVENTS, LARGE, NEW_TOPIC, ORDERS, SCHEMAS, 
 use super::{DAY_MS, Scene, state_of};
 
 impl Scene {
-    pub(super) async fn the_deletion_of_all_topics_leads_to_the_point_before_it(&self) -> Result<()> {
+    pub(super) async fn deleted_topics_that_the_point_has_whole_need_no_flag(&self) -> Result<()> {
         let _s3 = self.begin_with(&self.saved.after_disaster).await?;
-        self.refused(&format!("--exclude {NEW_TOPIC} --accept-loss"), "add --point ").await?;
-        let told = self.refused("", "add --point ").await?;
-        let point = told["restore"]["point_before_losses"]
-            .as_i64()
-            .with_context(|| format!("no point in {told:#}"))?;
-        // The urgent topic comes first, and does not hide that the others were deleted.
+        // The urgent topic comes first, and does not hide the others.
         self.restore(&format!("--topic {LARGE}"), 0).await?;
-        self.refused("", "add --point ").await?;
-        self.restore(&format!("--point {point}"), 0).await?;
+        self.restore(&format!("--exclude {NEW_TOPIC}"), 0).await?;
         self.ensure_everything().await
     }
 

@@ -35,7 +35,7 @@ impl Scene {
         let point = told["restore"]["point_before_losses"]
             .as_i64()
             .with_context(|| format!("no point in {told:#}"))?;
-        ensure!(told["error"].to_string().contains(&format!("add --point {point}.")), "{told:#}");
+        ensure!(told["error"].to_string().contains(&format!(" --point {point} ")), "{told:#}");
         ensure!(self.lyon.configs(ORDERS).await.is_err(), "the refused command has created a topic");
         self.restore(&format!("--point {point}"), 0).await?;
         self.ensure_has(SCHEMAS, 0, &self.saved.records[&(SCHEMAS, 0)][..100]).await?;

@@ -91,7 +91,7 @@ pub async fn run() -> Result<()> {
         ("swept", Box::pin(scene.records_that_only_kafka_still_has_are_kept())),
         ("damaged-point", Box::pin(scene.a_damaged_newest_point_is_not_passed_over_in_silence())),
         ("flaky-store", Box::pin(scene.the_plan_survives_errors_of_the_store())),
-        ("disaster", Box::pin(scene.the_deletion_of_all_topics_leads_to_the_point_before_it())),
+        ("disaster", Box::pin(scene.deleted_topics_that_the_point_has_whole_need_no_flag())),
         ("urgent-first", Box::pin(scene.the_urgent_topic_can_come_first())),
         (
             "receipts",

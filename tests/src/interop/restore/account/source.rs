@@ -155,12 +155,8 @@ async fn delete_all(sites: &Sites, kafka: &Side, copy: &Side) -> Result<()> {
     kafka.client().create_topic(NEW_TOPIC, 1, 1, &[]).await?;
     kafka.write(NEW_TOPIC, 0, "new", 1).await?;
     caught_up(&mut kafka.client(), &mut copy.client(), NEW_TOPIC, 1, LIMIT).await?;
-    let plan = "restore --from store.properties --to paris --directory state --dry-run -o json";
-    let has_only_one = |output: &str| {
-        let told = serde_json::from_str::<serde_json::Value>(output).unwrap_or_default();
-        told["restore"]["topics"].as_array().is_some_and(|topics| topics.len() == 1)
-    };
-    sites.run_until(plan, |told| has_only_one(&told.output)).await?;
+    let are_all_deleted = |output: &str| output.matches("\"kind\": \"deleted\"").count() == TOPICS.len();
+    sites.run_until("backup list store.properties -o json", |told| are_all_deleted(&told.output)).await?;
     sites.await_next_point().await.map(drop)
 }
 
