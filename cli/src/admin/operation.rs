@@ -71,7 +71,7 @@ impl Operation {
         format!("mirror {}", self.request.mirror_name.as_str())
     }
 
-    pub async fn start_stored(self, session: &mut Session) -> Result<(), Failure> {
+    pub async fn start_stored(self, session: &mut Session) -> Result<DescribedOperation, Failure> {
         let what = self.subject();
         let Operation { mut request, is_all, shown, .. } = self;
         request.topics.take_if(|_| is_all);
@@ -94,7 +94,7 @@ impl Operation {
                 "{what}: {NOTHING_CHANGED}another command came after this command began ({})",
                 why.unwrap_or("a cancel")
             ))),
-            _ => Ok(()),
+            _ => Ok(watched.told),
         }
     }
 
@@ -104,7 +104,7 @@ impl Operation {
             return Ok(());
         }
         self.request.validate_only = true;
-        Box::pin(self.start_stored(session)).await
+        Box::pin(self.start_stored(session)).await.map(drop)
     }
 }
 

@@ -98,6 +98,7 @@ async fn begin_failover(view: &Arc<View>, watched: &Watched, action: &Action) ->
     }
     let choices = Choices {
         fence_source: action.fence_source,
+        no_fence_source: false,
         fewer_replicas: action.accept_fewer_replicas,
         two_writers: action.accept_two_writers,
     };

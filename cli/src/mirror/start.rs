@@ -11,7 +11,7 @@ impl Operation {
         if !stores_operations(session).await? {
             return self.send_as_older_request(session).await;
         }
-        self.start_stored(session).await
+        self.start_stored(session).await.map(drop)
     }
 
     pub async fn send_as_older_request(self, session: &mut Session) -> Result<(), Failure> {

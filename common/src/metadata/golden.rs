@@ -687,6 +687,7 @@ fn operation() -> super::operations::MirrorOperation {
             source_cluster_id: "id".into(),
             fence_source: true,
             detach: true,
+            ..Default::default()
         },
         configs: [("key".into(), Some("value".into()))].into(),
         principal: "User:anna".into(),

@@ -96,7 +96,7 @@ fields!(OperationOptions {
     @4 source_cluster_id,
     @4 fence_source,
     @5 detach
-});
+} without fence_rule);
 fields!(CommandNote { id, verb, from_console, drill_ms, ends_drill, history_seen });
 fields!(Progress { state, step, reason, error_code, loss, fence_version, ticket, preview, sync, @4 plan, @4 inheritance, @4 coverage, @4 role_change });
 fields!(PreviewSummary { topics, reasons, left_out });

@@ -31,6 +31,7 @@ pub mod relay;
 pub mod rivals;
 pub mod safe_stop;
 pub mod service;
+mod source_probe;
 pub mod subscribe;
 pub mod witness_claims;
 

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use protocol::proto::controller::ForwardRequest;
 use protocol::proto::controller::forward_request::ToBroker;
 use protocol::proto::controller::report_mirror_request::Answer;
-use protocol::proto::controller::report_mirror_response::Question;
+use protocol::proto::controller::report_mirror_response::{LeaderProbe, Question};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 use uuid::Uuid;
@@ -52,6 +52,11 @@ fn question_of(call: ForwardRequest, offset: MetadataOffset) -> Question {
     Question { call: Some(call), metadata_offset: offset.0, ..Default::default() }
 }
 
+fn as_request(broker: BrokerId, patience: Duration) -> Question {
+    let to_broker = Some(ToBroker { id: broker.0, patience_ms: patience.as_millis() as u64 });
+    Question { call: Some(ForwardRequest { to_broker, ..Default::default() }), ..Default::default() }
+}
+
 impl Questions {
     /// `None`: no answer has come in time.
     pub async fn ask(&self, broker: BrokerId, call: ForwardRequest, offset: MetadataOffset) -> Option<Bytes> {
@@ -70,10 +75,14 @@ impl Questions {
 
     /// Gives the winner. The broker treats the claim as a request, so a slow witness holds up no other question.
     pub async fn claim(&self, broker: BrokerId, order: ClaimOrder, patience: Duration) -> Option<Side> {
-        let to_broker = Some(ToBroker { id: broker.0, patience_ms: patience.as_millis() as u64 });
-        let call = Some(ForwardRequest { to_broker, ..Default::default() });
-        let question = Question { call, claim: Some(order.to_wire()), ..Default::default() };
+        let question = Question { claim: Some(order.to_wire()), ..as_request(broker, patience) };
         winner_in(&self.await_answer(broker, question, patience).await?.body)
+    }
+
+    /// Whether the source's leaders answer that broker.
+    pub async fn probe(&self, broker: BrokerId, probe: LeaderProbe, patience: Duration) -> bool {
+        let question = Question { probe: Some(probe), ..as_request(broker, patience) };
+        self.await_answer(broker, question, patience).await.is_some_and(|answer| *answer.body == [1])
     }
 
     async fn await_answer(&self, broker: BrokerId, question: Question, patience: Duration) -> Option<Answer> {

@@ -99,10 +99,9 @@ pub struct NewOperation {
     #[schema(nullable)]
     no_settle: bool,
     /// `failover`: fence these topics at the old source as soon as it answers, until an undo or a failback. The
-    /// failover does not wait for that. The mirror's `reasons` tell whether the fence stands.
-    #[serde(default, deserialize_with = "or_default")]
-    #[schema(nullable)]
-    fence_source: bool,
+    /// failover does not wait for that. The mirror's `reasons` tell whether the fence stands. Absent: fence, unless the
+    /// source's leaders of all partitions answer. False is for rehearsals, and withdraws a fence that is still pending.
+    fence_source: Option<bool>,
     /// `failover`: make all topics of the mirror writable without claiming production, as for a staging cluster. The
     /// source is not notified, and no bootstrap listener opens.
     #[serde(default, deserialize_with = "or_default")]
@@ -160,6 +159,8 @@ pub struct Operation {
     drill: Option<DrillDetails>,
     /// An operation with Apache Kafka: what it writes or changes there.
     at_kafka: Option<KafkaPreview>,
+    /// A `failover`: the old source is fenced, or will be as soon as it answers. False: it can still accept writes.
+    fence_source: bool,
     /// A `failover`: the copy has each record of `sync_topics` that the source has acknowledged. False: not proven.
     nothing_lost: bool,
     /// `nothing_lost` also holds for topics that match the mirror's patterns, and that the copy has never seen.
@@ -220,6 +221,7 @@ impl From<wire::DescribedOperation> for Operation {
             past_retention: None,
             drill: None,
             at_kafka: operation.progress.preview.map(Into::into),
+            fence_source: operation.fences_source,
             nothing_lost: claim.nothing_lost,
             covers_patterns: claim.covers_patterns,
             blocked: Vec::new(),
@@ -286,7 +288,7 @@ impl NewOperation {
             ),
             ("no_padding", self.no_padding, self.kind == FailbackToKafka),
             ("no_settle", self.no_settle, self.kind == Failover),
-            ("fence_source", self.fence_source, self.kind == Failover),
+            ("fence_source", self.fence_source == Some(true), self.kind == Failover),
             ("detach", self.detach, self.kind == Failover),
             ("duration_ms", self.duration_ms.is_some(), is_switchover || self.kind == Kind::Drill),
             ("move_clients", self.move_clients, is_half),
@@ -301,7 +303,7 @@ impl NewOperation {
             return Err(ApiError::invalid(format!("this kind of operation takes no {field}")));
         }
         let topic = |name: String| wire::OperationTopic { name: name.into(), ..Default::default() };
-        Ok(wire::StartMirrorOperationRequest {
+        let mut request = wire::StartMirrorOperationRequest {
             // Chosen here, because the relay may send the request twice.
             id: not_nil(self.id.unwrap_or_else(Uuid::new_v4))?,
             mirror_name: mirror.into(),
@@ -318,13 +320,17 @@ impl NewOperation {
                 peer_name: self.peer_name.unwrap_or_default().into(),
                 no_padding: self.no_padding,
                 no_settle: self.no_settle,
-                fence_source: self.fence_source,
                 detach: self.detach,
                 source_cluster_id: self.source_cluster_id.unwrap_or_default().into(),
+                ..Default::default()
             },
             configs: wire_configs(self.configs),
             ..Default::default()
-        })
+        };
+        if self.kind == Kind::Failover {
+            request.options.choose_fence(self.fence_source);
+        }
+        Ok(request)
     }
 }
 

@@ -30,9 +30,7 @@ pub struct NewSourceFailover {
     id: Option<Uuid>,
     #[serde(default)]
     dry_run: bool,
-    #[serde(default, deserialize_with = "or_default")]
-    #[schema(nullable)]
-    fence_source: bool,
+    fence_source: Option<bool>,
     #[serde(default, deserialize_with = "or_default")]
     #[schema(nullable)]
     consent: Consent,
@@ -88,7 +86,7 @@ pub(super) async fn fail_over_source(
         consent: new.consent.into(),
         ..Default::default()
     };
-    request.options.fence_source = new.fence_source;
+    request.options.choose_fence(new.fence_source);
     let mut started = Vec::new();
     for mirror in mirrors_from(&listed, &new.source) {
         if mirror.topic_count > 0 {

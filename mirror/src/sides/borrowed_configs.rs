@@ -22,8 +22,7 @@ use crate::reason::{Reason, ReasonCode};
 /// Kafka's values reach the metadata log and the operator's terminal. All keys that a mirror borrows have short values.
 const LONGEST_VALUE: usize = 100;
 
-pub const LACKS_ALTER_CONFIGS: &str =
-    "the mirror's user lacks ALTER_CONFIGS at Kafka, which --fence-source needs";
+pub const LACKS_ALTER_CONFIGS: &str = "the mirror's user lacks ALTER_CONFIGS at Kafka, which the fence needs";
 pub const TOO_OLD_TO_FENCE: &str =
     "before Kafka 2.6, followers enforce max.message.bytes too, so the fence would stop a lagging follower";
 

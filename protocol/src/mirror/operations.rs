@@ -118,6 +118,28 @@ named! {
     }
 }
 
+coded! {
+    /// What a failover does about the fence of its source, unless it asks for that fence (ADR 182).
+    FenceRule {
+        #[default]
+        Nothing = 0,
+        UnlessLeadersAnswer = 1,
+        /// It withdraws a fence that the source does not have yet.
+        Withdraw = 2,
+    }
+}
+
+impl OperationOptions {
+    /// The operator's choice. `None` is the default.
+    pub fn choose_fence(&mut self, choice: Option<bool>) {
+        (self.fence_source, self.fence_rule) = match choice {
+            Some(true) => (true, FenceRule::Nothing),
+            Some(false) => (false, FenceRule::Withdraw),
+            None => (false, FenceRule::UnlessLeadersAnswer),
+        };
+    }
+}
+
 impl Kind {
     /// In a sentence, after "the".
     pub fn noun(self) -> &'static str {
@@ -191,6 +213,8 @@ structure! {
         96 => fence_source: bool,
         /// `Failover`: it claims nothing (ADR 123). Older controllers ignore this, so check the metadata level first.
         123 => detach: bool,
+        /// `Failover` without `fence_source`. It is not stored.
+        182 => fence_rule: FenceRule,
     }
 
     pub struct PartitionLoss {
@@ -331,6 +355,10 @@ structure! {
         /// Rises with each change of the operation.
         revision: i64,
         progress: Progress,
+    }
+    tagged {
+        /// `Failover`: the old source is fenced, or will be when it answers.
+        182 => fences_source: bool,
     }
 
     /// After an error, no operation was stored and nothing has changed.

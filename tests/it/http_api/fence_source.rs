@@ -57,3 +57,85 @@ async fn a_returned_source_is_fenced_until_an_undo_or_a_failback() -> Result<()>
     paris.operate("POST /v1/mirrors/back/operations", json!({"kind": "failover"}), "done").await?;
     pair.source.write(TOPIC, 0, batch(&["at home"])).await.map(drop)
 }
+
+async fn mirrored() -> Result<(Pair, Api)> {
+    let mut pair = start(spec(1), spec(1)).await?;
+    let berlin = Api::of(&pair.here.cluster, 101);
+    berlin.mirror(&pair.source).await?;
+    pair.caught_up(TOPIC, 0).await?;
+    Ok((pair, berlin))
+}
+
+/// The exit code, and all that the command has printed.
+async fn fail_over(pair: &Pair, flags: &str) -> Result<(i32, String)> {
+    let line = format!("mirror failover --bootstrap-server {} {flags}", pair.here.bootstrap());
+    let (code, out, errors) = pair.here.run_kagami(&Vec::from_iter(line.split(' '))).await?;
+    Ok((code, out + &errors))
+}
+
+async fn has_pending_fence(berlin: &Api) -> Result<bool> {
+    Ok(berlin.get("/v1/mirrors/dr").await?["reasons"].to_string().contains("fence_due"))
+}
+
+#[tokio::test]
+async fn a_plain_failover_fences_only_a_source_whose_leaders_do_not_answer() -> Result<()> {
+    let (mut pair, berlin) = mirrored().await?;
+    let paris = Api::of(&pair.source.cluster, 101);
+    let (code, page) = fail_over(&pair, "--all --yes").await?;
+    ensure!(code == 0 && page.contains("has NOT fenced") && !has_pending_fence(&berlin).await?, "{page}");
+    berlin.operate(OPERATIONS, json!({"kind": "undo"}), "done").await?;
+    let rehearsal = berlin.operate(OPERATIONS, json!({"kind": "failover"}), "done").await?;
+    ensure!(rehearsal["fence_source"] == false, "{rehearsal}");
+    berlin.operate(OPERATIONS, json!({"kind": "undo"}), "done").await?;
+    pair.source.write(TOPIC, 0, batch(&["production goes on"])).await?;
+    pair.caught_up(TOPIC, 0).await?;
+
+    // No fetch has timed out yet, so only a new question shows that the source is frozen.
+    pair.source.pause(1)?;
+    let (code, page) = fail_over(&pair, "--all --dry-run").await?;
+    ensure!(code == 0 && page.contains("REFUSES writes") && page.contains("--no-fence-source"), "{page}");
+    let (code, page) = fail_over(&pair, "--all --yes").await?;
+    ensure!(code == 0 && page.contains("The mirror fences"), "{page}");
+    pair.source.resume(1)?;
+    await_fence(&paris, &pair.source).await?;
+
+    berlin.operate(OPERATIONS, json!({"kind": "undo"}), "done").await?;
+    pair.source.write(TOPIC, 0, batch(&["after the undo"])).await?;
+    pair.caught_up(TOPIC, 0).await?;
+    pair.source.kill(1)?;
+    let request = json!({"source": pair.source.bootstrap()});
+    let outage = berlin.expect(200, "POST /v1/failover", request).await?;
+    ensure!(outage["per_mirror"][0]["operation"]["fence_source"] == true, "{outage}");
+    pair.source.restart(1)?;
+    await_fence(&paris, &pair.source).await
+}
+
+#[tokio::test]
+async fn a_pending_fence_is_withdrawn_without_the_source() -> Result<()> {
+    let (mut pair, berlin) = mirrored().await?;
+    pair.source.stop(1)?;
+    let (code, page) = fail_over(&pair, "--all --yes --no-fence-source").await?;
+    ensure!(code == 0 && !has_pending_fence(&berlin).await?, "{page}");
+    for way in ["the flag", "the field", "the command's undo", "the API's undo"] {
+        let (code, page) = fail_over(&pair, "--all --yes").await?;
+        ensure!(code == 0 && has_pending_fence(&berlin).await?, "before {way}: {page}");
+        match way {
+            "the flag" => drop(fail_over(&pair, "--all --yes --no-fence-source").await?),
+            "the field" => {
+                berlin.operate(OPERATIONS, json!({"kind": "failover", "fence_source": false}), "done").await?;
+            }
+            "the command's undo" => {
+                let (code, page) = fail_over(&pair, "--undo --yes --timeout 2s").await?;
+                ensure!(code != 0 && page.contains("The pending fence is withdrawn"), "{page}");
+            }
+            _ => drop(berlin.expect(202, OPERATIONS, json!({"kind": "undo"})).await?),
+        }
+        ensure!(!has_pending_fence(&berlin).await?, "{way} has left the fence");
+    }
+    pair.source.restart(1)?;
+    pair.source.write(TOPIC, 0, batch(&["production goes on"])).await?;
+    pair.caught_up(TOPIC, 0).await?;
+    let history = Api::of(&pair.source.cluster, 101).get("/v1/history").await?;
+    ensure!(!history.to_string().contains("topics fenced"), "{history}");
+    Ok(())
+}

@@ -59,7 +59,7 @@ impl Operator {
                 at_copy(&format!("create --source {}{topics}{keys}", self.far_addresses[source]))
             }
             Verb::Failover { fences_source, accepts_two_writers } => {
-                let fence = if fences_source { " --fence-source" } else { "" };
+                let fence = if fences_source { " --fence-source" } else { " --no-fence-source" };
                 let consent = if accepts_two_writers { " --accept-two-writers" } else { "" };
                 at_copy(&format!("failover --all{fence}{consent}"))
             }

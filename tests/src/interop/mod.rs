@@ -174,7 +174,7 @@ fn release_scenarios() -> Vec<Scenario> {
         "spring-failover", 420, Shared, frameworks::spring::failover, "a running transactional listener of Spring Kafka follows a failover to a standby that no client has used; Maven fetches it";
         "spring-switchover", 420, Shared, frameworks::spring::switchover, "the same in a switchover";
         "old-site-returns", 420, Shared, matrix::old_site::kagami, "after a failover the old site returns with its disks, from a snapshot and formatted anew: no producer of Java or librdkafka gets in";
-        "old-kafka-returns", 420, Shared, matrix::old_site::kafka, "Kafka 4.4 returns after `failover --fence-source`: its writes stop, and the failback saves the stray records";
+        "old-kafka-returns", 420, Shared, matrix::old_site::kafka, "Kafka 4.4 returns after a plain failover: its writes stop, and the failback saves the stray records";
         "dump-tool", 180, Shared, dump_tool::run, "Kafka's dump tool reads our files";
         "compare", 300, Shared, compare::run, "the same requests to Kafka 4.4 and to Kagami: every difference is explained in docs/reference/protocol.md";
         "security-tls", 400, Shared, security::tls::run, "stock clients over TLS, the stores of Java and openssl, names equal to Java's, a change of certificates";

@@ -102,6 +102,12 @@ async fn respond(broker: &BrokerContext, mut question: Question) -> Result<Bytes
         let winner = Box::pin(broker.mirroring.witness.claim(&order.agreement, order.side)).await;
         return Ok(answer_of(winner.ok_or("the claim has no result")?));
     }
+    if let Some(probe) = &question.probe {
+        let client = broker.mirroring.manager.source(&probe.mirror, &broker.metadata.image());
+        let topics = Vec::from_iter(probe.topics.iter().map(|topic| Arc::from(topic.as_str())));
+        let have_answered = Box::pin(client.ok_or("it knows no such mirror")?.leaders_answer(&topics)).await;
+        return Ok(vec![u8::from(have_answered)].into());
+    }
     // Metadata names only the brokers that have the client's listener, and no broker has that of a controller.
     if let Some(envelope) = &mut question.call {
         envelope.listener = broker.config.current().inter_broker_listener_name.clone();

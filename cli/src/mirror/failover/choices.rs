@@ -1,11 +1,10 @@
 //! A failover of a whole mirror with the flags that the console offers.
 
-use common::metadata::fence_orders::FENCE_ORDERS_LEVEL;
 use tokio::time::Instant;
 
+use super::source_fence::Fence;
 use super::{FailedOver, Preview, finish, request, submit};
 use crate::admin::history::Command;
-use crate::admin::operation::has_level;
 use crate::admin::wait::OnProgress;
 use crate::failure::Failure;
 use crate::mirror::selection::Selection;
@@ -13,7 +12,9 @@ use crate::session::Session;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Choices {
+    /// With neither of these two, the failover fences unless the source's leaders answer.
     pub fence_source: bool,
+    pub no_fence_source: bool,
     pub fewer_replicas: bool,
     pub two_writers: bool,
 }
@@ -31,9 +32,9 @@ impl Choices {
         if self.fewer_replicas {
             request::require_fewer_replicas_level(session).await?;
         }
-        let fence_source = self.fence_source && has_level(session, FENCE_ORDERS_LEVEL).await?;
+        let fence = Fence::of_flags(self.fence_source, self.no_fence_source);
         let before = Preview::last(session, mirror, &Selection::all(), command).await?;
-        let before = before.with_fewer_replicas(self.fewer_replicas).with_fence_source(fence_source);
+        let before = before.with_fewer_replicas(self.fewer_replicas).with_fence(fence);
         let mut before = Preview { two_writers: self.two_writers, ..before };
         submit(session, mirror, &mut before, command).await?;
         finish(session, mirror, before, command, began, progress).await
@@ -42,6 +43,6 @@ impl Choices {
 
 impl FailedOver {
     pub fn fences_source(&self) -> bool {
-        self.before.fence_source
+        self.before.fences_source()
     }
 }

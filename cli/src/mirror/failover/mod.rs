@@ -6,7 +6,8 @@
 //!
 //! - `verb` is the command, `whole_source` runs it for several mirrors, and `choices` is the console's entry.
 //! - `request` starts the failover, `claim` follows the claim, and `account` gets the report. `pages` and `screen` make
-//!   the text. `blocked`, `fence`, `production` and `siblings` explain why writable topics may not be enough.
+//!   the text. `source_fence` tells whether the old source is fenced.
+//! - `blocked`, `fence`, `production` and `siblings` explain why writable topics may not be enough.
 //!
 //! A failover may be repeated, and several may run at the same time. None needs an answer from the source.
 
@@ -22,6 +23,7 @@ pub mod screen;
 #[cfg(test)]
 mod screen_tests;
 mod siblings;
+pub mod source_fence;
 pub mod verb;
 mod whole_source;
 
@@ -46,6 +48,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use self::claim::Claim;
+use self::source_fence::Fence;
 use super::cuts::Cuts;
 use super::group_offsets;
 use super::missing::{FRESH_MS, Missing};
@@ -75,9 +78,11 @@ pub struct Preview {
     /// The operator has accepted that.
     fewer_replicas: bool,
     two_writers: bool,
-    fence_source: bool,
+    fence: Fence,
+    /// The source is fenced when it answers. Without `Fence::Always`, the cluster decides that.
+    fences_source: bool,
     detach: bool,
-    /// Why the source could not be fenced. Only a dry run asks for that.
+    /// Why the source could not be fenced. Only a preview asks for that.
     fence_warnings: Vec<String>,
     /// Judged by the whole mirror, because a FAILED partition asks the source nothing.
     source: Heard,
@@ -257,7 +262,8 @@ impl Preview {
             no_settle: false,
             fewer_replicas: false,
             two_writers: false,
-            fence_source: false,
+            fence: Fence::Nothing,
+            fences_source: false,
             detach: false,
             fence_warnings: Vec::new(),
             source,
@@ -277,10 +283,6 @@ impl Preview {
 
     fn with_fewer_replicas(self, fewer_replicas: bool) -> Preview {
         Preview { fewer_replicas, ..self }
-    }
-
-    fn with_fence_source(self, fence_source: bool) -> Preview {
-        Preview { fence_source, ..self }
     }
 
     fn is_detached(&self) -> bool {
@@ -438,7 +440,9 @@ async fn submit(
     command: &Command,
 ) -> Result<(), Failure> {
     fault::point("failover.request", mirror).await;
-    request::remove(session, mirror, before, command).await?;
+    Box::pin(before.settle_fence(session, mirror, command)).await?;
+    let is_ordered = request::remove(session, mirror, before, command).await?;
+    before.fences_source = is_ordered || (before.fences_source && before.fence == Fence::Always);
     // With the consent, the acceptance does not show that the failover has won.
     if before.two_writers && before.claim.needs_witness {
         before.claim = before.claim.unproven(Moment::Before);

@@ -12,6 +12,7 @@ use protocol::mirror::synchronous::SyncMode;
 
 use super::account::Account;
 use super::screen::{self, Rows, Tense, labelled};
+use super::source_fence::Fence;
 use super::{Heard, Preview};
 use crate::admin::gather::DescribedPartition;
 use crate::admin::printable;
@@ -339,15 +340,23 @@ impl Preview {
             );
         }
         let proven = BTreeSet::from_iter(self.claim.topics.iter().filter(|_| self.claim.nothing_lost));
+        if self.fences_source {
+            let why = match self.fence {
+                Fence::UnlessLeadersAnswer => {
+                    " To leave it writable, as in a rehearsal, add --no-fence-source."
+                }
+                _ => "",
+            };
+            texts.push(format!(
+                "Once {source} answers and is fenced, it REFUSES writes to these topics until a failback or an undo.{why}"
+            ));
+        }
         if !self.fence_warnings.is_empty() {
             texts.extend(self.fence_warnings.iter().map(|text| format!("WARNING: {}.", printable(text))));
             texts.push(format!(
                 "That does not block the failover. Keep the clients away from {source} until it is fenced."
             ));
-        } else if self.fence_source {
-            texts.push(format!(
-                "Once {source} answers and is fenced, it REFUSES writes to these topics until a failback or an undo."
-            ));
+        } else if self.fences_source {
             texts.push(format!(
                 "That is a RACE with producers that retry. To win it, start {source} closed to applications, and open \
                  it when `kagami status` shows the fence."
@@ -357,10 +366,19 @@ impl Preview {
                  on the mirror. Without them {source} stays writable, and `kagami status` fails. The status and \
                  --dry-run warn of a missing permission beforehand."
             ));
-        } else if self.topics.iter().any(|topic| !proven.contains(topic)) {
-            texts.push(format!(
-                "The failover cannot stop clients that still reach {source}. Stop them if you can."
-            ));
+        } else {
+            if self.topics.iter().any(|topic| !proven.contains(topic)) {
+                texts.push(format!(
+                    "The failover cannot stop clients that still reach {source}. Stop them if you can."
+                ));
+            }
+            texts.extend(match self.fence {
+                Fence::UnlessLeadersAnswer => Some(format!(
+                    "It does not fence {source} while the leaders there answer. To fence it anyway, add --fence-source."
+                )),
+                Fence::Withdraw => Some(format!("It does not fence {source}, and withdraws a pending fence.")),
+                Fence::Nothing | Fence::Always => None,
+            });
         }
         labelled("Clients", texts)
     }
@@ -462,6 +480,19 @@ pub fn beginning(preview: &Preview, places: &Places) -> String {
     preview.page(places, preview.remarks(&places.source))
 }
 
+fn fence_line(before: &Preview, source: &str) -> Option<String> {
+    match before.fence {
+        _ if before.is_detached() || before.repairs_gap() || before.claim_of_source(source).is_some() => None,
+        _ if before.fences_source => Some(format!(
+            "The mirror fences {source} as soon as it answers, so that it refuses writes to these topics."
+        )),
+        Fence::UnlessLeadersAnswer => Some(format!(
+            "This command has NOT fenced {source}. To make it refuse writes, repeat the command with --fence-source."
+        )),
+        _ => Some(format!("This command has NOT fenced {source}.")),
+    }
+}
+
 /// `history` is the command that shows the report again.
 pub fn result(before: &Preview, account: &Account, places: &Places, history: &str) -> String {
     let source = &places.source;
@@ -483,6 +514,7 @@ pub fn result(before: &Preview, account: &Account, places: &Places, history: &st
                 .to_owned(),
         );
     }
+    page.extend(fence_line(before, source));
     page.push("\nWhat to do next:".to_owned());
     page.extend(next_steps(before, places).iter().map(|step| format!("  {step}")));
     if report.truncation.offsets > 0 {

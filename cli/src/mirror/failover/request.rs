@@ -5,18 +5,17 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use common::metadata::detachment::DETACHMENT_LEVEL;
-use common::metadata::fence_orders::FENCE_ORDERS_LEVEL;
 use common::metadata::min_isr::FEWER_REPLICAS_LEVEL;
-use kagami_mirror::reason::ReasonCode;
 use protocol::mirror::cut_detail::NO_CUTS;
 use protocol::mirror::operations::Kind;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
 use super::Preview;
+use super::source_fence::Fence;
 use crate::admin::gather::{MirrorLook, look_at};
 use crate::admin::history::Command;
-use crate::admin::operation::{Operation, Watched, has_level};
+use crate::admin::operation::{Operation, has_level, stores_operations};
 use crate::failure::Failure;
 use crate::session::Session;
 
@@ -25,7 +24,7 @@ use crate::session::Session;
 const SETTLES_WITHIN: Duration = Duration::from_secs(3);
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
-type Topics = BTreeMap<String, Uuid>;
+pub(super) type Topics = BTreeMap<String, Uuid>;
 
 /// A topic of a drill takes writes already, but only the request makes its failover final.
 fn not_done(look: &MirrorLook) -> Topics {
@@ -43,7 +42,7 @@ fn to_ask(look: &MirrorLook, command: &Command) -> Topics {
     }
 }
 
-fn all_topics(look: &MirrorLook) -> Topics {
+pub(super) fn all_topics(look: &MirrorLook) -> Topics {
     look.partitions.iter().map(|one| (one.topic.clone(), one.topic_id)).collect()
 }
 
@@ -69,36 +68,6 @@ pub async fn require_detachment_level(session: &mut Session) -> Result<(), Failu
     )))
 }
 
-/// A lower level must not stop the failover.
-pub async fn can_fence_source(session: &mut Session) -> Result<bool, Failure> {
-    let can = has_level(session, FENCE_ORDERS_LEVEL).await?;
-    if !can {
-        eprintln!(
-            "warning: the old source will NOT be fenced, because --fence-source needs metadata level \
-             {FENCE_ORDERS_LEVEL}. The failover goes on. Keep the clients away from the old source"
-        );
-    }
-    Ok(can)
-}
-
-/// The controller has them in its first answer. If it refuses the question, nothing is known.
-pub async fn fence_warnings(
-    session: &mut Session,
-    mirror: &str,
-    seen: &Preview,
-    command: &Command,
-) -> Vec<String> {
-    let topics = all_topics(&seen.look);
-    let operation = Operation::new(Kind::Failover, mirror, command.note());
-    let mut request = operation.of_topics(topics.iter().map(|(name, id)| (name, *id))).request;
-    request.topics.take_if(|_| seen.is_all);
-    (request.id, request.validate_only, request.options.fence_source) = (Uuid::new_v4(), true, true);
-    let plan = Watched::start(session, request).await.ok().and_then(|watched| watched.told.progress.plan);
-    let reasons = plan.into_iter().flat_map(|plan| plan.reasons).map(|one| one.reason);
-    let of_fence = reasons.filter(|reason| reason.code.as_str() == ReasonCode::CannotFence.name());
-    of_fence.map(|reason| reason.text.to_string()).collect()
-}
-
 /// Gives the refusal that the failover of these topics would get.
 pub async fn validate(
     session: &mut Session,
@@ -117,16 +86,19 @@ pub async fn validate(
     operation.of_topics(left.iter().map(|(name, id)| (name, *id))).validate(session).await
 }
 
+/// Returns whether the cluster fences the source.
 pub async fn remove(
     session: &mut Session,
     mirror: &str,
     before: &Preview,
     command: &Command,
-) -> Result<(), Failure> {
+) -> Result<bool, Failure> {
     let (look, all, fewer_replicas) = (&before.look, before.is_all, before.fewer_replicas);
     let command = command.having_seen(look.head.newest_number);
     // A topic that is writable already may need the consent or the fence too.
-    let takes_writable = fewer_replicas || before.fence_source || before.detach;
+    let changes_fence =
+        before.fence == Fence::Always || (before.fence == Fence::Withdraw && before.writable > 0);
+    let takes_writable = fewer_replicas || changes_fence || before.detach;
     let mut left = if takes_writable { all_topics(look) } else { to_ask(look, &command) };
     let stops_patterns = all && look.head.patterns_active;
     let kind = if command.begins_drill() { Kind::Drill } else { Kind::Failover };
@@ -134,11 +106,16 @@ pub async fn remove(
         let mut operation =
             Operation::new(kind, mirror, command.note()).of_topics(left.iter().map(|(name, id)| (name, *id)));
         operation.request.options.no_settle = before.no_settle;
-        operation.request.options.fence_source = before.fence_source;
+        before.fence.put(&mut operation.request.options);
         operation.request.options.detach = before.detach;
         operation.request.consent.fewer_replicas = fewer_replicas;
         operation.request.consent.two_writers = before.two_writers;
-        match (Operation { is_all: all, ..operation }).start(session).await {
+        operation.is_all = all;
+        let started = match stores_operations(session).await? {
+            true => Box::pin(operation.start_stored(session)).await.map(|told| told.fences_source),
+            false => operation.send_as_older_request(session).await.map(|()| false),
+        };
+        match started {
             // One topic that is stopped already refuses an older request. Another command, or this one's unanswered
             // first try, may have stopped it: the rest is still to be done. A cluster with a witness gets no older request.
             Err(Failure::Refused(why))
@@ -151,7 +128,7 @@ pub async fn remove(
     }
     // The controller has accepted no request, so the history may have no entry of this command.
     Box::pin(command.confirm_failover(session, mirror)).await;
-    Ok(())
+    Ok(false)
 }
 
 /// What is left of a refused removal, once that is less than before; else the refusal stands.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
+use super::source_fence::Fence;
 use crate::admin::gather::describe_all;
 use crate::mirror::choice::list_mirrors;
 use crate::session::Session;
@@ -13,7 +14,7 @@ use crate::words;
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// Names the other mirrors of the same source that still have read-only topics.
-pub async fn tell(session: &mut Session, mirror: &str, fence_source: bool) {
+pub async fn tell(session: &mut Session, mirror: &str, fence: Fence) {
     session.renew();
     let Ok(Ok(mirrors)) = timeout(PATIENCE, list_mirrors(session)).await else { return };
     let own = mirrors.iter().find(|listed| listed.mirror_name.as_str() == mirror);
@@ -34,7 +35,7 @@ pub async fn tell(session: &mut Session, mirror: &str, fence_source: bool) {
              mirror failover {} {} --all{}",
             session.site().flags(),
             words::flag("--mirror", other),
-            if fence_source { " --fence-source" } else { "" }
+            fence.flag()
         );
     }
 }

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use super::claim::Claim;
 use super::pages::{self, Places};
+use super::source_fence::Fence;
 use super::{
     FailedOver, Preview, account, blocked, finish, preview_for, request, screen, siblings, submit,
     whole_source,
@@ -62,11 +63,15 @@ pub struct FailoverArguments {
     /// alone, so both clusters can accept writes, and acknowledged records can be missing.
     #[arg(long, conflicts_with = "undo")]
     accept_two_writers: bool,
-    /// Make the old source refuse writes to these topics once it answers again, until an undo or a failback. Producers
-    /// can be faster than this fence, so start the source closed to applications. The failover does not wait for the
-    /// fence. You can also give this flag after a failover.
+    /// Make the old source refuse writes to these topics once it answers, until an undo or a failback. That is the
+    /// default, unless the source's leaders of all these partitions answer. Producers can be faster than the fence, so
+    /// start the source closed to applications. You can also give this flag after a failover.
     #[arg(long, conflicts_with = "undo")]
     fence_source: bool,
+    /// For a rehearsal: do not fence the source, even if it does not answer. After a failover, this flag withdraws a
+    /// fence that the source does not have yet.
+    #[arg(long, conflicts_with_all = ["undo", "fence_source"])]
+    no_fence_source: bool,
     /// Make the copies writable without claiming production, for example to seed a staging cluster. The source is not
     /// notified, and no bootstrap listener opens.
     #[arg(long, conflicts_with_all = ["undo", "topic", "fence_source", "no_settle"])]
@@ -86,7 +91,7 @@ pub struct FailoverArguments {
     pub(super) consent: Consent,
 }
 
-pub async fn run(mut arguments: FailoverArguments) -> Result<(), Failure> {
+pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
     let FailoverArguments { all, detach, undo, no_salvage, delete_older_records, consent, .. } = arguments;
     let selection =
         if all || arguments.topic.is_empty() { Selection::all() } else { Selection::new(&arguments.topic)? };
@@ -97,7 +102,7 @@ pub async fn run(mut arguments: FailoverArguments) -> Result<(), Failure> {
     let mut session = arguments.target.session()?;
     interrupt::last_line("interrupted. Nothing was changed".to_owned());
     if let Some(source) = arguments.source.clone() {
-        Box::pin(arguments.fit_to_level(&mut session)).await?;
+        Box::pin(arguments.require_levels(&mut session)).await?;
         return Box::pin(whole_source::run(&arguments, &source, session)).await;
     }
     let mirror = arguments.mirror.name(&mut session).await.map_err(|failure| match failure {
@@ -112,7 +117,7 @@ pub async fn run(mut arguments: FailoverArguments) -> Result<(), Failure> {
         return rejoin::verb::undo(&mut session, &mirror, &selection, no_salvage, older, consent).await;
     }
     note_unknown();
-    Box::pin(arguments.fit_to_level(&mut session)).await?;
+    Box::pin(arguments.require_levels(&mut session)).await?;
     let mut run = Run { began, ..Run::new(&arguments, selection, mirror, session) };
     let mut accepted = None;
     if consent.dry_run || consent.will_ask() {
@@ -121,7 +126,8 @@ pub async fn run(mut arguments: FailoverArguments) -> Result<(), Failure> {
             println!("{}", pages::DRY_RUN);
             return Ok(());
         }
-        if !seen.is_done() || seen.fence_source || seen.stops_patterns || seen.look.head.drill.is_some() {
+        let changes_fence = seen.fences_source || seen.fence == Fence::Withdraw;
+        if !seen.is_done() || changes_fence || seen.stops_patterns || seen.look.head.drill.is_some() {
             let question = ("the mirror's name", run.mirror.as_str());
             consent.ask(&mut run.session, question, (), async |_: &mut Session, ()| Ok(())).await?;
             accepted = Some(seen.stakes());
@@ -139,22 +145,25 @@ pub async fn run(mut arguments: FailoverArguments) -> Result<(), Failure> {
     let blocked = run.blocked(&over).await;
     let result = Box::pin(run.report(&over, &blocked)).await;
     if all && !detach && over.standing.left.is_empty() {
-        Box::pin(siblings::tell(&mut run.session, &run.mirror, arguments.fence_source)).await;
+        Box::pin(siblings::tell(&mut run.session, &run.mirror, arguments.fence())).await;
     }
     blocked::tell(&blocked, &run.session.site().access());
     result
 }
 
 impl FailoverArguments {
-    /// Refuses or drops the flags that the cluster's metadata level lacks.
-    async fn fit_to_level(&mut self, session: &mut Session) -> Result<(), Failure> {
+    fn fence(&self) -> Fence {
+        Fence::of_flags(self.fence_source, self.no_fence_source)
+    }
+
+    /// Refuses the flags that the cluster's metadata level lacks.
+    async fn require_levels(&self, session: &mut Session) -> Result<(), Failure> {
         if self.accept_fewer_replicas {
             Box::pin(request::require_fewer_replicas_level(session)).await?;
         }
         if self.detach {
             Box::pin(request::require_detachment_level(session)).await?;
         }
-        self.fence_source = self.fence_source && Box::pin(request::can_fence_source(session)).await?;
         Ok(())
     }
 }
@@ -176,6 +185,7 @@ pub(super) struct Run<'a> {
     command: Command,
     began: Instant,
     drill_seen: Option<i64>,
+    fence: Fence,
 }
 
 impl<'a> Run<'a> {
@@ -186,7 +196,16 @@ impl<'a> Run<'a> {
         session: Session,
     ) -> Self {
         let (command, began) = (Command::new("failover"), Instant::now());
-        Run { arguments, selection, mirror, session, command, began, drill_seen: None }
+        Run {
+            arguments,
+            selection,
+            mirror,
+            session,
+            command,
+            began,
+            drill_seen: None,
+            fence: arguments.fence(),
+        }
     }
 
     /// The time that a person or another mirror has taken must not count.
@@ -200,7 +219,7 @@ impl<'a> Run<'a> {
         Preview { detach: given.detach, two_writers: given.accept_two_writers, ..seen }
             .with_no_settle(given.no_settle)
             .with_fewer_replicas(given.accept_fewer_replicas)
-            .with_fence_source(given.fence_source)
+            .with_fence(self.fence)
     }
 
     pub async fn preview(&mut self) -> Result<Preview, Failure> {
@@ -213,9 +232,10 @@ impl<'a> Run<'a> {
         if dry_run && (seen.detach || seen.fewer_replicas || (seen.knows_sync() && !seen.is_all)) {
             Box::pin(request::validate(session, mirror, &seen, command)).await?;
         }
-        // A real failover must not wait for one more request.
-        if dry_run && seen.fence_source {
-            seen.fence_warnings = Box::pin(request::fence_warnings(session, mirror, &seen, command)).await;
+        Box::pin(seen.foresee_fence(session, mirror, command)).await;
+        // The person agrees to the fence, even if the source returns while the question is open.
+        if seen.fences_source {
+            self.fence = Fence::Always;
         }
         println!("{}", pages::preview(&seen, &places(session, &seen, &self.arguments.topic)));
         note(&seen, seen.writable);
@@ -338,7 +358,7 @@ fn note(preview: &Preview, writable: usize) {
         "topics": preview.topics, "partitions": preview.partitions, "writable": writable, "took_ms": null,
         "left": [], "missing": preview.missing_value(), "cut": preview.cuts.as_value(),
         "group_offsets": preview.group_offsets_value(), "stops_patterns": preview.stops_patterns,
-        "readiness": preview.look.verdict.as_value(),
+        "readiness": preview.look.verdict.as_value(), "fence_source": preview.fences_source,
     }));
     output::fields(preview.claim.fields(None));
 }

@@ -87,7 +87,7 @@ impl NewSource {
         }
         operation.is_all = true;
         operation.request.options.source_cluster_id = text(&self.cluster_id);
-        Box::pin(operation.start_stored(session)).await.map_err(|failure| match failure {
+        Box::pin(operation.start_stored(session)).await.map(drop).map_err(|failure| match failure {
             Failure::Refused(_) => and(failure, state),
             other => other,
         })?;

@@ -16,6 +16,7 @@ use crate::admin::history::{Command, milliseconds, newest_number};
 use crate::admin::wait::Standing;
 use crate::failure::Failure;
 use crate::mirror::cuts::{Cuts, lines};
+use crate::mirror::failover::source_fence::withdraw_before_undo;
 use crate::mirror::older::{Older, OlderConsent};
 use crate::mirror::preview;
 use crate::mirror::results::{counted, tell};
@@ -34,6 +35,7 @@ pub async fn undo(
     consent: Consent,
 ) -> Result<(), Failure> {
     let rejoin = Rejoin { no_salvage, older, ..Rejoin::undo(session, mirror, selection).await? };
+    Box::pin(withdraw_before_undo(session, mirror, &rejoin.topics, consent)).await?;
     Box::pin(check_undo(session, mirror, &rejoin.topics, selection.is_all())).await?;
     rejoin.run(session, "the source", consent, ("the mirror's name", mirror)).await?;
     if !consent.dry_run {

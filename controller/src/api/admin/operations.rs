@@ -17,7 +17,7 @@ use kagami_mirror::reason::{Reason, ReasonCode, Refusal};
 use kagami_mirror::status::blocking_brokers::Hindrances;
 use kagami_mirror::synchronous::claim::claim_of_operation;
 use protocol::ErrorCode;
-use protocol::mirror::operations::{ChangeKind, DescribedOperation, KafkaChange, KafkaPreview};
+use protocol::mirror::operations::{ChangeKind, DescribedOperation, FenceRule, KafkaChange, KafkaPreview};
 use protocol::mirror::{
     CancelMirrorOperationRequest, CancelMirrorOperationResponse, ControlMirrorRequest, ControlMirrorResponse,
     DescribeMirrorOperationsRequest, DescribeMirrorOperationsResponse, StartMirrorOperationRequest,
@@ -29,10 +29,11 @@ use uuid::Uuid;
 
 use super::{commands, failure, text};
 use crate::api::cluster_report::first_behind;
-use crate::api::{ApiContext, witness_claims};
+use crate::api::{ApiContext, source_probe, witness_claims};
 use crate::control::ControllerResult;
 use crate::control::mirror::operation::{self, Decided, Deciding, find};
 use crate::quorum::{OperationContext, WriteError};
+use kagami_mirror::sides::source_fence::is_fenced_after;
 
 /// Shorter than the time that a broker gives a forwarded request.
 const LONGEST_WAIT: Duration = Duration::from_secs(10);
@@ -121,7 +122,13 @@ async fn started(
     if request.id.is_nil() {
         request.id = Uuid::new_v4();
     }
-    let (asked, may) = (operation::requested(request, commands::asker(call))?, commands::rights(call));
+    let (mut asked, may) = (operation::requested(request, commands::asker(call))?, commands::rights(call));
+    if asked.options.fence_rule == FenceRule::UnlessLeadersAnswer {
+        if !context.controller.is_active() {
+            return Err(not_active());
+        }
+        asked.options.fence_source = Box::pin(source_probe::needs_fence(context, &asked)).await;
+    }
     let (claimed, _claiming) = if asked.kind == Kind::Failover && !asked.validate_only {
         let (mut trial, may) = (asked.clone(), commands::rights(call));
         // A failover with the consent claims too, because a win stops the source.
@@ -297,6 +304,7 @@ fn described(call: &Call, image: &MetadataImage, operation: &MirrorOperation) ->
         started_ms: operation.started_ms,
         ended_ms: operation.ended_ms.unwrap_or(-1),
         revision: operation.revision,
+        fences_source: is_fenced_after(image, operation),
         progress,
     }
 }

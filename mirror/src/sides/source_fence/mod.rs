@@ -1,8 +1,8 @@
 //! PURE: a failover fences its old source as soon as that source answers (ADR 90).
 //!
-//! A source that returns after a failover would accept writes that the new site never gets. With `--fence-source`, the
-//! failover stores an *order*: the topics, the source's cluster id and a generation. The mirror's coordinator then
-//! keeps trying to *fence* these topics at the source, so that they refuse writes. An undo lifts the fence.
+//! A source that returns after a failover would accept writes that the new site never gets. Unless the source's
+//! leaders answer, the failover stores an *order*: the topics, the source's cluster id and a generation. The mirror's
+//! coordinator then keeps trying to *fence* these topics at the source, so that they refuse writes. An undo lifts it.
 //!
 //! - `order` keeps the record of the order, at the controller of the new site.
 //! - [`request`] and [`due_at_kafka`] say what the coordinator asks of a Kagami source, or of Apache Kafka.
@@ -33,6 +33,13 @@ use crate::sides::role::{copies, heard_by, role_of, taken_over};
 
 pub fn is_ordered(image: &MetadataImage, mirror: &str, topic: TopicId) -> bool {
     image.fence_orders.get(mirror).is_some_and(|order| order.topics.contains_key(&topic))
+}
+
+/// By its own order, or by that of an earlier failover.
+pub fn is_fenced_after(image: &MetadataImage, failover: &MirrorOperation) -> bool {
+    let mut ids = failover.topics.iter().map(|topic| TopicId(topic.topic_id));
+    let is_stored = failover.kind == Kind::Failover && !failover.validate_only && !failover.topics.is_empty();
+    failover.options.fence_source || (is_stored && ids.all(|id| is_ordered(image, &failover.mirror, id)))
 }
 
 /// The broker with this registration knows that the site has not been down since the order.

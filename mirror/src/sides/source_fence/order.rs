@@ -1,10 +1,12 @@
 //! PURE: how the controller creates, updates and ends the stored order to fence the old source. It also warns of what
 //! would keep the fence from being set. Nothing here can refuse or delay a failover.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use common::ids::{BrokerEpoch, TopicId};
+use common::metadata::borrowed::BorrowStage;
 use common::metadata::fence_orders::{FenceOrder, Mandate, SourceKind};
+use common::metadata::image::TopicImage;
 use common::metadata::operations::{Kind, MirrorOperation, Step};
 use common::metadata::roles::{Cause, PeerKind, ROLES_LEVEL, Role};
 use common::metadata::{MetadataImage, MetadataRecord};
@@ -19,7 +21,9 @@ use crate::sides::borrowed_configs::{LACKS_ALTER_CONFIGS, TOO_OLD_TO_FENCE};
 use crate::sides::direction::is_copy;
 use crate::sides::role::asking::{notifies, present_answer};
 use crate::sides::role::findings::{grant, lacking_permission};
-use crate::sides::role::{HIGHEST_GENERATION, copies, heard_by, highest_generation, role_of};
+use crate::sides::role::{
+    HIGHEST_GENERATION, copies, heard_by, highest_generation, is_taken_over, living, role_of,
+};
 use crate::topics::skipped;
 
 const LONGEST_TROUBLE: usize = 300;
@@ -42,6 +46,45 @@ fn lapse(order: &mut FenceOrder) {
     for mandate in order.topics.values_mut().filter(|mandate| **mandate == Mandate::Given) {
         *mandate = Mandate::Lapsed;
     }
+}
+
+/// The topics whose leaders at the source decide whether a failover fences by default. A repeated failover decides
+/// again, but it does not fence because of topics that a switchover has moved, or once the source has taken over again.
+pub fn deciding_topics(image: &MetadataImage, failover: &MirrorOperation) -> Vec<String> {
+    let mirror = &*failover.mirror;
+    if image.is_detached(mirror) || failover.options.detach {
+        return Vec::new();
+    }
+    let mut verbs = HashMap::new();
+    if role_of(image, mirror).is_none_or(|role| role.role != Role::Superseded) {
+        for entry in image.commands.iter().filter(|entry| entry.mirror == mirror) {
+            verbs.extend(entry.released.iter().flatten().map(|id| (*id, entry.verb.as_str())));
+        }
+    }
+    let named = HashSet::<&str>::from_iter(failover.topics.iter().map(|topic| topic.name.as_str()));
+    let deciding = living(image, mirror).filter(|topic| {
+        (failover.is_all || named.contains(&*topic.name))
+            && (!is_taken_over(image, topic) || verbs.get(&topic.id) == Some(&Kind::Failover.name()))
+    });
+    deciding.map(|topic| topic.name.to_string()).collect()
+}
+
+/// Takes the topics of the operation out of the order, unless the source has their fence already. Also returns them.
+pub fn withdrawn<'a>(
+    image: &'a MetadataImage,
+    operation: &MirrorOperation,
+) -> Option<(MetadataRecord, Vec<&'a str>)> {
+    let mirror = &*operation.mirror;
+    let old = image.fence_orders.get(mirror).filter(|old| !old.is_delivered || !old.trouble.is_empty())?;
+    let is_shown = |topic: &TopicImage| {
+        image.borrowed.get(mirror, &topic.name).is_some_and(|one| one.stage != BorrowStage::Changing)
+    };
+    let mut order = FenceOrder::clone(old);
+    let topics = operation.topics.iter().filter_map(|topic| image.topic(topic.name.as_str()));
+    let pending = topics.filter(|topic| !is_shown(topic) && order.topics.remove(&topic.id).is_some());
+    let names = Vec::from_iter(pending.map(|topic| &*topic.name));
+    (order.version, order.awaits_lifting) = (image.offset.next(), order.has_fences);
+    (!names.is_empty()).then(|| (order.record(mirror), names))
 }
 
 /// In the batch of the failover. `image` is the image before that batch. A mirror that has never reached its source
@@ -136,7 +179,7 @@ pub fn missing_permissions(image: &MetadataImage, mirror: &str) -> Vec<Reason> {
     let code = ReasonCode::CannotFence;
     let of_mirror = (!answer.may_alter).then(|| lacking_permission(code, answer.mirror_name.as_str()));
     let of_topics = answer.lacks_alter_configs.then(|| {
-        let detail = "the mirror's user lacks ALTER_CONFIGS on some topics at the source. --fence-source needs it on \
+        let detail = "the mirror's user lacks ALTER_CONFIGS on some topics at the source. The fence needs it on \
                       each TOPIC of the mirror";
         Reason::new(code, detail).with_argument(grant("alter-configs", "--topic", "TOPIC"))
     });

@@ -81,7 +81,11 @@ impl Company {
     }
 
     pub async fn fail_over(&mut self, team: usize, fences: bool, interface: Interface) -> Result<()> {
-        let verb = if fences { "failover --all --yes --fence-source" } else { "failover --all --yes" };
+        let verb = if fences {
+            "failover --all --yes --fence-source"
+        } else {
+            "failover --all --yes --no-fence-source"
+        };
         self.at_standby(team, interface, verb, json!({"kind": "failover", "fence_source": fences})).await?;
         self.production[team] = 1 - self.production[team];
         Ok(())
@@ -95,7 +99,7 @@ impl Company {
             self.teams.iter().zip(&self.production).filter(|(team, at)| team.is_strict && **at == site);
         let waiting = BTreeSet::from_iter(waiting.map(|(team, _)| team.name));
         let (told, is_done) = if interface == Interface::Command {
-            let fence = if fences { " --fence-source" } else { "" };
+            let fence = if fences { " --fence-source" } else { " --no-fence-source" };
             let line = format!(
                 "mirror failover --cluster {} --source {} --all --yes{fence}",
                 NAMES[site], NAMES[lost]

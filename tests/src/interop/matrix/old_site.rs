@@ -58,7 +58,7 @@ pub async fn kagami() -> Result<()> {
     let mut applications =
         start_producers(&format!("{old_listener},{new_listener}"), &berlin.cluster).await?;
     kill(&mut paris.cluster)?;
-    fail_over(&sites, "", &mut applications, &berlin.cluster).await?;
+    fail_over(&sites, &mut applications, &berlin.cluster).await?;
 
     for way in [Return::WithItsDisks, Return::FromASnapshot, Return::FormattedAnew] {
         for id in nodes(&paris.cluster) {
@@ -149,16 +149,11 @@ async fn start_producers(bootstrap: &str, copy: &Cluster) -> Result<Applications
 }
 
 /// The source is dead. Ends when the running producers write at berlin.
-async fn fail_over(
-    sites: &Sites,
-    flags: &str,
-    applications: &mut Applications,
-    berlin: &Cluster,
-) -> Result<()> {
-    sites.run_until(&format!("{FAIL_OVER} {flags} --dry-run"), |outcome| outcome.code == 0).await?;
+async fn fail_over(sites: &Sites, applications: &mut Applications, berlin: &Cluster) -> Result<()> {
+    sites.run_until(&format!("{FAIL_OVER} --dry-run"), |outcome| outcome.code == 0).await?;
     applications.end_stay().await?;
     applications.forget_acknowledgements();
-    sites.kagami(&format!("{FAIL_OVER} {flags}")).await?;
+    sites.kagami(FAIL_OVER).await?;
     applications.await_commits().await?;
     applications.check_log(&berlin.bootstrap()).await
 }
@@ -209,7 +204,7 @@ pub async fn kafka() -> Result<()> {
     paris.write(TOPIC, 0, "uncopied", 1).await?;
     kafka.kill()?;
     super::start_again(&mut berlin).await?;
-    fail_over(&sites, "--fence-source", &mut applications, &berlin).await?;
+    fail_over(&sites, &mut applications, &berlin).await?;
 
     let ((), mut strays) = tokio::try_join!(kafka.start_again(), write_until_fenced(&paris))?;
     strays.push("uncopied-0".to_owned());

@@ -81,7 +81,7 @@ impl Trip {
 
     /// Kafka stays open, so a case can give it a tail.
     pub async fn fail_over(&self) -> Result<Value> {
-        self.succeed(FAIL_OVER).await
+        self.succeed(&format!("{FAIL_OVER} --no-fence-source")).await
     }
 
     pub async fn fail_back(&self, flags: &str) -> Result<Value> {

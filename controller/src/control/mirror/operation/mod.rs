@@ -41,9 +41,10 @@ use kagami_mirror::reason::{Reason, ReasonCode, Refusal};
 use kagami_mirror::sides::role;
 use kagami_mirror::synchronous::witness::manual::Claimed;
 use protocol::ErrorCode;
-use protocol::mirror::operations::StepProposal;
+use protocol::mirror::operations::{FenceRule, StepProposal};
 
 use self::conflicts::{replaced_by, require_fitting_mode, require_fitting_sync};
+use self::context::asker_of;
 pub use self::context::{Decided, Deciding};
 use self::kinds::procedure;
 pub use self::request::{requested, require_rights};
@@ -52,7 +53,7 @@ use self::store::store;
 use super::history;
 use super::lookup::known;
 use super::permissions::May;
-use super::sides::detachment;
+use super::sides::{detachment, source_fence};
 use super::synchronous::operators::admit_failover;
 use crate::control::result::{ControlError, ControllerResult, refuse};
 
@@ -69,6 +70,13 @@ pub fn start_claimed(
     claimed: Claimed,
 ) -> Decided {
     let (image, kind) = (deciding.image, procedure(operation.kind));
+    let fence_rule = std::mem::take(&mut operation.options.fence_rule);
+    // The source may have answered only one of two tries of a request.
+    if fence_rule == FenceRule::UnlessLeadersAnswer
+        && let Some(earlier) = image.operations.get(operation.id).filter(|earlier| !earlier.validate_only)
+    {
+        operation.options.fence_source = earlier.options.fence_source;
+    }
     let warning = kind.drop_unsupported(image, &mut operation);
     if let Some(earlier) = request::repeated(image, &operation)? {
         return Ok(ControllerResult::unchanged(earlier));
@@ -90,6 +98,11 @@ pub fn start_claimed(
     let mut changes = kind.start(deciding, &mut operation, may)?;
     if operation.kind == Kind::Failover {
         admit_failover(image, &mut operation, claimed, &mut changes)?;
+    }
+    // An undo needs the source, which must not be fenced at the moment in which it answers.
+    if fence_rule == FenceRule::Withdraw || operation.kind == Kind::Undo {
+        changes.extend(source_fence::withdraw(image, &operation, &asker_of(&operation), deciding.wall_ms)?);
+        history::renumber(image, &mut changes);
     }
     let room = require_level(image).and_then(|()| limits::require(image, &operation));
     if kind.must_be_stored() {

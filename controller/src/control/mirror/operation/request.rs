@@ -8,6 +8,7 @@ use kagami_mirror::operation::{MOST_LOSS_BYTES, loss_bytes};
 use kagami_mirror::reason::{Reason, ReasonCode, Refusal};
 use protocol::ErrorCode;
 use protocol::mirror::alter_fence::LONGEST_NAME;
+use protocol::mirror::operations::FenceRule;
 use protocol::mirror::{CommandNote, StartMirrorOperationRequest};
 
 use super::store::{find, kept_configs};
@@ -76,7 +77,10 @@ pub fn requested(
         ),
         (consent.two_writers && kind != Kind::Failover, "only a failover takes the consent two_writers"),
         (options.no_settle && kind != Kind::Failover, "only a failover takes no_settle"),
-        (options.fence_source && kind != Kind::Failover, "only a failover takes fence_source"),
+        (
+            (options.fence_source || options.fence_rule != FenceRule::Nothing) && kind != Kind::Failover,
+            "only a failover takes fence_source",
+        ),
         (options.detach && kind != Kind::Failover, "only a failover takes detach"),
         (
             options.detach && options.fence_source,

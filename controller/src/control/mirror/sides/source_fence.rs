@@ -1,14 +1,17 @@
-//! `failover --fence-source` makes the old source refuse writes once it is reachable. This stores the fences at the old
+//! A failover can make the old source refuse writes once it is reachable. This stores the fences at the old
 //! source, and the progress at the new site. `kagami_mirror::sides::source_fence` decides (ADR 90).
 
 use std::collections::HashSet;
 
 use common::ids::BrokerEpoch;
 use common::metadata::borrowed::Purpose;
+use common::metadata::operations::MirrorOperation;
 use common::metadata::{MetadataImage, MetadataRecord};
+use common::words::count;
+use kagami_mirror::sides::borrowed_configs::give_back;
 use kagami_mirror::sides::role::keeps_roles;
 use kagami_mirror::sides::source_fence::{due_at_kafka, order, receiving};
-use protocol::mirror::borrowed::BorrowAction;
+use protocol::mirror::borrowed::{BorrowAction, BorrowChange};
 use protocol::mirror::{AlterSiteRoleRequest, AlterSiteRoleResponse, ControlMirrorRequest};
 
 use crate::control::mirror::history::{self, Asker};
@@ -39,6 +42,29 @@ pub fn at_source(
         records.extend(history::done(image, asker, wall_ms, mirror, "fence-source", detail));
     }
     response.fence = Some(answer);
+    Ok(records)
+}
+
+/// For an undo, and for a failover that asks for no fence. It needs no answer of the source.
+pub fn withdraw(
+    image: &MetadataImage,
+    operation: &MirrorOperation,
+    asker: &Asker,
+    wall_ms: i64,
+) -> Result<Vec<MetadataRecord>, ControlError> {
+    let Some((order, topics)) = order::withdrawn(image, operation).filter(|_| !operation.validate_only)
+    else {
+        return Ok(Vec::new());
+    };
+    let mirror = &*operation.mirror;
+    let give_back = |topic: &&str| BorrowChange { purpose: Purpose::PermanentFence, ..give_back(topic) };
+    let changes = Vec::from_iter(topics.iter().map(give_back));
+    let mut records = borrowed_configs::change(image, mirror, &changes, wall_ms)?;
+    records.push(order);
+    // The entry must not be mistaken for that of the operation, which has its own result.
+    let asker = Asker { note: Default::default(), ..asker.clone() };
+    let detail = format!("withdrew the pending fence of {}", count(topics.len(), "topic"));
+    records.extend(history::done(image, &asker, wall_ms, mirror, "fence-source", detail));
     Ok(records)
 }
 
