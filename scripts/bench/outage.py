@@ -14,7 +14,7 @@ from stage import Build, Site, Stage, background, until
 
 PRODUCE = 0
 PARTITIONS_PER_REQUEST = 1000
-# During its first broker session of 9 s, an active controller does not fence a broker for refusing connections.
+# A new active controller waits longer for a silent broker. So does 0.7.0 for a broker that refuses connections.
 SETTLED_AFTER_S = 10
 
 

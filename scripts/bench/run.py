@@ -29,6 +29,7 @@ import copying
 import dr
 import fetching
 import instructions
+import moving_leader
 import outage
 import restore
 import restore_forms
@@ -150,6 +151,8 @@ GROUPS = {
              partial(scripted.lost_node, faults=["controller"]), "a new topic after 0.35 s", shows_peer=False),
         Part("lost-broker", 100, 3, "The recovery from a killed or frozen broker",
              partial(scripted.lost_node, faults=["broker", "pause"]), shows_peer=False),
+        Part("moving-leader", 120, 3, "A lost broker while the quorum's leadership moves every 2 s",
+             moving_leader.measure, "writes 3 s after a crash, and a failover within 10 s", "in turn"),
         Part("instructions", 120, 1, "The instructions of the nodes for fixed work", instructions.count),
     ],
     "scenarios": [

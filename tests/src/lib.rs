@@ -25,6 +25,7 @@ pub mod json_schema;
 pub mod kafka;
 pub mod login;
 pub mod long_history;
+pub mod moving_leader;
 pub mod ports;
 pub mod process;
 pub mod proxy;

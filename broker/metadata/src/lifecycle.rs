@@ -307,6 +307,8 @@ impl Lifecycle {
             tokio::select! {
                 () = sleep(pause) => {}
                 () = self.controlled_shutdown.wake.notified() => {}
+                // A new active controller learns only from a heartbeat how far this broker has replayed.
+                () = self.channel.pulses.next_term() => {}
                 // Others take over what a failed directory led.
                 Ok(()) = offline_directories.changed() => {}
                 // Unfencing waits for nothing but this.

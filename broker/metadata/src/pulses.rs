@@ -95,6 +95,12 @@ impl PulseWatch {
         self.until(|active| active.node_id != node_id && active.term > term).await;
     }
 
+    /// Ends after the next election.
+    pub(super) async fn next_term(&self) {
+        let term = self.active.borrow().as_ref().map_or(u64::MAX, |active| active.term);
+        self.until(|active| active.term > term).await;
+    }
+
     /// Ends when another controller than `node_id` is active, and has more metadata than `offset`.
     pub(super) async fn overtaken(&self, node_id: i32, offset: MetadataOffset) {
         self.until(|active| active.node_id != node_id && active.offset > offset).await;
@@ -176,7 +182,7 @@ async fn send(
         Ok(Err(status)) => return status.code() == Code::FailedPrecondition,
         Err(_) => return false,
     };
-    if follows_answer {
+    if follows_answer && !response.withholds_lease {
         let lease = Duration::from_millis(times.lease_ms);
         watch.lease.lock().answered(sent, watch.began.elapsed(), lease, false);
     }

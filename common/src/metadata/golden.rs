@@ -228,6 +228,7 @@ fn samples() -> Vec<MetadataRecord> {
                 silent_sources: vec!["m1".into()],
             })),
         },
+        R::SilentBroker { broker_id: BROKER, since: Some(crate::ids::MetadataOffset(500)) },
         R::LoweredMinIsr { topic: "t".into(), replicas: Some(1) },
         R::PartitionTier { topic_id, partition, tier: Arc::new(partition_tier()) },
         R::RunOpened { topic_id, partition, open: partition_tier().open_run.unwrap() },

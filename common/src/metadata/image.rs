@@ -53,6 +53,7 @@ pub struct MetadataImage {
     pub brokers: Brokers,
     pub broker_keys: BrokerKeys,
     pub impairments: Impairments,
+    pub silent_brokers: super::silent_brokers::SilentBrokers,
     pub topics: TopicsImage,
     pub tiers: Tiers,
     pub rebuilt: Option<Arc<Rebuilt>>,

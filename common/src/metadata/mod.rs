@@ -52,6 +52,7 @@ pub mod roles;
 pub mod scram;
 pub mod setting_gaps;
 pub mod settlements;
+pub mod silent_brokers;
 pub mod snapshot;
 pub mod source_ids;
 pub mod start_points;

@@ -406,6 +406,9 @@ records! {
     /// The replication factor of the source's topic, and its configs that the copy does not take.
     180 @6 UncopiedSettings { topic_id: TopicId, settings: Arc<UncopiedSettings> },
 
+    /// No controller renews the lease of this broker (ADR 183). `None`: it is heard again, or fenced.
+    183 @8 SilentBroker { broker_id: BrokerId, since: Option<MetadataOffset> },
+
     /// A backup keeps a topic as a restore point had it (ADR 176).
     230 @8 HeldTopic { held: Arc<HeldTopic> },
 

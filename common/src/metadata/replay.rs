@@ -105,6 +105,9 @@ impl MetadataImage {
             R::BrokerImpairment { broker_id, impairment } => {
                 self.set_impairment(*broker_id, impairment.as_ref())
             }
+            R::SilentBroker { broker_id, since } => {
+                super::silent_brokers::set(&mut self.silent_brokers, *broker_id, *since)
+            }
             R::UnregisterBroker { broker_id, broker_epoch } => {
                 self.unregister_broker(*broker_id, *broker_epoch, delta)?;
             }

@@ -132,6 +132,7 @@ fn restate(image: &MetadataImage, take: impl FnMut(MetadataRecord)) {
         brokers,
         broker_keys,
         impairments,
+        silent_brokers,
         topics,
         tiers,
         rebuilt,
@@ -166,6 +167,7 @@ fn restate(image: &MetadataImage, take: impl FnMut(MetadataRecord)) {
     brokers::restate(brokers, &mut out);
     broker_keys.restate(&mut out);
     super::impairments::restate(impairments, &mut out);
+    super::silent_brokers::restate(silent_brokers, &mut out);
     topics::restate(topics, &mut out);
     tiers.restate(&mut out);
     out.extend(rebuilt.clone().map(|rebuilt| MetadataRecord::Rebuilt { rebuilt }));

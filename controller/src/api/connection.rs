@@ -23,7 +23,7 @@ use tonic::transport::server::Connected;
 use super::ApiContext;
 use crate::control::channel::check_peer;
 use crate::control::heartbeat::ConnectionId;
-use crate::quorum::{MetadataListener, QuorumController};
+use crate::quorum::MetadataListener;
 
 /// After a failed accept: with no descriptor left the next one fails at once, too.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -48,7 +48,7 @@ pub struct Connection {
 pub struct TrackedStream {
     stream: Link,
     connection: Connection,
-    controller: QuorumController,
+    context: Arc<ApiContext>,
     preface: Preface,
 }
 
@@ -76,7 +76,8 @@ impl Preface {
 
 impl Drop for TrackedStream {
     fn drop(&mut self) {
-        self.controller.connection_closed(self.connection.id);
+        self.context.controller.connection_closed(self.connection.id);
+        self.context.pulses.connection_closed(self.connection.id);
     }
 }
 
@@ -139,7 +140,7 @@ async fn open(
         stream.end_when(Box::pin(unregistered(context.listener.clone(), BrokerId(id), peer.clone())));
     }
     let connection = Connection { id, address, peer };
-    Some(TrackedStream { stream, connection, controller: context.controller.clone(), preface })
+    Some(TrackedStream { stream, connection, context, preface })
 }
 
 /// Resolves when the broker loses its registration, or when its key is barred.

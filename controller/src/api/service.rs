@@ -188,7 +188,8 @@ impl Controller for Services {
             self.context.check_cluster(&report.cluster_id)?;
             self.check_broker(connection_of(&request)?, report.broker_id)?;
             if let Some(pulse) = &report.pulse {
-                let answer = pulses::answer(&self.context, BrokerId(report.broker_id), pulse.follows_answer);
+                let (broker, connection) = (BrokerId(report.broker_id), connection_of(&request)?.id);
+                let answer = pulses::answer(&self.context, broker, connection, pulse.follows_answer);
                 return answer.map(Response::new);
             }
             return mirror_reports::await_question(&self.context, request.into_inner())

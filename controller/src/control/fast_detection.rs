@@ -3,8 +3,7 @@
 //! The end of a broker's connection is a reason to look, never evidence: the controller dials the
 //! broker's inter-broker listener. Only *connection refused*, twice in a row and close together, says
 //! that the process is gone, since a paused process or a full backlog still has its kernel accept. A
-//! time-out, an unreachable host or a name that does not resolve may be our own network. A controller
-//! that has just become active knows too little of anybody to fence on it.
+//! time-out, an unreachable host or a name that does not resolve may be our own network.
 
 use common::ids::{BrokerEpoch, BrokerId};
 use common::metadata::{MetadataImage, MetadataRecord};
@@ -60,25 +59,16 @@ pub fn suspects(
     image: &MetadataImage,
     heartbeats: &mut Heartbeats,
     connection: ConnectionId,
-    now_ms: u64,
 ) -> Vec<Suspect> {
-    let heard = heartbeats.connection_closed(connection);
-    if !heartbeats.settled(now_ms) {
-        return Vec::new();
-    }
-    heard
-        .into_iter()
-        .filter_map(|(broker_id, broker_epoch)| {
-            let broker = image.brokers.get(&broker_id)?;
-            let endpoint = broker.inter_broker()?;
-            (!broker.fenced && broker.broker_epoch == broker_epoch).then(|| Suspect {
-                broker_id,
-                broker_epoch,
-                host: endpoint.host.clone(),
-                port: endpoint.port,
-            })
-        })
-        .collect()
+    let heard = heartbeats.connection_closed(connection).into_iter();
+    heard.filter_map(|(id, epoch)| suspect(image, id).filter(|it| it.broker_epoch == epoch)).collect()
+}
+
+/// `None`: the broker is fenced already.
+pub fn suspect(image: &MetadataImage, broker_id: BrokerId) -> Option<Suspect> {
+    let broker = image.brokers.get(&broker_id).filter(|broker| !broker.fenced)?;
+    let (endpoint, broker_epoch) = (broker.inter_broker()?, broker.broker_epoch);
+    Some(Suspect { broker_id, broker_epoch, host: endpoint.host.clone(), port: endpoint.port })
 }
 
 pub fn next(dials: &[(u64, Dial)]) -> Next {
@@ -96,7 +86,6 @@ pub fn fence_refused(
     settings: &ControlSettings,
     heartbeats: &Heartbeats,
     evidence: Evidence,
-    now_ms: u64,
 ) -> Vec<MetadataRecord> {
     let close = evidence.second_refused_ms.saturating_sub(evidence.first_refused_ms) <= REFUSALS_WITHIN_MS;
     let same = image
@@ -104,7 +93,7 @@ pub fn fence_refused(
         .get(&evidence.broker_id)
         .is_some_and(|broker| broker.broker_epoch == evidence.broker_epoch);
     let heard = heartbeats.heard_since(evidence.broker_id, evidence.first_refused_ms);
-    if !close || !same || heard || !heartbeats.settled(now_ms) {
+    if !close || !same || heard {
         return Vec::new();
     }
     broker::fence(image, settings, evidence.broker_id)
@@ -159,8 +148,8 @@ mod tests {
     fn the_end_of_a_connection_is_a_reason_to_dial_whoever_was_heard_over_it() {
         let image = with_brokers(&[1]);
         let mut heartbeats = heard(&image);
-        assert_eq!(suspects(&image, &mut heartbeats, 8, 9_600), vec![]);
-        let found = suspects(&image, &mut heartbeats, 7, 9_600);
+        assert_eq!(suspects(&image, &mut heartbeats, 8), vec![]);
+        let found = suspects(&image, &mut heartbeats, 7);
         let endpoint = image.brokers[&BrokerId(1)].inter_broker().unwrap();
         assert_eq!(
             found,
@@ -171,18 +160,14 @@ mod tests {
                 port: endpoint.port
             }]
         );
-        assert_eq!(suspects(&image, &mut heartbeats, 7, 9_600), vec![], "once");
+        assert_eq!(suspects(&image, &mut heartbeats, 7), vec![], "once");
     }
 
     #[test]
-    fn nothing_is_fenced_within_one_session_of_becoming_active() {
-        let image = with_brokers(&[1]);
-        let mut heartbeats = heard(&image);
-        assert_eq!(suspects(&image, &mut heartbeats, 7, 8_999), vec![]);
-        let mut late = heard(&image);
-        late.restart(&image, 5_000);
-        assert_eq!(fence_refused(&image, &settings(), &late, evidence(13_900, 13_950), 13_999), vec![]);
-        assert!(!fence_refused(&image, &settings(), &late, evidence(13_900, 13_950), 14_001).is_empty());
+    fn a_controller_that_has_just_become_active_fences_a_broker_that_refuses() {
+        let (image, mut heartbeats) = (with_brokers(&[1]), Heartbeats::new(9000));
+        heartbeats.restart(&image, 5_000);
+        assert!(!fence_refused(&image, &settings(), &heartbeats, evidence(5_010, 5_070)).is_empty());
     }
 
     #[test]
@@ -190,12 +175,12 @@ mod tests {
         let image = with_brokers(&[1]);
         let mut heartbeats = heard(&image);
         let refused = evidence(9_600, 9_660);
-        assert!(!fence_refused(&image, &settings(), &heartbeats, refused, 9_700).is_empty());
-        assert_eq!(fence_refused(&image, &settings(), &heartbeats, evidence(9_600, 9_900), 9_900), vec![]);
+        assert!(!fence_refused(&image, &settings(), &heartbeats, refused).is_empty());
+        assert_eq!(fence_refused(&image, &settings(), &heartbeats, evidence(9_600, 9_900)), vec![]);
         heartbeats.heard(BrokerId(1), EPOCH, Some(9), 9_650);
-        assert_eq!(fence_refused(&image, &settings(), &heartbeats, refused, 9_700), vec![]);
+        assert_eq!(fence_refused(&image, &settings(), &heartbeats, refused), vec![]);
         let successor = Evidence { broker_epoch: BrokerEpoch(77), ..refused };
         let quiet = heard(&image);
-        assert_eq!(fence_refused(&image, &settings(), &quiet, successor, 9_700), vec![]);
+        assert_eq!(fence_refused(&image, &settings(), &quiet, successor), vec![]);
     }
 }

@@ -1,5 +1,5 @@
 //! Soft state: when each broker was last heard, and over which connections. It is not in the log; a new
-//! active controller starts with a fresh session for everybody.
+//! active controller starts with a fresh session for everybody. `pulses` shortens that for a silent broker.
 
 use std::collections::{HashMap, HashSet};
 
@@ -23,7 +23,6 @@ pub enum Liveness {
 #[derive(Debug)]
 pub struct Heartbeats {
     session_timeout_ms: u64,
-    active_since_ms: u64,
     /// No session counts from an earlier time.
     excused_ms: u64,
     contacts: HashMap<BrokerId, Contact>,
@@ -64,12 +63,11 @@ impl Replayed {
 
 impl Heartbeats {
     pub fn new(session_timeout_ms: u64) -> Heartbeats {
-        Heartbeats { session_timeout_ms, active_since_ms: 0, excused_ms: 0, contacts: HashMap::new() }
+        Heartbeats { session_timeout_ms, excused_ms: 0, contacts: HashMap::new() }
     }
 
     /// This controller became active: everybody registered has a whole session to show up.
     pub fn restart(&mut self, image: &MetadataImage, now_ms: u64) {
-        self.active_since_ms = now_ms;
         self.contacts = image
             .brokers
             .iter()
@@ -185,9 +183,11 @@ impl Heartbeats {
         heard
     }
 
-    /// A whole session has passed since this controller became active.
-    pub fn settled(&self, now_ms: u64) -> bool {
-        now_ms.saturating_sub(self.active_since_ms) >= self.session_timeout_ms
+    /// A heartbeat has reached this controller within a session.
+    pub fn has_session(&self, broker: BrokerId, now_ms: u64) -> bool {
+        let contact = self.contacts.get(&broker).filter(|contact| contact.heard);
+        contact
+            .is_some_and(|contact| now_ms.saturating_sub(contact.last_contact_ms) <= self.session_timeout_ms)
     }
 
     /// The brokers that clients may still look for at an old address. A new active controller counts all of them.

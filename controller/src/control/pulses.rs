@@ -1,14 +1,20 @@
 //! Soft state: *pulses* are small calls that each broker makes to every controller (ADR 95). They show when the brokers
 //! reach only another controller, which must then lead, and which silent broker a failover fences early. A pulse counts
 //! only if the broker got the last answer, so a link must work both ways. Times are monotonic milliseconds.
+//!
+//! A new active controller cannot know which leases its predecessor has renewed. So the active controller commits that
+//! a broker is silent, after which nobody renews that lease, and each voter counts from when it saw that (ADR 183).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use common::config::pulses::{PULSE_TIMEOUT_MS, PULSES_LEVEL, PulseTimes};
 use common::ids::{BrokerId, MetadataOffset};
-use common::metadata::MetadataImage;
 use common::metadata::features::METADATA_FEATURE;
 use common::metadata::operations::{State, Step};
+use common::metadata::silent_brokers::SILENT_BROKERS_LEVEL;
+use common::metadata::{MetadataImage, MetadataRecord};
+
+use super::heartbeat::ConnectionId;
 
 /// A leader that has not heard of a majority for so long stops answering, so that brokers and clients look for another
 /// one. Far above what a busy machine takes for a heartbeat.
@@ -26,6 +32,18 @@ pub struct Pulses {
     brokers: BTreeMap<BrokerId, Trace>,
     /// Each broker that was registered at this offset has a trace.
     traced_offset: Option<MetadataOffset>,
+    /// The silent brokers of the image, and when this controller first saw each of these records.
+    silences: BTreeMap<BrokerId, (MetadataOffset, u64)>,
+    /// Other voters can apply a record sooner than its writer does, so the writer stops renewing before it proposes.
+    proposed: BTreeSet<BrokerId>,
+    lines: BTreeMap<BrokerId, Line>,
+}
+
+/// The connection of a broker's last pulse.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Line {
+    Open(ConnectionId),
+    Closed { dialled_in_term: Option<u64> },
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -33,12 +51,27 @@ struct Trace {
     /// The pulses have had no gap since then.
     steady_since_ms: u64,
     last_ms: u64,
+    /// A pulse has counted. Otherwise `last_ms` is when this controller first saw the broker's registration.
+    is_heard: bool,
     /// The newest pulse has come then, and has said that an answer was lost.
     complained_ms: Option<u64>,
     /// The metadata offset at the last pulse.
     last_offset: MetadataOffset,
     /// The same at the pulse before it. The broker has had a whole interval to load that metadata.
     known_offset: MetadataOffset,
+}
+
+impl Trace {
+    fn at(last_offset: MetadataOffset, known_offset: MetadataOffset, now_ms: u64) -> Trace {
+        Trace {
+            steady_since_ms: now_ms,
+            last_ms: now_ms,
+            is_heard: false,
+            complained_ms: None,
+            last_offset,
+            known_offset,
+        }
+    }
 }
 
 /// Whether a broker that has fallen silent can keep partitions from taking writes. An operation is done when the last
@@ -60,7 +93,126 @@ pub fn session_outlasts_deposed_leader(session_timeout_ms: u64) -> bool {
 
 impl Pulses {
     pub fn new(times: PulseTimes) -> Pulses {
-        Pulses { times, heard_ms: None, deaf_since_ms: None, brokers: BTreeMap::new(), traced_offset: None }
+        Pulses {
+            times,
+            heard_ms: None,
+            deaf_since_ms: None,
+            brokers: BTreeMap::new(),
+            traced_offset: None,
+            silences: BTreeMap::new(),
+            proposed: BTreeSet::new(),
+            lines: BTreeMap::new(),
+        }
+    }
+
+    /// For the committed image, also while this controller is not active.
+    pub fn observe(&mut self, image: &MetadataImage, now_ms: u64) {
+        if self.traced_offset.replace(image.offset) == Some(image.offset) {
+            return;
+        }
+        // A broker can fall silent before its first pulse counts here. Its silence then counts from now, and it may
+        // have heard of nothing after its registration.
+        for (id, registration) in image.brokers.iter() {
+            let registered = MetadataOffset(registration.broker_epoch.0);
+            self.brokers.entry(*id).or_insert(Trace::at(registered, registered, now_ms));
+        }
+        self.silences.retain(|id, (since, _)| image.silent_brokers.get(id) == Some(since));
+        for (id, since) in &image.silent_brokers {
+            self.silences.entry(*id).or_insert((*since, now_ms));
+        }
+    }
+
+    pub fn renews_lease(&self, image: &MetadataImage, broker: BrokerId) -> bool {
+        !self.proposed.contains(&broker) && !image.silent_brokers.contains_key(&broker)
+    }
+
+    /// Whether the active controller has to commit the result of `propose_silences`.
+    pub fn has_silences_to_propose(
+        &self,
+        image: &MetadataImage,
+        has_other_voters: bool,
+        now_ms: u64,
+    ) -> bool {
+        !self.proposed.is_empty() || !self.changed_silences(image, has_other_voters, now_ms).is_empty()
+    }
+
+    /// Call `silences_committed` after the commit, and before the next proposal.
+    pub fn propose_silences(
+        &mut self,
+        image: &MetadataImage,
+        has_other_voters: bool,
+        now_ms: u64,
+    ) -> Vec<MetadataRecord> {
+        let changes = self.changed_silences(image, has_other_voters, now_ms);
+        self.proposed.extend(changes.iter().filter(|(_, is_silent)| *is_silent).map(|(id, _)| *id));
+        let record = |(broker_id, is_silent): (BrokerId, bool)| MetadataRecord::SilentBroker {
+            broker_id,
+            since: is_silent.then(|| image.offset.next()),
+        };
+        changes.into_iter().map(record).collect()
+    }
+
+    /// The image now tells what has become of all proposals, also of those from an earlier term.
+    pub fn silences_committed(&mut self) {
+        self.proposed.clear();
+    }
+
+    /// A single voter has no successor that could count on.
+    fn changed_silences(
+        &self,
+        image: &MetadataImage,
+        has_other_voters: bool,
+        now_ms: u64,
+    ) -> Vec<(BrokerId, bool)> {
+        let is_stored = has_other_voters && image.metadata_level() >= SILENT_BROKERS_LEVEL;
+        let changes = self.brokers.iter().filter_map(|(id, trace)| {
+            let was_silent = image.silent_brokers.contains_key(id);
+            let is_unfenced = image.brokers.get(id).is_some_and(|broker| !broker.fenced);
+            // A controller that has just started has heard nobody, so its fresh trace withdraws nothing.
+            let is_quiet = self.has_gap(trace, now_ms) || (was_silent && !trace.is_heard);
+            let is_silent = is_stored && is_unfenced && is_quiet;
+            (is_silent != was_silent).then_some((*id, is_silent))
+        });
+        let unknown = image.silent_brokers.keys().filter(|id| !self.brokers.contains_key(id));
+        changes.chain(unknown.map(|id| (*id, false))).collect()
+    }
+
+    /// When this controller saw the record of the broker's present silence.
+    fn silent_since_ms(&self, image: &MetadataImage, broker: BrokerId) -> Option<u64> {
+        let (since, seen_ms) = self.silences.get(&broker)?;
+        (image.silent_brokers.get(&broker) == Some(since)).then_some(*seen_ms)
+    }
+
+    /// The brokers that the quorum has counted as silent for a whole session, under whichever active controllers.
+    pub fn lapsed(&self, image: &MetadataImage, session_timeout_ms: u64, now_ms: u64) -> Vec<BrokerId> {
+        let wait_ms = session_timeout_ms.max(QUORUM_PATIENCE_MS + self.times.lease_ms);
+        let has_lapsed = |id: &BrokerId| {
+            let since_ms = self.silent_since_ms(image, *id).zip(self.brokers.get(id));
+            since_ms.is_some_and(|(since_ms, trace)| now_ms > since_ms.max(trace.last_ms) + wait_ms)
+        };
+        image.silent_brokers.keys().copied().filter(has_lapsed).collect()
+    }
+
+    pub fn note_connection(&mut self, broker: BrokerId, connection: ConnectionId) {
+        if self.brokers.contains_key(&broker) {
+            self.lines.insert(broker, Line::Open(connection));
+        }
+    }
+
+    pub fn connection_closed(&mut self, connection: ConnectionId) {
+        for line in self.lines.values_mut().filter(|line| **line == Line::Open(connection)) {
+            *line = Line::Closed { dialled_in_term: None };
+        }
+    }
+
+    /// The brokers whose connections have ended, perhaps before this controller was active. Each comes once in a term.
+    pub fn take_hung_up(&mut self, term: u64) -> Vec<BrokerId> {
+        let dialled = Line::Closed { dialled_in_term: Some(term) };
+        let due = self.lines.iter_mut().filter_map(|(id, line)| {
+            (matches!(line, Line::Closed { .. }) && std::mem::replace(line, dialled) != dialled)
+                .then_some(*id)
+        });
+        due.collect()
     }
 
     pub fn note(&mut self, image: &MetadataImage, broker: BrokerId, follows_answer: bool, now_ms: u64) {
@@ -70,26 +222,13 @@ impl Pulses {
         if !image.brokers.contains_key(&broker) {
             return;
         }
-        let trace_at = |last_offset, known_offset| Trace {
-            steady_since_ms: now_ms,
-            last_ms: now_ms,
-            complained_ms: None,
-            last_offset,
-            known_offset,
-        };
-        // A broker can fall silent before its first pulse counts here. Its silence then counts from now, and it may
-        // have heard of nothing after its registration.
-        if self.traced_offset.replace(image.offset) != Some(image.offset) {
-            for (id, registration) in image.brokers.iter() {
-                let registered = MetadataOffset(registration.broker_epoch.0);
-                self.brokers.entry(*id).or_insert(trace_at(registered, registered));
-            }
-        }
+        self.observe(image, now_ms);
+        let has_gap = self.brokers.get(&broker).is_some_and(|trace| self.has_gap(trace, now_ms));
         let Some(trace) = self.brokers.get_mut(&broker) else { return };
-        let new = trace_at(image.offset, trace.last_offset);
+        let new = Trace { is_heard: true, ..Trace::at(image.offset, trace.last_offset, now_ms) };
         if !follows_answer {
             trace.complained_ms = Some(now_ms);
-        } else if now_ms.saturating_sub(trace.last_ms) > 3 * self.times.interval_ms {
+        } else if has_gap {
             *trace = new;
         } else {
             *trace = Trace { steady_since_ms: trace.steady_since_ms, ..new };
@@ -128,8 +267,9 @@ impl Pulses {
             let Some(trace) = self.brokers.get(id) else { continue };
             let keeps_lease =
                 broker.features.get(METADATA_FEATURE).is_some_and(|(_, highest)| *highest >= PULSES_LEVEL);
-            // The last active controller may have renewed the lease after it was deposed.
-            let renewed_ms = trace.last_ms.max(active_since_ms + QUORUM_PATIENCE_MS);
+            // An earlier active controller may have renewed the lease after it was deposed.
+            let known_since_ms = active_since_ms.min(self.silent_since_ms(image, *id).unwrap_or(u64::MAX));
+            let renewed_ms = trace.last_ms.max(known_since_ms + QUORUM_PATIENCE_MS);
             if keeps_lease && now_ms > renewed_ms + self.times.lease_ms {
                 silent.push(*id);
                 is_held_up |= holds_up_failover(image, trace);
@@ -143,6 +283,10 @@ impl Pulses {
             return Vec::new();
         }
         without_last_in_sync(image, &silent)
+    }
+
+    fn has_gap(&self, trace: &Trace, now_ms: u64) -> bool {
+        now_ms.saturating_sub(trace.last_ms) > 3 * self.times.interval_ms
     }
 
     fn is_recent(&self, at_ms: u64, now_ms: u64) -> bool {
@@ -166,7 +310,6 @@ fn without_last_in_sync(image: &MetadataImage, silent: &[BrokerId]) -> Vec<Broke
 mod tests {
     use std::sync::Arc;
 
-    use common::metadata::MetadataRecord;
     use common::metadata::operations::{Kind, MirrorOperation, Progress};
 
     use super::*;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use common::ids::{MetadataOffset, Term};
+use common::ids::{BrokerId, MetadataOffset, Term};
 use common::metadata::{MetadataBatch, MetadataImage, codec};
 use common::process::clock::Clock;
 use common::process::fault;
@@ -59,11 +59,18 @@ const REFUSED_PAUSE: Duration = Duration::from_millis(10);
 /// The largest single request.
 pub const MAX_PAYLOAD_BYTES: usize = 24 << 20;
 
+/// A reason to dial a broker.
+enum Closed {
+    Connection(ConnectionId),
+    /// The connection of its pulses, which may have ended before this controller was active.
+    Of(BrokerId),
+}
+
 /// Handle of the writer. Clones share it.
 #[derive(Clone)]
 pub struct QuorumController {
     operations: mpsc::Sender<Operation>,
-    closed_connections: mpsc::UnboundedSender<ConnectionId>,
+    closed_connections: mpsc::UnboundedSender<Closed>,
     status: watch::Receiver<ControllerStatus>,
 }
 
@@ -143,7 +150,11 @@ impl QuorumController {
 
     /// A connection to the quorum listener ended. Never waits: it is called where a socket is dropped.
     pub fn connection_closed(&self, connection: ConnectionId) {
-        let _ = self.closed_connections.send(connection);
+        let _ = self.closed_connections.send(Closed::Connection(connection));
+    }
+
+    pub fn broker_hung_up(&self, broker: BrokerId) {
+        let _ = self.closed_connections.send(Closed::Of(broker));
     }
 }
 
@@ -193,7 +204,7 @@ impl Writer {
     async fn run(
         mut self,
         mut operations: mpsc::Receiver<Operation>,
-        mut closed: mpsc::UnboundedReceiver<ConnectionId>,
+        mut closed: mpsc::UnboundedReceiver<Closed>,
         rebalance_interval: Option<Duration>,
         shutdown: CancellationToken,
     ) -> Result<(), String> {
@@ -228,7 +239,7 @@ impl Writer {
                     self.paused_until = None;
                     self.follow(*leadership.borrow());
                 }
-                Some(connection) = closed.recv() => self.connection_closed(connection),
+                Some(closed) = closed.recv() => self.connection_closed(closed),
                 Some((suspect, evidence)) = self.dials.next(), if !self.dials.is_empty() => {
                     self.dialled(&suspect, evidence);
                 }
@@ -510,13 +521,17 @@ impl Writer {
         }
     }
 
-    fn connection_closed(&mut self, connection: ConnectionId) {
-        let now_ms = self.clock.monotonic_ms();
-        let Some(draft) = &self.draft else {
-            self.heartbeats.connection_closed(connection);
-            return;
+    fn connection_closed(&mut self, closed: Closed) {
+        let suspects = match (closed, self.draft.as_ref().map(Draft::image)) {
+            (Closed::Connection(id), Some(image)) => {
+                fast_detection::suspects(image, &mut self.heartbeats, id)
+            }
+            (Closed::Connection(id), None) => return drop(self.heartbeats.connection_closed(id)),
+            (Closed::Of(broker), image) => {
+                Vec::from_iter(image.and_then(|it| fast_detection::suspect(it, broker)))
+            }
         };
-        for suspect in fast_detection::suspects(draft.image(), &mut self.heartbeats, connection, now_ms) {
+        for suspect in suspects {
             if !self.suspects.contains(&suspect) {
                 tracing::info!(broker = suspect.broker_id.0, "connection of a broker ended: dialling it");
                 self.suspects.push(suspect.clone());
@@ -529,8 +544,7 @@ impl Writer {
         self.suspects.retain(|other| other != suspect);
         let Some(evidence) = evidence else { return };
         self.run_operation(Operation::internal("connection refused", move |context| {
-            let (image, now_ms) = (context.image, context.now_ms);
-            fast_detection::fence_refused(image, context.settings, context.heartbeats, evidence, now_ms)
+            fast_detection::fence_refused(context.image, context.settings, context.heartbeats, evidence)
         }));
     }
 

@@ -122,7 +122,9 @@ async fn a_pending_fence_is_withdrawn_without_the_source() -> Result<()> {
         match way {
             "the flag" => drop(fail_over(&pair, "--all --yes --no-fence-source").await?),
             "the field" => {
-                berlin.operate(OPERATIONS, json!({"kind": "failover", "fence_source": false}), "done").await?;
+                berlin
+                    .operate(OPERATIONS, json!({"kind": "failover", "fence_source": false}), "done")
+                    .await?;
             }
             "the command's undo" => {
                 let (code, page) = fail_over(&pair, "--undo --yes --timeout 2s").await?;

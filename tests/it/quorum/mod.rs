@@ -3,6 +3,7 @@
 mod controllers;
 mod cut_links;
 mod early_election;
+mod moving_leader;
 mod new_disks;
 mod q01_leader_dies_during_create;
 mod q03_leader_cut_off;

@@ -27,15 +27,12 @@ async fn a_killed_broker_is_replaced_long_before_its_session_ends() -> Result<()
         .with("broker.session.timeout.ms", "9000")
         .with("broker.heartbeat.interval.ms", "2000");
     let mut side = Side::start(spec).await?;
-    let started = Instant::now();
     side.client.create_topic("orders", PARTITIONS, 3, &[]).await?;
     for partition in 0..PARTITIONS {
         side.write("orders", partition, batch(&["before"])).await?;
     }
     let broker = side.leader("orders", 0).await?;
     let led = led_by(&mut side, broker).await?;
-    // Within one session of becoming active nobody is fenced for a refused connection.
-    sleep(Duration::from_secs(9).saturating_sub(started.elapsed())).await;
     side.kill(broker)?;
     let killed = Instant::now();
     for partition in led {

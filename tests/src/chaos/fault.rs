@@ -19,14 +19,16 @@ pub enum Kind {
     HalfOpen,
     Slow,
     DiskFull,
+    MovingLeader,
 }
 
 impl Kind {
-    pub const ALL: [Kind; 8] = [
+    pub const ALL: [Kind; 9] = [
         Kind::Kill,
         Kind::Pause,
         Kind::Restart,
         Kind::KillAll,
+        Kind::MovingLeader,
         Kind::Cut,
         Kind::HalfOpen,
         Kind::Slow,
@@ -43,6 +45,7 @@ impl Kind {
             Kind::HalfOpen => "half-open link",
             Kind::Slow => "slow link",
             Kind::DiskFull => "full disk",
+            Kind::MovingLeader => "moving leader",
         }
     }
 }
@@ -62,6 +65,11 @@ pub enum Action {
     Restart(Node),
     Break(Node, LinkKind, Link),
     FillDisk(i32),
+    /// The quorum's leadership moves until the broker is fenced.
+    LoseWhileLeaderMoves {
+        broker: i32,
+        is_frozen: bool,
+    },
     KillAllControllers,
     KillAllBrokers,
     /// Every process of the cluster that copies from this one.
@@ -86,6 +94,7 @@ impl Fault {
             Action::Break(_, _, Link::Refused | Link::Open) => Kind::Cut,
             Action::Break(..) => Kind::HalfOpen,
             Action::FillDisk(_) => Kind::DiskFull,
+            Action::LoseWhileLeaderMoves { .. } => Kind::MovingLeader,
         }
     }
 }
@@ -132,9 +141,10 @@ impl Plan {
         };
         let kind = kinds[self.round % kinds.len()];
         self.round += 1;
-        let on_broker = matches!(kind, Kind::DiskFull | Kind::KillAll) || self.below(2) == 0;
+        let on_broker =
+            matches!(kind, Kind::DiskFull | Kind::KillAll | Kind::MovingLeader) || self.below(2) == 0;
         let mut faults = vec![self.fault(kind, on_broker)];
-        if self.below(3) == 0 {
+        if self.below(3) == 0 && kind != Kind::MovingLeader {
             let kinds = [Kind::Kill, Kind::Pause, Kind::Cut, Kind::HalfOpen, Kind::Slow];
             let kind = kinds[self.below(kinds.len())];
             faults.push(self.fault(kind, !on_broker));
@@ -184,7 +194,10 @@ impl Plan {
                 Action::Break(node, link_kind, Link::Slow { delay, bytes_per_second: 50_000 })
             }
             (Kind::DiskFull, Node::Broker(id)) => Action::FillDisk(id),
-            (Kind::DiskFull, _) => Action::FillDisk(self.nodes.brokers[0]),
+            (Kind::MovingLeader, Node::Broker(broker)) => {
+                Action::LoseWhileLeaderMoves { broker, is_frozen: self.below(2) == 0 }
+            }
+            (Kind::DiskFull | Kind::MovingLeader, _) => unreachable!("only a broker is struck so"),
         };
         Fault { action, lasts: self.duration() }
     }
@@ -229,7 +242,7 @@ mod tests {
                     matches!(node, Node::Broker(_))
                 }
                 Action::Break(_, kind, _) => kind != LinkKind::Quorum,
-                Action::FillDisk(_) | Action::KillAllBrokers => true,
+                Action::FillDisk(_) | Action::KillAllBrokers | Action::LoseWhileLeaderMoves { .. } => true,
                 Action::KillAllControllers | Action::KillCopy => false,
             };
             let here = plan.round().into_iter().filter(|fault| fault.action != Action::KillCopy);

@@ -12,6 +12,7 @@ use crate::client::Client;
 use crate::cluster::{Cluster, ClusterSpec, LinkKind};
 use crate::eventually::eventually;
 use crate::interop::mirroring::{active_controller, http_get};
+use crate::moving_leader::{MovingLeader, await_fenced};
 use crate::proxy::{Link, Proxy};
 use crate::small_disk::SmallDisk;
 
@@ -149,6 +150,11 @@ impl Stage {
                 Ok(())
             }
             Action::FillDisk(broker) => self.disk(broker)?.fill(),
+            Action::LoseWhileLeaderMoves { broker, is_frozen } => {
+                let _moving = MovingLeader::start(&self.cluster, Duration::from_secs(1)).await?;
+                if is_frozen { self.cluster.pause(broker) } else { self.cluster.kill(broker) }?;
+                await_fenced(&self.cluster, broker).await
+            }
             Action::KillAllControllers => self.kill_all(self.cluster.controllers()),
             Action::KillAllBrokers => self.kill_all(self.cluster.brokers()),
             Action::KillCopy => self.copy()?.kill(),
@@ -176,6 +182,8 @@ impl Stage {
                 Ok(())
             }
             Action::FillDisk(broker) => self.disk(broker)?.empty(),
+            Action::LoseWhileLeaderMoves { broker, is_frozen: true } => self.cluster.resume(broker),
+            Action::LoseWhileLeaderMoves { broker, .. } => self.cluster.start_node(broker),
             Action::KillAllControllers => self.start_all(self.cluster.controllers()),
             Action::KillAllBrokers => self.start_all(self.cluster.brokers()),
             Action::KillCopy => self.copy()?.restart(),

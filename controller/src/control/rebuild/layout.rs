@@ -39,6 +39,7 @@ impl Layout {
         let unplaced = self.plan(image)?;
         image.brokers.clear();
         image.impairments.clear();
+        image.silent_brokers.clear();
         image.lowered_min_isr.clear();
         let internal_factor = self.replication_factor.or(internal_factor(image, unplaced.brokers.len()));
         self.adapt_configs(image, internal_factor);

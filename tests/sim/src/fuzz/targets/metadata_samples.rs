@@ -356,6 +356,7 @@ pub fn batches() -> Vec<MetadataBatch> {
             MetadataRecord::MirrorCommand { command: Default::default() },
             MetadataRecord::FailoverReport { report: Default::default() },
             MetadataRecord::BrokerImpairment { broker_id: BrokerId(9), impairment: Some(Default::default()) },
+            MetadataRecord::SilentBroker { broker_id: BrokerId(9), since: Some(MetadataOffset(3)) },
             MetadataRecord::LoweredMinIsr { topic: "restated".into(), replicas: Some(1) },
             MetadataRecord::DeletedTopic { topic_id: TopicId(Uuid::from_bytes([12; 16])) },
             MetadataRecord::TopicSnapshot {
