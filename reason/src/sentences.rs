@@ -148,6 +148,8 @@ pub fn with_http_fields(refusal: &str) -> String {
         .replace("add --despite-failover", "set `despite_failover` to true")
         .replace("add --standby-is-disarmed", "set `standby_is_disarmed` to true")
         .replace("with --fence-source, and", "with `fence_source`, and")
+        .replace("give --carry-deletions-and-acls", "set `consent.carry_deletions_and_acls` to true")
+        .replace("give --no-carry-deletions-and-acls", "set it to false")
         .replace("add --accept-two-writers", "set `consent.two_writers` to true")
 }
 

@@ -741,7 +741,7 @@ reason_codes! {
         fix RESTORE_OR_DELETE,
     RemovedAtSource "removed_at_source" Warns Applications
         "this cluster has ACLs or group offsets that the source does not have"
-        so "They stay in force after a change of sides. Clients of this cluster may need them."
+        so "They can stay in force after a change of sides. Clients of this cluster may need them."
         fix "keep what a client still needs. Remove an ACL or an offset only after you have checked that nobody uses \
             it.",
 

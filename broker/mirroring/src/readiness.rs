@@ -16,6 +16,7 @@ use common::mirror_state::MIRROR_STATE_TOPIC;
 use common::security::acl::Resource;
 use kagami_mirror::operation::loss::held_pause;
 use kagami_mirror::reason::{CLUSTER_FLAGS, Reason, ReasonCode, codes_of};
+use kagami_mirror::sides::revocations;
 use kagami_mirror::sides::role;
 use kagami_mirror::sides::source_fence;
 use kagami_mirror::status::blocking_brokers;
@@ -53,6 +54,12 @@ impl Mirroring {
         found.extend(source_fence::order::missing_permissions(image, name));
         if let Some(own) = image.brokers.get(&broker).filter(|_| coordinator == Some(broker)) {
             found.extend(bounded(source_fence::reasons(image, name, own.broker_epoch)));
+        }
+        if coordinator == Some(broker) {
+            let revoked = bounded(revocations::reasons(image, name, self.manager.mirrors().policy()));
+            let hidden =
+                |reason: Reason| Reason::new(reason.code, "the details need DESCRIBE on the cluster");
+            found.extend(revoked.into_iter().map(|it| if sees(Resource::Cluster) { it } else { hidden(it) }));
         }
         if coordinator == Some(broker) && mirrored(image, name).next().is_some() {
             found.extend(self.manager.source(name, image).and_then(|client| client.older_requests()));

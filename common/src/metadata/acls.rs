@@ -13,7 +13,10 @@ codes!(Operation {
     11 AlterConfigs, 12 IdempotentWrite, 13 CreateTokens, 14 DescribeTokens, 15 TwoPhaseCommit,
 });
 fields!(Acl { resource_type, name, pattern, principal, host, operation, permission });
-fields!(Origin { operator, mirrors });
+/// The first metadata level that stores revocations, and the choice to leave them.
+pub const REVOCATIONS_LEVEL: i16 = 8;
+
+fields!(Origin { operator, mirrors, @8 revoked });
 
 impl Field for Host {
     fn put(&self, out: &mut Writer) {
@@ -30,7 +33,7 @@ impl MetadataImage {
     pub(super) fn adopt_acls_of(&mut self, mirror: &str) {
         for (acl, origin) in self.acls.clone().iter().filter(|(_, origin)| origin.has_mirror(mirror)) {
             let mirrors = origin.mirrors.iter().filter(|name| &***name != mirror).cloned().collect();
-            self.acls.set(acl.clone(), Origin { operator: true, mirrors });
+            self.acls.set(acl.clone(), Origin { mirrors, ..Origin::operator() });
         }
     }
 }

@@ -34,6 +34,10 @@ impl DeletedHere {
         self.acls.get(mirror).is_some_and(|acls| acls.contains(acl))
     }
 
+    pub fn acls_of(&self, mirror: &str) -> impl Iterator<Item = &Acl> {
+        self.acls.get(mirror).into_iter().flatten()
+    }
+
     fn room(&self) -> usize {
         let sizes = self.groups.values().map(|set| set.len()).chain(self.acls.values().map(|set| set.len()));
         MOST_ENTRIES.saturating_sub(sizes.sum())

@@ -171,7 +171,7 @@ fn samples() -> Vec<MetadataRecord> {
         },
         R::Acl {
             acl: Acl::allow("User:u", Operation::Write, Resource::Topic("t")),
-            origin: Origin { operator: true, mirrors: vec!["m".into()] },
+            origin: Origin { operator: true, mirrors: vec!["m".into()], revoked: vec!["m".into()] },
         },
         R::RemoveAcl { acl: Acl::deny("User:u", Operation::Alter, Resource::Mirror("m")) },
         R::Fence {
@@ -675,6 +675,7 @@ fn operation() -> super::operations::MirrorOperation {
             carry_deletions_and_acls: true,
             fewer_replicas: true,
             two_writers: true,
+            leave_deletions_and_acls: true,
         },
         options: OperationOptions {
             force: 2,

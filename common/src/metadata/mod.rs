@@ -11,7 +11,7 @@
 //! *fence* makes a source refuse writes to a topic. A *restore point* is a backup of the cluster in a bucket.
 
 pub mod access;
-mod acls;
+pub mod acls;
 pub mod borrowed;
 pub mod broker_keys;
 mod brokers;

@@ -83,7 +83,7 @@ fields!(MirrorOperation {
     has_stopped_patterns
 });
 fields!(OperationTopic { name, topic_id });
-fields!(OperationConsent { delete_local_records, recopy, delete_older_records, no_salvage, up_to, @4 carry_deletions_and_acls, @4 fewer_replicas, @5 two_writers });
+fields!(OperationConsent { delete_local_records, recopy, delete_older_records, no_salvage, up_to, @4 carry_deletions_and_acls, @4 fewer_replicas, @5 two_writers, @8 leave_deletions_and_acls });
 fields!(OperationOptions {
     force,
     fail_fast,

@@ -165,7 +165,12 @@ fn proposals(request: wire::ProposeMirrorRequest) -> Result<Vec<Proposal>, Statu
     }
     if let Some(changes) = request.acls {
         let (copy, withdraw) = (acls(&changes.copy)?, acls(&changes.withdraw)?);
-        proposals.push(Proposal::Acls(AclChanges { mirror: changes.mirror, copy, withdraw }));
+        proposals.push(Proposal::Acls(AclChanges {
+            revoke: acls(&changes.revoke)?,
+            mirror: changes.mirror,
+            copy,
+            withdraw,
+        }));
     }
     for told in &request.source_ids {
         proposals.push(Proposal::SourceId {

@@ -193,7 +193,10 @@ mod tests {
         set_mirror_name(&mut image, "t", "m");
         let reader = |user: &str| Acl::allow(user, Operation::Read, Resource::Topic("t"));
         image.acls.set(reader("User:named"), Origin::operator());
-        image.acls.set(reader("User:shop"), Origin { operator: false, mirrors: vec!["m".into()] });
+        image.acls.set(
+            reader("User:shop"),
+            Origin { operator: false, mirrors: vec!["m".into()], revoked: Vec::new() },
+        );
         run(&mut image, &request(&["own"], 1, None)).unwrap();
 
         let mut copying = request(&["shop", "taken", "own", "named", "admin", "left"], 2, Some("m"));

@@ -28,11 +28,10 @@ pub struct Consent {
     #[serde(default, deserialize_with = "or_default")]
     #[schema(nullable)]
     no_salvage: bool,
-    /// `switchover_to_kafka`: Kafka also gets the deletions of records and groups, the shorter retentions and the ACLs
-    /// of this cluster. Without it, `at_kafka.notes` names each such change with a command for Kafka's tools.
-    #[serde(default, deserialize_with = "or_default")]
-    #[schema(nullable)]
-    carry_deletions_and_acls: bool,
+    /// A switchover. Absent: it applies the revocations of ACLs, and refuses if it may not, or if records or groups
+    /// were deleted in this cluster. True: it goes on, and Kafka also gets those deletions, the shorter retentions and
+    /// the new ACLs. False: it applies none of these, and `at_kafka.notes` names each with a command for Kafka's tools.
+    carry_deletions_and_acls: Option<bool>,
     /// `failover`: where too few replicas are in sync, the topics and those of the coordinators accept writes with the
     /// replicas that are left, until the others return. If a failover is already waiting, start another one with this
     /// consent.
@@ -108,7 +107,8 @@ impl From<Consent> for wire::OperationConsent {
             delete_older_records,
             no_salvage,
             up_to,
-            carry_deletions_and_acls,
+            carry_deletions_and_acls: carry_deletions_and_acls == Some(true),
+            leave_deletions_and_acls: carry_deletions_and_acls == Some(false),
             fewer_replicas,
             two_writers,
         }

@@ -73,7 +73,8 @@ pub struct NewOperation {
     /// A UUID. The same id means the same operation, so a client may repeat the request. Absent: a new id.
     #[schema(value_type = Option<String>, format = "uuid")]
     id: Option<Uuid>,
-    /// Absent: all. Null is refused, so that an empty variable does not choose all topics.
+    /// Absent: all. An `add` then also takes later topics, by `mirror.topics.include=.*` unless that key is set.
+    /// Null is refused, so that an empty variable does not choose all topics.
     #[serde(default, deserialize_with = "not_null")]
     #[schema(nullable = false)]
     topics: Option<Vec<String>>,

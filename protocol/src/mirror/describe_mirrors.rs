@@ -232,6 +232,9 @@ structure! {
     tagged {
         /// The round has listed the source's ACLs at its beginning.
         90 => took_ms: i64,
+        /// Of `to_delete`: the revocations that the metadata has, and those that need another listing for that.
+        184 => revoked: i32,
+        185 => unconfirmed: i32,
     }
 
     /// How the copying of group offsets stands. A full round has dealt with every group of the source.

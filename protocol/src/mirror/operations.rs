@@ -182,12 +182,15 @@ structure! {
         up_to: Option<Vec<PartitionLoss>>,
     }
     tagged {
-        /// `SwitchoverToKafka`: Kafka also gets the deletions, the shorter retentions and the ACLs of this cluster.
+        /// `SwitchoverToKafka`: Kafka also gets the deletions, the shorter retentions and the ACLs of this cluster. Any
+        /// switchover: the revocations are applied even if they are most of the ACLs.
         80 => carry_deletions_and_acls: bool,
         /// `Failover`: where too few replicas are in sync, the topics go on with those that are (ADR 96).
         96 => fewer_replicas: bool,
         /// `Failover`: it goes on even if the witness does not grant it (ADR 149).
         149 => two_writers: bool,
+        /// A switchover: it applies no deletion and no revocation (ADR 184).
+        184 => leave_deletions_and_acls: bool,
     }
 
     pub struct OperationOptions {

@@ -157,6 +157,8 @@ async fn refused_clients_warn_in_the_undo_of_a_drill_and_in_the_status_after_a_f
 #[tokio::test]
 async fn the_undo_of_a_drill_removes_only_new_idle_groups_that_the_source_lacks() -> Result<()> {
     let (mut pair, api) = standby(spec(1)).await?;
+    api.operate(OPERATIONS, json!({"kind": "alter", "configs": {"mirror.topics.include": TOPIC}}), "done")
+        .await?;
     pair.source.client.create_topic("not-copied", 1, 1, &[]).await?;
     pair.here.client.create_topic(OTHER, 1, 1, &[]).await?;
     commit(&pair.source, "at-source", "not-copied").await?;

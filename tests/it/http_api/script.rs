@@ -48,6 +48,9 @@ async fn run_with_kills(script: Command, sides: &mut [&mut Side]) -> Result<()> 
 async fn curl_fails_over_back_and_home_while_the_active_controller_dies_in_each_operation() -> Result<()> {
     let Pair { source: paris, here: berlin } = &mut start(spec(3), spec(3)).await?;
     run_with_kills(script("create", paris, berlin), &mut [berlin]).await?;
+    paris.client.create_topic("later", 1, 1, &[]).await?;
+    paris.write("later", 0, batch(&["is protected too"])).await?;
+    berlin.await_end("later", 0, 1).await?;
     run_with_kills(script("failover", paris, berlin), &mut [berlin]).await?;
     berlin.write(TOPIC, 0, batch(&["in berlin"])).await?;
     paris.write(TOPIC, 0, batch(&["stranded"])).await?;

@@ -378,7 +378,7 @@ async fn an_acl_that_production_has_revoked_does_not_return_through_another_mirr
 }
 
 #[tokio::test]
-async fn a_switchover_moves_the_newest_acls_and_names_those_that_stay() -> Result<()> {
+async fn a_switchover_moves_the_newest_acls_and_revocations() -> Result<()> {
     // Only a round that the command asks for can bring an ACL. With a short session, step 1 refuses on a busy machine.
     let spec = || {
         small_cluster()
@@ -404,9 +404,54 @@ async fn a_switchover_moves_the_newest_acls_and_names_those_that_stay() -> Resul
     kagami(&here, &dry_run).await?;
     await_exactly(&here, &all[..1]).await?;
     acls::set(&source, &all[1..]).await?;
-    let told = here.kagami("admin", &line.split(' ').collect::<Vec<_>>()).await?;
-    assert!(told.code == 0 && told.errors.contains(&all[0].to_string()), "{told:?}");
-    await_exactly(&here, &all).await
+    kagami(&here, &line).await?;
+    await_exactly(&here, &all[1..]).await
+}
+
+/// The standby has the ACLs of four readers, and the source has revoked the first `revoked` of them.
+async fn with_revocations(revoked: usize) -> Result<(Stage, [Acl; 4])> {
+    let all = ["User:a", "User:b", "User:c", "User:d"].map(|user| Acl::allow(user, Read, ORDERS));
+    let stage = Stage::start(small_cluster(), &all).await?;
+    stage.mirror("admin").await?;
+    await_exactly(&stage.here, &all).await?;
+    kagami(&stage.here, "mirror alter --mirror dr --config mirror.acl.sync.delete.delay.ms=3600000").await?;
+    stage.script.play(vec![Reply::Whole(listing(&all[revoked..])); 4]).await?;
+    Ok((stage, all))
+}
+
+#[tokio::test]
+async fn an_operators_failover_applies_the_revocations_and_a_drill_or_a_detachment_does_not() -> Result<()> {
+    let (stage, all) = with_revocations(1).await?;
+    let here = &stage.here;
+    let drill = ["mirror", "drill", "--mirror", "dr", "--yes", "--", "true"];
+    eventually("a drill", LIMIT, || async { here.kagami("admin", &drill).await?.success("drill").map(Some) })
+        .await?;
+    assert_eq!(acls::list(here).await?, all);
+    kagami(here, "mirror failover --mirror dr --all --yes").await?;
+    await_exactly(here, &all[1..]).await?;
+    ensure!(kagami(here, "mirror history").await?.contains("removes 1 ACL"));
+    drop(stage);
+
+    let (stage, all) = with_revocations(1).await?;
+    kagami(&stage.here, "mirror failover --mirror dr --all --yes --detach").await?;
+    assert_eq!(acls::list(&stage.here).await?, all);
+    Ok(())
+}
+
+#[tokio::test]
+async fn most_of_the_acls_stop_a_switchover_and_outlast_a_failover() -> Result<()> {
+    let (stage, all) = with_revocations(3).await?;
+    let (here, source) = (&stage.here, &stage.source);
+    let (from, login) = (source.bootstrap(SASL), source.command_config(SASL, "admin")?);
+    let line =
+        format!("mirror switchover --from {from} --from-config {} --accept-differences", login.display());
+    let refused = here.kagami("admin", &line.split(' ').collect::<Vec<_>>()).await?;
+    ensure!(refused.code == 1 && refused.errors.contains("--no-carry-deletions-and-acls"), "{refused:?}");
+    kagami(here, "mirror failover --mirror dr --all --yes").await?;
+    assert_eq!(acls::list(here).await?, all);
+    let status = here.kagami("admin", &["status"]).await?.output;
+    ensure!(status.contains(&all[0].to_string()) && status.contains("kagami acl remove"), "{status}");
+    Ok(())
 }
 
 #[tokio::test]

@@ -231,6 +231,23 @@ async fn create_tells_the_verdict_with_one_warning_for_all_topics_that_differ_al
 }
 
 #[tokio::test]
+async fn a_writable_copy_takes_the_timestamp_type_of_its_source_unless_the_operator_has_set_one() -> Result<()>
+{
+    const TYPE: &str = "message.timestamp.type";
+    let paris = ClusterSpec::new(1, 1).with("log.message.timestamp.type", "LogAppendTime");
+    let mut stage = Stage::start(paris, ClusterSpec::new(1, 1)).await?;
+    stage.mirror(&[("orders", 1), ("chosen", 1)]).await?;
+    await_reason(&stage, ConfigDiffers, "--topic orders --config message.timestamp.type").await?;
+    stage.berlin.set_config(2, "chosen", TYPE, "CreateTime").await?;
+    stage.sites.kagami("mirror failover --cluster berlin --all --yes").await?;
+    for (topic, wanted) in [("orders", "LogAppendTime"), ("chosen", "CreateTime")] {
+        let told = stage.sites.kagami(&format!("topic describe --cluster berlin --topic {topic}")).await?;
+        ensure!(told.contains(wanted), "{told}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn an_acl_that_the_source_has_from_here_and_that_is_lost_here_fails() -> Result<()> {
     let _room = slots::take(&[&small_cluster().cluster; 2]).await?;
     let (east, west) = tokio::try_join!(Secured::start(small_cluster()), Secured::start(small_cluster()))?;

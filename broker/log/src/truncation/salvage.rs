@@ -231,17 +231,17 @@ impl<'a> SalvageFile<'a> {
 }
 
 /// Saves batches of another cluster, and blocks until they are durable. `next` gives the next batches, `Some(None)` at
-/// their end, and `None` if the caller has given up. `label` stands in the file's name.
+/// their end, and `None` if the caller has given up. `label` stands in the file's name, before the extension.
 pub fn save_fetched(
     root: &Path,
     topic: &str,
     partition: i32,
     first: Offset,
-    label: &str,
+    (label, extension): (&str, &str),
     mut next: impl FnMut() -> Option<Option<Bytes>>,
 ) -> Result<PathBuf, TailError> {
     let directory = make_folder(root, topic, partition)?;
-    let (path, ()) = write_named(&directory, first, label, |path| {
+    let (path, ()) = write_as(&directory, first, (label, extension), |path| {
         let (file, mut digest, mut position) =
             (disk::open(path)?, Digest::new(CrcAlgorithm::Crc64Nvme), 0_u64);
         while let Some(bytes) = next().ok_or(TailError::GivenUp)? {
@@ -284,9 +284,18 @@ fn write_named<T>(
     label: impl Display,
     write: impl FnOnce(&Path) -> Result<(T, u64), TailError>,
 ) -> Result<(PathBuf, T), TailError> {
+    write_as(directory, first, (label, "log"), write)
+}
+
+fn write_as<T>(
+    directory: &Path,
+    first: Offset,
+    (label, extension): (impl Display, &str),
+    write: impl FnOnce(&Path) -> Result<(T, u64), TailError>,
+) -> Result<(PathBuf, T), TailError> {
     let partial = directory.join(format!("{}.{PARTIAL}", Uuid::new_v4()));
     let named = write(&partial).and_then(|(written, digest)| {
-        let path = directory.join(format!("{:020}.{label}.{digest:016x}.log", first.0));
+        let path = directory.join(format!("{:020}.{label}.{digest:016x}.{extension}", first.0));
         if !path.exists() {
             disk::rename(&partial, &path)?;
         }

@@ -664,6 +664,11 @@ impl Mirrors {
             .unwrap_or_default()
     }
 
+    /// `None`: this cluster has no authorizer.
+    pub fn policy(&self) -> Option<&common::security::acl::Policy> {
+        self.config.own_rights.as_deref().map(|own| &own.policy)
+    }
+
     pub fn hurry_acls(&self, mirror: &str) {
         if let Some(sync) = self.running.lock().get(mirror).and_then(|mirror| mirror.sync.as_ref()) {
             sync.acls_report.lock().hurried += 1;

@@ -43,10 +43,14 @@ pub struct SwitchoverArguments {
     /// or on the way to Apache Kafka those that Kafka lacks.
     #[arg(long)]
     pub no_salvage: bool,
-    /// To Apache Kafka: also delete the records and groups there that were deleted at the Kagami cluster, shorten
-    /// retentions, and add and remove ACLs. Without this flag, the command prints commands for these changes.
-    #[arg(long, conflicts_with_all = ["writers_stopped", "cancel"])]
+    /// Apply the revocations of ACLs even if they are most of the ACLs. To Apache Kafka: also delete the records and
+    /// groups there that were deleted at the Kagami cluster, shorten retentions, and add ACLs.
+    #[arg(long, conflicts_with = "cancel")]
     pub carry_deletions_and_acls: bool,
+    /// Apply no deletion and no revocation, and name them. With neither flag, the switchover applies the revocations,
+    /// and refuses if a revoked permission or a deleted record would come back.
+    #[arg(long, conflicts_with_all = ["carry_deletions_and_acls", "cancel"])]
+    pub no_carry_deletions_and_acls: bool,
     /// Switch over although the copy fails the readiness check.
     #[arg(long)]
     pub accept_differences: bool,

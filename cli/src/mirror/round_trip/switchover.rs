@@ -147,6 +147,7 @@ impl Switchover {
         request.consent.delete_older_records = self.arguments.older.delete_older_records;
         request.consent.no_salvage = self.arguments.no_salvage;
         request.consent.carry_deletions_and_acls = self.arguments.carry_deletions_and_acls;
+        request.consent.leave_deletions_and_acls = self.arguments.no_carry_deletions_and_acls;
         request.options.force = if self.arguments.force { ALWAYS } else { 0 };
         request.options.duration_ms = milliseconds(self.arguments.max_pause);
         request.options.accept_differences = self.arguments.accept_differences;

@@ -164,9 +164,14 @@ impl Watch<'_> {
             up_to: agreed_loss.clone(),
             ..Default::default()
         };
+        let of_acls = OperationConsent {
+            carry_deletions_and_acls: arguments.carry_deletions_and_acls,
+            leave_deletions_and_acls: arguments.no_carry_deletions_and_acls,
+            ..Default::default()
+        };
         let (kind, session, peer, mirror, consent) = match side {
             Side::Source => (Kind::SwitchoverSource, source, copy, &self.way_back.mirror, consent),
-            Side::Copy => (Kind::SwitchoverCopy, copy, source, &*mirror, OperationConsent::default()),
+            Side::Copy => (Kind::SwitchoverCopy, copy, source, &*mirror, of_acls),
         };
         let request = StartMirrorOperationRequest {
             id: self.id,

@@ -41,9 +41,6 @@ pub async fn switchover(arguments: SwitchoverArguments) -> Result<(), Failure> {
     if round_trip::is_kafka(&mut copy).await? {
         return Box::pin(round_trip::go_home(arguments, copy, source)).await;
     }
-    if arguments.carry_deletions_and_acls {
-        return Err(Failure::usage("--carry-deletions-and-acls is only for a switchover to Apache Kafka"));
-    }
     let given = Given::switchover(&arguments, copy.site(), source.site());
     let mut pair = given.explain(Box::pin(Pair::open(arguments, copy, source)).await).await?;
     let needs_kafkas_fence = pair.source.lacks(ApiKey::ListMirrors) && !pair.arguments.writers_stopped;

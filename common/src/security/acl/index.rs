@@ -13,11 +13,18 @@ pub struct Origin {
     pub operator: bool,
     /// The mirrors whose sources have the ACL. While `operator` holds, also those whose sources have deleted it.
     pub mirrors: Vec<Arc<str>>,
+    /// Those of `mirrors` whose sources have revoked this permission, as two listings have shown. The delay of its
+    /// deletion still runs (ADR 184).
+    pub revoked: Vec<Arc<str>>,
 }
 
 impl Origin {
     pub fn operator() -> Origin {
-        Origin { operator: true, mirrors: Vec::new() }
+        Origin { operator: true, ..Origin::default() }
+    }
+
+    pub fn is_revoked_for(&self, mirror: &str) -> bool {
+        self.revoked.iter().any(|name| &**name == mirror)
     }
 
     pub fn has_mirror(&self, mirror: &str) -> bool {
@@ -113,6 +120,13 @@ impl Acls {
         if acl.resource_type == ResourceType::Topic && acl.fits_operation(Operation::Write) {
             change_in(&mut self.writers, &acl.principal);
         }
+    }
+
+    /// Whether each resource of `acl` has an ACL in this list. Otherwise it may be open to everybody.
+    pub fn close_resources_of(&self, acl: &Acl) -> bool {
+        let longer = format!("{}\0", acl.name);
+        let name = if acl.fits_name(&longer) { &*longer } else { &*acl.name };
+        self.fitting(acl.resource_type, name).next().is_some()
     }
 
     /// The ACLs that fit a resource. No list is empty, and each list is sorted by principal.

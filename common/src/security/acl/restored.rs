@@ -114,7 +114,7 @@ mod tests {
                 permission: if line.starts_with('+') { Permission::Allow } else { Permission::Deny },
                 ..Acl::allow(&user, Operation::Read, Resource::Topic(name))
             };
-            let of_mirror = Origin { operator: false, mirrors: vec!["dr".into()] };
+            let of_mirror = Origin { operator: false, mirrors: vec!["dr".into()], revoked: Vec::new() };
             acls.set(acl, if words.len() > 2 { of_mirror } else { Origin::operator() });
         }
         acls

@@ -77,17 +77,20 @@ pub fn judge_acls(report: Option<&AclReport>, passed_ms: i64) -> AclVerdict {
         // Many sources have no authorizer, or do not show their ACLs to the mirror.
         (Some(why), None) if is_new => AclVerdict::Warn(format!("the mirror copies no ACLs: {why}")),
         (Some(why), _) => AclVerdict::Wait(format!("the mirror has not copied the newest ACLs: {why}")),
-        (None, Some(round)) if is_new && round.left_for_later == 0 => match round.to_delete {
-            0 => AclVerdict::Done,
-            count => {
-                let names: String = round.named_to_delete.iter().map(|acl| format!("\n  {acl}")).collect();
-                AclVerdict::Warn(format!(
-                    "the source has deleted {count} {} that the copy still has. After the switchover the mirror deletes no \
-                     ACL there, so use `kagami acl remove` at the new source{names}",
-                    if count == 1 { "ACL" } else { "ACLs" }
-                ))
+        (None, Some(round)) if is_new && round.left_for_later + round.unconfirmed == 0 => {
+            match round.to_delete - round.revoked {
+                0 => AclVerdict::Done,
+                count => {
+                    let names: String =
+                        round.named_to_delete.iter().map(|acl| format!("\n  {acl}")).collect();
+                    AclVerdict::Warn(format!(
+                        "the source has deleted {count} {} that the switchover does not remove from the copy. Afterwards use \
+                     `kagami acl remove` at the new source. The mirror has announced these deletions:{names}",
+                        if count == 1 { "ACL" } else { "ACLs" }
+                    ))
+                }
             }
-        },
+        }
         (None, _) => AclVerdict::Wait("the mirror has not copied the newest ACLs".to_owned()),
     }
 }
@@ -110,6 +113,8 @@ mod tests {
             (false, 100, None, round(0, 0), "Wait"),
             (false, 99, None, round(0, 1), "Wait"),
             (false, 99, None, round(1, 0), "Warn"),
+            (false, 99, None, round(1, 0).map(|it| AclRound { unconfirmed: 1, ..it }), "Wait"),
+            (false, 99, None, round(1, 0).map(|it| AclRound { revoked: 1, ..it }), "Done"),
             (false, 99, Some("no right"), None, "Warn"),
             (false, 99, Some("no answer"), round(0, 0), "Wait"),
         ] {

@@ -325,7 +325,8 @@ impl Homeward<'_> {
                 format!(
                     "{tail} of {name} stay at Kafka. A consumer group that had read all copied records will skip them \
                      when it returns to Kafka. They are saved as *.kafka-tail.*.log {}. Consumers at Kafka may have \
-                     processed them already, so note Kafka's group offsets before the failback replaces them",
+                     processed them already. The failback replaces Kafka's group offsets, so it saves them beside the \
+                     records as *.kafka-offsets.*.txt",
                     salvage_place(directory, no_salvage)
                 ),
             );

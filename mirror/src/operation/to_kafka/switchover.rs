@@ -119,6 +119,7 @@ impl Homeward<'_> {
         }
         let plan = self.plan_differences(answers, None)?;
         plan.show(&mut preview);
+        self.lacking_decision(&plan).into_iter().for_each(|reason| preview.refuse(reason.into()));
         self.name_refused_clients(answers, &mut preview)?;
         self.name_topics_that_stay(&mut preview);
         let stays = "the state of producers and transactions";

@@ -21,6 +21,7 @@ use crate::secured::{SecuredKafka, SecuredSpec};
 use crate::{json_schema, ports};
 
 const FLAG: &str = "--carry-deletions-and-acls";
+const LEAVE: &str = "--no-carry-deletions-and-acls";
 const RETENTION: &str = "retention.ms";
 const DAY: &str = "86400000";
 const MONTH: &str = "2592000000";
@@ -30,10 +31,11 @@ const ANONYMOUS: &str = "User:ANONYMOUS";
 pub(super) fn cases() -> Vec<Case> {
     cases![
         deleted_records_and_groups_and_changed_configs_come_home,
-        without_the_flag_kafka_loses_nothing_and_the_printed_commands_work,
+        erasures_need_a_decision_and_if_they_are_left_the_printed_commands_work,
         no_record_that_only_kafka_has_is_deleted,
         a_deleted_topic_returns_with_the_offsets_of_its_groups,
         only_acls_of_the_mirrors_topics_and_groups_come_home,
+        revocations_follow_a_switchover_in_both_directions,
     ]
 }
 
@@ -163,7 +165,7 @@ async fn deleted_records_and_groups_and_changed_configs_come_home(kafka: Kafka) 
     trip.await_equal().await
 }
 
-async fn without_the_flag_kafka_loses_nothing_and_the_printed_commands_work(kafka: Kafka) -> Result<()> {
+async fn erasures_need_a_decision_and_if_they_are_left_the_printed_commands_work(kafka: Kafka) -> Result<()> {
     let trip = Trip::start(&kafka).await?;
     let shorter = trip.topic("shorter", 1, &[]).await?;
     let topic = failed_over(&trip, &[]).await?;
@@ -176,7 +178,9 @@ async fn without_the_flag_kafka_loses_nothing_and_the_printed_commands_work(kafk
     trip.berlin.set_configs(topic, &[(RETENTION, Some(MONTH))]).await?;
     trip.berlin.set_configs(shorter, &[(RETENTION, Some(DAY))]).await?;
 
-    let told = trip.go_home().await?;
+    let refused = trip.sites.run(GO_HOME).await?;
+    ensure!(refused.code == 1 && refused.errors.contains(LEAVE), "{refused:?}");
+    let told = trip.succeed(&format!("{GO_HOME} {LEAVE}")).await?;
     ensure!(trip.paris.configs(topic).await?.get(RETENTION).is_some_and(|value| value == MONTH), "{told:#}");
     ensure!(trip.paris.configs(shorter).await?.is_empty());
     ensure!(log_start(&trip.paris, topic).await? == 0 && group.read(&trip.paris).await?.0 == 4);
@@ -352,7 +356,7 @@ async fn only_acls_of_the_mirrors_topics_and_groups_come_home(kafka: Kafka) -> R
     delete_group(&trip.berlin, group).await?;
     trip.fail_back("").await?;
 
-    let told = trip.succeed(&format!("{GO_HOME} --dry-run")).await?;
+    let told = trip.succeed(&format!("{GO_HOME} {LEAVE} --dry-run")).await?;
     let removal = command(&told["preview"], &["User:revoked", FLAG])?;
     ensure!(removal.contains("--remove") && changes(&told, "add_acl", topic).is_empty(), "{told:#}");
     let removal = command(&told["preview"], &["Kafka has deleted the ACL"])?.replacen("kagami ", "", 1);
@@ -381,4 +385,49 @@ async fn only_acls_of_the_mirrors_topics_and_groups_come_home(kafka: Kafka) -> R
     paste(grants.next().and_then(|note| note["command"].as_str()).context("no command grants DELETE")?)
         .await?;
     await_acls(&trip.paris, &[&Acl::allow(ANONYMOUS, Operation::Delete, Resource::Topic(topic))], &[]).await
+}
+
+async fn revocations_follow_a_switchover_in_both_directions(kafka: Kafka) -> Result<()> {
+    let secured =
+        SecuredKafka::start_version(kafka.version, SecuredSpec::new(0, 1).with_authorizer()).await?;
+    let of_mirror = [Resource::Cluster, Resource::Topic("*"), Resource::Group("*")];
+    create_acls(&secured, &of_mirror.map(|resource| Acl::allow(ANONYMOUS, Operation::All, resource))).await?;
+    let berlin = ClusterSpec::new(1, 1)
+        .with("broker.session.timeout.ms", "9000")
+        .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
+        .with("super.users", ANONYMOUS);
+    let trip = Trip::start_as(&Kafka { bootstrap: secured.kafka.bootstrap(), ..kafka }, berlin).await?;
+    let topic = trip.topic("orders", 1, &[("message.timestamp.type", "LogAppendTime")]).await?;
+    let [early, late, left, staying] = ["User:early", "User:late", "User:left", "User:staying"]
+        .map(|user| Acl::allow(user, Operation::Read, Resource::Topic(topic)));
+    let revoke = async |side: &Side, acl: &Acl| {
+        let deletion = DeleteAclsRequest::default().with_filters(vec![Filter::exactly(acl).deletion()]);
+        side.client().call_any(deletion.into(), 3).await.map(drop)
+    };
+    let leave = async || {
+        let line = "mirror switchover --cluster berlin --from paris --yes --accept-differences";
+        trip.sites.run_until(line, |outcome| outcome.code == 0).await
+    };
+    create_acls(&secured, &[early.clone(), late.clone(), left.clone(), staying.clone()]).await?;
+    trip.paris.write(topic, 0, "shared", 5).await?;
+    trip.mirror().await?;
+    await_acls(&trip.berlin, &[&early, &late, &left, &staying], &[]).await?;
+
+    revoke(&trip.paris, &early).await?;
+    await_acls(&trip.paris, &[], &[&early]).await?;
+    leave().await?;
+    await_acls(&trip.berlin, &[&late, &staying], &[&early]).await?;
+    ensure!(trip.berlin.configs(topic).await?["message.timestamp.type"] == "LogAppendTime");
+
+    revoke(&trip.berlin, &late).await?;
+    trip.fail_back("").await?;
+    trip.go_home().await?;
+    await_acls(&trip.paris, &[&left, &staying], &[&late]).await?;
+
+    leave().await?;
+    revoke(&trip.berlin, &left).await?;
+    trip.fail_back("").await?;
+    trip.succeed(&format!("{GO_HOME} {LEAVE}")).await?;
+    let names_it = |text: &str| text.contains("User:left") && text.contains("has come back");
+    trip.sites.run_until("status --cluster berlin -o json", |told| names_it(&told.output)).await.map(drop)
 }

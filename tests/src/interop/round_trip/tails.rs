@@ -110,6 +110,7 @@ async fn a_tail_is_saved_and_stays_at_kafka_and_groups_skip_it(kafka: Kafka) -> 
     for (group, here, _) in groups {
         group.commit(&trip.berlin, here, -1).await?;
     }
+    groups[1].0.commit(&trip.paris, 23, -1).await?;
 
     let preview = trip.fail_back("--dry-run").await?;
     ensure_row(
@@ -131,6 +132,14 @@ async fn a_tail_is_saved_and_stays_at_kafka_and_groups_skip_it(kafka: Kafka) -> 
     for (group, _, there) in groups {
         group.becomes(&trip.paris, there).await?;
     }
+    let folder = trip.cluster.data_directory(1).join(format!("salvage/{topic}-0"));
+    let mut files = std::fs::read_dir(folder)?.flatten().map(|entry| entry.path());
+    let file = files.find(|path| path.to_string_lossy().contains("kafka-offsets"));
+    let table = file.map(std::fs::read_to_string).transpose()?.unwrap_or_default();
+    ensure!(
+        table.contains(&format!("{}\t{topic}\t0\t23\n", groups[1].0.group)),
+        "the saved offsets: {table}"
+    );
     trip.go_home().await?;
     trip.await_equal().await
 }

@@ -286,7 +286,7 @@ mod tests {
     #[test]
     fn a_copy_that_awaits_its_deletion_fails_unless_it_denies_the_mirror() {
         for (principal, is_harmful) in [("User:shop", true), ("User:mirror", false)] {
-            let origin = Origin { operator: false, mirrors: vec!["dr".into()] };
+            let origin = Origin { operator: false, mirrors: vec!["dr".into()], revoked: Vec::new() };
             assert_eq!(fails(&Acl::deny(principal, Read, Topic("orders")), origin, ""), is_harmful);
         }
     }

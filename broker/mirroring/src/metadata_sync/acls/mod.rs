@@ -9,6 +9,7 @@
 //! ACLs, `uncopied` only watches whether the source has any.
 //!
 //! The invariant: a mirror deletes no ACL of an operator, and a copy only after two listings without it and a delay.
+//! Only a change of sides cuts that delay short (`kagami_mirror::sides::revocations`).
 
 mod denials;
 mod differences;
@@ -25,6 +26,7 @@ use broker_metadata::own_rights::OwnRights;
 use common::config::mirror::acls::MirrorAcls;
 use common::ids::MetadataOffset;
 use common::metadata::MetadataImage;
+use common::metadata::acls::REVOCATIONS_LEVEL;
 use common::metadata::record::ConfigResourceType;
 use common::mirror_state::MirrorState;
 use common::process::concurrent::spawn_blocking;
@@ -134,6 +136,7 @@ pub fn planner(
         policy: own.policy.clone(),
         taken_over: BTreeSet::new(),
         siblings: Siblings::default(),
+        stores_revocations: false,
     })
 }
 
@@ -292,7 +295,8 @@ impl AclSync {
             let topics = mirrored(&image, &planner.mirror).map(|topic| &*topic.name).collect();
             let taken_over = taken_over_by_others(&image, &planner.mirror);
             let siblings = Siblings::of(&image, &planner.mirror, Some(&planner.policy));
-            let planner = Planner { taken_over, siblings, ..Planner::clone(&planner) };
+            let stores_revocations = image.metadata_level() >= REVOCATIONS_LEVEL;
+            let planner = Planner { taken_over, siblings, stores_revocations, ..Planner::clone(&planner) };
             (planner.plan(&listing, &image.acls, &topics, &mut lent, now_ms), lent, listing)
         });
         let (plan, listing);
@@ -306,7 +310,7 @@ impl AclSync {
                 "the source no longer has some ACLs; the mirror deletes its copies after the delay"
             );
         }
-        if !(plan.copy.is_empty() && plan.withdraw.is_empty()) {
+        if !(plan.copy.is_empty() && plan.withdraw.is_empty() && plan.revoke.is_empty()) {
             self.commit(&plan).await?;
         }
         let (planner, image) = (self.planner.clone(), self.deps.metadata.image());
@@ -354,6 +358,7 @@ impl AclSync {
             mirror: self.planner.mirror.clone(),
             copy: plan.copy.iter().map(Acl::proposed).collect(),
             withdraw: plan.withdraw.iter().map(Acl::proposed).collect(),
+            revoke: plan.revoke.iter().map(Acl::proposed).collect(),
         };
         let answer = self
             .deps

@@ -23,13 +23,15 @@ const MOST_NAME_BYTES: usize = 64 << 20;
 pub struct Plan {
     pub copy: Vec<Acl>,
     pub withdraw: Vec<Acl>,
+    /// The ALLOWs that a second listing lacks.
+    pub revoke: Vec<Acl>,
     /// The ACLs that this listing is the first to lack.
     pub newly_missing: usize,
     /// Holds when the changes are committed.
     pub round: AclRound,
     /// The ACLs that were made in this cluster, and that the source does not list.
     pub only_here: Vec<Acl>,
-    /// Copies whose delay runs.
+    /// Copies whose delay runs, without the revocations, which the metadata tells.
     pub deleted_at_source: Vec<Acl>,
     /// The source has deleted them. They stay, because an operator has also created them in this cluster.
     pub outliving: Vec<Acl>,
@@ -59,6 +61,7 @@ pub struct Planner {
     /// Other mirrors have made this cluster production for these topics.
     pub taken_over: BTreeSet<String>,
     pub siblings: Siblings,
+    pub stores_revocations: bool,
 }
 
 impl Planner {
@@ -83,7 +86,7 @@ impl Planner {
             }
         }
         let missed_before = std::mem::take(&mut missing.since_ms);
-        let mut due = Vec::new();
+        let (mut due, mut allowance) = (Vec::new(), Allowance::default());
         for (acl, origin) in here.iter().filter(|(acl, _)| self.manages(acl, topics)) {
             // No source lists a placeholder, so only the mirror that made it knows whether it is needed.
             let is_deleted = !wanted.contains(acl) && !from_here.contains(acl) && !acl.is_placeholder();
@@ -97,6 +100,8 @@ impl Planner {
                 if origin.mirrors.is_empty() && !wanted.contains(acl) && !from_here.contains(acl) {
                     plan.only_here.push(acl.clone());
                 }
+            } else if origin.is_revoked_for(&self.mirror) && wanted.contains(acl) {
+                // The source has the ACL again, so it is copied anew.
             } else if wanted.remove(acl) {
                 plan.round.copied += 1;
             } else if origin.operator {
@@ -114,7 +119,15 @@ impl Planner {
                 } else {
                     plan.newly_missing += usize::from(since_ms.is_none());
                     announce(&mut plan.round, acl, wait_ms);
-                    plan.deleted_at_source.push(acl.clone());
+                    let is_revocation = self.stores_revocations && acl.permission == Permission::Allow;
+                    let is_stored = origin.is_revoked_for(&self.mirror);
+                    if is_stored || (is_revocation && since_ms.is_some() && allowance.take(acl)) {
+                        plan.round.revoked += 1;
+                        plan.revoke.extend((!is_stored).then(|| acl.clone()));
+                    } else {
+                        plan.round.unconfirmed += i32::from(is_revocation);
+                        plan.deleted_at_source.push(acl.clone());
+                    }
                 }
             }
         }
@@ -123,7 +136,6 @@ impl Planner {
         // If the changes need several rounds, the changes that take rights away come first.
         // Among these changes the deletions come first, because a deletion needs no room.
         changes.sort_by_key(|(acl, is_copy)| ((acl.permission == Permission::Allow) == *is_copy, *is_copy));
-        let mut allowance = Allowance::default();
         for (acl, is_copy) in changes {
             if !allowance.take(&acl) {
                 plan.round.left_for_later += 1;
@@ -284,9 +296,23 @@ mod tests {
             policy: Policy::default(),
             taken_over: BTreeSet::new(),
             siblings: Siblings::default(),
+            stores_revocations: true,
         }
         .plan(&listing, here, &BTreeSet::new(), missing, now_ms)
         .unwrap()
+    }
+
+    #[test]
+    fn the_second_listing_without_an_acl_revokes_it_and_a_listing_with_it_takes_that_back() {
+        let (mut here, mut missing) = (Acls::default(), Missing::default());
+        let acl = Acl::allow("User:0", Operation::Read, Resource::Topic("t"));
+        let origin = Origin { mirrors: vec!["m".into()], ..Origin::default() };
+        here.set(acl.clone(), origin.clone());
+        let [first, second] = [0, 1].map(|now_ms| plan(0, &here, &mut missing, now_ms));
+        assert_eq!((first.revoke.len(), first.round.unconfirmed), (0, 1));
+        assert_eq!((second.revoke.len(), second.round.unconfirmed, second.withdraw.len()), (1, 0, 0));
+        here.set(acl.clone(), Origin { revoked: vec!["m".into()], ..origin });
+        assert_eq!(plan(1, &here, &mut missing, 2).copy, [acl]);
     }
 
     #[test]
@@ -294,7 +320,7 @@ mod tests {
         let (mut here, mut missing) = (Acls::default(), Missing::default());
         here.set(
             Acl::allow("User:0", Operation::Read, Resource::Topic("t")),
-            Origin { operator: false, mirrors: vec!["m".into()] },
+            Origin { operator: false, mirrors: vec!["m".into()], revoked: Vec::new() },
         );
         for (readers, now_ms, withdrawn) in
             [(0, 0, 0), (1, 1, 0), (0, 400_000, 0), (0, 699_999, 0), (0, 700_000, 1)]
@@ -307,7 +333,7 @@ mod tests {
     fn an_operators_acl_that_the_source_has_deleted_is_named_and_never_withdrawn() {
         let (mut here, mut missing) = (Acls::default(), Missing::default());
         let acl = Acl::allow("User:0", Operation::Read, Resource::Topic("t"));
-        here.set(acl.clone(), Origin { operator: true, mirrors: vec!["m".into()] });
+        here.set(acl.clone(), Origin { operator: true, mirrors: vec!["m".into()], revoked: Vec::new() });
         assert!(plan(1, &here, &mut missing, 0).outliving.is_empty());
         for now_ms in [1, 700_000] {
             let found = plan(0, &here, &mut missing, now_ms);

@@ -14,6 +14,7 @@ use tokio::sync::Semaphore;
 use tracing::warn;
 
 use super::chunk::Placed;
+use super::group_offsets;
 use super::keys::{Repairs, Waiting};
 use super::position::{Here, Position};
 use super::read::{Bound, Kafka, Log, Place};
@@ -91,7 +92,19 @@ impl Preparing<'_> {
         }
         if position.has_foreign_records() {
             let tail = position.tail_from..start.kafka_end.min(position.there.end);
-            self.require_saved(write::save_tail(self.deps.salvage.directory(), kafka, tail).await)?;
+            let root = self.deps.salvage.directory();
+            self.require_saved(write::save_tail(root, kafka, tail.clone()).await)?;
+            // After an earlier start behind the same tail, Kafka has the pushed offsets.
+            let has_pushed = here.earlier.as_ref().is_some_and(|it| {
+                it.push_id == start.id || it.map.iter().any(|one| one.from + one.shift >= tail.end)
+            });
+            let (image, partition) = (self.deps.metadata.image(), (&*here.topic.name, self.id));
+            if !has_pushed
+                && let Some(table) =
+                    Box::pin(group_offsets::table(self.client, &image, partition, start.id)).await?
+            {
+                self.require_saved(write::save_group_offsets(root, kafka, tail.start, table).await)?;
+            }
         }
         let scope = wider(repair::needed(kafka, &here, &position).await?, start.repair);
         let written_since_ms = match here.partition.cleaning().0.compact || scope == Repair::AllKeys {

@@ -21,6 +21,7 @@ mod beginning;
 pub mod chunk;
 mod comparing;
 mod complete;
+mod group_offsets;
 mod jobs;
 pub mod keys;
 mod lacking;

@@ -42,13 +42,13 @@ struct Saving {
 }
 
 impl Saving {
-    fn begin(root: &Path, kafka: Kafka<'_>, first: i64, label: &'static str) -> Saving {
+    fn begin(root: &Path, kafka: Kafka<'_>, first: i64, name: (&'static str, &'static str)) -> Saving {
         let (parts, mut arriving) = mpsc::channel(2);
         let (root, at) = (root.to_owned(), kafka.place.at.clone());
         let writer = spawn_blocking(move || {
-            save_fetched(&root, &at.topic, at.partition, Offset(first), label, || arriving.blocking_recv())
+            save_fetched(&root, &at.topic, at.partition, Offset(first), name, || arriving.blocking_recv())
         });
-        Saving { parts, writer, label }
+        Saving { parts, writer, label: name.0 }
     }
 
     /// False: the writer has failed, and `finish` tells why.
@@ -70,7 +70,7 @@ impl Saving {
 }
 
 pub async fn save_tail(root: &Path, kafka: Kafka<'_>, mut rest: Range<i64>) -> Result<(), Refusal> {
-    let saving = Saving::begin(root, kafka, rest.start, "kafka-tail");
+    let saving = Saving::begin(root, kafka, rest.start, ("kafka-tail", "log"));
     while let Some(chunk) = Log::AllAt(kafka).next(&mut rest).await? {
         if !saving.add(chunk.bytes().clone()).await {
             break;
@@ -79,10 +79,22 @@ pub async fn save_tail(root: &Path, kafka: Kafka<'_>, mut rest: Range<i64>) -> R
     saving.finish().await
 }
 
+/// Beside the tail that begins at `first`.
+pub async fn save_group_offsets(
+    root: &Path,
+    kafka: Kafka<'_>,
+    first: i64,
+    table: String,
+) -> Result<(), Refusal> {
+    let saving = Saving::begin(root, kafka, first, ("kafka-offsets", "txt"));
+    saving.add(table.into()).await;
+    saving.finish().await
+}
+
 /// Saves the newest record at Kafka of each key that gets a tombstone.
 pub async fn save_deleted(root: &Path, kafka: Kafka<'_>, offsets: &[i64], end: i64) -> Result<(), Refusal> {
     let Some(&first) = offsets.first() else { return Ok(()) };
-    let saving = Saving::begin(root, kafka, first, "kafka-deleted");
+    let saving = Saving::begin(root, kafka, first, ("kafka-deleted", "log"));
     let (mut picking, mut bytes) = (Picking::new(Log::AllAt(kafka), offsets, end), Vec::new());
     loop {
         let mut keep = |placed: Placed<'_>| {

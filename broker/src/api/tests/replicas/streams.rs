@@ -90,7 +90,7 @@ async fn only_a_user_who_may_confirm_reads_unconfirmed_records() {
     for (gained, end) in [(Some(Operation::Read), Some(3)), (None, None), (Some(Operation::Alter), Some(6))] {
         if let Some(operation) = gained {
             let acl = Acl::allow("User:ANONYMOUS", operation, Resource::Topic(TOPIC));
-            let origin = Origin { operator: true, mirrors: Vec::new() };
+            let origin = Origin { operator: true, mirrors: Vec::new(), revoked: Vec::new() };
             cluster.commit(vec![MetadataRecord::Acl { acl, origin }]);
         }
         let authorizer = Some(Arc::new(Authorizer::new(Policy::default())));

@@ -29,13 +29,15 @@ const HARMLESS_KEYS: &[&str] = &[
     "ssl.key",
 ];
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct AclChanges {
     pub mirror: String,
     /// The source has these ACLs.
     pub copy: Vec<Acl>,
     /// The source no longer has these ACLs.
     pub withdraw: Vec<Acl>,
+    /// The same, but their delay still runs.
+    pub revoke: Vec<Acl>,
 }
 
 /// The broker has decided on an older image and with its own list of super users, so the controller checks again.
@@ -75,7 +77,8 @@ pub fn sync(
         let is_meant = |name: &str| {
             name == mirror || (!is_wanted && !acl.is_placeholder() && siblings.has_stopped(name))
         };
-        if origin.mirrors.iter().any(|name| is_meant(name)) == is_wanted || !seen.insert(acl) {
+        let is_back = is_wanted && origin.is_revoked_for(mirror);
+        if (origin.mirrors.iter().any(|name| is_meant(name)) == is_wanted && !is_back) || !seen.insert(acl) {
             continue;
         }
         // The ACL stays anyway. Without its mirror it would look new, and a switchover would add it at Kafka again.
@@ -103,11 +106,19 @@ pub fn sync(
             room -= 1;
         }
         origin.mirrors.retain(|name| !is_meant(name));
+        origin.revoked.retain(|name| !is_meant(name));
         origin.mirrors.extend(is_wanted.then(|| mirror.into()));
         records.push(match origin == Origin::default() {
             true => MetadataRecord::RemoveAcl { acl: acl.clone() },
             false => MetadataRecord::Acl { acl: acl.clone(), origin },
         });
+    }
+    for acl in changes.revoke.iter().take_while(|acl| allowance.take(acl)).filter(|acl| seen.insert(acl)) {
+        let origin = image.acls.origin(acl).filter(|it| it.has_mirror(mirror) && !it.is_revoked_for(mirror));
+        if let Some(mut origin) = origin.cloned() {
+            origin.revoked.push(mirror.into());
+            records.push(MetadataRecord::Acl { acl: acl.clone(), origin });
+        }
     }
     Ok((records, remark.map(str::to_owned)))
 }

@@ -28,7 +28,12 @@ fn round(
 ) -> Result<Option<String>, ControlError> {
     let mut settings = settings();
     (settings.acl.policy, settings.acl.max_acls) = (Some(Policy::default()), 10);
-    let changes = AclChanges { mirror: mirror.to_owned(), copy: copy.to_vec(), withdraw: withdraw.to_vec() };
+    let changes = AclChanges {
+        revoke: Vec::new(),
+        mirror: mirror.to_owned(),
+        copy: copy.to_vec(),
+        withdraw: withdraw.to_vec(),
+    };
     let (records, remark) = sync(image, &settings, &changes)?;
     replay(image, records);
     Ok(remark)

@@ -23,6 +23,7 @@ pub(super) mod joining_topics;
 pub(super) mod kinds;
 mod limits;
 mod request;
+mod revocations;
 mod salvage_waiver;
 #[cfg(test)]
 mod source_change_tests;
@@ -77,6 +78,7 @@ pub fn start_claimed(
     {
         operation.options.fence_source = earlier.options.fence_source;
     }
+    revocations::drop_unsupported(deciding, &mut operation);
     let warning = kind.drop_unsupported(image, &mut operation);
     if let Some(earlier) = request::repeated(image, &operation)? {
         return Ok(ControllerResult::unchanged(earlier));
@@ -95,9 +97,11 @@ pub fn start_claimed(
     require_fitting_mode(image, known(image, &operation.mirror)?, &operation)?;
     require_fitting_sync(image, &operation, may)?;
     replaced_by(image, &operation)?;
+    revocations::admit(deciding, &operation, may)?;
     let mut changes = kind.start(deciding, &mut operation, may)?;
     if operation.kind == Kind::Failover {
         admit_failover(image, &mut operation, claimed, &mut changes)?;
+        revocations::apply(deciding, &operation, &mut changes);
     }
     // An undo needs the source, which must not be fenced at the moment in which it answers.
     if fence_rule == FenceRule::Withdraw || operation.kind == Kind::Undo {
@@ -198,6 +202,15 @@ pub fn take_step(
             }
             Err(refusal) => return refuse(refusal.code, refusal.reason.detail),
         }
+    }
+    if current.progress.step != Step::Releasing && operation.progress.step == Step::Releasing {
+        revocations::apply(deciding, &operation, &mut records);
+    }
+    // The copies make the image forget these ACLs. The status needs them to name those that come back from Kafka.
+    if proposal.apply && operation.kind == Kind::SwitchoverToKafka {
+        let deleted = image.deleted_here.acls_of(&operation.mirror).cloned();
+        records
+            .extend(deleted.map(|acl| MetadataRecord::DeletedAcl { mirror: operation.mirror.clone(), acl }));
     }
     if operation.validate_only {
         records.clear();

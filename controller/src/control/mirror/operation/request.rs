@@ -50,6 +50,10 @@ pub fn requested(
         configs,
         command,
     } = request;
+    let is_switchover = matches!(
+        kind,
+        Kind::SwitchoverSource | Kind::SwitchoverCopy | Kind::SwitchoverFromKafka | Kind::SwitchoverToKafka
+    );
     let mistakes = [
         (
             topics.as_ref().is_some_and(Vec::is_empty),
@@ -68,8 +72,8 @@ pub fn requested(
         (consent.recopy && kind != Kind::Add, "only an add takes the consent recopy"),
         (options.no_padding && kind != Kind::FailbackToKafka, "only a failback to Kafka takes no_padding"),
         (
-            consent.carry_deletions_and_acls && kind != Kind::SwitchoverToKafka,
-            "only a switchover to Kafka carries over deletions and ACLs",
+            consent.carry_deletions_and_acls && !is_switchover,
+            "only a switchover carries over deletions and ACLs",
         ),
         (
             consent.fewer_replicas && kind != Kind::Failover,

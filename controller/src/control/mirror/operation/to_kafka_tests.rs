@@ -588,7 +588,7 @@ fn a_second_trip_does_not_grant_again_what_kafka_has_revoked() {
     let mut settings = settings();
     (settings.acl.policy, settings.acl.max_acls) = (Some(Policy::default()), 10);
     for (copy, withdraw) in [(vec![acl.clone()], Vec::new()), (Vec::new(), vec![acl])] {
-        let changes = AclChanges { mirror: "m".to_owned(), copy, withdraw };
+        let changes = AclChanges { revoke: Vec::new(), mirror: "m".to_owned(), copy, withdraw };
         let (records, _) = acls::sync(&first.image, &settings, &changes).unwrap();
         replay(&mut first.image, records);
     }

@@ -262,6 +262,9 @@ pub fn after_removal(
         (mode.pause, mode.overdue) = (None, None);
         mode.has_rejoined &= mode.drill.is_some();
     }
+    decided
+        .records
+        .extend(existing().filter_map(|topic| super::uncopied::timestamp_type_of_source(image, topic)));
     decided.records.extend(changed(mirror, mode));
     if !decided.records.is_empty() {
         // A topic that had a real failover before must keep the time of that failover.

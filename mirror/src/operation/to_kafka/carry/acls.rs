@@ -12,6 +12,7 @@ use super::{Difference, Item, Left, Plan};
 use crate::compatibility::access::clients::is_same_user;
 use crate::reason::acl_command::removal;
 use crate::reason::{Reason, ReasonCode};
+use crate::sides::revocations::is_most;
 
 /// How many ACLs of each cluster the plan names, among those that no flag would carry over.
 const MOST_NAMED: usize = 100;
@@ -128,6 +129,9 @@ impl Homeward<'_> {
                 left: left.map(Left::ByRule),
             });
         }
+        let revoked = plan.items.iter().filter(|item| item.left.is_none() && item.difference.is_revocation());
+        let allows = there.iter().filter(|acl| acl.permission == Permission::Allow);
+        plan.revokes_most = is_most(revoked.count(), allows.count());
         for (side, count) in ["Kafka", "Kagami"].into_iter().zip(left_counts).filter(|one| one.1 > MOST_NAMED)
         {
             let more = format!(

@@ -8,7 +8,8 @@
 //! check of a switchover shows the plan. The step before the seal makes the plan again, and applies it.
 //!
 //! Invariant: each change can be repeated without harm. A change that deletes data, shortens a retention or alters a
-//! permission needs the operator's consent, and the mirror does nothing at Kafka that its caller may not do here.
+//! permission needs the operator's consent, unless it is one of a few revocations (ADR 184). The mirror does nothing at
+//! Kafka that its caller may not do here.
 
 mod acls;
 mod configs;
@@ -21,8 +22,12 @@ mod tests;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
+use crate::sides::revocations::DECIDE;
+use common::metadata::acls::REVOCATIONS_LEVEL;
 use common::metadata::deleted_here::CARRY_OVER_LEVEL;
+use common::security::acl::Permission;
 use common::security::acl::{Acl, Asker, Operation, Resource};
+use common::words::count;
 use protocol::ErrorCode;
 use protocol::mirror::operations::{ChangeKind, KafkaPreview};
 use protocol::mirror::plan_mirror::PlannedTopic;
@@ -70,6 +75,10 @@ impl Difference {
         }
     }
 
+    fn is_revocation(&self) -> bool {
+        matches!(self, Difference::Acl { acl, is_added: false } if acl.permission == Permission::Allow)
+    }
+
     fn subject(&self) -> (ChangeKind, &str) {
         match self {
             Difference::Config { topic, .. } => (ChangeKind::SetConfig, topic),
@@ -88,6 +97,8 @@ enum Left {
     ByRule(&'static str),
     NeedsLevel,
     NeedsConsent,
+    /// The revocations need the consent too.
+    MostOfTheAcls,
     /// The operator has agreed to a preview that did not list it.
     NotShown,
     CallerLacksPermission,
@@ -112,6 +123,7 @@ pub(super) struct Plan {
     items: Vec<Item>,
     /// What else the operator should know, each with the group that it names.
     remarks: Vec<(Reason, Option<Arc<str>>)>,
+    revokes_most: bool,
 }
 
 impl Plan {
@@ -182,7 +194,8 @@ impl Homeward<'_> {
         self.plan_acls(answers, rules, &mut plan)?;
         let shown = shown.filter(|_| self.operation.consent.up_to.is_some()).map(report::Listed::of);
         for item in &mut plan.items {
-            item.left = item.left.take().or_else(|| self.obstacle(item, rules, shown.as_ref()));
+            item.left =
+                item.left.take().or_else(|| self.obstacle(item, rules, shown.as_ref(), plan.revokes_most));
         }
         Ok(plan)
     }
@@ -191,19 +204,55 @@ impl Homeward<'_> {
     pub(super) fn plan_longer_retention(&self, kafka: &KafkaTopics, rules: &Rules) -> Plan {
         let of_topic = |topic| Some(self.longer_retention(topic, kafka.get(&topic.name)?, rules));
         let mut items = Vec::from_iter(self.topics().filter_map(of_topic).flatten());
-        items.iter_mut().for_each(|item| item.left = self.obstacle(item, rules, None));
-        Plan { items, remarks: Vec::new() }
+        items.iter_mut().for_each(|item| item.left = self.obstacle(item, rules, None, false));
+        Plan { items, ..Plan::default() }
     }
 
-    fn obstacle(&self, item: &Item, rules: &Rules, shown: Option<&report::Listed<'_>>) -> Option<Left> {
+    /// The operator has said neither that the deletions and ACLs are carried over, nor that they are left.
+    fn is_undecided(&self) -> bool {
+        let consent = &self.operation.consent;
+        self.image.metadata_level() >= REVOCATIONS_LEVEL
+            && !consent.carry_deletions_and_acls
+            && !consent.leave_deletions_and_acls
+    }
+
+    /// A switchover brings no erased record and no revoked permission back unasked.
+    pub(super) fn lacking_decision(&self, plan: &Plan) -> Option<Reason> {
+        let returns = |item: &&Item| match &item.difference {
+            Difference::Config { .. } => false,
+            Difference::Acl { acl, is_added: true } => {
+                acl.permission == Permission::Deny && item.left == Some(Left::NeedsConsent)
+            }
+            Difference::Acl { acl, .. } => acl.permission == Permission::Allow && item.left.is_some(),
+            Difference::Records { .. } | Difference::Offsets { .. } => true,
+        };
+        let undone = plan.items.iter().filter(returns).count();
+        (undone > 0 && self.is_undecided()).then(|| {
+            let undone = count(undone, "deletion");
+            let detail = format!(
+                "Kafka would undo {undone} of records, groups or permissions, as the preview shows. {DECIDE}"
+            );
+            Reason::new(ReasonCode::Refused, detail)
+        })
+    }
+
+    fn obstacle(
+        &self,
+        item: &Item,
+        rules: &Rules,
+        shown: Option<&report::Listed<'_>>,
+        revokes_most: bool,
+    ) -> Option<Left> {
+        let is_default = self.is_undecided() && item.difference.is_revocation();
         let guarded = [
             (self.image.metadata_level() < CARRY_OVER_LEVEL, Left::NeedsLevel),
-            (!self.operation.consent.carry_deletions_and_acls, Left::NeedsConsent),
+            (is_default && revokes_most, Left::MostOfTheAcls),
+            (!is_default && !self.operation.consent.carry_deletions_and_acls, Left::NeedsConsent),
             (!self.caller_may(&item.difference, rules), Left::CallerLacksPermission),
         ];
         let guarded =
             guarded.into_iter().find(|(holds, _)| *holds && item.needs_consent).map(|(_, left)| left);
-        let is_unseen = item.needs_consent && shown.is_some_and(|shown| !shown.has(item));
+        let is_unseen = item.needs_consent && !is_default && shown.is_some_and(|shown| !shown.has(item));
         guarded
             .or(item.mirror_lacks_permission.then_some(Left::MirrorLacksPermission))
             .or(is_unseen.then_some(Left::NotShown))

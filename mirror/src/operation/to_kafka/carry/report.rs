@@ -9,6 +9,7 @@ use super::super::preview::{Preview, on_resource};
 use super::{Difference, Item, Left, Plan};
 use crate::reason::kafka_tools::KafkaTools;
 use crate::reason::{Reason, ReasonCode};
+use crate::sides::revocations::MOST_OF_THE_ACLS;
 
 /// The changes of a preview.
 pub(super) struct Listed<'a>(HashSet<(&'static str, &'a str, &'a str)>);
@@ -47,6 +48,7 @@ impl Item {
                 format!("This needs metadata level {CARRY_OVER_LEVEL} and --carry-deletions-and-acls")
             }
             Left::NeedsConsent => "This needs --carry-deletions-and-acls".to_owned(),
+            Left::MostOfTheAcls => format!("{MOST_OF_THE_ACLS}. This needs --carry-deletions-and-acls"),
             Left::NotShown => "The preview did not show this change".to_owned(),
             Left::CallerLacksPermission => {
                 format!("You lack {} in the Kagami cluster", on_resource(operation, resource))

@@ -131,7 +131,11 @@ fn no_acl_is_the_first_or_the_last_on_its_resource_at_kafka() {
 #[test]
 fn an_acl_that_kafka_has_had_is_never_added_there_again() {
     let is_new = |operator, mirrors: &[&str]| {
-        let origin = Origin { operator, mirrors: mirrors.iter().map(|name| (*name).into()).collect() };
+        let origin = Origin {
+            operator,
+            mirrors: mirrors.iter().map(|name| (*name).into()).collect(),
+            revoked: Vec::new(),
+        };
         why_not_new(&origin, "dr").is_none()
     };
     assert!(is_new(true, &[]) && is_new(true, &["other"]));

@@ -142,7 +142,7 @@ fn history() -> Vec<Vec<MetadataRecord>> {
             },
             MetadataRecord::Acl {
                 acl: Acl::allow("User:a", Operation::Write, Resource::Topic("orders")),
-                origin: Origin { operator: true, mirrors: vec!["m1".into()] },
+                origin: Origin { operator: true, mirrors: vec!["m1".into()], revoked: Vec::new() },
             },
             MetadataRecord::RemoveAcl { acl: Acl::deny("User:*", Operation::All, Resource::Cluster) },
         ],

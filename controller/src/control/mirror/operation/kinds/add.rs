@@ -5,9 +5,13 @@ use common::metadata::{MetadataImage, MetadataRecord};
 use kagami_mirror::reason::Refusal;
 
 use super::{Procedure, can_be_added, start_checks, topics_where};
-use crate::control::mirror::operation::changes::make_copies;
+use crate::control::mirror::history;
+use crate::control::mirror::operation::changes::{alter, make_copies};
 use crate::control::mirror::operation::context::Deciding;
-use crate::control::mirror::permissions::May;
+use crate::control::mirror::permissions::{May, rights_of};
+use crate::control::result::ControlError;
+use common::config::mirror::topics::INCLUDE;
+use common::metadata::record::ConfigResourceType;
 
 pub struct Add;
 
@@ -33,6 +37,23 @@ impl Procedure for Add {
         operation: &MirrorOperation,
         _: May<'_>,
     ) -> Result<Vec<MetadataRecord>, Refusal> {
-        make_copies(deciding, operation)
+        let mut records = make_copies(deciding, operation)?;
+        records.extend(pattern_for_all(deciding, operation)?);
+        history::renumber(deciding.image, &mut records);
+        Ok(records)
     }
+}
+
+/// "All topics" includes those that the source gets later, as `--topic '.*'` does. The mirror's own patterns stay.
+fn pattern_for_all(
+    deciding: &Deciding<'_>,
+    add: &MirrorOperation,
+) -> Result<Vec<MetadataRecord>, ControlError> {
+    let configs = deciding.image.config(ConfigResourceType::Mirror, &add.mirror);
+    if !add.is_all || configs.is_some_and(|configs| configs.contains_key(INCLUDE)) {
+        return Ok(Vec::new());
+    }
+    let configs = [(INCLUDE.to_owned(), Some(".*".to_owned()))].into();
+    let may = rights_of(deciding.image, deciding.settings, &add.principal, &add.address);
+    alter(deciding, &MirrorOperation { configs, ..add.clone() }, &may)
 }
