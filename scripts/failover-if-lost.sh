@@ -7,11 +7,13 @@ end() { echo "$2" >&2 && exit "$1"; }
 [[ ${OUTAGE_SECONDS:=60} =~ ^[1-9][0-9]*$ ]] || end 1 "OUTAGE_SECONDS must be a positive number."
 [[ $SOURCE_BROKERS, =~ ^([^:,\ ]+:[0-9]+,)+$ ]] || end 1 "SOURCE_BROKERS must be HOST:PORT,HOST:PORT..."
 
-# api PATH [BODY] sets $answer. It tries each controller of the standby.
+# api PATH [BODY] sets $answer. It probes each controller of the standby for 2 s, and keeps the one that answers.
+ask() { answer=$(curl -sS --fail-with-body ${CURL_CONFIG:+--config "$CURL_CONFIG"} "$@" 2>&1); }
 api() {
-    for url in $STANDBY_API; do
-        answer=$(curl -sS --fail-with-body --connect-timeout 3 --max-time 30 ${CURL_CONFIG:+--config "$CURL_CONFIG"} \
-            -H 'Content-Type: application/json' ${2:+--data "$2"} "$url/v1/mirrors/$MIRROR$1" 2>&1) && return
+    for url in ${kept-} $STANDBY_API; do
+        ask --max-time 2 "$url/v1/openapi.json" || continue
+        ask --max-time 30 -H 'Content-Type: application/json' ${2:+--data "$2"} "$url/v1/mirrors/$MIRROR$1" || continue
+        kept=$url && return
     done
     return 1
 }

@@ -3,14 +3,17 @@
 # The steps: create, failover, failback, home. PARIS_API and BERLIN_API list the controllers' URLs.
 set -euo pipefail
 
-# api SITE METHOD PATH [BODY] sets $answer. While a controller is lost, it asks the next one.
+# api SITE METHOD PATH [BODY] sets $answer. It probes each controller for 2 s, and keeps the one that answers.
+declare -A kept
 api() {
     local urls=${1}_API url deadline=$((SECONDS + 60))
+    answer="no controller answers"
     while ((SECONDS < deadline)); do
-        for url in ${!urls}; do
+        for url in ${kept[$1]-} ${!urls}; do
+            curl -sS --max-time 2 -o /dev/null "$url/v1/openapi.json" || continue
             answer=$(curl -sS --connect-timeout 3 --max-time 30 -w ' %{http_code}' -X "$2" "$url/v1/$3" \
                 -H 'Content-Type: application/json' ${4:+--data-binary "$4"}) || continue
-            case ${answer##* } in 2??) return ;; 503) ;; *) break 2 ;; esac
+            case ${answer##* } in 2??) kept[$1]=$url && return ;; 503) ;; *) break 2 ;; esac
         done
         sleep 0.2
     done
@@ -39,7 +42,7 @@ for step in "${@:?name a step}"; do
     case $step in
         create)
             api BERLIN PUT mirrors/dr "{\"configs\": {\"bootstrap.servers\": \"$PARIS_BROKERS\"}}"
-            start BERLIN dr add
+            start BERLIN dr add # all topics, also those that paris gets later
             finish BERLIN
             await BERLIN dr ready
             ;;

@@ -281,8 +281,8 @@ reason_codes! {
     SourceUnconfirmed "source_unconfirmed" Alerts Cluster
         "the source does not confirm that the copy is complete" level 7
         so "Records are still copied. But a broker that is cut off from its cluster lacks the newest ones, so more than \
-            half of the source's brokers must confirm each leader. Until they do, the time up to which the copy is \
-            complete stands still, also in restore points. A failover does not wait."
+            half of the source's brokers must confirm each leader, and so must replicas that could go on without it. \
+            Until they do, the time up to which the copy is complete stands still, also in restore points. A failover does not wait."
         fix "let each broker of this cluster reach all brokers of the source at their advertised addresses. If a \
             broker of the source has lost its controllers, reconnect it or stop it.",
     SourceDenies "source_denies" Fails Current "the source denies the mirror access to a topic"
@@ -645,6 +645,10 @@ reason_codes! {
         so "Clients that use this address may not find production, now or after a failover."
         fix "remove the cause named above. Restart the broker only if no other program has the port, because it \
             could not start then.",
+    NameNotFound "name_not_found" Alerts Cluster "a host name that a broker advertises no longer exists"
+        so "Running nodes go on with the address that they remember. But clients cannot connect to that broker, now or \
+            after a failover."
+        fix "restore the name in DNS, or change advertised.listeners of that broker.",
     SourceStaysOpen "source_stays_open" Warns Clients "a failover would not close the bootstrap listener of the source"
         so "If the source returned after a failover, new clients could write there."
         fix "remove the cause named above.",

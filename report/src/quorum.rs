@@ -4,14 +4,20 @@ use protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
 use protocol::quorum::CAUGHT_UP_ENTRIES;
 
 /// A controller counts as silent if the leader has not heard it for so long.
-const SILENCE_MS: i64 = 3_000;
+pub(crate) const SILENCE_MS: i64 = 3_000;
+/// A broker is heard only with its heartbeats.
+pub(crate) const OBSERVER_SILENCE_MS: i64 = 10_000;
+
+pub fn is_heard(quorum: &PartitionData, node: &ReplicaState) -> bool {
+    is_heard_within(quorum, node, SILENCE_MS)
+}
 
 /// All these times are of the leader's clock.
-pub fn is_heard(quorum: &PartitionData, node: &ReplicaState) -> bool {
+pub(crate) fn is_heard_within(quorum: &PartitionData, node: &ReplicaState, silence_ms: i64) -> bool {
     let now_ms =
         quorum.current_voters.iter().map(|voter| voter.last_fetch_timestamp).max().unwrap_or_default();
     node.replica_id == quorum.leader_id
-        || node.last_fetch_timestamp > now_ms.saturating_sub(SILENCE_MS).max(0)
+        || node.last_fetch_timestamp > now_ms.saturating_sub(silence_ms).max(0)
 }
 
 /// Why the leader would not hand over to this controller. The text goes on after the controller's name.

@@ -90,7 +90,7 @@ const INNER_LAYERS: &[(&str, &[&str], Layers)] = &[
         &[
             &["start", "take_step", "cancel", "settle"],
             &["kinds"],
-            &["conflicts", "inheritance", "salvage_waiver", "to_kafka"],
+            &["conflicts", "inheritance", "revocations", "salvage_waiver", "to_kafka"],
             &["joining_topics"],
             &["switchover"],
             &["changes", "request", "limits"],

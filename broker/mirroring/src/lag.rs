@@ -19,8 +19,8 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::record::Heard;
 pub use alarm::{Alarms, Rest};
-pub use confirmation::AHEAD_MS;
 use confirmation::Confirmation;
+pub use confirmation::Doubt;
 pub use contact::Contact;
 use log_end::LogEnd;
 
@@ -422,7 +422,7 @@ impl Lag {
 
     /// Why the source's brokers have not confirmed the copy's time.
     pub fn doubt(&self) -> Arc<str> {
-        let doubt = self.known.lock().confirmation.doubt.clone();
+        let doubt = self.known.lock().confirmation.doubt.as_ref().map(|doubt| doubt.why.clone());
         doubt.unwrap_or_else(|| "the brokers of the source do not answer Metadata requests".into())
     }
 

@@ -84,6 +84,10 @@ pub(super) fn serve_listeners(
     group.spawn("drills", async move {
         shutdown.run_until_cancelled(following).await;
     });
+    let (broker, shutdown) = (context.clone(), group.shutdown_token());
+    group.spawn("own-names", async move {
+        shutdown.run_until_cancelled(Box::pin(crate::api::mirror::own_names::keep_looking_up(&broker))).await;
+    });
     let shutdown = group.shutdown_token();
     group.spawn("controller-questions", async move {
         shutdown.run_until_cancelled(Box::pin(controller_questions::keep_answering(context))).await;

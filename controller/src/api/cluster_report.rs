@@ -81,6 +81,7 @@ async fn gather(
         summary_only: true,
         include_readiness: true,
         include_settling: request.include_settling,
+        include_served: request.include_served,
         include_past_retention: request.include_past_retention,
         ..Default::default()
     };

@@ -39,6 +39,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use clients::Forwarded;
 use common::config::ControllerConfig;
 use common::ids::{BrokerEpoch, BrokerId, MetadataOffset, TopicId};
 use common::metadata::MetadataImage;
@@ -46,9 +47,14 @@ use common::metadata::record::Endpoint;
 use common::network::Entrances;
 use common::network::grpc::Transport;
 use common::service::Node;
+use mirror_reports::MirrorReports;
+use peers::Peers;
 use protocol::error_code::ErrorCode;
 use protocol::mirror::cluster_report::DiskReport;
+use pulses::PulseWatch;
+use questions::Questions;
 use raft_log::RaftLog;
+use rivals::Rivals;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use uuid::Uuid;
@@ -57,12 +63,6 @@ use crate::control::ControlSettings;
 use crate::control::broker::Sender;
 use crate::quorum::disk::LogDisk;
 use crate::quorum::{MetadataListener, QuorumController, WriteError};
-use clients::Forwarded;
-use mirror_reports::MirrorReports;
-use peers::Peers;
-use pulses::PulseWatch;
-use questions::Questions;
-use rivals::Rivals;
 
 /// Names the active controller's node id in a refusal of an inactive one; -1: none known.
 pub const LEADER_KEY: &str = "kagami-leader";

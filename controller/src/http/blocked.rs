@@ -46,7 +46,7 @@ async fn ask(client: &Client, mirror: &str, topics: &[String]) -> Result<Vec<Blo
     let own = listed.mirrors.iter().find(|listed| listed.mirror_name.as_str() == mirror);
     let Some(source_id) = own.and_then(|own| own.source_cluster_id.as_deref()) else { return Ok(Vec::new()) };
     let aftermath = Aftermath { source_id, source_name: None, topics, fences: &listed.fences, here: &here };
-    let question = DescribeMirrorsRequest { summary_only: true, ..Default::default() };
+    let question = DescribeMirrorsRequest { summary_only: true, include_served: true, ..Default::default() };
     loop {
         let (waited, mut asked) = (began.elapsed(), Vec::new());
         for id in client.brokers()? {

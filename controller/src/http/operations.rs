@@ -28,6 +28,7 @@ use super::error::ApiError;
 use super::ids::not_nil;
 use super::kafka::KafkaPreview;
 use super::loss::{Consent, PartitionLoss};
+use super::source_failover::{self, SourceFailover};
 use super::status::ask_brokers;
 use super::synchronous::Transactions;
 use super::verdict::{MirrorStatus, reason_of_operation};
@@ -141,7 +142,8 @@ pub struct Operation {
     /// After the end: the last step.
     step: String,
     /// What a running operation waits for, or why an operation has failed or was cancelled. A `drill` that is done
-    /// names a topic here that it has left out, because the source has deleted it.
+    /// names a topic here that it has left out, because the source has deleted it. `replaced` in an operation that is
+    /// done: its topics are read-only again.
     pub reason: Option<Reason>,
     /// As far as the client may see them.
     topics: Vec<String>,
@@ -177,7 +179,7 @@ pub struct Operation {
     /// that the dry run of a `failover` would make final.
     warnings: Vec<Reason>,
     /// A `failover` whose partitions are writable: the topics that take no writes because of the old source. If one
-    /// entry `fails`, the state is `failed`.
+    /// entry `fails`, the state is `failed`. A dry run lists them too, and stays `done`.
     blocked: Vec<BlockedTopics>,
     #[serde(skip)]
     pub(super) blocked_causes: Vec<Blocked>,
@@ -372,6 +374,11 @@ async fn completed(client: &Client, told: Option<wire::DescribedOperation>) -> R
     if operation.state != State::Done || !is_preview {
         return Ok(operation);
     }
+    if operation.kind == Kind::Failover {
+        let causes =
+            Box::pin(blocked::after_failover(client, &operation.mirror, &operation.topics, revision)).await;
+        (operation.blocked, operation.blocked_causes) = (blocked::as_json(&causes), causes);
+    }
     let mirror_names = Some(vec![operation.mirror.clone().into()]);
     let include_settling = !operation.sync_topics.is_empty() && operation.transactions.is_none();
     let question = DescribeMirrorsRequest {
@@ -427,7 +434,13 @@ pub(super) async fn start(
         detachment::require_level(&client.context.image())
             .map_err(|error| ApiError::new(error.code, error.message))?;
     }
-    let told = client.ask(request).await?.operation;
+    let mut told = client.ask(request).await?.operation;
+    // Whoever repeats a request takes `done` to mean that the topics are writable.
+    if let Some(progress) = told.as_mut().map(|told| &mut told.progress)
+        && progress.reason.as_ref().is_some_and(|it| *it.code == *ReasonCode::Replaced.name())
+    {
+        progress.state = wire::State::Cancelled;
+    }
     Box::pin(completed(client, told)).await
 }
 
@@ -477,7 +490,14 @@ pub struct Wait {
     wait_ms: i32,
 }
 
-/// Shows an operation.
+#[derive(Serialize, ToSchema)]
+#[serde(untagged)]
+pub enum Found {
+    One(Box<Operation>),
+    OfSource(SourceFailover),
+}
+
+/// Shows an operation. For the id of `POST /v1/failover`, it answers as that route does.
 #[utoipa::path(
     get, path = "/v1/operations/{id}",
     params(
@@ -485,7 +505,7 @@ pub struct Wait {
         ("wait_ms" = Option<i32>, Query, description = "Wait so long for the end, but at most 10 seconds"),
     ),
     responses(
-        (status = 200, description = "The operation", body = Operation),
+        (status = 200, description = "The operation", body = Found),
         (status = "default", description = "A refusal", body = ApiError),
     )
 )]
@@ -493,8 +513,15 @@ pub(super) async fn get_operation(
     Extension(client): Extension<Client>,
     Path(id): Path<Uuid>,
     Query(wait): Query<Wait>,
-) -> Result<Json<Operation>, ApiError> {
-    await_end(&client, id, wait.wait_ms.clamp(0, LONGEST_WAIT_MS)).await.map(Json)
+) -> Result<Json<Found>, ApiError> {
+    let wait_ms = wait.wait_ms.clamp(0, LONGEST_WAIT_MS);
+    match await_end(&client, id, wait_ms).await {
+        Err(unknown) if unknown.is(ErrorCode::ResourceNotFound) => {
+            Box::pin(source_failover::find(&client, id, wait_ms)).await?.map(Found::OfSource).ok_or(unknown)
+        }
+        found => found.map(|operation| Found::One(Box::new(operation))),
+    }
+    .map(Json)
 }
 
 /// Cancels an operation that can still go back.

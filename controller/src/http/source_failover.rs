@@ -16,7 +16,7 @@ use uuid::Uuid;
 use super::body::or_default;
 use super::error::ApiError;
 use super::loss::Consent;
-use super::operations::{Operation, State, start_and_wait};
+use super::operations::{Operation, State, await_end, start_and_wait};
 use super::{Client, blocked, ids};
 
 /// All fields but `source` mean the same as in an operation of the kind `failover`.
@@ -38,6 +38,9 @@ pub struct NewSourceFailover {
 
 #[derive(Serialize, ToSchema)]
 pub struct SourceFailover {
+    /// That of the request. `GET /v1/operations/{id}` takes it.
+    #[schema(value_type = Option<String>)]
+    id: Option<Uuid>,
     /// `done` only if each mirror is done. `failed` if one was refused, has failed or was cancelled.
     state: State,
     /// Each mirror of the source that has a topic, as far as the client may see it.
@@ -55,12 +58,57 @@ struct MirrorFailover {
     error: Option<ApiError>,
 }
 
-async fn fail_over(client: &Client, request: wire::StartMirrorOperationRequest) -> MirrorFailover {
-    let mirror = request.mirror_name.to_string();
-    match Box::pin(start_and_wait(client, request)).await {
-        Ok(operation) => MirrorFailover { mirror, operation: Some(operation), error: None },
-        Err(error) => MirrorFailover { mirror, operation: None, error: Some(error) },
+impl MirrorFailover {
+    async fn of(
+        mirror: String,
+        outcome: impl Future<Output = Result<Operation, ApiError>>,
+    ) -> MirrorFailover {
+        match Box::pin(outcome).await {
+            Ok(operation) => MirrorFailover { mirror, operation: Some(operation), error: None },
+            Err(error) => MirrorFailover { mirror, operation: None, error: Some(error) },
+        }
     }
+}
+
+impl SourceFailover {
+    fn of(id: Option<Uuid>, per_mirror: Vec<MirrorFailover>) -> SourceFailover {
+        let are_all = |states: &[State]| {
+            per_mirror.iter().all(|one| one.operation.as_ref().is_some_and(|it| states.contains(&it.state)))
+        };
+        let state = match (are_all(&[State::Done]), are_all(&[State::Done, State::Running])) {
+            (true, _) => State::Done,
+            (false, true) => State::Running,
+            (false, false) => State::Failed,
+        };
+        let operations = per_mirror.iter().filter_map(|one| one.operation.as_ref());
+        let blocked = blocked::as_json(&Blocked::merged(operations.flat_map(|it| it.blocked_causes.clone())));
+        SourceFailover { id, state, per_mirror, blocked }
+    }
+}
+
+/// The failovers that a request with this id has started. A mirror of their source that has refused has none, and is
+/// listed with that error.
+pub(super) async fn find(
+    client: &Client,
+    id: Uuid,
+    wait_ms: i32,
+) -> Result<Option<SourceFailover>, ApiError> {
+    let (listed, mut asked) = (client.ask(ListMirrorsRequest::default()).await?.mirrors, Vec::new());
+    for mirror in &listed {
+        let own = ids::of_change(Some(id), &["failover", mirror.mirror_name.as_str()])?;
+        asked.push(MirrorFailover::of(mirror.mirror_name.to_string(), await_end(client, own, wait_ms)));
+    }
+    let all = Vec::from_iter(listed.iter().zip(join_all(asked).await));
+    let has_started =
+        |one: &MirrorFailover| one.error.as_ref().is_none_or(|it| !it.is(ErrorCode::ResourceNotFound));
+    let Some(source) = all.iter().find(|(_, one)| has_started(one)).map(|(it, _)| &it.source_cluster_id)
+    else {
+        return Ok(None);
+    };
+    let of_source = all.into_iter().filter(|(mirror, one)| {
+        has_started(one) || (mirror.topic_count > 0 && mirror.source_cluster_id == *source)
+    });
+    Ok(Some(SourceFailover::of(Some(id), of_source.map(|(_, one)| one).collect())))
 }
 
 /// Fails over all mirrors of one source, and waits up to 10 seconds for them. With an `id`, the request may be repeated.
@@ -92,23 +140,16 @@ pub(super) async fn fail_over_source(
         if mirror.topic_count > 0 {
             request.id = ids::of_change(new.id, &["failover", mirror.mirror_name.as_str()])?;
             request.mirror_name = mirror.mirror_name.clone();
-            started.push(fail_over(&client, request.clone()));
+            started.push(MirrorFailover::of(
+                mirror.mirror_name.to_string(),
+                start_and_wait(&client, request.clone()),
+            ));
         }
     }
     if started.is_empty() {
         let why = "no mirror of that source has a topic. GET /v1/mirrors shows the source of each mirror";
         return Err(ApiError::new(ErrorCode::UnknownMirror, why));
     }
-    let per_mirror = join_all(started).await;
-    let are_all = |states: &[State]| {
-        per_mirror.iter().all(|one| one.operation.as_ref().is_some_and(|it| states.contains(&it.state)))
-    };
-    let (status, state) = match (are_all(&[State::Done]), are_all(&[State::Done, State::Running])) {
-        (true, _) => (StatusCode::OK, State::Done),
-        (false, true) => (StatusCode::ACCEPTED, State::Running),
-        (false, false) => (StatusCode::OK, State::Failed),
-    };
-    let operations = per_mirror.iter().filter_map(|one| one.operation.as_ref());
-    let blocked = blocked::as_json(&Blocked::merged(operations.flat_map(|it| it.blocked_causes.clone())));
-    Ok((status, Json(SourceFailover { state, per_mirror, blocked })))
+    let failover = SourceFailover::of(new.id, join_all(started).await);
+    Ok((if failover.state == State::Running { StatusCode::ACCEPTED } else { StatusCode::OK }, Json(failover)))
 }

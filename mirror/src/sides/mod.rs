@@ -16,7 +16,6 @@ pub mod covered_topics;
 pub mod direction;
 pub mod pairs;
 pub mod rebuilt;
-pub mod revocations;
 pub mod role;
 pub mod source_fence;
 pub mod sources;

@@ -246,6 +246,8 @@ fn casts_doubt_on(code: ReasonCode) -> Option<Question> {
     match code {
         // A readable restore point says nothing about the objects that it names.
         ReasonCode::RemoteUnreachable | ReasonCode::LogDamaged => Some(Question::Backup),
+        // The leader that the copy keeps up with may have a successor.
+        ReasonCode::SourceUnconfirmed => Some(Question::Current),
         // Below its level, a fault does not fail the check. It is a fault all the same.
         _ if code.row().doubts || (code.has_level() && code.severity().fails()) => code.question(),
         _ => None,

@@ -268,6 +268,7 @@ pub fn join_holds(parts: &[&[DescribedHold]], is_complete: bool) -> Vec<HoldStat
             unconfirmed_partitions,
             copy_silent_ms: told.iter().map(|hold| hold.copy_silent_ms).min().unwrap_or(-1),
             mixed_topics,
+            served: told.iter().flat_map(|hold| hold.served.clone()).collect(),
             ..newest.clone()
         };
         let watch = WatchStatus::join(&told);

@@ -56,6 +56,8 @@ structure! {
         151 => handover_receipt: i64 = -1,
         /// Each mirror has `past_retention`.
         153 => include_past_retention: bool,
+        /// Each hold has `served`, and its copy is asked for news of that.
+        169 => include_served: bool,
     }
 
     pub struct DescribeMirrorsResponse {

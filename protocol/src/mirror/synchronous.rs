@@ -189,8 +189,23 @@ structure! {
         4 => is_lift_granted: bool,
         /// Since the copy's last ConfirmCopies to this broker. `i64::MAX`: none came. -1: a controller or an older broker.
         5 => copy_silent_ms: i64 = -1,
+        /// For `include_served`: each held topic of which this broker leads a partition.
+        6 => served: Vec<ServedTopic>,
         /// Null: automatic failover is off, or a controller answers.
         10 => watch: Option<DescribedWatch>,
+    }
+
+    pub struct ServedTopic {
+        /// Empty: the client may not see it.
+        name: StrBytes,
+        /// Since the copy last showed that it could confirm a record, for the partition that has waited longest.
+        ms_ago: i64,
+    }
+
+    /// The partitions of a topic whose next record the copy could confirm.
+    pub struct RollOfTopic {
+        topic_id: Uuid,
+        partitions: Vec<i32>,
     }
 
     pub struct DescribedHeldTopic {
@@ -214,6 +229,9 @@ structure! {
     }
     tagged {
         0 => question: Option<StandbyQuestion>,
+        /// The sender answers `wants_roll` with a `roll` in a later request.
+        1 => gives_roll: bool,
+        2 => roll: Vec<RollOfTopic>,
     }
 
     /// With a witness, each broker of the standby asks each broker of the source whether it is alive (ADR 149).
@@ -250,6 +268,8 @@ structure! {
     tagged {
         /// Null: there was no question, a permission is missing, or the broker is older than this field.
         0 => answer: Option<SourceAnswer>,
+        /// Somebody is asking whether writes would be acknowledged.
+        1 => wants_roll: bool,
     }
 
     pub struct ConfirmedPartition {

@@ -5,6 +5,7 @@ use protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
 use protocol::quorum::{MasterKeyUse, SealedValues};
 
 use super::shape::{one_of, shapes};
+use crate::quorum::{OBSERVER_SILENCE_MS, SILENCE_MS, is_heard_within};
 
 one_of!(QuorumRole: "leader, voter, observer");
 
@@ -29,8 +30,9 @@ shapes! {
         role: QuorumRole = QuorumRole(if state.replica_id == quorum.leader_id { "leader" } else { role }.to_owned()),
         /// -1: not known.
         log_end_offset: i64 = state.log_end_offset,
-        /// -1: not known.
+        /// -1: not known, or the leader no longer hears this node.
         lag: i64 = match state.log_end_offset {
+            _ if !is_heard_within(quorum, state, if role == "voter" { SILENCE_MS } else { OBSERVER_SILENCE_MS }) => -1,
             ..0 => -1,
             end => (quorum.high_watermark - end).max(0),
         },

@@ -4,12 +4,13 @@
 //! has them (a strict *hold*), or that site may have fenced topics here. A failover ends neither.
 //!
 //! An idle topic shows nothing of a lost copy until a write has timed out. But a copy that runs contacts its source
-//! once a second. So the command, the console and the HTTP API ask the brokers until one has heard the copy after the
-//! failover, or until the copy has been silent for too long.
+//! once a second. So the command, the console and the HTTP API ask the brokers until the copy has shown for each
+//! partition, after the failover, that it could confirm a record, or until that has taken too long.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use common::words::duration;
 use common::words::{count, number};
 use kagami_mirror::reason::{CLUSTER_FLAGS, ReasonCode};
 use kagami_mirror::synchronous::status::HoldStatus;
@@ -27,6 +28,8 @@ use super::synchronous::{RUNBOOK, copy_name, held_topics, topic_names, unsync};
 pub const ASK_AGAIN: Duration = Duration::from_millis(200);
 /// A copy that runs would have contacted this cluster five times.
 const PATIENCE_MS: i64 = 5_000;
+/// In the mode `fallback`, a wait of up to a producer's default `request.timeout.ms` is only a warning.
+const HARMLESS_WAIT_MS: i32 = 30_000;
 
 /// A failover whose partitions are all writable.
 pub struct Aftermath<'a> {
@@ -72,8 +75,7 @@ impl Blocked {
 
 impl Aftermath<'_> {
     fn waits_for_source(&self, hold: &DescribedHold) -> bool {
-        // Without the strict mode, this cluster goes on alone after the time-out.
-        hold.copy_cluster_id.as_str() == self.source_id && hold.mode == SyncMode::Strict && hold.lift < 0
+        hold.copy_cluster_id.as_str() == self.source_id && hold.lift < 0
     }
 
     /// Any node can tell of holds, but it takes all brokers to tell whether their copy is heard.
@@ -109,15 +111,25 @@ impl Aftermath<'_> {
                 || status.stands_back()
                 || status.state == Some(HoldState::Blocked)
                 || hold.unconfirmed_partitions > 0;
+            let unserved =
+                Vec::from_iter(hold.served.iter().filter(|it| it.ms_ago >= waited_ms).map(|it| &it.name));
+            let is_heard = hold.copy_silent_ms < waited_ms && !is_stuck;
             match hold.copy_silent_ms {
                 ..0 if !is_stuck => all.push(Blocked::not_checked(&format!(
                     "each write to {} waits for {}, and a broker has not told whether that copy runs",
                     held_topics(hold),
                     copy_name(hold)
                 ))),
-                silent_ms if silent_ms < waited_ms && !is_stuck => {}
+                _ if is_heard && unserved.is_empty() => {}
                 silent_ms if silent_ms.max(waited_ms) < PATIENCE_MS && !has_taken_over => return None,
-                _ => all.push(self.of_hold(&report, status, has_taken_over)),
+                _ => {
+                    let mut status = status.clone();
+                    if is_heard {
+                        status.hold.topics.retain(|topic| unserved.contains(&&topic.name));
+                        status.hold.hidden_topics *= i32::from(unserved.iter().any(|name| name.is_empty()));
+                    }
+                    all.push(self.of_hold(&report, &status, has_taken_over));
+                }
             }
         }
         Some(all)
@@ -144,14 +156,28 @@ impl Aftermath<'_> {
     fn of_hold(&self, report: &ClusterReport, status: &HoldStatus, has_taken_over: bool) -> Blocked {
         let (hold, source) = (&status.hold, report.name_of(self.source_id));
         let problem = format!("{} acknowledges no writes to {}", self.here.name, held_topics(hold));
+        let (kind, consequence) = match hold.mode {
+            SyncMode::Strict => (
+                "strict",
+                "Producers with acks=all time out, and consumers get no new records. A failover does not end that wait."
+                    .to_owned(),
+            ),
+            _ => (
+                "synchronous",
+                format!(
+                    "The first write with acks=all waits for {}. Then this cluster goes on without the copy.",
+                    duration(Duration::from_millis(hold.timeout_ms.unsigned_abs().into()))
+                ),
+            ),
+        };
         let finding = Finding::of(ReasonCode::SyncBlocked)
             .saying(problem)
             .of_topics(topic_names(hold))
             .detail(format!(
-                "they wait for their strict copy in mirror {} at {source}, which does not confirm",
+                "they wait for their {kind} copy in mirror {} at {source}, which does not confirm",
                 hold.mirror_name.as_str()
             ))
-            .so("Producers with acks=all time out, and consumers get no new records. A failover does not end that wait.");
+            .so(consequence);
         if has_taken_over {
             let finding = finding
                 .fix(format!(
@@ -173,7 +199,12 @@ impl Aftermath<'_> {
             ))
             .run(lift.to(format!("until {source} has caught up again, a failover to it can lose records")))
             .run(Command::runbook(RUNBOOK));
-        self.graded(finding, Some((hold.mirror_name.to_string(), hold.copy_cluster_id.to_string())))
+        let mut blocked =
+            self.graded(finding, Some((hold.mirror_name.to_string(), hold.copy_cluster_id.to_string())));
+        if hold.mode != SyncMode::Strict && hold.timeout_ms <= HARMLESS_WAIT_MS {
+            blocked.finding.severity = Severity::Warning;
+        }
+        blocked
     }
 
     fn graded(&self, mut finding: Finding, liftable: Option<(String, String)>) -> Blocked {

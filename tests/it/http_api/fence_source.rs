@@ -97,6 +97,7 @@ async fn a_plain_failover_fences_only_a_source_whose_leaders_do_not_answer() -> 
     let (code, page) = fail_over(&pair, "--all --yes").await?;
     ensure!(code == 0 && page.contains("The mirror fences"), "{page}");
     pair.source.resume(1)?;
+    pair.source.heed(1);
     await_fence(&paris, &pair.source).await?;
 
     berlin.operate(OPERATIONS, json!({"kind": "undo"}), "done").await?;
@@ -127,7 +128,7 @@ async fn a_pending_fence_is_withdrawn_without_the_source() -> Result<()> {
                     .await?;
             }
             "the command's undo" => {
-                let (code, page) = fail_over(&pair, "--undo --yes --timeout 2s").await?;
+                let (code, page) = fail_over(&pair, "--undo --yes --timeout 2").await?;
                 ensure!(code != 0 && page.contains("The pending fence is withdrawn"), "{page}");
             }
             _ => drop(berlin.expect(202, OPERATIONS, json!({"kind": "undo"})).await?),

@@ -43,6 +43,9 @@ async fn any_controller_describes_the_quorum_and_moves_its_leadership() -> Resul
         api.expect(409, TRANSFER, preview.clone()).await.map(Some)
     })
     .await?;
+    let nodes = &api.get("/v1/quorum").await?["nodes"];
+    let lag_of = |id: i32| nodes.as_array()?.iter().find(|node| node["node"] == id)?["lag"].as_i64();
+    assert_eq!((lag_of(102), lag_of(103)), (Some(0), Some(-1)), "{nodes}");
     for node_id in [103, 1, -1] {
         api.expect(409, TRANSFER, json!({"node_id": node_id})).await?;
     }

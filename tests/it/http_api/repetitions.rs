@@ -15,9 +15,15 @@ async fn a_late_failover_of_a_source_does_not_take_back_an_undo() -> Result<()> 
     api.expect(400, FAILOVER, json!({"source": source, "id": Uuid::nil()})).await?;
     let request = json!({"source": source, "fence_source": true, "id": Uuid::new_v4()});
     let first = api.expect(200, FAILOVER, request.clone()).await?;
+    let path = format!("/v1/operations/{}", request["id"].as_str().unwrap_or_default());
+    let found = api.get(&path).await?;
+    ensure!(found["state"] == "done" && found["per_mirror"][0]["mirror"] == "dr", "{found}");
+    api.expect(404, &format!("GET /v1/operations/{}", Uuid::new_v4()), Value::Null).await?;
     api.operate(OPERATIONS, json!({"kind": "undo"}), "done").await?;
 
     let late = api.expect(200, FAILOVER, request.clone()).await?;
+    let operation = &late["per_mirror"][0]["operation"];
+    ensure!(late["state"] == "failed" && operation["reason"]["code"] == "replaced", "{late}");
     let id_of = |told: &Value| told["per_mirror"][0]["operation"]["id"].as_str().map(str::to_owned);
     ensure!(id_of(&first).is_some() && id_of(&late) == id_of(&first), "{late}");
     let refused = pair.here.client.another().produce(TOPIC, 0, batch(&["at the copy"])).await?;
@@ -25,7 +31,9 @@ async fn a_late_failover_of_a_source_does_not_take_back_an_undo() -> Result<()> 
     pair.source.write(TOPIC, 0, batch(&["production goes on"])).await?;
     pair.caught_up(TOPIC, 0).await?;
 
-    let other = api.expect(200, FAILOVER, json!({"source": source, "id": request["id"]})).await?;
+    let other = api
+        .expect(200, FAILOVER, json!({"source": source, "id": request["id"], "fence_source": false}))
+        .await?;
     assert_eq!(other["per_mirror"][0]["error"]["reason"], "id_in_use");
     Ok(())
 }

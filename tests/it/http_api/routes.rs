@@ -21,7 +21,9 @@ async fn a_standby_serves_the_whole_life_of_a_mirror() -> Result<()> {
     let key = "mirror.groups.exclude";
     api.expect(200, "PUT /v1/mirrors/dr", json!({"configs": {key: "a"}})).await?;
     let mirror = api.get("/v1/mirrors/dr").await?;
-    assert_eq!(mirror["configs"], json!({"bootstrap.servers": pair.source.bootstrap(), key: "a"}));
+    let configs =
+        json!({"bootstrap.servers": pair.source.bootstrap(), key: "a", "mirror.topics.include": ".*"});
+    assert_eq!(mirror["configs"], configs);
     assert_eq!(mirror["topics"], json!([TOPIC]));
     api.operate(OPERATIONS, json!({"kind": "alter", "configs": {key: null}}), "done").await?;
     assert_eq!(api.get("/v1/mirrors/dr").await?["configs"][key], Null);

@@ -1,6 +1,7 @@
 //! scripts/there-and-back.sh, while controllers die.
 
 use anyhow::{Result, ensure};
+use kagami_tests::eventually::eventually;
 use kagami_tests::process;
 use protocol::ErrorCode;
 use serde_json::json;
@@ -77,6 +78,21 @@ async fn curl_fails_over_back_and_home_while_the_active_controller_dies_in_each_
         assert_eq!(values_of(&side.consume(TOPIC, 0).await?)?, ["first", "in berlin", "at home"]);
     }
     Ok(())
+}
+
+#[tokio::test]
+async fn a_frozen_first_controller_costs_the_script_one_probe() -> Result<()> {
+    let Pair { source: paris, here: berlin } = &mut start(spec(1), spec(3)).await?;
+    process::run(SCRIPT, script("create", paris, berlin), LIMIT).await?.success(SCRIPT)?;
+    let api = Api::of(&berlin.cluster, 101);
+    eventually("controller 102 leads", LIMIT, || async {
+        api.expect(200, "POST /v1/quorum/transfer-leader", json!({"node_id": 102})).await.map(Some)
+    })
+    .await?;
+    berlin.pause(101)?;
+    let told = process::run(SCRIPT, script("failover", paris, berlin), LIMIT).await?;
+    ensure!(told.code == 0 && told.errors.matches("timed out after 2").count() == 1, "{told:?}");
+    berlin.write(TOPIC, 0, batch(&["in berlin"])).await.map(drop)
 }
 
 #[test]

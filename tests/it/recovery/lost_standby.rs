@@ -142,3 +142,32 @@ async fn nobody_advises_unsync_after_the_other_site_has_taken_over() -> Result<(
     let (_, advice) = overruled.trim_end().rsplit_once("run: kagami ").with_context(|| overruled.clone())?;
     company.sites.run_until(advice, |told| told.code == 0).await.map(drop)
 }
+
+/// berlin is the source of a synchronous copy at paris, and also the standby of another topic there.
+#[tokio::test]
+async fn the_last_broker_of_a_lost_site_does_not_pass_for_a_copy_that_confirms() -> Result<()> {
+    let paris = ClusterSpec::new(1, 3).with("replica.lag.time.max.ms", "120000");
+    let mut stage = super::Stage::start(paris, ClusterSpec::new(1, 1)).await?;
+    stage.mirror(&[("shop", 1)]).await?;
+    stage.berlin.client.create_topic("pay", 1, 1, &[]).await?;
+    let sync = "--config mirror.sync.mode=strict";
+    stage
+        .sites
+        .kagami(&format!("mirror create pay --cluster paris --source berlin --topic pay {sync}"))
+        .await?;
+    stage.paris.client.await_isr("pay", 3, LIMIT).await?;
+    let is_holding = |text: &str| text.contains(r#""holding""#);
+    stage.sites.run_until("status --cluster berlin -o json", |told| is_holding(&told.output)).await?;
+    stage.berlin.write("pay", 0, crate::support::batch(&["confirmed"])).await?;
+    let failover = "mirror failover --cluster berlin --mirror dr --all";
+    let (_, alive) = stage.sites.json(&format!("{failover} --dry-run")).await?;
+    ensure!(alive["blocked"] == json!([]), "{alive}");
+
+    let survivor = stage.paris.leader("pay", 0).await?;
+    [101, 1, 2, 3].into_iter().filter(|id| *id != survivor).try_for_each(|id| stage.paris.kill(id))?;
+    for flag in ["--dry-run", "--yes"] {
+        let (_, told) = stage.sites.json(&format!("{failover} {flag}")).await?;
+        ensure!(told["blocked"][0]["topics"] == json!(["pay"]), "{flag}: {told}");
+    }
+    Ok(())
+}

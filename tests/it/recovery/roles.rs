@@ -82,7 +82,7 @@ async fn the_old_site_stays_closed_with_its_disks_with_older_disks_and_with_new_
         copy_directory(&stage.paris.cluster.data_directory(id), &older.join(id.to_string()))?;
     }
     let opened = openings(&stage.paris);
-    stage.sites.kagami(FAILOVER).await?;
+    stage.sites.kagami(&format!("{FAILOVER} --no-fence-source")).await?;
     await_open_at(&stage.berlin.cluster, None).await?;
 
     for disks in ["its own", "older", "new"] {

@@ -423,7 +423,7 @@ async fn with_revocations(revoked: usize) -> Result<(Stage, [Acl; 4])> {
 async fn an_operators_failover_applies_the_revocations_and_a_drill_or_a_detachment_does_not() -> Result<()> {
     let (stage, all) = with_revocations(1).await?;
     let here = &stage.here;
-    let drill = ["mirror", "drill", "--mirror", "dr", "--yes", "--", "true"];
+    let drill = ["mirror", "drill", "--mirror", "dr", "--yes", "--for", "1s"];
     eventually("a drill", LIMIT, || async { here.kagami("admin", &drill).await?.success("drill").map(Some) })
         .await?;
     assert_eq!(acls::list(here).await?, all);

@@ -69,17 +69,14 @@ async fn a_mistyped_name_and_the_brokers_own_topics_are_named() -> Result<()> {
 
 #[tokio::test]
 async fn differing_settings_warn_until_the_operator_sets_them_here() -> Result<()> {
-    let paris = ClusterSpec::new(1, 2)
-        .with("min.insync.replicas", "2")
-        .with("log.message.timestamp.type", "LogAppendTime");
+    let paris = ClusterSpec::new(1, 2).with("min.insync.replicas", "2");
     let mut stage = Stage::start(paris, ClusterSpec::new(1, 1)).await?;
     stage.mirror(&[("orders", 1)]).await?;
     stage.paris.set_config(4, "", "log.cleanup.policy", "compact").await?;
     await_reason(&stage, FewerReplicas, "1 in this cluster, 2 at the source").await?;
-    for (code, configs) in [
-        (ConfigDiffers, "message.timestamp.type=LogAppendTime --config min.insync.replicas=2"),
-        (SourceKeepsLess, "cleanup.policy=compact"),
-    ] {
+    for (code, configs) in
+        [(ConfigDiffers, "min.insync.replicas=2"), (SourceKeepsLess, "cleanup.policy=compact")]
+    {
         mend(&stage, &await_reason(&stage, code, &format!("--topic orders --config {configs}")).await?)
             .await?;
         await_ready_without(&stage, code).await?;
@@ -218,7 +215,7 @@ async fn a_resource_that_a_skipped_acl_leaves_open_fails_until_it_is_closed() ->
 
 #[tokio::test]
 async fn create_tells_the_verdict_with_one_warning_for_all_topics_that_differ_alike() -> Result<()> {
-    let paris = ClusterSpec::new(1, 1).with("log.message.timestamp.type", "LogAppendTime");
+    let paris = ClusterSpec::new(1, 1).with("min.insync.replicas", "2");
     let mut stage = Stage::start(paris, ClusterSpec::new(1, 1)).await?;
     for topic in ["orders", "payments"] {
         stage.paris.client.create_topic(topic, 1, 1, &[]).await?;
@@ -226,7 +223,7 @@ async fn create_tells_the_verdict_with_one_warning_for_all_topics_that_differ_al
     let told =
         stage.sites.kagami("mirror create --cluster berlin --mirror dr --source paris --topic '.*'").await?;
     ensure!(told.matches(ConfigDiffers.text()).count() == 1, "{told}");
-    ensure!(told.contains("orders, payments: message.timestamp.type is CreateTime"), "{told}");
+    ensure!(told.contains("orders, payments: min.insync.replicas is 1"), "{told}");
     Ok(())
 }
 
@@ -237,8 +234,10 @@ async fn a_writable_copy_takes_the_timestamp_type_of_its_source_unless_the_opera
     let paris = ClusterSpec::new(1, 1).with("log.message.timestamp.type", "LogAppendTime");
     let mut stage = Stage::start(paris, ClusterSpec::new(1, 1)).await?;
     stage.mirror(&[("orders", 1), ("chosen", 1)]).await?;
-    await_reason(&stage, ConfigDiffers, "--topic orders --config message.timestamp.type").await?;
     stage.berlin.set_config(2, "chosen", TYPE, "CreateTime").await?;
+    let differs =
+        await_reason(&stage, ConfigDiffers, "--topic chosen --config message.timestamp.type").await?;
+    ensure!(differs["more"] == 0, "only the operator's value stays: {differs}");
     stage.sites.kagami("mirror failover --cluster berlin --all --yes").await?;
     for (topic, wanted) in [("orders", "LogAppendTime"), ("chosen", "CreateTime")] {
         let told = stage.sites.kagami(&format!("topic describe --cluster berlin --topic {topic}")).await?;

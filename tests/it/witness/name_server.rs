@@ -49,6 +49,8 @@ async fn the_standby_takes_over_although_a_lost_name_server_reads_as_no_such_nam
     for node in [1, 101] {
         stage.berlin.cluster.faults(node).lose_names()?;
     }
+    let names_it = |status: &serde_json::Value| status["findings"].to_string().contains("name_not_found");
+    await_status(&stage.sites, BERLIN, |status| names_it(status) && is_armed(status)).await?;
     // That ends the open connections, so the claim needs the witness's last address.
     witness.links.set(BERLIN, Link::Refused);
     await_status(&stage.sites, BERLIN, |status| !is_armed(status)).await?;

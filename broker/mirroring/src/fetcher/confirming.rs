@@ -1,6 +1,7 @@
 //! Confirms the copied records of synchronous partitions to the source, whose producers wait for that. One task beside
 //! each fetcher wakes when a high watermark here moves, and reports it at once on a connection of its own.
 
+use std::collections::BTreeMap;
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,12 +10,14 @@ use broker_coordinator::Timers;
 use common::ids::*;
 use common::metadata::MetadataImage;
 use common::process::clock::Clock;
+use common::process::concurrent::join_all;
 use common::process::fault;
 use common::process::task::catch_panic;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::Mutex;
 use protocol::mirror::ConfirmCopiesRequest;
+use protocol::mirror::synchronous::RollOfTopic;
 use protocol::mirror::synchronous::{ConfirmedPartition, CopiedPartition};
 use protocol::{ApiKey, Request, Response, StrBytes};
 use tokio::sync::{Notify, mpsc, watch};
@@ -35,6 +38,9 @@ const IDLE_MS: i64 = LONGEST_WAIT_MS as i64;
 const OVERDUE_MS: i64 = 2_500;
 const SILENT_MS: i64 = 6_000;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+/// The answer to a roll asks for the next one.
+const ROLL_PAUSE: Duration = Duration::from_millis(100);
+const ROLL_PATIENCE: Duration = Duration::from_secs(1);
 /// Further news wait for an answer, and then travel together.
 const MOST_UNDER_WAY: usize = 256;
 const LARGEST_ANSWER_BYTES: usize = 16 << 20;
@@ -122,6 +128,9 @@ struct Talk {
     /// When the connection has been idle for too long.
     idle_at_ms: i64,
     request_id: Option<i64>,
+    /// The source has asked for a roll, which the next request then carries.
+    wants_roll: bool,
+    roll: Vec<RollOfTopic>,
 }
 
 impl ConfirmTask {
@@ -171,7 +180,7 @@ impl ConfirmTask {
         for slot in slots.values() {
             watches.push(tell_changes(slot.clone(), tell.clone()));
         }
-        let mut talk = Talk::default();
+        let (mut talk, mut rolls) = (Talk::default(), FuturesUnordered::new());
         while !slots.is_empty() {
             let wakes_at_ms = talk.repeats.next_ms().map_or(talk.idle_at_ms, |at| at.min(talk.idle_at_ms));
             let wakes_at = self.clock.instant_at(wakes_at_ms);
@@ -194,12 +203,16 @@ impl ConfirmTask {
                     }
                 }
                 Some(()) = watches.next() => {}
+                Some(roll) = rolls.next() => talk.roll = roll,
                 Some(id) = changes.recv() => {
                     talk.due.insert(id);
                 }
                 () = sleep_until(wakes_at.into()) => {}
             }
             talk.due.extend(std::iter::from_fn(|| changes.try_recv().ok()));
+            if std::mem::take(&mut talk.wants_roll) && rolls.is_empty() {
+                rolls.push(self.roll(slots));
+            }
             fault::point("mirror.confirm", &self.client.mirror).await;
             if let Some(request) = self.next_request(&mut talk, slots) {
                 // If the calls have ended, the next turn tells why.
@@ -207,6 +220,39 @@ impl ConfirmTask {
             }
         }
         Ok(Heard::Nothing)
+    }
+
+    /// The partitions whose next record this leader could confirm. That takes each in-sync replica, so it asks their
+    /// brokers whether they run: without a quorum, nobody would take a dead one out of the ISR.
+    fn roll(&self, slots: &Slots) -> BoxFuture<'static, Vec<RollOfTopic>> {
+        let (image, broker) = (self.images.borrow().clone(), self.broker);
+        let able = Vec::from_iter(slots.values().filter_map(|slot| {
+            let (topic, it) = (image.topic_by_id(slot.id.topic_id)?, &image.partition(slot.id)?.registration);
+            let needed =
+                image.min_isr_in_force(&topic.name, image.configured_min_isr(&topic.name).unwrap_or(1));
+            let is_able = seen(&image, broker, slot).request_id.is_some()
+                && slot.confirming.as_ref()?.confirmer.lock().is_checked()
+                && it.isr.len() >= needed.min(it.replicas.len())
+                && slot.log().no_room().is_none();
+            is_able.then(|| (slot.id, it.isr.to_vec()))
+        }));
+        let peers = self.client.copies().map(|copies| copies.peers.clone());
+        Box::pin(async move {
+            sleep(ROLL_PAUSE).await;
+            let mut asked = Vec::new();
+            for other in
+                BTreeSet::from_iter(able.iter().flat_map(|(_, isr)| isr.clone()).filter(|it| *it != broker))
+            {
+                let peers = peers.clone();
+                asked.push(async move { peers?.answers(other, ROLL_PATIENCE).await.then_some(other) });
+            }
+            let running = BTreeSet::from_iter(join_all(asked).await.into_iter().flatten().chain([broker]));
+            let mut roll = BTreeMap::<_, Vec<i32>>::new();
+            for (id, _) in able.iter().filter(|(_, isr)| isr.iter().all(|member| running.contains(member))) {
+                roll.entry(id.topic_id.0).or_default().push(id.partition);
+            }
+            roll.into_iter().map(|(topic_id, partitions)| RollOfTopic { topic_id, partitions }).collect()
+        })
     }
 
     fn next_request(&self, talk: &mut Talk, slots: &mut Slots) -> Option<ConfirmCopiesRequest> {
@@ -229,7 +275,7 @@ impl ConfirmTask {
             let sent = slot.confirming.as_ref().and_then(|one| one.confirmer.lock().next(seen, now_ms));
             all.extend(sent.map(|sent| (slot.clone(), sent)));
         }
-        if all.is_empty() && !is_idle {
+        if all.is_empty() && !is_idle && talk.roll.is_empty() {
             return None;
         }
         let partitions = all.iter().map(|(slot, sent)| CopiedPartition {
@@ -245,6 +291,8 @@ impl ConfirmTask {
             request_id: all.first().map_or(-1, |(_, sent)| sent.request_id),
             partitions: partitions.collect(),
             question: None,
+            gives_roll: true,
+            roll: std::mem::take(&mut talk.roll),
         };
         talk.under_way.push_back(all);
         talk.idle_at_ms = now_ms + IDLE_MS;
@@ -264,6 +312,7 @@ impl ConfirmTask {
         }
         let now_ms = self.clock.steady_ms();
         *self.line.0.lock() = Heard::AnswerAt(now_ms);
+        talk.wants_roll |= answer.wants_roll;
         for ((slot, sent), told) in all.into_iter().zip(&answer.partitions) {
             let Some(confirming) = slot.confirming.as_ref().filter(|_| slot.is_open()) else { continue };
             let mut confirmer = confirming.confirmer.lock();

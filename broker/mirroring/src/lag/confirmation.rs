@@ -6,7 +6,28 @@ use std::sync::Arc;
 use super::{Known, Lag};
 
 /// The status may be so far ahead of the last confirmation.
-pub const AHEAD_MS: i64 = 15_000;
+const AHEAD_MS: i64 = 15_000;
+/// A broker that has crashed leaves the ISR within 30 s, and the last confirmation may be 5 s older than the crash.
+const AHEAD_OF_RIVALS_MS: i64 = 35_000;
+
+/// Why a round has confirmed nothing, and for how long the status overlooks that.
+#[derive(Clone, Debug)]
+pub struct Doubt {
+    pub(super) why: Arc<str>,
+    patience_ms: i64,
+}
+
+impl From<&str> for Doubt {
+    fn from(why: &str) -> Doubt {
+        Doubt { why: why.into(), patience_ms: AHEAD_MS }
+    }
+}
+
+impl Doubt {
+    pub fn of_rivals(why: &str) -> Doubt {
+        Doubt { why: why.into(), patience_ms: AHEAD_OF_RIVALS_MS }
+    }
+}
 
 #[derive(Debug, Default)]
 pub(super) struct Confirmation {
@@ -15,10 +36,10 @@ pub(super) struct Confirmation {
     /// The claim for what earlier fetches have brought. Nobody can confirm their leaders any more.
     of_earlier_fetches: Option<i64>,
     at_ms: Option<i64>,
-    /// When the first fetch since `at_ms` began.
+    /// Stands in for `at_ms` after a time without a fetch, which does not count.
     awaited_ms: Option<i64>,
-    /// Why the last round has confirmed nothing.
-    pub doubt: Option<Arc<str>>,
+    /// Of the last round.
+    pub doubt: Option<Doubt>,
 }
 
 impl Confirmation {
@@ -28,7 +49,8 @@ impl Confirmation {
     }
 
     pub fn is_overdue(&self, now_ms: i64) -> bool {
-        self.awaited_ms.or(self.at_ms).is_some_and(|since_ms| now_ms > since_ms + AHEAD_MS)
+        let patience_ms = self.doubt.as_ref().map_or(AHEAD_MS, |doubt| doubt.patience_ms);
+        self.awaited_ms.or(self.at_ms).is_some_and(|since_ms| now_ms > since_ms + patience_ms)
     }
 
     fn is_of_earlier_fetch(&self, complete_ms: Option<i64>) -> bool {
@@ -57,15 +79,19 @@ impl Lag {
     /// The previous fetch has ended. The next one may have another leader.
     pub fn fetch_begins(&self, step: u32, now_ms: i64) {
         let mut known = self.change();
+        // A new fetch must not end a doubt under which the earlier one has gone on for long.
+        let doubted_ms =
+            known.confirmation.at_ms.zip(known.answered_ms()).filter(|_| known.confirmation.doubt.is_some());
+        let doubted_ms = doubted_ms.map_or(0, |(at_ms, answered_ms)| (answered_ms - at_ms).max(0));
         // That one may even be a deposed leader, for which no earlier round vouches.
         let confirmed_ms = known.confirmed_ms();
         known.confirmation.restore(confirmed_ms);
         known.confirmation.fetch = Some((step, now_ms));
-        known.confirmation.awaited_ms.get_or_insert(now_ms);
+        known.confirmation.awaited_ms.get_or_insert(now_ms - doubted_ms);
     }
 
     /// The result of a round of questions about this fetch. While all is well it rings no alarm.
-    pub fn note_confirmation(&self, step: u32, result: Result<i64, Arc<str>>) {
+    pub fn note_confirmation(&self, step: u32, result: Result<i64, Doubt>) {
         let mut known = self.known.lock();
         let it = &mut known.confirmation;
         if it.fetch.is_none_or(|(newest, _)| newest != step) {

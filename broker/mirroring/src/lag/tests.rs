@@ -176,6 +176,22 @@ fn the_next_leader_goes_on_from_the_record_and_knows_no_lag() {
 }
 
 #[test]
+fn silent_replicas_raise_a_finding_after_thirty_seconds_and_a_new_fetch_does_not_end_it() {
+    let (lag, contact) = copying();
+    lag.destination_is_at(Offset(10));
+    lag.note_confirmation(1, Ok(2_000));
+    lag.note_confirmation(1, Err(Doubt::of_rivals("broker 3 is silent")));
+    for (now_ms, is_unconfirmed) in [(37_000, false), (37_001, true)] {
+        told(&lag, &contact, 10, now_ms);
+        let reading = lag.reading(now_ms);
+        assert_eq!((reading.confirmed_ms, reading.is_unconfirmed), (Some(2_000), is_unconfirmed));
+    }
+    lag.fetch_begins(1, 38_000);
+    told(&lag, &contact, 10, 38_001);
+    assert!(lag.reading(38_001).is_unconfirmed);
+}
+
+#[test]
 fn the_status_runs_ahead_of_the_last_confirmation_and_then_falls_back() {
     let (lag, contact) = copying();
     lag.destination_is_at(Offset(10));

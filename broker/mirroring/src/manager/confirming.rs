@@ -5,12 +5,16 @@ use std::sync::Arc;
 
 use common::config::mirror::topics::has_active_patterns;
 use common::metadata::MetadataImage;
+use common::metadata::record::ConfigResourceType;
 use common::words::{count, some_of};
 use kagami_mirror::topics::skipped::{self, MOST_SKIPPED};
 
 use crate::fetcher::Copied;
+use crate::lag::Doubt;
 use crate::metadata_sync::topics;
 use crate::source::confirmation::{Round, UncopiedTopics};
+
+const MIN_IN_SYNC: &str = "min.insync.replicas";
 
 pub(super) struct Confirming<'a> {
     pub mirror: &'a str,
@@ -20,9 +24,19 @@ pub(super) struct Confirming<'a> {
     pub round: &'a Round,
 }
 
+/// The mirror stores the source's `min.insync.replicas`, or has copied it. If it is not known, one replica is enough.
+pub(super) fn rivals_of(round: &Round, image: &MetadataImage, one: &Copied) -> Vec<i32> {
+    let stored = image.settings_at_source(one.id.topic_id).and_then(|settings| {
+        settings
+            .value(MIN_IN_SYNC)
+            .or_else(|| image.config(ConfigResourceType::Topic, &one.topic)?.get(MIN_IN_SYNC))
+    });
+    round.rivals(&one.topic, one.id.partition, stored.and_then(|it| it.trim().parse().ok()).unwrap_or(1))
+}
+
 impl Confirming<'_> {
     pub fn tell(&self, copied: &[Copied], uncopied: &mut UncopiedTopics) {
-        let mut silent = self.round.listed();
+        let (addresses, mut silent) = (self.round.listed(), self.round.listed());
         let listed = silent.len();
         silent.retain(|broker, _| !self.round.has_answer_of(*broker));
         let unconfirmed = Arc::<str>::from(match self.round.lacking_answers(listed) {
@@ -53,6 +67,14 @@ impl Confirming<'_> {
             } else {
                 covered.clone()
             };
+            let rivals = rivals_of(self.round, self.image, one);
+            let result = result.map_err(|why: Arc<str>| Doubt::from(&*why)).and_then(|at_ms| match rivals.is_empty() {
+                true => Ok(at_ms),
+                false => Err(Doubt::of_rivals(&format!(
+                    "these brokers of the source do not confirm the leader, and could acknowledge writes without it: {}",
+                    some_of(rivals.iter().map(|id| addresses.get(id).cloned().unwrap_or_else(|| id.to_string())))
+                ))),
+            });
             one.lag.note_confirmation(one.step, result);
         }
     }

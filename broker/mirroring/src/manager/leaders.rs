@@ -15,8 +15,10 @@ use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
 use super::confirming::Confirming;
+use super::confirming::rivals_of;
 use super::{MirrorDeps, Mirrors};
 use crate::fetcher::{Copied, FetcherManager};
+use crate::lag::Doubt;
 use crate::metadata_sync::turns::{ask_each, ask_each_or_when};
 use crate::source::confirmation::{Round, UncopiedTopics};
 use crate::source::{SourceClient, SourceMetadata};
@@ -94,7 +96,7 @@ impl Watch {
             if is_urgent {
                 self.fetchers.round_begins(&client.mirror);
             }
-            Box::pin(self.round(&client)).await;
+            Box::pin(self.round(&client, is_urgent)).await;
             if !is_urgent {
                 return;
             }
@@ -115,7 +117,7 @@ impl Watch {
         watched
     }
 
-    async fn round(&self, client: &SourceClient) {
+    async fn round(&self, client: &SourceClient, is_urgent: bool) {
         let (mirror, watched) = (&client.mirror, self.watched(&client.mirror));
         if watched.copied.is_empty() {
             return;
@@ -131,7 +133,7 @@ impl Watch {
                 Ok(answer) => answer,
                 Err(why) => {
                     debug!(%mirror, %why, "source leaders are not refreshed");
-                    let doubt = Arc::<str>::from(why.to_string());
+                    let doubt = Doubt::from(&*why.to_string());
                     return watched
                         .copied
                         .iter()
@@ -144,6 +146,9 @@ impl Watch {
             round.listed().into_iter().find(|(_, at)| Some(at) == address.as_ref()).map(|(id, _)| id);
         client.ask_majority(&mut round, topics).await;
         round.listings().skip(1).for_each(follow);
+        let rivals =
+            BTreeSet::from_iter(watched.copied.iter().flat_map(|one| rivals_of(&round, &image, one)));
+        client.ask_also(&mut round, &rivals, is_urgent).await;
         Confirming { mirror, image: &image, asked_ms, round: &round }
             .tell(&watched.copied, &mut watched.uncopied.lock());
     }

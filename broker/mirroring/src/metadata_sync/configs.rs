@@ -73,6 +73,7 @@ pub fn reasons(
         let cause = match obstacle {
             // `third_site::fenced_by_another` reports it.
             Obstacle::Fence if source.has_fence_of_mirror() => continue,
+            Obstacle::Excluded if is_taken_when_writable(key, source, here) => continue,
             Obstacle::Excluded if deleting::is_retention(key) => {
                 let is_in_force = keeps_older || !keeps_less(key, source, here);
                 (ReasonCode::ConfigDiffers, if is_in_force { OWN_RETENTION } else { FOLLOWS_LOG_START })
@@ -160,6 +161,13 @@ pub fn less_durable(
 fn keeps_less(key: &str, source: &DescribedTopic, here: LocalTopic<'_>) -> bool {
     let changes = [(key.to_owned(), source.value(key).cloned())].into();
     !here.stricter(&ConfigPlan { changes, ..ConfigPlan::default() }).is_empty()
+}
+
+/// The controller sets the source's type of timestamps then, unless that is only the ordinary default.
+fn is_taken_when_writable(key: &str, source: &DescribedTopic, here: LocalTopic<'_>) -> bool {
+    key == "message.timestamp.type"
+        && !here.own.contains_key(key)
+        && (source.own.contains_key(key) || source.value(key).is_some_and(|value| value != "CreateTime"))
 }
 
 /// No reason advises an operator to protect acknowledged records less.
@@ -317,7 +325,7 @@ pub(crate) mod tests {
             told.detail.contains("min.insync.replicas is 1 in this cluster and 2 at the source"),
             "{told}"
         );
-        let mend = "--topic t --config message.timestamp.type=LogAppendTime --config min.insync.replicas=2";
+        let mend = "--topic t --config min.insync.replicas=2";
         assert!(told.command.unwrap().ends_with(mend));
     }
 

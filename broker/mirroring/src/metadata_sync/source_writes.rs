@@ -26,7 +26,7 @@ pub struct SourceWrites {
 
 /// For how long the partition may refuse writes without a finding. `None`: it takes writes, or lacks no replica.
 fn patience(partition: &SourcePartition, min_isr: usize) -> Option<Duration> {
-    let working = partition.leader.map_or(0, |_| partition.in_sync);
+    let working = partition.leader.map_or(0, |_| partition.in_sync.len());
     let missing = partition.replicas.saturating_sub(working);
     (working < min_isr && missing > 0).then_some(if missing == 1 { LASTING_FOR_ONE_REPLICA } else { LASTING })
 }
@@ -56,7 +56,7 @@ impl SourceWrites {
             }
             let Some((index, first)) = lasting.pop_first() else { continue };
             let lack = match first.leader {
-                Some(_) => format!("{} of the {min_isr} in-sync replicas that it needs", first.in_sync),
+                Some(_) => format!("{} of the {min_isr} in-sync replicas that it needs", first.in_sync.len()),
                 None => "no leader".to_owned(),
             };
             let more =
@@ -86,7 +86,7 @@ mod tests {
         for (step, counts) in (0..).zip(listings) {
             let partitions = (0..).zip(counts.map(|count| {
                 let leader = (count > 0).then_some(1);
-                SourcePartition { leader, epoch: None, replicas, in_sync: count.max(1), error: None }
+                SourcePartition { leader, epoch: None, replicas, in_sync: vec![0; count.max(1)], error: None }
             }));
             let topic = SourceTopic {
                 name: name.clone(),

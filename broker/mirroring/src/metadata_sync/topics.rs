@@ -287,7 +287,7 @@ mod tests {
             leader: Some(1),
             epoch: Some(LeaderEpoch(0)),
             replicas: 1,
-            in_sync: 1,
+            in_sync: vec![1],
             error: None,
         };
         SourceTopic {

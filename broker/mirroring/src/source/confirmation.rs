@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use common::ids::{LeaderEpoch, TopicIdPartition};
 
-use super::metadata::SourceMetadata;
+use super::metadata::{SourceMetadata, SourcePartition};
 
 /// Further brokers only list the brokers, so that a large source does not send its partitions many times.
 pub const ASKED_FOR_TOPICS: usize = 3;
@@ -20,6 +20,10 @@ pub struct Round {
     pub lister: Option<i32>,
     /// By broker. An answer without topics vouches only for the brokers that it lists.
     pub others: BTreeMap<i32, SourceMetadata>,
+}
+
+fn partition_in<'a>(told: &'a SourceMetadata, topic: &str, index: i32) -> Option<&'a SourcePartition> {
+    told.topics.get(topic)?.partitions.get(&index)
 }
 
 impl Round {
@@ -44,21 +48,38 @@ impl Round {
         (listed / 2 + 1).saturating_sub(answered)
     }
 
+    /// The partition as the answer with its highest epoch has it.
+    fn newest(&self, topic: &str, index: i32) -> Option<&SourcePartition> {
+        let told = self.listings().filter_map(|told| partition_in(told, topic, index));
+        told.max_by_key(|it| (it.epoch, it.leader, it.in_sync.len()))
+    }
+
+    /// The brokers besides the leader that still know it as the leader.
+    fn agreeing(&self, topic: &str, index: i32, newest: &SourcePartition) -> impl Iterator<Item = i32> {
+        let agrees = move |told: &SourceMetadata| match told.topics.is_empty() {
+            true => newest.leader.is_some_and(|leader| told.brokers.contains_key(&leader)),
+            false => partition_in(told, topic, index)
+                .is_some_and(|it| (it.epoch, it.leader) == (newest.epoch, newest.leader)),
+        };
+        self.answers()
+            .filter_map(move |(broker, told)| broker.filter(|_| broker != newest.leader && agrees(told)))
+    }
+
     /// The leader counts without an answer here, because its answers to fetches name the epoch.
     pub fn confirms(&self, listed: usize, topic: &str, id: TopicIdPartition, epoch: LeaderEpoch) -> bool {
-        let told_of = |told: &SourceMetadata| {
-            let partition = told.topics.get(topic)?.partitions.get(&id.partition)?;
-            Some((partition.epoch?, partition.leader))
-        };
-        let newest = self.answers().filter_map(|(_, told)| told_of(told)).max();
-        let Some((_, Some(leader))) = newest.filter(|(told, _)| *told == epoch) else { return false };
-        let agrees = |told: &SourceMetadata| match told.topics.is_empty() {
-            true => told.brokers.contains_key(&leader),
-            false => told_of(told) == newest,
-        };
-        let others =
-            self.answers().filter(|(broker, told)| broker.is_some_and(|it| it != leader) && agrees(told));
-        2 * (others.count() + 1) > listed
+        let newest =
+            self.newest(topic, id.partition).filter(|it| it.epoch == Some(epoch) && it.leader.is_some());
+        newest.is_some_and(|newest| 2 * (self.agreeing(topic, id.partition, newest).count() + 1) > listed)
+    }
+
+    /// The in-sync replicas that do not confirm the leader, if they are enough to acknowledge writes under another one.
+    /// Most brokers can be on the side of a split that has lost the controllers, so their number proves nothing.
+    pub fn rivals(&self, topic: &str, index: i32, min_in_sync: usize) -> Vec<i32> {
+        let Some(newest) = self.newest(topic, index) else { return Vec::new() };
+        let agreeing = Vec::from_iter(self.agreeing(topic, index, newest));
+        let mut rivals = newest.in_sync.clone();
+        rivals.retain(|it| Some(*it) != newest.leader && !agreeing.contains(it));
+        if rivals.len() >= min_in_sync.min(newest.replicas) { rivals } else { Vec::new() }
     }
 
     pub fn most_partitions(&self, topic: &str) -> usize {
@@ -106,7 +127,8 @@ mod tests {
         let topics = leader.map(|(leader, epoch)| {
             let (leader, epoch) = (Some(leader), Some(LeaderEpoch(epoch)));
             let partitions =
-                [(0, SourcePartition { leader, epoch, replicas: 3, in_sync: 3, error: None })].into();
+                [(0, SourcePartition { leader, epoch, replicas: 3, in_sync: vec![1, 2, 3], error: None })]
+                    .into();
             ("t".into(), SourceTopic { name: "t".into(), id: None, internal: false, error: None, partitions })
         });
         let brokers = brokers.iter().map(|id| (*id, (format!("broker-{id}").into(), 9092))).collect();
@@ -131,6 +153,21 @@ mod tests {
             let round = Round { listing: told(listed, own), lister, others: others.into_iter().collect() };
             let id = TopicIdPartition::new(TopicId::ZERO, 0);
             assert_eq!(round.confirms(round.listed().len(), "t", id, LeaderEpoch(7)), is_confirmed, "{what}");
+        }
+    }
+
+    #[test]
+    fn silent_replicas_are_rivals_if_they_could_acknowledge_writes() {
+        let (three, own) = ([1, 2, 3], Some((1, 7)));
+        for (what, others, min_in_sync, rivals) in [
+            ("one is enough", vec![], 1, &[3][..]),
+            ("one is too few", vec![], 2, &[]),
+            ("it lists the leader", vec![(3, told(&three, None))], 1, &[]),
+            ("it has dropped the leader", vec![(3, told(&three[2..], None))], 1, &[3]),
+        ] {
+            let round =
+                Round { listing: told(&three, own), lister: Some(2), others: others.into_iter().collect() };
+            assert_eq!(round.rivals("t", 0, min_in_sync), rivals, "{what}");
         }
     }
 

@@ -44,7 +44,7 @@ pub struct SourcePartition {
     pub epoch: Option<LeaderEpoch>,
     /// During a reassignment the old and the new ones, until `reassignments` has corrected the count.
     pub replicas: usize,
-    pub in_sync: usize,
+    pub in_sync: Vec<i32>,
     pub error: Option<ErrorCode>,
 }
 
@@ -106,7 +106,7 @@ pub fn parse(response: &MetadataResponse, version: i16) -> Result<SourceMetadata
                     leader,
                     epoch,
                     replicas: partition.replica_nodes.len(),
-                    in_sync: partition.isr_nodes.len(),
+                    in_sync: partition.isr_nodes.iter().map(|id| id.0).collect(),
                     error,
                 },
             )

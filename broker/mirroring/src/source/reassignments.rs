@@ -48,7 +48,7 @@ pub async fn count_staying_replicas(
 /// A reassignment ends when its new replicas are in sync. So a partition with a full ISR shows the true count.
 fn may_be_moving(topic: &SourceTopic) -> bool {
     let fewest = topic.replication_factor();
-    fewest > 1 && !topic.partitions.values().any(|one| one.replicas == fewest && one.in_sync >= fewest)
+    fewest > 1 && !topic.partitions.values().any(|one| one.replicas == fewest && one.in_sync.len() >= fewest)
 }
 
 /// The second answer shows the reassignments that have ended since the listing.

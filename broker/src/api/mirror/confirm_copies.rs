@@ -52,10 +52,11 @@ pub async fn handle(
         [] => require_copy(call, &copy_cluster_id).is_ok(),
         all => all.iter().any(|one| one.confirmation != Confirmation::NotCounted),
     };
-    if let Some(hold) = call.image.sync_hold(&copy_cluster_id, &mirror).filter(|_| is_of_copy()) {
-        broker.copy_contacts.note(hold, broker.mirroring.clock.steady_ms());
-    }
-    ConfirmCopiesResponse { partitions, ..Default::default() }
+    let hold = call.image.sync_hold(&copy_cluster_id, &mirror).filter(|_| is_of_copy());
+    let wants_roll = hold.is_some_and(|hold| {
+        broker.copy_contacts.note(&call.image, hold, &request, broker.mirroring.clock.steady_ms())
+    });
+    ConfirmCopiesResponse { partitions, wants_roll, ..Default::default() }
 }
 
 /// A confirmation lets the source acknowledge records, so the right to read them is not enough.

@@ -83,6 +83,10 @@ pub async fn handle(
             let hold = image.sync_hold(&told.copy_cluster_id, &told.mirror_name);
             let now_ms = mirroring.clock.steady_ms();
             told.copy_silent_ms = hold.map_or(-1, |hold| broker.copy_contacts.silent_ms(hold, now_ms));
+            if let Some(hold) = hold.filter(|_| request.include_served) {
+                told.served = broker.copy_contacts.served(&image, hold, mirroring.broker, now_ms);
+                told.served.iter_mut().filter(|it| !sees_topic(&it.name)).for_each(|it| it.name = text(""));
+            }
             told.watch = hold
                 .and_then(|hold| witness_status::of_source(broker, &image, hold, sees(Resource::Cluster)));
         }
@@ -207,7 +211,8 @@ pub fn faults_outside_mirrors(broker: &BrokerContext, image: &MetadataImage) -> 
     let of_listeners = probes::faults_of_listeners(broker, |pair| {
         !image.mirrors.keys().any(|name| pair.follows_mirror(image, name))
     });
-    damage.chain(of_listeners).collect()
+    let of_names = super::own_names::reasons(broker, image).map(|reason| reason.reported());
+    damage.chain(of_listeners).chain(of_names).collect()
 }
 
 /// What the mirrors of a backup cannot copy, as far as this broker knows it.

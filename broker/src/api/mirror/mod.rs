@@ -25,6 +25,7 @@ pub mod lifting;
 pub mod list_mirrors;
 pub mod list_open_transactions;
 pub mod list_source_topics;
+pub mod own_names;
 mod past_retention;
 pub mod plan_mirror;
 pub mod preview_operation;

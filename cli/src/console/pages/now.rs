@@ -180,7 +180,8 @@ fn operation_sentence(operation: &DescribedOperation, now_ms: i64) -> String {
 
 fn outlook(mirror: &MirrorStatus, here: &Access, token: Option<&str>) -> Html {
     let source = mirror.source_name();
-    let missing = match mirror.missing_records() {
+    // The source reports nothing to a paused mirror.
+    let missing = match mirror.missing_records().filter(|_| mirror.described.pause.is_none()) {
         None => NOT_KNOWN.to_owned(),
         Some(0) => format!("nothing that {source} has reported for the topics of this mirror"),
         Some(records) => format!("at most {} that {source} has reported", count(records, "record")),

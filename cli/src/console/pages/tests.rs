@@ -45,6 +45,14 @@ fn the_first_page_in_a_disaster() {
 }
 
 #[test]
+fn a_paused_mirror_does_not_know_what_is_missing() {
+    let mut status = disaster("refused");
+    status.mirrors[0].described.pause = Some(Default::default());
+    let page = words(&now::page(&[Arc::new(Seen::new(status))], &Wish::default(), Some("token")));
+    assert!(page.to_lowercase().contains("missing not known"), "{page}");
+}
+
+#[test]
 fn a_backup_leads_with_its_newest_complete_point_and_offers_no_failover() {
     let page =
         words(&now::page(&[Arc::new(Seen::new(backup_of_lost_source()))], &Wish::default(), Some("token")));

@@ -22,8 +22,15 @@ impl FailedOver {
         if !self.standing.left.is_empty() {
             return Vec::new();
         }
+        self.before.blocked(session).await
+    }
+}
+
+impl Preview {
+    /// Also for a dry run, because a failover changes nothing about these topics.
+    pub async fn blocked(&self, session: &mut Session) -> Vec<Blocked> {
         session.renew();
-        let asked = Box::pin(ask(session, &self.before)).await;
+        let asked = Box::pin(ask(session, self)).await;
         asked.unwrap_or_else(|failure| vec![Blocked::not_checked(&failure.to_string())])
     }
 }
@@ -35,7 +42,7 @@ async fn ask(session: &mut Session, before: &Preview) -> Result<Vec<Blocked>, Fa
     let (source_name, fences) = (source.as_ref().map(Site::name), listing(session, "fences").await?.fences);
     let aftermath =
         Aftermath { source_id, source_name, topics: &before.topics, fences: &fences, here: &here };
-    let question = DescribeMirrorsRequest { summary_only: true, ..Default::default() };
+    let question = DescribeMirrorsRequest { summary_only: true, include_served: true, ..Default::default() };
     loop {
         // A short --timeout must not turn a blocked topic into a mere doubt.
         session.renew();

@@ -405,8 +405,10 @@ impl Preview {
         // `missing` leaves out the topics of a drill, and the partitions that only the source has.
         let missing = (!has_topic_in_drill(&self.look) && !self.look.verdict.lacks_partitions())
             .then_some(&self.missing);
+        // The source reports nothing to a paused mirror.
+        let is_paused = self.look.head.pause.is_some();
         json!({
-            "records_at_most": missing.and_then(Missing::records_at_most),
+            "records_at_most": missing.filter(|_| !is_paused).and_then(Missing::records_at_most),
             "unknown_since": missing.and_then(Missing::unknown_since_ms).map(words::rfc3339),
             "cut_records": self.cuts.records(),
             "open_transactions": self.cuts.open_transactions(),

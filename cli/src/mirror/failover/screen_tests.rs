@@ -88,6 +88,7 @@ fn dead_source() -> MirrorLook {
 
 fn preview_of(look: MirrorLook) -> Preview {
     Preview::of(look, ["orders", "payments"].map(str::to_owned).into(), true, true)
+        .with_fence(Fence::UnlessLeadersAnswer)
 }
 
 fn preview_page(look: MirrorLook) -> String {

@@ -80,7 +80,8 @@ impl Preview {
         let operation = Operation::new(Kind::Failover, mirror, command.note());
         let mut request = operation.of_topics(topics.iter().map(|(name, id)| (name, *id))).request;
         request.topics.take_if(|_| self.is_all);
-        (request.id, request.validate_only) = (Uuid::new_v4(), true);
+        // Without an id, the cluster stores nothing.
+        (request.id, request.validate_only) = (Uuid::nil(), true);
         if self.fences_source { Fence::Always } else { self.fence }.put(&mut request.options);
         let Ok(Ok(Watched { told, .. })) = timeout(PATIENCE, Watched::start(session, request)).await else {
             return;

@@ -241,6 +241,7 @@ impl<'a> Run<'a> {
         note(&seen, seen.writable);
         output::fields(json!({ "past_retention": seen.past_retention_value() }));
         if dry_run {
+            blocked::tell(&Box::pin(seen.blocked(session)).await, &session.site().access());
             output::fields(
                 json!({ "nothing_lost": seen.claim.nothing_lost, "covers_patterns": seen.claim.covers_patterns }),
             );

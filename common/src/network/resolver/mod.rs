@@ -93,6 +93,7 @@ impl Memory {
 struct Name {
     memory: Memory,
     was_slow: bool,
+    has_vanished: bool,
     /// Of the newest look-up.
     began: Instant,
     running: Option<watch::Receiver<Option<Outcome>>>,
@@ -112,6 +113,12 @@ pub async fn look_up(address: &str) -> io::Result<Vec<SocketAddr>> {
 /// Never uses an earlier answer. It is for a caller that concludes from an address that a node is dead.
 pub async fn look_up_anew(address: &str) -> io::Result<Vec<SocketAddr>> {
     addresses_of(address, false).await
+}
+
+/// The last look-up has said "no such name", and this process goes on with an address that no other one can learn.
+/// Where a lost name server reads as "no such name", that answer is slow.
+pub fn has_vanished(host: &str) -> bool {
+    RESOLVER.names.lock().get(host).is_some_and(|name| name.has_vanished)
 }
 
 async fn addresses_of(address: &str, uses_memory: bool) -> io::Result<Vec<SocketAddr>> {
@@ -149,7 +156,7 @@ impl Resolver {
     }
 
     async fn find(&'static self, host: &str, uses_memory: bool) -> Answer {
-        let Name { memory: Memory { last, .. }, was_slow, began, running } = self.begin(host)?;
+        let Name { memory: Memory { last, .. }, was_slow, began, running, .. } = self.begin(host)?;
         let _waiting = last.is_none().then(|| self.waits.begin());
         let last = last.filter(|_| uses_memory);
         let grace = if was_slow { SHORT_GRACE } else { GRACE };
@@ -183,6 +190,7 @@ impl Resolver {
         let name = names.entry(host.to_owned()).or_insert(Name {
             memory: Memory::default(),
             was_slow: false,
+            has_vanished: false,
             began,
             running: None,
         });
@@ -207,6 +215,7 @@ impl Resolver {
             has_vanished = fresh == Err(LookUpError::NoSuchName) && name.memory.missing.is_none();
             remembered = name.memory.note(fresh.clone(), Instant::now());
             name.running = None;
+            name.has_vanished = fresh == Err(LookUpError::NoSuchName) && remembered.is_ok() && !is_slow;
             was_slow = std::mem::replace(&mut name.was_slow, is_slow);
         }
         if is_slow && !was_slow {

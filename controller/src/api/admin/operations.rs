@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use common::ids::TopicId;
 use common::metadata::MetadataImage;
-use common::metadata::operations::{Kind, MirrorOperation, State, Step};
+use common::metadata::operations::{Kind, MirrorOperation, OperationTopic, State, Step};
 use common::security::acl::{Operation, Resource};
 use common::service::Call;
 use common::service::gate::Denied;
 use kagami_mirror::handlers::{hide_in_claim, hide_topics, require_owner_of_id};
 use kagami_mirror::operation::{settled, unprepared, unreleased};
 use kagami_mirror::reason::{Reason, ReasonCode, Refusal};
+use kagami_mirror::sides::source_fence::is_fenced_after;
 use kagami_mirror::status::blocking_brokers::Hindrances;
 use kagami_mirror::synchronous::claim::claim_of_operation;
 use protocol::ErrorCode;
@@ -33,7 +34,6 @@ use crate::api::{ApiContext, source_probe, witness_claims};
 use crate::control::ControllerResult;
 use crate::control::mirror::operation::{self, Decided, Deciding, find};
 use crate::quorum::{OperationContext, WriteError};
-use kagami_mirror::sides::source_fence::is_fenced_after;
 
 /// Shorter than the time that a broker gives a forwarded request.
 const LONGEST_WAIT: Duration = Duration::from_secs(10);
@@ -119,6 +119,8 @@ async fn started(
     for topic in request.topics.iter().flatten() {
         require_owner_of_id(call, TopicId(topic.topic_id), &topic.name).map_err(denial)?;
     }
+    // Each preview of a failover asks this, and nobody reads its answer again.
+    let is_preview = request.id.is_nil() && request.validate_only && request.kind == Kind::Failover;
     if request.id.is_nil() {
         request.id = Uuid::new_v4();
     }
@@ -142,7 +144,8 @@ async fn started(
         (None, None)
     };
     write(call, context, "StartMirrorOperation", move |deciding| {
-        operation::start_claimed(deciding, asked, &may, claimed)
+        let decided = operation::start_claimed(deciding, asked, &may, claimed)?;
+        Ok(if is_preview { ControllerResult::unchanged(decided.response) } else { decided })
     })
     .await
 }
@@ -269,6 +272,15 @@ fn described(call: &Call, image: &MetadataImage, operation: &MirrorOperation) ->
         progress.sync = claim_of_operation(image, operation, progress.state);
     }
     progress.coverage = None;
+    let is_copy_again = |it: &OperationTopic| {
+        image.topic_by_id(TopicId(it.topic_id)).is_some_and(|topic| topic.is_copy_in(&operation.mirror))
+    };
+    if (progress.state, progress.step, operation.validate_only) == (State::Done, Step::Releasing, false)
+        && operation.topics.iter().any(is_copy_again)
+    {
+        let since = "an undo or a failback has made its topics read-only since. To repeat it, give a new id";
+        progress.reason = Some(Reason::new(ReasonCode::Replaced, since).described());
+    }
     if let Some(claim) = &mut progress.sync {
         hide_in_claim(call, claim);
     }

@@ -11,6 +11,7 @@
 //!   `listeners` compares the security protocols, and `skipped_acls` names the ACLs that no mirror copies.
 //! - `quotas` copies and compares client quotas. `own` reports the permissions that the mirror's own user lacks.
 //! - `siblings` decides on the ACLs, users and quotas that several mirrors of one source share.
+//! - `revocations` finds the ACLs that the source has deleted, and that a change of sides removes here.
 //!
 //! This file turns the gaps into reasons. It also reports that the source hides its users or quotas.
 
@@ -21,6 +22,7 @@ pub mod listeners;
 pub mod mechanisms;
 pub mod own;
 pub mod quotas;
+pub mod revocations;
 pub mod siblings;
 pub mod skipped_acls;
 #[cfg(test)]

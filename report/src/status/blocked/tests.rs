@@ -1,6 +1,6 @@
 use protocol::mirror::alter_fence::{DescribedFence, TopicToFence};
 use protocol::mirror::arming::DescribedWatch;
-use protocol::mirror::synchronous::DescribedHeldTopic;
+use protocol::mirror::synchronous::{DescribedHeldTopic, ServedTopic};
 
 use super::*;
 
@@ -63,12 +63,31 @@ fn an_older_broker_gives_a_warning_that_nobody_knows() {
 }
 
 #[test]
-fn a_hold_that_ends_by_itself_or_waits_for_another_site_is_left_out() {
-    let changes: [fn(&mut DescribedHold); 3] = [
-        |hold| hold.mode = SyncMode::Fallback,
-        |hold| hold.lift = 7,
-        |hold| hold.copy_cluster_id = "R".into(),
-    ];
+fn a_copy_that_is_heard_blocks_the_topics_that_it_does_not_serve() {
+    let mut told = answer(10);
+    told.holds[0].topics.push(DescribedHeldTopic { name: "pay-1".into(), ..Default::default() });
+    told.holds[0].served = [("pay-0", i64::MAX), ("pay-1", 10)]
+        .map(|(name, ms_ago)| ServedTopic { name: name.into(), ms_ago })
+        .into();
+    assert_eq!(judged("pay-0", &[], vec![told.clone()], 800), None);
+    let [own, other] =
+        ["pay-0", "pay-1"].map(|topic| judged(topic, &[], vec![told.clone()], 5_000).unwrap().remove(0));
+    assert!(own.fails() && !other.fails() && own.finding.topics.len() == 1, "{own:?}");
+}
+
+#[test]
+fn a_hold_that_ends_by_itself_fails_a_failover_only_if_that_takes_long() {
+    for (timeout_ms, fails) in [(30_000, false), (30_001, true)] {
+        let mut told = answer(i64::MAX);
+        (told.holds[0].mode, told.holds[0].timeout_ms) = (SyncMode::Fallback, timeout_ms);
+        assert_eq!(judged("pay-0", &[], vec![told], 0).unwrap()[0].fails(), fails);
+    }
+}
+
+#[test]
+fn a_hold_that_is_lifted_or_waits_for_another_site_is_left_out() {
+    let changes: [fn(&mut DescribedHold); 2] =
+        [|hold| hold.lift = 7, |hold| hold.copy_cluster_id = "R".into()];
     for change in changes {
         let mut told = answer(i64::MAX);
         change(&mut told.holds[0]);

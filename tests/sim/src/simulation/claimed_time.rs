@@ -32,6 +32,8 @@ mutations! {
     OneListingCounts,
     /// rules.md#confirmed-time: a stored time counts only while the log has its records
     StoredTimeOutlivesRecords,
+    /// rules.md#confirmed-time: the in-sync replicas that could go on under another leader confirm too
+    MajorityOutvotesReplicas,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -83,6 +85,10 @@ struct World {
     mutation: Option<Mutation>,
     now_ms: i64,
     brokers: i32,
+    /// Each broker has a replica.
+    min_in_sync: usize,
+    /// No client could prove that it knows all topics then, so such a source gets no new ones.
+    may_lose_majority: bool,
     current: View,
     cut_off: BTreeMap<i32, View>,
     /// When each record of the copied partition was acknowledged, and the first record of each new topic.
@@ -126,6 +132,8 @@ impl World {
     fn new(mut random: Random, mutation: Option<Mutation>) -> World {
         let brokers = random.pick(&[1, 3, 3, 4, 5]).unwrap_or(3);
         World {
+            min_in_sync: random.pick(&[1, 2]).unwrap_or(1).min(brokers as usize),
+            may_lose_majority: random.chance(400),
             random,
             mutation,
             now_ms: 0,
@@ -164,6 +172,11 @@ impl World {
             .copied()
     }
 
+    fn acknowledges(&self) -> bool {
+        let working = self.current.listed.iter().filter(|broker| !self.cut_off.contains_key(broker));
+        !self.cut_off.contains_key(&self.current.leader) && working.count() >= self.min_in_sync
+    }
+
     fn view_of(&self, broker: i32) -> Option<View> {
         self.reached.contains(&broker).then(|| self.cut_off.get(&broker).unwrap_or(&self.current).clone())
     }
@@ -177,19 +190,21 @@ impl World {
         self.now_ms += self.random.between(1, 1_000);
         let all = Vec::from_iter(1..=self.brokers);
         match event {
-            Event::Write if !self.cut_off.contains_key(&self.current.leader) => {
+            Event::Write if self.acknowledges() => {
                 self.records_ms.push(self.now_ms);
                 self.current.records += 1;
             }
-            Event::NewTopic => {
+            Event::NewTopic if !self.may_lose_majority => {
                 self.topics_ms.push(self.now_ms);
                 self.current.topics += 1;
             }
-            Event::CutOff if 2 * (self.cut_off.len() + 1) < all.len() => {
+            Event::CutOff
+                if (self.cut_off.len() + 1) * if self.may_lose_majority { 1 } else { 2 } < all.len() =>
+            {
                 let broker = self.random.pick(&all).filter(|_| self.random.chance(500));
                 self.cut_off.entry(broker.unwrap_or(self.current.leader)).or_insert(self.current.clone());
             }
-            Event::Write | Event::CutOff => {}
+            Event::Write | Event::NewTopic | Event::CutOff => {}
             Event::Fence => {
                 self.current.listed.retain(|broker| !self.cut_off.contains_key(broker));
                 let listed = Vec::from_iter(self.current.listed.iter().copied());
@@ -254,20 +269,36 @@ impl World {
             let Some(broker) = self.random.pick(&Vec::from_iter(unasked)) else { break };
             round.others.extend(self.view_of(broker).map(|view| (broker, view.answer())));
         }
+        let rivals = |round: &Round| match self.has(Mutation::MajorityOutvotesReplicas)
+            || self.has(Mutation::LeaderVouchesAlone)
+        {
+            true => Vec::new(),
+            false => round.rivals(TOPIC, 0, self.min_in_sync),
+        };
+        for broker in rivals(&round) {
+            let light = self
+                .view_of(broker)
+                .map(|view| SourceMetadata { topics: Default::default(), ..view.answer() });
+            round.others.extend(light.filter(|_| !round.has_answer_of(broker)).map(|told| (broker, told)));
+        }
+        let has_rivals = !rivals(&round).is_empty();
         let listed = round.listed().len();
         let voters = if self.has(Mutation::LeaderVouchesAlone) { 1 } else { listed };
         let is_led =
             round.confirms(voters, TOPIC, TopicIdPartition::new(TopicId::ZERO, 0), LeaderEpoch(epoch));
         let is_current = round.lacking_listings(voters) == 0;
-        let views = round.others.keys().filter(|_| !self.has(Mutation::OneListingCounts));
+        let views = round.others.iter().filter(|(_, told)| !told.topics.is_empty()).map(|(broker, _)| broker);
+        let views = views.filter(|_| !self.has(Mutation::OneListingCounts));
         let topics = views
             .filter_map(|broker| self.view_of(*broker))
             .fold(view.topics, |most, it| most.max(it.topics));
         let new = (self.copied_topics..topics).filter(|_| !self.has(Mutation::NewTopicsAreIgnored));
         let new = BTreeSet::from_iter(new.map(|number| Arc::from(number.to_string())));
         let covered_ms = is_current.then(|| self.uncopied.covered_ms(self.now_ms, &new)).flatten();
-        self.lag
-            .note_confirmation(self.step, covered_ms.filter(|_| is_led).ok_or_else(|| "unconfirmed".into()));
+        self.lag.note_confirmation(
+            self.step,
+            covered_ms.filter(|_| is_led && !has_rivals).ok_or_else(|| "unconfirmed".into()),
+        );
     }
 
     fn restart(&mut self) {
@@ -287,8 +318,8 @@ impl World {
 impl View {
     fn answer(&self) -> SourceMetadata {
         let (leader, epoch) = (Some(self.leader), Some(LeaderEpoch(self.epoch)));
-        let partitions =
-            [(0, SourcePartition { leader, epoch, replicas: 3, in_sync: 3, error: None })].into();
+        let in_sync = Vec::from_iter(self.listed.iter().copied());
+        let partitions = [(0, SourcePartition { leader, epoch, replicas: 5, in_sync, error: None })].into();
         let topic = SourceTopic { name: TOPIC.into(), id: None, internal: false, error: None, partitions };
         SourceMetadata {
             brokers: self.listed.iter().map(|id| (*id, ("source".into(), *id as u16))).collect(),

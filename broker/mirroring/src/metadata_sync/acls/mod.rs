@@ -9,7 +9,7 @@
 //! ACLs, `uncopied` only watches whether the source has any.
 //!
 //! The invariant: a mirror deletes no ACL of an operator, and a copy only after two listings without it and a delay.
-//! Only a change of sides cuts that delay short (`kagami_mirror::sides::revocations`).
+//! Only a change of sides cuts that delay short (`kagami_mirror::compatibility::access::revocations`).
 
 mod denials;
 mod differences;

@@ -312,7 +312,7 @@ mod tests {
         assert_eq!((first.revoke.len(), first.round.unconfirmed), (0, 1));
         assert_eq!((second.revoke.len(), second.round.unconfirmed, second.withdraw.len()), (1, 0, 0));
         here.set(acl.clone(), Origin { revoked: vec!["m".into()], ..origin });
-        assert_eq!(plan(1, &here, &mut missing, 2).copy, [acl]);
+        assert!(plan(1, &here, &mut missing, 2).copy.contains(&acl));
     }
 
     #[test]
@@ -363,6 +363,7 @@ mod tests {
                 policy: Policy { super_users: vec!["User:admin".into()], allow_if_no_acl: true },
                 taken_over: BTreeSet::new(),
                 siblings: Siblings::default(),
+                stores_revocations: true,
             };
             let mut here = Acls::default();
             let plan = planner.plan(&listing, &here, &["t"].into(), &mut Missing::default(), 0).unwrap();

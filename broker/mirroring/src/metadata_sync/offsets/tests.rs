@@ -293,7 +293,7 @@ fn view((leader, epoch): (i32, i32)) -> SourceMetadata {
         leader: Some(leader),
         epoch: Some(LeaderEpoch(epoch)),
         replicas: 1,
-        in_sync: 1,
+        in_sync: vec![1],
         error: None,
     };
     let (name, partitions) = (OFFSETS_TOPIC.into(), [(0, partition)].into());

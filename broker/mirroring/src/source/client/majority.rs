@@ -14,6 +14,20 @@ use crate::source::confirmation::Round;
 const MOST_ASKED: usize = 1_024;
 
 impl SourceClient {
+    /// Asks these brokers too, without topics. An urgent round must not wait long for one that hangs.
+    pub async fn ask_also(&self, round: &mut Round, brokers: &BTreeSet<i32>, is_urgent: bool) {
+        let mut questions = FuturesUnordered::new();
+        let unasked =
+            round.listed().into_iter().filter(|(id, _)| brokers.contains(id) && !round.has_answer_of(*id));
+        for (broker, address) in unasked.take(MOST_ASKED) {
+            questions.push(async move { (broker, self.metadata_at(&address, Some(&[])).await) });
+        }
+        let deadline = Instant::now() + if is_urgent { self.patience() } else { MOST_PATIENCE };
+        while let Ok(Some((broker, told))) = timeout_at(deadline, questions.next()).await {
+            round.others.extend(told.map(|told| (broker, told)));
+        }
+    }
+
     pub async fn ask_majority(&self, round: &mut Round, topics: Option<&[Arc<str>]>) {
         let mut awaited_listings = 0;
         let (began, mut asked, mut questions) = (Instant::now(), BTreeSet::new(), FuturesUnordered::new());

@@ -5,8 +5,8 @@ use common::metadata::acls::REVOCATIONS_LEVEL;
 use common::metadata::operations::{Kind, MirrorOperation};
 use common::security::acl::{Operation, Resource};
 use common::words::count;
+use kagami_mirror::compatibility::access::revocations::Revocations;
 use kagami_mirror::reason::Refusal;
-use kagami_mirror::sides::revocations::Revocations;
 use kagami_mirror::synchronous::witness::ACTOR;
 use protocol::ErrorCode;
 

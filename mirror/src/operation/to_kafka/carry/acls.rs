@@ -10,9 +10,9 @@ use common::security::acl::{Acl, Include, Origin, Pattern, Permission, ResourceT
 use super::super::{Answers, Homeward, Question, Rules, Turn, answer};
 use super::{Difference, Item, Left, Plan};
 use crate::compatibility::access::clients::is_same_user;
+use crate::compatibility::access::revocations::is_most;
 use crate::reason::acl_command::removal;
 use crate::reason::{Reason, ReasonCode};
-use crate::sides::revocations::is_most;
 
 /// How many ACLs of each cluster the plan names, among those that no flag would carry over.
 const MOST_NAMED: usize = 100;

@@ -22,11 +22,9 @@ mod tests;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-use crate::sides::revocations::DECIDE;
 use common::metadata::acls::REVOCATIONS_LEVEL;
 use common::metadata::deleted_here::CARRY_OVER_LEVEL;
-use common::security::acl::Permission;
-use common::security::acl::{Acl, Asker, Operation, Resource};
+use common::security::acl::{Acl, Asker, Operation, Permission, Resource};
 use common::words::count;
 use protocol::ErrorCode;
 use protocol::mirror::operations::{ChangeKind, KafkaPreview};
@@ -34,8 +32,9 @@ use protocol::mirror::plan_mirror::PlannedTopic;
 
 use super::preview::Preview;
 use super::{Answers, Homeward, KafkaTopics, Question, Rules, Turn, answer};
+use crate::compatibility::access::revocations::DECIDE;
 use crate::operation::loss::Losses;
-use crate::reason::Reason;
+use crate::reason::{Reason, ReasonCode};
 
 /// One change at Kafka. A repetition does no harm.
 #[derive(Clone, Debug, PartialEq)]

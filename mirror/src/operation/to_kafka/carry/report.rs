@@ -7,9 +7,9 @@ use protocol::mirror::operations::{ChangeKind, KafkaChange, KafkaPreview};
 
 use super::super::preview::{Preview, on_resource};
 use super::{Difference, Item, Left, Plan};
+use crate::compatibility::access::revocations::MOST_OF_THE_ACLS;
 use crate::reason::kafka_tools::KafkaTools;
 use crate::reason::{Reason, ReasonCode};
-use crate::sides::revocations::MOST_OF_THE_ACLS;
 
 /// The changes of a preview.
 pub(super) struct Listed<'a>(HashSet<(&'static str, &'a str, &'a str)>);

@@ -84,6 +84,7 @@ impl Target for PeerAcls {
                 policy: Policy::default(),
                 siblings: Default::default(),
                 taken_over: ["t".to_owned()].into(),
+                stores_revocations: true,
             };
             if let Ok(plan) = planner.plan(&listing, &acls, &Default::default(), &mut Missing::default(), 0) {
                 trail.accept();

@@ -1,6 +1,8 @@
 //! Adds topics to a mirror, which makes them read-only copies.
 
+use common::config::mirror::topics::INCLUDE;
 use common::metadata::operations::MirrorOperation;
+use common::metadata::record::ConfigResourceType;
 use common::metadata::{MetadataImage, MetadataRecord};
 use kagami_mirror::reason::Refusal;
 
@@ -10,8 +12,6 @@ use crate::control::mirror::operation::changes::{alter, make_copies};
 use crate::control::mirror::operation::context::Deciding;
 use crate::control::mirror::permissions::{May, rights_of};
 use crate::control::result::ControlError;
-use common::config::mirror::topics::INCLUDE;
-use common::metadata::record::ConfigResourceType;
 
 pub struct Add;
 

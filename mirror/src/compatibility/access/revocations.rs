@@ -11,7 +11,7 @@ use common::metadata::{MetadataImage, MetadataRecord};
 use common::security::acl::{Acl, Origin, Permission, Policy};
 use common::words::count;
 
-use crate::compatibility::access::siblings::Siblings;
+use super::siblings::Siblings;
 use crate::reason::acl_command::removal;
 use crate::reason::{Reason, ReasonCode};
 use crate::sides::role::copies;
