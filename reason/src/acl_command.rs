@@ -1,6 +1,6 @@
 //! PURE: the `kagami acl` commands that a finding suggests.
 
-use common::security::acl::{Acl, EVERYBODY, Operation, Permission, Resource, ResourceType};
+use common::security::acl::{Acl, EVERYBODY, Permission, ResourceType};
 use common::words::quoted;
 
 use crate::CLUSTER_FLAGS;
@@ -20,14 +20,6 @@ pub fn command(verb: &str, acl: &Acl) -> Option<String> {
         && acl.permission == Permission::Allow
         && acl.resource_type.is_administered_by(acl.operation);
     if gives_power && *acl.principal == *EVERYBODY { None } else { line(verb, acl) }
-}
-
-/// The operator must fill in the principal. The placeholder is no valid one, so the unchanged line adds no ACL.
-pub fn grant_to_unknown(operation: Operation, resource: Resource<'_>) -> Option<String> {
-    let acl = Acl::allow(EVERYBODY, operation, resource);
-    // A client can call its group `*`, and that ACL would cover all groups.
-    acl.check().ok().filter(|()| !acl.is_for_all_names())?;
-    line("add", &Acl { principal: "PRINCIPAL".into(), ..acl })
 }
 
 fn line(verb: &str, acl: &Acl) -> Option<String> {

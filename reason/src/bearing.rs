@@ -86,6 +86,7 @@ impl ReasonCode {
             | SourceAccessHidden | LimitNarrower | SettingDiffers | SettingMayDiffer | QuotasDiffer | StreamsGroups
             | OlderRequests | NoTransactionCoordinator | CannotFence | SourceStaysOpen | ListenerFaulty
             | ListenerFollowsNothing | MirrorNameShared | FewerReplicas | LessDurable | TooFewReplicas
+            | SourceAllowsEveryone | SourceRulesHidden | NameNotFound
             => OnlyForFailover,
             SourceReplaced | TopicIdMismatch | FewerPartitions => Renews(Renewal::Recreated),
             ContinuityUnproven => Renews(Renewal::MaybeRecreated),

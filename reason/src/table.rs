@@ -829,14 +829,23 @@ reason_codes! {
         fix "if one does, give it the same authentication and permissions in both clusters. If none does, name the \
             user in mirror.users.exclude. The mirror then stops checking that user, and copying its password."
         doubts true,
-    UsedWithoutAcl "used_without_acl" Warns Applications "topics or groups are in use, and no ACL allows that use"
+    UsedWithoutAcl "used_without_acl" Warns Applications "some clients need no ACL at the source, and need one here"
         doubts true
-        so "After a failover, only super users of this cluster could use them. The source admits their clients in \
-            another way, for example as super users, or because it needs no ACL."
-        fix "find out which application uses each, and add its ACL. Replace PRINCIPAL with its principal, such as \
-            User:connect. The copy does not show all that an application needs, such as a transactional id or a topic \
-            that it reads without a group, so try it in a drill. If a topic or a group needs no ACL, because its client \
-            is a super user here too, name it in mirror.acl.check.exclude.",
+        so "After a failover, this cluster could refuse them."
+        fix "run the command below, which allows them everything on topics, groups and transactional ids. If no \
+            application uses a super user, name it in mirror.users.exclude instead. If you prefer narrower ACLs, name \
+            the resources that may stay closed in mirror.acl.check.exclude.",
+    SourceAllowsEveryone "source_allows_everyone" Warns Applications
+        "the source allows everyone to use a resource without an ACL, and this cluster does not"
+        doubts true
+        so "After a failover, the clients of such topics, groups and transactional ids would be refused."
+        fix "first keep the cluster and the mirrors closed, with the `kagami acl add` below if there is one. Then set \
+            allow.everyone.if.no.acl.found=true on all nodes. That also opens this cluster's own topics that have no \
+            ACL.",
+    SourceRulesHidden "source_rules_hidden" Warns Applications "the source hides whom it admits without an ACL"
+        doubts true
+        so "An application that needs no ACL at the source could be refused after a failover."
+        fix "look the value up in the configs of the source's brokers, and give it in place of the placeholder.",
     AclsSkipped "acls_skipped" Notes Applications "the mirror does not copy some ACLs of the source"
         so "After a failover, tools such as a console would lack these permissions."
         fix "add those that a client needs. Only a permission to describe or to create gets a command, because \

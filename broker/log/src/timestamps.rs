@@ -233,15 +233,6 @@ impl TimeSearch {
     }
 }
 
-impl Log {
-    /// Reads no file. If only the bucket has records, nothing tells their time, and they count as recent.
-    pub fn may_have_record_since(&self, timestamp_ms: i64) -> bool {
-        let is_only_remote = self.log_start_offset() < self.local_start_offset()
-            && self.segments.iter().all(|segment| segment.size_bytes() == 0);
-        is_only_remote || self.segments.iter().rev().any(|segment| segment.newest_ms() >= timestamp_ms)
-    }
-}
-
 /// Markers are no records. A batch that a cleaner has emptied keeps its time.
 fn claims(header: &BatchHeader, timestamp_ms: i64) -> bool {
     header.max_timestamp >= timestamp_ms && !header.is_control() && header.records_count != 0

@@ -2,7 +2,6 @@
 //! missing or different after a failover, and whether one could finish. `kagami_mirror::status::readiness` judges.
 
 mod deletions;
-mod in_use;
 mod synchronous;
 mod transactions;
 
@@ -81,9 +80,7 @@ impl Mirroring {
         let shown = |reason| if sees(Resource::Cluster) { reason } else { without_details(reason) };
         found.extend(self.tier_reasons(image, name).into_iter().map(shown));
         found.extend(image.mirrors.get(name).and_then(|mirror| held_pause(mirror)));
-        let differences = self.manager.mirrors().differences(name);
-        found.extend(self.used_without_acl(image, name, differences.as_ref(), sees(Resource::Cluster)));
-        if let Some(differences) = differences {
+        if let Some(differences) = self.manager.mirrors().differences(name) {
             found.extend(groups_below_start(image, name, &differences.below_start, sees));
             if differences.is_complete {
                 found.extend(of_synchronous_topics(image, name));

@@ -12,6 +12,7 @@ use common::metadata::record::ConfigResourceType;
 use common::security::acl::{Acl, Filter, wire};
 use common::security::sasl::ScramHash;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
+use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use protocol::messages::{DescribeConfigsRequest, MetadataResponse};
 use protocol::{ApiKey, ErrorCode};
 
@@ -24,6 +25,7 @@ use crate::site::{CLIENT_ID, Site};
 use crate::{target, user};
 
 pub const ANONYMOUS: &str = "ANONYMOUS";
+const PATIENCE: Duration = Duration::from_secs(15);
 
 /// The keys of a client file.
 pub type Settings = BTreeMap<String, String>;
@@ -100,6 +102,21 @@ impl Kafka {
 
     pub fn topic_names(&self) -> impl Iterator<Item = &str> {
         self.metadata.topics.iter().filter_map(|topic| Some(topic.name.as_ref()?.as_str()))
+    }
+
+    /// Of the broker whose settings the mirror compares too.
+    pub async fn broker_configs(&self) -> Result<Vec<DescribeConfigsResourceResult>, Failure> {
+        let first = self.metadata.brokers.iter().min_by_key(|broker| broker.node_id.0);
+        let broker = first.ok_or_else(|| Failure::not_told("a broker"))?;
+        let resource = DescribeConfigsResource::default()
+            .with_resource_type(ConfigResourceType::Broker.code())
+            .with_resource_name(text(&broker.node_id.0.to_string()))
+            .with_configuration_keys(None);
+        let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
+        let what = format!("broker {}", broker.node_id.0);
+        let result = self.session.call_at(&address_of(broker), request, PATIENCE).await?.results.pop();
+        let result = result.ok_or_else(|| Failure::not_told(&what))?;
+        Failure::check(&what, result.error_code, None).map(|()| result.configs)
     }
 
     /// `None`: Kafka has no authorizer.

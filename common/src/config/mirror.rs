@@ -80,6 +80,7 @@ pub static MIRROR_CONFIGS: &[ConfigDef] = &[
     acls::CHECK_EXCLUDE_KEY,
     acls::INCLUDE_KEY,
     acls::SOURCE_ALLOWS_EVERYONE_KEY,
+    acls::SOURCE_SUPER_USERS_KEY,
     acls::DELETE_DELAY_KEY,
     deleted_topics::RETENTION_KEY,
     failback::TRUNCATION_ENABLE_KEY,
@@ -496,6 +497,7 @@ pub fn validate_mirror_config(key: &str, value: &str) -> Result<(), ConfigError>
     match key {
         BOOTSTRAP_SERVERS => bootstrap_servers(plain).map(drop),
         acls::INCLUDE => acls::include(plain).map(drop),
+        acls::SOURCE_SUPER_USERS => acls::parse_super_users(plain).map(drop),
         quotas::INCLUDE => quotas::QuotaFilter::parse(plain).map(drop),
         start::START_OFFSET | start::SKIP_OLD_FORMAT => start::validate(key, plain),
         _ if LISTS_OF_EXPRESSIONS.contains(&key) => Patterns::parse(key, plain).map(drop),

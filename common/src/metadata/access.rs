@@ -19,6 +19,8 @@ const OWN_GAPS_LEVEL: i16 = 5;
 const CLIENT_GAPS_LEVEL: i16 = 6;
 /// From this level on, they include `features.listeners`.
 const LISTENER_GAPS_LEVEL: i16 = 7;
+/// From this level on, they include `rules`.
+const RULES_LEVEL: i16 = 8;
 
 /// What a mirror's coordinator has found when it last reached the source. The default means that nothing is missing.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -32,6 +34,8 @@ pub struct AccessGaps {
     pub own: OwnGaps,
     pub clients: Vec<ClientGap>,
     pub settings: SettingGaps,
+    /// `None`: this cluster has no authorizer, or the source has not been asked.
+    pub rules: Option<SourceRules>,
 }
 
 impl AccessGaps {
@@ -49,8 +53,19 @@ impl AccessGaps {
         if level < SETTINGS_LEVEL {
             gaps.settings = SettingGaps::default();
         }
+        gaps.rules.take_if(|_| level < RULES_LEVEL);
         gaps
     }
+}
+
+/// Whom the source admits without an ACL (ADR 185). `None` means that the source hides the value.
+#[derive(Clone, Debug, PartialEq)]
+pub struct SourceRules {
+    pub has_authorizer: bool,
+    /// Its `allow.everyone.if.no.acl.found`.
+    pub allows_everyone: Option<bool>,
+    /// Without those that are super users of this cluster too.
+    pub super_users: Option<Vec<Arc<str>>>,
 }
 
 /// Why a client of one cluster could be refused at the other (ADR 154).
@@ -72,6 +87,7 @@ pub enum GapCause {
     MappingRules,
     /// A user of PLAIN, OAuth or Kerberos.
     OtherUser,
+    /// Only earlier releases store this cause, `OpenTopic` and `NoAuthorizer`. [`SourceRules`] has their facts.
     SuperUser,
     CreateTopics,
     Acl,
@@ -177,7 +193,10 @@ pub struct AccessChanges {
 }
 
 codes!(Hidden { 0 Denied, 1 Untold });
-fields!(AccessGaps { users, users_hidden, quotas, quotas_hidden, features, @5 own, @6 clients, @6 settings });
+fields!(AccessGaps {
+    users, users_hidden, quotas, quotas_hidden, features, @5 own, @6 clients, @6 settings, @8 rules
+});
+fields!(SourceRules { has_authorizer, allows_everyone, super_users });
 fields!(ClientGap { principal, cause, acl, is_proven });
 codes!(GapCause {
     0 ScramUser, 1 Anonymous, 2 Certificate, 3 MappingRules, 4 OtherUser, 5 SuperUser, 6 CreateTopics, 7 Acl,

@@ -540,6 +540,11 @@ fn access_gaps() -> super::access::AccessGaps {
             acl: Some(Acl::allow("User:u", Operation::Create, Resource::Cluster)),
             is_proven: true,
         }],
+        rules: Some(SourceRules {
+            has_authorizer: true,
+            allows_everyone: Some(false),
+            super_users: Some(vec!["User:s".into()]),
+        }),
     }
 }
 

@@ -69,13 +69,19 @@ impl Finding {
                  listener.name.NAME to mirror.settings.exclude, as it stands in the parentheses above.",
                 "",
             ),
-            Some(ClientsLoseAccess | ClientsInDoubt) => {
+            Some(ClientsLoseAccess | ClientsInDoubt | UsedWithoutAcl) => {
                 return self.also(format!(
                     "The standby's file has [authentication.*] and [listeners] for the ways to connect, and [broker] \
-                     for super.users and allow.everyone.if.no.acl.found. After a change, run `{}`.",
+                     for super.users. After a change, run `{}`.",
                     apply(here, "").line(here)
                 ));
             }
+            Some(SourceAllowsEveryone) => (
+                "first keep the cluster and the mirrors closed, with the `kagami acl add` below if there is one. Then \
+                 add \"allow.everyone.if.no.acl.found\" = true to [broker] in the standby's file. That also opens this \
+                 cluster's own topics that have no ACL.",
+                "",
+            ),
             Some(ForbiddenAddress) => {
                 ("correct the address, or allow it in [broker] of the standby's file.", "")
             }
@@ -127,7 +133,14 @@ impl Finding {
             _ => return self.with_place_of_key(here),
         };
         // These commands change nothing that the file describes.
-        let keeps_commands = [NotInBackup, RemoteUnreachable, BrokersRefuse, NoSuccessor, UnregisteredBroker];
+        let keeps_commands = [
+            NotInBackup,
+            RemoteUnreachable,
+            BrokersRefuse,
+            NoSuccessor,
+            UnregisteredBroker,
+            SourceAllowsEveryone,
+        ];
         let keeps_commands = keeps_commands.into_iter().any(|code| self.is(code));
         let mut found = self.fix(advice);
         found.remedy.retain(|_| keeps_commands);

@@ -31,7 +31,7 @@ fn open_by_default() -> ClusterSpec {
 
 #[tokio::test]
 async fn an_acl_that_closes_a_topic_which_is_open_at_the_source_makes_the_answer_unknown() -> Result<()> {
-    for (paris, words) in [(open_by_default(), "acls_differ"), (ClusterSpec::new(1, 1), "unavailable")] {
+    for (paris, words) in [(open_by_default(), "acls_differ"), (ClusterSpec::new(1, 1), "used_without_acl")] {
         let mut stage = Stage::start(paris, open_by_default()).await?;
         stage.mirror(&[("orders", 1)]).await?;
         let acl = "--cluster berlin --principal User:audit --topic orders --operation read";
@@ -82,10 +82,7 @@ async fn a_denial_at_the_standby_fails_while_it_would_refuse_a_client_of_the_sou
     sites.kagami(lines[0].strip_suffix(" --dry-run").context("the command removes the ACL unseen")?).await?;
     await_ready(berlin).await?;
 
-    // No ACL of the source names this user, who may be a super user there.
     await_applications(&stage, "yes", "").await?;
-    sites.kagami(&format!("{} read", deny.replace("shop", "root"))).await?;
-    await_applications(&stage, "unknown", "acls_differ").await?;
 
     sites.kagami(&format!("{deny} all")).await?;
     let alter = "mirror alter --cluster berlin --mirror dr --config";

@@ -4,11 +4,11 @@ mod arguments;
 mod claimed_time;
 mod clients;
 mod denials;
-mod in_use;
 mod missing_partitions;
 mod named_codes;
 mod partial_failover;
 mod reference;
+mod rules;
 mod unreplicated;
 
 use std::time::Duration;

@@ -407,10 +407,9 @@ async fn connect_locks_nobody_out_of_a_source_that_allows_everyone() -> Result<(
 
     // The standby would refuse all clients of the open topic.
     eventually("the finding", LIMIT, || async {
-        Ok(desk.run("status --cluster berlin", 1).await?.to_string().find("clients_lose_access"))
+        Ok(desk.run("status --cluster berlin", 0).await?.to_string().find("source_allows_everyone"))
     })
     .await?;
-    desk.run("acl add --cluster berlin --principal User:alice --topic orders-1 --operation write", 0).await?;
     desk.await_ready().await?;
     Ok(())
 }

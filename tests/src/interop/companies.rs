@@ -8,8 +8,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use common::process::clock::{Clock, SystemClock};
+use common::security::acl::{Acl, Operation, Resource};
+use protocol::ErrorCode;
+use protocol::messages::{
+    CreateAclsRequest, CreateAclsResponse, FindCoordinatorRequest, FindCoordinatorResponse,
+};
 use protocol::record_batch::BatchBuilder;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::process::Command;
 
@@ -39,6 +44,8 @@ struct Company {
     /// `None`: Kafka has no authorizer.
     super_users: Option<&'static str>,
     allows_everyone: bool,
+    /// The operator runs `standby init` on a terminal.
+    is_asked: bool,
     /// The trial's port for this protocol.
     port: u16,
 }
@@ -50,6 +57,7 @@ const SECURED: Company = Company {
     mechanisms: SCRAM_512,
     super_users: Some("User:ANONYMOUS;User:admin;User:alice"),
     allows_everyone: false,
+    is_asked: false,
     port: 19100,
 };
 const COMPANIES: [Company; 4] = [
@@ -69,7 +77,7 @@ const COMPANIES: [Company; 4] = [
         ..SECURED
     },
     Company { name: "no security", protocol: Protocol::Plaintext, super_users: None, port: 19901, ..SECURED },
-    SECURED,
+    Company { is_asked: true, ..SECURED },
 ];
 
 pub async fn each_follows_the_advice_and_fails_over() -> Result<()> {
@@ -107,7 +115,7 @@ impl Company {
         let Some(super_users) = self.super_users else { return spec };
         spec.with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
             .with("super.users", super_users)
-            .with("allow.everyone.if.no.acl.found", if self.allows_everyone { "true" } else { "-" })
+            .with("allow.everyone.if.no.acl.found", &self.allows_everyone.to_string())
     }
 
     /// Returns the codes of the findings on which the operator has acted.
@@ -122,8 +130,16 @@ impl Company {
         let mut admin = kafka.scram_settings(self.protocol, SCRAM_512, "admin")?;
         admin.insert("bootstrap.servers".to_owned(), kafka.bootstrap(self.protocol));
         fs::copy(kafka.write_settings("admin.properties", &admin)?, desk.join("kafka.properties"))?;
-        run(desk, &format!("standby init berlin.toml --source kafka.properties --one-machine {host}"))
-            .await?;
+        let init = format!("standby init berlin.toml --source kafka.properties --one-machine {host}");
+        match self.super_users.filter(|_| self.is_asked) {
+            // The command asks again after the first answer.
+            Some(users) => {
+                let on_terminal =
+                    format!("SHELL=/bin/sh script --quiet --return -c \"$KAGAMI {init}\" /dev/null");
+                paste(desk, &format!("printf '%s\\n' alice '{users}' | {on_terminal}")).await?;
+            }
+            None => drop(run(desk, &init).await?),
+        }
         let mut trial = start_trial(desk).await?;
         let metadata = format!(" --kafka-metadata {}", kafka.kafka.data_directory(1).display());
         let import = if self.protocol.uses_sasl() { metadata.as_str() } else { "" };
@@ -144,16 +160,21 @@ impl Company {
                 trial.wait().await?;
                 fs::write(desk.join("berlin.toml"), edited)?;
                 trial = start_trial(desk).await?;
+                run(desk, "standby connect berlin.toml --trial --yes").await?;
             }
         }
         ensure!(!followed.is_empty(), "the first status had no warning");
+        let is_hidden = self.super_users.is_some() && !self.is_asked;
+        ensure!(followed.contains("source_rules_hidden") == is_hidden, "{followed:?}");
 
         kafka.kafka.kill()?;
         run(desk, "mirror failover --cluster berlin-trial --all --yes").await?;
         if let Some(trusted) = settings.get_mut("ssl.truststore.certificates") {
             *trusted = fs::read_to_string(desk.join("berlin-trial/ca.pem"))?;
         }
-        run_application(&format!("{host}:{}", self.port), &settings, 1).await?;
+        let address = format!("{host}:{}", self.port);
+        run_application(&address, &settings, 1).await?;
+        use_new_names(Client::with_dialer(&address, dialer_of(&settings)?)).await?;
         Ok(followed)
     }
 
@@ -175,7 +196,16 @@ impl Company {
                 )?;
                 turned_on("authentication.plain", "users")
             }
-            "clients_lose_access" if says("allow.everyone.if.no.acl.found") => {
+            "source_rules_hidden" if says("PRINCIPAL;PRINCIPAL") => {
+                let users = self.super_users.unwrap_or_default();
+                file.replace(
+                    "config = { ",
+                    &format!("config = {{ \"mirror.acl.source.super.users\" = \"{users}\", "),
+                )
+            }
+            "source_allows_everyone" => {
+                paste(desk, remedy::command_of(&json!({ "findings": [finding] }), "source_allows_everyone")?)
+                    .await?;
                 let table = "[broker]\n\"allow.everyone.if.no.acl.found\" = true\n";
                 if file.contains("[broker]\n") {
                     file.replace("[broker]\n", table)
@@ -183,16 +213,13 @@ impl Company {
                     format!("{file}\n{table}")
                 }
             }
+            // Only Kafka's brokers are anonymous.
+            "clients_in_doubt" if says("without credentials as User:ANONYMOUS") => {
+                file.replace("\"mirror.users.exclude\" = \"", "\"mirror.users.exclude\" = \"ANONYMOUS,")
+            }
             "used_without_acl" => {
-                let user = if self.protocol.uses_sasl() { USER } else { "ANONYMOUS" };
                 for remedy in finding["remedy"].as_array().into_iter().flatten() {
-                    let line = remedy["command"]
-                        .as_str()
-                        .unwrap_or_default()
-                        .replace("PRINCIPAL", &format!("User:{user}"));
-                    let mut shell = remedy::shell(&line)?;
-                    shell.current_dir(desk).env("KAGAMI_CLUSTERS", desk.join("clusters"));
-                    process::run(&line, shell, LIMIT).await?.success(&line)?;
+                    paste(desk, remedy["command"].as_str().unwrap_or_default()).await?;
                 }
                 file.to_owned()
             }
@@ -204,8 +231,14 @@ impl Company {
 /// Waits for a warning that the operator has not followed yet. `None`: the status is healthy, and has no warning left.
 async fn next_warning(desk: &Path, followed: &BTreeSet<String>) -> Result<Option<Value>> {
     // The others must end by themselves once these are fixed.
-    const WITH_STEPS: [&str; 4] =
-        ["clients_lose_access", "protocol_missing", "mechanism_missing", "used_without_acl"];
+    const WITH_STEPS: [&str; 6] = [
+        "source_rules_hidden",
+        "source_allows_everyone",
+        "protocol_missing",
+        "mechanism_missing",
+        "clients_in_doubt",
+        "used_without_acl",
+    ];
     eventually("advice, or a status without warnings", LIMIT, || async {
         let status: Value = process::run(STATUS, kagami(desk, STATUS)?, LIMIT).await?.output.parse()?;
         let all = status["findings"].as_array().with_context(|| status.to_string())?;
@@ -213,14 +246,33 @@ async fn next_warning(desk: &Path, followed: &BTreeSet<String>) -> Result<Option
             |it: &&Value| it["severity"] != "note" && OF_THE_TRIAL.iter().all(|code| it["code"] != *code);
         let warnings = Vec::from_iter(all.iter().filter(is_warning));
         // Until then, the status may lack a part of its advice.
-        let is_complete =
-            warnings.iter().all(|it| it["severity"] == "warning" || it["code"] == "clients_lose_access");
+        let is_complete = warnings.iter().all(|it| it["severity"] == "warning");
         let mut new = WITH_STEPS.into_iter().filter(|code| is_complete && !followed.contains(*code));
         let next = new.find_map(|code| warnings.iter().find(|it| it["code"] == code));
         ensure!(next.is_some() || (warnings.is_empty() && status["healthy"] == true), "{warnings:?}");
         Ok(Some(next.map(|found| (*found).clone())))
     })
     .await
+}
+
+async fn paste(desk: &Path, line: &str) -> Result<()> {
+    let mut shell = remedy::shell(line)?;
+    shell.current_dir(desk).env("KAGAMI_CLUSTERS", desk.join("clusters"));
+    process::run(line, shell, LIMIT).await?.success(line).map(drop)
+}
+
+/// The application may use what it never used at Kafka, and may not change the cluster.
+async fn use_new_names(mut client: Client) -> Result<()> {
+    GroupOffset { group: "new", topic: "orders" }.commit(client.another(), 1, -1).await?;
+    let of_transaction = FindCoordinatorRequest::default().with_key_type(1).with_key("new".into());
+    let found = FindCoordinatorResponse::try_from(client.call_any(of_transaction.into(), 3).await?).ok();
+    let refused = ErrorCode::TransactionalIdAuthorizationFailed.code();
+    ensure!(found.as_ref().is_some_and(|it| it.error_code != refused), "{found:?}");
+    let acl = Acl::allow("User:eve", Operation::All, Resource::Cluster).creation();
+    let told = client.call_any(CreateAclsRequest::default().with_creations(vec![acl]).into(), 2).await?;
+    let code = CreateAclsResponse::try_from(told).ok().and_then(|it| Some(it.results.first()?.error_code));
+    ensure!(code == Some(ErrorCode::ClusterAuthorizationFailed.code()), "CreateAcls: {code:?}");
+    Ok(())
 }
 
 fn administrator(desk: &Path) -> Result<common::client::Dialer> {

@@ -630,8 +630,6 @@ impl Mirrors {
             differences.of_groups.extend(report.held_back());
             differences.below_start = report.below_start();
             refusal.clone_from(&report.refusal);
-        } else {
-            differences.consumers = Arc::default();
         }
         let own = self.config.own_rights.as_deref();
         differences.reasons.extend(uncopied::all_clients_refused(&self.deps.metadata.image(), mirror, own));

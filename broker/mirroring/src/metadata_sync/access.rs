@@ -16,13 +16,14 @@ use common::metadata::image::ConfigMap;
 use common::metadata::record::ConfigResourceType;
 use common::security::acl::Policy;
 use kagami_mirror::compatibility::access::admission::Admission;
-use kagami_mirror::compatibility::access::listeners;
 use kagami_mirror::compatibility::access::quotas::{Missed, SourceQuotas};
 use kagami_mirror::compatibility::access::siblings::Siblings;
 use kagami_mirror::compatibility::access::users::Topics;
+use kagami_mirror::compatibility::access::{listeners, rules};
 use kagami_mirror::compatibility::broker_settings::groups::EditedGroups;
 use kagami_mirror::compatibility::broker_settings::values::Settings;
 use parking_lot::Mutex;
+use protocol::ApiKey;
 use protocol::proto::controller::{ProposeMirrorRequest, propose_mirror_request as wire};
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -197,6 +198,14 @@ impl AccessSync {
                 gaps.own = own;
             }
         }
+        // A source that lacks the request can check permissions in another way.
+        let lists_acls = client.serves(ApiKey::DescribeAcls).await == Ok(true);
+        let has_authorizer = listing.as_ref().filter(|_| lists_acls).map(Option::is_some);
+        let before = gaps.rules.take();
+        gaps.rules = self
+            .policy
+            .as_ref()
+            .map(|here| rules::surveyed(&memory.admission, has_authorizer, here, before.as_ref()));
         if let Some(listing) = listing {
             let (here, policy) = (self.admission.clone(), self.policy.clone());
             let sides =

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::ids::TopicId;
 use kagami_mirror::reason::{Reason, ReasonCode};
 use kagami_mirror::status::readiness::is_config_warning;
 
@@ -34,11 +33,7 @@ pub struct Differences {
     /// With the id of the group that the reason names.
     pub of_groups: Vec<(Arc<str>, Reason)>,
     pub below_start: SomeGroups,
-    pub consumers: Consumers,
 }
-
-/// The copied groups, each with the topics on which it has offsets at the source.
-pub type Consumers = Arc<[(Arc<str>, Arc<[TopicId]>)]>;
 
 /// The first groups by their ids, and the number of all.
 #[derive(Clone, Debug, Default)]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::config::ConfigSource;
-use common::config::mirror::acls::{MirrorAcls, source_allows_everyone};
+use common::config::mirror::acls::MirrorAcls;
 use common::metadata::MetadataImage;
 use common::metadata::access::{ClientGap, FeatureGaps, Hidden, OwnGaps, UserGaps};
 use common::metadata::image::ConfigMap;
@@ -185,7 +185,7 @@ pub async fn compare_clients(
     // A long listing must not hold up the fetchers, which share these threads.
     let comparing = spawn_blocking(move || {
         let Sides { source, listing, scram_users_of_source, here, policy } = sides;
-        let source = source.or_allowing_everyone(source_allows_everyone(&standby.configs));
+        let source = source.with_answers(&standby.configs);
         let acls = listing.map(|listing| indexed(wire::listed(&listing).flatten().map(|listed| listed.acl)));
         let (users_here, rules) = (scram_users(&standby.image), MirrorAcls::of(&standby.configs).ok());
         let is_copied = |acl: &Acl| {
@@ -210,7 +210,10 @@ pub async fn compare_clients(
             mirror_principal: &standby.tools.principal,
             is_carried: &is_copied,
         };
-        (comparison.gaps_of_standby(), users::of_brokers(comparison.from, comparison.mirror_principal))
+        let mut of_brokers = users::of_brokers(comparison.from, comparison.mirror_principal);
+        // An application can share the brokers' user, so a known super user waits for the operator's decision.
+        of_brokers.retain(|user| !source.is_super_user(user) || here.is_super_user(user));
+        (comparison.gaps_of_standby(), of_brokers)
     });
     comparing.await.ok()
 }

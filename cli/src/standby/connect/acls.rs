@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use common::client::QUICK;
 use common::security::acl::{Acl, CLUSTER_NAME, Filter, Operation, ResourceType, wire};
+use kagami_mirror::compatibility::access::admission::Admission;
 use protocol::messages::{DescribeClusterRequest, DescribeGroupsRequest, GroupId};
 use protocol::{ApiKey, ErrorCode};
 
@@ -29,11 +30,17 @@ pub struct AclPlan {
     pub revoke: Vec<Acl>,
     /// Kafka is known to have `allow.everyone.if.no.acl.found=true`.
     pub is_open: bool,
+    /// Kafka hides that key, and is known to have `false`.
+    pub is_closed: bool,
 }
 
 impl AclPlan {
     /// Drops each change that could close a resource to other clients, or open it to all.
-    pub async fn protect_other_clients(&mut self, as_mirror: &mut Session) -> Result<(), Failure> {
+    pub async fn protect_other_clients(
+        &mut self,
+        kafka: &Kafka,
+        as_mirror: &mut Session,
+    ) -> Result<(), Failure> {
         if self.grant.is_empty() && self.revoke.is_empty() {
             return Ok(());
         }
@@ -44,6 +51,9 @@ impl AclPlan {
             self.grant.retain(|acl, _| !self.existing.contains(acl));
         }
         self.is_open = is_open == Some(true);
+        // If Kafka does not have the key, a stored answer would conceal that it gets one later.
+        let is_hidden = |configs: Vec<_>| Admission::of_described(&configs).allows_everyone().is_none();
+        self.is_closed = is_open == Some(false) && kafka.broker_configs().await.is_ok_and(is_hidden);
         if self.is_open {
             self.revoke = without_last_acls(&self.revoke, &self.existing);
         }

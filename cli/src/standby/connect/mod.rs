@@ -316,7 +316,7 @@ async fn carry_out(
     if !plan.account.works() {
         let mut as_mirror = plan.account.site.session(task.timeout)?;
         retry(SPREADS_WITHIN, async || brokers(&mut as_mirror).await).await?;
-        plan.acls.protect_other_clients(&mut as_mirror).await?;
+        plan.acls.protect_other_clients(kafka, &mut as_mirror).await?;
         if plan.acls.is_open {
             plan.notes = vec![OPEN_KAFKA.to_owned()];
             println!("\nThe new user needs fewer permissions, so this is the plan now:");

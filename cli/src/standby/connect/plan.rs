@@ -171,9 +171,11 @@ impl<'a> Plan<'a> {
                     .to_owned(),
             );
         }
-        self.acls = AclPlan { existing, grant, revoke, is_open: false };
+        self.acls = AclPlan { existing, grant, revoke, ..AclPlan::default() };
         if self.account.works() {
-            self.acls.protect_other_clients(&mut self.account.site.session(self.task.timeout)?).await?;
+            self.acls
+                .protect_other_clients(kafka, &mut self.account.site.session(self.task.timeout)?)
+                .await?;
             self.notes.extend(self.acls.is_open.then(|| OPEN_KAFKA.to_owned()));
         }
         if let Some(why) = self.why_acls_stay().filter(|_| !self.acls.revoke.is_empty()) {
@@ -361,8 +363,9 @@ impl<'a> Plan<'a> {
 
     /// The readiness check needs what only this command can find out about Kafka. A value in the file wins.
     pub async fn add_what_kafka_hides(&self, wish: &mut Wish, here: &mut Session) -> Result<(), Failure> {
-        if self.acls.is_open && has_level(here, SOURCE_ALLOWS_EVERYONE_LEVEL).await? {
-            wish.configs.entry(SOURCE_ALLOWS_EVERYONE.to_owned()).or_insert_with(|| "true".to_owned());
+        let AclPlan { is_open, is_closed, .. } = self.acls;
+        if (is_open || is_closed) && has_level(here, SOURCE_ALLOWS_EVERYONE_LEVEL).await? {
+            wish.configs.entry(SOURCE_ALLOWS_EVERYONE.to_owned()).or_insert_with(|| is_open.to_string());
         }
         Ok(())
     }

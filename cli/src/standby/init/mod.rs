@@ -15,17 +15,19 @@ use std::path::{Path, PathBuf, absolute};
 use std::time::Duration;
 
 use clap::Args;
+use common::config::mirror::acls::SOURCE_SUPER_USERS;
 use common::config::mirror::topics::StandingPatterns;
+use common::config::mirror::validate_mirror_config;
 use kagami_mirror::compatibility::source_check::left_out;
 use serde_json::json;
 
 use self::survey::Survey;
-use self::text::Choices;
+use self::text::{Choices, Learned};
 use super::file::Standby;
 use super::kafka::{Kafka, user_of};
 use crate::failure::Failure;
 use crate::mirror::Selection;
-use crate::{dry_run, output, words};
+use crate::{dry_run, output, terminal, words};
 
 #[derive(Args)]
 #[command(after_help = examples!(
@@ -59,11 +61,9 @@ pub async fn run(arguments: InitArguments) -> Result<(), Failure> {
             "{shown} exists, and is not replaced. To look at Kafka again, add --dry-run"
         )));
     }
-    let text_with = |unneeded: &[String], with_quotas| {
-        choices.text(&name, unneeded, with_quotas, &|path| seen_from(&file, path))
-    };
+    let text_with = |learned: &Learned| choices.text(&name, learned, &|path| seen_from(&file, path));
     let selection = Selection::lenient(&choices.topic)?;
-    let standby = Standby::parse(&text_with(&[], false)).map_err(|why| {
+    let standby = Standby::parse(&text_with(&Learned::default())).map_err(|why| {
         Failure::usage(format!("{shown} was not written, because it would be wrong in {why}"))
     })?;
 
@@ -92,7 +92,7 @@ pub async fn run(arguments: InitArguments) -> Result<(), Failure> {
         println!("Left out are {}.", left_out(&own));
     }
     let mut survey = Box::pin(Survey::make(&mut kafka, &chosen)).await;
-    survey.drop_refused_settings(&text_with(&[], false));
+    survey.drop_refused_settings(&text_with(&Learned::default()));
     screen::show(&survey, if choices.brokers.is_empty() { 3 } else { choices.brokers.len() });
 
     if choices.one_machine.is_some() && choices.bucket.is_none() {
@@ -114,10 +114,18 @@ pub async fn run(arguments: InitArguments) -> Result<(), Failure> {
             "The standby will not get Kafka's administrator, {user}. No application should use that user."
         );
     }
-    let text = text_with(
-        &Vec::from_iter(administrator.into_iter().chain([standby.mirror_user()])),
-        survey.lists_quotas,
-    );
+    let mut super_users = None;
+    if survey.hides_super_users && !choices.is_backup() {
+        let source = &choices.source_name;
+        if !dry_run && terminal::is_attended() {
+            super_users = ask_for_super_users(source).await;
+        }
+        if super_users.is_none() {
+            println!("{source} hides its super users. `kagami status` will warn until you name them.");
+        }
+    }
+    let unneeded = Vec::from_iter(administrator.into_iter().chain([standby.mirror_user()]));
+    let text = text_with(&Learned { unneeded, with_quotas: survey.lists_quotas, super_users });
     let text = format!("{text}{}{}", settings::tables(&survey.settings), survey.proposal.text());
     let text = text + &survey.connections.text();
     if !survey.settings.is_empty() {
@@ -142,6 +150,22 @@ pub async fn run(arguments: InitArguments) -> Result<(), Failure> {
         if has_examples { "enter them in [nodes], and " } else { "" }
     );
     Ok(())
+}
+
+/// `None`: the operator will answer later.
+async fn ask_for_super_users(source: &str) -> Option<String> {
+    output::show_unseen();
+    eprintln!(
+        "\nA super user needs no ACL at {source}, so the standby would refuse it. Kafka does not show its super users."
+    );
+    loop {
+        eprint!("Type the value of super.users in Kafka's config, or none. To answer later, press Enter: ");
+        let answer = terminal::read_line().await.filter(|answer| !answer.is_empty())?;
+        match validate_mirror_config(SOURCE_SUPER_USERS, &answer) {
+            Ok(()) => return Some(answer),
+            Err(why) => eprintln!("{why}"),
+        }
+    }
 }
 
 /// The paths in a standby's file start from that file's directory.

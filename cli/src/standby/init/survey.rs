@@ -9,11 +9,11 @@ use common::config::topic::validate_topic_config;
 use common::config::{ConfigSource, Properties};
 use common::metadata::record::ConfigResourceType;
 use common::security::sasl::Mechanism;
+use kagami_mirror::compatibility::access::admission::Admission;
 use kagami_mirror::compatibility::access::mechanisms::mechanisms_for_clients;
 use kagami_mirror::compatibility::older_clients::unserved;
 use protocol::ApiKey;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
-use protocol::messages::describe_configs_response::DescribeConfigsResult;
 use protocol::messages::metadata_response::MetadataResponsePartition;
 use protocol::messages::{
     ApiVersionsRequest, BrokerId, DescribeClientQuotasRequest, DescribeConfigsRequest,
@@ -42,6 +42,8 @@ pub struct Survey {
     /// `None`: not known.
     pub users: Option<BTreeSet<String>>,
     pub lists_quotas: bool,
+    /// Kafka has an authorizer, and may have super users.
+    pub hides_super_users: bool,
     /// The broker settings that the standby takes over.
     pub settings: Configs,
     pub proposal: Proposal,
@@ -92,10 +94,11 @@ impl Survey {
             );
         }
         match kafka.acls().await {
-            Ok(Some(_)) => {}
+            Ok(Some(_)) => self.hides_super_users = true,
             Ok(None) => self.limit(
                 "no_authorizer",
-                "Kafka checks no permissions, but the standby does. Give the applications ACLs with `kagami acl add`.",
+                "Kafka checks no permissions, but the standby does. `kagami status` will print the ACLs that admit \
+                 all clients.",
             ),
             Err(why) => self.not_checked("whether this user sees all topics", why),
         }
@@ -117,13 +120,14 @@ impl Survey {
     }
 
     async fn add_broker_features(&mut self, kafka: &mut Kafka) {
-        let mut configs = match broker_configs(kafka).await {
-            Ok(result) => result.configs,
+        let mut configs = match kafka.broker_configs().await {
+            Ok(configs) => configs,
             Err(why) => {
                 return self
                     .not_checked("Kafka's broker settings and listeners, so the file has none of them", why);
             }
         };
+        self.hides_super_users &= Admission::of_described(&configs).hides_super_users();
         settings::rename_older_key(&mut configs);
         let set = Vec::from_iter(configs.into_iter().filter(|entry| {
             entry.config_source != ConfigSource::Default.code()
@@ -225,7 +229,7 @@ impl Survey {
         let (mut storage, mut refused) = (BTreeMap::new(), BTreeSet::new());
         kafka.session.renew();
         for names in Vec::from_iter(chosen).chunks(TOPICS_IN_A_REQUEST) {
-            let request = configs_request(ConfigResourceType::Topic, names.iter().map(|name| name.as_str()));
+            let request = configs_request(names.iter().map(|name| name.as_str()));
             let Ok(answer) = kafka.session.call(request).await else { break };
             for result in answer.results.iter().filter(|result| result.error_code == 0) {
                 let has = |key: &str, word: &str| {
@@ -268,36 +272,12 @@ struct Storage {
     is_tiered: bool,
 }
 
-fn configs_request<'a>(
-    kind: ConfigResourceType,
-    names: impl Iterator<Item = &'a str>,
-) -> DescribeConfigsRequest {
-    let resource =
-        DescribeConfigsResource::default().with_resource_type(kind.code()).with_configuration_keys(None);
+fn configs_request<'a>(names: impl Iterator<Item = &'a str>) -> DescribeConfigsRequest {
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(ConfigResourceType::Topic.code())
+        .with_configuration_keys(None);
     DescribeConfigsRequest::default()
         .with_resources(names.map(|name| resource.clone().with_resource_name(text(name))).collect())
-}
-
-async fn broker_configs(kafka: &Kafka) -> Result<DescribeConfigsResult, Failure> {
-    let (broker, address) = kafka
-        .metadata
-        .brokers
-        .iter()
-        .zip(kafka.brokers())
-        // The mirror compares the settings of this broker too.
-        .min_by_key(|(broker, _)| broker.node_id.0)
-        .ok_or_else(|| Failure::not_told("a broker"))?;
-    let id = broker.node_id.0.to_string();
-    let request = configs_request(ConfigResourceType::Broker, [id.as_str()].into_iter());
-    let what = format!("broker {id}");
-    let result = kafka
-        .session
-        .call_at(&address, request, PATIENCE)
-        .await?
-        .results
-        .pop()
-        .ok_or_else(|| Failure::not_told(&what))?;
-    Failure::check(&what, result.error_code, None).map(|()| result)
 }
 
 async fn replica_sizes(kafka: &Kafka) -> BTreeMap<(BrokerId, TopicName, i32), u64> {

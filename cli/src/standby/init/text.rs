@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use common::config::mirror::acls::SOURCE_SUPER_USERS;
 use serde_json::json;
 
 use crate::standby::file::Grant;
@@ -51,6 +52,16 @@ pub struct Choices {
     bucket_credentials: Option<PathBuf>,
 }
 
+/// What the command has learned about Kafka, for the configs of the mirror.
+#[derive(Default)]
+pub struct Learned {
+    /// Users of Kafka that no application uses.
+    pub unneeded: Vec<String>,
+    pub with_quotas: bool,
+    /// The operator's answer.
+    pub super_users: Option<String>,
+}
+
 fn grant(word: &str) -> Result<Grant, String> {
     let known = Grant::ALL.into_iter().find(|grant| grant.word() == word);
     known.ok_or_else(|| format!("allowed are {}", Grant::ALL.map(Grant::word).join(", ")))
@@ -77,14 +88,11 @@ impl Choices {
         self.one_machine.is_some() && self.bucket.is_some()
     }
 
-    /// `unneeded` are users of Kafka that no application uses. `locate` gives a path as the new file must name it.
-    pub fn text(
-        &self,
-        name: &str,
-        unneeded: &[String],
-        with_quotas: bool,
-        locate: &dyn Fn(&Path) -> String,
-    ) -> String {
+    /// `locate` gives a path as the new file must name it.
+    pub fn text(&self, name: &str, learned: &Learned, locate: &dyn Fn(&Path) -> String) -> String {
+        let Learned { unneeded, with_quotas, super_users } = learned;
+        let super_users =
+            super_users.iter().map(|users| format!(r#""{SOURCE_SUPER_USERS}" = {}, "#, string(users)));
         let hosts = |given: &[String], letter: char| match (&self.one_machine, given) {
             (Some(host), _) => list([host]),
             (None, []) => list((1..=3).map(|number| format!("{name}-{letter}{number}.example.com"))),
@@ -126,7 +134,7 @@ allow = {allow}
 {bucket}[mirrors.dr]
 source = {source}
 topics = {topics}
-config = {{ {purpose}{quotas}"mirror.users.exclude" = {unneeded} }}
+config = {{ {purpose}{quotas}{super_users}"mirror.users.exclude" = {unneeded} }}
 "#,
             name = string(name),
             controllers = hosts(&self.controllers, 'c'),
@@ -137,7 +145,8 @@ config = {{ {purpose}{quotas}"mirror.users.exclude" = {unneeded} }}
             allow = list(allow.iter().map(|grant| grant.word())),
             bucket = bucket.unwrap_or_default(),
             purpose = if self.is_backup() { r#""mirror.purpose" = "backup", "# } else { "" },
-            quotas = if with_quotas { r#""mirror.quotas.include" = "*", "# } else { "" },
+            super_users = String::from_iter(super_users),
+            quotas = if *with_quotas { r#""mirror.quotas.include" = "*", "# } else { "" },
             topics = list(&self.topic),
             unneeded = string(&Vec::from_iter(unneeded.iter().map(|user| exactly(user))).join(",")),
         )
@@ -164,7 +173,13 @@ mod tests {
             bucket_ca: Some("ca.pem".into()),
             ..Choices::default()
         };
-        let text = choices.text("berlin", &["a.b,c(".into()], true, &|path| path.display().to_string());
+        let super_users = r#"User:CN=a\,b,O="c";User:d"#.to_owned();
+        let learned = Learned {
+            unneeded: vec!["a.b,c(".into()],
+            with_quotas: true,
+            super_users: Some(super_users.clone()),
+        };
+        let text = choices.text("berlin", &learned, &|path| path.display().to_string());
         assert!(text.lines().count() <= 25, "{text}");
         let standby = Standby::parse(&text).unwrap();
         assert_eq!(standby.source.admin, choices.source);
@@ -172,6 +187,7 @@ mod tests {
             .wish_with("dr", [("bootstrap.servers".into(), "a:1".into())].into())
             .unwrap();
         assert_eq!(wish.patterns, choices.topic);
+        assert_eq!(wish.configs[SOURCE_SUPER_USERS], super_users);
         assert_eq!(
             ["a.b,c(", "axb,c(", "a.b"].map(|user| is_excluded(&wish.configs, user)),
             [true, false, false]

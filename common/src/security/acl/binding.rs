@@ -267,7 +267,7 @@ impl Acl {
         }
     }
 
-    pub(super) fn fits_operation(&self, asked: Operation) -> bool {
+    pub fn fits_operation(&self, asked: Operation) -> bool {
         use Operation::*;
         let included = matches!(
             (self.operation, asked),

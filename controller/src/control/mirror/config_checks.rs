@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use common::config::mirror::acls::{
     CHECK_EXCLUDE, CHECK_EXCLUDE_LEVEL, SOURCE_ALLOWS_EVERYONE, SOURCE_ALLOWS_EVERYONE_LEVEL,
+    SOURCE_SUPER_USERS, SOURCE_SUPER_USERS_LEVEL,
 };
 use common::config::mirror::purpose::{PURPOSE, PURPOSE_LEVEL};
 use common::config::mirror::settings::EXCLUDE as EXCLUDED_SETTINGS;
@@ -68,6 +69,7 @@ pub fn check(
         (EXCLUDED_SETTINGS, SETTINGS_LEVEL),
         (PURPOSE, PURPOSE_LEVEL),
         (CHECK_EXCLUDE, CHECK_EXCLUDE_LEVEL),
+        (SOURCE_SUPER_USERS, SOURCE_SUPER_USERS_LEVEL),
     ]);
     if let Some((key, _)) =
         levels.find(|(key, level)| image.metadata_level() < *level && after.contains_key(*key))

@@ -4,11 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use common::config::mirror::acls::{source_allows_everyone, source_super_users};
 use common::config::security::reserved::ReservedUsers;
 use common::config::{Properties, SecurityProtocol};
 use common::metadata::access::ClientListener;
+use common::metadata::image::ConfigMap;
 use common::security::Settings;
-use common::security::acl::ANONYMOUS;
 use common::security::sasl::Jaas;
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 
@@ -82,7 +83,7 @@ impl Admission {
             brokers_use_scram: all.text(BROKERS_MECHANISM).is_some_and(|name| name.starts_with("SCRAM-")),
             plain_users: Some(plain_users),
             reserved: ReservedUsers::of_file(file),
-            super_users: Some(super_users.map(Arc::from).collect()),
+            super_users: Some(super_users.filter(|name| !name.is_empty()).map(Arc::from).collect()),
             allows_everyone: Some(
                 all.text(ALLOW_EVERYONE).is_some_and(|text| text.eq_ignore_ascii_case("true")),
             ),
@@ -93,13 +94,18 @@ impl Admission {
     pub fn of_described(entries: &[DescribeConfigsResourceResult]) -> Admission {
         let values = entries.iter().filter_map(|entry| Some((entry.name.as_str(), entry.value.as_deref()?)));
         let values = Properties::from_iter(values);
-        let is_hidden =
-            |key: &str| entries.iter().any(|entry| entry.name.as_str() == key && entry.value.is_none());
+        // A hosted Kafka may leave its listeners out. Then a key that it does not list can be set too.
+        let lists_all = values.get(LISTENERS).is_some();
+        let is_hidden = |key: &str| {
+            entries
+                .iter()
+                .find(|entry| entry.name.as_str() == key)
+                .map_or(!lists_all, |it| it.value.is_none())
+        };
         let shown = Admission::of_file(&values);
         Admission {
-            // A hosted Kafka may leave its listeners out.
-            methods: shown.methods.filter(|_| values.get(LISTENERS).is_some()),
-            client_listeners: shown.client_listeners.filter(|_| values.get(LISTENERS).is_some()),
+            methods: shown.methods.filter(|_| lists_all),
+            client_listeners: shown.client_listeners.filter(|_| lists_all),
             brokers_use_scram: shown.brokers_use_scram,
             plain_users: None,
             reserved: shown.reserved,
@@ -108,9 +114,13 @@ impl Admission {
         }
     }
 
-    /// What the cluster shows now counts more than what somebody has stored about it.
-    pub fn or_allowing_everyone(self, stored: Option<bool>) -> Admission {
-        Admission { allows_everyone: self.allows_everyone.or(stored), ..self }
+    /// With what the mirror's `configs` say about its source. What the source shows now counts more.
+    pub fn with_answers(self, configs: &ConfigMap) -> Admission {
+        Admission {
+            allows_everyone: self.allows_everyone.or(source_allows_everyone(configs)),
+            super_users: self.super_users.or_else(|| source_super_users(configs)),
+            ..self
+        }
     }
 
     /// `None`: the cluster hides `allow.everyone.if.no.acl.found`.
@@ -118,10 +128,8 @@ impl Admission {
         self.allows_everyone
     }
 
-    /// Whether a client needs neither credentials nor an ACL.
-    pub fn trusts_anonymous(&self) -> bool {
-        self.is_super_user(ANONYMOUS) == Some(true)
-            && self.for_clients().any(|method| *method == Method::Anonymous)
+    pub fn hides_super_users(&self) -> bool {
+        self.super_users.is_none()
     }
 
     /// Empty if the listeners are hidden.
@@ -129,9 +137,9 @@ impl Admission {
         self.methods.iter().flatten().filter(|(_, is_for_clients)| **is_for_clients).map(|(method, _)| method)
     }
 
-    /// `None`: the super users are hidden.
-    pub(super) fn is_super_user(&self, principal: &str) -> Option<bool> {
-        self.super_users.as_ref().map(|all| all.iter().any(|name| &**name == principal))
+    /// `false` also if the super users are hidden.
+    pub fn is_super_user(&self, name: &str) -> bool {
+        self.super_users.iter().flatten().any(|user| user.strip_prefix("User:") == Some(name))
     }
 }
 

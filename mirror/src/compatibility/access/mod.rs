@@ -7,8 +7,8 @@
 //! - `users` finds missing SCRAM users, and `mechanisms` reads which SASL mechanisms the source offers. `clients`
 //!   compares what each principal could do at both clusters, by their ACLs and by their `admission`: listeners and
 //!   super users.
-//! - `in_use` begins with the copied topics and groups instead, and so finds the clients that need no ACL at the source.
-//!   `listeners` compares the security protocols, and `skipped_acls` names the ACLs that no mirror copies.
+//! - `rules` is about the clients that need no ACL at the source. `listeners` compares the security protocols, and
+//!   `skipped_acls` names the ACLs that no mirror copies.
 //! - `quotas` copies and compares client quotas. `own` reports the permissions that the mirror's own user lacks.
 //! - `siblings` decides on the ACLs, users and quotas that several mirrors of one source share.
 //! - `revocations` finds the ACLs that the source has deleted, and that a change of sides removes here.
@@ -17,12 +17,12 @@
 
 pub mod admission;
 pub mod clients;
-pub mod in_use;
 pub mod listeners;
 pub mod mechanisms;
 pub mod own;
 pub mod quotas;
 pub mod revocations;
+pub mod rules;
 pub mod siblings;
 pub mod skipped_acls;
 #[cfg(test)]
@@ -101,8 +101,8 @@ pub fn reasons(gaps: &AccessGaps, here: Here<'_>) -> Vec<Reason> {
         |gap: &&ClientGap| gap.cause == GapCause::ScramUser && (gap.is_proven || !offers_scram(here.offered));
     let (of_scram, of_clients): (Vec<&ClientGap>, Vec<&ClientGap>) =
         clients::remaining(&gaps.clients, here).into_iter().partition(lacks_mechanism);
-    // A user who may be a super user gets one finding, and not two.
-    let doubted = of_clients.iter().filter(|gap| gap.cause == GapCause::SuperUser);
+    // A missing super user gets one finding, and not two.
+    let doubted = of_clients.iter().filter(|gap| gap.cause == GapCause::ScramUser);
     let doubted = BTreeSet::from_iter(doubted.filter_map(|gap| gap.principal.strip_prefix("User:")));
     let mut of_users = gaps.users.clone();
     of_users.missing.retain(|user| user.is_needed || !doubted.contains(&*user.name));

@@ -4,12 +4,23 @@
 use std::collections::BTreeSet;
 
 use common::config::mirror::users::is_excluded;
-use common::security::acl::{ANONYMOUS, Acl, EVERYBODY, Include, Operation, Permission, ResourceType};
+use common::metadata::image::ConfigMap;
+use common::security::acl::{
+    ANONYMOUS, Acl, Acls, EVERYBODY, Include, Operation, Permission, Policy, ResourceType,
+};
 
 use super::clients::is_same_user;
-use super::in_use::Check;
 use crate::reason::acl_command::command;
 use crate::reason::{Reason, ReasonCode};
+
+/// This cluster.
+pub struct Check<'a> {
+    pub acls: &'a Acls,
+    pub policy: &'a Policy,
+    /// The mirror's configs. They may be sealed.
+    pub configs: &'a ConfigMap,
+    pub mirror_principal: &'a str,
+}
 
 /// `skipped` has all ACLs of the source that the mirror does not copy.
 pub fn reasons(skipped: &[Acl], include: &Include, here: &Check<'_>) -> Vec<Reason> {
@@ -58,9 +69,8 @@ pub fn reasons(skipped: &[Acl], include: &Include, here: &Check<'_>) -> Vec<Reas
 
 #[cfg(test)]
 mod tests {
-    use common::metadata::image::ConfigMap;
     use common::security::acl::Operation::{All, Alter, ClusterAction, Create, Describe, Read};
-    use common::security::acl::{Acls, Policy, Resource};
+    use common::security::acl::Resource;
 
     use super::*;
 

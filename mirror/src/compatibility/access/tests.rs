@@ -153,14 +153,17 @@ fn a_gap_closes_without_the_source_and_only_with_the_right_mechanism() {
 }
 
 #[test]
-fn a_missing_user_who_may_be_a_super_user_has_one_finding_until_it_is_excluded() {
+fn a_missing_super_user_has_one_finding_until_it_is_excluded() {
     let mut standby = Standby::new();
     let missing = vec![MissingUser { name: "app".into(), hashes: vec![Sha512], is_needed: false }];
     let doubt =
-        ClientGap { principal: "User:app".into(), cause: GapCause::SuperUser, acl: None, is_proven: false };
+        ClientGap { principal: "User:app".into(), cause: GapCause::ScramUser, acl: None, is_proven: false };
     let gaps = AccessGaps { clients: vec![doubt], ..with_users(UserGaps { missing, ..UserGaps::default() }) };
     let told = standby.told(&gaps);
-    assert!(matches!(&told[..], [one] if one.starts_with("clients_in_doubt: User:app may be")), "{told:?}");
+    assert!(
+        matches!(&told[..], [one] if one.starts_with("clients_in_doubt: this cluster has no SCRAM")),
+        "{told:?}"
+    );
     assert!(gaps.storable_at(5).clients.is_empty() && gaps.storable_at(6) == gaps);
     standby.configs.insert("mirror.users.exclude".into(), "app".into());
     assert!(standby.told(&gaps).is_empty());

@@ -130,7 +130,7 @@ pub fn of_brokers(source: Side<'_>, mirror_principal: &str) -> BTreeSet<String> 
     let named = BTreeSet::from_iter(principals.filter_map(|principal| principal.strip_prefix("User:")));
     let unnamed = Vec::from_iter(users.iter().filter(|user| !named.contains(user.as_str())));
     let has_node = source.acls.is_some_and(|acls| !acls.privileged_users(None).is_empty());
-    // Otherwise applications can share that user, and no finding of `in_use` would show it.
+    // Otherwise an application needs no ACL either, and can be that user.
     let needs_own_acl =
         source.acls.is_some() && source.admission.allows_everyone == Some(false) && !named.contains(WILDCARD);
     let is_only = needs_own_acl && !has_node && unnamed.len() == 1;

@@ -1,6 +1,5 @@
 //! PURE: warns before a switchover of the clients that Kafka would not authenticate or authorize (ADR 154).
 
-use common::config::mirror::acls::source_allows_everyone;
 use common::metadata::record::ConfigResourceType;
 use common::security::acl::{Acl, ResourceType};
 
@@ -20,7 +19,7 @@ impl Homeward<'_> {
             .config(ConfigResourceType::Mirror, &self.operation.mirror)
             .cloned()
             .unwrap_or_default();
-        let at_kafka = admissions.at_kafka.clone().or_allowing_everyone(source_allows_everyone(&configs));
+        let at_kafka = admissions.at_kafka.clone().with_answers(&configs);
         let acls_at_kafka = listed.as_ref().ok().map(|all| indexed(all.iter().cloned()));
         let (users, topics) =
             (scram_users(self.image), Topics::from_iter(self.topics().map(|it| it.name.clone())));

@@ -15,12 +15,14 @@ use crate::sites::{BERLIN, PARIS, Sites};
 const LIMIT: Duration = Duration::from_secs(90);
 /// They leave the exit code at 0, but name something that a restore would lack, a client that may be refused, or a
 /// weakened copy.
-const GRAVE_WARNINGS: [&str; 7] = [
+const GRAVE_WARNINGS: [&str; 9] = [
     "uploads_off",
     "upload_behind",
     "restore_point_old",
     "clients_in_doubt",
     "used_without_acl",
+    "source_allows_everyone",
+    "source_rules_hidden",
     "protocol_missing",
     "less_durable",
 ];

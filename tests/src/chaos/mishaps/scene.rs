@@ -14,7 +14,7 @@ use super::case::Setup;
 use super::catalogue::Step;
 use super::load::{Load, MAILS, ORDERS};
 use super::operator::Operator;
-use super::source::Source;
+use super::source::{SUPER_USERS, Source};
 use crate::acls::SASL;
 use crate::bootstrap_listeners;
 use crate::client::Client;
@@ -176,8 +176,13 @@ impl Scene {
     }
 
     pub async fn create_mirror(&self, site: &str, name: &str, flags: &str) -> Result<()> {
-        let line =
-            format!("mirror create --mirror {name} --source paris --mirror-config mirror.properties {flags}");
+        // No application uses the super user `root`.
+        let decided = format!(
+            "--config 'mirror.acl.source.super.users={SUPER_USERS}' --config mirror.users.exclude=root"
+        );
+        let line = format!(
+            "mirror create --mirror {name} --source paris --mirror-config mirror.properties {decided} {flags}"
+        );
         // The source's broker learns of a new permission a moment after its controller.
         eventually("a new mirror", LIMIT / 4, || async { self.kagami(site, &line).await.map(Some) }).await
     }

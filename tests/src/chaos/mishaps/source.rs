@@ -11,6 +11,7 @@ use crate::cluster::{BROKER_PORT, Cluster};
 use crate::kafka;
 use crate::secured::{Access, Protocol, Secured, SecuredKafka, SecuredSpec};
 
+pub const SUPER_USERS: &str = "User:admin;User:broker;User:root";
 const LINK_PORT: u16 = 9851;
 
 pub enum Source {
@@ -25,7 +26,7 @@ fn spec(plaintext_port: u16) -> SecuredSpec {
         .with_authorizer()
         // Only a limit that is set at the source can fail the status of its standby.
         .with("transaction.max.timeout.ms", "900000")
-        .with("super.users", "User:admin;User:broker;User:root")
+        .with("super.users", SUPER_USERS)
         .with("advertised.listeners", &advertised)
         .with("auto.create.topics.enable", "false")
         // Some cases wait for the source's retention, which the tests' Kafka otherwise begins only after an hour.

@@ -10,8 +10,8 @@ use common::metadata::access::AccessGaps;
 use common::metadata::image::ConfigMap;
 use common::metadata::record::ConfigResourceType;
 use common::process::task::spawn_on;
-use common::security::acl::Policy;
 use kagami_mirror::compatibility::access::admission::Admission;
+use kagami_mirror::compatibility::access::rules::Rules;
 use kagami_mirror::compatibility::access::{listeners, offers_scram, reasons, reasons_after_failover};
 use kagami_mirror::reason::evidence::Observation;
 use kagami_mirror::reason::{Reason, ReasonCode};
@@ -138,8 +138,8 @@ impl Mirrors {
         let found = match is_drill || mirrored(image, name).next().is_some() {
             true => {
                 let own = Admission::of_file(&self.config.file);
-                [reasons(&gaps, standby.here()), listeners::reasons(&gaps.features.listeners, &own, configs)]
-                    .concat()
+                let of_listeners = listeners::reasons(&gaps.features.listeners, &own, configs);
+                [reasons(&gaps, standby.here()), of_listeners, self.rule_reasons(&gaps, &standby)].concat()
             }
             false => reasons_after_failover(&gaps, standby.here()),
         };
@@ -153,10 +153,16 @@ impl Mirrors {
         found.into_iter().map(shown).collect()
     }
 
-    /// `None`: this broker lets any client in, with or without an ACL.
-    pub fn policy_for_clients(&self) -> Option<&Policy> {
-        let policy = &self.config.own_rights.as_ref()?.policy;
-        (!Admission::of_file(&self.config.file).trusts_anonymous()).then_some(policy)
+    /// The present ACLs decide, so a doubt ends at once, and without the source.
+    fn rule_reasons(
+        &self,
+        gaps: &AccessGaps,
+        Standby { image, mirror, configs, .. }: &Standby,
+    ) -> Vec<Reason> {
+        let (Some(source), Some(own)) = (&gaps.rules, &self.config.own_rights) else { return Vec::new() };
+        let topics = mirrored(image, mirror).map(|topic| topic.name.clone()).collect();
+        let here = Rules { acls: &image.acls, policy: &own.policy, topics: &topics, configs };
+        here.doubts(source).iter().map(|doubt| doubt.reason(mirror)).collect()
     }
 
     pub fn refusal_by_peers(&self, may_describe_cluster: bool) -> Option<Reason> {

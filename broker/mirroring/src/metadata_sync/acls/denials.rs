@@ -3,19 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-use common::config::mirror::{GROUPS_EXCLUDE, MirrorGroups, users};
+use common::config::mirror::acls::needs_no_acl;
+use common::config::mirror::{GROUPS_EXCLUDE, MirrorGroups};
 use common::security::acl::{
     Acl, Acls, Asker, Include, Operation, Origin, Pattern, Permission, Policy, Resource, ResourceType,
 };
+use kagami_mirror::compatibility::access::clients::indexed;
+use kagami_mirror::compatibility::access::rules::{is_application, sample_name};
 use kagami_mirror::reason::Reason;
 
-use super::differences::{NO_CLIENT, refuses_client};
+use super::differences::refuses_client;
 use super::plan::fitting;
 use crate::metadata_sync::findings::bounded;
 
 const EVERYBODY: &str = "User:*";
-/// The DENY ACLs of these principals only close a resource.
-const NO_CLIENTS: [&str; 2] = [NO_CLIENT, "User:closed-by-restore"];
 
 /// What the applications of one mirror use.
 pub struct Scope<'a> {
@@ -62,35 +63,17 @@ impl Scope<'_> {
         }))
     }
 
-    /// An ACL of this cluster whose harm depends on what the source does not tell: its super users, or who uses a
-    /// resource that is open to everybody there.
+    /// An ACL of this cluster that closes a resource which the source opens to everybody. Nothing tells who uses it.
     pub fn undecided<'a>(&self, here: &'a Acls, listed: impl Iterator<Item = Acl>) -> Option<&'a Acl> {
-        let can_refuse = |acl: &Acl, origin: &Origin| {
-            origin.operator
-                && (self.policy.allow_if_no_acl || self.can_meet_application(acl, origin))
-                && self.include.matches(acl)
-        };
-        let own = BTreeSet::from_iter(
-            here.iter().filter(|(acl, origin)| can_refuse(acl, origin)).map(|(acl, _)| acl),
-        );
-        if own.is_empty() {
+        if !self.policy.allow_if_no_acl {
             return None;
         }
-        let (mut source, mut named) = (Acls::default(), BTreeSet::new());
-        for acl in listed.filter(|acl| acl.check().is_ok()) {
-            named.insert(acl.principal.clone());
-            source.set(acl, Origin::operator());
-        }
-        let groups = CopiedGroups::of(self.mirror_configs);
-        own.into_iter().find(|acl| {
-            let may_deny_super_user = acl.permission == Permission::Deny
-                && &*acl.principal != EVERYBODY
-                && self.is_application(&acl.principal)
-                && !named.contains(&acl.principal);
-            self.covers_any(acl, groups.as_ref(), |resource| {
-                may_deny_super_user || self.policy.is_open(&source, resource)
-            })
-        })
+        let (source, groups) = (indexed(listed), CopiedGroups::of(self.mirror_configs));
+        let is_open = |resource: Resource<'_>| {
+            self.policy.is_open(&source, resource) && !needs_no_acl(self.mirror_configs, resource.parts().1)
+        };
+        let mut own = here.iter().map(|(acl, _)| acl).filter(|acl| source.origin(acl).is_none());
+        own.find(|acl| self.covers_any(acl, groups.as_ref(), is_open))
     }
 
     fn can_meet_application(&self, acl: &Acl, origin: &Origin) -> bool {
@@ -107,10 +90,7 @@ impl Scope<'_> {
     }
 
     fn is_application(&self, principal: &str) -> bool {
-        let is_needed = |user: &str| principal == EVERYBODY || !users::is_excluded(self.mirror_configs, user);
-        principal.strip_prefix("User:").is_some_and(is_needed)
-            && !NO_CLIENTS.contains(&principal)
-            && !self.policy.is_super_user(principal)
+        is_application(principal, self.mirror_configs, self.policy)
     }
 
     /// Whether the source allows a request that `denial` covers.
@@ -133,10 +113,8 @@ impl Scope<'_> {
         groups: Option<&CopiedGroups>,
         holds: impl Fn(Resource<'_>) -> bool,
     ) -> bool {
-        // No ACL has this name, so it stands for the other names of a prefix or a wildcard.
-        let longer = format!("{}\0", acl.name);
-        let is_pattern = acl.fits_name(&longer);
-        let name = if is_pattern { &*longer } else { &*acl.name };
+        let name = &sample_name(acl);
+        let is_pattern = **name != *acl.name;
         match acl.resource_type {
             ResourceType::Topic => fitting(acl, self.topics).any(|name| holds(Resource::Topic(name))),
             ResourceType::Group => {
@@ -209,6 +187,7 @@ fn overlap(denial: &Acl, grant: &Acl) -> Option<Acl> {
 mod tests {
     use common::config::mirror::acls::MirrorAcls;
     use common::security::acl::Host;
+    use kagami_mirror::compatibility::access::rules::NO_CLIENT;
 
     use super::Operation::{All, Describe, Read, Write};
     use super::Resource::{Group, Topic, TransactionalId};

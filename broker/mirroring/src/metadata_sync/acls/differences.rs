@@ -2,11 +2,9 @@
 
 use common::config::mirror::acls::SOURCE_ALLOWS_EVERYONE;
 use common::security::acl::{Acl, Pattern, Permission, ResourceType, WILDCARD};
+use kagami_mirror::compatibility::access::rules::NO_CLIENT;
 use kagami_mirror::reason::acl_command::{command, removal};
 use kagami_mirror::reason::{Reason, ReasonCode};
-
-/// The principal of an ACL that only closes its resource.
-pub const NO_CLIENT: &str = "User:skipped-by-mirror";
 
 /// An operator may have added the ACL for a client of this cluster, so no command removes it. After a failback it can
 /// also be the original of an ACL whose copy somebody has deleted. Nothing tells the two apart.

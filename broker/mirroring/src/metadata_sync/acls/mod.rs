@@ -14,6 +14,8 @@
 mod denials;
 mod differences;
 pub mod plan;
+#[cfg(test)]
+mod same_rules_tests;
 pub mod uncopied;
 mod unknown;
 
@@ -31,9 +33,8 @@ use common::metadata::record::ConfigResourceType;
 use common::mirror_state::MirrorState;
 use common::process::concurrent::spawn_blocking;
 use common::security::acl::{Acl, wire};
-use kagami_mirror::compatibility::access::in_use::Check;
 use kagami_mirror::compatibility::access::siblings::Siblings;
-use kagami_mirror::compatibility::access::skipped_acls;
+use kagami_mirror::compatibility::access::skipped_acls::{self, Check};
 use kagami_mirror::operation::tested_topics::are_acls_of_test;
 use kagami_mirror::reason::{Reason, ReasonCode};
 use kagami_mirror::sides::role::is_taken_over;
@@ -272,9 +273,7 @@ impl AclSync {
         let copies = image.acls.iter().filter(|(_, origin)| origin.has_mirror(&self.client.mirror));
         let mut report = self.report.lock();
         report.differences = bounded(copies.map(|(acl, _)| differences::only_here(acl)));
-        report.allows_everyone = false;
-        // The source accepts everybody, and does not tell who its clients are.
-        report.is_undecided = !self.planner.policy.allow_if_no_acl || image.acls.iter().next().is_some();
+        (report.allows_everyone, report.is_undecided) = (false, false);
     }
 
     async fn listing(&self) -> Result<DescribeAclsResponse, String> {

@@ -5,6 +5,7 @@ use std::ops::Bound;
 
 use common::config::mirror::acls::{INCLUDE, MirrorAcls};
 use common::security::acl::{Acl, Acls, Allowance, Permission, Policy, Resource, ResourceType, wire};
+use kagami_mirror::compatibility::access::rules::NO_CLIENT;
 use kagami_mirror::compatibility::access::siblings::Siblings;
 use kagami_mirror::reason::Reason;
 use protocol::ErrorCode;
@@ -175,7 +176,8 @@ impl Planner {
         let skipped = plan.skipped.iter().filter(allows_more).map(differences::allows_more);
         let lost = plan.lost_here.iter().map(differences::lost_here);
         let deleted = plan.deleted_at_source.iter().map(differences::deleted_at_source);
-        let only_here = plan.only_here.iter().map(differences::only_here);
+        let only_here =
+            plan.only_here.iter().filter(|acl| *acl.principal != *NO_CLIENT).map(differences::only_here);
         let outliving = plan.outliving.iter().map(differences::outlives_source);
         let kept = plan.kept_for_sibling.iter().map(differences::kept_for_sibling);
         let known = bounded(skipped.chain(lost).chain(outliving).chain(kept).chain(deleted).chain(only_here));

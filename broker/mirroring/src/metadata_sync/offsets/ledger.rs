@@ -2,16 +2,15 @@
 //!
 //! The ledger has no offsets. It only decides when a group is compared again. A time is the beginning of a round.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
-use common::ids::{TopicId, TopicIdPartition};
+use common::ids::TopicIdPartition;
 
 use super::hints::Hints;
 use super::plan::{Group, Listing, Positions};
 use super::report::{Cause, Copied, Round};
-use crate::metadata_sync::findings::Consumers;
 
 /// So many groups fit into one request. If the source has no more, each round reads them all.
 const FEW_GROUPS: usize = 100;
@@ -53,8 +52,8 @@ struct Entry {
     changed_ms: i64,
     /// Of the source's offsets. `None`: not read yet.
     digest: Option<u64>,
-    /// The topics on which the source has offsets of the group.
-    topics: Arc<[TopicId]>,
+    /// At the source.
+    has_offsets: bool,
     copied: Option<Copied>,
     skips_nothing: bool,
     leftovers: Vec<TopicIdPartition>,
@@ -70,7 +69,7 @@ impl Entry {
             due_until_ms: NEVER + 1,
             changed_ms,
             digest: None,
-            topics: Arc::default(),
+            has_offsets: false,
             copied: None,
             skips_nothing: false,
             leftovers: Vec::new(),
@@ -268,7 +267,7 @@ impl Ledger {
             entry.make_due_until(now_ms);
         }
         if earlier != entry.digest {
-            entry.topics = BTreeSet::from_iter(positions.keys().map(|id| id.topic_id)).into_iter().collect();
+            entry.has_offsets = !positions.is_empty();
         }
         let from_ms =
             self.here_since_ms.map(|since_ms| since_ms.max(self.compare_from_ms).max(entry.due_until_ms));
@@ -286,12 +285,7 @@ impl Ledger {
     }
 
     pub fn has_offsets(&self, group: &Group) -> bool {
-        self.entries.get(group).is_some_and(|entry| !entry.topics.is_empty())
-    }
-
-    pub fn consumers(&self) -> Consumers {
-        let found = self.entries.iter().filter(|(_, entry)| !entry.topics.is_empty());
-        found.map(|(group, entry)| (group.id.clone(), entry.topics.clone())).collect()
+        self.entries.get(group).is_some_and(|entry| entry.has_offsets)
     }
 
     pub fn note_leftovers(&mut self, group: &Group, leftovers: Vec<TopicIdPartition>) {

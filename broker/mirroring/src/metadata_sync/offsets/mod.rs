@@ -348,8 +348,6 @@ impl OffsetSync {
         if Some(began_ms) < memory.next_search_ms {
             return;
         }
-        let consumers = memory.ledger.consumers();
-        self.differences.lock().consumers = consumers;
         let search = Box::pin(leftovers::find(here, &self.client, &self.config, &memory.ledger));
         let searched = tokio::time::timeout(SEARCH_PATIENCE, search).await;
         // A coordinator may still be loading, and a short run of a backup cannot wait for a long pause.

@@ -50,8 +50,10 @@ pub(super) fn lacks(name: &str, from: Side<'_>, to: Side<'_>, is_named_there: bo
             (Method::Sasl(PLAIN.to_owned()), false),
         ],
     };
-    let possible =
-        Vec::from_iter(methods.into_iter().filter(|(method, it)| can_give(name, method, *it, from)));
+    // A super user of both clusters that only the brokers' listener admits is a node, and each cluster has its own.
+    let is_in_both = from.admission.is_super_user(name) && to.admission.is_super_user(name);
+    let methods = methods.into_iter().filter(|(_, is_for_clients)| *is_for_clients || !is_in_both);
+    let possible = Vec::from_iter(methods.filter(|(method, it)| can_give(name, method, *it, from)));
     if possible.is_empty() && name != WILDCARD {
         return None;
     }
@@ -78,7 +80,7 @@ pub(super) fn lacks(name: &str, from: Side<'_>, to: Side<'_>, is_named_there: bo
 /// For a name that is no SCRAM user of its cluster, or that cluster hides them.
 fn can_give(name: &str, method: &Method, is_for_clients: bool, from: Side<'_>) -> bool {
     match method {
-        Method::Anonymous => name == ANONYMOUS && is_for_clients,
+        Method::Anonymous => name == ANONYMOUS && (is_for_clients || from.admission.is_super_user(name)),
         _ if name == ANONYMOUS => false,
         // `mechanism_missing` compares the mechanisms of the clients that no ACL names.
         _ if name == WILDCARD => is_for_clients && matches!(method, Method::Certificate(_)),

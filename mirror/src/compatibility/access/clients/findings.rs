@@ -3,12 +3,11 @@
 use common::config::mirror::users::is_excluded;
 use common::config::security::reserved;
 use common::metadata::access::{ClientGap, GapCause};
-use common::security::acl::{Operation, Permission, Policy, Resource};
+use common::security::acl::Permission;
 use common::security::sasl::ScramHash;
 
-use super::Comparison;
+use super::{Comparison, Direction};
 use crate::compatibility::access::admission::SUBJECT_CLAIM;
-use crate::compatibility::access::in_use::Check;
 use crate::compatibility::access::{Here, NAMED, listed, offers_scram, pasteable};
 use crate::reason::acl_command::command;
 use crate::reason::kafka_tools::KafkaTools;
@@ -24,31 +23,14 @@ pub(in crate::compatibility::access) fn remaining<'a>(
 ) -> Vec<&'a ClientGap> {
     let remains = |gap: &&ClientGap| {
         let name = gap.principal.strip_prefix("User:").unwrap_or_default();
-        let has_password = gap.cause != GapCause::SuperUser
-            && offers_scram(here.offered)
+        let has_password = offers_scram(here.offered)
             && ScramHash::ALL.into_iter().any(|hash| here.image.scram.get(hash, name).is_some());
         let is_closed = gap.acl.as_ref().map_or(has_password, |acl| here.image.acls.origin(acl).is_some());
-        // Once the operator has begun to grant ACLs, `in_use` names those that are still missing.
-        let is_in_hand = gap.cause == GapCause::NoAuthorizer && allows_a_client(here);
-        !is_closed && !is_in_hand && !is_excluded(here.configs, name)
+        let is_of_rules =
+            matches!(gap.cause, GapCause::SuperUser | GapCause::OpenTopic | GapCause::NoAuthorizer);
+        !is_closed && !is_of_rules && !is_excluded(here.configs, name)
     };
     gaps.iter().filter(remains).collect()
-}
-
-/// Whether an ACL lets a client use any topic of the mirror.
-fn allows_a_client(here: Here<'_>) -> bool {
-    let check = Check {
-        acls: &here.image.acls,
-        policy: &Policy::default(),
-        configs: here.configs,
-        mirror_principal: &here.tools.principal,
-    };
-    let topics = here.image.topics.by_id.values();
-    topics.filter(|topic| topic.mirror.as_ref().is_some_and(|of| *of.mirror == *here.mirror)).any(|topic| {
-        [Operation::Read, Operation::Write]
-            .into_iter()
-            .any(|it| check.allows_a_client(it, Resource::Topic(&topic.name)))
-    })
 }
 
 /// Only CREATE gets a command. Any other ACL that the source has chosen could make an administrator (ADR 33).
@@ -60,9 +42,8 @@ pub(in crate::compatibility::access) fn at_standby(gaps: &[&ClientGap]) -> Vec<R
 
 /// For a switchover to Kafka.
 pub fn before_return(comparison: &Comparison<'_>, tools: &KafkaTools) -> Vec<Reason> {
-    let gaps = comparison.gaps(false);
-    // The administrator of the standby has no work at Kafka.
-    let gaps = Vec::from_iter(gaps.iter().filter(|gap| gap.cause != GapCause::SuperUser));
+    let gaps = comparison.gaps(Direction::BackToKafka);
+    let gaps = Vec::from_iter(&gaps);
     let remedy = |gap: &ClientGap| match gap.cause {
         GapCause::ScramUser => Some(format!("kagami user create {} --user NAME", tools.connection_flags())),
         GapCause::CreateTopics => tools.change_acl(gap.acl.as_ref()?, true),
@@ -135,9 +116,7 @@ fn in_words(gaps: &[&ClientGap], [from, to]: [&str; 2]) -> String {
             "{named} may authenticate at {from} with a mechanism whose users cannot be listed, such as PLAIN, and {to} \
              is not known to have such a user"
         ),
-        GapCause::SuperUser => format!(
-            "{named} may be in super.users at {from}, and is neither a super user of {to} nor named by its ACLs"
-        ),
+        GapCause::SuperUser => format!("{named} may be in super.users at {from}"),
         GapCause::Reserved => {
             format!("{to} has {named} in {}, so a client needs another name there", reserved::KEY)
         }

@@ -1,9 +1,9 @@
 //! PURE: whether the clients of one cluster could authenticate at the other, and would be allowed the same (ADR 154).
 //!
 //! The comparison runs from the source to its standby, and from the standby to Kafka before production goes back. A
-//! *client* is a principal that may read or write one of the topics, or only a copied group, and that a listener of its
-//! cluster can authenticate. An ACL names no mechanism, so each method that could give the principal its name must also
-//! work at the other cluster. What is missing there is a *gap*.
+//! *client* is a super user of the source, or a principal that may read or write one of the topics, or only a copied
+//! group. A listener of its cluster must be able to authenticate it. An ACL names no mechanism, so each method that
+//! could give the principal its name must also work at the other cluster. What is missing there is a *gap*.
 //!
 //! Kafka hides its super users, its PLAIN users and the CAs that it trusts. So a gap is *proven* only if the ACLs and
 //! the listeners leave no other reading. Each other gap is a doubt, and fails nothing.
@@ -31,6 +31,7 @@ pub use self::findings::before_return;
 pub(super) use self::findings::{at_standby, remaining};
 use super::NAMED;
 use super::admission::Admission;
+use super::rules::sample_name;
 use super::users::{LONGEST_NAME_BYTES, Topics, fitting};
 
 /// A standby keeps so many gaps, and the proven ones first.
@@ -57,6 +58,14 @@ pub struct Comparison<'a> {
     pub mirror_principal: &'a str,
     /// Whether another step brings this ACL to the other cluster, or reports that it cannot.
     pub is_carried: &'a dyn Fn(&Acl) -> bool,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Direction {
+    /// Other checks name the missing SCRAM users of the topics, and compare the rules that need no ACL.
+    ToStandby,
+    /// The administrators of the standby have no work at Kafka.
+    BackToKafka,
 }
 
 pub fn scram_users(image: &MetadataImage) -> BTreeSet<String> {
@@ -142,15 +151,16 @@ impl Comparison<'_> {
     /// SCRAM, these gaps stay, so that `mechanism_missing` can name the users.
     pub fn gaps_of_standby(&self) -> Vec<ClientGap> {
         let (of_scram, mut gaps): (Vec<ClientGap>, Vec<ClientGap>) =
-            self.gaps(may_offer_scram(self.to)).into_iter().partition(|gap| gap.cause == GapCause::ScramUser);
+            self.gaps(Direction::ToStandby).into_iter().partition(|gap| gap.cause == GapCause::ScramUser);
         gaps.extend(of_scram);
         gaps.truncate(MOST_STORED);
         gaps
     }
 
-    /// The proven ones come first. `are_users_compared`: another check names the missing SCRAM users of the topics.
-    fn gaps(&self, are_users_compared: bool) -> Vec<ClientGap> {
+    /// The proven ones come first.
+    fn gaps(&self, direction: Direction) -> Vec<ClientGap> {
         let (from, to) = (self.from, self.to);
+        let are_users_compared = direction == Direction::ToStandby && may_offer_scram(to);
         let (grants, granted_there) = (from.grants(), to.grants());
         let prepared = Prepared {
             policy: Policy {
@@ -169,6 +179,7 @@ impl Comparison<'_> {
         names.extend(
             from.scram_users.into_iter().chain(&from.admission.plain_users).flatten().map(String::as_str),
         );
+        names.extend(from.admission.super_users.iter().flatten().filter_map(|it| it.strip_prefix("User:")));
         names.extend([WILDCARD, ANONYMOUS]);
 
         let mut gaps = Vec::new();
@@ -180,39 +191,38 @@ impl Comparison<'_> {
                 continue;
             }
             let own = grants.get(&*principal).map_or(&[][..], Vec::as_slice);
-            let (has_own_acl, is_super_user) =
-                (self.may_use_topic(own, &prepared), from.admission.is_super_user(&principal));
+            let has_own_acl = self.may_use_topic(own, &prepared);
+            let is_super_user = name != WILDCARD && from.acls.is_some() && from.admission.is_super_user(name);
+            if is_super_user && !has_own_acl && direction == Direction::BackToKafka {
+                continue;
+            }
             let is_named_there = granted_there.contains_key(&*principal);
             let mut add = |cause, acl, is_proven| {
                 gaps.push(ClientGap { principal: principal.clone(), cause, acl, is_proven });
             };
-            // An ACL for everybody also serves the clients that have their own ACLs on the topics.
-            let is_shared_only = name == WILDCARD && !admits_everybody;
             let uses_topic = has_own_acl || admits_everybody;
-            let is_client = uses_topic || (name != WILDCARD && prepared.may_use_only_groups(own));
-            if !is_client && !is_shared_only {
-                let may_be_super_user = is_super_user.unwrap_or(own.is_empty())
-                    && from.scram_users.is_some_and(|users| users.contains(name));
-                let is_provided_for =
-                    to.acls.is_none() || is_named_there || prepared.policy.is_super_user(&principal);
-                if may_be_super_user && !is_provided_for {
-                    add(GapCause::SuperUser, None, false);
-                }
-                continue;
-            }
-            // Each cluster has its own administrators.
-            if !has_own_acl && is_super_user == Some(true) {
+            let is_client =
+                uses_topic || is_super_user || (name != WILDCARD && prepared.may_use_only_groups(own));
+            // An ACL for everybody also serves the clients that have their own ACLs on the topics.
+            if !is_client && name != WILDCARD && self.is_of_other_team(own) {
                 continue;
             }
             let Some(lacking) = lacks(name, from, to, is_named_there) else { continue };
             // A user who may act as a node is probably a broker or an administrator.
             let is_application = has_own_acl && !is_mirror && !nodes.contains(name);
-            let is_named = |cause: GapCause| are_users_compared && uses_topic && cause == GapCause::ScramUser;
+            let is_named = |cause: GapCause| {
+                are_users_compared
+                    && cause == GapCause::ScramUser
+                    && (has_own_acl || (uses_topic && !is_super_user))
+            };
             for lack in lacking.into_iter().filter(|lack| is_client && !is_named(lack.cause)) {
                 add(lack.cause, None, lack.is_proven && is_application);
             }
             for grant in own.iter().copied().filter(|grant| self.is_lost(grant, &prepared)) {
-                if grant.resource_type == ResourceType::Cluster {
+                if grant.resource_type != ResourceType::Cluster {
+                    // The operator has chosen the rules that leave this ACL out.
+                    add(GapCause::Acl, Some(grant.clone()), false);
+                } else if is_client || name == WILDCARD {
                     // CREATE on the cluster also creates mirrors, which no client without credentials may do.
                     let is_public = [WILDCARD, ANONYMOUS].contains(&name);
                     // An ACL on all topics would close those that the clients use without one.
@@ -225,17 +235,15 @@ impl Comparison<'_> {
                         add(GapCause::CreateTopics, Some(denial), is_application);
                     }
                     add(GapCause::CreateTopics, Some(only_create(grant, resource)), is_application);
-                } else if is_client {
-                    // The operator has chosen the rules that leave this ACL out.
-                    add(GapCause::Acl, Some(grant.clone()), false);
                 }
             }
         }
-        if to.acls.is_some()
+        if direction == Direction::BackToKafka
+            && to.acls.is_some()
             && to.admission.allows_everyone == Some(false)
             && !is_excluded(self.configs, WILDCARD)
         {
-            gaps.extend(self.closed_topics(&open, &granted_there));
+            gaps.extend(self.closed_topics(&open));
         }
         gaps.sort_by_key(|gap| (!gap.is_proven, gap.cause));
         gaps
@@ -272,15 +280,8 @@ impl Comparison<'_> {
             .collect()
     }
 
-    /// Nothing tells who uses an open topic. So the gap is proven only if no ACL of the other cluster lets anybody in.
-    fn closed_topics(&self, open: &[&str], granted_there: &BTreeMap<&str, Vec<&Acl>>) -> Vec<ClientGap> {
-        let on_topics =
-            granted_there.values().flatten().copied().filter(|acl| acl.resource_type == ResourceType::Topic);
-        let (granted, any_acl) = (
-            indexed(on_topics.filter(|_| !open.is_empty()).cloned()),
-            Policy { allow_if_no_acl: true, ..Policy::default() },
-        );
-        let is_known = self.from.acls.is_some() && self.from.admission.allows_everyone == Some(true);
+    /// Nothing tells who uses an open topic, so these gaps are not proven.
+    fn closed_topics(&self, open: &[&str]) -> Vec<ClientGap> {
         let gap = |topic: &str| {
             let (resource, closed) = (Resource::Topic(topic), Policy::default());
             let acl = Acl::allow(EVERYBODY, Operation::All, resource);
@@ -290,11 +291,18 @@ impl Comparison<'_> {
             (!stays_open).then(|| ClientGap {
                 principal: EVERYBODY.into(),
                 cause: if self.from.acls.is_some() { GapCause::OpenTopic } else { GapCause::NoAuthorizer },
-                is_proven: is_known && any_acl.is_open(&granted, resource),
+                is_proven: false,
                 acl: Some(acl),
             })
         };
         open.iter().copied().filter_map(gap).collect()
+    }
+
+    /// Whether the principal has ACLs on topics, and none on one of the mirror's.
+    fn is_of_other_team(&self, grants: &[&Acl]) -> bool {
+        let mut on_topics =
+            grants.iter().filter(|grant| grant.resource_type == ResourceType::Topic).peekable();
+        on_topics.peek().is_some() && on_topics.all(|grant| fitting(grant, self.topics).next().is_none())
     }
 
     fn may_use_topic(&self, grants: &[&Acl], prepared: &Prepared) -> bool {
@@ -314,16 +322,14 @@ impl Comparison<'_> {
         }
         let closed = Policy::default();
         let is_refused = |operation: Operation, resource: Resource<'_>| {
-            [Operation::All, operation].contains(&grant.operation)
+            grant.fits_operation(operation)
                 && self.from.allows(&closed, grant, operation, resource)
                 && !self.to.allows(&prepared.policy, grant, operation, resource)
         };
         let differs_on = |resource: Resource<'_>| {
             grant.resource_type.operations().iter().any(|it| is_refused(*it, resource))
         };
-        // No ACL has this name, so it stands for the other names of a prefix or a wildcard.
-        let longer = format!("{}\0", grant.name);
-        let name = if grant.fits_name(&longer) { &*longer } else { &*grant.name };
+        let name = &sample_name(grant);
         match grant.resource_type {
             ResourceType::Topic => fitting(grant, self.topics)
                 .take(prepared.topics_per_acl)

@@ -157,14 +157,22 @@ fn the_acls_of_a_user_that_cannot_exist_raise_no_alarm() {
 }
 
 #[test]
-fn a_user_without_acls_may_be_a_super_user_if_kafka_has_any() {
-    let (users, acls) = (["app", "root", "shop"], [reads("shop")]);
-    let (file, standby) = (format!("{SCRAM}super.users=User:app\n"), Site::kagami(STANDBY, &users, &acls));
-    assert_eq!(gaps(&Site::kafka(&file, &users, &acls), &standby), ["User:app SuperUser"]);
-    assert!(gaps(&Site::kafka(SCRAM, &users, &acls), &standby).is_empty());
-    assert!(gaps(&Site::kagami(&file.replace("User:app", "User:x"), &users, &acls), &standby).is_empty());
-    let granted = Site::kagami(STANDBY, &users, &[reads("shop"), reads("app")]);
-    assert!(gaps(&Site::kafka(&file, &users, &acls), &granted).is_empty());
+fn a_named_super_user_must_be_able_to_authenticate_unless_it_is_a_node_of_both() {
+    let found = |file: &str, users: &[&str], named: &str, standby: &str| {
+        let mut kafka = Site::kafka(&format!("{file}super.users={named}\n"), users, &[]);
+        let standby = Site::kagami(&format!("{STANDBY}{standby}"), &[], &[]);
+        assert!(gaps(&kafka, &standby).is_empty());
+        let answer = ConfigMap::from([("mirror.acl.source.super.users".to_owned(), named.to_owned())]);
+        kafka.admission = kafka.admission.with_answers(&answer);
+        gaps(&kafka, &standby)
+    };
+    assert_eq!(found(SCRAM, &["app"], "User:app", ""), ["User:app ScramUser"]);
+    assert_eq!(found(SCRAM, &["root"], "User:root", ""), ["User:root ScramUser"]);
+    assert_eq!(found(CERTIFICATES, &[], "User:CN=app", ""), ["User:CN=app Certificate"]);
+    assert_eq!(found(STANDBY, &[], "User:CN=node", ""), ["User:CN=node Certificate"]);
+    assert!(found(STANDBY, &[], "User:CN=node", "super.users=User:CN=node").is_empty());
+    let inner = STANDBY.replace("INTERNAL:SSL", "INTERNAL:PLAINTEXT");
+    assert_eq!(found(&inner, &[], "User:ANONYMOUS", ""), ["User:ANONYMOUS Anonymous"]);
 }
 
 #[test]
@@ -206,32 +214,21 @@ fn a_principal_with_only_a_group_is_a_doubt_and_one_with_other_topics_is_none() 
 }
 
 #[test]
-fn an_open_topic_fails_only_if_it_is_known_to_be_open_and_the_standby_admits_nobody() {
-    let mut kafka = Site::kafka(&format!("{SCRAM}allow.everyone.if.no.acl.found=true\n"), &[], &[]);
-    let closed = Site::kagami(STANDBY, &[], &[]);
-    assert_eq!(gaps(&kafka, &closed), ["User:* OpenTopic"]);
-    kafka.admission = kafka.admission.clone().or_allowing_everyone(Some(true));
-    assert_eq!(gaps(&kafka, &closed), ["User:* OpenTopic!"]);
-    assert_eq!(gaps(&kafka, &Site::kagami(STANDBY, &[], &[reads("shop")])), ["User:* OpenTopic"]);
-    assert!(gaps_excluding(&kafka, &closed, r"\*").is_empty());
-    let for_all = [reads("*"), Acl::allow("User:*", Write, ORDERS)];
-    assert!(gaps(&kafka, &Site::kagami(STANDBY, &[], &for_all)).is_empty());
+fn an_open_topic_that_kafka_closes_is_named_before_the_return() {
     let open = Site::kagami(&format!("{STANDBY}allow.everyone.if.no.acl.found=true\n"), &[], &[]);
-    assert!(gaps(&kafka, &open).is_empty());
-
-    // Kafka no longer has the key, so the stored value is out of date.
-    kafka.admission = Site::kafka(SCRAM, &[], &[]).admission.or_allowing_everyone(Some(true));
-    assert!(gaps(&kafka, &closed).is_empty());
+    let told = |acls: &[Acl]| {
+        let kafka = Site::kafka(SCRAM, &[], acls);
+        compared(&open, &kafka, "nobody", |comparison| before_return(comparison, &KafkaTools::default()))
+    };
+    assert!(matches!(&told(&[reads("shop")])[..], [one] if one.detail.contains("no ACL on orders")));
+    assert!(told(&[reads("*"), Acl::allow("User:*", Write, ORDERS)]).is_empty());
 }
 
 #[test]
 fn a_kafka_without_security_fails_no_standby() {
     let kafka = Site { acls: None, ..Site::kafka("listeners=PLAINTEXT://k:1\n", &[], &[]) };
     assert!(gaps(&kafka, &Site { acls: None, ..Site::kagami("", &[], &[]) }).is_empty());
-    assert_eq!(
-        gaps(&kafka, &Site::kagami(STANDBY, &[], &[])),
-        ["User:ANONYMOUS Anonymous", "User:* NoAuthorizer"]
-    );
+    assert_eq!(gaps(&kafka, &Site::kagami(STANDBY, &[], &[])), ["User:ANONYMOUS Anonymous"]);
 }
 
 #[test]

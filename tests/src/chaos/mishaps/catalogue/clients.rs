@@ -3,8 +3,6 @@
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
-use common::process::clock::{Clock, SystemClock};
-use protocol::record_batch::BatchBuilder;
 use serde_json::Value;
 
 use super::Need::{Asynchronous, KafkaSource};
@@ -22,7 +20,7 @@ use crate::sites::{BERLIN, PARIS};
 
 /// No mapping rule of the set-up fits a common name with a comma, so the principal is the whole subject.
 const TILL: &str = "till,shop";
-/// No ACL of the set-up covers a topic or a group of this name.
+/// No ACL of the set-up covers a group of this name.
 const CONNECT: &str = "connect-offsets";
 const CLIENT_AUTH: &str = "listener.name.ssl.ssl.client.auth";
 const MAPPING_RULES: &str = "listener.name.ssl.ssl.principal.mapping.rules";
@@ -62,49 +60,12 @@ pub const MISHAPS: &[Mishap] = &[
         step!(|scene| {
             scene.users.insert("root", password("root"));
             scene.set_password(PARIS, "create", "root", &password("root")).await?;
-            scene.set_password(BERLIN, "create", "root", &password("root")).await
-        }),
-        step!(|scene| {
-            scene.grant("root", "--group shop- --pattern prefixed --operation read").await?;
-            scene.grant("root", &format!("{SHOP_TOPICS} --operation read")).await
-        }),
-    )
-    .noticed_within(20),
-    harmful(
-        "super-user-writes",
-        step!(|scene| {
-            scene.client(PARIS)?.create_topic(CONNECT, 1, 1, &[]).await?;
-            scene
-                .grant(
-                    "mirror",
-                    &format!("--topic {CONNECT} --operation read,describe-configs,alter-configs,alter"),
-                )
-                .await?;
-            when_accepted(
-                scene,
-                &format!("kagami mirror add --cluster berlin --mirror dr --topic {CONNECT}"),
-            )
-            .await?;
-            scene.further_clients.push(step!(|scene| write_as_root(&scene.berlin).await));
-            write_as_root(scene.paris.access()).await
-        }),
-        step!(|scene| grant_to_root(scene).await),
-    )
-    .needs(&[Asynchronous])
-    .noticed_within(20),
-    harmful(
-        "super-user-consumes",
-        step!(|scene| {
+            scene.set_password(BERLIN, "create", "root", &password("root")).await?;
             scene.further_clients.push(step!(|scene| commit_as_root(&scene.berlin).await));
-            commit_as_root(scene.paris.access()).await
+            scene.kagami(BERLIN, "mirror alter --mirror dr --config mirror.users.exclude=").await
         }),
-        step!(|scene| {
-            // Another application may read the topic, so the status names only the group.
-            scene
-                .kagami(BERLIN, &format!("acl add --principal User:root --topic {ORDERS} --operation read"))
-                .await?;
-            grant_to_root(scene).await
-        }),
+        // The printed command has done all.
+        step!(|scene| commit_as_root(&scene.berlin).await),
     )
     .noticed_within(20),
     harmful(
@@ -159,29 +120,9 @@ async fn add_till(scene: &mut Scene) -> Result<()> {
     scene.grant(r"'CN=till\,shop'", &format!("{SHOP_TOPICS} --operation read")).await
 }
 
-/// `root` is a super user only at production. With a certificate, it is in no list of users.
-async fn write_as_root(cluster: &Access) -> Result<()> {
-    let mut batch = BatchBuilder::new();
-    batch.push(SystemClock::new().now_ms(), None, Some(b"position".as_slice()), &[]);
-    let batch = batch.build();
-    eventually("a super user's write", LIMIT / 4, || async {
-        let produced = cluster.client(Protocol::Ssl, "root")?.produce(CONNECT, 0, batch.clone()).await?;
-        ensure!(produced.error_code == 0, "{}", error_name(produced.error_code));
-        Ok(Some(()))
-    })
-    .await
-}
-
+/// `root` is a super user only at production.
 async fn commit_as_root(cluster: &Access) -> Result<()> {
     GroupOffset { group: CONNECT, topic: ORDERS }.commit(cluster.client(Protocol::Ssl, "root")?, 1, -1).await
-}
-
-/// The operator finds out who the application is, and completes the printed commands.
-async fn grant_to_root(scene: &Scene) -> Result<()> {
-    for line in scene.advised.iter().filter(|line| line.contains("=PRINCIPAL")) {
-        scene.operator.succeed(&line.replace("=PRINCIPAL", "=User:root")).await?;
-    }
-    Ok(())
 }
 
 async fn create_topic_as_shop(scene: &Scene) -> Result<()> {

@@ -1,14 +1,13 @@
-//! Applications that no ACL of the source names, the protocols of their listeners, and false alarms about both.
+//! Applications that need no ACL at the source, the protocols of their listeners, and false alarms about both.
 
 use anyhow::{Result, ensure};
 use common::security::acl::{Acl, Operation, Resource};
 use kagami_tests::acls::{self, SASL, kagami, small_cluster};
 use kagami_tests::eventually::eventually;
 use kagami_tests::group_offset::GroupOffset;
-use kagami_tests::remedy::{await_command, await_repair, paste, try_paste};
+use kagami_tests::remedy::{await_command, await_repair, paste};
 use kagami_tests::secured::mirror::SCRAM_512;
 use kagami_tests::secured::{Access, Secured, SecuredSpec};
-use protocol::record_batch::BatchBuilder;
 use serde_json::Value;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -16,6 +15,7 @@ use super::clients::await_answer;
 use crate::support::{LIMIT, batch, slots};
 
 const CODE: &str = "used_without_acl";
+const OPENNESS: &str = "source_allows_everyone";
 const OPEN: (&str, &str) = ("allow.everyone.if.no.acl.found", "true");
 const BILLING: GroupOffset<'static> = GroupOffset { group: "billing", topic: "orders" };
 
@@ -47,7 +47,8 @@ async fn run_application(cluster: &Access) -> Result<()> {
 
 /// Waits until the status has exactly these codes among its warnings about applications.
 async fn await_warnings(here: &Access, wanted: &[&str]) -> Result<()> {
-    const CODES: [&str; 5] = ["clients_in_doubt", "not_checked", "protocol_missing", CODE, "users_differ"];
+    const CODES: [&str; 6] =
+        ["clients_in_doubt", "not_checked", "protocol_missing", OPENNESS, CODE, "users_differ"];
     eventually(&format!("the warnings {wanted:?}"), LIMIT, || async {
         let status: Value = serde_json::from_str(&kagami(here, "status -o json").await?)?;
         let has =
@@ -58,50 +59,80 @@ async fn await_warnings(here: &Access, wanted: &[&str]) -> Result<()> {
     .await
 }
 
-async fn grant_as_advised(here: &Access) -> Result<()> {
-    for words in [
-        "--operation=WRITE",
-        "--group=billing",
-        "--topic=orders --pattern=LITERAL --principal=PRINCIPAL --host='*' --operation=READ",
+/// The application has used nothing at the source. After the failover it works, and is no administrator.
+async fn fail_over(here: &Access) -> Result<()> {
+    await_warnings(here, &[]).await?;
+    await_answer(here, 0, "yes", &[]).await?;
+    for line in [
+        "mirror failover --all --yes",
+        "mirror alter --mirror dr --config mirror.groups.exclude=x",
+        "acl add --cluster --principal User:alice --operation all",
+        "topic alter --topic __mirror_state --config retention.ms=1",
     ] {
-        let line = await_command(here, CODE, words).await?;
-        ensure!(try_paste(&line).await?.code != 0, "the placeholder has passed for a principal: {line}");
-        paste(&line.replace("PRINCIPAL", "User:alice")).await?;
+        let told = here.kagami("alice", &Vec::from_iter(line.split(' '))).await?;
+        ensure!(told.code == 1, "{line}: {told:?}");
     }
-    Ok(())
+    kagami(here, "mirror failover --all --yes").await?;
+    run_application(here).await
 }
 
 #[tokio::test]
-async fn an_application_that_is_a_super_user_is_named_by_its_use_and_runs_after_the_advice() -> Result<()> {
+async fn a_super_user_is_a_doubt_until_it_has_the_advised_acls_or_is_excluded() -> Result<()> {
     let source = small_cluster().with("super.users", "User:admin;User:broker;User:alice");
-    let (source, here, _room) = mirror(source, small_cluster()).await?;
-    let mut old = BatchBuilder::new();
-    old.push(1_000_000_000_000, None, Some(b"old".as_slice()), &[]);
-    write(&source, "admin", old.build()).await?;
-    here.client(SASL, "admin")?.await_offset("orders", 0, kagami_tests::client::LATEST, 1, LIMIT).await?;
+    let (_source, here, _room) = mirror(source, small_cluster()).await?;
+    // An ACL for all that it has used so far proves nothing.
+    kagami(&here, "acl add --topic orders --principal User:alice --operation all").await?;
+    for (key, value) in [("mirror.users.exclude", "alice"), ("mirror.acl.check.exclude", ".*")] {
+        await_answer(&here, 0, "unknown", &[CODE, "User:alice is a super user of the source"]).await?;
+        kagami(&here, &format!("mirror alter --mirror dr --config {key}={value}")).await?;
+        await_answer(&here, 0, "yes", &[]).await?;
+        kagami(&here, &format!("mirror alter --mirror dr --config {key}=")).await?;
+    }
+    paste(&await_command(&here, CODE, "--transactional-id='*'").await?).await?;
     await_answer(&here, 0, "yes", &[]).await?;
 
-    run_application(&source).await?;
-    await_answer(&here, 0, "unknown", &[CODE, "no ACL allows WRITE", "group billing has offsets"]).await?;
-    kagami(&here, "mirror alter --mirror dr --config mirror.acl.check.exclude=orders,bill.*").await?;
-    await_answer(&here, 0, "yes", &[]).await?;
-    kagami(&here, "mirror alter --mirror dr --config mirror.acl.check.exclude=").await?;
-    // Another application's permission on the topic does not help this group.
-    kagami(&here, "acl add --topic orders --principal User:shop --operation read").await?;
-    grant_as_advised(&here).await?;
+    let denial = "--group billing --principal User:* --operation read --permission deny";
+    kagami(&here, &format!("acl add {denial}")).await?;
+    await_answer(&here, 0, "unknown", &["No ACL overrides this cluster's DENY User:*"]).await?;
+    kagami(&here, &format!("acl remove {denial}")).await?;
     await_answer(&here, 0, "yes", &[]).await?;
     kagami(&here, "mirror failover --all --yes").await?;
     run_application(&here).await
 }
 
 #[tokio::test]
-async fn the_doubt_about_a_source_without_an_authorizer_ends_with_the_acls_of_its_applications() -> Result<()>
-{
-    let (source, here, _room) = mirror(SecuredSpec::new(1, 1), small_cluster()).await?;
-    run_application(&source).await?;
-    await_warnings(&here, &["clients_in_doubt", CODE]).await?;
-    grant_as_advised(&here).await?;
-    await_warnings(&here, &[]).await
+async fn a_source_without_an_authorizer_is_a_doubt_until_the_advised_acls_admit_everybody() -> Result<()> {
+    let (_source, here, _room) = mirror(SecuredSpec::new(1, 1), small_cluster()).await?;
+    kagami(&here, "acl add --topic orders --principal User:bob --operation read,write").await?;
+    await_answer(&here, 0, "unknown", &[CODE, "the source has no authorizer"]).await?;
+    paste(&await_command(&here, CODE, "--group='*'").await?).await?;
+    fail_over(&here).await
+}
+
+#[tokio::test]
+async fn a_source_that_allows_everyone_is_a_doubt_until_the_standby_has_that_key() -> Result<()> {
+    let source = small_cluster().with(OPEN.0, OPEN.1).with("super.users", "User:admin;User:broker;User:bob");
+    let (mut source, mut here, _room) = mirror(source, small_cluster()).await?;
+    acls::set(&source, &[Acl::allow("User:alice", Operation::Read, Resource::Group("audit"))]).await?;
+    await_answer(&here, 0, "unknown", &[OPENNESS]).await?;
+    paste(&await_command(&here, OPENNESS, "--cluster").await?).await?;
+    // An ACL on all groups would lock the application out of `billing`.
+    paste(&await_command(&here, CODE, "--group=audit").await?).await?;
+    await_warnings(&here, &[OPENNESS]).await?;
+
+    // The doubt outlasts the source, and the broker that has found it.
+    source.cluster.kill(1)?;
+    here.cluster.stop(1)?;
+    here.cluster.start_node(1)?;
+    await_warnings(&here, &[OPENNESS]).await?;
+    source.cluster.start_node(1)?;
+
+    for id in [here.cluster.brokers(), here.cluster.controllers()].concat() {
+        here.cluster.set_properties(id, &[OPEN])?;
+        here.cluster.stop(id)?;
+        here.cluster.start_node(id)?;
+    }
+    fail_over(&here).await
 }
 
 #[tokio::test]
