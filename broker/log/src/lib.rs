@@ -78,6 +78,7 @@ pub use error::{AppendError, LogError, ReadError, RecordError};
 pub use log::{Log, OpenState};
 pub use manager::directory::{LogDirectory, LogDirectoryFailure};
 pub use manager::future::{CopyStep, MoveError, is_movable};
+pub use manager::hosted::HostedLogs;
 pub use manager::placement::Disk;
 pub use manager::reserve::RoomFor;
 pub use manager::{FoundLog, LogManager, LogManagerConfig, LogPlacement, PendingCut};

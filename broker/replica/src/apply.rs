@@ -8,7 +8,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use broker_log::invariant::{check, decides_wrongly};
-use broker_log::{FoundLog, LogError, LogPlacement, PendingCut};
+use broker_log::{FoundLog, HostedLogs, LogError, LogPlacement, PendingCut};
 use broker_metadata::MetadataSubscriber;
 use common::ids::*;
 use common::metadata::local_changes::LocalReplica;
@@ -158,6 +158,7 @@ impl ReplicaManager {
             }
         }
         let made = self.make_partitions(&missing, image);
+        self.log_manager.note_hosted(missing.iter().map(|(replica, _)| replica.id));
         let ids = Vec::from_iter(made.iter().map(|partition| partition.id()));
         self.partitions.write().extend(ids.iter().copied().zip(made));
         self.context.due.add(&ids);
@@ -178,14 +179,23 @@ impl ReplicaManager {
             && !registration.elr.contains(&self.broker_id())
     }
 
+    /// A broker that has lost a log registers as after an unclean stop. If its replica was the last leader or eligible,
+    /// the controller then lists the replica here.
+    fn was_counted_on(&self, replica: &LocalReplica) -> bool {
+        replica.partition.registration.last_known_elr.contains(&self.broker_id())
+    }
+
     fn make_partitions(
         &self,
         missing: &[(&LocalReplica, TopicSettings)],
         image: &MetadataImage,
     ) -> Vec<Arc<Partition>> {
+        let may_be_lost = missing.iter().any(|(replica, _)| self.was_counted_on(replica));
+        let hosted = &if may_be_lost { self.log_manager.hosted_logs() } else { HostedLogs::default() };
         let make = |chunk: &[(&LocalReplica, TopicSettings)]| -> Vec<Arc<Partition>> {
-            let opened =
-                chunk.iter().map(|(replica, settings)| (*replica, self.make(replica, settings, image)));
+            let opened = chunk
+                .iter()
+                .map(|(replica, settings)| (*replica, self.make(replica, settings, image, hosted)));
             let logged = opened.filter_map(|(replica, made)| match made {
                 Ok(partition) => Some(partition),
                 Err(error) => {
@@ -215,6 +225,7 @@ impl ReplicaManager {
         replica: &LocalReplica,
         settings: &TopicSettings,
         image: &MetadataImage,
+        hosted: &HostedLogs,
     ) -> Result<Arc<Partition>, LogError> {
         // Before the topic's config reaches the log, because a cleaner must not touch a log with ranges.
         if let Some(tier) = image.tier(replica.id)
@@ -233,9 +244,7 @@ impl ReplicaManager {
             topic_record: replica.topic.created_at,
             directory: directory.filter(|directory| !directory.is_zero()),
             config: settings.log.clone(),
-            // A broker that has lost a log registers as after an unclean stop. If its replica was the last leader or
-            // eligible, the controller lists the replica here.
-            is_counted_on: registration.last_known_elr.contains(&self.broker_id()),
+            is_counted_on: self.was_counted_on(replica) && hosted.may_have(replica.id),
         };
         let now_ms = self.context.clock.now_ms();
         let may_begin_anew = self.may_begin_anew(replica);

@@ -8,4 +8,5 @@ mod d09_topic_of_the_same_id;
 mod d11_log_start;
 pub mod every_file;
 mod log_dir_moves;
+mod never_made;
 mod scrub;

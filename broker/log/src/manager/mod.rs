@@ -8,6 +8,7 @@
 pub(super) mod checkpoints;
 pub(super) mod directory;
 pub(super) mod future;
+pub(super) mod hosted;
 mod lost_base;
 pub(super) mod partition_metadata;
 pub(super) mod placement;
@@ -21,7 +22,7 @@ use std::collections::HashMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use common::ids::{
     BrokerEpoch, CutId, DirectoryId, MetadataOffset, Offset, TopicIdPartition, TopicPartition,
@@ -106,6 +107,7 @@ pub struct LogManager {
     pub(super) preferred: Mutex<HashMap<TopicPartition, DirectoryId>>,
     pub scrub_progress: Mutex<ScrubProgress>,
     placing: Mutex<()>,
+    has_noted_hosted: AtomicBool,
     previous_broker_epoch: Option<BrokerEpoch>,
     clean_shutdown: bool,
 }
@@ -137,6 +139,7 @@ impl LogManager {
             preferred: Mutex::default(),
             scrub_progress: Mutex::default(),
             placing: Mutex::default(),
+            has_noted_hosted: AtomicBool::new(false),
             previous_broker_epoch: opened.previous_broker_epoch,
             clean_shutdown: opened.clean_shutdown,
         };

@@ -416,7 +416,10 @@ async fn a_last_leader_without_its_log_tells_of_the_loss_until_it_is_in_sync_aga
         vec![Cluster::change(0, change)]
     };
     let is_new = |broker: i32| cluster.partition(broker, 0).log_end_without_leader().expect("told").is_new;
-    // Both brokers start without a log, and the metadata knows no directory of theirs.
+    // Both brokers start without a log, and the metadata knows no directory of theirs. The first has a new disk.
+    for directory in cluster.broker(1).replicas.log_manager().directories() {
+        std::fs::remove_file(directory.path().join("hosted-logs")).expect("the list of its logs");
+    }
     cluster.commit_silently(cluster.topic_records(1));
     cluster.commit_silently(led_by(None));
     cluster.load_snapshot(1);
