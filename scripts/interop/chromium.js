@@ -10,8 +10,10 @@ const folder = process.argv.at(-1);
 const LIMIT_MS = 60000;
 
 const options = new chrome.Options().setChromeBinaryPath(process.env.CHROMIUM);
-options.addArguments("--headless=new", "--no-sandbox", "--disable-dev-shm-usage", "--disable-gpu", "--no-proxy-server");
-options.addArguments("--window-size=1280,1200");
+options.addArguments("--headless=new", "--disable-dev-shm-usage", "--disable-gpu", "--no-proxy-server");
+options.addArguments("--disable-quic", "--no-first-run", "--disable-background-networking");
+options.addArguments("--disable-component-update", "--disable-sync", "--window-size=1280,1200");
+if (process.getuid() === 0) options.addArguments("--no-sandbox");
 options.setAcceptInsecureCerts(true);
 const browser = chrome.Driver.createSession(options, new chrome.ServiceBuilder(process.env.CHROMEDRIVER).build());
 
@@ -40,6 +42,22 @@ async function inspect(name) {
   await browser.executeScript("follow()");
 }
 
+// At a phone's width, no cell may need scrolling sideways.
+async function inspectOnPhone(name) {
+  const phone = { width: 390, height: 1400, deviceScaleFactor: 1, mobile: true };
+  await browser.sendDevToolsCommand("Emulation.setDeviceMetricsOverride", phone);
+  const hidden = await browser.executeScript(`return [...document.querySelectorAll("tbody tr > *")]
+    .filter((cell) => cell.getBoundingClientRect().right > 390).map((cell) => cell.innerText)`);
+  assert.deepEqual(hidden, [], `${name} hides ${hidden}`);
+  await inspect(`${name}-phone`);
+  await browser.sendDevToolsCommand("Emulation.clearDeviceMetricsOverride", {});
+}
+
+async function updates() {
+  const before = await textOf("#updated");
+  await holds(async () => (await textOf("#updated")) !== before, "an update");
+}
+
 async function tabTo(selector) {
   for (let presses = 0; presses < 30; presses++) {
     await type(Key.TAB);
@@ -62,4 +80,4 @@ async function run(steps) {
   }
 }
 
-module.exports = { browser, click, count, holds, inspect, run, shows, tabTo, textOf, type };
+module.exports = { browser, click, count, holds, inspect, inspectOnPhone, run, shows, tabTo, textOf, type, updates };

@@ -43,11 +43,12 @@ async function keepsTheLastKnownState() {
 async function failsOverWithAFence() {
   await click("Fail over …");
   await shows("comes from the controllers");
-  assert.equal(await count("[type=checkbox]:not(:checked)"), 2);
-  await tabTo("[name=fence_source]");
-  await type(Key.SPACE);
-  // The tick must outlive an update.
+  assert.equal(await count("[type=checkbox]:not(:checked)"), 1);
+  await tabTo("[name=fence_source][value='']:checked");
+  await type(Key.ARROW_DOWN);
+  // The choice must outlive an update.
   await changes("#updated");
+  assert.equal(await count("[name=fence_source][value=true]:checked"), 1);
   await inspect("failover-through-controllers");
   await browser.findElement(By.name("typed")).sendKeys("dr", Key.ENTER);
   await shows("Not writable yet");

@@ -50,6 +50,8 @@ backups=(/var/backups/kagami/*.snapshot)
 [ ${#backups[@]} = 2 ]
 run console ExecStart >/tmp/console.log 2>&1 &
 until grep -qs 'http://127.0.0.1' /tmp/console.log; do kill -0 $!; sleep 0.1; done
+grep -q token= /var/lib/kagami/console-address
+if grep token= /tmp/console.log; then false; fi
 
 echo 'broker.rack=mine' >>/etc/kagami/broker.properties
 dpkg --install /new.deb >/dev/null

@@ -48,9 +48,10 @@ impl Access {
         format!("kagami-{}", self.port)
     }
 
+    /// With `Strict`, a link from a wiki would arrive without the session. No GET changes anything.
     pub fn cookie(&self, session: &Secret) -> String {
         let secure = if self.has_tls { "; Secure" } else { "" };
-        format!("{}={}; Path=/; HttpOnly; SameSite=Strict{secure}", self.cookie_name(), session.expose())
+        format!("{}={}; Path=/; HttpOnly; SameSite=Lax{secure}", self.cookie_name(), session.expose())
     }
 
     /// The values of this console's cookie in a header.

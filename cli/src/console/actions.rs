@@ -15,8 +15,8 @@ use serde::Deserialize;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
-use super::pages::failover::{Done, Run, name_to_type};
-use super::pages::{address, mirrors_in};
+use super::pages::failover::{Done, FenceChoice, Run, name_to_type};
+use super::pages::{address, card_address, mirrors_in};
 use super::reading::source_name;
 use super::server::refusal;
 use super::view::View;
@@ -43,7 +43,7 @@ pub struct Action {
     typed: String,
     /// The length of a pause. 0: the pause has no end.
     minutes: u16,
-    fence_source: bool,
+    fence_source: FenceChoice,
     accept_fewer_replicas: bool,
     accept_two_writers: bool,
 }
@@ -86,7 +86,7 @@ async fn pause_or_resume(watched: &Watched, action: &Action) -> Result<String, F
         pause::resume(&mut session, &action.mirror, &Command::new("resume").in_console()).await?;
     }
     watched.next_look().await;
-    Ok("/".to_owned())
+    Ok(card_address(&action.cluster, &action.mirror))
 }
 
 /// The failover has a task of its own, so that it goes on when the browser goes away. A second click joins it,
@@ -97,8 +97,7 @@ async fn begin_failover(view: &Arc<View>, watched: &Watched, action: &Action) ->
         return Err(Failure::refused(format!("{} has not reported a mirror {unknown}.", action.cluster)));
     }
     let choices = Choices {
-        fence_source: action.fence_source,
-        no_fence_source: false,
+        fence: action.fence_source.into(),
         fewer_replicas: action.accept_fewer_replicas,
         two_writers: action.accept_two_writers,
     };
@@ -156,6 +155,7 @@ async fn fail_over(
                 keeping,
                 source,
                 fences_source: done.fences_source(),
+                was_writable: done.was_writable(),
                 blocked,
                 here,
             })

@@ -1,6 +1,8 @@
 //! Two tasks beside the status polling, so that they never delay it. One lists a cluster's running operations, such as
 //! a failover. The other finds out whether a mirror's source is Kafka or Kagami, which decides how to fail back.
+//! It also asks the source of a paused mirror whether it runs, because that mirror does not.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use common::metadata::operations::STORED_OPERATIONS_LEVEL;
@@ -51,22 +53,30 @@ async fn running(watched: &Watched, kept: &mut Option<Session>) -> Result<Vec<De
 }
 
 /// Each source is asked until it has answered once. So the console still knows the product when the source is dead.
-pub async fn identify_sources(view: &View, watched: &Watched) {
+pub async fn ask_sources(view: &View, watched: &Watched) {
     loop {
-        let (seen, mut pause) = (watched.seen(), INTERVAL);
+        let (seen, mut pause, mut answers) = (watched.seen(), INTERVAL, BTreeMap::new());
         for mirror in &seen.status.mirrors {
-            let (None, Some(id)) = (seen.product_of(mirror), &mirror.described.source_cluster_id) else {
+            let is_wanted = seen.product_of(mirror).is_none() || mirror.described.pause.is_some();
+            let id = mirror
+                .described
+                .source_cluster_id
+                .as_deref()
+                .filter(|id| is_wanted && !answers.contains_key(*id));
+            let Some((id, site)) = id.and_then(|id| Some((id, view.source_of(&mirror.described)?))) else {
                 continue;
             };
-            let Some(site) = view.source_of(&mirror.described) else { continue };
-            match Box::pin(product_at(&site, id)).await {
+            let product = Box::pin(product_at(&site, id)).await;
+            answers.insert(id.to_owned(), product.is_some());
+            match product {
                 Some(product) => watched.note(|seen| {
-                    seen.products.insert(id.to_string(), product);
+                    seen.products.insert(id.to_owned(), product);
                 }),
                 None => pause = SOURCE_PAUSE,
             }
         }
         drop(seen);
+        watched.note(|seen| seen.source_answers = answers);
         sleep(pause).await;
     }
 }

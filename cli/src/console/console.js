@@ -4,17 +4,14 @@
 // A preview takes some seconds while a broker hangs.
 const STALE_AFTER_MS = 15000;
 
-function isSelected(node) {
-  const selection = getSelection();
-  return !selection.isCollapsed && selection.containsNode(node, true);
-}
-
-// Changes only what differs. So the focus stays, and a screen reader hears only news.
-function patch(old, fresh) {
+// Changes only what differs. So the focus stays, and a screen reader hears only news. The text in the range `selected`
+// stays too.
+function patch(old, fresh, selected) {
+  if (old.isEqualNode(fresh)) return;
   if (old.nodeName !== fresh.nodeName || old.dataset?.keep !== fresh.dataset?.keep) {
     old.replaceWith(fresh.cloneNode(true));
   } else if (old.nodeType === Node.TEXT_NODE) {
-    if (old.data !== fresh.data && !isSelected(old)) old.data = fresh.data;
+    if (!selected?.intersectsNode(old)) old.data = fresh.data;
   } else if (!old.dataset.keep) {
     for (const { name } of [...old.attributes]) {
       if (!fresh.hasAttribute(name)) old.removeAttribute(name);
@@ -23,7 +20,7 @@ function patch(old, fresh) {
       if (old.getAttribute(name) !== value) old.setAttribute(name, value);
     }
     fresh.childNodes.forEach((child, index) => {
-      if (old.childNodes[index]) patch(old.childNodes[index], child);
+      if (old.childNodes[index]) patch(old.childNodes[index], child, selected);
       else old.append(child.cloneNode(true));
     });
     while (old.childNodes.length > fresh.childNodes.length) old.lastChild.remove();
@@ -55,7 +52,10 @@ function take(event) {
   const template = document.createElement("template");
   template.innerHTML = event.data;
   for (const part of template.content.children) parts.set(part.id, part);
-  for (const [id, part] of parts) patch(document.getElementById(id), part);
+  // Only once, because each look at the selection after a change makes the browser lay the whole page out again.
+  const selection = getSelection();
+  const selected = selection.isCollapsed ? null : selection.getRangeAt(0);
+  for (const [id, part] of parts) patch(document.getElementById(id), part, selected);
   guardButtons();
   showStale(false);
   expectEvent();

@@ -25,7 +25,10 @@ mod surveys;
 mod view;
 mod watching;
 
+use std::fs::{self, File};
+use std::io::Write as _;
 use std::net::SocketAddr;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -91,6 +94,9 @@ pub struct ConsoleCommand {
     /// A host name under which browsers reach the console. May be repeated.
     #[arg(long, value_name = "NAME")]
     host: Vec<String>,
+    /// Write the address into this file, which only this user can read, and print it without its token.
+    #[arg(long, value_name = "FILE")]
+    address_file: Option<PathBuf>,
 }
 
 /// Whom a request acts as.
@@ -189,6 +195,13 @@ fn read(path: &Path) -> Result<String, Failure> {
         .map_err(|error| Failure::usage(format!("{}: {error}", path.display())))
 }
 
+/// A new file takes the place of the old one, which others may be able to read.
+fn write_privately(path: &Path, text: &str) -> std::io::Result<()> {
+    let next = path.with_added_extension(Uuid::new_v4().simple().to_string());
+    File::options().write(true).create_new(true).mode(0o600).open(&next)?.write_all(text.as_bytes())?;
+    fs::rename(&next, path).inspect_err(|_| drop(fs::remove_file(&next)))
+}
+
 fn random() -> Secret {
     Secret::new(Uuid::new_v4().simple().to_string())
 }
@@ -206,7 +219,7 @@ pub async fn run(command: ConsoleCommand) -> Result<(), Failure> {
     let access = Access { key, session: random(), hosts, port: bound.port(), has_tls: tls.is_some() };
     let (view, observers) = View::open(sites, None).await?;
     let view = Arc::new(view);
-    announce(&access, &place)?;
+    announce(&access, &place, command.address_file.as_deref())?;
     let console = Arc::new(Console {
         access,
         is_read_only: command.read_only,
@@ -218,7 +231,7 @@ pub async fn run(command: ConsoleCommand) -> Result<(), Failure> {
     let renewals = certificate::follow_files(tls.clone());
     let looking = view.clusters.iter().zip(observers);
     let looking = join_all(looking.map(|(watched, observer)| view.follow(watched, observer)));
-    let sources = join_all(view.clusters.iter().map(|watched| background::identify_sources(&view, watched)));
+    let sources = join_all(view.clusters.iter().map(|watched| background::ask_sources(&view, watched)));
     let entrance =
         tls.map_or_else(|| Entrance::plaintext("console"), |tls| Entrance::with_tls("console", tls));
     tokio::select! {
@@ -230,12 +243,25 @@ pub async fn run(command: ConsoleCommand) -> Result<(), Failure> {
     }
 }
 
-fn announce(access: &Access, place: &str) -> Result<(), Failure> {
-    let address = match &access.key {
-        Key::Token(token) => format!("{}://{place}/?token={}", access.scheme(), token.expose()),
-        Key::Password(_) | Key::OwnUser => format!("{}://{place}/", access.scheme()),
+fn announce(access: &Access, place: &str, file: Option<&Path>) -> Result<(), Failure> {
+    let bare = format!("{}://{place}/", access.scheme());
+    let whole = match &access.key {
+        Key::Token(token) => format!("{bare}?token={}", token.expose()),
+        Key::Password(_) | Key::OwnUser => bare.clone(),
+    };
+    let address = match file {
+        Some(path) => {
+            write_privately(path, &format!("{whole}\n"))
+                .map_err(|error| Failure::usage(format!("--address-file: {}: {error}", path.display())))?;
+            println!("The console runs at {bare}. Open the address in {}.", path.display());
+            bare
+        }
+        None => {
+            println!("Open {whole}");
+            whole
+        }
     };
     interrupt::last_line("the console has ended. A failover that has begun goes on".to_owned());
-    println!("Open {address}\nCtrl-C ends the console.");
+    println!("Ctrl-C ends the console.");
     if output::is_json() { output::print_json(&json!({ "address": address })) } else { Ok(()) }
 }

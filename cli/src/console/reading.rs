@@ -19,6 +19,7 @@ use crate::admin::gather::DescribedPartition;
 use crate::admin::gather::describe_visible;
 use crate::admin::history;
 use crate::failure::Failure;
+use crate::mirror::failover::source_fence::Fence;
 use crate::mirror::{Selection, failover};
 use crate::runbook;
 use crate::status::observe::now_ms;
@@ -150,21 +151,22 @@ async fn preview(watched: &Watched, wish: &Wish, token: Option<&str>) -> Option<
         if are_several && !watched.seen().last_known.contains_key(&mirror) {
             return None;
         }
-        asked.push(outlook(watched, mirror));
+        asked.push(outlook(watched, mirror, wish.fence_source.into()));
     }
     let outlooks = join_all(asked).await;
     Some(pages::failover::question(wish, &source, &outlooks, token, now_ms()))
 }
 
-async fn outlook(watched: &Watched, mirror: String) -> (String, Result<Outlook, String>) {
+async fn outlook(watched: &Watched, mirror: String, fence: Fence) -> (String, Result<Outlook, String>) {
     let source = source_name(watched, &mirror);
     let asked = async {
         let mut session = watched.answering_session(PREVIEW_LIMIT).await?;
         let preview = failover::preview(&mut session, &mirror, &Selection::all()).await;
-        preview.map(|preview| (preview, session.are_controllers()))
+        preview.map(|preview| (preview.with_fence(fence), session.are_controllers()))
     };
     let outlook = asked.await.map_err(|why| why.to_string()).map(|(preview, is_from_controllers)| Outlook {
         is_from_controllers,
+        is_writable: preview.is_done(),
         needs_witness: preview.claim.needs_witness,
         source: preview.source_lines(&source),
         headline: preview.headline(&source, watched.site.name()),

@@ -56,6 +56,8 @@ pub struct Seen {
     pub reopened_ms: BTreeMap<String, i64>,
     /// By the cluster id of each source that has answered the console.
     pub products: BTreeMap<String, Product>,
+    /// By the cluster id of each source that the console has just asked: whether it has answered.
+    pub source_answers: BTreeMap<String, bool>,
     /// The operations that run, or why they are not known.
     pub operations: Result<Vec<DescribedOperation>, String>,
 }
@@ -74,6 +76,7 @@ impl Seen {
             takeovers: BTreeMap::new(),
             reopened_ms: BTreeMap::new(),
             products: BTreeMap::new(),
+            source_answers: BTreeMap::new(),
             operations: Ok(Vec::new()),
         };
         seen.take_from_brokers(status);
@@ -82,6 +85,21 @@ impl Seen {
 
     pub fn product_of(&self, mirror: &MirrorStatus) -> Option<Product> {
         self.products.get(mirror.described.source_cluster_id.as_deref()?).copied()
+    }
+
+    /// For a paused mirror. `None`: the console has not asked its source.
+    pub fn hears_source_of(&self, mirror: &MirrorStatus) -> Option<bool> {
+        self.source_answers.get(mirror.described.source_cluster_id.as_deref()?).copied()
+    }
+
+    pub fn has_lost_source_of(&self, mirror: &MirrorStatus) -> bool {
+        match mirror.condition() {
+            // A source that has never answered the console may only be out of its reach.
+            Condition::Paused => {
+                self.hears_source_of(mirror) == Some(false) && self.product_of(mirror).is_some()
+            }
+            other => other == Condition::SourceSilent,
+        }
     }
 
     pub fn has_quorum(&self) -> bool {
@@ -154,6 +172,7 @@ impl Seen {
             self.cluster_id.clone_from(&own.cluster_id);
         }
         self.products.clone_from(&own.products);
+        self.source_answers.clone_from(&own.source_answers);
     }
 
     /// A chart covers all topics of its mirror, so only a visitor who sees them all gets its past.

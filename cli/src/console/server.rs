@@ -15,7 +15,7 @@ use common::network::http::text_of;
 use common::security::Secret;
 use common::words::visible;
 use serde::Deserialize;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::access::Key;
 use super::pages::{self, Page, Wish};
@@ -24,6 +24,8 @@ use super::{Console, Visitor, actions, reading, sign_in};
 
 const LARGEST_FORM_BYTES: usize = 4_096;
 const LOGIN_PAUSE: Duration = Duration::from_millis(300);
+/// Far below the time after which a page counts as out of date.
+const LONGEST_REST: Duration = Duration::from_secs(3);
 /// These paths tell nothing of a cluster.
 const PUBLIC: [&str; 4] = ["/console.css", "/console.js", "/icon.svg", "/login"];
 const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; connect-src 'self'; \
@@ -73,7 +75,7 @@ fn intercept(console: &Console, request: &mut Request) -> Option<Response> {
     if let Err(why) = access.check_place(text_of(headers, header::HOST), text_of(headers, header::ORIGIN)) {
         return Some(refusal(StatusCode::FORBIDDEN, why));
     }
-    let token = uri.query().and_then(|query| query.strip_prefix("token="));
+    let token = uri.query().unwrap_or_default().split('&').find_map(|pair| pair.strip_prefix("token="));
     if request.method() == Method::GET && token.is_some_and(|token| access.is_token(token)) {
         return Some(welcome(console, &access.session));
     }
@@ -84,19 +86,19 @@ fn intercept(console: &Console, request: &mut Request) -> Option<Response> {
         request.extensions_mut().insert(visitor);
         return None;
     }
+    let trouble =
+        (request.method() == Method::POST).then_some("Your session has ended. Nothing was changed.");
     Some(match access.key {
-        Key::OwnUser if wants_events(headers) => {
+        _ if wants_events(headers) => {
             Sse::new(futures::stream::iter([Ok::<_, Infallible>(signed_out())])).into_response()
         }
-        Key::OwnUser => {
-            let was_form = request.method() == Method::POST;
-            let trouble = was_form.then_some("Your session has ended. Nothing was changed.");
-            answer(StatusCode::FORBIDDEN, &pages::sign_in(Some(""), trouble))
-        }
-        Key::Password(_) => answer(StatusCode::FORBIDDEN, &pages::sign_in(None, None)),
-        Key::Token(_) => {
-            refusal(StatusCode::FORBIDDEN, "Open the address that `kagami console` printed at its start.")
-        }
+        Key::OwnUser => answer(StatusCode::FORBIDDEN, &pages::sign_in(Some(""), trouble)),
+        Key::Password(_) => answer(StatusCode::FORBIDDEN, &pages::sign_in(None, trouble)),
+        Key::Token(_) => refusal(
+            StatusCode::FORBIDDEN,
+            "Open the address with the token. `kagami console` makes a new one at each start, and prints it or writes it \
+             into its --address-file.",
+        ),
     })
 }
 
@@ -156,8 +158,14 @@ async fn show(
     Query(wish): Query<Wish>,
 ) -> Response {
     if wants_events(&headers) {
-        let follower =
-            Follower { cookies: cookies(&console, &headers), console, uri, wish, sent: String::new() };
+        let follower = Follower {
+            cookies: cookies(&console, &headers),
+            console,
+            uri,
+            wish,
+            sent: String::new(),
+            took: Duration::ZERO,
+        };
         return Sse::new(futures::stream::unfold(follower, Follower::next)).into_response();
     }
     match reading::page(&console, &visitor, uri.path(), &wish).await {
@@ -173,17 +181,21 @@ struct Follower {
     uri: Uri,
     wish: Wish,
     sent: String,
+    /// For the last update. A slow machine rests at least as long as it has worked.
+    took: Duration,
 }
 
 impl Follower {
     async fn next(mut self) -> Option<(Result<Event, Infallible>, Follower)> {
-        sleep(INTERVAL).await;
+        sleep(self.took.clamp(INTERVAL, LONGEST_REST)).await;
+        let began = Instant::now();
         let Some(visitor) = self.console.visitor(&self.cookies) else {
             let has_told = std::mem::take(&mut self.cookies).is_empty();
             return (!has_told).then(|| (Ok(signed_out()), self));
         };
         let page = reading::page(&self.console, &visitor, self.uri.path(), &self.wish).await?;
         let (mut parts, main) = (page.freshness().into_string(), page.main().into_string());
+        self.took = began.elapsed();
         if main != self.sent {
             parts.push_str(&main);
             self.sent = main;

@@ -120,8 +120,10 @@ async fn follow(
     for ((watched, own), observer) in view.clusters.iter().zip(&console.own.view.clusters).zip(observers) {
         refusals.push(async move {
             tokio::select! {
+                biased;
+                () = inherit(watched, own) => {}
                 () = view.follow(watched, observer) => {}
-                () = await_refusal(watched, own, credentials) => {}
+                () = await_refusal(watched, credentials) => {}
             }
             watched.shut_out();
             watched.site.name().to_owned()
@@ -131,9 +133,16 @@ async fn follow(
     console.sessions().end(&[cookie]);
 }
 
-async fn await_refusal(watched: &Watched, own: &Watched, credentials: &Credentials) {
+/// Never ends.
+async fn inherit(watched: &Watched, own: &Watched) {
     loop {
         watched.note(|seen| seen.inherit_places(&own.seen()));
+        sleep(INTERVAL).await;
+    }
+}
+
+async fn await_refusal(watched: &Watched, credentials: &Credentials) {
+    loop {
         if check(watched, credentials).await == Checked::Refused {
             return;
         }

@@ -5,6 +5,7 @@ mod several_mirrors;
 mod sign_in;
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
@@ -50,7 +51,7 @@ impl Visitor {
         let said = console.await_text("Ctrl-C").await?;
         let address = between(&said, "http://", "/")?.to_owned();
         let Answer { head, .. } = http::get(&address, between(&said, &address, "\n")?).await?;
-        assert!(head.contains("HttpOnly; SameSite=Strict") && head.contains("location: /\r\n"), "{head}");
+        assert!(head.contains("HttpOnly; SameSite=Lax") && head.contains("location: /\r\n"), "{head}");
         assert!(head.contains("content-security-policy: default-src 'none'"), "{head}");
         let cookie = format!("Cookie: {}", between(&head, "set-cookie: ", ";")?);
         Ok(Visitor { _console: Arc::new(console), host: format!("Host: {address}"), address, cookie })
@@ -162,6 +163,22 @@ async fn cases_34_35_the_console_refuses_strangers_and_works_without_javascript(
 }
 
 #[tokio::test]
+async fn the_service_keeps_its_token_out_of_its_output() -> Result<()> {
+    let unit = include_str!("../../../scripts/package/systemd/kagami-console.service");
+    let flags = between(unit, "ExecStart=/usr/bin/kagami ", "$")?.replace("/var/lib/kagami/", "");
+    let stage = Stage::small().await?;
+    let file = stage.sites.directory().join("console-address");
+    fs::write(&file, "of the last start")?;
+    let mut console = stage.sites.spawn(&format!("{flags} --cluster berlin --listen 127.0.0.1:0"))?;
+    let said = console.await_text("Ctrl-C").await?;
+    ensure!(!said.contains("token="), "{said}");
+    assert_eq!(fs::metadata(&file)?.permissions().mode() & 0o777, 0o600);
+    let (address, written) = (between(&said, "http://", "/")?, fs::read_to_string(&file)?);
+    assert_eq!(http::get(address, between(&written, address, "\n")?).await?.status, 303);
+    Ok(())
+}
+
+#[tokio::test]
 async fn the_console_shows_why_the_copy_is_not_ready() -> Result<()> {
     let mut stage = Stage::small().await?;
     stage.mirror(&[("orders", 1)]).await?;
@@ -174,10 +191,12 @@ async fn the_console_shows_why_the_copy_is_not_ready() -> Result<()> {
 async fn the_console_shows_who_has_arrived_and_keeps_a_group_id_as_text() -> Result<()> {
     let stage = with_groups(&["<b>'$(x)`y`"]).await?;
     let visitor = Visitor::of(&stage, "").await?;
-    let figures = r#"<td class="">0</td><td class="">4</td><td class="">6</td>"#;
-    let page = visitor.await_page("/groups", &figures.repeat(2)).await?;
+    let figures = r#"source-offset">4</td>"#;
+    let page = visitor.await_page("/groups", figures).await?;
+    let cells = page.split("<td ").skip(1).map(|cell| between(cell, ">", "<"));
+    assert_eq!(cells.collect::<Result<Vec<_>>>()?, ["0", "4", "6"].repeat(2));
     assert!(page.contains("&lt;b&gt;'$(x)`y`") && !page.contains("<b>"), "{page}");
-    let link = between(&page, r#"scope="row"><a href=""#, "\"")?.replace("&amp;", "&");
+    let link = between(&page, r#"class="wraps"><a href=""#, "\"")?.replace("&amp;", "&");
     let page = visitor.await_page(&link, "At paris: classic group").await?;
     let command = between(&page, "<code>kagami ", "</code>")?.replace("&lt;", "<").replace("&gt;", ">");
     assert!(stage.sites.kagami(&command).await?.starts_with("Group <b>'$(x)`y`\n"));
@@ -185,7 +204,7 @@ async fn the_console_shows_who_has_arrived_and_keeps_a_group_id_as_text() -> Res
     stage.sites.set_link(Link::Refused);
     stage.sites.kagami("mirror failover --cluster berlin --all").await?;
     let page = visitor.await_page("/groups?state=not-arrived", "0 of 1 group. Not arrived: 1.").await?;
-    assert_eq!(page.matches(">unknown</td>").count(), 3, "{page}");
+    assert_eq!(page.matches(">unknown</span>").count(), 3, "{page}");
     assert_eq!(visitor.get("/groups?mirror=other").await?.status, 404);
     Ok(())
 }

@@ -17,8 +17,9 @@ use crate::foreign::script;
 use crate::group_offset::GroupOffset;
 use crate::kafka::RealKafka;
 use crate::proxy::Link;
+use crate::secured::mirror::SCRAM_512;
 use crate::secured::on_call::OnCall;
-use crate::secured::password;
+use crate::secured::{Access, Protocol, Secured, SecuredKafka, SecuredSpec, password};
 use crate::sites::{BERLIN, PARIS, Running, Sites, salvage_directory};
 use crate::status::{STATUS, await_condition, time_ms};
 use crate::transactional::{Producer, Version, batch_of, commit_behind_an_open_transaction};
@@ -26,6 +27,7 @@ use crate::{http, process};
 
 const TOPIC: &str = "orders";
 const LIMIT: Duration = Duration::from_secs(30);
+const VISIT_LIMIT: Duration = Duration::from_secs(360);
 const PASSWORD: &str = "only for this test";
 
 async fn mirrored(here: ClusterSpec, partitions: i32) -> Result<(Sites, Cluster, Cluster)> {
@@ -61,7 +63,11 @@ async fn under_load<T>(bootstrap: &str, work: impl Future<Output = T>) -> T {
 }
 
 async fn console(sites: &Sites, flags: &str) -> Result<(Running, String)> {
-    let mut console = sites.spawn(&format!("console --cluster berlin --listen 127.0.0.1:0 {flags}"))?;
+    console_at(sites, "127.0.0.1:0", flags).await
+}
+
+async fn console_at(sites: &Sites, place: &str, flags: &str) -> Result<(Running, String)> {
+    let mut console = sites.spawn(&format!("console --cluster berlin --listen {place} {flags}"))?;
     let said = console.await_text("Ctrl-C").await?;
     let address = said.split_whitespace().find(|word| word.starts_with("http")).context("no address")?;
     Ok((console, address.to_owned()))
@@ -125,10 +131,7 @@ pub async fn two_mirrors_in_a_browser() -> Result<()> {
     Client::new(&paris.bootstrap()).create_topic("payments", 2, 1, &[]).await?;
     sites.kagami("mirror create pay --cluster berlin --source paris --topic payments").await?;
     let (_console, address) = console(&sites, "--cluster paris").await?;
-    let mut browser = Command::new(script("interop/browser.sh"));
-    browser.args(["console-mirrors.js", &address, &paris.pid(1)?.to_string()]);
-    browser.arg(script("../target/console-screenshots"));
-    process::run("the browser", browser, Duration::from_secs(360)).await?.success("the browser").map(drop)
+    visit(&["console-mirrors.js", &address, &paris.pid(1)?.to_string()]).await
 }
 
 pub async fn cases_32_33_35_in_a_browser() -> Result<()> {
@@ -153,11 +156,84 @@ pub async fn cases_32_33_35_in_a_browser() -> Result<()> {
 pub async fn a_visitor_fails_over_while_the_brokers_hang() -> Result<()> {
     let OnCall { sites, paris: _paris, berlin } = Box::pin(OnCall::start()).await?;
     let (_console, address) = console(&sites, "--sign-in").await?;
-    let mut browser = Command::new(script("interop/browser.sh"));
-    browser.args(["console-outage.js", &address, &password("alice"), &berlin.cluster.pid(1)?.to_string()]);
-    browser.arg(script("../target/console-screenshots"));
-    process::run("the browser", browser, Duration::from_secs(300)).await?.success("the browser")?;
+    visit(&["console-outage.js", &address, &password("alice"), &berlin.cluster.pid(1)?.to_string()]).await?;
     sites.run_until("mirror history --cluster paris", |told| told.output.contains("fence")).await.map(drop)
+}
+
+async fn visit(arguments: &[&str]) -> Result<()> {
+    let mut browser = Command::new(script("interop/browser.sh"));
+    browser.args(arguments).arg(script("../target/console-screenshots"));
+    process::run("the browser", browser, VISIT_LIMIT).await?.success("the browser").map(drop)
+}
+
+pub async fn a_paused_mirror_and_many_partitions_in_a_browser() -> Result<()> {
+    let (sites, paris, _berlin) = mirrored(ClusterSpec::new(1, 1), 400).await?;
+    Client::new(&paris.bootstrap()).create_topic("payments", 2, 1, &[]).await?;
+    sites.kagami("mirror create pay --cluster berlin --source paris --topic payments").await?;
+    std::fs::write(sites.directory().join("password"), PASSWORD)?;
+    let (_plain, plain) = console(&sites, "").await?;
+    let (first, guarded) = console(&sites, "--password-file password").await?;
+    let (signal, source) = (sites.directory().join("restart"), paris.pid(1)?.to_string());
+    let restart = async {
+        eventually("the browser's signal", VISIT_LIMIT, || async { Ok(signal.exists().then_some(())) })
+            .await?;
+        first.signal("KILL")?;
+        first.finish().await?;
+        console_at(
+            &sites,
+            guarded.trim_start_matches("http://").trim_end_matches('/'),
+            "--password-file password",
+        )
+        .await
+    };
+    let signal_file = signal.display().to_string();
+    let arguments = ["console-pause.js", &plain, &guarded, PASSWORD, &signal_file, &source];
+    tokio::try_join!(visit(&arguments), restart).map(drop)
+}
+
+fn write_secured_file(sites: &Sites, name: &str, cluster: &Access) -> Result<()> {
+    let settings = cluster.scram_settings(Protocol::SaslSsl, SCRAM_512, "admin")?;
+    let lines = std::fs::read_to_string(cluster.write_settings("console.properties", &settings)?)?;
+    sites.write_cluster_file(BERLIN, name, &format!("{}\n{lines}", cluster.bootstrap(Protocol::SaslSsl)))
+}
+
+pub async fn a_visitor_fails_over_from_a_secured_kafka_and_fences_it_later() -> Result<()> {
+    let spec = || SecuredSpec::new(1, 1).with_scram_users();
+    let (paris, berlin) =
+        tokio::try_join!(SecuredKafka::start(spec()), Secured::start(spec().with_authorizer()))?;
+    let sites = Sites::without_clusters()?;
+    write_secured_file(&sites, BERLIN, &berlin)?;
+    write_secured_file(&sites, PARIS, &paris)?;
+    let mut client = Client::new(&paris.kafka.bootstrap());
+    client.create_topic(TOPIC, 2, 1, &[]).await?;
+    let records = || batch_of(BatchBuilder::new(), &vec!["record".to_owned(); 7]);
+    eventually("the records", LIMIT, || async {
+        Ok((client.another().produce(TOPIC, 1, records()).await?.error_code == 0).then_some(()))
+    })
+    .await?;
+    let mirror_file = sites.cluster_files(BERLIN).join("paris.properties");
+    let id = berlin.cluster.cluster_id();
+    for line in [
+        format!(
+            "mirror create dr --cluster berlin --source paris --mirror-config {} --topic {TOPIC}",
+            mirror_file.display()
+        ),
+        "acl add --cluster berlin --principal User:alice --operation describe --cluster".to_owned(),
+        "acl add --cluster berlin --principal User:alice --operation alter --mirror dr".to_owned(),
+        format!(
+            "acl add --cluster berlin --principal User:alice --operation describe,alter-configs --topic {TOPIC}"
+        ),
+        "certificate ca --dir ca".to_owned(),
+        format!("certificate node broker-1 --dir ca --cluster-id={id} --host 127.0.0.1"),
+    ] {
+        sites.kagami(&line).await?;
+    }
+    let flags = "--cluster paris --sign-in --certificate ca/broker-1.pem --key ca/broker-1.pem";
+    let (_console, address) = console(&sites, flags).await?;
+    visit(&["console-secured-kafka.js", &address, &password("alice")]).await?;
+    let refused = client.produce(TOPIC, 1, records()).await?;
+    ensure!(refused.error_code != 0, "Kafka accepts a write behind the fence");
+    Ok(())
 }
 
 fn note_ms(what: &str, measured_ms: u128, goal_ms: u64) {

@@ -205,6 +205,8 @@ fn release_scenarios() -> Vec<Scenario> {
         "console", 420, Shared, console::cases_32_33_35_in_a_browser, "the console in Chromium with axe-core; screenshots in target/console-screenshots";
         "console-mirrors", 420, Shared, console::two_mirrors_in_a_browser, "in Chromium, two mirrors fit on one screen, and fail over together";
         "console-outage", 420, Shared, console::a_visitor_fails_over_while_the_brokers_hang, "in Chromium, a visitor signs in, sees the last known state, and fails over with a fence through the controllers";
+        "console-pause", 420, Shared, console::a_paused_mirror_and_many_partitions_in_a_browser, "in Chromium: a restart, a link in a wiki, 400 partitions, and a paused mirror whose source dies";
+        "console-secured-kafka", 480, Shared, console::a_visitor_fails_over_from_a_secured_kafka_and_fences_it_later, "in Chromium with TLS and --sign-in, also at a phone's width: a failover from Kafka 4.4, and a later fence";
         "console-kafka", 240, Shared, console::groups_and_commands_fit_a_source_that_runs_kafka, "Kafka 4.4 as the source: its groups, and the commands that the console offers";
         "backup-rebuild", 1200, Whole, frameworks::backup::run, "a small machine backs up a secured Kafka 4.4 to MinIO, and both are lost: Streams and Connect go on at three rebuilt brokers, and then at a new Kafka; Maven fetches them";
         "restore-cluster", 600, Whole, restore::whole_cluster, "`kagami restore` fills three secured brokers of Kafka 3.6 with records, groups, ACLs and quotas, while one of them dies";

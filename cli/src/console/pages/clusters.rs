@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kagami_report::status::report::Node;
 use maud::{Html, html};
 
-use super::{Next, Page, Tone, answers, commands, list_of_findings, marked, or_not_known, table};
+use super::{Next, Page, Tone, answers, commands, list_of_findings, marked, or_not_known, table, text};
 use crate::console::seen::{Contact, Seen};
 use crate::status::headline;
 use crate::words::{bytes, clock};
@@ -19,7 +19,7 @@ pub fn page(all: &[Arc<Seen>]) -> Page {
             section.card {
                 (overview(seen, false))
                 @if let Some(facts) = &status.report {
-                    @let rows = html! { @for node in &facts.nodes { (row(node, status.at_ms)) } };
+                    @let rows = facts.nodes.iter().map(|node| row(node, status.at_ms));
                     (table(&format!("Nodes of {}", status.access.name), &HEADINGS, rows))
                     (answers::shown(&status.access.name, &status.answers(), Tone::Bad))
                 }
@@ -57,29 +57,28 @@ pub fn overview(seen: &Seen, is_under_button: bool) -> Html {
     }
 }
 
-fn row(node: &Node, now_ms: i64) -> Html {
+fn row(node: &Node, now_ms: i64) -> Vec<Html> {
     let (tone, state) =
         if node.trouble.is_some() { (Tone::Bad, "no answer") } else { (Tone::Good, "answers") };
     let without_tls = node.program.highest_level.map(|_| "no TLS".to_owned());
-    html! {
-        tr {
-            th scope="row" { (node.id) }
-            td { (node.role.name()) }
-            td { (marked(tone, state)) }
-            td { (node.address) }
-            td { (or_not_known(node.program.version.clone())) }
-            td {
-                @for disk in &node.disks {
-                    div title=(disk.path) {
-                        @if let Some((used, free)) = disk.used_percent().zip(disk.free_bytes) {
-                            progress max="100" value=(used) aria-label=(disk.path) {}
-                            (used) " % full, " (bytes(free)) " free"
-                        } @else if disk.is_online { (or_not_known(None)) } @else { (marked(Tone::Bad, "offline")) }
-                    }
-                }
-                @if node.disks.is_empty() { (or_not_known(None)) }
+    let disks = html! {
+        @for disk in &node.disks {
+            div title=(disk.path) {
+                @if let Some((used, free)) = disk.used_percent().zip(disk.free_bytes) {
+                    progress max="100" value=(used) aria-label=(disk.path) {}
+                    (used) " % full, " (bytes(free)) " free"
+                } @else if disk.is_online { (or_not_known(None)) } @else { (marked(Tone::Bad, "offline")) }
             }
-            td { (or_not_known(node.program.certificate_ends_ms.map(|at_ms| clock(at_ms, now_ms)).or(without_tls))) }
         }
-    }
+        @if node.disks.is_empty() { (or_not_known(None)) }
+    };
+    vec![
+        text(node.id.to_string()),
+        text(node.role.name()),
+        marked(tone, state),
+        text(&node.address),
+        or_not_known(node.program.version.clone()),
+        disks,
+        or_not_known(node.program.certificate_ends_ms.map(|at_ms| clock(at_ms, now_ms)).or(without_tls)),
+    ]
 }

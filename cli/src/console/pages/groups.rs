@@ -4,7 +4,7 @@ use kagami_mirror::status::group_survey::{Arrival, Side, Survey};
 use kagami_report::status::command::Access;
 use maud::{Html, html};
 
-use super::{Next, Page, Paging, Tone, Wish, address, commands, marked, table};
+use super::{Next, Page, Paging, Tone, Wish, address, commands, marked, search, table, text, wrapping};
 use crate::console::surveys::Surveyed;
 use crate::group::show;
 use crate::words::{count, number, quoted};
@@ -66,15 +66,15 @@ fn warnings(place: &Place, surveyed: &Surveyed) -> Html {
 
 fn list(place: &Place, survey: &Survey, wish: &Wish) -> Html {
     let fits = |arrival: Arrival| wish.state != NOT_ARRIVED || arrival < Arrival::Arrived;
-    let chosen: Vec<_> =
-        survey.rows.iter().filter(|(arrival, id)| fits(*arrival) && id.contains(&wish.name)).collect();
+    let is_sought = search(&wish.name);
+    let chosen: Vec<_> = survey.rows.iter().filter(|(arrival, id)| fits(*arrival) && is_sought(id)).collect();
     let paging = Paging::of(chosen.len(), wish.page);
     let link = |page: &str| {
         place.address("/groups", &[("name", &wish.name), ("state", &wish.state), ("page", page)])
     };
     let first: &[&str] = if survey.has_failed_over() { &["group", "arrived"] } else { &["group"] };
     let headings = [first, show::figure_headings(survey)].concat();
-    let rows = html! { @for (arrival, id) in paging.shown(&chosen) { (row(place, survey, *arrival, id)) } };
+    let rows = paging.shown(&chosen).iter().map(|(arrival, id)| row(place, survey, *arrival, id));
     let is_done =
         survey.here.is_whole && survey.rows.first().is_none_or(|(arrival, _)| *arrival >= Arrival::Arrived);
     html! {
@@ -117,7 +117,7 @@ fn filter(place: &Place, survey: &Survey, wish: &Wish) -> Html {
     }
 }
 
-fn row(place: &Place, survey: &Survey, arrival: Arrival, id: &str) -> Html {
+fn row(place: &Place, survey: &Survey, arrival: Arrival, id: &str) -> Vec<Html> {
     let word = show::arrival_word(arrival);
     let tone = match arrival {
         Arrival::Missing => Some(Tone::Bad),
@@ -125,17 +125,23 @@ fn row(place: &Place, survey: &Survey, arrival: Arrival, id: &str) -> Html {
         Arrival::Arrived => Some(Tone::Good),
         Arrival::NotExpected => None,
     };
-    html! {
-        tr {
-            th.wraps scope="row" { a href=(place.address("/group", &[("name", id)])) { (show::name(id)) } }
-            @if survey.has_failed_over() { td { @if let Some(tone) = tone { (marked(tone, word)) } @else { (word) } } }
-            (cells(&show::figures(survey, id)))
-        }
-    }
+    let name = wrapping(html! { a href=(place.address("/group", &[("name", id)])) { (show::name(id)) } });
+    let arrival =
+        survey.has_failed_over().then(|| tone.map_or_else(|| text(word), |tone| marked(tone, word)));
+    [name].into_iter().chain(arrival).chain(cells(&show::figures(survey, id))).collect()
 }
 
-fn cells(texts: &[String]) -> Html {
-    html! { @for text in texts { td.quiet[text == show::UNKNOWN] { (text) } } }
+fn cells(texts: &[String]) -> Vec<Html> {
+    texts
+        .iter()
+        .map(|it| {
+            if it == show::UNKNOWN {
+                html! { span.quiet { (it) } }
+            } else {
+                text(it)
+            }
+        })
+        .collect()
 }
 
 pub fn one(place: &Place, surveyed: &Surveyed, id: &str) -> Page {
@@ -160,7 +166,7 @@ pub fn one(place: &Place, surveyed: &Surveyed, id: &str) -> Page {
 }
 
 fn rows(label: &str, headings: &[&str], all: &[Vec<String>]) -> Html {
-    let shown = html! { @for texts in all.iter().take(MOST_ROWS) { tr { (cells(texts)) } } };
+    let shown = all.iter().take(MOST_ROWS).map(|texts| cells(texts));
     html! {
         @if !all.is_empty() { (table(label, headings, shown)) }
         @if all.len() > MOST_ROWS { p.padded.quiet { (label) ": the first " (MOST_ROWS) " of " (number(all.len())) } }

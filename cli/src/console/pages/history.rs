@@ -3,7 +3,7 @@
 use maud::{Html, html};
 use protocol::mirror::failover_report::FailoverReport;
 
-use super::{Answer, Page, address, facts, table};
+use super::{Answer, Page, address, facts, table, text, wrapping};
 use crate::admin::history::{COLUMNS, Entry};
 use crate::mirror::failover::screen::{self, Tense};
 
@@ -19,7 +19,7 @@ pub fn page(answers: &[Answer<Entry>], now_ms: i64) -> Page {
                     @if answer.rows.is_ok() && entries.is_empty() { p.quiet { "No command is recorded." } }
                 }
                 @if !entries.is_empty() {
-                    @let rows = html! { @for entry in entries.iter().rev() { (row(&answer.cluster, entry)) } };
+                    @let rows = entries.iter().rev().map(|entry| row(&answer.cluster, entry));
                     (table(&format!("Commands at {}", answer.cluster), &headings, rows))
                 }
             }
@@ -28,15 +28,17 @@ pub fn page(answers: &[Answer<Entry>], now_ms: i64) -> Page {
     Page::new("History", Some(now_ms), content)
 }
 
-fn row(cluster: &str, entry: &Entry) -> Html {
+fn row(cluster: &str, entry: &Entry) -> Vec<Html> {
     const LONG_TEXT: usize = 30;
     let report = address("/report", &[("cluster", cluster), ("number", &entry.number.to_string())]);
-    html! {
-        tr {
-            @for cell in entry.cells() { td.wraps[cell.len() > LONG_TEXT] { (cell) } }
-            td { @if entry.report.is_some() || entry.told.failover_report.is_some() { a href=(report) { "Report" } } }
-        }
-    }
+    let has_report = entry.report.is_some() || entry.told.failover_report.is_some();
+    let cell = |cell: String| if cell.len() > LONG_TEXT { wrapping(text(cell)) } else { text(cell) };
+    entry
+        .cells()
+        .into_iter()
+        .map(cell)
+        .chain([html! { @if has_report { a href=(report) { "Report" } } }])
+        .collect()
 }
 
 pub(super) fn failover_report(report: &FailoverReport, source: &str) -> Html {
@@ -51,6 +53,6 @@ pub fn report(answer: &Answer<Entry>, number: i64, source_at: fn(Option<&str>) -
         let shown = failover_report(report, &source_at(report.source_bootstrap.as_deref()));
         return Some(Page::new("Report of a failover", None, html! { div.card.padded { (shown) } }));
     }
-    let text = entry.report.as_ref()?;
-    Some(Page::new("Report of a drill", None, html! { div.card.padded { pre { (text) } } }))
+    let report = entry.report.as_ref()?;
+    Some(Page::new("Report of a drill", None, html! { div.card.padded { pre { (report) } } }))
 }

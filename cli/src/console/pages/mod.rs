@@ -91,6 +91,9 @@ pub struct Wish {
     pub name: String,
     pub page: usize,
     pub number: i64,
+    /// The choices with which the form of a failover begins.
+    pub fence_source: failover::FenceChoice,
+    pub accept_fewer_replicas: bool,
 }
 
 impl Wish {
@@ -102,6 +105,12 @@ impl Wish {
 /// A failover can take several mirrors. Commas part their names.
 pub fn mirrors_in(list: &str) -> Vec<String> {
     BTreeSet::from_iter(list.split(',')).into_iter().map(str::to_owned).collect()
+}
+
+/// People paste names with a space, and type them in another letter case.
+fn search(typed: &str) -> impl Fn(&str) -> bool {
+    let wanted = typed.trim().to_lowercase();
+    move |name| name.to_lowercase().contains(&wanted)
 }
 
 /// The rows of one cluster, or why the cluster could not be asked.
@@ -253,6 +262,11 @@ pub fn address(path: &str, query: &[(&str, &str)]) -> String {
     format!("{path}?{}", pairs.collect::<Vec<_>>().join("&"))
 }
 
+/// The first page, with this mirror chosen.
+pub fn card_address(cluster: &str, mirror: &str) -> String {
+    address("/", &[("cluster", cluster), ("mirror", mirror)])
+}
+
 /// The class and the sign of a tone. Colour is never the only difference.
 fn look(tone: Tone) -> (&'static str, &'static str) {
     match tone {
@@ -281,10 +295,32 @@ fn facts(rows: &[(&str, String)]) -> Html {
     html! { dl { @for (name, text) in rows { dt { (name) } dd { (runbook::inline(text)) } } } }
 }
 
-fn table(label: &str, headings: &[&str], rows: Html) -> Html {
+fn text(text: impl AsRef<str>) -> Html {
+    html! { (text.as_ref()) }
+}
+
+/// For a cell whose text can be long.
+fn wrapping(content: Html) -> Html {
+    html! { div.wraps { (content) } }
+}
+
+/// The first cell names its row. A narrow screen shows each other cell below it, with its heading.
+fn table(label: &str, headings: &[&str], rows: impl IntoIterator<Item = Vec<Html>>) -> Html {
     html! {
         div.scrolls role="group" aria-label=(label) tabindex="0" {
-            table { thead { tr { @for heading in headings { th scope="col" { (heading) } } } } tbody { (rows) } }
+            table {
+                thead { tr { @for heading in headings { th scope="col" { (heading) } } } }
+                tbody {
+                    @for cells in rows {
+                        tr {
+                            @for (place, (heading, cell)) in headings.iter().zip(cells).enumerate() {
+                                @if place == 0 { th scope="row" { (cell) } }
+                                @else { td data-label=(heading) { (cell) } }
+                            }
+                        }
+                    }
+                }
+            }
         }
     }
 }

@@ -3,16 +3,18 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
+use kagami_mirror::reason::ReasonCode;
 use kagami_report::status::command::{Access, Command};
 use kagami_report::status::mirror::{Condition, Kind, MirrorStatus};
+use kagami_report::status::production::Production;
 use kagami_report::vocabulary::{self, NamedStep};
 use maud::{Html, html};
 use protocol::mirror::operations::DescribedOperation;
 use protocol::mirror::synchronous::SyncState;
 
 use super::{
-    NOT_KNOWN, Next, Page, Tone, Wish, address, answers, clusters, commands, facts, form, last_known,
-    list_of_findings, look, marked, summary,
+    NOT_KNOWN, Next, Page, Tone, Wish, address, answers, clusters, commands, facts, failover, form,
+    last_known, list_of_findings, look, marked, summary,
 };
 use crate::console::chart::{self, LONG, SHORT, Span};
 use crate::console::seen::{Contact, Product, Seen, failed_over};
@@ -64,7 +66,7 @@ pub fn page(all: &[Arc<Seen>], wish: &Wish, token: Option<&str>) -> Page {
 }
 
 fn block(all: &[Arc<Seen>], seen: &Seen, mirror: &MirrorStatus, span: Span, token: Option<&str>) -> Html {
-    let (here, tone) = (&seen.status.access, tone(mirror));
+    let (here, tone) = (&seen.status.access, summary::tone(seen, mirror));
     let findings = mirror.findings(here);
     let has_outlook = last_known::offers_failover(mirror);
     let mut next = Next::of_findings(&findings, here);
@@ -72,12 +74,22 @@ fn block(all: &[Arc<Seen>], seen: &Seen, mirror: &MirrorStatus, span: Span, toke
     let product =
         seen.product_of(mirror).filter(|_| seen.contact == Contact::Brokers && mirror.backup.is_none());
     let is_newest = is_newest_release(all, seen, mirror);
-    let changes = changes_of_sides(mirror, here, product, is_newest, &reverse_mirrors(all, here, mirror));
+    let reverse = reverse_mirrors(all, seen, mirror);
+    let changes = changes_of_sides(mirror, here, product, is_newest, &reverse);
     // A finding may suggest the same failback, but cannot name the reverse mirror.
     next.retain(|step| {
         let beginning = step.command.trim_end_matches(" --dry-run");
         !changes.iter().any(|change| change.command.starts_with(beginning))
     });
+    if let ([own], true) = (&reverse[..], has_sibling(seen, mirror)) {
+        let is_unscoped = |line: &str| !line.contains(" --mirror ") && !line.contains(" --topic ");
+        for step in next
+            .iter_mut()
+            .filter(|it| it.command.starts_with("kagami mirror failback ") && is_unscoped(&it.command))
+        {
+            step.command += &format!(" --mirror {}", quoted(own));
+        }
+    }
     next.extend(changes);
     let no = if has_outlook { Tone::Warning } else { Tone::Bad };
     html! {
@@ -86,12 +98,21 @@ fn block(all: &[Arc<Seen>], seen: &Seen, mirror: &MirrorStatus, span: Span, toke
                 div.padded {
                     h2.label { "Mirror " strong { (mirror.name) } " · " (mirror.source_name()) " → " (here.name) }
                     @if let Some(backup) = &mirror.backup { p { strong { (backup.line(mirror.at_ms)) } } }
-                    p.headline aria-live="polite" aria-atomic="true" { (marked(tone, &headline::headline(mirror))) }
-                    p.figure { (headline::figure(mirror).unwrap_or_default()) }
-                    div { (summary::takeover(seen, mirror)) }
+                    p.headline aria-live="polite" aria-atomic="true" { (marked(tone, &summary::title(seen, mirror))) }
+                    p.figure { (summary::figure(mirror).unwrap_or_default()) }
+                    div {
+                        @if let Some((result, grounds)) = summary::readiness(seen, mirror) {
+                            p { strong { (result) "." } span.quiet { (grounds) } }
+                        }
+                        @if mirror.condition() == Condition::Paused { p { (source_in_pause(seen, mirror)) } }
+                        (summary::takeover(seen, mirror))
+                        @if token.is_some() && may_need_fence(mirror) && is_newest != Some(false) {
+                            p { (failover::offer_of_fence(&here.name, &mirror.name, mirror.source_name())) }
+                        }
+                    }
                     div { @for sentence in headline::sentences(mirror) { p { (sentence) } } }
                 }
-                @if has_outlook { (outlook(mirror, here, token)) }
+                @if has_outlook { (outlook(seen, mirror, token)) }
                 (restore_outlook(mirror, here, token))
             }
             @if !findings.is_empty() {
@@ -142,16 +163,6 @@ fn lag(seen: &Seen, mirror: &MirrorStatus, span: Span) -> Html {
     }
 }
 
-pub(super) fn tone(mirror: &MirrorStatus) -> Tone {
-    use Condition::{Copying, Failed, NotCopied, NotReady, PushFailed, SourceSilent};
-    match (mirror.is_healthy(), mirror.condition()) {
-        (true, Copying) => Tone::Good,
-        (true, _) => Tone::Note,
-        (false, SourceSilent | Failed | PushFailed | NotCopied | NotReady) => Tone::Bad,
-        (false, _) => Tone::Warning,
-    }
-}
-
 fn operations(seen: &Seen, mirror: &MirrorStatus) -> Html {
     let all = seen.operations.iter().flatten();
     let own: Vec<_> = all.filter(|operation| operation.mirror_name.as_str() == mirror.name).collect();
@@ -178,8 +189,33 @@ fn operation_sentence(operation: &DescribedOperation, now_ms: i64) -> String {
     )
 }
 
-fn outlook(mirror: &MirrorStatus, here: &Access, token: Option<&str>) -> Html {
+fn source_in_pause(seen: &Seen, mirror: &MirrorStatus) -> String {
     let source = mirror.source_name();
+    match seen.hears_source_of(mirror) {
+        Some(true) => format!("A paused mirror does not ask {source}, but {source} answers the console."),
+        Some(false) => {
+            format!("A paused mirror does not ask {source}, and {source} does not answer the console.")
+        }
+        None => {
+            format!("A paused mirror does not ask {source}, so it is not known whether {source} still runs.")
+        }
+    }
+}
+
+/// The old source is no copy yet, and no fence is known to stand or to be on its way.
+fn may_need_fence(mirror: &MirrorStatus) -> bool {
+    let has = |code| mirror.verdict.with_code(code).next().is_some();
+    mirror.condition() == Condition::FailedOver
+        && matches!(
+            mirror.production,
+            Production::ThisCluster { has_standby: false } | Production::Source | Production::Unknown
+        )
+        && mirror.described.borrowed.is_empty()
+        && ![ReasonCode::FenceDue, ReasonCode::Detached].into_iter().any(has)
+}
+
+fn outlook(seen: &Seen, mirror: &MirrorStatus, token: Option<&str>) -> Html {
+    let (here, source) = (&seen.status.access, mirror.source_name());
     // The source reports nothing to a paused mirror.
     let missing = match mirror.missing_records().filter(|_| mirror.described.pause.is_none()) {
         None => NOT_KNOWN.to_owned(),
@@ -190,7 +226,7 @@ fn outlook(mirror: &MirrorStatus, here: &Access, token: Option<&str>) -> Html {
     let mut rows = Claim::of_all(&mirror.sync).rows(source);
     rows.extend([("missing", missing), ("not known", format!("what {source} has accepted after {after}"))]);
     let preview = address("/failover", &[("cluster", &here.name), ("mirror", &mirror.name)]);
-    let is_urgent = mirror.condition() == Condition::SourceSilent;
+    let is_urgent = seen.has_lost_source_of(mirror);
     html! {
         div.padded.outlook {
             h3 { "If you fail over now" }
@@ -276,11 +312,32 @@ fn is_newest_release(all: &[Arc<Seen>], seen: &Seen, mirror: &MirrorStatus) -> O
     Some(true)
 }
 
-/// The names of the mirrors at the source of `mirror` that have this cluster as their source.
-fn reverse_mirrors<'a>(all: &'a [Arc<Seen>], here: &Access, mirror: &MirrorStatus) -> Vec<&'a str> {
+/// Whether another mirror of this cluster has the same source.
+fn has_sibling(seen: &Seen, mirror: &MirrorStatus) -> bool {
+    let source = &mirror.described.source_cluster_id;
+    seen.status
+        .mirrors
+        .iter()
+        .any(|other| other.name != mirror.name && other.described.source_cluster_id == *source)
+}
+
+/// The mirrors at the source of `mirror` with which it could fail back. Without a name, a failback takes all mirrors of
+/// that source. So each of several gets one: that of its pair, or else its own, as a new reverse mirror would.
+fn reverse_mirrors<'a>(all: &'a [Arc<Seen>], seen: &'a Seen, mirror: &'a MirrorStatus) -> Vec<&'a str> {
     let sources = all.iter().filter(|other| other.status.access.name == mirror.source_name());
     let mirrors = sources.flat_map(|source| &source.status.mirrors);
-    mirrors.filter(|back| back.source_name() == here.name).map(|back| back.name.as_str()).collect()
+    let mut mirrors = mirrors.filter(|back| back.source_name() == seen.status.access.name);
+    if !has_sibling(seen, mirror) {
+        return mirrors.map(|back| back.name.as_str()).collect();
+    }
+    let mut roles = seen.status.report.iter().flat_map(|report| report.roles());
+    let of_pair = roles
+        .find(|role| role.has_local(&mirror.name))
+        .and_then(|role| role.pair.as_ref()?.remote_mirror.as_deref());
+    let topics = Vec::from_iter(mirror.groups.iter().flat_map(|group| &group.topics));
+    let sharing = mirrors
+        .find(|back| back.groups.iter().flat_map(|it| &it.topics).any(|topic| topics.contains(&topic)));
+    vec![of_pair.or(sharing.map(|back| back.name.as_str())).unwrap_or(&mirror.name)]
 }
 
 /// Failback and switchover need both clusters and a calm hour, so they are commands and not buttons. Both depend on

@@ -12,9 +12,7 @@ use crate::session::Session;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Choices {
-    /// With neither of these two, the failover fences unless the source's leaders answer.
-    pub fence_source: bool,
-    pub no_fence_source: bool,
+    pub fence: Fence,
     pub fewer_replicas: bool,
     pub two_writers: bool,
 }
@@ -32,9 +30,8 @@ impl Choices {
         if self.fewer_replicas {
             request::require_fewer_replicas_level(session).await?;
         }
-        let fence = Fence::of_flags(self.fence_source, self.no_fence_source);
         let before = Preview::last(session, mirror, &Selection::all(), command).await?;
-        let before = before.with_fewer_replicas(self.fewer_replicas).with_fence(fence);
+        let before = before.with_fewer_replicas(self.fewer_replicas).with_fence(self.fence);
         let mut before = Preview { two_writers: self.two_writers, ..before };
         submit(session, mirror, &mut before, command).await?;
         finish(session, mirror, before, command, began, progress).await
@@ -42,6 +39,11 @@ impl Choices {
 }
 
 impl FailedOver {
+    /// The failover was a repetition.
+    pub fn was_writable(&self) -> bool {
+        self.before.is_done()
+    }
+
     pub fn fences_source(&self) -> bool {
         self.before.fences_source()
     }

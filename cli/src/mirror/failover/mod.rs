@@ -307,7 +307,7 @@ impl Preview {
         self.look.head.sync.is_some()
     }
 
-    fn is_done(&self) -> bool {
+    pub fn is_done(&self) -> bool {
         self.writable == self.look.partitions.len()
     }
 

@@ -22,10 +22,11 @@ use crate::terminal::Consent;
 /// A preview also works without a quorum.
 const PATIENCE: Duration = Duration::from_secs(4);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Fence {
     /// A drill, `--detach` and `mirror remove` leave the source alone.
     Nothing,
+    #[default]
     UnlessLeadersAnswer,
     Always,
     /// No fence is ordered, and a pending one is withdrawn.

@@ -21,6 +21,7 @@ use crate::control::result::{ControlError, refuse};
 pub(super) const TIMER: &str = "(timer)";
 
 pub(super) const NAMED_TOPICS: usize = 10;
+const CHANGED_NOTHING: &str = "changed nothing";
 const LINE_BYTES: usize = 400;
 const REPORT_BYTES: usize = 2_000;
 
@@ -147,7 +148,7 @@ pub fn confirmed(
     topics: &[&str],
 ) -> Option<MetadataRecord> {
     let command = MirrorCommand {
-        detail: "changed nothing".to_owned(),
+        detail: CHANGED_NOTHING.to_owned(),
         topics: topics.iter().take(NAMED_TOPICS).map(|name| line(name)).collect(),
         // A repeated failback waits for the first, and tells whether both have ended.
         result: if verb == "failback" { CommandResult::Accepted } else { CommandResult::Done },
@@ -167,6 +168,21 @@ pub fn note_consent(records: &mut [MetadataRecord], consent: &str) {
             Effect::Confirms => consent.to_owned(),
             _ => sentences::with_first_remark(&command.detail, consent),
         };
+    }
+}
+
+/// A repeated failover that orders the fence has changed something.
+pub fn note_later_fence(records: &mut [MetadataRecord]) {
+    const ORDERED: &str = "ordered the fence of the source";
+    for record in records {
+        if let MetadataRecord::MirrorCommand { command } = record
+            && command.effect == Effect::Confirms
+        {
+            command.detail = match &*command.detail {
+                CHANGED_NOTHING => ORDERED.to_owned(),
+                other => format!("{other}, {ORDERED}"),
+            };
+        }
     }
 }
 

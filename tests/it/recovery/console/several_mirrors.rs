@@ -39,7 +39,18 @@ async fn two_mirrors_get_a_row_each_and_one_failover_that_the_rows_then_tell_of(
         ensure!(told.iter().all(|text| page.matches(text).count() == 2), "{page}");
         Ok(Some(()))
     })
-    .await
+    .await?;
+
+    for mirror in ["pay", "shop"] {
+        let card = visitor
+            .await_page(&format!("/?cluster=berlin&mirror={mirror}"), "<code>kagami mirror failback")
+            .await?;
+        for offered in card.split("<code>kagami ").filter(|rest| rest.starts_with("mirror failback")) {
+            let (code, told) = company.sites.json(between(offered, "", "</code>")?).await?;
+            ensure!(code == 0 && told["mirror"] == mirror, "{told}");
+        }
+    }
+    Ok(())
 }
 
 #[tokio::test]

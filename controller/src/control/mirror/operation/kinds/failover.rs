@@ -69,8 +69,11 @@ impl Procedure for Failover {
             for warning in source_fence::order::warnings(image, operation, may) {
                 operation.progress.plan.get_or_insert_default().reasons.push(warning);
             }
-        } else if operation.options.fence_source {
-            changes.extend(source_fence::order::given(image, operation, may));
+        } else if operation.options.fence_source
+            && let Some(order) = source_fence::order::given(image, operation, may)
+        {
+            history::note_later_fence(&mut changes);
+            changes.push(order);
         }
         Ok(changes)
     }
