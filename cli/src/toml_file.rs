@@ -4,10 +4,13 @@ use std::fmt::Display;
 use std::path::Path;
 
 use common::process::properties_file;
+use common::text::{OR_ESCAPE, Undecodable, require_decoded};
 use common::words::is_invisible;
 use serde::de::DeserializeOwned;
 use toml::Value;
 use toml::de::DeTable;
+use toml_parser::Source;
+use toml_parser::lexer::TokenKind;
 
 use crate::failure::Failure;
 
@@ -61,8 +64,20 @@ pub fn read<T>(path: &Path, parse: impl FnOnce(&str) -> Result<T, String>) -> Re
 
 /// The parser's own text quotes the line. If the operator has given a client's file, that line may hold a password.
 pub fn parse<T: DeserializeOwned>(text: &str) -> Result<T, String> {
+    require_decoded_values(text).map_err(|why| format!("{why}, {OR_ESCAPE}"))?;
     toml::from_str(text)
         .map_err(|error| at_line(text, error.span().map_or(0, |span| span.start), error.message()))
+}
+
+fn require_decoded_values(text: &str) -> Result<(), Undecodable> {
+    let mut line = 1;
+    for token in Source::new(text).lex() {
+        let part = &text[token.span().start()..token.span().end()];
+        if token.kind() != TokenKind::Comment {
+            line += require_decoded(part, line)?.matches('\n').count();
+        }
+    }
+    Ok(())
 }
 
 fn at_line(text: &str, offset: usize, why: &str) -> String {

@@ -21,5 +21,6 @@ pub mod rate;
 pub mod restore;
 pub mod security;
 pub mod service;
+pub mod text;
 pub mod topic_patterns;
 pub mod words;

@@ -1,28 +1,22 @@
 //! PURE: a cache of a limited size. The value that was used longest ago leaves first.
 
-use std::collections::{BTreeMap, HashMap};
 use std::hash::Hash;
 
-/// For the key in both maps, and for their unused places.
+use lru::LruCache;
+
+/// For the key, and for the places of the map.
 const ENTRY_BYTES: usize = 512;
 
-pub(super) struct Lru<K, V> {
-    entries: HashMap<K, Entry<V>>,
-    by_use: BTreeMap<u64, K>,
-    uses: u64,
+/// The library counts entries, and this counts their bytes.
+pub(super) struct Lru<K: Eq + Hash, V> {
+    entries: LruCache<K, (V, usize)>,
     bytes: usize,
     capacity_bytes: usize,
 }
 
-struct Entry<V> {
-    value: V,
-    bytes: usize,
-    last_use: u64,
-}
-
-impl<K: Clone + Eq + Hash, V: Clone> Lru<K, V> {
+impl<K: Eq + Hash, V: Clone> Lru<K, V> {
     pub fn new(capacity_bytes: usize) -> Lru<K, V> {
-        Lru { entries: HashMap::new(), by_use: BTreeMap::new(), uses: 0, bytes: 0, capacity_bytes }
+        Lru { entries: LruCache::unbounded(), bytes: 0, capacity_bytes }
     }
 
     pub fn bytes(&self) -> usize {
@@ -30,33 +24,25 @@ impl<K: Clone + Eq + Hash, V: Clone> Lru<K, V> {
     }
 
     pub fn get(&mut self, key: &K) -> Option<V> {
-        let entry = self.entries.get_mut(key)?;
-        self.uses += 1;
-        let key = self.by_use.remove(&std::mem::replace(&mut entry.last_use, self.uses))?;
-        self.by_use.insert(self.uses, key);
-        Some(entry.value.clone())
+        self.entries.get(key).map(|(value, _)| value.clone())
     }
 
     /// The newest value stays even if it is too large alone. Its reader would otherwise fetch it again for each step.
     pub fn insert(&mut self, key: K, value: V, value_bytes: usize) {
         self.remove(&key);
-        let bytes = ENTRY_BYTES + value_bytes;
-        while self.bytes + bytes > self.capacity_bytes
-            && let Some((_, oldest)) = self.by_use.pop_first()
+        self.bytes += ENTRY_BYTES + value_bytes;
+        while self.bytes > self.capacity_bytes
+            && let Some((_, (_, bytes))) = self.entries.pop_lru()
         {
-            self.remove(&oldest);
+            self.bytes -= bytes;
         }
-        self.uses += 1;
-        self.bytes += bytes;
-        self.by_use.insert(self.uses, key.clone());
-        self.entries.insert(key, Entry { value, bytes, last_use: self.uses });
+        self.entries.put(key, (value, ENTRY_BYTES + value_bytes));
     }
 
     pub fn remove(&mut self, key: &K) -> Option<V> {
-        let entry = self.entries.remove(key)?;
-        self.by_use.remove(&entry.last_use);
-        self.bytes -= entry.bytes;
-        Some(entry.value)
+        let (value, bytes) = self.entries.pop(key)?;
+        self.bytes -= bytes;
+        Some(value)
     }
 }
 

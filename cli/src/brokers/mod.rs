@@ -82,12 +82,10 @@ pub struct Options {
 }
 
 pub fn rate(text: &str) -> Result<u64, String> {
-    let units = [("kB", 1_000), ("MB", 1_000_000), ("GB", 1_000_000_000)];
-    let with_unit = units.into_iter().find_map(|(unit, factor)| Some((text.strip_suffix(unit)?, factor)));
-    let (digits, factor) = with_unit.unwrap_or((text, 1));
-    let bytes = digits.parse::<i64>().ok().and_then(|number| number.checked_mul(factor));
-    let bytes = bytes.filter(|bytes| *bytes > 0).map(i64::unsigned_abs);
-    bytes.ok_or_else(|| "give a whole number above 0, alone or with kB, MB or GB".to_owned())
+    let bytes = text.parse::<bytesize::ByteSize>().ok().map(|size| size.as_u64());
+    // A small b may stand for bits.
+    let bytes = bytes.filter(|bytes| (1..=i64::MAX.unsigned_abs()).contains(bytes) && !text.ends_with('b'));
+    bytes.ok_or_else(|| "give a number of bytes above 0, such as 500kB, 1.5MB or 50MiB".to_owned())
 }
 
 pub async fn run(command: BrokerCommand) -> Result<(), Failure> {
@@ -257,7 +255,8 @@ mod tests {
     #[test]
     fn a_rate_is_a_positive_number_with_an_optional_unit() {
         assert_eq!(["7", "500kB", "50MB"].map(rate), [Ok(7), Ok(500_000), Ok(50_000_000)]);
-        for wrong in ["", "0", "-1", "MB", "1.5MB", "5Mb", "9999999999999GB"] {
+        assert_eq!(["1.5MB", "50MiB"].map(rate), [Ok(1_500_000), Ok(50 << 20)]);
+        for wrong in ["", "0", "-1", "MB", "1,5MB", "5Mb", "9999999999999GB"] {
             assert!(rate(wrong).is_err(), "{wrong}");
         }
     }

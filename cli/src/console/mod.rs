@@ -174,7 +174,9 @@ impl ConsoleCommand {
             return Ok(Key::OwnUser);
         }
         let Some(path) = &self.password_file else { return Ok(Key::Token(random())) };
-        match read(path)?.lines().next() {
+        let text = read(path)?;
+        let first = text.lines().next().map(|line| common::text::require_decoded(line, 1)).transpose();
+        match first.map_err(|why| Failure::usage(format!("--password-file: {why}")))? {
             Some(password) if password.len() >= SHORTEST_PASSWORD => {
                 if password.trim() != password {
                     eprintln!(

@@ -9,6 +9,7 @@ use common::config::Properties;
 use common::config::definition::split_list;
 use common::process::properties_file;
 use common::security::sasl::{Jaas, Mechanism};
+use common::text::require_decoded;
 use serde::Deserialize;
 
 use super::keys::read_truststore;
@@ -185,6 +186,10 @@ fn read_plain_users(path: &Path) -> Result<String, String> {
             )
         },
     )?;
+    if entry.users().any(|(user, password)| require_decoded(&format!("{user}{password}"), 1).is_err()) {
+        // Only the whole text tells a line.
+        require_decoded(&text, 1).map_err(|why| format!("{}: {why}", path.display()))?;
+    }
     if entry.users().any(|(_, password)| password.contains("${")) {
         return Err(format!(
             "a broker does not replace ${{...}}. Write the passwords into {}",

@@ -77,7 +77,11 @@ impl FirstUsers {
         let text = properties_file::read_text(file).map_err(|error| refused(format!("{name}: {error}")))?;
         let lines =
             (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty() && !line.starts_with('#'));
-        entries.extend(lines.map(|(at, line)| (format!("{name}, line {at}"), line.to_owned())));
+        for (at, line) in lines {
+            let line = common::text::require_decoded(line, at)
+                .map_err(|why| Failure::usage(format!("{name}: {why}")))?;
+            entries.push((format!("{name}, line {at}"), line.to_owned()));
+        }
         if entries.len() == self.add_scram.len() {
             return Err(Failure::usage(format!("{name} holds no entry")));
         }

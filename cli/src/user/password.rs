@@ -3,18 +3,19 @@
 use std::fs::File;
 use std::io::{self, BufRead, Read};
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
 
 use clap::Args;
 use common::process::concurrent::spawn_blocking;
 use common::security::Secret;
+use common::text::{decode, require_decoded};
+use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 
 use crate::failure::Failure;
 use crate::{interrupt, terminal};
 
 const LONGEST_BYTES: usize = 4_000;
-/// Leaves room for a byte order mark and the end of a line, and shows that a text is too long.
-const READ_BYTES: u64 = LONGEST_BYTES as u64 + 6;
+/// Leaves room for UTF-16 with its mark and the end of a line, and shows that a text is too long.
+const READ_BYTES: u64 = 2 * LONGEST_BYTES as u64 + 8;
 
 #[derive(Args)]
 pub struct PasswordSource {
@@ -69,20 +70,22 @@ async fn checked(
 }
 
 fn of_line(bytes: &[u8]) -> Option<Secret> {
-    let text = str::from_utf8(bytes).ok()?;
-    // Editors on Windows begin a file with this mark.
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+    let text = decode(bytes);
+    let text = require_decoded(&text, 1).ok()?;
     let line = text.strip_suffix("\r\n").or_else(|| text.strip_suffix(['\n', '\r'])).unwrap_or(text);
-    // UTF-16 without a mark looks like UTF-8 with zero bytes.
-    ((1..=LONGEST_BYTES).contains(&line.len()) && !line.contains(['\n', '\r', '\0']))
-        .then(|| Secret::new(line))
+    ((1..=LONGEST_BYTES).contains(&line.len()) && !line.contains(['\n', '\r'])).then(|| Secret::new(line))
 }
 
 /// Asks twice, because the terminal does not show what the person types.
 pub async fn ask(user: &str) -> Result<Secret, Failure> {
     // Ctrl-C must not leave the terminal without its echo.
     let mut interrupts = interrupt::take_over();
-    stty("-echo")?;
+    let failed =
+        |error| Failure::refused(format!("cannot hide what you type: {error}. Give --password-file FILE"));
+    let usual = tcgetattr(io::stdin()).map_err(failed)?;
+    let mut hidden = usual.clone();
+    hidden.local_modes.remove(LocalModes::ECHO);
+    tcsetattr(io::stdin(), OptionalActions::Now, &hidden).map_err(failed)?;
     let twice = async {
         let first = typed(&format!("Password of {user}: ")).await?;
         if typed("The same password again: ").await? != first {
@@ -94,7 +97,7 @@ pub async fn ask(user: &str) -> Result<Secret, Failure> {
         password = twice => password,
         () = interrupts.pressed() => Err(Failure::Interrupted("interrupted. Nothing was changed".to_owned())),
     };
-    stty("echo")?;
+    tcsetattr(io::stdin(), OptionalActions::Now, &usual).map_err(failed)?;
     password
 }
 
@@ -106,16 +109,6 @@ async fn typed(question: &str) -> Result<Secret, Failure> {
     password
 }
 
-/// The standard library cannot change a terminal.
-fn stty(setting: &str) -> Result<(), Failure> {
-    match Command::new("stty").arg(setting).stdout(Stdio::null()).status() {
-        Ok(status) if status.success() => Ok(()),
-        _ => Err(Failure::refused(format!(
-            "`stty {setting}` has failed, so the command cannot hide what you type. Give --password-file FILE"
-        ))),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -125,6 +118,7 @@ mod tests {
         for text in [" a b ", " a b \n", " a b \r\n", " a b \r", "\u{feff} a b \r\n"] {
             assert_eq!(of_line(text.as_bytes()), Some(Secret::new(" a b ")));
         }
+        assert_eq!(of_line(b"\xff\xfe\xe9\0\r\0\n\0"), Some(Secret::new("é")));
         for wrong in [&b""[..], b"\n", b"a\nb", b"a\0b\0", b"\xff", &[b'a'; LONGEST_BYTES + 1]] {
             assert_eq!(of_line(wrong), None);
         }

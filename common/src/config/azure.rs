@@ -3,7 +3,6 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use super::aws_profiles::Variables;
 use super::reader::Reader;
 use super::remote_store::{ENDPOINT, KEY_ID, MACHINE_IDENTITY, SECRET_KEY};
 use super::{ConfigError, Properties};
@@ -66,7 +65,7 @@ impl AzureAccount {
 }
 
 /// The broker's keys that the variables of Azure's tools give. As there, a connection string wins over the others.
-pub fn keys_in(variables: Variables<'_>) -> Properties {
+pub fn keys_in(variables: &dyn Fn(&str) -> Option<String>) -> Properties {
     let values = match variables("AZURE_STORAGE_CONNECTION_STRING") {
         Some(text) => of_connection_string(&text),
         None => [

@@ -5,7 +5,6 @@
 //! cluster default, the properties file, the default. Kafka's documentation calls the keys of one
 //! setting at these levels its synonyms.
 
-pub mod aws_profiles;
 pub mod azure;
 pub mod bootstrap;
 pub mod broker;

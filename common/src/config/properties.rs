@@ -11,9 +11,12 @@ use thiserror::Error;
 
 use super::misplaced::{is_misplaced, shown_key};
 use crate::security::is_secret_key;
+use crate::text::{OR_ESCAPE, Undecodable, require_decoded};
 
 #[derive(Debug, Error)]
 pub enum PropertiesError {
+    #[error("{0}, {OR_ESCAPE}")]
+    Undecodable(Undecodable),
     #[error("line {line}: \\u needs four hexadecimal digits")]
     Unicode { line: usize },
     #[error("line {line} ends with a backslash, but the next line sets another key. Remove the backslash")]
@@ -66,25 +69,6 @@ pub fn split_argument(argument: &str) -> Result<(&str, &str), PropertiesError> {
     Ok((key, value))
 }
 
-/// The text of a file, with `\n` at the end of each line. A line that is no UTF-8 is Latin-1, which is all that Java
-/// reads. So a letter in a comment changes no password. A byte order mark tells UTF-8 or UTF-16.
-pub fn decode(bytes: &[u8]) -> String {
-    let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-        String::from_utf16_lossy(&Vec::from_iter(rest.as_chunks().0.iter().copied().map(unit)))
-    };
-    let line = |line: &[u8]| {
-        str::from_utf8(line).map_or_else(|_| line.iter().copied().map(char::from).collect(), str::to_owned)
-    };
-    let text: String = match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => {
-            rest.split_inclusive(|byte| b"\r\n".contains(byte)).map(line).collect()
-        }
-    };
-    text.replace("\r\n", "\n").replace('\r', "\n")
-}
-
 impl Properties {
     pub fn new() -> Properties {
         Properties::default()
@@ -108,14 +92,18 @@ impl Properties {
             if line.is_empty() || line.starts_with(['#', '!']) {
                 continue;
             }
-            let mut logical = line.to_owned();
+            let mut logical =
+                require_decoded(line, number + 1).map_err(PropertiesError::Undecodable)?.to_owned();
             while ends_with_open_backslash(&logical) {
                 logical.pop();
                 let Some((lines_before, next)) = lines.next() else { break };
                 if is_quoted && ends_in_public_value(&logical) && sets_a_key(next) {
                     return Err(PropertiesError::StrayBackslash { line: lines_before });
                 }
-                logical.push_str(next.trim_start());
+                logical.push_str(
+                    require_decoded(next.trim_start(), lines_before + 1)
+                        .map_err(PropertiesError::Undecodable)?,
+                );
             }
             let (key, value) = split_key(&logical);
             let unescape = |part| unescape(part).ok_or(PropertiesError::Unicode { line: number + 1 });

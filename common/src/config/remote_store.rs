@@ -247,7 +247,9 @@ impl StoreConfig {
             (None, Some(account)) => {
                 endpoint_url(endpoint_key, &format!("https://{}.blob.core.windows.net", account.name))?
             }
-            (None, None) => endpoint_url(endpoint_key, &format!("https://s3.{region}.amazonaws.com"))?,
+            (None, None) => {
+                endpoint_url(endpoint_key, &format!("https://s3.{region}.{}", domain_of(region)))?
+            }
         };
         let tls = tls_settings(keys, properties)?;
         if tls.has_truststore() && !server.uses_tls() {
@@ -269,6 +271,15 @@ impl StoreConfig {
             memory_bytes: reader.number(MEMORY)?,
             is_read_only: false,
         }))
+    }
+}
+
+/// Some regions of AWS are clouds of their own.
+fn domain_of(region: &str) -> &'static str {
+    match region.split('-').next() {
+        Some("cn") => "amazonaws.com.cn",
+        Some("eusc") => "amazonaws.eu",
+        _ => "amazonaws.com",
     }
 }
 
@@ -417,6 +428,9 @@ mod tests {
         let amazon = store(&["region=eu-west-1"]).unwrap();
         assert_eq!((amazon.url.to_string().as_str(), amazon.url.prefix.as_str()), ("s3://tier/a/b", "a/b/"));
         assert_eq!(amazon.endpoint.url.authority(), "s3.eu-west-1.amazonaws.com");
+        let keys = [(URL, "s3://tier"), (REGION, "cn-north-1"), (MACHINE_IDENTITY, "true")];
+        let china = StoreConfig::for_reading(&Properties::from_iter(keys)).unwrap();
+        assert_eq!(china.endpoint.url.authority(), "s3.cn-north-1.amazonaws.com.cn");
         assert!(amazon.endpoint.tls.is_some());
         for (written, authority, uses_tls) in [
             ("https://Store.Example:443/", "store.example", true),

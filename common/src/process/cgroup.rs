@@ -14,13 +14,15 @@ pub fn memory_limit() -> MemoryLimit {
 fn lowest_limit(groups: &str, mount: &Path) -> Option<u64> {
     let limit_of = |line: &str| {
         let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
-        let (root, file) = match controllers {
-            "" => (mount.to_owned(), "memory.max"),
-            "memory" => (mount.join("memory"), "memory.limit_in_bytes"),
+        let (root, files): (_, &[&str]) = match controllers {
+            // Above `memory.high`, the kernel slows the process down to a standstill.
+            "" => (mount.to_owned(), &["memory.max", "memory.high"]),
+            "memory" => (mount.join("memory"), &["memory.limit_in_bytes"]),
             _ => return None,
         };
-        let read = |group: &Path| fs::read_to_string(root.join(group).join(file)).ok()?.trim().parse().ok();
-        Path::new(group.trim_start_matches('/')).ancestors().filter_map(read).min()
+        let above = Path::new(group.trim_start_matches('/')).ancestors().map(|group| root.join(group));
+        let paths = above.flat_map(|group| files.iter().map(move |file| group.join(file)));
+        paths.filter_map(|path| fs::read_to_string(path).ok()?.trim().parse::<u64>().ok()).min()
     };
     groups.lines().filter_map(limit_of).min()
 }
@@ -41,6 +43,8 @@ mod tests {
         assert_eq!(lowest_limit("0::/pods/one\n", mount.path()), None);
         write("pods/memory.max", "1000\n");
         assert_eq!(lowest_limit("0::/pods/one\n", mount.path()), Some(1000));
+        write("pods/one/memory.high", "800\n");
+        assert_eq!(lowest_limit("0::/pods/one\n", mount.path()), Some(800));
         write("memory/memory.limit_in_bytes", "500\n");
         assert_eq!(lowest_limit("5:cpu:/pods\n4:memory:/docker/unseen\n", mount.path()), Some(500));
     }

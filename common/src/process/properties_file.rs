@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use thiserror::Error;
 
-use crate::config::properties::decode;
 use crate::config::{Properties, PropertiesError};
+use crate::text::decode;
 
 const LARGEST_BYTES: u64 = 4 << 20;
 
@@ -29,13 +29,13 @@ pub(super) fn load_own(path: &Path) -> Result<Properties, PropertiesFileError> {
     parse(path, fs::read_to_string(path))
 }
 
-/// The text of a file that a person wrote. The file may be a pipe.
+/// The text of a file that a person wrote, with `\n` at the end of each line. The file may be a pipe.
 pub fn read_text(path: &Path) -> io::Result<String> {
     let mut bytes = Vec::new();
     if File::open(path)?.take(LARGEST_BYTES + 1).read_to_end(&mut bytes)? as u64 > LARGEST_BYTES {
         return Err(io::Error::other("the file is larger than 4 MiB"));
     }
-    Ok(decode(&bytes))
+    Ok(decode(&bytes).replace("\r\n", "\n").replace('\r', "\n"))
 }
 
 fn parse(path: &Path, text: io::Result<String>) -> Result<Properties, PropertiesFileError> {

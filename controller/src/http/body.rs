@@ -6,7 +6,7 @@ use axum::http::Method;
 use axum::http::request::Parts;
 use axum::middleware::Next;
 use axum::response::Response;
-use common::config::properties::decode;
+use common::text::{OR_ESCAPE, decode, require_decoded};
 use serde::de::{DeserializeOwned, Error};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
@@ -22,6 +22,9 @@ const FIRST_INEXACT: f64 = (1_u64 << f64::MANTISSA_DIGITS) as f64;
 /// Gives the routes UTF-8 without a byte order mark.
 pub async fn read(head: Parts, body: Bytes, next: Next) -> Result<Response, ApiError> {
     let text = decode(&body);
+    require_decoded(&text, 1).map_err(|wrong| {
+        ApiError::invalid(format!("line {} of the body is not UTF-8. Send UTF-8, {OR_ESCAPE}", wrong.line))
+    })?;
     // A deletion must not happen because `dry_run` stands where no route reads it.
     if head.method == Method::DELETE && !is_empty(&text) {
         return Err(ApiError::invalid("DELETE takes no fields: send no body, or {}"));

@@ -34,6 +34,9 @@ async fn each_form_that_has_one_meaning_is_accepted() -> Result<()> {
         let (_, started) = api.with("--data-binary", format!("@{path}")).send(OPERATIONS, &Null).await?;
         assert_eq!(started["dry_run"], true, "{started}");
     }
+    std::fs::write(&file, b"{\"kind\": \"failover\", \"dry_run\": true,\n\"note\": \"caf\xe9\"}")?;
+    let (status, refusal) = api.with("--data-binary", format!("@{path}")).send(OPERATIONS, &Null).await?;
+    assert!(status == 400 && refusal.to_string().contains("line 2 of the body is not UTF-8"), "{refusal}");
 
     let create_only = api.with("-H", "If-None-Match: *");
     let settings = |idle_ms| json!({"configs": {"bootstrap.servers": source, idle: idle_ms}});

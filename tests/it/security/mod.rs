@@ -4,6 +4,7 @@ mod acl_sync;
 mod acls;
 mod canary;
 mod client_files;
+mod encodings;
 mod hostile_client;
 mod hostile_content;
 mod hostile_source;

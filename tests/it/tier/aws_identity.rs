@@ -171,7 +171,8 @@ async fn a_source_that_fails_leads_to_no_other_identity() -> Result<()> {
         ("[default", "the AWS profiles are unreadable"),
         ("[default]\naws_access_key_id = half", "the AWS profile default gives no keys: it needs"),
         ("[default]\naws_access_key_id = a\naws_secret_access_key = \"b\"", "a key is in quotes"),
-        ("#\0 \0", "Save it as UTF-8"),
+        ("[\0d\0]\0\n\0", "on line 1"),
+        ("[default]\nlogin_session = arn:aws:iam::123456789012:user/anna", "no `aws login`"),
         ("[default]\ncredential_process = /bin/false", "Kagami runs no credential_process"),
     ] {
         check.write("profiles", text)?;

@@ -24,6 +24,7 @@ mod mending;
 mod moments;
 mod naming;
 mod ownership;
+mod proxy;
 mod reading;
 pub mod rebuilding;
 mod refused_reads;

@@ -62,13 +62,22 @@ async fn a_url_takes_the_rest_from_a_profile_in_each_spelling_of_botocore() -> R
     for profile in ["dr site", "dr"] {
         lists(&s3, &home, POINTS, &[("AWS_PROFILE", profile)]).await?;
     }
+    // As `aws configure --profile 'dr site'` writes the files.
+    home.write(".aws/credentials", &format!("[dr site]\n{keys}"))?;
+    let by_service = format!(
+        "[profile 'dr site']\nservices = own\nendpoint_url = wrong\n[services own]\ns3 =\n  {endpoint}"
+    );
+    home.write(".aws/config", &by_service)?;
+    lists(&s3, &home, POINTS, &[("AWS_PROFILE", "dr site")]).await?;
     home.write(".aws/config", &format!("[default]\n{endpoint}[profile dr]\n{endpoint}"))?;
     let other = "[default]\naws_access_key_id = other\naws_secret_access_key = other-secret\n";
     home.write(".aws/credentials", &format!("{other}\n[dr] # the account of the backup\n{keys}"))?;
     lists(&s3, &home, POINTS, &[("AWS_DEFAULT_PROFILE", "dr")]).await?;
     ends(&home, POINTS, &[], 1, "the AWS profile default").await?;
     home.write(".aws/credentials", &format!("{other}{SECRET}\n"))?;
-    ends(&home, POINTS, &[], 1, ".aws/credentials: line 4 is neither").await.map(drop)
+    ends(&home, POINTS, &[], 1, ".aws/credentials: invalid AWS shared configuration on line 4")
+        .await
+        .map(drop)
 }
 
 #[tokio::test]

@@ -22,6 +22,7 @@ use super::azure::Azure;
 use super::connector::{Connector, MostBytes};
 use super::credentials::Credentials;
 use super::listing::{PAGE_ENTRIES, Wanted};
+use super::proxy::Proxy;
 use super::{Call, Counters, Entry, OTHERS_AT_ONCE, PUTS_AT_ONCE, Page, StoreError, error};
 
 pub(super) trait Calls: ObjectStore + PaginatedListStore {}
@@ -79,6 +80,7 @@ impl Bucket {
             server: config.endpoint.url.clone(),
             is_azure: config.url.kind == StoreKind::Azure,
             tls: tls.clone(),
+            proxy: Proxy::for_server(&config.endpoint.url)?,
             timeout: config.timeout,
             is_read_only: config.is_read_only,
             counters,

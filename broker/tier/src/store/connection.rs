@@ -24,6 +24,7 @@ use object_store::client::{HttpRequest, HttpRequestBody};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::error::StoreError;
+use super::proxy::Proxy;
 
 /// Each connection has such a buffer. It also limits the head of an answer.
 const BUFFER_BYTES: usize = 128 << 10;
@@ -47,17 +48,22 @@ impl Connection {
     pub async fn open(
         url: &Url,
         tls: Option<&TlsContext>,
+        proxy: Option<&Proxy>,
         timeout: Duration,
     ) -> Result<Connection, StoreError> {
         let address = url.address();
         let failed = |why: &dyn std::error::Error| StoreError::Unavailable(reason(why));
-        let socket = open_socket(&address, None, timeout).await.map_err(|error| match error {
+        let unreached = |error| match error {
             ClientError::Connect { source, .. } => {
                 StoreError::Unavailable(format!("cannot connect to {address}: {source}"))
             }
             ClientError::ConnectTimeout { .. } => silence(&address, timeout),
             other => failed(&other),
-        })?;
+        };
+        let socket = match proxy {
+            Some(proxy) => Box::pin(proxy.tunnel(timeout)).await?,
+            None => open_socket(&address, None, timeout).await.map_err(unreached)?,
+        };
         let stream = match tls {
             None => Stream::Plain(socket),
             Some(tls) => match tokio::time::timeout(timeout, tls.connect(url.host(), socket)).await {

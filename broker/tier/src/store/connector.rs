@@ -23,6 +23,7 @@ use parking_lot::Mutex;
 use super::connection::{Connection, Failure};
 use super::counters::Counters;
 use super::error::{Call, Refusal, StoreError};
+use super::proxy::Proxy;
 
 /// Room for a thousand keys of the greatest length.
 const USUAL_ANSWER_BYTES: usize = 4 << 20;
@@ -39,6 +40,7 @@ pub(super) struct Connector {
     pub is_azure: bool,
     /// Exactly if the server's scheme is `https`.
     pub tls: Option<TlsContext>,
+    pub proxy: Option<Proxy>,
     pub timeout: Duration,
     pub is_read_only: bool,
     pub counters: Arc<Counters>,
@@ -90,7 +92,10 @@ impl Connector {
             let was_kept = kept.is_some();
             let mut connection = match kept.take() {
                 Some(connection) => connection,
-                None => Connection::open(&self.server, self.tls.as_ref(), self.timeout).await?,
+                None => {
+                    Connection::open(&self.server, self.tls.as_ref(), self.proxy.as_ref(), self.timeout)
+                        .await?
+                }
             };
             match connection.exchange(request.clone(), most_bytes, &address, self.timeout).await {
                 Ok(answer) => return Ok((connection, answer)),

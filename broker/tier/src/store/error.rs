@@ -1,11 +1,15 @@
 //! PURE: why a call of the store has failed, and what an operator can do about it.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
 
 use common::config::remote_store::{
     CHECKSUM, ENCRYPTION, ENDPOINT, Encryption, KEY_ID, KMS_KEY, REGION, SECRET_KEY, TRUSTSTORE, URL,
 };
+use quick_xml::Reader;
+use quick_xml::escape::unescape;
+use quick_xml::events::{BytesText, Event};
 use thiserror::Error;
 
 const LONGEST_QUOTE: usize = 300;
@@ -231,7 +235,7 @@ impl StoreError {
     pub fn of_success(answer: &Refusal<'_>) -> Option<StoreError> {
         let not_understood =
             |what: &str| Some(StoreError::Unexpected(format!("{what}, with HTTP status {}", answer.status)));
-        match (answer.call, root_of(answer.body)) {
+        match (answer.call, root_of(answer.body).as_deref()) {
             (_, Some("Error")) => match StoreError::of(answer) {
                 // An answer that contradicts itself proves no loss.
                 StoreError::Missing(_) | StoreError::TooShort(_) if answer.call == Call::Get => {
@@ -240,7 +244,9 @@ impl StoreError {
                 error => Some(error),
             },
             // Stores differ in the rest of this name.
-            (Call::List, Some(root)) if root.starts_with("List") && !answer.body.contains("<Error>") => {
+            (Call::List, Some(root))
+                if root.starts_with("List") && contents(answer.body, "Error").next().is_none() =>
+            {
                 let is_cut_off = element(answer.body, "IsTruncated").trim() == "true"
                     && element(answer.body, "NextContinuationToken").is_empty();
                 if is_cut_off {
@@ -262,7 +268,7 @@ impl StoreError {
     pub fn of_azure(answer: &Refusal<'_>) -> Option<StoreError> {
         let Refusal { call, status, body, .. } = *answer;
         if (200..300).contains(&status) {
-            let is_listing = call == Call::List && root_of(body) == Some("EnumerationResults");
+            let is_listing = call == Call::List && root_of(body).as_deref() == Some("EnumerationResults");
             return if is_listing { None } else { StoreError::of_success(answer) };
         }
         let (said, object) = (Said::in_answer(answer), answer.path.trim_start_matches('/').to_owned());
@@ -284,8 +290,8 @@ impl StoreError {
 
     /// A bulk deletion succeeds as a whole, and names each key that has failed. `Missing`: nothing else has failed.
     fn of_deletions(answer: &Refusal<'_>) -> Option<StoreError> {
-        let failures = answer.body.split("<Error>").skip(1);
-        let errors = failures.map(|body| StoreError::of(&Refusal { body, ..*answer }));
+        let errors =
+            contents(answer.body, "Error").map(|body| StoreError::of(&Refusal { body: &body, ..*answer }));
         errors.min_by_key(|error| matches!(error, StoreError::Missing(_)))
     }
 
@@ -363,22 +369,36 @@ impl StoreError {
 }
 
 /// The name of the first element, without a namespace. `None`: the text is no markup.
-fn root_of(mut text: &str) -> Option<&str> {
+fn root_of(text: &str) -> Option<String> {
+    let mut reader = Reader::from_str(text);
     loop {
-        text = text.trim_start_matches('\u{feff}').trim_start().strip_prefix('<')?;
-        if !text.starts_with(['?', '!']) {
-            let name =
-                text.split(|letter: char| letter.is_whitespace() || matches!(letter, '>' | '/')).next()?;
-            return name.rsplit(':').next();
+        match reader.read_event().ok()? {
+            Event::Start(tag) | Event::Empty(tag) => return Some(tag.local_name().to_string()),
+            Event::Decl(_) | Event::DocType(_) | Event::PI(_) | Event::Comment(_) => {}
+            Event::Text(space) if space.trim().is_empty() => {}
+            _ => return None,
         }
-        text = text.split_once('>')?.1;
     }
 }
 
+/// The content of each element with this name, up to the first fault of the document.
+fn contents<'a>(xml: &'a str, name: &'a str) -> impl Iterator<Item = Cow<'a, str>> {
+    let mut reader = Reader::from_str(xml);
+    std::iter::from_fn(move || {
+        loop {
+            match reader.read_event().ok()? {
+                Event::Start(tag) if tag.local_name().as_ref() == name => {
+                    return Some(reader.read_text(tag.name()).map(BytesText::into_inner).unwrap_or_default());
+                }
+                Event::Eof => return None,
+                _ => {}
+            }
+        }
+    })
+}
+
 fn element(xml: &str, name: &str) -> String {
-    let text = xml.split_once(&format!("<{name}>")).and_then(|(_, rest)| rest.split('<').next());
-    let text = quote(text.unwrap_or_default());
-    ["&#39;", "&apos;", "&#34;", "&quot;"].iter().fold(text, |text, entity| text.replace(entity, "'"))
+    quote(&unescape(&contents(xml, name).next().unwrap_or_default()).unwrap_or_default())
 }
 
 /// Fit for one line of a log or a terminal.
@@ -400,6 +420,10 @@ mod tests {
             StoreError::of(&Refusal { call: Call::Get, path: "/tier/a", status, region: None, body: &body })
         };
         assert_eq!(of(404, "NoSuchKey"), StoreError::Missing("tier/a".to_owned()));
+        let body = "<s3:Error xmlns:s3='s3'><s3:Code>Odd</s3:Code><Message lang='en'>a &amp; &lt;b&gt;</Message></s3:Error>";
+        let odd =
+            StoreError::of(&Refusal { call: Call::Get, path: "/tier/a", status: 400, region: None, body });
+        assert!(odd.to_string().contains("(Odd: a & <b>)"), "{odd}");
         assert_eq!(of(404, "NoSuchBucket"), StoreError::NoSuchBucket("tier".to_owned()));
         assert_eq!(of(404, ""), StoreError::Unexpected("HTTP status 404".to_owned()));
         assert_eq!(of(400, "AuthorizationHeaderMalformed"), StoreError::Region(Some("eu-west-1".to_owned())));

@@ -16,6 +16,7 @@ mod error;
 mod listing;
 mod patience;
 mod pauses;
+mod proxy;
 
 use std::io;
 use std::ops::Range;

@@ -27,7 +27,6 @@ use super::issuer::{IssuerError, PATIENCE, ask};
 use super::lease::Lease;
 use super::reach::Reach;
 use crate::config::Properties;
-use crate::config::aws_profiles::profile_name;
 use crate::config::security::issued::{AwsRole, IamConfig};
 use crate::security::endpoint::Url;
 use crate::security::sasl::bearer::Extensions;
@@ -217,9 +216,15 @@ async fn find(config: &IamConfig, reach: Option<Reach>) -> Result<Found, IssuerE
 fn environment(profile: Option<&str>) -> StaticEnv {
     let variables =
         std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
-    let mut envs = HashMap::from_iter(variables);
-    let profile = profile.map_or_else(|| profile_name(&files::variable), str::to_owned);
-    envs.insert("AWS_PROFILE".to_owned(), profile);
+    let mut envs = HashMap::<String, String>::from_iter(variables.filter(|(_, value)| !value.is_empty()));
+    let first_of = |names: [&str; 2]| names.into_iter().find_map(|name| envs.get(name).cloned());
+    let profile = profile.map(str::to_owned).or_else(|| first_of(["AWS_PROFILE", "AWS_DEFAULT_PROFILE"]));
+    if let Some(region) = first_of(["AWS_REGION", "AWS_DEFAULT_REGION"]) {
+        envs.insert("AWS_REGION".to_owned(), region);
+        // As in AWS's tools. China has no global endpoint.
+        envs.entry("AWS_STS_REGIONAL_ENDPOINTS".to_owned()).or_insert_with(|| "regional".to_owned());
+    }
+    envs.insert("AWS_PROFILE".to_owned(), profile.unwrap_or_else(|| "default".to_owned()));
     StaticEnv { home_dir: OsEnv.home_dir(), envs }
 }
 

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use super::{ClientFile, Machine};
 use crate::config::definition::split_list;
 use crate::config::{ConfigError, Properties};
+use crate::text::require_decoded;
 
 pub(super) const PROVIDERS: &str = "config.providers";
 const MOST_VARIABLES: usize = 64;
@@ -90,7 +91,10 @@ fn look_up(provider: Option<Provider>, place: &str, machine: &dyn Machine) -> Re
             .variable(path_and_name.map_or(place, |(_, name)| name))
             .ok_or_else(|| "the environment has no such variable".to_owned()),
         (Some(_), None) => Err("write ${PROVIDER:PATH:KEY}".to_owned()),
-        (Some(Provider::Directory), Some((path, name))) => machine.text(&format!("{path}/{name}")),
+        (Some(Provider::Directory), Some((path, name))) => {
+            let text = machine.text(&format!("{path}/{name}"))?;
+            require_decoded(&text, 1).map(str::to_owned).map_err(|why| why.to_string())
+        }
         (Some(Provider::KeyOfProperties), Some((path, key))) => {
             let mut secrets =
                 Properties::parse_secrets(&machine.text(path)?).map_err(|why| why.to_string())?;

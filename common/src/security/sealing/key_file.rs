@@ -103,10 +103,10 @@ fn read_text(path: &Path) -> Result<Zeroizing<String>, KeyFileError> {
     if !is_private(mode, metadata.uid(), is_own_group) {
         return Err(KeyFileError::NotPrivate(mode));
     }
-    let saved = Zeroizing::new(fs::read_to_string(path)?);
+    let saved = Zeroizing::new(crate::text::decode(&Zeroizing::new(fs::read(path)?)));
     // A comment must end at each kind of line end, or it would hide the keys after it.
     let mut text = Zeroizing::new(String::with_capacity(saved.len() + 1));
-    for line in saved.trim_start_matches('\u{feff}').lines().flat_map(|line| line.split('\r')) {
+    for line in saved.lines().flat_map(|line| line.split('\r')) {
         text.extend([line, "\n"]);
     }
     Ok(text)
@@ -129,11 +129,15 @@ pub fn add_key(path: &Path) -> Result<MasterKeys, KeyFileError> {
     let key = new_key()?;
     let exists = path.try_exists()?;
     if exists {
-        read_file(path)?;
+        let text = read_text(path)?;
+        MasterKeys::parse(&text)?;
+        // The new line must not follow UTF-16, or a line without an end.
+        if *Zeroizing::new(fs::read(path)?) != text.as_bytes() {
+            replace(path, &text)?;
+        }
     }
-    let line_end = if exists && !Zeroizing::new(fs::read(path)?).ends_with(b"\n") { "\n" } else { "" };
     let mut file = OpenOptions::new().append(true).create_new(!exists).mode(0o600).open(path)?;
-    file.write_all(Zeroizing::new([line_end, key.as_str(), "\n"].concat()).as_bytes())?;
+    file.write_all(Zeroizing::new([key.as_str(), "\n"].concat()).as_bytes())?;
     file.sync_all()?;
     sync_directory_of(path)?;
     read_file(path)

@@ -144,8 +144,8 @@ fn from_pkcs12(certificate: &p12_keystore::Certificate) -> CertificateDer<'stati
 }
 
 /// Labels and contents. Line ends are not needed, because a properties file joins the lines of a value.
-fn pem_blocks(store: &[u8]) -> Result<Vec<(&str, SecretBytes)>, StoreError> {
-    let text = str::from_utf8(store).map_err(|_| StoreError::Damaged)?;
+fn pem_blocks(store: &[u8]) -> Result<Vec<(String, SecretBytes)>, StoreError> {
+    let text = Zeroizing::new(crate::text::decode(store));
     let mut blocks = Vec::new();
     for block in text.split("-----BEGIN ").skip(1) {
         let (label, rest) = block.split_once("-----").ok_or(StoreError::Damaged)?;
@@ -155,15 +155,15 @@ fn pem_blocks(store: &[u8]) -> Result<Vec<(&str, SecretBytes)>, StoreError> {
         }
         let letters = Zeroizing::new(content.split_whitespace().collect::<String>());
         blocks.push((
-            label,
+            label.to_owned(),
             Zeroizing::new(STANDARD.decode(letters.as_bytes()).map_err(|_| StoreError::Damaged)?),
         ));
     }
     if blocks.is_empty() { Err(StoreError::Damaged) } else { Ok(blocks) }
 }
 
-fn pem_certificates(blocks: &[(&str, SecretBytes)]) -> Chain {
-    blocks.iter().filter(|(label, _)| *label == "CERTIFICATE").map(|(_, der)| der.to_vec().into()).collect()
+fn pem_certificates(blocks: &[(String, SecretBytes)]) -> Chain {
+    blocks.iter().filter(|(label, _)| label == "CERTIFICATE").map(|(_, der)| der.to_vec().into()).collect()
 }
 
 fn decrypt(key: &[u8], password: Option<&str>) -> Result<SecretBytes, StoreError> {

@@ -7,7 +7,6 @@ use broker::tier::format::{BuiltObject, FOOTER_BYTES, ObjectBuilder, Trailer, un
 use broker::tier::owner_object::OwnerObject;
 use broker::tier::paths::{self, Place};
 use broker::tier::store::{Call, Refusal, StoreError};
-use common::config::aws_profiles::Sections;
 use common::config::remote_store::StoreUrl;
 use common::ids::{LeaderEpoch, MetadataOffset, Offset, OwnerId, RunId, Term};
 use common::metadata::tier::{Owner, Run};
@@ -105,7 +104,7 @@ impl Target for CompressedBlocks {
     }
 }
 
-/// Keys, the object `owner`, the store's URL, AWS's profiles, and refusals.
+/// Keys, the object `owner`, the store's URL, and refusals.
 pub struct Texts;
 
 fn owner() -> Owner {
@@ -124,7 +123,6 @@ impl Target for Texts {
             "s3://tier/a/b".to_owned(),
             "BlobEndpoint=http://h/shop;AccountKey=YQ==".to_owned(),
             "file:///mnt/dr%20site".to_owned(),
-            "[profile 'dr site'] # remark\nRegion = r\ns3 =\n  endpoint_url: e\n".to_owned(),
             "<Error><Code>AccessDenied</Code><Message>&#39;a&#39;</Message><Region>r</Region></Error>"
                 .to_owned(),
         ];
@@ -157,9 +155,6 @@ impl Target for Texts {
         if let Some(url) = StoreUrl::parse(&text) {
             trail.accept();
             assert_eq!(StoreUrl::parse(&url.to_string()), Some(url));
-        }
-        if let Some(sections) = trail.result(Sections::parse(&text)) {
-            assert!(Sections::parse(&sections.text()).is_ok(), "what reqsign gets is well formed");
         }
         let refusal = Refusal { call: Call::Get, path: "/tier/a", status: 403, region: None, body: &text };
         assert!(!StoreError::of(&refusal).to_string().contains(char::is_control), "a message is one line");

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use common::config::broker::{node_id_and_log_dirs, validate_broker_config};
 use common::config::client_file::{ClientFile, Machine};
-use common::config::properties::decode;
 use common::config::topic::validate_topic_config;
 use common::config::{BrokerConfig, ControllerConfig, MirrorConfig, Properties, Review};
+use common::text::decode;
 
 use crate::fuzz::{Target, Trail, bound};
 

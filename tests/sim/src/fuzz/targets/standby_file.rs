@@ -31,7 +31,7 @@ impl Target for StandbyFiles {
     }
 
     fn run(&mut self, input: &[u8]) -> Trail {
-        let (mut trail, text) = (Trail::default(), common::config::properties::decode(input));
+        let (mut trail, text) = (Trail::default(), common::text::decode(input));
         let checked = cli::check_standby_file(&text).inspect_err(|why| {
             let line = why.split([' ', ':']).nth(1).and_then(|line| line.parse::<usize>().ok());
             assert!(line.is_some_and(|line| line <= text.split('\n').count()), "no line of the file: {why}");
