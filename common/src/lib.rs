@@ -15,6 +15,7 @@ pub mod metadata;
 pub mod mirror_state;
 pub mod names;
 pub mod network;
+pub mod pauses;
 pub mod process;
 pub mod process_user;
 pub mod rate;

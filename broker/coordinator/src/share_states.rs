@@ -9,6 +9,7 @@ use std::time::Duration;
 use broker_metadata::MetadataCache;
 use common::ids::*;
 use common::names::SHARE_STATE_TOPIC;
+use common::pauses::Pauses;
 use common::process::concurrent::join_all;
 use protocol::messages::FindCoordinatorRequest;
 use protocol::messages::share_group_state::{
@@ -139,7 +140,7 @@ impl ShareStates {
     where
         StateRequest<Q>: ApiRequest<Response = StateResponse<Q>>,
     {
-        let (deadline, mut pause) = (Instant::now() + PATIENCE, FIRST_PAUSE);
+        let (deadline, mut pauses) = (Instant::now() + PATIENCE, Pauses::between(FIRST_PAUSE, LONGEST_PAUSE));
         let mut answers = Answers::new();
         loop {
             if let Some(first) = open.first() {
@@ -154,11 +155,11 @@ impl ShareStates {
                 Some(Err(error)) => self.may_pass(error, partition_of(question)),
                 _ => false,
             });
+            let pause = pauses.after_failure();
             if open.is_empty() || Instant::now() + pause >= deadline {
                 return answers;
             }
             tokio::time::sleep(pause).await;
-            pause = (2 * pause).min(LONGEST_PAUSE);
         }
     }
 

@@ -15,6 +15,7 @@ use common::metadata::{
     History, MetadataBatch, MetadataDelta, MetadataImage, MetadataRecord, SUBSCRIPTION_MESSAGE_BYTES, codec,
     snapshot,
 };
+use common::pauses::Pauses;
 use common::process::concurrent::spawn_blocking;
 use futures::stream::Peekable;
 use futures::{FutureExt, Stream, StreamExt};
@@ -23,7 +24,7 @@ use protocol::proto::metadata::{SubscribeRequest, SubscribeResponse};
 use thiserror::Error;
 use tokio::sync::watch;
 use tokio::task::JoinError;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Streaming};
 use tracing::{debug, info, warn};
@@ -130,7 +131,7 @@ impl MetadataLoader {
         shutdown: &CancellationToken,
     ) -> Result<(), LoaderError> {
         let mut next = 0_usize;
-        let mut retry_interval = RETRY_INTERVAL;
+        let mut pauses = Pauses::between(RETRY_INTERVAL, MAX_RETRY_INTERVAL);
         let (began, mut ahead) = (Instant::now(), Refusals::default());
         let mut ahead_in_a_row = 0_usize;
         // Without a quorum this goes on for hours: each controller's failure is told once until one serves.
@@ -150,7 +151,7 @@ impl MetadataLoader {
                 told.clear();
             }
             if progress.image.offset > offset_before {
-                retry_interval = RETRY_INTERVAL;
+                pauses.reset();
             }
             // Only the quorum's leader can say that this broker is ahead of it. Refusals of other controllers come in
             // between, and say nothing about that.
@@ -197,9 +198,8 @@ impl MetadataLoader {
             if next.is_multiple_of(controllers.len()) {
                 tokio::select! {
                     () = shutdown.cancelled() => return Ok(()),
-                    () = sleep(retry_interval) => {}
+                    () = pauses.wait() => {}
                 }
-                retry_interval = (retry_interval * 2).min(MAX_RETRY_INTERVAL);
             }
         }
         Ok(())

@@ -12,6 +12,7 @@ use common::config::BrokerConfig;
 use common::ids::{BrokerId, Offset, TopicIdPartition};
 use common::metadata::MetadataImage;
 use common::metadata::tier::PartitionTier;
+use common::pauses::Pauses;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
@@ -92,8 +93,11 @@ impl Sampler {
         broker: BrokerId,
         interval: Duration,
     ) {
-        let (mut images, mut last, mut retry_pause) =
-            (self.applied.watch(), None::<TopicIdPartition>, SHORTEST_PAUSE);
+        let (mut images, mut last, mut pauses) = (
+            self.applied.watch(),
+            None::<TopicIdPartition>,
+            Pauses::between(SHORTEST_PAUSE, interval.min(LONGEST_PAUSE_AFTER_FAILURE)),
+        );
         let (mut listed_below, mut last_listed) = (HashMap::<TopicIdPartition, Offset>::new(), None);
         loop {
             let image = images.borrow_and_update().clone();
@@ -117,8 +121,7 @@ impl Sampler {
             }
             last = Some(id);
             if !reader.test_read(id, &tier).await {
-                sleep(retry_pause).await;
-                retry_pause = (retry_pause * 2).min(interval).min(LONGEST_PAUSE_AFTER_FAILURE);
+                pauses.wait().await;
                 continue;
             }
             *self.state.lock() = Sampled::ReadAt(Instant::now());
@@ -136,7 +139,7 @@ impl Sampler {
                     break;
                 }
             }
-            retry_pause = SHORTEST_PAUSE;
+            pauses.reset();
             sleep(interval).await;
         }
     }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use common::metadata::moves::REASSIGNMENT_RATE;
+use common::pauses::Pauses;
 use protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use protocol::messages::elect_leaders_request::TopicPartitions;
@@ -13,7 +14,7 @@ use protocol::messages::{
     IncrementalAlterConfigsRequest, TopicName,
 };
 use protocol::{ErrorCode, StrBytes};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::plan::Move;
 use super::survey::{self, BROKER_RESOURCE, Key, Survey};
@@ -169,7 +170,8 @@ pub async fn watch(
     patience: Duration,
 ) -> Result<(), Failure> {
     let mut progress = Progress::begin();
-    let (mut pause, mut last, mut advanced) = (SHORTEST_PAUSE, None, Instant::now());
+    let (mut pauses, mut last, mut advanced) =
+        (Pauses::between(SHORTEST_PAUSE, LONGEST_PAUSE), None, Instant::now());
     loop {
         session.renew();
         let mut left = survey::moving(session).await?;
@@ -199,8 +201,7 @@ pub async fn watch(
             words::count(watched.len(), "partition"),
             missing.map(|bytes| format!(", {} left to copy", words::bytes(bytes))).unwrap_or_default()
         ));
-        sleep(pause).await;
-        pause = (pause * 2).min(LONGEST_PAUSE);
+        pauses.wait().await;
     }
 }
 

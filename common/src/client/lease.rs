@@ -10,6 +10,7 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout};
 
 use super::issuer::IssuerError;
+use crate::pauses::Pauses;
 use crate::process::task::spawn_on;
 
 /// Kafka's default. A connection logs in again at 85 % of its session, and so finds the renewal due.
@@ -37,7 +38,7 @@ struct State<T> {
     credentials: Option<(T, Instant)>,
     last_question: Instant,
     next_question: Instant,
-    pause: Duration,
+    pauses: Pauses,
     failure: IssuerError,
 }
 
@@ -45,8 +46,13 @@ impl<T: Clone + Send + 'static> Lease<T> {
     pub fn new() -> Lease<T> {
         let now = Instant::now();
         let failure = IssuerError::Away(TOO_SHORT.to_owned());
-        let state =
-            State { credentials: None, last_question: now, next_question: now, pause: FIRST_PAUSE, failure };
+        let state = State {
+            credentials: None,
+            last_question: now,
+            next_question: now,
+            pauses: Pauses::between(FIRST_PAUSE, LONGEST_PAUSE),
+            failure,
+        };
         Lease { state: Arc::new(Mutex::new(state)), asking: Arc::default() }
     }
 
@@ -97,12 +103,11 @@ impl<T> State<T> {
                 let lifetime = lifetime.min(LONGEST_LIFETIME);
                 self.credentials = Some((credentials, asked + lifetime - MARGIN.min(lifetime / 10)));
                 self.next_question = asked + FIRST_PAUSE.max(lifetime / 100 * RENEWAL_PERCENT);
-                self.pause = FIRST_PAUSE;
+                self.pauses.reset();
                 self.failure = IssuerError::Away(TOO_SHORT.to_owned());
             }
             Err(failure) => {
-                self.next_question = Instant::now() + self.pause;
-                self.pause = LONGEST_PAUSE.min(self.pause * 2);
+                self.next_question = Instant::now() + self.pauses.after_failure();
                 self.failure = failure;
             }
         }

@@ -14,10 +14,10 @@ pub fn memory_limit() -> MemoryLimit {
 fn lowest_limit(groups: &str, mount: &Path) -> Option<u64> {
     let limit_of = |line: &str| {
         let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
-        let (root, files): (_, &[&str]) = match controllers {
+        let (root, files) = match controllers {
             // Above `memory.high`, the kernel slows the process down to a standstill.
-            "" => (mount.to_owned(), &["memory.max", "memory.high"]),
-            "memory" => (mount.join("memory"), &["memory.limit_in_bytes"]),
+            "" => (mount.to_owned(), &["memory.max", "memory.high"][..]),
+            "memory" => (mount.join("memory"), &["memory.limit_in_bytes"][..]),
             _ => return None,
         };
         let above = Path::new(group.trim_start_matches('/')).ancestors().map(|group| root.join(group));

@@ -14,7 +14,7 @@ use futures::StreamExt as _;
 use parking_lot::Mutex;
 use protocol::{Request, Response};
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::routes::HoldKey;
@@ -107,13 +107,16 @@ async fn request<Q: Question>(peers: Arc<Peers>, broker: BrokerId, mut queued: V
 
 /// The pauses between the attempts of one transaction.
 pub struct Pauses {
-    next: Duration,
+    pauses: common::pauses::Pauses,
     warn_at: Instant,
 }
 
 impl Pauses {
     pub fn begin() -> Pauses {
-        Pauses { next: FIRST_PAUSE, warn_at: Instant::now() + WARN_AFTER }
+        Pauses {
+            pauses: common::pauses::Pauses::between(FIRST_PAUSE, LONGEST_PAUSE),
+            warn_at: Instant::now() + WARN_AFTER,
+        }
     }
 
     pub async fn wait(&mut self, warn: impl FnOnce()) {
@@ -121,7 +124,6 @@ impl Pauses {
             self.warn_at = Instant::now() + WARN_AFTER;
             warn();
         }
-        sleep(self.next).await;
-        self.next = LONGEST_PAUSE.min(self.next * 2);
+        self.pauses.wait().await;
     }
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use broker_coordinator::Timers;
 use common::ids::*;
 use common::metadata::MetadataImage;
+use common::pauses::Pauses;
 use common::process::clock::Clock;
 use common::process::concurrent::join_all;
 use common::process::fault;
@@ -136,7 +137,7 @@ struct Talk {
 impl ConfirmTask {
     /// Runs until it has no partitions left and no one can add any.
     pub async fn run(mut self) {
-        let (mut slots, mut pause) = (Slots::new(), FIRST_PAUSE);
+        let (mut slots, mut pauses) = (Slots::new(), Pauses::between(FIRST_PAUSE, LONGEST_PAUSE));
         loop {
             while let Ok(slot) = self.added.try_recv() {
                 slots.insert(slot.id, slot);
@@ -157,11 +158,13 @@ impl ConfirmTask {
             };
             let has_answered =
                 matches!(std::mem::replace(&mut *self.line.0.lock(), heard), Heard::AnswerAt(_));
-            pause = if has_answered { FIRST_PAUSE } else { LONGEST_PAUSE.min(pause * 2) };
+            if has_answered {
+                pauses.reset();
+            }
             for confirming in slots.values().filter_map(|slot| slot.confirming.as_ref()) {
                 confirming.confirmer.lock().lost();
             }
-            sleep(pause).await;
+            pauses.wait().await;
         }
     }
 

@@ -6,6 +6,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::pauses::Pauses;
 use common::process::task::catch_panic;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -79,21 +80,21 @@ impl Runner {
 
     async fn cycles<J: SyncJob>(&self, job: &J) {
         let mut memory = J::Memory::default();
-        let (mut urgent, mut failures) = (0, 0_u32);
+        let (mut urgent, mut pauses) =
+            (0, Pauses::between(2 * LEAST_INTERVAL, self.interval.min(64 * LEAST_INTERVAL)));
         let mut failing_since = None;
         loop {
-            let pause = match job.cycle(&mut memory).await {
+            let (pause, has_failed) = match job.cycle(&mut memory).await {
                 Ok(()) => {
-                    failures = 0;
-                    self.interval
+                    pauses.reset();
+                    (self.interval, false)
                 }
                 Err(why) => {
                     warn!(mirror = %self.mirror, job = J::NAME, %why, "sync job is tried again soon");
-                    failures = failures.saturating_add(1);
-                    LEAST_INTERVAL.saturating_mul(1 << failures.min(6)).min(self.interval)
+                    (pauses.after_failure(), true)
                 }
             };
-            let is_failing = failures > 0 || job.source_fails(&memory);
+            let is_failing = has_failed || job.source_fails(&memory);
             failing_since = is_failing.then(|| failing_since.unwrap_or_else(Instant::now));
             let failing = failing_since.map_or(Duration::ZERO, |since| since.elapsed());
             let back_off = (failing / FAILING_TIME_PER_PAUSE).min(LONGEST_BACK_OFF);

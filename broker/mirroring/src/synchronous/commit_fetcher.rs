@@ -9,6 +9,7 @@ use broker_coordinator::CoordinatorError;
 use common::metadata::MetadataImage;
 use common::mirror_state::MIRROR_STATE_TOPIC;
 use common::names::MIRROR_COMMITS_PREFIX;
+use common::pauses::Pauses;
 use common::process::fault;
 use common::process::task::spawn_on;
 use kagami_mirror::reason::{Reason, ReasonCode};
@@ -69,7 +70,7 @@ pub async fn run(mirroring: Arc<Mirroring>, mirror: Arc<str>) {
                         lines: lines.clone(),
                         broker,
                         address: key.1.clone(),
-                        pause: FIRST_PAUSE,
+                        pauses: Pauses::between(FIRST_PAUSE, LONGEST_PAUSE),
                         refusal: None,
                     };
                     AbortOnDropHandle::new(spawn_on(&mirroring.runtime, "mirror-commit-line", line.run()))
@@ -88,7 +89,7 @@ struct Line {
     lines: Arc<Mutex<CommitLines>>,
     broker: i32,
     address: String,
-    pause: Duration,
+    pauses: Pauses,
     /// The last one in the log.
     refusal: Option<String>,
 }
@@ -100,8 +101,7 @@ impl Line {
             let Err(reason) = Box::pin(self.serve()).await else { continue };
             let is_refused = reason.code == ReasonCode::SyncRefused;
             self.note(Some(reason));
-            sleep(if is_refused { PAUSE_AFTER_REFUSAL } else { self.pause }).await;
-            self.pause = LONGEST_PAUSE.min(self.pause * 2);
+            sleep(if is_refused { PAUSE_AFTER_REFUSAL } else { self.pauses.after_failure() }).await;
         }
     }
 
@@ -129,7 +129,7 @@ impl Line {
                 return Err(of_source(unexpected("FetchCommits")));
             };
             check(&answer, &request)?;
-            self.pause = FIRST_PAUSE;
+            self.pauses.reset();
             let told_before: HashSet<_> = request.stored.drain(..).collect();
             let trouble =
                 match mirroring.states.store_commits(mirror, std::mem::take(&mut answer.commits)).await {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use common::config::mirror::synchronous::{SyncSettings, automatic_failover_of};
 use common::config::witness_store::{ENDPOINT, URL};
 use common::metadata::witness::{Folder, Mode};
+use common::pauses::Pauses;
 use common::process::concurrent::join_all;
 use kagami_mirror::reason::{Reason, ReasonCode};
 use kagami_mirror::synchronous::report::SyncReport;
@@ -13,7 +14,7 @@ use kagami_mirror::synchronous::step::trial;
 use kagami_mirror::synchronous::witness::eligibility::refusal_of_mirror;
 use protocol::ErrorCode;
 use protocol::mirror::synchronous::{AnchorTrouble, ConfirmCopiesResponse, StandbyQuestion, WantedHold};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tracing::warn;
 use uuid::Uuid;
 
@@ -32,7 +33,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 
 /// The job of the coordinator while the mirror needs an anchor.
 pub async fn run(mirroring: Arc<Mirroring>, controller: MirrorController, mirror: Arc<str>) {
-    let (mut created, mut pause) = (None, FIRST_PAUSE);
+    let (mut created, mut pauses) = (None, Pauses::between(FIRST_PAUSE, LONGEST_PAUSE));
     loop {
         let shared = Box::pin(attempt(&mirroring, &mirror, &mut created)).await;
         let why = match &shared {
@@ -49,8 +50,7 @@ pub async fn run(mirroring: Arc<Mirroring>, controller: MirrorController, mirror
             // A report that arrives ends this job.
             let _ = controller.propose(SyncReport::Anchored { request_id, folder }.proposal(&mirror)).await;
         }
-        sleep(pause).await;
-        pause = LONGEST_PAUSE.min(pause * 2);
+        pauses.wait().await;
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use common::ids::TopicIdPartition;
+use common::pauses::Pauses;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 use tracing::warn;
@@ -108,14 +109,13 @@ impl ReplicaManager {
     }
 
     async fn repeat_steps(self: Arc<Self>, id: TopicIdPartition) {
-        let mut pause = FIRST_PAUSE;
+        let mut pauses = Pauses::between(FIRST_PAUSE, LONGEST_PAUSE);
         loop {
             let result = self.attach_step(id).await;
             if !self.context.attaches.note_step(id, result) {
                 return;
             }
-            tokio::time::sleep(pause).await;
-            pause = LONGEST_PAUSE.min(2 * pause);
+            pauses.wait().await;
         }
     }
 }

@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_tier::Tiering;
-use broker_tier::store::Pauses;
+use broker_tier::store::FIRST_PAUSE;
 use common::ids::{LeaderEpoch, Offset};
 use common::metadata::MetadataImage;
+use common::pauses::Pauses;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::sync::DropGuard;
@@ -61,7 +62,7 @@ impl Lead {
     }
 
     pub fn pauses() -> Pauses {
-        Pauses::up_to(LONGEST_PAUSE)
+        Pauses::between(FIRST_PAUSE, LONGEST_PAUSE).with_jitter()
     }
 
     /// `None`: the replica does not serve as the leader of this epoch.

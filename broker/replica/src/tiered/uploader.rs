@@ -4,9 +4,10 @@ use std::future::pending;
 use std::time::Duration;
 
 use broker_log::Tier;
-use broker_tier::store::{Pauses, StoreError};
+use broker_tier::store::StoreError;
 use common::ids::Offset;
 use common::metadata::tier::{Run, TierChange};
+use common::pauses::Pauses;
 use common::process::fault;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;

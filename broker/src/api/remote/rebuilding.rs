@@ -8,11 +8,11 @@ use common::ids::BrokerId;
 use common::metadata::MetadataImage;
 use common::metadata::tier::TierProposal;
 use common::names::OFFSETS_TOPIC;
+use common::pauses::Pauses;
 use common::process::concurrent::join_all;
 use common::words::{count, some_of};
 use kagami_mirror::reason::{Reason, ReasonCode};
 use protocol::ErrorCode;
-use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::info;
 
@@ -66,13 +66,12 @@ fn due_at(image: &MetadataImage, broker: BrokerId) -> Vec<i32> {
 async fn keep_committing(broker: &BrokerContext) {
     let (mut images, me) = (broker.metadata.watch(), broker.replicas.broker_id());
     while images.wait_for(|image| !due_at(image, me).is_empty()).await.is_ok() {
-        let (mut saved, mut pause) = (None, FIRST_PAUSE);
+        let (mut saved, mut pauses) = (None, Pauses::between(FIRST_PAUSE, LONGEST_PAUSE));
         while let Err(Refusal { why, .. }) = commit_due(broker, &mut saved).await {
             if broker.points.rebuild_trouble.lock().replace(why.clone()).as_ref() != Some(&why) {
                 info!("the group offsets of the restore point are not committed yet: {why}");
             }
-            sleep(pause).await;
-            pause = pause.saturating_mul(2).min(LONGEST_PAUSE);
+            pauses.wait().await;
         }
         *broker.points.rebuild_trouble.lock() = None;
     }

@@ -15,17 +15,17 @@ mod directory;
 mod error;
 mod listing;
 mod patience;
-mod pauses;
 mod proxy;
 
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use common::config::ConfigError;
 use common::config::remote_store::{PutHeaders, StoreConfig, StoreKind};
+use common::pauses::Pauses;
 use common::process::runtime::SideRuntime;
 use thiserror::Error;
 use tokio::runtime::Handle;
@@ -38,8 +38,8 @@ pub use counters::Counters;
 pub use error::{Call, Refusal, Said, StoreError};
 pub use listing::{Entry, Listing, Page};
 pub use patience::Patience;
-pub use pauses::Pauses;
 
+pub const FIRST_PAUSE: Duration = Duration::from_millis(100);
 /// So many calls run at once, and further ones wait. Slow uploads cannot take the turns of the other calls.
 const PUTS_AT_ONCE: usize = 32;
 const OTHERS_AT_ONCE: usize = 96;
@@ -127,7 +127,7 @@ impl Store {
 
     /// For a loop of tries. The longest pause is the time-out of a call.
     pub fn pauses(&self) -> Pauses {
-        Pauses::up_to(self.shared.config.timeout)
+        Pauses::between(FIRST_PAUSE, self.shared.config.timeout).with_jitter()
     }
 
     /// Repeats a call with growing pauses while its error is passing. The caller sets the time limit.
@@ -141,7 +141,7 @@ impl Store {
                 Err(error) if error.is_passing() => {}
                 other => return other,
             }
-            tokio::time::sleep(pauses.after_failure()).await;
+            pauses.wait().await;
         }
     }
 
@@ -250,7 +250,7 @@ impl Store {
                 return result;
             }
             drop(result);
-            tokio::time::sleep(pauses.after_failure()).await;
+            pauses.wait().await;
         }
     }
 }

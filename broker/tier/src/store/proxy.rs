@@ -2,6 +2,7 @@
 //! no record. The requests for the machine's credentials never come here.
 
 use std::future::ready;
+use std::io;
 use std::time::Duration;
 
 use common::client::open_socket;
@@ -57,7 +58,9 @@ impl Proxy {
             failed(std::error::Error::source(&error).map_or_else(|| "no answer".to_owned(), reason))
         })?;
         let mut socket = Some(TokioIo::new(socket));
-        let connector = service_fn(move |_: Uri| ready(socket.take().ok_or("the socket is in use")));
+        let connector = service_fn(move |_: Uri| {
+            ready(socket.take().ok_or_else(|| io::Error::other("the socket is in use")))
+        });
         let mut tunnel = Tunnel::new(self.chosen.uri().clone(), connector);
         if let Some(credentials) = self.chosen.basic_auth() {
             tunnel = tunnel.with_auth(credentials.clone());

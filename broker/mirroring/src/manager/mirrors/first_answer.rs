@@ -4,6 +4,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use common::metadata::MetadataImage;
+use common::pauses::Pauses;
 use common::process::task::spawn_on;
 use kagami_mirror::reason::{Reason, ReasonCode};
 use tokio_util::sync::DropGuard;
@@ -43,13 +44,12 @@ impl Mirrors {
             FirstAnswer { _job: stop.clone().drop_guard(), client: Arc::downgrade(&client), since_ms };
         spawn_on(&self.runtime, "mirror-first-answer", async move {
             let asking = async {
-                let mut pause = FIRST_PAUSE;
+                let mut pauses = Pauses::between(FIRST_PAUSE, LONGEST_PAUSE);
                 loop {
-                    tokio::time::sleep(pause).await;
+                    pauses.wait().await;
                     if client.metadata(Some(&[])).await.is_ok() {
                         break;
                     }
-                    pause = (pause * 2).min(LONGEST_PAUSE);
                 }
             };
             stop.run_until_cancelled(asking).await;

@@ -42,6 +42,7 @@ use common::config::mirror::{MirrorGroups, TRUE_OFFSETS_LEVEL};
 use common::ids::{BrokerId, MetadataOffset, Offset};
 use common::metadata::MetadataImage;
 use common::metadata::operations::{Kind, MirrorOperation, Step};
+use common::pauses::Pauses;
 use common::process::clock::Clock;
 use futures::stream::{self, StreamExt};
 use kagami_mirror::reason::ReasonCode;
@@ -440,7 +441,7 @@ impl OffsetSync {
         // An empty partition holds no results, so its topic may come later.
         ends.retain(|id, end| topics.by_id.contains_key(&id.topic_id) || *end != Some(Offset::ZERO));
         let excluded = self.take_excluded(&mut ends, awaited);
-        let (began_ms, mut pause) = (self.clock.steady_ms(), FIRST_PAUSE);
+        let (began_ms, mut pauses) = (self.clock.steady_ms(), Pauses::between(FIRST_PAUSE, LONGEST_PAUSE));
         let (mut inquiry, mut holding_ms) = (Inquiry::new(began_ms), began_ms + backup::HOLDING_PAUSE_MS);
         let mut standstill = (None, began_ms);
         loop {
@@ -458,6 +459,7 @@ impl OffsetSync {
                 holding_ms = Box::pin(self.hold_at_log_starts(self.here(&image, topics), &copies)).await;
             }
             let wait_max_ms = if is_backup { i64::MAX } else { self.config.wait_max_ms };
+            let pause = pauses.after_failure();
             match barrier.look(&ends, copies, now_ms, wait_max_ms) {
                 Verdict::Passed => return Ok(Some(image)),
                 Verdict::EndUnknown(id) => {
@@ -487,7 +489,6 @@ impl OffsetSync {
                 Verdict::WaitsFor(_) => {}
             }
             tokio::time::sleep(pause).await;
-            pause = LONGEST_PAUSE.min(pause * 2);
         }
     }
 
