@@ -240,6 +240,11 @@ fn cells((acl, origin): &Row) -> impl Iterator<Item = Option<&str>> {
     known.map(Some).into_iter().chain([origin.as_deref()])
 }
 
+#[cfg(feature = "embedded")]
+pub fn value_of(acl: &Acl) -> Value {
+    COLUMNS.into_iter().zip(cells(&(acl.clone(), None))).filter(|(_, cell)| cell.is_some()).collect()
+}
+
 fn as_value(rows: &[Row]) -> Value {
     rows.iter().map(|row| COLUMNS.into_iter().zip(cells(row)).collect::<Value>()).collect()
 }

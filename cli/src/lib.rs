@@ -60,9 +60,13 @@ mod output;
 mod point_time;
 mod quorum;
 mod quota;
+#[cfg(feature = "embedded")]
+mod record_lines;
 mod remote;
 #[cfg(feature = "embedded")]
 mod restore;
+#[cfg(feature = "embedded")]
+mod revert;
 mod runbook;
 mod session;
 mod site;
@@ -78,6 +82,7 @@ mod toml_file;
 mod topic;
 mod user;
 mod verify;
+pub mod window_bound;
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use common::words;
@@ -94,6 +99,7 @@ pub use crate::standby::check_standby_file;
     after_help = concat!(
         "Which command brings what back:\n",
         "  restore                        Topics or a whole cluster, into Apache Kafka\n",
+        "  revert                         Keys, group offsets or ACLs, inside a live Apache Kafka\n",
         "  topic restore                  Deleted records, in a running Kagami cluster\n",
         "  group restore                  Group offsets, in a running Kagami cluster\n",
         "  storage format --rebuild-from  A Kagami cluster that has lost all its disks\n",
@@ -212,6 +218,9 @@ enum Command {
     #[cfg(feature = "embedded")]
     /// Restore topics, group offsets, configs and ACLs from a backup's bucket into Apache Kafka.
     Restore(restore::Arguments),
+    #[cfg(feature = "embedded")]
+    /// Take an accident back inside a live Kafka: the keys of a compacted topic, a group's offsets, or ACLs.
+    Revert(revert::Arguments),
     /// Print the script with which a shell completes this command.
     Completion(manual::CompletionArguments),
     /// Write the man pages.
@@ -324,6 +333,8 @@ fn run(command: Command) -> Result<(), Failure> {
             Command::Remote(command) => Box::pin(remote::run(command)).await,
             #[cfg(feature = "embedded")]
             Command::Restore(arguments) => Box::pin(restore::run(arguments)).await,
+            #[cfg(feature = "embedded")]
+            Command::Revert(arguments) => Box::pin(revert::run(arguments)).await,
             Command::Completion(arguments) => manual::completion(&arguments),
             Command::Manual(arguments) => manual::pages(&arguments),
             #[cfg(feature = "embedded")]

@@ -16,7 +16,7 @@ pub struct PointTime {
     pub ms: Option<i64>,
 }
 
-fn time_ms(text: &str) -> Result<i64, &'static str> {
+pub fn time_ms(text: &str) -> Result<i64, &'static str> {
     since_epoch_ms(text).ok_or("give a time with its zone, such as 2026-01-31T09:00:00Z")
 }
 

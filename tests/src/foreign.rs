@@ -152,6 +152,14 @@ pub async fn digest(bootstrap: &str, topic: &str, ends: &[i64]) -> Result<String
     run("Digest.java", command, LIMIT).await?.success("Digest.java")
 }
 
+/// The committed records of a topic, as kcat prints them in JSON.
+pub async fn kcat_read(bootstrap: &str, topic: &str) -> Result<Vec<serde_json::Value>> {
+    let mut command = Command::new("kcat");
+    command.args(["-b", bootstrap, "-C", "-e", "-J", "-t", topic, "-X", "isolation.level=read_committed"]);
+    let printed = run("kcat", command, LIMIT).await?.success("kcat")?;
+    printed.lines().map(|line| Ok(serde_json::from_str(line)?)).collect()
+}
+
 /// One record by kcat; its offset, or what kcat said instead.
 pub async fn kcat_write(
     bootstrap: &str,

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use broker::tier::points::rebuild::FoundPoint;
 use clap::Args;
-use common::config::mirror::start::since_epoch_ms;
 use common::ids::{TopicId, TopicIdPartition};
 use common::mirror_state::SourceGone;
 use common::process::clock::{Clock, SystemClock};
@@ -20,6 +19,7 @@ use super::judge::Incident;
 use super::reading::Judged;
 use super::store::{Place, time};
 use crate::failure::Failure;
+use crate::point_time::time_ms;
 use crate::restore::account::{Kind, partition_name};
 use crate::restore::backup::{Backup, Choice, Gaps, SavedPartition, SavedTopic};
 use crate::restore::bucket::Bucket;
@@ -60,10 +60,6 @@ fn age_ms(text: &str) -> Result<i64, &'static str> {
     let age = humantime::parse_duration(text).ok().filter(|age| *age >= Duration::from_millis(1));
     let age = age.ok_or("give a time above 0 with its unit, such as 15m or 26h")?;
     Ok(i64::try_from(age.as_millis()).unwrap_or(i64::MAX))
-}
-
-fn time_ms(text: &str) -> Result<i64, &'static str> {
-    since_epoch_ms(text).ok_or("give a time with its zone, such as 2026-01-31T09:00:00Z")
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use broker::tier::points::account::Account;
 use common::config::mirror::topics::StandingPatterns;
-use common::ids::TopicId;
+use common::ids::{TopicId, TopicIdPartition};
 use common::metadata::MetadataImage;
 use common::metadata::tier::{HeldTopic, HeldTopics, LossCause};
 use common::mirror_state::SourceGone;
@@ -25,6 +25,8 @@ pub struct Incident {
     pub cause: LossCause,
     /// The time of the first point that shows all of it. `None`: it is older than all points.
     pub seen_ms: Option<i64>,
+    /// That point, while it lasts.
+    pub seen_in: Option<i64>,
     /// With `--point`, this id gives the records.
     pub point: i64,
     pub point_ms: i64,
@@ -33,6 +35,7 @@ pub struct Incident {
     pub has_records: bool,
     /// Kafka has a topic of this name now.
     pub is_name_used: bool,
+    pub is_compacted: bool,
     pub is_held: bool,
     pub is_accepted: bool,
 }
@@ -55,11 +58,13 @@ impl Incident {
             topic: topic.to_owned(),
             cause,
             seen_ms: None,
+            seen_in: None,
             point,
             point_ms,
             last_alive: None,
             has_records: true,
             is_name_used: false,
+            is_compacted: false,
             is_held: false,
             is_accepted: false,
         }
@@ -127,6 +132,9 @@ impl Verdict {
         for incident in &mut all {
             let is_always = always.contains(incident.topic.as_str()) && incident.cause != LossCause::SetAside;
             incident.is_accepted = is_always || acceptances.has_incident(&incident.id);
+            incident.seen_in =
+                history.points.iter().find(|it| Some(it.time_ms) == incident.seen_ms).map(|it| it.id);
+            incident.is_compacted = newest.chain(TopicIdPartition::new(incident.topic_id(), 0)).is_some();
             incident.is_name_used = newest.topic(&incident.topic).is_some_and(|topic| {
                 topic.mirror.as_ref().and_then(|of| of.source_gone) != Some(SourceGone::Deleted)
             });

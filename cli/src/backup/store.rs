@@ -80,6 +80,16 @@ impl Place {
         format!("kagami restore {} --to {ADMIN_FILE} {flags}", stores.join(" "))
     }
 
+    /// Only for a compacted topic that was wiped. The first point that shows all of the wipe ends the window.
+    pub fn revert(&self, incident: &Incident) -> Option<String> {
+        let is_wipe = matches!(incident.cause, LossCause::KeysDeleted | LossCause::RemovedEarly);
+        let seen_ms = incident.seen_ms.filter(|_| is_wipe && incident.is_compacted)?;
+        let until = incident.seen_in.map_or_else(|| rfc3339(seen_ms), |point| point.to_string());
+        let flags =
+            format!("{} --since {} --until {until}", flag("--topic", &incident.topic), incident.point);
+        Some(self.restore(&flags).replacen("restore", "revert", 1))
+    }
+
     pub fn accept<'a>(&self, topics: impl IntoIterator<Item = &'a str>) -> String {
         let topics = BTreeSet::from_iter(topics).into_iter().take(SHOWN_INCIDENTS);
         let topics = String::from_iter(topics.map(|topic| format!(" {}", flag("--topic", topic))));
@@ -90,12 +100,15 @@ impl Place {
         for incident in incidents.iter().take(SHOWN_INCIDENTS) {
             println!("\n{}. To restore it as of {}, run:", incident.sentence(), time(incident.point_ms));
             println!("  {}", output::next(self.restore(&incident.restore_flags())));
+            if let Some(revert) = self.revert(incident) {
+                println!(
+                    "To put the keys back into the topic itself, narrow this window to the time of the accident, and run:\n  {}",
+                    output::next(revert)
+                );
+            }
         }
         if incidents.len() > SHOWN_INCIDENTS {
             println!("\n-o json lists {} more.", number(incidents.len() - SHOWN_INCIDENTS));
-        }
-        if incidents.iter().any(|it| it.cause == LossCause::KeysDeleted) {
-            println!("\nIf the application needs the topic's own name, see: kagami runbook records-deleted");
         }
     }
 
@@ -114,6 +127,7 @@ impl Place {
             "held": incident.is_held,
             "accepted": incident.is_accepted,
             "restore": self.restore(&incident.restore_flags()),
+            "revert": self.revert(incident),
         })
     }
 }

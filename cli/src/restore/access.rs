@@ -90,7 +90,7 @@ async fn read_back(
 }
 
 /// One result for each ACL.
-async fn add_acls(kafka: &Kafka, acls: &[&Acl]) -> Result<Vec<Result<(), String>>, Failure> {
+pub async fn add_acls(kafka: &Kafka, acls: &[&Acl]) -> Result<Vec<Result<(), String>>, Failure> {
     let mut results = Vec::new();
     for some in acls.chunks(IN_A_REQUEST) {
         let request =
@@ -119,7 +119,7 @@ async fn shown_everywhere(kafka: &Kafka, acls: &[&Acl], is_wanted: bool) -> Resu
     Ok(acls.iter().map(is_shown).collect())
 }
 
-async fn remove_acls(kafka: &Kafka, acls: &[&Acl]) -> Result<(), Failure> {
+pub async fn remove_acls(kafka: &Kafka, acls: &[&Acl]) -> Result<(), Failure> {
     for some in acls.chunks(IN_A_REQUEST) {
         let filters = some.iter().map(|acl| Filter::exactly(acl).deletion());
         let request = DeleteAclsRequest::default().with_filters(filters.collect());

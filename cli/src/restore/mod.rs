@@ -17,26 +17,27 @@
 //!   `group_configs`, `groups` and the rest of `access` come last.
 //! - `kafka` has the connections, and `topics` the requests about topics. Many topics share a request (`combined`).
 
-mod access;
+pub mod access;
 pub mod account;
 mod arguments;
 pub mod backup;
 pub mod bucket;
 mod closing;
 mod combined;
+pub mod committed;
 mod compare;
-mod configs;
+pub mod configs;
 mod disks;
 mod fillers;
 mod gaps;
 mod group_configs;
-mod groups;
+pub mod groups;
 mod incidents;
-mod kafka;
+pub mod kafka;
 mod merging;
 mod meter;
 mod offsets;
-mod older_points;
+pub mod older_points;
 mod overdue;
 mod plan;
 pub mod point;
@@ -46,7 +47,7 @@ mod receipt;
 pub mod records;
 mod report;
 mod room;
-mod saved_access;
+pub mod saved_access;
 mod saved_groups;
 mod screen;
 mod state;
@@ -55,7 +56,7 @@ mod survey;
 #[cfg(test)]
 mod tests;
 mod topic_run;
-mod topics;
+pub mod topics;
 
 use std::collections::BTreeSet;
 
@@ -208,7 +209,9 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
         backup.limits.push(("Left out", text));
     }
     if let Some(more @ 1..) = backup.held.len().checked_sub(SHOWN_HELD) {
-        backup.limits.push(("Left out", format!("`kagami backup list` shows {} more of these.", number(more))));
+        backup
+            .limits
+            .push(("Left out", format!("`kagami backup list` shows {} more of these.", number(more))));
     }
     if earlier.is_some() {
         let mut given_up = directory.topics()?;
@@ -246,7 +249,8 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
     }
     if let Some((id, time_ms)) = plan.better_point {
         let (time, command) = (rfc3339(time_ms), output::next(arguments.command(Some(id))));
-        plan.obstacles.push(format!("To restore the point from before that loss, of {time}, run:\n    {command}"));
+        plan.obstacles
+            .push(format!("To restore the point from before that loss, of {time}, run:\n    {command}"));
     }
     if !plan.must_shift.is_empty() {
         let command = output::next(arguments.command_that_shifts(&plan.must_shift));

@@ -278,6 +278,11 @@ impl Bucket {
     }
 }
 
+/// Only a read shows whether the store still has its objects.
+pub fn as_listed(point: &MetadataImage, name: &str) -> Option<SavedTopic> {
+    Some(saved_topic(point, point.topic(name)?, (point, &Losses::new()), &Choice::default()))
+}
+
 /// `usable` is the point without the `losses`.
 fn saved_topic(
     point: &MetadataImage,

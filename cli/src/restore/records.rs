@@ -13,6 +13,7 @@ use protocol::record_batch::{BatchHeader, batches};
 
 use super::backup::{Gaps, OLDER_VALUES, SavedPartition};
 use super::bucket::{Bucket, unread, unusable};
+use super::committed::Piece;
 use super::merging::merged;
 use crate::failure::Failure;
 
@@ -21,13 +22,6 @@ const EARLIER_POINT: &str = "restore it under a new name, with --topic, --as and
 /// Besides the bytes of a piece, for requests and for rebuilt batches.
 const ROOM_BYTES: usize = 2 << 20;
 const MOST_OBJECTS_IN_A_PIECE: usize = 256;
-
-#[derive(Default)]
-struct Piece {
-    offsets: Range<i64>,
-    bytes: Bytes,
-    aborted: Vec<AbortedTransaction>,
-}
 
 pub struct Records<'a> {
     history: History<'a>,
@@ -93,6 +87,11 @@ impl<'a> Records<'a> {
             held.reach(piece.offsets.end);
         }
         Ok(held)
+    }
+
+    /// The offset must lie below the end of the log.
+    pub async fn take_piece(&mut self, from: i64) -> Result<Piece, Failure> {
+        self.load(from).await.map(|()| std::mem::take(&mut self.piece))
     }
 
     /// The offset of the first committed record, and the newest timestamp of its batch.

@@ -5,21 +5,17 @@ use std::io::{BufReader, Cursor, Read, Seek, SeekFrom};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use broker::tier::format::{FOOTER_BYTES, Trailer, unpack};
+use broker::tier::paths::ObjectName;
 use clap::Args;
 use protocol::record_batch::{
-    Batch, BatchError, BatchHeader, HEADER_BYTES, Record, Records, TimestampType, check_crc,
-    read_end_txn_marker,
+    Batch, BatchError, BatchHeader, HEADER_BYTES, Records, check_crc, read_end_txn_marker,
 };
-use serde_json::{Value, json};
 
 use crate::failure::Failure;
+use crate::record_lines::Lines;
+use crate::restore::committed::{MOST_BATCH_BYTES, Row};
 use crate::{output, words};
-
-/// Of one batch, packed or unpacked. A damaged length must not use up the memory.
-const MOST_BYTES: usize = 512 << 20;
 
 #[derive(Args)]
 #[command(after_help = examples!(
@@ -71,14 +67,14 @@ fn files_in(path: &Path, depth: u8) -> std::io::Result<Vec<PathBuf>> {
 }
 
 fn dump(path: &Path) -> Result<(), Damage> {
-    let (mut file, place) = (BufReader::new(File::open(path)?), place_of(path));
-    let Some(trailer) = compressed_object(path) else { return dump_batches(&mut file, &place) };
+    let (mut file, mut lines) = (BufReader::new(File::open(path)?), lines_of(path));
+    let Some(trailer) = compressed_object(path) else { return dump_batches(&mut file, &mut lines) };
     let mut result = Ok(());
     for block in trailer.blocks.iter().take_while(|_| !output::has_ended()) {
         let mut stored = Vec::new();
         (&mut file).take(block.stored_bytes()).read_to_end(&mut stored)?;
         result = result.and(match unpack(&stored.into(), std::slice::from_ref(block)) {
-            Ok(batches) => dump_batches(&mut Cursor::new(batches), &place),
+            Ok(batches) => dump_batches(&mut Cursor::new(batches), &mut lines),
             Err(_) => Err(format!("at byte {}: the block is damaged", block.stored.start).into()),
         });
     }
@@ -99,14 +95,14 @@ fn compressed_object(path: &Path) -> Option<Trailer> {
 }
 
 /// Goes on behind a damaged batch as long as the next header can be found. Returns the first damage.
-fn dump_batches(file: &mut (impl Read + Seek), place: &Value) -> Result<(), Damage> {
+fn dump_batches(file: &mut (impl Read + Seek), lines: &mut Lines) -> Result<(), Damage> {
     let (mut bytes, mut position, mut result) = (Vec::new(), 0, Ok(()));
     while !output::has_ended() {
         let at = |why: Damage| Damage::from(format!("at byte {position}: {why}"));
         match read_batch(file, &mut bytes) {
             Ok(Some(header)) => {
                 result =
-                    result.and(print_batch(&Batch { position, header, bytes: &bytes }, place).map_err(at));
+                    result.and(print_batch(&Batch { position, header, bytes: &bytes }, lines).map_err(at));
             }
             Ok(None) => break,
             Err(_) if is_trailer(file, position) => break,
@@ -121,18 +117,20 @@ fn dump_batches(file: &mut (impl Read + Seek), place: &Value) -> Result<(), Dama
 fn is_trailer(file: &mut (impl Read + Seek), position: usize) -> bool {
     let mut rest = Vec::new();
     file.seek(SeekFrom::Start(position as u64)).is_ok()
-        && file.take(MOST_BYTES as u64).read_to_end(&mut rest).is_ok()
+        && file.take(MOST_BATCH_BYTES as u64).read_to_end(&mut rest).is_ok()
         && Trailer::length_in(&rest).is_ok_and(|length| length == rest.len())
         && Trailer::parse(&rest).is_ok()
 }
 
-/// Only the name of the directory tells topic and partition.
-fn place_of(path: &Path) -> Value {
+/// Only the name of a partition's directory tells topic and partition. The folder of a store's object does not.
+fn lines_of(path: &Path) -> Lines {
     let path = std::path::absolute(path).unwrap_or_default();
     let directory = path.parent().and_then(|parent| parent.file_name()?.to_str()?.rsplit_once('-'));
+    let directory =
+        directory.filter(|_| path.file_name().and_then(|it| ObjectName::parse(it.to_str()?)).is_none());
     let (topic, partition) =
         directory.and_then(|(topic, index)| Some((topic, index.parse::<i32>().ok()?))).unzip();
-    json!({ "topic": topic, "partition": partition })
+    Lines::new(topic, partition)
 }
 
 fn read_batch(file: &mut impl Read, bytes: &mut Vec<u8>) -> Result<Option<BatchHeader>, Damage> {
@@ -142,7 +140,7 @@ fn read_batch(file: &mut impl Read, bytes: &mut Vec<u8>) -> Result<Option<BatchH
     }
     let header = BatchHeader::parse(bytes)?;
     let needed = header.size_bytes();
-    if needed > MOST_BYTES {
+    if needed > MOST_BATCH_BYTES {
         return Err(BatchError::Length(header.length).into());
     }
     file.take((needed - HEADER_BYTES) as u64).read_to_end(bytes)?;
@@ -152,7 +150,7 @@ fn read_batch(file: &mut impl Read, bytes: &mut Vec<u8>) -> Result<Option<BatchH
     Ok(Some(header))
 }
 
-fn print_batch(batch: &Batch<'_>, place: &Value) -> Result<(), Damage> {
+fn print_batch(batch: &Batch<'_>, lines: &mut Lines) -> Result<(), Damage> {
     check_crc(batch.bytes)?;
     let header = &batch.header;
     // A cleaner leaves batches without records.
@@ -160,44 +158,10 @@ fn print_batch(batch: &Batch<'_>, place: &Value) -> Result<(), Damage> {
         return Ok(());
     }
     let marker = header.is_control().then(|| read_end_txn_marker(batch)).transpose()?;
-    let mut shared = place.clone();
-    shared["producer_id"] = json!(header.has_producer_id().then_some(header.producer_id));
-    shared["transactional"] = json!(header.is_transactional());
-    shared["marker"] =
-        json!(marker.map(|end| end.map_or("other", |end| if end.committed { "commit" } else { "abort" })));
-    let body = broker::log::unpacked(header.compression()?, batch.body(), MOST_BYTES)?;
+    let marker = marker.map(|end| end.map_or("other", |end| if end.committed { "commit" } else { "abort" }));
+    let body = broker::log::unpacked(header.compression()?, batch.body(), MOST_BATCH_BYTES)?;
     for record in Records::new(&body, header.records_count) {
-        let record = record?;
-        print_line(&line_of(shared.clone(), header, &record), &record);
+        lines.print(&Row { header, record: record? }, marker);
     }
     Ok(())
-}
-
-fn line_of(mut line: Value, header: &BatchHeader, record: &Record<'_>) -> Value {
-    let at_ms = match header.timestamp_type() {
-        TimestampType::CreateTime => header.base_timestamp.wrapping_add(record.timestamp_delta),
-        TimestampType::LogAppendTime => header.max_timestamp,
-    };
-    let content = |bytes| if header.is_control() { Value::Null } else { text_or_base64(bytes) };
-    line["offset"] = json!(header.base_offset.wrapping_add(record.offset_delta.into()));
-    line["timestamp"] = json!((at_ms >= 0).then(|| words::rfc3339(at_ms)));
-    line["key"] = content(record.key);
-    line["value"] = content(record.value);
-    line
-}
-
-/// Prints one header after the other. A small batch can hold millions of headers, and their tree would need gigabytes.
-fn print_line(fields: &Value, record: &Record<'_>) {
-    let fields = fields.to_string();
-    output::write(format_args!("{},\"headers\":[", fields.strip_suffix('}').unwrap_or(&fields)));
-    for (index, (key, value)) in record.headers().enumerate() {
-        let header = json!({ "key": text_or_base64(Some(key)), "value": text_or_base64(value) });
-        output::write(format_args!("{}{header}", if index == 0 { "" } else { "," }));
-    }
-    output::write(format_args!("]}}\n"));
-}
-
-fn text_or_base64(bytes: Option<&[u8]>) -> Value {
-    let Some(bytes) = bytes else { return Value::Null };
-    std::str::from_utf8(bytes).map_or_else(|_| json!({ "base64": STANDARD.encode(bytes) }), Value::from)
 }

@@ -7,7 +7,7 @@ import org.apache.kafka.connect.util.FutureCallback;
 
 /**
  * A distributed Connect worker. The line "create" on standard input makes two connectors: the file "in" goes exactly
- * once to the topic "connect-lines", and that topic goes to the file "out".
+ * once to the topic "connect-lines", and that topic goes to the file "out". The line "delete NAME" deletes one.
  */
 public class ConnectFiles {
     public static void main(String[] args) throws Exception {
@@ -40,9 +40,15 @@ public class ConnectFiles {
         }
         Herder herder = new ConnectDistributed().startConnect(config).herder();
         var commands = new BufferedReader(new InputStreamReader(System.in));
-        while (commands.readLine() != null) {
-            create(herder, "FileStreamSource", args[1] + "/in", "topic");
-            create(herder, "FileStreamSink", args[1] + "/out", "topics");
+        for (String line; (line = commands.readLine()) != null; ) {
+            if (line.startsWith("delete ")) {
+                var deleted = new FutureCallback<Herder.Created<ConnectorInfo>>();
+                herder.deleteConnectorConfig(line.substring("delete ".length()), deleted);
+                deleted.get();
+            } else {
+                create(herder, "FileStreamSource", args[1] + "/in", "topic");
+                create(herder, "FileStreamSink", args[1] + "/out", "topics");
+            }
             System.out.println("ok");
         }
         System.exit(0);

@@ -24,22 +24,22 @@ use crate::process::{Conversation, last_lines, run as run_program};
 use crate::sites::Sites;
 use crate::transactional::{batch_of, read_to_end};
 
-const LIMIT: Duration = Duration::from_secs(150);
+pub(super) const LIMIT: Duration = Duration::from_secs(150);
 const INSTALL_LIMIT: Duration = Duration::from_secs(600);
 /// Each input is the numbers from 1 on, and each output must be the same numbers. So many come in each step.
 const STEP: i64 = 100;
 const FLINK: &str = "FlinkCopy";
-const STREAMS: &str = "StreamsCount";
-const CONNECT: &str = "ConnectFiles";
+pub(super) const STREAMS: &str = "StreamsCount";
+pub(super) const CONNECT: &str = "ConnectFiles";
 
 /// A program of `scripts/interop/frameworks`. Its directory survives the failover.
-struct Framework {
+pub(super) struct Framework {
     class: &'static str,
     directory: TempDir,
 }
 
 impl Framework {
-    async fn install(class: &'static str) -> Result<Framework> {
+    pub(super) async fn install(class: &'static str) -> Result<Framework> {
         let mut command = Command::new(script("interop/framework.sh"));
         command.arg(class);
         run_program(class, command, INSTALL_LIMIT).await?.success(class)?;
@@ -47,7 +47,7 @@ impl Framework {
     }
 
     /// Dropping the result kills the program.
-    fn start(&self, bootstrap: &str) -> Result<Conversation> {
+    pub(super) fn start(&self, bootstrap: &str) -> Result<Conversation> {
         let mut command = Command::new(script("interop/framework.sh"));
         command.args([self.class, bootstrap]).arg(self.directory.path());
         Conversation::start(self.class, command)
@@ -57,18 +57,18 @@ impl Framework {
         std::fs::read_to_string(self.directory.path().join(file)).unwrap_or_default()
     }
 
-    fn with_log<T>(&self, outcome: Result<T>) -> Result<T> {
+    pub(super) fn with_log<T>(&self, outcome: Result<T>) -> Result<T> {
         outcome.with_context(|| {
             format!("{}, whose log ends with: {}", self.class, last_lines(&self.read("log")))
         })
     }
 }
 
-fn numbers(first_step: i64, last_step: i64) -> Vec<String> {
+pub(super) fn numbers(first_step: i64, last_step: i64) -> Vec<String> {
     ((first_step - 1) * STEP + 1..=last_step * STEP).map(|number| number.to_string()).collect()
 }
 
-async fn feed(cluster: &Client, topic: &str, step: i64) -> Result<()> {
+pub(super) async fn feed(cluster: &Client, topic: &str, step: i64) -> Result<()> {
     let batch = batch_of(BatchBuilder::new(), &numbers(step, step));
     let produced = cluster.another().produce(topic, 0, batch).await?;
     ensure!(produced.error_code == 0, "{topic}: {produced:?}");
@@ -108,12 +108,12 @@ async fn flink_after(flink: &Framework, copy: &str, sites: &Sites) -> Result<()>
     Ok(())
 }
 
-async fn streams_step(cluster: &Client, step: i64) -> Result<()> {
+pub(super) async fn streams_step(cluster: &Client, step: i64) -> Result<()> {
     feed(cluster, "streams-in", step).await?;
     await_output(cluster, "streams-out", step).await
 }
 
-async fn connect_step(connect: &Framework, step: i64) -> Result<()> {
+pub(super) async fn connect_step(connect: &Framework, step: i64) -> Result<()> {
     let mut input = OpenOptions::new().create(true).append(true).open(connect.directory.path().join("in"))?;
     input.write_all((numbers(step, step).join("\n") + "\n").as_bytes())?;
     eventually("each number once in the sink's file", LIMIT, || async {

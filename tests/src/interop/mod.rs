@@ -153,6 +153,7 @@ fn change_scenarios() -> Vec<Scenario> {
         "backup-run", 900, Shared, backup_run::run, "`kagami backup run` at Kafka 4.4: a restore, kills, a lost directory, two processes, nightly runs with a wipe, a recreated topic, --keep";
         "backup-accidents", 900, Shared, backup_run::accidents, "a backup holds what a wipe or a deletion took until it is accepted, also with a wrong clock";
         "backup-mishaps", 900, Shared, backup_run::mishaps, "the next run of a backup ends a damaged or full store, an old directory, and a log that has lost its end";
+        "revert", 900, Shared, backup_run::revert::run, "`kagami revert` takes back keys, a group's offsets and ACLs at Kafka 4.4, and `backup dump` equals kcat";
         "chain", 180, Shared, chain::run, "Kafka to Kagami to Kagami, transactions carried along";
         "streams", 360, Shared, streams::run, "Kafka Streams counts words exactly once through a kill; Kafka's tools read our internal topics";
         "streams-lost-site", 300, Shared, streams_lost_site::run, "Kafka Streams dies with the source of a strict mirror, and counts exactly once at the copy";
@@ -212,6 +213,8 @@ fn release_scenarios() -> Vec<Scenario> {
         "restore-cluster", 600, Whole, restore::whole_cluster, "`kagami restore` fills three secured brokers of Kafka 3.6 with records, groups, ACLs and quotas, while one of them dies";
         "backup-run-secured", 600, Shared, backup_run::secured, "`kagami backup run` at Kafka 3.9 with TLS, SCRAM and ACLs: it names the missing permissions, keeps its ports closed, and all comes back in a new Kafka";
         "backup-month", 1800, Whole, backup_run::month, "a seeded month of nightly backups of three Kafka brokers, with accidents, and mishaps of the store, the directory and the clock";
+        "revert-live", 900, Whole, backup_run::revert::live, "`kagami revert` loses no good write at three brokers of Kafka 3.9 and 4.4, with transactions, compaction and kills";
+        "revert-applications", 900, Whole, backup_run::revert::applications, "a deleted connector returns, and Streams goes on from a reverted changelog; Maven fetches them";
         "backup-run-stores", 600, Shared, backup_run::stores, "the four commands of a backup, with kills and a lost directory, with S3, a directory and Azurite";
         "backup-run-small-disk", 300, Shared, backup_run::small_disk, "`kagami backup run` copies a topic of three times its disk, and refuses a compacted one of that size";
         "backup-points", 600, Whole, backup_points::run, "each point of a standby of Kafka 4.4 in MinIO is one moment; a rebuild skips a damaged point and resumes; an outdated rebuild and `dev --from` change nothing";

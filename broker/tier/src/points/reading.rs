@@ -188,7 +188,7 @@ pub async fn lists(store: &Store, name: &PointName) -> Result<Lists, ReadError> 
 }
 
 /// The pause that the point's writer makes between two points.
-pub(super) async fn interval_ms(store: &Store, name: &PointName) -> Result<u64, ReadError> {
+pub async fn interval_ms(store: &Store, name: &PointName) -> Result<u64, ReadError> {
     let point = StoredPoint::open(store, name).await?;
     let start = point.header.positions(Section::Groups).end;
     let footer = get(store, &point.key, start..start + FOOTER_BYTES).await?;

@@ -50,6 +50,10 @@ pub struct Memory {
     pub matched: BTreeSet<String>,
 }
 
+pub async fn has_stopped(store: &Store) -> Result<bool, StoreError> {
+    Ok(Claim::read(store).await?.is_some_and(|claim| claim.has_stopped))
+}
+
 impl Claim {
     pub fn after(
         earlier: Option<&Claim>,

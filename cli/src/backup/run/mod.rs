@@ -54,6 +54,7 @@ use tokio::time::{Instant, timeout};
 
 use self::believed_time::BelievedTime;
 use self::choice::Choice;
+pub use self::claim::has_stopped;
 use self::claim::{Claim, Memory};
 use self::directory::{Directory, State};
 use self::nodes::Nodes;

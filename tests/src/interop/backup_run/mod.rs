@@ -4,6 +4,7 @@ mod accidents;
 mod cases;
 mod mishaps;
 mod month;
+pub mod revert;
 mod secured;
 mod stores;
 

@@ -34,6 +34,7 @@ mod tier_proposal;
 mod tls_store;
 mod transaction_state;
 mod verify_bookmark;
+mod window_bound;
 
 use super::Target;
 pub use own::OWN_TESTS;
@@ -47,6 +48,7 @@ pub struct TargetEntry {
 pub const TARGETS: &[TargetEntry] = &[
     TargetEntry { name: "log", make: || Box::new(log::Logs::new()) },
     TargetEntry { name: "properties", make: || Box::new(properties::PropertyFiles) },
+    TargetEntry { name: "window-bound", make: || Box::new(window_bound::WindowBounds) },
     TargetEntry { name: "standby-file", make: || Box::new(standby_file::StandbyFiles) },
     TargetEntry { name: "record-batch", make: || Box::new(record_batch::RecordBatches::new()) },
     TargetEntry { name: "index", make: || Box::new(index::Indexes::new()) },
