@@ -28,7 +28,6 @@ from typing import Any
 TREE = Path(__file__).resolve().parent.parent
 RELEASES = TREE / "tests" / "releases"
 PROGRAMS = ["kagami", "kagami-broker", "kagami-controller"]
-HIDDEN_VERBS = ["kagami verify", "kagami mirror remove"]
 SNAPSHOT_ENTRIES = 10_000
 TOPIC_RESOURCE = 2
 BROKER_RESOURCE = 4
@@ -50,11 +49,11 @@ COMMANDS = [
     "mirror list",
     "mirror describe",
     "mirror history",
-    "verify --mirror dr --topic orders",
+    "mirror verify --mirror dr --topic orders",
     "mirror alter --mirror dr --config request.timeout.ms=25000",
     "mirror pause --mirror dr",
     "mirror resume --mirror dr",
-    "mirror remove --mirror dr --topic spare --wait",
+    "mirror failover --mirror dr --topic spare --yes",
     # Otherwise the failover lists reasons why the copy is not ready in one run, and none in the next.
     "status --wait",
     "mirror failover --mirror dr --topic orders",
@@ -598,7 +597,7 @@ def fill(paris: Cluster, berlin: Cluster, level: int) -> None:
     def fail_over(topic: str) -> None:
         berlin.kagami(f"mirror add --mirror dr --topic {topic} --wait")
         berlin.await_records(topic, 2)
-        berlin.kagami(f"mirror remove --mirror dr --topic {topic} --wait")
+        berlin.kagami(f"mirror failover --mirror dr --topic {topic} --yes")
         berlin.produce(topic, "after")
 
     for topic in ["orders", "payments", "refunds", "spare"]:
@@ -655,7 +654,7 @@ def fields(value: object, path: str) -> Iterator[str]:
 
 
 def interface(programs: Path, paris: Cluster, berlin: Cluster, level: int) -> dict[str, object]:
-    known = {verb: names for line in PROGRAMS + HIDDEN_VERBS for verb, names in flags(programs, line.split())}
+    known = {verb: names for line in PROGRAMS for verb, names in flags(programs, line.split())}
     commands, point = [], None
     added = {6: LEVEL_6_COMMANDS, 5: LEVEL_5_COMMANDS, 4: LEVEL_4_COMMANDS}
     first = [line for since, lines in added.items() if level >= since for line in lines]

@@ -152,9 +152,6 @@ enum Command {
         "kagami mirror failover --cluster berlin --all --dry-run",
     ))]
     Mirror(mirror::MirrorCommand),
-    /// The old name of `mirror verify`.
-    #[command(hide = true)]
-    Verify(verify::VerifyCommand),
     /// Show the steps to follow in an incident, such as a lost site.
     Runbook(runbook::RunbookArgs),
     /// Show and change the controller quorum.
@@ -319,7 +316,6 @@ fn run(command: Command) -> Result<(), Failure> {
             Command::Standby(command) => standby::run(command).await,
             Command::Storage(command) => storage::run(command).await,
             Command::Mirror(command) => mirror::run(command).await,
-            Command::Verify(command) => verify::run(command).await,
             Command::Runbook(arguments) => runbook::run(arguments),
             Command::Quorum(command) => quorum::run(command).await,
             Command::Broker(command) => Box::pin(brokers::run(command)).await,

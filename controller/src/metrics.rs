@@ -35,11 +35,6 @@ fn quorum(page: &mut Page<'_>, context: &ApiContext) {
             "1 while this controller knows a leader, else 0",
             status.leader.is_some().into(),
         ),
-        (
-            "quorum_leader",
-            "Deprecated: use kagami_quorum_has_leader and kagami_controller_active",
-            status.leader.map_or(-1.0, |id| id as f64),
-        ),
         ("quorum_term", "The quorum's term at this controller", Term(status.term).leader_epoch().into()),
         ("quorum_voters", "Voters of the quorum", quorum.voters.len() as f64),
         ("quorum_log_end_offset", "End of the quorum's log at this controller", quorum.log_end_index as f64),

@@ -13,7 +13,6 @@
 
 pub mod compatibility;
 pub mod handlers;
-mod old_paths;
 pub mod operation;
 pub mod sides;
 pub mod status;
@@ -21,6 +20,3 @@ pub mod synchronous;
 pub mod topics;
 
 pub use kagami_reason as reason;
-
-#[doc(hidden)]
-pub use self::old_paths::*;

@@ -8,10 +8,9 @@ use regex::Regex;
 const WIDTH: usize = 120;
 /// A page with this mark may have longer lines.
 const GENERATED: &str = "<!-- The rest is made from the code";
-/// A page that begins like this only points to its successor.
-const MOVED: &str = "This page is now ";
-/// The pages and sections that released programs, alerts, units, sample files and the chart name. None may go.
+/// The pages and sections that the last release's programs, alerts, units, sample files and chart name. None may go.
 const PRINTED_BY_RELEASES: &[&str] = &[
+    "reference/backup.md",
     "reference/protocol.md",
     "reference/tiering.md",
     "reference/witness-bucket.md",
@@ -29,15 +28,8 @@ const PRINTED_BY_RELEASES: &[&str] = &[
     "run/mirror/data-loss.md",
     "run/mirror/users.md",
     "run/monitor.md",
-    "run/moving-clients.md",
-    "run/quorum-tls.md",
-    "run/restore.md#give-the-cluster-a-new-owner",
-    "run/secure.md",
     "run/security/secure.md",
     "run/security/tls.md",
-    "run/tiering.md",
-    "run/tls.md",
-    "run/users.md",
     "runbooks/cluster-lost.md",
     "tutorial.md",
 ];
@@ -104,19 +96,12 @@ fn has_anchor(page: &Path, anchor: &str) -> bool {
     page.is_file() && lines(page).iter().any(|(_, line)| line.starts_with('#') && anchor_of(line) == anchor)
 }
 
-fn successor(page: &Path) -> Option<PathBuf> {
-    let has_moved = lines(page).first()?.1.starts_with(MOVED);
-    has_moved.then(|| page.with_file_name(&relative_links(page)[0]))
-}
-
 #[test]
 fn each_path_that_a_release_prints_leads_to_its_page() {
     for printed in PRINTED_BY_RELEASES {
         let (file, anchor) = printed.split_once('#').unwrap_or((printed, ""));
         let page = root().join("docs").join(file);
-        let page = successor(&page).unwrap_or(page);
-        assert_eq!(successor(&page), None, "{printed} should point straight to its page");
-        assert!(anchor.is_empty() || has_anchor(&page, anchor), "{printed} has lost its section");
+        assert!(page.is_file() && (anchor.is_empty() || has_anchor(&page, anchor)), "{printed} is gone");
     }
 }
 
@@ -147,7 +132,7 @@ fn an_index_lists_each_page() {
         listed.extend(relative_links(&folder.join("README.md")).iter().map(|link| folder.join(link)));
     }
     let mut missing = pages_in(&docs);
-    missing.retain(|page| !listed.contains(page) && successor(page).is_none());
+    missing.retain(|page| !listed.contains(page));
     assert!(missing.is_empty(), "neither docs/README.md nor docs/adr/README.md lists {missing:#?}");
 }
 

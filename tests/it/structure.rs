@@ -42,7 +42,6 @@ const LAYERS: &[(&str, &str, &[&[&str]])] = &[
         "mirror",
         "kagami_mirror",
         &[
-            &["old_paths"],
             &["handlers"],
             &["operation"],
             &["synchronous"],
@@ -414,21 +413,6 @@ fn each_layer_uses_only_those_below_it() {
                 if used != *own && !is_listed && layer_of(&used).is_some_and(|layer| layer <= own_layer) {
                     wrong.push(format!("{} uses {}, which is not below {own}", source.path, path.join("::")));
                 }
-            }
-        }
-    }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-}
-
-/// An old path has no layer, so it could hide a cycle.
-#[test]
-fn the_crate_mirror_does_not_use_its_old_paths() {
-    let (_, _, layers) = LAYERS.iter().find(|(folder, ..)| *folder == "mirror").expect("its layers");
-    let mut wrong = Vec::new();
-    for source in sources("mirror") {
-        for path in paths(&source.code).into_iter().filter(|path| path.len() > 1 && path[0] == "crate") {
-            if path[1] != "reason" && !layers.iter().any(|layer| layer.contains(&path[1].as_str())) {
-                wrong.push(format!("{} uses {}", source.path, path.join("::")));
             }
         }
     }

@@ -37,11 +37,10 @@ pub fn register(metrics: &Metrics, config: &BrokerConfig, broker: &Arc<BrokerCon
 
 fn partitions(page: &mut Page<'_>, broker: &BrokerContext, image: &MetadataImage) {
     let me = BrokerId(broker.node.id);
-    let (mut replicas, mut leaders, mut under_replicated, mut offline) = (0, 0, 0, 0);
+    let (mut replicas, mut leaders, mut under_replicated) = (0, 0, 0);
     for partition in image.topics.by_id.values().flat_map(|topic| topic.partitions.iter()) {
         let registration = &partition.registration;
         replicas += i64::from(registration.replicas.contains(&me));
-        offline += i64::from(registration.leader.is_none() && registration.replicas.contains(&me));
         if registration.leader == Some(me) {
             leaders += 1;
             under_replicated += i64::from(registration.isr.len() < registration.replicas.len());
@@ -52,7 +51,6 @@ fn partitions(page: &mut Page<'_>, broker: &BrokerContext, image: &MetadataImage
         ("broker_replicas", "Replicas on this broker", replicas),
         ("broker_leaders", "Partitions that this broker leads", leaders),
         ("broker_under_replicated_partitions", "Partitions led here that have a small ISR", under_replicated),
-        ("offline_partitions", "Deprecated: use kagami_cluster_partitions_without_leader", offline),
         ("broker_fenced", "1 while the controller fences this broker, else 0", i64::from(fenced)),
         ("metadata_offset", "The last metadata batch that this node has applied", image.offset.0),
         (

@@ -35,7 +35,6 @@ mod preflight;
 mod preview;
 pub mod purposes;
 pub mod rejoin;
-mod remove;
 mod results;
 mod resumption;
 mod reverse;
@@ -78,9 +77,6 @@ pub enum MirrorCommand {
     /// the records that both clusters have. Records that only this cluster has are saved to salvage files and
     /// truncated.
     ChangeSource(rejoin::change_source::ChangeSourceArguments),
-    /// The older name of `failover`. It asks no question, and waits only with --wait.
-    #[command(hide = true)]
-    Remove(remove::RemoveArguments),
     Drill(drill::DrillArguments),
     Pause(pause::PauseArguments),
     Resume(pause::ResumeArguments),
@@ -143,7 +139,6 @@ pub async fn run(command: MirrorCommand) -> Result<(), Failure> {
         MirrorCommand::Failover(arguments) => Box::pin(failover::verb::run(arguments)).await,
         MirrorCommand::Failback(arguments) => Box::pin(rejoin::failback::run(arguments)).await,
         MirrorCommand::ChangeSource(arguments) => Box::pin(rejoin::change_source::run(arguments)).await,
-        MirrorCommand::Remove(arguments) => Box::pin(remove::remove(arguments)).await,
         MirrorCommand::Switchover(arguments) => Box::pin(switchover::switchover(arguments)).await,
         MirrorCommand::Unfence(arguments) => Box::pin(switchover::unfence(arguments)).await,
         MirrorCommand::Unsync(arguments) => Box::pin(unsync::run(arguments)).await,

@@ -18,7 +18,7 @@ impl Selection {
         Ok(Selection::Patterns { patterns: compile(values)?, values: values.to_vec(), warns_only: false })
     }
 
-    /// For `remove`: scripts of version 0.1 may give values that match nothing.
+    /// A value that matches nothing only warns.
     pub fn lenient(values: &[String]) -> Result<Selection, Failure> {
         Ok(Selection::Patterns { patterns: compile(values)?, values: values.to_vec(), warns_only: true })
     }

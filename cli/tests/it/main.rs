@@ -60,7 +60,7 @@ fn wrong_usage_ends_with_2_and_says_what_is_wrong() {
     for (arguments, says) in [
         (&["mirror", "create", "--mirror", "m", "--source", "a:1"][..], "--bootstrap-server"),
         (&["mirror", "list", "--bootstrap-server", "nowhere"][..], "HOST:PORT"),
-        (&["mirror", "remove", "--bootstrap-server", "127.0.0.1:1", "--mirror", "m"][..], "--topic"),
+        (&["mirror", "failover", "--bootstrap-server", "127.0.0.1:1", "--mirror", "m"][..], "--topic"),
         (
             &["mirror", "add", "--bootstrap-server", "127.0.0.1:1", "--mirror", "m", "--topic", "("][..],
             "--topic",

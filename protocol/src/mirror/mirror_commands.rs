@@ -187,12 +187,9 @@ structure! {
 
 impl ControlMirrorRequest {
     /// Whether this is a resume whose loss the cluster must count first.
-    pub fn needs_count(&self, client_id: Option<&str>) -> bool {
-        let accepts_any = match &self.consent {
-            Some(consent) => consent.delete_older_records && consent.shown.is_none(),
-            // The command and the console of older releases count by themselves, and cannot send their flag.
-            None => matches!(client_id, Some("kagami" | "kagami-console")),
-        };
+    pub fn needs_count(&self) -> bool {
+        let accepts_any =
+            self.consent.as_ref().is_some_and(|it| it.delete_older_records && it.shown.is_none());
         self.action == action::RESUME && !accepts_any
     }
 }

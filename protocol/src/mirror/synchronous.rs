@@ -111,7 +111,7 @@ structure! {
         command: CommandNote,
     }
     tagged {
-        /// The code of a [`DespiteFailover`].
+        /// Only 1 means yes.
         89 => despite_failover: i8 = -1,
         /// Lift although the witness gives no result, because the standby cannot fail over by itself (ADR 149).
         149 => standby_is_disarmed: bool,
@@ -335,21 +335,9 @@ structure! {
     }
 }
 
-/// Whether an operator lets the source continue alone although the copy has taken over.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DespiteFailover {
-    /// The client is older than the field.
-    NotSent = -1,
-    No = 0,
-    Yes = 1,
-}
-
 impl AlterSyncHoldRequest {
-    pub fn despite_failover(&self) -> DespiteFailover {
-        match self.despite_failover {
-            i8::MIN..=-1 => DespiteFailover::NotSent,
-            1 => DespiteFailover::Yes,
-            _ => DespiteFailover::No,
-        }
+    /// Whether an operator lets the source continue alone although the copy has taken over.
+    pub fn despite_failover(&self) -> bool {
+        self.despite_failover == 1
     }
 }

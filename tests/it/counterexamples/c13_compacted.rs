@@ -54,7 +54,9 @@ async fn counterexample_13_a_cut_below_what_was_compacted_copies_everything_anew
     let found = records_of(&pair.source.replica(1, TOPIC, 0)?)?;
     let expected = (0..).zip(first).map(|(at, (key, value))| (at, key, value.map(str::to_owned)));
     assert_eq!(found, expected.collect::<Vec<_>>());
-    pair.source.kagami(&["verify", "--bootstrap-server", &pair.source.bootstrap(), "--mirror", BACK]).await?;
+    pair.source
+        .kagami(&["mirror", "verify", "--bootstrap-server", &pair.source.bootstrap(), "--mirror", BACK])
+        .await?;
     Ok(())
 }
 

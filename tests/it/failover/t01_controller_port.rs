@@ -5,6 +5,8 @@ use kagami_tests::cluster::ClusterSpec;
 
 use crate::support::{MIRROR, Pair, Wanted, batch, values, values_of};
 
+const FAILOVER: [&str; 7] = ["mirror", "failover", "--mirror", MIRROR, "--all", "--no-fence-source", "--yes"];
+
 async fn mirrored() -> Result<Pair> {
     let mut pair = Pair::start(ClusterSpec::new(1, 1), ClusterSpec::new(3, 3)).await?;
     pair.source.client.create_topic("orders", 3, 1, &[]).await?;
@@ -37,11 +39,11 @@ async fn the_source_is_dead_and_the_command_knows_only_controllers() -> Result<(
     let target = ["--bootstrap-controller", &controllers];
     let shown = pair.here.kagami(&[&["mirror", "describe", "--json"], &target[..]].concat()).await?;
     ensure!(shown.contains("\"MIRRORING\""), "{shown}");
-    let remove = [&["mirror", "remove", "--mirror", MIRROR, "--all", "--wait"], &target[..]].concat();
-    pair.here.kagami(&remove).await?;
+    let failover = [&FAILOVER[..], &target[..]].concat();
+    pair.here.kagami(&failover).await?;
     failed_over(&mut pair).await?;
     // Asked again it goes on waiting, which here means that it is done.
-    pair.here.kagami(&remove).await?;
+    pair.here.kagami(&failover).await?;
     Ok(())
 }
 
@@ -53,8 +55,8 @@ async fn right_after_kill_9_of_the_active_controller() -> Result<()> {
     // The dead one is still among the addresses.
     let controllers = pair.here.cluster.bootstrap_controller();
     let target = ["--bootstrap-controller", &controllers];
-    let remove = [&["mirror", "remove", "--mirror", MIRROR, "--all", "--wait"], &target[..]].concat();
-    pair.here.kagami(&remove).await?;
+    let failover = [&FAILOVER[..], &target[..]].concat();
+    pair.here.kagami(&failover).await?;
     failed_over(&mut pair).await?;
     ensure!(pair.here.active_controller().await? != active, "{active} is dead and active");
 
@@ -65,8 +67,7 @@ async fn right_after_kill_9_of_the_active_controller() -> Result<()> {
     pair.mirror("more", 1).await?;
     pair.caught_up("more", 0).await?;
     let second = pair.here.active_controller().await?;
-    let remove = [&["mirror", "remove", "--mirror", MIRROR, "--topic", "more"], &target[..]].concat();
-    pair.here.kagami(&remove).await?;
+    pair.here.remove(MIRROR, "more").await?;
     pair.here.kill(second)?;
     pair.here.await_partitions(MIRROR, "more", 1, Wanted::Writable).await?;
     assert_eq!(pair.here.write("more", 0, batch(&["own"])).await?, 1);
@@ -82,16 +83,15 @@ async fn an_order_given_while_no_broker_runs_is_carried_out_when_they_are_back()
     pair.source.kill(1)?;
     let controllers = pair.here.cluster.bootstrap_controller();
     let target = ["--bootstrap-controller", &controllers];
-    let remove = [&["mirror", "remove", "--mirror", MIRROR, "--all"], &target[..]].concat();
-    pair.here.kagami(&remove).await?;
+    let failover = [&FAILOVER[..], &target[..]].concat();
     // Waiting for it ends with the time-out's exit code and what is missing.
-    let waiting = [&remove[..], &["--wait", "--timeout", "1"]].concat();
+    let waiting = [&failover[..], &["--timeout", "3"]].concat();
     let (code, _, errors) = pair.here.run_kagami(&waiting).await?;
     assert_eq!(code, 3, "{errors}");
     ensure!(errors.contains("orders"), "{errors}");
     for broker in pair.here.cluster.brokers() {
         pair.here.restart(broker)?;
     }
-    pair.here.kagami(&[&remove[..], &["--wait"]].concat()).await?;
+    pair.here.kagami(&failover).await?;
     failed_over(&mut pair).await
 }

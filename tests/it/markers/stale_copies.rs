@@ -116,8 +116,9 @@ async fn what_verify_finds_outlives_the_leader_and_starts_a_new_copy_on_all_repl
     }
     await_status(here, 0, "").await?;
 
-    let (code, page, _) =
-        here.run_kagami(&["verify", "--bootstrap-server", &here.bootstrap(), "--mirror", MIRROR]).await?;
+    let (code, page, _) = here
+        .run_kagami(&["mirror", "verify", "--bootstrap-server", &here.bootstrap(), "--mirror", MIRROR])
+        .await?;
     ensure!(code == 1, "{page}");
     let all_know = || async { Ok(folders.iter().all(|folder| folder.join(NOTE).exists()).then_some(())) };
     eventually("the note at all replicas", LIMIT, all_know).await?;
@@ -188,7 +189,10 @@ async fn records_that_the_source_has_lost_fail_the_verdict_until_a_comparison_pa
 }
 
 async fn verify(here: &Side) -> Result<i32> {
-    Ok(here.run_kagami(&["verify", "--bootstrap-server", &here.bootstrap(), "--mirror", MIRROR]).await?.0)
+    Ok(here
+        .run_kagami(&["mirror", "verify", "--bootstrap-server", &here.bootstrap(), "--mirror", MIRROR])
+        .await?
+        .0)
 }
 
 async fn await_noted(here: &Side, is_noted: bool) -> Result<()> {

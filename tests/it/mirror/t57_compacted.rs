@@ -1,4 +1,4 @@
-//! Logs that are compacted, each at its own time. `kagami verify` tells what a cleaner has dropped from
+//! Logs that are compacted, each at its own time. `mirror verify` tells what a cleaner has dropped from
 //! what is missing.
 
 use std::time::Duration;
@@ -27,7 +27,7 @@ fn cleans() -> ClusterSpec {
 /// Exit code, and the row of partition 0.
 async fn verify(pair: &Pair) -> Result<(i32, Value)> {
     let bootstrap = pair.here.bootstrap();
-    let arguments = ["verify", "--bootstrap-server", &bootstrap, "--mirror", MIRROR, "--json"];
+    let arguments = ["mirror", "verify", "--bootstrap-server", &bootstrap, "--mirror", MIRROR, "--json"];
     let (code, output, errors) = pair.here.run_kagami(&arguments).await?;
     let rows: Value = serde_json::from_str(&output).with_context(|| format!("{output} {errors}"))?;
     Ok((code, rows[0].clone()))

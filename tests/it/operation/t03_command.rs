@@ -61,12 +61,9 @@ async fn an_expression_is_given_again_for_new_topics_and_a_name_means_that_topic
     let (code, said) = commands.mirror("add", &orders).await?;
     ensure!(code == 0 && said.contains("2 were there already"), "{said}");
 
-    let (code, said) = commands.mirror("remove", &["--topic", "orders.a", "--wait"]).await?;
-    ensure!(
-        code == 0 && said.contains("Removed 1 topic"),
-        "an expression where no topic is called so: {said}"
-    );
-    ensure!(said.contains("Missing here, of what the source had told: 0 records."), "{said}");
+    let (code, said) = commands.mirror("failover", &["--topic", "orders.a", "--yes"]).await?;
+    ensure!(code == 0 && said.contains("1 topic"), "an expression where no topic is called so: {said}");
+    commands.pair.here.await_partitions(MIRROR, "orders-a", 1, Wanted::Writable).await?;
     Ok(())
 }
 
@@ -77,7 +74,7 @@ async fn a_mirror_is_deleted_once_its_topics_are_released_and_their_history_stay
     ensure!(commands.mirror("add", &["--topic", "orders", "--wait"]).await?.0 == 0);
     let (code, said) = commands.mirror("delete", &[]).await?;
     ensure!(code == 1 && said.contains("orders") && said.contains("mirror failover"), "{code}: {said}");
-    ensure!(commands.mirror("remove", &["--all", "--wait"]).await?.0 == 0);
+    ensure!(commands.mirror("failover", &["--all", "--yes"]).await?.0 == 0);
     let (code, said) = commands.mirror("delete", &[]).await?;
     ensure!(code == 0 && said.contains("Deleted mirror m1"), "{code}: {said}");
     let source = commands.pair.source.bootstrap();
@@ -113,7 +110,7 @@ async fn a_topic_that_is_added_again_is_waited_for_until_all_is_here() -> Result
         let (code, said) = commands.mirror("add", &orders).await?;
         ensure!(code == 0, "{said}");
         assert_eq!(commands.pair.here.end("orders", 0).await?, 10 * round, "add --wait has ended");
-        let (code, said) = commands.mirror("remove", &orders).await?;
+        let (code, said) = commands.mirror("failover", &["--topic", "orders", "--yes"]).await?;
         ensure!(code == 0, "{said}");
         commands.pair.source.write("orders", 0, batch(&values("more", 10))).await?;
     }

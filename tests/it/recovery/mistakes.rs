@@ -164,7 +164,8 @@ async fn status_tells_of_stopped_patterns_and_of_a_failover_that_is_stuck() -> R
 
     let (faults, place) = (stage.berlin.cluster.faults(1), "mirror.state.write");
     faults.hold(place)?;
-    says(&stage, "mirror remove --cluster berlin --all", 0, "from now on are not copied").await?;
+    says(&stage, "mirror failover --cluster berlin --all --yes --timeout 2", 3, "from now on are not copied")
+        .await?;
     stage.sites.run_until(status, |told| told.code == 1 && told.output.contains("orders-0 STOPPING")).await?;
     faults.release(place)?;
     stage

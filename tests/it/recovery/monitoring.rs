@@ -56,12 +56,6 @@ fn compare_with_reference(role: &str, page: &str) -> Result<()> {
     for groups in Regex::new(r"# HELP (\w+) (.*)\n# TYPE \w+ (\w+)\n((?:[^#].*\n)*)")?.captures_iter(page) {
         let (_, [name, help, kind, samples]) = groups.extract();
         let name = if kind == "counter" { format!("{name}_total") } else { name.to_owned() };
-        if help.starts_with("Deprecated: ") {
-            // The reference has them in a table of their own, so that no alert or document can use them.
-            let listed = read("docs/reference/metrics.md").contains(name.trim_start_matches("kagami_"));
-            ensure!(listed, "{name} is not in the reference");
-            continue;
-        }
         ensure!(served.insert(format!("{name} {kind} {help}")), "{name} is served twice");
         let (Some(cells), Some(sample)) = (reference.get(&name), samples.lines().next()) else { continue };
         let labels: Vec<&str> =

@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use common::network::ports::unused_ports;
 use kagami_tests::json_schema;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::{DR, Stage};
 use crate::support::{MIRROR_RESOURCE, Wanted, batch, values};
@@ -138,12 +138,10 @@ async fn old_script(stage: &Stage) -> Result<()> {
         "mirror topic partition source_offset destination_offset lag state reason writable source_silent \
          source_answered_ms_ago complete_ms_ago warning group_offsets acls",
     );
-    let verified = old("verify", "--mirror dr").await?;
+    let verified = old("mirror verify", "--mirror dr").await?;
     assert_eq!(verified[0]["result"], "equal");
     assert_fields(&verified[0], "topic partition from to equal compacted differing missing first_difference");
-    let removed = old("mirror remove", "--mirror dr --all --wait").await?;
-    ensure!(removed["mirror"] == DR && removed["removed"] == json!(["orders"]), "{removed}");
-    assert_fields(&removed["missing"][0], "topic partition records known_ms_ago");
+    old("mirror failover", "--mirror dr --all --yes").await?;
     Ok(())
 }
 
@@ -201,7 +199,7 @@ async fn cases_14_31_old_scripts_work_json_fits_and_a_person_is_asked_before_rec
     stage.berlin.await_partitions(DR, "orders", 1, Wanted::State("MIRRORING")).await?;
 
     // A script is not asked, and learns what was cut.
-    run(&stage, "mirror remove", "@ --all --wait", 0).await?;
+    run(&stage, "mirror failover", "@ --all --yes", 0).await?;
     stage.berlin.write("orders", 0, batch(&values("berlin", 2))).await?;
     let cut = &run(&stage, "mirror add", "@ --topic orders --delete-local-records --wait", 0).await?["cut"];
     ensure!(cut["records"] == 2 && cut["partitions"][0]["file"].is_string(), "{cut}");

@@ -21,6 +21,10 @@ pub fn commits() -> impl Iterator<Item = &'static str> {
     include_str!("../../releases/commits").lines()
 }
 
+pub fn last_release() -> &'static str {
+    commits().last().expect("a release")
+}
+
 pub fn file(commit: &str, name: &str) -> PathBuf {
     root().join("tests/releases").join(commit).join(name)
 }
@@ -31,13 +35,16 @@ pub struct Interface {
     berlin: String,
     /// The metadata level of the directories. The first two releases have not recorded it.
     pub level: Option<i16>,
-    /// By program and verb.
+    /// By program and verb. Only the last release has this field and the next five.
+    #[serde(default)]
     pub flags: BTreeMap<String, String>,
     /// Of topics, mirrors and nodes.
     #[serde(default)]
     pub keys: Vec<String>,
+    #[serde(default)]
     pub commands: Vec<Recorded>,
     /// Name and type, by node.
+    #[serde(default)]
     pub metrics: BTreeMap<i32, Vec<String>>,
     /// Method and path of each route of the HTTP API.
     #[serde(default)]

@@ -1,27 +1,18 @@
-//! Scripts and dashboards that were written against a release keep working.
+//! Scripts and dashboards that were written against the last release keep working.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::process::Command;
-use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use common::process::telemetry::Metrics;
 use kagami_tests::cluster::binary;
 use kagami_tests::http::get;
 use serde_json::Value;
 
-use super::fixture::{Fixture, Interface, Recorded, api_address, commits, kagami};
+use super::fixture::{Fixture, Interface, Recorded, api_address, kagami, last_release};
 
 #[test]
-fn the_flags_of_each_release_are_still_taken() -> Result<()> {
-    // Each page of the help takes a process, so the releases share it.
-    let mut released: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    for commit in commits() {
-        for (verb, flags) in Interface::of(commit)?.flags {
-            released.entry(verb).or_default().extend(flags.split_whitespace().map(str::to_owned));
-        }
-    }
-    for (verb, flags) in released {
+fn the_flags_of_the_last_release_are_still_taken() -> Result<()> {
+    for (verb, flags) in Interface::of(last_release())?.flags {
         let words: Vec<&str> = verb.split(' ').collect();
         let program = binary(words[0])?;
         let help =
@@ -35,7 +26,7 @@ fn the_flags_of_each_release_are_still_taken() -> Result<()> {
             .map(|flag| flag.trim_end_matches(','))
             .collect();
         // The help may hide an old flag.
-        for flag in flags.iter().filter(|flag| !shown.contains(flag.as_str())) {
+        for flag in flags.split_whitespace().filter(|flag| !shown.contains(flag)) {
             let errors = String::from_utf8(help(Some(flag))?.stderr)?;
             ensure!(!errors.contains("unexpected argument"), "{verb} {flag}: {errors}");
         }
@@ -45,13 +36,11 @@ fn the_flags_of_each_release_are_still_taken() -> Result<()> {
 
 /// Another test keeps that page equal to the tables of the code.
 #[test]
-fn the_keys_of_each_release_are_still_in_the_reference() -> Result<()> {
+fn the_keys_of_the_last_release_are_still_in_the_reference() -> Result<()> {
     let page = std::fs::read_to_string(crate::structure::root().join("docs/reference/keys.md"))?;
-    for commit in commits() {
-        let mut gone = Interface::of(commit)?.keys;
-        gone.retain(|key| !page.contains(&format!("\n| `{key}` |")));
-        ensure!(gone.is_empty(), "{commit}: {gone:?}");
-    }
+    let mut gone = Interface::of(last_release())?.keys;
+    gone.retain(|key| !page.contains(&format!("\n| `{key}` |")));
+    ensure!(gone.is_empty(), "{gone:?}");
     Ok(())
 }
 
@@ -101,48 +90,18 @@ async fn missing_in_api(interface: &Interface, address: &str) -> Result<Vec<Stri
 }
 
 #[tokio::test]
-async fn the_json_fields_routes_and_metrics_of_each_release_are_still_there() -> Result<()> {
+async fn the_json_fields_routes_and_metrics_of_the_last_release_are_still_there() -> Result<()> {
+    let (interface, fixture) = (Interface::of(last_release())?, Fixture::start(last_release()).await?);
     let mut gone = Vec::new();
-    for commit in commits() {
-        let (interface, fixture) = (Interface::of(commit)?, Fixture::start(commit).await?);
-        for command in &interface.commands {
-            let output = kagami(&fixture.berlin, &command.line).await.context(commit)?;
-            gone.extend(missing(command, &output)?.iter().map(|field| format!("{commit}: {field}")));
-        }
-        let api = api_address(&fixture.berlin);
-        gone.extend(missing_in_api(&interface, &api).await?.iter().map(|field| format!("{commit}: {field}")));
-        for (node, metrics) in interface.metrics {
-            let page = get(&fixture.berlin.cluster.metrics_address(node), "/metrics").await?.body;
-            let missing = metrics.iter().filter(|metric| !page.contains(&format!("# TYPE {metric}\n")));
-            gone.extend(missing.map(|metric| format!("{commit}: node {node}: {metric}")));
-        }
+    for command in &interface.commands {
+        gone.extend(missing(command, &kagami(&fixture.berlin, &command.line).await?)?);
+    }
+    gone.extend(missing_in_api(&interface, &api_address(&fixture.berlin)).await?);
+    for (node, metrics) in interface.metrics {
+        let page = get(&fixture.berlin.cluster.metrics_address(node), "/metrics").await?.body;
+        let missing = metrics.iter().filter(|metric| !page.contains(&format!("# TYPE {metric}\n")));
+        gone.extend(missing.map(|metric| format!("node {node}: {metric}")));
     }
     ensure!(gone.is_empty(), "{gone:#?}");
     Ok(())
-}
-
-#[test]
-fn a_deprecated_metric_has_its_old_labels_and_unit() {
-    let metrics = Metrics::new();
-    metrics.network("PLAINTEXT").bytes_in.inc_by(7);
-    metrics.requests().observe("Produce", Duration::from_millis(1));
-    metrics.on_scrape(|page| {
-        page.gauge("log_cleaner_last_failure_timestamp_seconds", "When").set(1_700_000_000.123);
-        let mut errors = page.counter("mirror_errors", "Errors");
-        for (mirror, step, count) in [("a", "fetch", 1.0), ("a", "acls", 2.0), ("b", "fetch", 4.0)] {
-            errors.add(&[("mirror", mirror), ("step", step)], count);
-        }
-    });
-    let page = metrics.encode();
-    for line in [
-        "# HELP kagami_bytes_in Deprecated: use kagami_network_received_bytes_total.",
-        r#"kagami_bytes_in_total{listener="PLAINTEXT"} 7"#,
-        r#"kagami_request_seconds_bucket{le="+Inf",api="Produce"} 1"#,
-        "kagami_log_cleaner_last_failure_milliseconds 1700000000123",
-        "kagami_mirror_fetch_connection_errors_total 5",
-        "kagami_mirror_config_sync_errors_total 0",
-    ] {
-        assert!(page.lines().any(|served| served == line), "{line} in\n{page}");
-    }
-    assert!(page.ends_with("# EOF\n"));
 }

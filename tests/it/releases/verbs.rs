@@ -1,13 +1,13 @@
-//! The JSON of each verb that changes a mirror, and of its dry run, at the metadata levels of the releases.
+//! The JSON of each verb that changes a mirror, and of its dry run, at the metadata level of the last release.
 //!
-//! `KAGAMI_RECORD_FROM=FOLDER` runs the programs in that folder instead, and writes `tests/releases/verbs@LEVEL.json`.
+//! `KAGAMI_RECORD_FROM=FOLDER` runs the programs in that folder instead, and writes `tests/releases/verbs.json`.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use common::metadata::features::METADATA_FEATURE;
+use common::metadata::features::{METADATA_FEATURE, RELEASED_METADATA_LEVEL};
 use kagami_tests::cluster::{ClusterSpec, binary};
 use kagami_tests::process;
 use protocol::messages::UpdateFeaturesRequest;
@@ -50,7 +50,7 @@ const WALK: &str = "
     berlin 0 mirror failover --all --undo --dry-run
     berlin 0 mirror failover --all --undo --yes
     berlin 0 wait
-    berlin 0 mirror remove --topic orders --wait
+    berlin 0 mirror failover --topic orders
     berlin 0 write
     paris 0 write
     paris 0 mirror failback --from OTHER --dry-run
@@ -120,8 +120,9 @@ async fn record(level: i16, programs: &Path, file: &Path) -> Result<()> {
     Ok(fs::write(file, format!("{:#}\n", json!(recorded)))?)
 }
 
-async fn fields_stay(level: i16) -> Result<()> {
-    let file = root().join(format!("tests/releases/verbs@{level}.json"));
+#[tokio::test]
+async fn each_verb_keeps_its_json() -> Result<()> {
+    let (level, file) = (RELEASED_METADATA_LEVEL, root().join("tests/releases/verbs.json"));
     if let Some(programs) = std::env::var_os("KAGAMI_RECORD_FROM").map(PathBuf::from) {
         return record(level, &programs, &file).await;
     }
@@ -136,34 +137,4 @@ async fn fields_stay(level: i16) -> Result<()> {
     }
     ensure!(gone.is_empty(), "{gone:#?}");
     Ok(())
-}
-
-#[tokio::test]
-async fn each_verb_keeps_its_json_at_level_2() -> Result<()> {
-    fields_stay(2).await
-}
-
-#[tokio::test]
-async fn each_verb_keeps_its_json_at_level_3() -> Result<()> {
-    fields_stay(3).await
-}
-
-#[tokio::test]
-async fn each_verb_keeps_its_json_at_level_4() -> Result<()> {
-    fields_stay(4).await
-}
-
-#[tokio::test]
-async fn each_verb_keeps_its_json_at_level_5() -> Result<()> {
-    fields_stay(5).await
-}
-
-#[tokio::test]
-async fn each_verb_keeps_its_json_at_level_6() -> Result<()> {
-    fields_stay(6).await
-}
-
-#[tokio::test]
-async fn each_verb_keeps_its_json_at_level_7() -> Result<()> {
-    fields_stay(7).await
 }

@@ -253,7 +253,8 @@ async fn threat_a_client_learns_names_through_cursors_patterns_and_mirrors() -> 
     // A part of a mirror must not look like the whole mirror.
     let shown = secured.kagami("alice", &["mirror", "describe"]).await?;
     assert!(shown.errors.contains("may not see 1 of") && !shown.output.contains(AWAITED), "{}", shown.errors);
-    let removed = secured.kagami("alice", &["mirror", "remove", "--mirror", BACKUP, "--all"]).await?;
+    let removed =
+        secured.kagami("alice", &["mirror", "failover", "--mirror", BACKUP, "--all", "--yes"]).await?;
     assert!(removed.errors.contains("may not see 1 of"), "{}", removed.errors);
     assert!(removed.success("remove").is_err());
     Ok(())

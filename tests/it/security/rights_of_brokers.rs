@@ -158,8 +158,8 @@ async fn cluster_action_is_enough_for_replication_and_for_a_mirror_with_offsets(
     grant(secured, &rights.map(|(operation, resource)| Acl::allow("User:alice", operation, resource)))
         .await?;
     // The second add asks the leaders at both brokers what they would delete.
-    for verb in ["add", "remove", "add"] {
-        let command = ["mirror", verb, "--mirror", BACKUP, "--topic", "secret", "--wait"];
+    for (verb, flag) in [("add", "--wait"), ("failover", "--yes"), ("add", "--wait")] {
+        let command = ["mirror", verb, "--mirror", BACKUP, "--topic", "secret", flag];
         secured.kagami("alice", &command).await?.success(verb)?;
     }
     Ok(())

@@ -189,7 +189,9 @@ async fn case_57_a_copied_or_damaged_value_fails_only_its_mirror() -> Result<()>
     }
     // A failover needs no secret.
     let server = mirrors.pair.here.bootstrap();
-    let remove = format!("mirror remove --mirror copied --topic copied --wait --bootstrap-server {server}");
+    let remove = format!(
+        "mirror failover --mirror copied --topic copied --no-fence-source --yes --bootstrap-server {server}"
+    );
     mirrors.pair.here.kagami(&remove.split(' ').collect::<Vec<_>>()).await?;
     Ok(())
 }

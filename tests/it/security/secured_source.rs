@@ -135,7 +135,7 @@ async fn coordinators_failover_and_failback_work_between_fully_secured_clusters(
     })
     .await?;
 
-    forth.command(&["mirror", "remove", "--topic", "jobs", "--wait"]).await?;
+    forth.command(&["mirror", "failover", "--topic", "jobs", "--no-fence-source", "--yes"]).await?;
     // A broker that has a record of a later topic also knows of the failover.
     second.client.create_topic("later", 1, 2, &[]).await?;
     second.write("later", 0, batch(&["a"])).await?;
@@ -158,7 +158,7 @@ async fn coordinators_failover_and_failback_work_between_fully_secured_clusters(
     back.add().await?;
     back.copies().await?;
     assert!(first.equal_replicas("jobs", 0).await? == second.equal_replicas("jobs", 0).await?);
-    back.command(&["verify"]).await.map(drop)
+    back.command(&["mirror", "verify"]).await.map(drop)
 }
 
 async fn await_share_start(side: &Side, offset: i64) -> Result<()> {

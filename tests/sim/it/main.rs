@@ -4,7 +4,6 @@ mod fuzzing;
 mod listing_costs;
 mod many_ranges;
 mod object_store;
-mod released_paths;
 mod remote_reads;
 mod simulation;
 mod witness_store;

@@ -229,7 +229,8 @@ impl Stage {
         let first = undo::fetched_bytes(&self.cluster).await?;
         undo::case_16_an_undo_saves_and_cuts_100_records(&self.cluster, TOPIC).await?;
         self.caught_up().await?;
-        kagami(&["verify", "--bootstrap-server", &self.cluster.bootstrap(), "--mirror", MIRROR]).await?;
+        kagami(&["mirror", "verify", "--bootstrap-server", &self.cluster.bootstrap(), "--mirror", MIRROR])
+            .await?;
         let again = undo::fetched_bytes(&self.cluster).await? - first;
         note(&format!("{again} of {first} bytes were copied again"));
         ensure!(again < first / 100.0, "{again} of {first} bytes were copied again");
@@ -357,7 +358,7 @@ impl Stage {
     async fn fail_over(&mut self) -> Result<()> {
         let (server, controllers) = (self.cluster.bootstrap(), self.cluster.bootstrap_controller());
         let ends = self.caught_up().await?;
-        kagami(&["verify", "--bootstrap-server", &server, "--mirror", MIRROR]).await?;
+        kagami(&["mirror", "verify", "--bootstrap-server", &server, "--mirror", MIRROR]).await?;
         let copied = read_below(&self.source_data(), TOPIC, &ends)?;
         let last_mirrored: Vec<i64> =
             copied.iter().map(|bytes| segments::decided_end(bytes)).collect::<Result<_>>()?;

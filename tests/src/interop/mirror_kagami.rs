@@ -61,7 +61,7 @@ pub async fn run() -> Result<()> {
     ensure_replicas_hold(&here, TOPIC, &expected, true).await?;
     let epochs = segments::summarize(&expected[0])?.leader_epochs;
     ensure!(epochs.len() > 1, "the kill at the source gave no new leader epoch: {epochs:?}");
-    kagami(&["verify", "--bootstrap-server", &here.bootstrap(), "--mirror", MIRROR]).await?;
+    kagami(&["mirror", "verify", "--bootstrap-server", &here.bootstrap(), "--mirror", MIRROR]).await?;
     note("verified after kills on both sides");
 
     drop(there);

@@ -82,9 +82,9 @@ impl Stage {
         ensure!(readable == 0, "a reader of committed records comes to {readable}");
 
         let server = self.cluster.bootstrap();
-        let remove =
-            ["mirror", "remove", "--bootstrap-server", &server, "--mirror", MIRROR, "--topic", topic];
-        kagami(&[&remove[..], &["--wait"]].concat()).await?;
+        let failover =
+            ["mirror", "failover", "--bootstrap-server", &server, "--mirror", MIRROR, "--topic", topic];
+        kagami(&[&failover[..], &["--no-fence-source", "--yes"]].concat()).await?;
         let replicas = equal_replicas(&self.cluster, topic, 1).await?;
         ensure!(replicas.iter().all(Vec::is_empty), "leader and followers end at 0");
         let describe = ["mirror", "describe", "--bootstrap-server", &server, "--mirror", MIRROR, "--json"];

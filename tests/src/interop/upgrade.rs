@@ -72,7 +72,7 @@ pub async fn case_39_two_clusters_are_upgraded_under_load() -> Result<()> {
     berlin.kagami(new, "mirror failover --mirror dr --topic spare-1").await?;
     berlin.restart(2, new).await?;
     berlin.restart(3, new).await?;
-    berlin.kagami(old, "mirror remove --mirror dr --topic spare-2 --wait").await?;
+    berlin.kagami(old, "mirror failover --mirror dr --topic spare-2 --yes").await?;
 
     note("all nodes of berlin go back: the old programs must read what the new programs wrote");
     berlin.restart_all(old).await?;

@@ -249,8 +249,10 @@ impl SecuredMirror<'_> {
         })
         .await?;
         ensure!(admin(self.here)?.end_offset(self.name, 0, false).await? == end, "the copy was cut");
-        let verified =
-            self.here.kagami("admin", &["verify", "--mirror", self.name, "--topic", self.name]).await?;
+        let verified = self
+            .here
+            .kagami("admin", &["mirror", "verify", "--mirror", self.name, "--topic", self.name])
+            .await?;
         ensure!(
             verified.code != 0 && format!("{verified:?}").contains("TOPIC_AUTHORIZATION_FAILED"),
             "{verified:?}"

@@ -31,8 +31,9 @@ pub fn reasons(
 ) -> Vec<Reason> {
     let absent = plan.waits.iter().filter(|(name, _)| !listing.topics.contains_key(name));
     let mut reasons = Vec::from_iter(absent.map(|(name, _)| {
-        not_found(name)
-            .mended_by(format!("kagami mirror remove {CLUSTER_FLAGS} --mirror {mirror} --topic {name}"))
+        not_found(name).mended_by(format!(
+            "kagami mirror failover {CLUSTER_FLAGS} --mirror {mirror} --topic {name} --no-fence-source"
+        ))
     }));
     reasons.extend(plan.missing.iter().map(|name| {
         Reason::new(ReasonCode::ConfigsUnreadable, "the source does not list the topic")

@@ -72,7 +72,7 @@ pub async fn handle(call: &Call, broker: &BrokerContext, mut body: Bytes) -> Ans
         }
     }
     if let Request::ControlMirror(control) = &request
-        && control.needs_count(call.header.client_id.as_deref())
+        && control.needs_count()
     {
         let checked = async {
             catch_up(call, broker).await?;

@@ -24,7 +24,7 @@ const PATIENCE: Duration = Duration::from_secs(4);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Fence {
-    /// A drill, `--detach` and `mirror remove` leave the source alone.
+    /// A drill and `--detach` leave the source alone.
     Nothing,
     #[default]
     UnlessLeadersAnswer,

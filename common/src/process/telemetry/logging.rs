@@ -35,39 +35,10 @@ impl FromStr for LogFormat {
 /// second; ours say once that it is silent.
 const DEFAULT_FILTER: &str = "info,openraft=error,sled=warn,h2=warn,hyper=warn,tonic=warn,tower=warn";
 
-/// The public path of each layer of the broker, and the module that writes its log lines.
-const BROKER_LAYERS: [(&str, &str); 11] = [
-    ("broker::log", "broker_log"),
-    ("broker::invariant", "broker_log::invariant"),
-    ("broker::metadata", "broker_metadata"),
-    ("broker::own_rights", "broker_metadata::own_rights"),
-    ("broker::tier", "broker_tier"),
-    ("broker::replica", "broker_replica"),
-    ("broker::coordinator", "broker_coordinator"),
-    ("broker::group", "broker_groups::group"),
-    ("broker::transaction", "broker_groups::transaction"),
-    ("broker::share", "broker_groups::share"),
-    ("broker::mirror", "broker_mirroring"),
-];
-
-/// Repeats each directive that names a layer by its public path, with the name of the layer's crate.
-fn with_broker_layers(filter: &str) -> String {
-    let mut directives = vec![filter.to_owned()];
-    for directive in filter.split(',').map(str::trim).filter(|it| it.starts_with("broker:")) {
-        let (target, rest) = directive.split_at(directive.find(['[', '=']).unwrap_or(directive.len()));
-        for (path, module) in BROKER_LAYERS {
-            // A target matches each module whose path begins with it.
-            let inner = target.strip_prefix(path).or(path.starts_with(target).then_some(""));
-            directives.extend(inner.map(|inner| format!("{module}{inner}{rest}")));
-        }
-    }
-    directives.join(",")
-}
-
 /// Starts logging. A second call in one process changes nothing.
 pub fn init_logging(format: LogFormat) {
     let asked = std::env::var("RUST_LOG").ok().filter(|asked| !asked.trim().is_empty());
-    let (filter, problem) = match asked.as_deref().map(with_broker_layers).map(EnvFilter::try_new) {
+    let (filter, problem) = match asked.as_deref().map(EnvFilter::try_new) {
         Some(Ok(filter)) => (filter, None),
         Some(Err(error)) => (EnvFilter::new(DEFAULT_FILTER), Some(error)),
         None => (EnvFilter::new(DEFAULT_FILTER), None),
@@ -130,25 +101,6 @@ mod tests {
     use std::io::Write as _;
 
     use super::*;
-
-    #[test]
-    fn a_filter_finds_a_layer_of_the_broker_by_its_public_path() {
-        let enabled = |filter: &str| {
-            let filter = EnvFilter::new(with_broker_layers(filter));
-            tracing::subscriber::with_default(tracing_subscriber::registry().with(filter), || {
-                [
-                    tracing::enabled!(target: "broker_log::cleaner::pass", Level::DEBUG),
-                    tracing::enabled!(target: "broker_log::open", Level::DEBUG),
-                    tracing::enabled!(target: "broker_groups::share", Level::DEBUG),
-                    tracing::enabled!(target: "broker::api", Level::DEBUG),
-                ]
-            })
-        };
-        assert_eq!(enabled("info,broker::log::cleaner=debug"), [true, false, false, false]);
-        assert_eq!(enabled("broker::log,broker::log::cleaner=info"), [false, true, false, false]);
-        assert_eq!(enabled("broker=debug,broker::share=warn"), [true, true, false, true]);
-        assert_eq!(enabled("broker::=debug"), [true; 4]);
-    }
 
     #[test]
     fn threat_no_letter_ends_a_log_line_or_steers_a_terminal() {

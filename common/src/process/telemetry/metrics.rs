@@ -14,7 +14,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Metric, Registry};
 
-use super::{Page, deprecated, own_process};
+use super::{Page, own_process};
 use crate::process::clock::{Clock, SystemClock};
 
 const PREFIX: &str = "kagami";
@@ -112,8 +112,7 @@ impl Metrics {
             // Writing into a string does not fail; a metric of ours that cannot be written may.
             tracing::error!("a metric cannot be written");
         }
-        // In front, because the page ends with a mark.
-        deprecated::lines(&text) + &text
+        text
     }
 }
 

@@ -1,6 +1,5 @@
 //! Logs, metrics, and the HTTP pages that show them.
 
-mod deprecated;
 mod http;
 mod line_limit;
 mod logging;

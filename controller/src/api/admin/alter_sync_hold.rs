@@ -3,7 +3,7 @@
 use common::security::acl::{Operation, Resource};
 use common::service::Call;
 use kagami_mirror::synchronous::witness::claims::Side;
-use protocol::mirror::synchronous::{DespiteFailover, HoldAction};
+use protocol::mirror::synchronous::HoldAction;
 use protocol::mirror::{AlterSyncHoldRequest, AlterSyncHoldResponse};
 
 use super::{commands, failure};
@@ -12,25 +12,11 @@ use crate::control::mirror::synchronous::new_topics::tell_pattern_state;
 use crate::control::mirror::synchronous::{alter_claimed_hold, alter_hold, claim_of_request};
 use crate::quorum::WriteError;
 
-fn has_witness(context: &ApiContext, mirror: &str) -> bool {
-    let image = context.image();
-    let mut holds = image.synchronous.holds.values();
-    holds.any(|hold| *hold.mirror == *mirror && hold.agreement().is_some_and(|it| it.is_on()))
-}
-
 pub async fn handle(
     call: &Call,
     context: &ApiContext,
-    mut request: AlterSyncHoldRequest,
+    request: AlterSyncHoldRequest,
 ) -> AlterSyncHoldResponse {
-    // The command of an older release asks the copy by itself, and cannot send its flag (ADR 54). It knows no witness,
-    // so it must not overrule one.
-    if request.despite_failover() == DespiteFailover::NotSent
-        && call.header.client_id.as_deref() == Some("kagami")
-        && !has_witness(context, &request.mirror_name)
-    {
-        request.despite_failover = DespiteFailover::Yes as i8;
-    }
     let (asker, client) = (commands::noted_asker(call, &request.command), call.clone());
     // DESCRIBE only filters the answer, so its denial is no line of the audit log.
     let may = move |operation: Operation, resource: Resource<'_>| match operation {

@@ -79,8 +79,7 @@ pub async fn control(
 ) -> ControlMirrorResponse {
     let (allowed, asker) = (require_rights(call, &request), noted_asker(call, &request.command));
     // A broker counts the loss before it sends a resume on.
-    let is_uncounted =
-        call.session.sent_on_by.is_none() && request.needs_count(call.header.client_id.as_deref());
+    let is_uncounted = call.session.sent_on_by.is_none() && request.needs_count();
     let call = call.clone();
     let written = context.controller.write("ControlMirror", move |op| {
         allowed.map_err(denial)?;

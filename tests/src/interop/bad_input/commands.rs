@@ -75,10 +75,20 @@ async fn usage() -> Result<()> {
         &["mirror", "create", "--mirror", "m", "--source", "a:1"],
         &["mirror", "create", "--bootstrap-server", "nonsense", "--mirror", "m", "--source", "a:1"],
         &["mirror", "add", "--bootstrap-server", "127.0.0.1:1", "--mirror", "m"],
-        &["mirror", "remove", "--bootstrap-server", "127.0.0.1:1", "--mirror", "m", "--all", "--topic", "t"],
+        &[
+            "mirror",
+            "failover",
+            "--bootstrap-server",
+            "127.0.0.1:1",
+            "--mirror",
+            "m",
+            "--all",
+            "--topic",
+            "t",
+        ],
         &["mirror", "add", "--bootstrap-server", "127.0.0.1:1", "--mirror", "m", "--topic", "("],
         &["topic", "create", "--bootstrap-server", "127.0.0.1:1", "--topic", "t", "--partitions", "many"],
-        &["verify", "--bootstrap-server", "127.0.0.1:1", "--mirror", "m", "--timeout", "0"],
+        &["mirror", "verify", "--bootstrap-server", "127.0.0.1:1", "--mirror", "m", "--timeout", "0"],
     ];
     for arguments in cases {
         let outcome = execute("kagami", arguments).await?;

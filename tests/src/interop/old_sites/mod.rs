@@ -74,7 +74,7 @@ async fn the_mirror_goes_on_and_uses_the_new_ids(site: &mut Site) -> Result<()> 
     site.write("young", 0, batch("k")).await?;
     site.mirror_verb("add --topic young --topic twin --wait", WATCH).await?;
     ensure!(site.here.topic_id("young").await? == site.source.topic_id("young").await?);
-    site.kagami(&format!("verify --mirror {WATCH} --topic twin|young")).await?;
+    site.kagami(&format!("mirror verify --mirror {WATCH} --topic twin|young")).await?;
 
     // The new topic begins with the very batch of the old topic, so only the recorded id tells them apart.
     site.cluster.kill(1)?;

@@ -66,7 +66,7 @@ pub async fn each_verb_works(site: &mut Site) -> Result<()> {
     })
     .await?;
     note(&site.kagami("status --wait").await?);
-    site.kagami(&format!("verify --mirror {MIRROR}")).await?;
+    site.kagami(&format!("mirror verify --mirror {MIRROR}")).await?;
 
     site.mirror_verb("drill --for 1s --yes", MIRROR).await?;
     site.fill("orders", 0, "d").await?;

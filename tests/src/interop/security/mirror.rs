@@ -48,7 +48,7 @@ pub async fn case_51_and_case_52_mirrors_of_a_secured_kafka() -> Result<()> {
         let end = mirror.copies().await?;
         let expected = read_below(&source.kafka.data_directory(1), mirror.name, &[end])?;
         ensure_replicas_hold(&here.cluster, mirror.name, &expected, true).await?;
-        mirror.command(&["verify"]).await?;
+        mirror.command(&["mirror", "verify"]).await?;
     }
     Ok(())
 }

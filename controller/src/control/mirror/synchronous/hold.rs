@@ -21,7 +21,7 @@ use kagami_mirror::synchronous::witness::manual::Claimed;
 use kagami_mirror::synchronous::witness::operators::claim_of_unsync;
 use protocol::ErrorCode;
 use protocol::mirror::alter_fence::LONGEST_NAME;
-use protocol::mirror::synchronous::{DespiteFailover, HoldAction, WantedHold};
+use protocol::mirror::synchronous::{HoldAction, WantedHold};
 use protocol::mirror::{AlterSyncHoldRequest, AlterSyncHoldResponse};
 
 use super::operators::{admit_unsync, contested};
@@ -366,7 +366,7 @@ impl HoldCall<'_> {
     }
 
     fn require_no_failover(&self, hold: &SyncHold) -> Result<(), ControlError> {
-        if self.request.despite_failover() != DespiteFailover::Yes
+        if !self.request.despite_failover()
             && !hold.topics.is_empty()
             && let Some(why) = refusal_to_unsync(self.image, &hold.copy_cluster_id, &hold.mirror)
         {
@@ -396,7 +396,7 @@ impl HoldCall<'_> {
         }
         let entry = history::done(image, asker, wall_ms, &hold.mirror, UNSYNC, detail);
         let may_be_replaced = !is_granted && contested(old).is_some_and(|held| held.agreement.is_on());
-        let overrules = may_be_replaced && self.request.despite_failover() == DespiteFailover::Yes;
+        let overrules = may_be_replaced && self.request.despite_failover();
         let role = overrules.then(|| overruled_in_advance(image, old)).flatten();
         Ok(ControllerResult::new([stored(hold)].into_iter().chain(entry).chain(role).collect(), answer))
     }

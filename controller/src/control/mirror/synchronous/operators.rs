@@ -17,7 +17,6 @@ use kagami_mirror::synchronous::witness::operators::{Assurance, may_unsync, risk
 use protocol::ErrorCode;
 use protocol::mirror::AlterSyncHoldRequest;
 use protocol::mirror::preview::PreviewReason;
-use protocol::mirror::synchronous::DespiteFailover;
 
 use crate::control::mirror::history;
 use crate::control::result::{ControlError, refuse};
@@ -113,7 +112,7 @@ pub fn admit_unsync(
         return Ok(hold.lift.is_some_and(|lift| lift.is_granted));
     };
     let assurance = match (request.despite_failover(), request.standby_is_disarmed) {
-        (DespiteFailover::Yes, _) => Assurance::DespiteFailover,
+        (true, _) => Assurance::DespiteFailover,
         (_, true) => Assurance::StandbyIsDisarmed,
         (_, false) => Assurance::Nothing,
     };

@@ -1,5 +1,5 @@
 //! Record batches: what a leader validates of a producer's, what followers and mirrors check of copied ones, what
-//! `kagami verify` and the cleaner unpack.
+//! `mirror verify` and the cleaner unpack.
 //!
 //! An input is one byte that chooses settings, then batches.
 
