@@ -38,6 +38,8 @@ mod backup;
 mod brokers;
 mod certificate;
 mod command_config;
+#[cfg(feature = "embedded")]
+mod committed;
 mod console;
 #[cfg(feature = "embedded")]
 mod demo;
@@ -58,6 +60,8 @@ mod master_key;
 mod mirror;
 mod output;
 mod point_time;
+#[cfg(feature = "embedded")]
+mod points;
 mod quorum;
 mod quota;
 #[cfg(feature = "embedded")]

@@ -7,8 +7,8 @@ use base64::engine::general_purpose::STANDARD;
 use common::words::rfc3339;
 use serde_json::json;
 
+use crate::committed::Row;
 use crate::output;
-use crate::restore::committed::Row;
 
 const BUFFER_BYTES: usize = 256 << 10;
 

@@ -69,8 +69,9 @@ const INNER_LAYERS: &[(&str, &[&str], Layers)] = &[
         "cli",
         &[],
         &[
-            &["main", "manual", "console", "dev", "demo", "standby", "backup", "embedded"],
+            &["main", "manual", "console", "dev", "demo", "standby", "backup", "revert", "embedded"],
             &["mirror", "verify", "group", "restore"],
+            &["points"],
             &["status", "topic", "user"],
             &["admin"],
         ],
@@ -159,34 +160,18 @@ const PARTLY_USED: &[(&str, &[&str])] = &[
     ("cli", &["protocol", "common", "kagami_mirror", "kagami_report"]),
 ];
 
-/// The command's files that may use the daemons' code: they run it.
+/// The command's files and folders that may use the daemons' code: they run it.
 const EMBEDDED: &[&str] = &[
-    "cli/src/backup/check.rs",
-    "cli/src/backup/history.rs",
-    "cli/src/backup/list.rs",
-    "cli/src/backup/store.rs",
-    "cli/src/backup/run/claim.rs",
-    "cli/src/backup/run/lost.rs",
-    "cli/src/backup/run/missed.rs",
-    "cli/src/backup/run/mod.rs",
-    "cli/src/backup/run/origin.rs",
-    "cli/src/backup/run/renewal.rs",
-    "cli/src/backup/run/watch.rs",
+    "cli/src/backup/",
+    "cli/src/committed.rs",
     "cli/src/dev/mod.rs",
     "cli/src/embedded.rs",
     "cli/src/point_time.rs",
+    "cli/src/points/",
     "cli/src/quorum/recover.rs",
     "cli/src/remote/bucket.rs",
-    "cli/src/restore/bucket.rs",
-    "cli/src/restore/compare.rs",
-    "cli/src/restore/fillers.rs",
-    "cli/src/restore/kafka.rs",
-    "cli/src/restore/merging.rs",
-    "cli/src/restore/older_points.rs",
-    "cli/src/restore/point.rs",
-    "cli/src/restore/push.rs",
-    "cli/src/restore/records.rs",
-    "cli/src/restore/saved_groups.rs",
+    "cli/src/restore/",
+    "cli/src/revert/",
     "cli/src/storage/rebuild/mod.rs",
     "cli/src/storage/rebuild/preview.rs",
     "cli/src/storage/restore.rs",
@@ -529,7 +514,7 @@ fn crates_use_only_their_part_of_those_below_them() {
                 // A variable or a module may have the name of a crate.
                 let is_crate = source.code.contains(&format!("use {first}::"))
                     && !source.code.contains(&format!("mod {first};"));
-                if !is_allowed && is_crate && !EMBEDDED.contains(&source.path.as_str()) {
+                if !is_allowed && is_crate && !EMBEDDED.iter().any(|it| source.path.starts_with(it)) {
                     wrong.push(format!("{} uses {}", source.path, path.join("::")));
                 }
             }

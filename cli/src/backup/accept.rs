@@ -9,11 +9,11 @@ use common::topic_patterns::TopicPatterns;
 use common::words::{duration_ms, quoted, some_of};
 use serde_json::{Value, json};
 
-use super::acceptances::{Acceptance, Acceptances, LostOffsets, matching};
 use super::store::{Place, time};
 use crate::failure::Failure;
+use crate::points::acceptances::{Acceptance, Acceptances, LostOffsets, matching};
+use crate::points::failures::unread;
 use crate::restore::account::partition_name;
-use crate::restore::bucket::unread;
 use crate::terminal::{self, Consent};
 use crate::{dry_run, output, store_name};
 

@@ -14,16 +14,17 @@ use common::words::{bytes, count, duration_ms, number, rfc3339, some_of};
 use futures::{StreamExt, TryStreamExt, stream};
 use serde_json::{Value, json};
 
-use super::history::History;
-use super::judge::Incident;
-use super::reading::Judged;
 use super::store::{Place, time};
 use crate::failure::Failure;
 use crate::point_time::time_ms;
+use crate::points::history::History;
+use crate::points::is_restorable;
+use crate::points::judge::Incident;
+use crate::points::reading::Judged;
 use crate::restore::account::{Kind, partition_name};
 use crate::restore::backup::{Backup, Choice, Gaps, SavedPartition, SavedTopic};
 use crate::restore::bucket::Bucket;
-use crate::restore::point::{Wanted, is_restorable};
+use crate::restore::point::Wanted;
 use crate::restore::records::Records;
 use crate::terminal::Progress;
 use crate::{interrupt, output};
@@ -293,7 +294,7 @@ fn add_ages(
     for topic in &backup.topics {
         let (topic_id, image) = (TopicId(topic.id), found.snapshot.topic_by_id(TopicId(topic.id)));
         // Nothing is left to copy of such a topic. If Kafka has a new one of its name, that is missing.
-        let is_set_aside = image.is_some_and(|it| super::set_aside_by_name(it).is_some());
+        let is_set_aside = image.is_some_and(|it| crate::points::set_aside_by_name(it).is_some());
         if is_set_aside || image.and_then(|it| it.mirror.as_ref()?.source_gone) == Some(SourceGone::Deleted) {
             continue;
         }

@@ -10,19 +10,21 @@ use common::topic_patterns::TopicPatterns;
 use common::words::some_of;
 use serde_json::{Map, Value, json};
 
-use super::reading::Judged;
 use super::store::Place;
-use super::timeline::{Reader, Stretch, Timeline};
+use crate::committed::Log;
 use crate::failure::Failure;
 use crate::point_time::{PointTime, time_ms};
+use crate::points::failures::unusable;
+use crate::points::is_restorable;
+use crate::points::reading::Judged;
 use crate::record_lines::{Lines, key_of};
 use crate::restore::account::partition_name;
 use crate::restore::backup::{Backup, Choice};
-use crate::restore::bucket::{Bucket, unusable};
-use crate::restore::committed::Log;
+use crate::restore::bucket::Bucket;
 use crate::restore::older_points::judge_and_choose;
-use crate::restore::point::{Wanted, as_listed, is_restorable};
+use crate::restore::point::{Wanted, as_listed};
 use crate::restore::saved_access;
+use crate::restore::timeline::{Reader, Stretch, Timeline};
 use crate::{acl, output};
 
 #[derive(Args)]

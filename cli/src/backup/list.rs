@@ -13,15 +13,16 @@ use common::words::{bytes, count, duration_ms, number, rfc3339, some_of, total};
 use futures::{StreamExt, TryStreamExt, stream};
 use serde_json::{Value, json};
 
-use super::history::Point;
-use super::judge::Incident;
-use super::reading::Judged;
 use super::store::{Place, time};
 use crate::failure::Failure;
 use crate::output;
 use crate::point_time::PointTime;
-use crate::restore::bucket::{Bucket, unread};
-use crate::restore::point::{is_deleted_at_source, is_restorable};
+use crate::points::failures::unread;
+use crate::points::history::Point;
+use crate::points::judge::Incident;
+use crate::points::reading::Judged;
+use crate::points::{is_deleted_at_source, is_restorable};
+use crate::restore::bucket::Bucket;
 use crate::terminal::Progress;
 
 /// About so many points are spread over the table. Each costs a read of its metadata.
@@ -251,8 +252,8 @@ fn topic_value(topic: &Topic) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use super::super::history::tests::history;
     use super::*;
+    use crate::points::history::tests::history;
 
     #[test]
     fn of_hundreds_of_points_a_few_are_shown_and_the_one_before_a_deletion_is_among_them() {

@@ -1,32 +1,21 @@
 //! `kagami backup`: a backup of Apache Kafka in a bucket (ADR 172), which `run` writes (ADR 171).
 //!
-//! A *restore point* is the backup of one moment. `list`, `check`, `dump` and `accept` need only the `store`.
-//! `reading` walks through the `history` of the points, and reads the `acceptances`. The `judge` then tells the
-//! *incidents*: topics that were wiped or deleted. `run` holds their records until `accept` gives them up (ADR 176).
-//!
-//! The invariant: `check`, `run` and `kagami restore` have one judge, so they cannot disagree about a backup.
+//! `list`, `check`, `dump` and `accept` need only the `store`, whose points `crate::points` judges. `run` holds the
+//! records of each incident until `accept` gives them up (ADR 176).
 
 mod accept;
-pub mod acceptances;
 pub mod allocator;
 mod check;
 mod dump;
-pub mod history;
-pub mod judge;
 mod list;
-pub mod reading;
 mod run;
 pub mod store;
-pub mod timeline;
 pub mod unit_file;
 
 use clap::Subcommand;
 
-pub use self::run::{has_stopped, set_aside_by_name};
+pub use self::run::has_stopped;
 use crate::failure::Failure;
-
-/// Only a backup of `kagami backup run` has a mirror of this name.
-const MIRROR: &str = "backup-run";
 
 #[derive(Subcommand)]
 pub enum BackupCommand {

@@ -10,11 +10,12 @@ use common::words::{clock, flag, number, quoted, rfc3339};
 use kagami_report::status::backup::ADMIN_FILE;
 use serde_json::{Value, json};
 
-use super::judge::Incident;
-use super::reading::Judged;
 use crate::failure::Failure;
 use crate::output;
-use crate::restore::bucket::{Bucket, unread};
+use crate::points::failures::unread;
+use crate::points::judge::Incident;
+use crate::points::reading::Judged;
+use crate::restore::bucket::Bucket;
 
 /// The text shows so many incidents, and the JSON has all.
 pub const SHOWN_INCIDENTS: usize = 20;

@@ -10,9 +10,9 @@ use kagami_mirror::reason::bearing::Lack;
 use super::account::Kind;
 use super::backup::{Backup, Loss};
 use super::point::Wanted;
-use crate::backup::judge::{Incident, marks_of};
-use crate::backup::reading::Judged;
-use crate::backup::set_aside_by_name;
+use crate::points::judge::{Incident, marks_of};
+use crate::points::reading::Judged;
+use crate::points::set_aside_by_name;
 
 /// The topics that Kafka had deleted when the point was written, and that a whole restore brings back all the same:
 /// the deletion is recent, and nobody has accepted it.

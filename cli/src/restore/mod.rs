@@ -24,7 +24,6 @@ pub mod backup;
 pub mod bucket;
 mod closing;
 mod combined;
-pub mod committed;
 mod compare;
 pub mod configs;
 mod disks;
@@ -55,6 +54,7 @@ mod steps;
 mod survey;
 #[cfg(test)]
 mod tests;
+pub mod timeline;
 mod topic_run;
 pub mod topics;
 

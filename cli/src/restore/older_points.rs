@@ -9,10 +9,11 @@ use common::ids::TopicId;
 use common::words::some_of;
 use futures::{StreamExt, stream};
 
-use super::bucket::{Bucket, unread};
+use super::bucket::Bucket;
 use super::point::Wanted;
-use crate::backup::reading::Judged;
 use crate::failure::Failure;
+use crate::points::failures::unread;
+use crate::points::reading::Judged;
 
 const POINTS_AT_ONCE: usize = 32;
 

@@ -13,9 +13,7 @@ use broker::tier::points::rebuild::{FoundPoint, whole_point};
 use common::ids::{LeaderEpoch, Offset, TopicId, TopicIdPartition};
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
-use common::metadata::min_isr::COORDINATOR_TOPICS;
 use common::metadata::tier::{LossCause, PartitionTier, RestoredPartition, TopicRestore};
-use common::names::{DRILL_TOPIC_PREFIX, MIRROR_COMMITS_PREFIX, is_valid_topic_name};
 use common::topic_patterns::TopicPatterns;
 use common::words::{count, number, rfc3339, some_of};
 use futures::{StreamExt, TryStreamExt, stream};
@@ -23,13 +21,14 @@ use tokio::time::Instant;
 
 use super::account::Kind;
 use super::backup::{Backup, Choice, Gaps, Loss, SavedPartition, SavedTopic};
-use super::bucket::{Bucket, unread};
+use super::bucket::Bucket;
 use super::receipt::Receipt;
 use super::{configs, incidents, older_points, saved_access};
-use crate::backup::judge::Incident;
-use crate::backup::reading::{Judged, add_known_damage};
-use crate::backup::set_aside_by_name;
 use crate::failure::Failure;
+use crate::points::failures::unread;
+use crate::points::judge::Incident;
+use crate::points::reading::{Judged, add_known_damage};
+use crate::points::{is_deleted_at_source, is_restorable, set_aside_by_name};
 use crate::storage::rebuild::shortfalls;
 use crate::terminal::Progress;
 
@@ -48,16 +47,6 @@ pub struct Wanted<'a> {
 }
 
 /// The topics of applications. A name also names a folder of the command.
-pub fn is_restorable(name: &str) -> bool {
-    let is_internal = COORDINATOR_TOPICS.contains(&name)
-        || [MIRROR_COMMITS_PREFIX, DRILL_TOPIC_PREFIX].iter().any(|prefix| name.starts_with(prefix));
-    is_valid_topic_name(name) && !is_internal
-}
-
-pub fn is_deleted_at_source(topic: &TopicImage) -> bool {
-    topic.mirror.as_ref().is_some_and(|of| topic.is_orphan_in(&of.mirror))
-}
-
 /// Leaves a topic as an earlier restore has brought it back.
 fn skip(receipt: &Receipt, choice: &Choice, backup: &mut Backup) {
     let name = &receipt.name;

@@ -12,10 +12,11 @@ use common::metadata::tier::PartitionTier;
 use protocol::record_batch::{BatchHeader, batches};
 
 use super::backup::{Gaps, OLDER_VALUES, SavedPartition};
-use super::bucket::{Bucket, unread, unusable};
-use super::committed::Piece;
+use super::bucket::Bucket;
 use super::merging::merged;
+use crate::committed::Piece;
 use crate::failure::Failure;
+use crate::points::failures::{unread, unusable};
 
 pub const PIECE_BYTES: u64 = 4 << 20;
 const EARLIER_POINT: &str = "restore it under a new name, with --topic, --as and --point";

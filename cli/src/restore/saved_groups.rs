@@ -23,9 +23,10 @@ use futures::{StreamExt, stream};
 use kagami_mirror::status::backup::is_judged_as_backup;
 
 use super::backup::{Backup, Choice, Position, SavedPartition};
-use super::bucket::{Bucket, unread, unusable};
-use super::point::is_deleted_at_source;
+use super::bucket::Bucket;
 use crate::failure::Failure;
+use crate::points::failures::{unread, unusable};
+use crate::points::is_deleted_at_source;
 
 const POINTS_AT_ONCE: usize = 32;
 

@@ -11,12 +11,12 @@ use kagami_mirror::reason::bearing::Lack;
 use serde_json::json;
 
 use super::Job;
-use crate::backup::history::Point;
-use crate::backup::judge::marks_of;
 use crate::failure::Failure;
+use crate::points::failures::unread;
+use crate::points::history::Point;
+use crate::points::judge::marks_of;
 use crate::restore::access::{add_acls, list_acls, remove_acls};
 use crate::restore::backup::{Backup, Choice};
-use crate::restore::bucket::unread;
 use crate::restore::saved_access;
 use crate::window_bound::Bound;
 use crate::{acl, output};

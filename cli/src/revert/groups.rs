@@ -12,7 +12,7 @@ use serde_json::json;
 use super::Job;
 use crate::failure::Failure;
 use crate::output;
-use crate::restore::bucket::unusable;
+use crate::points::failures::unusable;
 use crate::restore::groups::{self, Commit};
 use crate::restore::kafka::{Kafka, check};
 use crate::restore::topics;

@@ -16,10 +16,11 @@ use clap::{ArgGroup, Args};
 use common::words::{flag, rfc3339};
 use serde_json::{Value, json};
 
-use crate::backup::reading::Judged;
 use crate::failure::Failure;
 use crate::kafka_name::KafkaServers;
-use crate::restore::bucket::{Bucket, unread};
+use crate::points::failures::unread;
+use crate::points::reading::Judged;
+use crate::restore::bucket::Bucket;
 use crate::restore::kafka::Kafka;
 use crate::site::Site;
 use crate::terminal::Consent;

@@ -12,9 +12,9 @@ use protocol::record_batch::{
     Batch, BatchError, BatchHeader, HEADER_BYTES, Records, check_crc, read_end_txn_marker,
 };
 
+use crate::committed::{MOST_BATCH_BYTES, Row};
 use crate::failure::Failure;
 use crate::record_lines::Lines;
-use crate::restore::committed::{MOST_BATCH_BYTES, Row};
 use crate::{output, words};
 
 #[derive(Args)]

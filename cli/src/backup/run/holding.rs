@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use common::metadata::tier::LossCause;
 
-use crate::backup::judge::{Incident, Verdict};
+use crate::points::judge::{Incident, Verdict};
 
 pub struct Rules<'a> {
     /// The believed time.
@@ -49,8 +49,8 @@ pub fn decide<'a>(verdict: &'a Verdict, rules: &Rules<'_>) -> Changes<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::backup::acceptances::Acceptance;
-    use crate::backup::judge::tests::{WINDOW_MS, held, verdict};
+    use crate::points::acceptances::Acceptance;
+    use crate::points::judge::tests::{WINDOW_MS, held, verdict};
 
     fn changes(verdict: &Verdict, now_ms: i64, keep_ms: Option<i64>) -> [Vec<i64>; 2] {
         let Changes { hold, release } = decide(verdict, &Rules { now_ms, keep_ms, is_given_up: &|_| false });

@@ -39,7 +39,7 @@ fn advice(bearing: Bearing) -> Option<&'static str> {
         Bearing::Hinders(Place::Directory) => {
             "check the disk of --directory. With an empty directory, the backup continues from the store."
         }
-        Bearing::Marks(Lack::Topic | Lack::Configs) => {
+        Bearing::Marks(Lack::Topic | Lack::Unmatched | Lack::Configs) => {
             "give the backup's user READ and DESCRIBE_CONFIGS on the topics, or leave them out with --exclude."
         }
         Bearing::Marks(Lack::Acls) => {

@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use broker::tier::points::rebuild::FoundPoint;
-use common::config::mirror::start::since_epoch_ms;
 use common::ids::{Offset, TopicId};
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
@@ -25,9 +24,9 @@ use crate::admin::gather::DescribedPartition;
 use crate::admin::metadata::metadata;
 use crate::admin::offsets::{self, EARLIEST, LATEST};
 use crate::admin::text;
-use crate::backup::judge::Incident;
 use crate::failure::Failure;
 use crate::output;
+use crate::points::judge::Incident;
 use crate::session::Session;
 
 const READ_COMMITTED: i8 = 1;
@@ -68,14 +67,6 @@ pub fn stuck(
         }
     }
     all
-}
-
-/// Version 0.7.0 has set a copy aside as a topic, such as `orders-until-2027-01-04T03-00-12.204Z`. This gives the
-/// topic's own name, and that time.
-pub fn set_aside_by_name(topic: &TopicImage) -> Option<(&str, i64)> {
-    let (name, time) = topic.name.rsplit_once("-until-").filter(|_| topic.mirror.is_none())?;
-    let (day, time) = time.split_once('T')?;
-    Some((name, since_epoch_ms(&format!("{day}T{}", time.replace('-', ":")))?))
 }
 
 /// The offset and the timestamp for each partition of a copy.

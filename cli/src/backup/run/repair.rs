@@ -17,8 +17,8 @@ use tokio::time::{Instant, sleep};
 
 use super::nodes::Nodes;
 use super::{Job, refused};
-use crate::backup::judge::Verdict;
 use crate::failure::Failure;
+use crate::points::judge::Verdict;
 
 /// Each look reads so many blocks of about a MiB. That covers a small backup, and a large one in the course of time.
 const SAMPLED_BLOCKS: usize = 64;

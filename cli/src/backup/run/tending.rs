@@ -18,13 +18,13 @@ use super::holding::{self, Rules};
 use super::mirror::delete_topic;
 use super::nodes::Nodes;
 use super::window::MOST_POINTS;
-use super::{Job, MIRROR, refused, renewal};
-use crate::backup::judge::Incident;
-use crate::backup::reading::Judged;
+use super::{Job, MIRROR, refused};
 use crate::backup::store::{SHOWN_INCIDENTS, time};
 use crate::failure::Failure;
 use crate::output;
-use crate::restore::bucket::{unread, unusable};
+use crate::points::failures::{unread, unusable};
+use crate::points::judge::Incident;
+use crate::points::reading::Judged;
 use crate::session::Session;
 
 /// `None`: the backup has no point yet.
@@ -89,7 +89,7 @@ pub async fn act(job: &Job, nodes: &Nodes, local: &mut Session, judged: &Judged)
         .topics
         .by_id
         .values()
-        .filter(|it| renewal::set_aside_by_name(it).is_some_and(|it| is_over(it.1)));
+        .filter(|it| crate::points::set_aside_by_name(it).is_some_and(|it| is_over(it.1)));
     for topic in orphans.chain(expired) {
         delete_topic(nodes, local, topic.id).await?;
         deleted.push(topic.name.to_string());

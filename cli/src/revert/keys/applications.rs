@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use serde_json::Value;
 
 use super::rule::{Author, Event, KeyHash};
-use crate::restore::committed::OwnedRow;
+use crate::committed::OwnedRow;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Application {

@@ -20,10 +20,10 @@ use protocol::record_batch::{
 };
 
 use super::rule::{HEADER, header_value};
+use crate::committed::{Log, OwnedRow, Piece};
 use crate::failure::Failure;
 use crate::record_lines::text_of;
 use crate::restore::account::partition_name;
-use crate::restore::committed::{Log, OwnedRow, Piece};
 use crate::restore::kafka::{Kafka, Place, TIMEOUT_MS, check, topic_name};
 use crate::status::observe::now_ms;
 

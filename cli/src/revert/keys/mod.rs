@@ -30,12 +30,12 @@ use self::preview::Preview;
 use self::rule::{Event, Fate, Hashing, KeyHash};
 use self::window::{Present, Window, await_point};
 use super::{Job, groups};
-use crate::backup::timeline::{Reader, Timeline};
+use crate::committed::{Log, Row};
 use crate::failure::{self, Failure};
 use crate::record_lines::key_of;
-use crate::restore::committed::{Log, Row};
 use crate::restore::configs::{self, RETENTION_BYTES, RETENTION_MS};
 use crate::restore::kafka::Place;
+use crate::restore::timeline::{Reader, Timeline};
 use crate::restore::topics;
 use crate::status::observe::now_ms;
 use crate::terminal::Progress;
@@ -210,7 +210,7 @@ async fn windows(job: &Job, topic: &str, id: Uuid, present: &Present) -> Result<
         let judged = Box::pin(job.judge()).await?;
         let mut timeline = Box::pin(Timeline::read(&job.bucket, &judged, topic)).await?;
         let earlier = Vec::from_iter(timeline.stops.extract_if(.., |stop| stop.topic_id != TopicId(id)));
-        let is_ahead = |stop: &crate::backup::timeline::Stop| match &job.arguments.since {
+        let is_ahead = |stop: &crate::restore::timeline::Stop| match &job.arguments.since {
             Bound::Time(time_ms) => stop.time_ms <= *time_ms,
             Bound::Point(point) => stop.point == *point,
             Bound::Offsets(_) => true,

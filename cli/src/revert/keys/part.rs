@@ -9,11 +9,11 @@ use super::Revert;
 use super::live::{Partition, Writer};
 use super::rule::{Author, Fate, Hit, KeyHash, Table};
 use super::window::Window;
-use crate::backup::timeline::Reader;
+use crate::committed::{Log, OwnedRow, Row};
 use crate::failure::Failure;
 use crate::record_lines::text_of;
 use crate::restore::backup::Gaps;
-use crate::restore::committed::{Log, OwnedRow, Row};
+use crate::restore::timeline::Reader;
 
 /// A table of that size takes 120 MB.
 const MOST_KEYS: usize = 1_800_000;

@@ -7,12 +7,12 @@ use serde_json::{Value, json};
 
 use super::part::Part;
 use super::rule::Fate;
-use crate::backup::timeline::Reader;
+use crate::committed::{Log, OwnedRow};
 use crate::failure::Failure;
 use crate::output;
 use crate::record_lines::text_of;
 use crate::restore::bucket::Bucket;
-use crate::restore::committed::{Log, OwnedRow};
+use crate::restore::timeline::Reader;
 
 const EXAMPLES: usize = 10;
 const WIDEST_CELL: usize = 40;

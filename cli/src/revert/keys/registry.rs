@@ -8,9 +8,9 @@ use super::live::Writer;
 use super::part::require_undamaged;
 use super::rule::Author;
 use super::window::Window;
-use crate::backup::timeline::{Reader, Stretch};
+use crate::committed::{Log, OwnedRow};
 use crate::failure::Failure;
-use crate::restore::committed::{Log, OwnedRow};
+use crate::restore::timeline::{Reader, Stretch};
 
 const MOST_BYTES: usize = 256 << 20;
 const MOST_ROUNDS: usize = 10;

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::ops::Range;
 
-use crate::restore::committed::{OwnedRow, Row};
+use crate::committed::{OwnedRow, Row};
 
 pub const HEADER: &str = "kagami.revert";
 /// The digest of a tombstone, and of a key without a record.

@@ -8,11 +8,12 @@ use broker::tier::points::rebuild::find;
 use tokio::time::sleep;
 
 use crate::backup::has_stopped;
-use crate::backup::reading::Judged;
-use crate::backup::timeline::{Reader, Stop, Stretch, Timeline};
+use crate::committed::Log;
 use crate::failure::Failure;
-use crate::restore::bucket::{Bucket, unread};
-use crate::restore::committed::Log;
+use crate::points::failures::unread;
+use crate::points::reading::Judged;
+use crate::restore::bucket::Bucket;
+use crate::restore::timeline::{Reader, Stop, Stretch, Timeline};
 use crate::revert::Job;
 use crate::status::observe::now_ms;
 use crate::terminal::Progress;

@@ -10,11 +10,12 @@ use broker::tier::points::reading::{ReadError, summary};
 use common::ids::{Offset, TopicId};
 use futures::{StreamExt, stream};
 
-use super::reading::Judged;
+use crate::committed::{Log, Piece};
 use crate::failure::Failure;
+use crate::points::failures::{unread, unusable};
+use crate::points::reading::Judged;
 use crate::restore::backup::{Gaps, SavedTopic};
-use crate::restore::bucket::{Bucket, unread, unusable};
-use crate::restore::committed::{Log, Piece};
+use crate::restore::bucket::Bucket;
 use crate::restore::point::as_listed;
 use crate::restore::records::Records;
 

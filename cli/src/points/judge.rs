@@ -169,7 +169,7 @@ impl Verdict {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+pub(crate) mod tests {
     use std::sync::Arc;
 
     use common::ids::MetadataOffset;

@@ -21,7 +21,7 @@ use super::acceptances::Acceptances;
 use super::history::History;
 use super::judge::{Incident, Verdict};
 use crate::failure::Failure;
-use crate::restore::bucket::{unread, unusable};
+use crate::points::failures::{unread, unusable};
 use crate::terminal::Progress;
 
 const POINTS_AT_ONCE: usize = 32;

@@ -11,7 +11,7 @@ use common::metadata::tier::LossCause;
 use common::words::{count, total};
 
 use super::judge::Incident;
-use crate::restore::point::{is_deleted_at_source, is_restorable};
+use crate::points::{is_deleted_at_source, is_restorable};
 
 pub struct Point {
     pub id: i64,
@@ -196,7 +196,7 @@ impl History {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+pub(crate) mod tests {
     use broker::tier::points::wipes::{Retention, Watch, WatchedTopic};
     use common::ids::{OwnerId, Term};
     use common::metadata::tier::Owner;
