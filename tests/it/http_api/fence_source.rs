@@ -117,6 +117,7 @@ async fn a_pending_fence_is_withdrawn_without_the_source() -> Result<()> {
     pair.source.stop(1)?;
     let (code, page) = fail_over(&pair, "--all --yes --no-fence-source").await?;
     ensure!(code == 0 && !has_pending_fence(&berlin).await?, "{page}");
+    ensure!(page.contains("If production stays at") && !page.contains("1. Point the clients"), "{page}");
     for way in ["the flag", "the field", "the command's undo", "the API's undo"] {
         let (code, page) = fail_over(&pair, "--all --yes").await?;
         ensure!(code == 0 && has_pending_fence(&berlin).await?, "before {way}: {page}");
@@ -128,7 +129,10 @@ async fn a_pending_fence_is_withdrawn_without_the_source() -> Result<()> {
                     .await?;
             }
             "the command's undo" => {
+                let (_, page) = fail_over(&pair, "--undo --dry-run --timeout 2").await?;
+                ensure!(page.contains("first withdraws") && has_pending_fence(&berlin).await?, "{page}");
                 let (code, page) = fail_over(&pair, "--undo --yes --timeout 2").await?;
+                ensure!(page.contains("--mirror dr --all --fence-source"), "{page}");
                 ensure!(code != 0 && page.contains("The pending fence is withdrawn"), "{page}");
             }
             _ => drop(berlin.expect(202, OPERATIONS, json!({"kind": "undo"})).await?),

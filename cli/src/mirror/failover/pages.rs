@@ -439,7 +439,7 @@ fn next_steps(before: &Preview, places: &Places) -> Vec<String> {
             format!("For the next step, run: kagami status {broker_flags}"),
         ];
     }
-    if before.may_leave_production() {
+    if before.may_leave_production() || (before.fence == Fence::Withdraw && !before.fences_source) {
         return vec![
             format!(
                 "{source} may still accept writes to these topics. Never let clients write to both clusters."
@@ -480,9 +480,12 @@ pub fn beginning(preview: &Preview, places: &Places) -> String {
     preview.page(places, preview.remarks(&places.source))
 }
 
-fn fence_line(before: &Preview, source: &str) -> Option<String> {
+fn fence_line(before: &Preview, Places { source, undo, .. }: &Places) -> Option<String> {
     match before.fence {
         _ if before.is_detached() || before.repairs_gap() || before.claim_of_source(source).is_some() => None,
+        Fence::Withdraw if before.fences_source => Some(format!(
+            "{source} has its fence already, and --no-fence-source cannot lift that. An undo does: {undo} --dry-run"
+        )),
         _ if before.fences_source => Some(format!(
             "The mirror fences {source} as soon as it answers, so that it refuses writes to these topics."
         )),
@@ -514,7 +517,7 @@ pub fn result(before: &Preview, account: &Account, places: &Places, history: &st
                 .to_owned(),
         );
     }
-    page.extend(fence_line(before, source));
+    page.extend(fence_line(before, places));
     page.push("\nWhat to do next:".to_owned());
     page.extend(next_steps(before, places).iter().map(|step| format!("  {step}")));
     if report.truncation.offsets > 0 {

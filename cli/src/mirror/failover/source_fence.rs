@@ -121,20 +121,21 @@ impl Preview {
 }
 
 /// The preview of an undo needs the source, which would be fenced as soon as it answers. The start of an undo withdraws
-/// such a fence, so this starts one that may delete nothing, and cancels it.
+/// such a fence, so this starts one that may delete nothing, and cancels it. Returns whether it has withdrawn one.
 pub async fn withdraw_before_undo(
     session: &mut Session,
     mirror: &str,
     topics: &[String],
     consent: Consent,
-) -> Result<(), Failure> {
+) -> Result<bool, Failure> {
     let look = look_with_verdict(session, mirror, NO_CUTS).await;
-    if consent.dry_run
-        || !look.is_ok_and(|look| look.verdict.with_code(ReasonCode::FenceDue).next().is_some())
-    {
-        return Ok(());
+    if !look.is_ok_and(|look| look.verdict.with_code(ReasonCode::FenceDue).next().is_some()) {
+        return Ok(false);
     }
     println!("The source is not fenced yet. The undo first withdraws that fence, and then needs the source.");
+    if consent.dry_run {
+        return Ok(false);
+    }
     consent.ask(session, ("the mirror's name", mirror), (), async |_: &mut Session, ()| Ok(())).await?;
     let undo = Operation::new(Kind::Undo, mirror, Command::new("undo").note());
     let request = undo.of_topics(topics.iter().map(|name| (name, Uuid::nil()))).request;
@@ -142,5 +143,5 @@ pub async fn withdraw_before_undo(
     // It is too late only if the source has answered meanwhile, and nothing had to be truncated.
     let _ = started.cancel(session).await;
     println!("The pending fence is withdrawn. Until the undo is done, both clusters can accept writes.");
-    Ok(())
+    Ok(true)
 }

@@ -35,9 +35,22 @@ pub async fn undo(
     consent: Consent,
 ) -> Result<(), Failure> {
     let rejoin = Rejoin { no_salvage, older, ..Rejoin::undo(session, mirror, selection).await? };
-    Box::pin(withdraw_before_undo(session, mirror, &rejoin.topics, consent)).await?;
-    Box::pin(check_undo(session, mirror, &rejoin.topics, selection.is_all())).await?;
-    rejoin.run(session, "the source", consent, ("the mirror's name", mirror)).await?;
+    let has_withdrawn = Box::pin(withdraw_before_undo(session, mirror, &rejoin.topics, consent)).await?;
+    let topics = if selection.is_all() { "--all".to_owned() } else { words::topic_flag(&rejoin.topics) };
+    let flags = format!("{} {} {topics}", session.site().flags(), words::flag("--mirror", mirror));
+    let undoing = async {
+        Box::pin(check_undo(session, mirror, &rejoin.topics, selection.is_all())).await?;
+        rejoin.run(session, "the source", consent, ("the mirror's name", mirror)).await
+    };
+    Box::pin(undoing).await.inspect_err(|_| {
+        if has_withdrawn {
+            eprintln!(
+                "warning: the fence stays withdrawn, although the undo is not done. If production stays at this \
+                 cluster, order the fence again:\n  {}",
+                output::next(format!("kagami mirror failover {flags} --fence-source"))
+            );
+        }
+    })?;
     if !consent.dry_run {
         let verify = format!(
             "kagami mirror verify {} --mirror {}",
