@@ -15,9 +15,11 @@ use crate::failure::Failure;
 use crate::points::failures::unread;
 use crate::points::history::Point;
 use crate::points::judge::marks_of;
+use crate::points::reading::Judged;
 use crate::restore::access::{add_acls, list_acls, remove_acls};
 use crate::restore::backup::{Backup, Choice};
 use crate::restore::saved_access;
+use crate::status::observe::now_ms;
 use crate::window_bound::Bound;
 use crate::{acl, output};
 
@@ -76,7 +78,23 @@ fn acls_of(snapshot: &MetadataImage) -> Option<AclSet> {
 }
 
 async fn read_states(job: &Job, now: AclSet) -> Result<(States, i64, i64), Failure> {
-    let (arguments, judged) = (&job.arguments, Box::pin(job.judge()).await?);
+    let (arguments, mut judged) = (&job.arguments, Box::pin(job.judge()).await?);
+    let unknown =
+        |judged: &Judged| now.difference(&acls_of(&judged.newest.snapshot).unwrap_or_default()).count();
+    let end_ms = match arguments.until {
+        None => now_ms(),
+        Some(Bound::Time(time_ms)) => time_ms.min(now_ms()),
+        Some(_) => i64::MIN,
+    };
+    // Only a later point tells a new ACL from one that the backup never copies, such as those of its super users.
+    while judged.newest.summary.written_ms < end_ms && unknown(&judged) > 0 {
+        if !arguments.delete_created {
+            println!("Kafka has {} that no restore point shows yet.", count(unknown(&judged), "ACL"));
+            break;
+        }
+        Box::pin(job.await_point(&judged, &format!(" with --until {}", rfc3339(end_ms)))).await?;
+        judged = Box::pin(job.judge()).await?;
+    }
     let found = Box::pin(job.point_at(&judged, &arguments.since)).await?;
     let lacking =
         || Failure::refused(format!("restore point {} lacks ACLs of Kafka. Choose an earlier one", found.id));
@@ -115,7 +133,6 @@ async fn read_states(job: &Job, now: AclSet) -> Result<(States, i64, i64), Failu
     if arguments.until.is_none() {
         states.last = Some(states.after.clone());
     }
-    // Kafka can have ACLs that the backup never copies, such as those of its super users.
     let copied = acls_of(&judged.newest.snapshot).unwrap_or_default();
     states.after.retain(|acl| states.before.contains(acl) || copied.contains(acl));
     Ok((states, found.id, found.summary.written_ms))
@@ -136,7 +153,15 @@ pub async fn revert(job: &Job) -> Result<(), Failure> {
         rfc3339(time_ms)
     );
     let lists = [
-        ("Deleted inside the window. These return", &deleted),
+        (
+            match (states.is_named, &job.arguments.until) {
+                (true, Some(Bound::Time(_))) => {
+                    "Deleted up to the first point AFTER the window, maybe on purpose. These return"
+                }
+                _ => "Deleted inside the window. These return",
+            },
+            &deleted,
+        ),
         (
             if deletes {
                 "Added inside the window. These are removed"

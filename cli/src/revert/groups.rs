@@ -63,7 +63,10 @@ pub async fn revert(job: &Job, group: &str) -> Result<(), Failure> {
     }
 
     let present = Box::pin(groups::fetch(kafka, group, is_share)).await?;
-    let (mut commits, mut gone, mut expired) = (Vec::new(), Vec::new(), 0);
+    let (mut commits, mut gone, mut expired, mut rewound) = (Vec::new(), Vec::new(), 0, 0);
+    let is_new =
+        |topic: &&String| job.arguments.topic.is_none() && by_topic.keys().all(|(it, _)| it != topic);
+    let joined = some_of(BTreeSet::from_iter(present.keys().map(|(topic, _)| topic).filter(is_new)));
     for ((topic, id), offsets) in by_topic {
         let Some(now) = kafka.patiently(async || topics::find(kafka, topic).await).await? else {
             gone.push(topic);
@@ -73,6 +76,24 @@ pub async fn revert(job: &Job, group: &str) -> Result<(), Failure> {
         let mut incidents =
             judged.verdict.incidents.iter().filter(|it| it.topic_id() == id && it.point >= found.id);
         let is_same_log = now.id == id.0 && !incidents.any(|it| it.cause == LossCause::Truncated);
+        for (partition, ends) in (0..).zip(&ends) {
+            // The accident may have given it its first offset, which would skip all records below.
+            let now = present.get(&(topic.to_owned(), partition));
+            if now.is_some_and(|it| *it > ends.log_start)
+                && offsets.iter().all(|it| it.id.partition != partition)
+            {
+                rewound += 1;
+                let offset = ends.log_start;
+                commits.push(Commit {
+                    topic,
+                    partition,
+                    offset,
+                    metadata: "",
+                    first_offset: i64::MAX,
+                    early_offset: None,
+                });
+            }
+        }
         for saved in offsets {
             let (partition, offset) = (saved.id.partition, saved.offset.0);
             let Some(ends) = ends.get(partition as usize).filter(|it| is_same_log && offset <= it.log_end)
@@ -127,6 +148,17 @@ pub async fn revert(job: &Job, group: &str) -> Result<(), Failure> {
         (
             moves().count() < commits.len(),
             "Where it has no offset now, it reads again what it read after that point.".to_owned(),
+        ),
+        (
+            rewound > 0,
+            format!(
+                "In {}, it had no offset at that point, and now begins at the first record.",
+                count(rewound, "partition")
+            ),
+        ),
+        (
+            !joined.is_empty(),
+            format!("Its offsets stay in these topics, where it had none at that point: {joined}."),
         ),
         (!gone.is_empty(), format!("Left out, because Kafka no longer has them: {}.", some_of(&gone))),
     ];

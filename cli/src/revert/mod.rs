@@ -10,12 +10,16 @@ mod groups;
 mod keys;
 
 use std::path::PathBuf;
+use std::time::Duration;
 
+use broker::tier::points::reading::interval_ms;
 use broker::tier::points::rebuild::{FoundPoint, find};
 use clap::{ArgGroup, Args};
-use common::words::{flag, rfc3339};
+use common::words::{clock, flag, rfc3339};
 use serde_json::{Value, json};
+use tokio::time::sleep;
 
+use crate::backup::has_stopped;
 use crate::failure::Failure;
 use crate::kafka_name::KafkaServers;
 use crate::points::failures::unread;
@@ -23,9 +27,14 @@ use crate::points::reading::Judged;
 use crate::restore::bucket::Bucket;
 use crate::restore::kafka::Kafka;
 use crate::site::Site;
-use crate::terminal::Consent;
+use crate::status::observe::now_ms;
+use crate::terminal::{Consent, Progress};
 use crate::window_bound::Bound;
 use crate::{dry_run, output};
+
+const PAUSE: Duration = Duration::from_secs(1);
+/// A point may wait for its uploads.
+const SLACK_MS: i64 = 30_000;
 
 #[derive(Args)]
 #[command(
@@ -121,6 +130,33 @@ impl Job {
                 "the backup has no restore point for {bound}. Its oldest is of {oldest}"
             ))
         })
+    }
+
+    /// Returns when the store has a newer point. If the backup does not run, the user has to add `flags` next time.
+    async fn await_point(&self, judged: &Judged, flags: &str) -> Result<(), Failure> {
+        let (store, newest, mut progress) = (self.bucket.objects.store(), &judged.newest, Progress::begin());
+        let interval_ms = Box::pin(interval_ms(store, &newest.name)).await.map_err(unread)?;
+        let due_ms = newest.summary.written_ms.saturating_add_unsigned(interval_ms);
+        let limit_ms = due_ms.saturating_add_unsigned(interval_ms).saturating_add(SLACK_MS);
+        loop {
+            let is_running = now_ms() < limit_ms && !has_stopped(store).await.map_err(unread)?;
+            if Box::pin(find(store, self.arguments.owner.as_deref(), None)).await.map_err(unread)?.name
+                != newest.name
+            {
+                return Ok(());
+            } else if !is_running {
+                return Err(Failure::refused(format!(
+                    "no restore point covers the window yet, and the backup does not seem to run. Run your `kagami \
+                     backup run` with --once, and repeat this command{flags}. Nothing was changed"
+                )));
+            }
+            progress.show(&format!(
+                "Waiting for the restore point that is due at {}, which must cover the window. A restart of the backup \
+                 writes one at once.",
+                clock(due_ms, now_ms())
+            ));
+            sleep(PAUSE).await;
+        }
     }
 
     /// With these flags in place of all that choose what to revert.

@@ -40,7 +40,8 @@ fn advice(bearing: Bearing) -> Option<&'static str> {
             "check the disk of --directory. With an empty directory, the backup continues from the store."
         }
         Bearing::Marks(Lack::Topic | Lack::Unmatched | Lack::Configs) => {
-            "give the backup's user READ and DESCRIBE_CONFIGS on the topics, or leave them out with --exclude."
+            "a topic that was created again returns by itself. Otherwise give the backup's user READ and DESCRIBE_CONFIGS \
+             on the topics, or leave them out with --exclude."
         }
         Bearing::Marks(Lack::Acls) => {
             "give the backup's user DESCRIBE on the cluster. If Kafka's ACLs cannot be read, add --no-acls."

@@ -12,7 +12,7 @@ mod rule;
 mod window;
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::fmt::Display;
 use std::ops::Range;
 
@@ -28,7 +28,7 @@ use self::live::{Partition, Writer};
 use self::part::{Part, Share};
 use self::preview::Preview;
 use self::rule::{Event, Fate, Hashing, KeyHash};
-use self::window::{Present, Window, await_point};
+use self::window::{Present, Window};
 use super::{Job, groups};
 use crate::committed::{Log, Row};
 use crate::failure::{self, Failure};
@@ -148,8 +148,7 @@ impl Revert<'_> {
         let (arguments, named) = (&self.job.arguments, || windows.iter().filter(|it| !it.after.is_empty()));
         let ends =
             |end: fn(&Window) -> i64| Bound::Offsets(named().map(|it| (it.partition, end(it))).collect());
-        // Offsets cannot tell the time before a log start has moved from the time after it.
-        let has_moved = named().any(|it| it.log_starts[0] != it.log_starts[1]);
+        let has_moved = has_moved(windows);
         let since = if has_moved { arguments.since.clone() } else { ends(|it| it.offsets.start) };
         let until =
             arguments.until.clone().filter(|_| has_moved).unwrap_or_else(|| ends(|it| it.offsets.end));
@@ -191,6 +190,11 @@ impl Revert<'_> {
     }
 }
 
+/// Offsets cannot tell the time before a log start has moved from the time after it.
+fn has_moved(windows: &[Window]) -> bool {
+    windows.iter().any(|it| it.log_starts[0] != it.log_starts[1])
+}
+
 /// Waits until a point covers them.
 async fn windows(job: &Job, topic: &str, id: Uuid, present: &Present) -> Result<Vec<Window>, Failure> {
     for bound in [Some(&job.arguments.since), job.arguments.until.as_ref()].into_iter().flatten() {
@@ -221,12 +225,20 @@ async fn windows(job: &Job, topic: &str, id: Uuid, present: &Present) -> Result<
                  the restore of the old topic"
             )));
         } else if timeline.stops.is_empty() {
-            return Err(Failure::refused(format!("the backup has no records of {topic}")));
+            // The topic may be newer than the last point.
+            if judged.newest.summary.written_ms < present.time_ms
+                && Box::pin(job.await_point(&judged, "")).await.is_ok()
+            {
+                continue;
+            }
+            return Err(Failure::refused(format!(
+                "no restore point has {topic}. `kagami backup list` shows their topics"
+            )));
         }
         let mut windows = Vec::new();
         for partition in 0..present.offsets.len() {
             let Some(window) = Box::pin(Window::find(job, &timeline, (partition, present))).await? else {
-                Box::pin(await_point(job, &judged)).await?;
+                Box::pin(job.await_point(&judged, "")).await?;
                 continue 'points;
             };
             windows.push(window);
@@ -315,7 +327,7 @@ pub async fn revert(job: &Job, topic: &str) -> Result<(), Failure> {
     Box::pin(revert.require_stopped_streams()).await?;
 
     let (mut preview, mut parts, mut missing, mut created) =
-        (Preview::default(), Vec::new(), Vec::new(), Vec::new());
+        (Preview::default(), Vec::new(), BTreeSet::new(), Vec::new());
     let mut pending =
         Vec::from_iter(windows.iter().rev().filter(|it| !it.after.is_empty()).map(|it| (it, Share::ALL)));
     let (mut room, mut doubts) = (MOST_KEPT_HITS, Vec::new());
@@ -329,7 +341,7 @@ pub async fn revert(job: &Job, topic: &str) -> Result<(), Failure> {
             }
         };
         Box::pin(preview.add(&job.bucket, &part)).await?;
-        let gaps = part.missing.iter().filter(|_| share.remainder == 0);
+        let gaps = part.missing.iter();
         missing.extend(
             gaps.map(|gap| format!("{} to {} of {}", gap.start, gap.end - 1, revert.live(window).name())),
         );
@@ -342,6 +354,13 @@ pub async fn revert(job: &Job, topic: &str) -> Result<(), Failure> {
         } else {
             parts.push((window, share, None));
         }
+    }
+    if !missing.is_empty() && !arguments.accept_loss {
+        return Err(Failure::refused(format!(
+            "the backup lacks the offsets {}, next to the window. So a key may get an older value than it had, or return \
+             although it was deleted later. To see which keys would change, add --accept-loss --dry-run. Nothing was changed",
+            some_of(missing)
+        )));
     }
     let tombstones = created.len();
     let elsewhere = Box::pin(revert.find_keys_elsewhere(&windows, created)).await?;
@@ -370,11 +389,12 @@ pub async fn revert(job: &Job, topic: &str) -> Result<(), Failure> {
         (records > 0).then(|| "Producers may go on. If one writes a key just before its correction, consumers briefly see the older value.".to_owned()),
     ];
     notes.iter().flatten().for_each(|note| println!("\n{note}"));
-    if !missing.is_empty() && !arguments.accept_loss {
+    let guessed = some_of(windows.iter().filter(|it| it.is_guessed).map(|it| revert.live(it).name()));
+    if !guessed.is_empty() && !has_moved(&windows) {
         return Err(Failure::refused(format!(
-            "the backup lacks the offsets {}, which lie before the window, so a key may get an older value than it had. \
-             To go on, add --accept-loss. Nothing was changed",
-            some_of(missing)
+            "in {guessed}, the timestamps near an end of the window do not tell when the records were written, as with \
+             event times or a wrong clock. Look at them with `kagami backup dump`, correct the offsets in the command \
+             above, and run it. Nothing was changed"
         )));
     }
     let offsets = windows.iter().filter(|it| !it.after.is_empty());

@@ -33,7 +33,7 @@ pub struct Part<'a> {
     pub hits: HashMap<KeyHash, Hit>,
     /// Records of the window without a key.
     pub keyless: u64,
-    /// Between the point and the window, the backup lacks these offsets.
+    /// The backup lacks these offsets outside the window, and they may have changed a key.
     pub missing: Gaps,
     /// Their corrections come before all others.
     first: HashSet<KeyHash>,
@@ -100,7 +100,11 @@ impl<'a> Part<'a> {
 
         let mut reader = Reader::new(bucket, &window.after);
         let range = if full_at.is_none() { 0..offsets.end } else { 0..0 };
-        let note_gap = |gap: Range<i64>| is_whole &= gap.end <= offsets.start;
+        let mut last_gap = None;
+        let note_gap = |gap: Range<i64>| {
+            is_whole &= gap.end <= offsets.start;
+            last_gap = Some(gap);
+        };
         Box::pin(reader.scan(range, note_gap, |row| match event_of(row) {
             Some(_) if table.keys() >= MOST_KEYS => full_at = full_at.or(Some(row.offset())),
             Some(event) => {
@@ -152,12 +156,22 @@ impl<'a> Part<'a> {
                 live.name()
             )));
         }
+        let mut missing = Vec::from_iter(Gaps::of(missing).within(window.point_end..offsets.start).iter());
+        // The cleaner has removed a tombstone, which may have come inside the window or after it.
+        if offsets.end < window.covered_end
+            && hits
+                .values()
+                .any(|hit| hit.has_vanished_from(window.log_starts[1]) && hit.fate() == Fate::Returns)
+        {
+            missing.extend(last_gap.filter(|gap| gap.end == offsets.end));
+            missing.extend(unsaved.iter().filter(|gap| gap.start < window.covered_end).cloned());
+        }
         let mut part = Part {
             revert,
             window,
             hits,
             keyless,
-            missing: Gaps::of(missing).within(window.point_end..offsets.start),
+            missing: Gaps::of(missing),
             first,
             live,
             seen: offsets.end,

@@ -167,6 +167,11 @@ impl Hit {
         (self.states.after.0 != NOWHERE).then_some(self.states.after.0)
     }
 
+    /// It has no record left, and no deletion below this log start explains that.
+    pub fn has_vanished_from(&self, log_start: i64) -> bool {
+        self.states.after.0 == NOWHERE && self.states.before.0 >= log_start
+    }
+
     pub fn is_deleted(&self) -> bool {
         self.states.after.1 == ABSENT
     }

@@ -1,27 +1,17 @@
 //! Turns the two bounds into offsets, and finds the stretches of the backup that hold the states around them.
 
 use std::ops::Range;
-use std::time::Duration;
 
-use broker::tier::points::reading::interval_ms;
-use broker::tier::points::rebuild::find;
-use tokio::time::sleep;
-
-use crate::backup::has_stopped;
 use crate::committed::Log;
 use crate::failure::Failure;
-use crate::points::failures::unread;
-use crate::points::reading::Judged;
-use crate::restore::bucket::Bucket;
 use crate::restore::timeline::{Reader, Stop, Stretch, Timeline};
 use crate::revert::Job;
-use crate::status::observe::now_ms;
-use crate::terminal::Progress;
 use crate::window_bound::Bound;
 
-const PAUSE: Duration = Duration::from_secs(1);
-/// A point may wait for its uploads.
-const SLACK_MS: i64 = 30_000;
+/// The timestamps of several producers are out of order by less than this.
+const JITTER_MS: i64 = 2_000;
+/// A record that arrives later than this after its timestamp has the time of an event.
+const DELAY_MS: i64 = 60_000;
 
 /// Of one partition.
 pub struct Window {
@@ -34,6 +24,31 @@ pub struct Window {
     pub later: Vec<Stretch>,
     /// Those of `before` and `after`.
     pub log_starts: [i64; 2],
+    /// The point of `after` ends here.
+    pub covered_end: i64,
+    /// The timestamps around one of its ends do not tell when their records were written.
+    pub is_guessed: bool,
+}
+
+/// Finds the first record that reaches a time, among the records between two points.
+#[derive(Default)]
+struct Edge {
+    /// Its offset and its timestamp.
+    found: Option<(i64, i64)>,
+    is_guessed: bool,
+}
+
+impl Edge {
+    /// `is_old`: the record was written long after its timestamp.
+    fn note(&mut self, time_ms: i64, (offset, timestamp_ms): (i64, i64), is_old: bool) {
+        match self.found {
+            Some((_, found_ms)) => {
+                self.is_guessed |= !is_old && timestamp_ms < time_ms.min(found_ms.saturating_sub(JITTER_MS))
+            }
+            None if timestamp_ms >= time_ms => self.found = Some((offset, timestamp_ms)),
+            None => self.is_guessed = is_old,
+        }
+    }
 }
 
 /// What Kafka had at the start of the command.
@@ -59,6 +74,8 @@ impl Window {
             after: Vec::new(),
             later: Vec::new(),
             log_starts: [0; 2],
+            covered_end: 0,
+            is_guessed: false,
         };
         let mut found = Vec::new();
         for bound in [Some(&arguments.since), arguments.until.as_ref()] {
@@ -79,7 +96,15 @@ impl Window {
                     let stretches = timeline
                         .covering(ahead.map_or(0, |it| it + 1)..next + 1, partition, around.clone())
                         .await?;
-                    (Box::pin(first_reaching(&job.bucket, &stretches, around, *time_ms)).await?, ahead, next)
+                    let (mut reader, mut edge) = (Reader::new(&job.bucket, &stretches), Edge::default());
+                    let scanning = reader.scan(around.clone(), drop, |row| {
+                        let due_ms = row.timestamp_ms().saturating_add(DELAY_MS);
+                        let is_old = ahead.is_some_and(|it| stops[it].reaches(partition, due_ms));
+                        edge.note(*time_ms, (row.offset(), row.timestamp_ms()), is_old);
+                    });
+                    Box::pin(scanning).await?;
+                    window.is_guessed |= edge.is_guessed;
+                    (edge.found.map_or(around.end, |(offset, _)| offset), ahead, next)
                 }
                 Some(Bound::Offsets(all)) => {
                     let Some(&offset) = all.get(&partition) else { return Ok(Some(window)) };
@@ -132,49 +157,26 @@ impl Window {
         window.log_starts[1] = stops[behind].of_partition(partition).start;
         window.after.push(Stretch { topic: timeline.load(behind).await?, partition, offsets: 0..end });
         window.later = timeline.covering(behind..stops.len(), partition, end..i64::MAX).await?;
-        Ok(Some(Window { offsets: start..end, ..window }))
+        Ok(Some(Window { offsets: start..end, covered_end: end_of(behind), ..window }))
     }
 }
 
-/// The first record among these offsets that reaches the time, or else their end.
-async fn first_reaching(
-    bucket: &Bucket,
-    stretches: &[Stretch],
-    offsets: Range<i64>,
-    time_ms: i64,
-) -> Result<i64, Failure> {
-    let (mut reader, mut from, mut found) = (Reader::new(bucket, stretches), offsets.start, None);
-    while found.is_none()
-        && let Some(piece) = Box::pin(reader.piece_from(from)).await?
-    {
-        piece.each(drop, |row| found = found.or((row.timestamp_ms() >= time_ms).then(|| row.offset())))?;
-        from = piece.offsets.end;
-    }
-    Ok(found.unwrap_or(offsets.end))
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-/// Returns when the store has a newer point.
-pub async fn await_point(job: &Job, judged: &Judged) -> Result<(), Failure> {
-    let (store, newest, mut progress) = (job.bucket.objects.store(), &judged.newest, Progress::begin());
-    let interval_ms = Box::pin(interval_ms(store, &newest.name)).await.map_err(unread)?;
-    let due_ms = newest
-        .summary
-        .written_ms
-        .saturating_add_unsigned(interval_ms.saturating_mul(2))
-        .saturating_add(SLACK_MS);
-    loop {
-        let is_running = now_ms() < due_ms && !has_stopped(store).await.map_err(unread)?;
-        if Box::pin(find(store, job.arguments.owner.as_deref(), None)).await.map_err(unread)?.name
-            != newest.name
-        {
-            return Ok(());
-        } else if !is_running {
-            return Err(Failure::refused(
-                "no restore point covers the window yet, and the backup does not seem to run. Run your `kagami backup \
-                 run` with --once, and repeat this command. Nothing was changed",
-            ));
-        }
-        progress.show("Waiting for the backup's next restore point, which must cover the window.");
-        sleep(PAUSE).await;
+    #[test]
+    fn an_edge_is_guessed_only_if_a_wrong_timestamp_could_move_it() {
+        // The time is 100 s, and the timestamps below 10 s are those of events.
+        let edge = |seconds: &[i64]| {
+            let mut edge = Edge::default();
+            (0..).zip(seconds).for_each(|(offset, it)| edge.note(100_000, (offset, it * 1_000), *it < 10));
+            (edge.found.map(|(offset, _)| offset), edge.is_guessed)
+        };
+        assert_eq!(edge(&[98, 100, 99, 101]), (Some(1), false));
+        assert_eq!(edge(&[1, 98, 100, 1]), (Some(2), false));
+        assert_eq!(edge(&[98, 104, 99]), (Some(1), true));
+        assert_eq!(edge(&[98, 1, 101]), (Some(2), true));
+        assert_eq!(edge(&[1]), (None, true));
     }
 }

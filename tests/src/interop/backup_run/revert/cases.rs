@@ -6,6 +6,7 @@ use anyhow::{Context, Result, bail, ensure};
 use common::security::acl::{Acl, Filter, Operation, Resource, wire};
 use protocol::Response;
 use protocol::messages::DeleteAclsRequest;
+use protocol::record_batch::BatchBuilder;
 use serde_json::{Value, json};
 
 use super::{COMPACT, advice_in, dump, ensure_table, line, machine_for, moment, put, revert};
@@ -23,15 +24,18 @@ pub async fn run() -> Result<()> {
     let spec = ClusterSpec::new(0, 1)
         .with("broker.session.timeout.ms", "30000")
         .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
+        .with("log.cleaner.backoff.ms", "200")
         .with("super.users", "User:ANONYMOUS");
     let kafka = RealKafka::start_as("4.4.0", &spec).await?;
     let side = Side::new(&kafka.bootstrap());
-    let cases: [Case<'_>; 9] = [
+    let cases: [Case<'_>; 11] = [
         ("keys", Box::pin(only_the_accident_is_taken_back_and_so_can_the_revert_be(&side))),
         ("created", Box::pin(created_keys_go_only_on_request_and_excepted_keys_stay(&side))),
         ("hidden", Box::pin(a_write_that_a_correction_hides_returns_also_after_a_kill(&side))),
         ("wiped", Box::pin(the_check_prints_the_revert_of_a_wiped_table(&side))),
         ("refusals", Box::pin(a_topic_whose_keys_cannot_be_followed_is_refused(&side))),
+        ("event-times", Box::pin(a_time_that_the_timestamps_cannot_place_is_refused(&side))),
+        ("erased", Box::pin(a_key_whose_tombstone_was_cleaned_returns_only_with_consent(&side))),
         ("registry", Box::pin(the_log_of_a_schema_registry_is_appended_whole(&side))),
         ("group", Box::pin(a_group_gets_its_earlier_offsets(&side))),
         ("acls", Box::pin(deleted_acls_return_and_a_later_revocation_stays(&side))),
@@ -175,6 +179,44 @@ async fn a_topic_whose_keys_cannot_be_followed_is_refused(kafka: &Side) -> Resul
     is_refused("created again").await
 }
 
+async fn a_time_that_the_timestamps_cannot_place_is_refused(kafka: &Side) -> Result<()> {
+    const TOPIC: &str = "replayed";
+    let machine = begin(kafka, TOPIC, 1, "ada=1").await?;
+    let since = moment().await;
+    kafka
+        .write_batch(TOPIC, 0, BatchBuilder::new().record(1_000, Some(b"ada"), Some(b"bad")).build())
+        .await?;
+    let command = line(&format!("--topic {TOPIC} --since {since} --until {} --yes", moment().await));
+    machine.once(DATA, "", 0).await?;
+    let told = said(machine.sites.run(&command).await?, 1)?;
+    ensure!(told.contains("event times"), "{told}");
+    machine
+        .sites
+        .kagami(&format!("{} --yes", advice_in(&told)?.replace("--since 0:2", "--since 0:1")))
+        .await?;
+    ensure_table(kafka, TOPIC, "ada=1").await
+}
+
+async fn a_key_whose_tombstone_was_cleaned_returns_only_with_consent(kafka: &Side) -> Result<()> {
+    const TOPIC: &str = "erased";
+    let machine = begin(kafka, TOPIC, 1, "ada=1 eve=1").await?;
+    let command = line(&format!("{} --yes", accident(kafka, TOPIC, "ada=bad").await?));
+    put(kafka, TOPIC, 0, "eve").await?;
+    let eager = [("delete.retention.ms", "0"), ("segment.ms", "100"), ("min.cleanable.dirty.ratio", "0")];
+    kafka.set_configs(TOPIC, &eager.map(|(key, value)| (key, Some(value)))).await?;
+    eventually("the cleaner has removed the tombstone", LIMIT, || async {
+        put(kafka, TOPIC, 0, "other=1").await?;
+        Ok(kafka.records(TOPIC, 0, 0).await?.iter().all(|it| it.key.as_deref() != Some("eve")).then_some(()))
+    })
+    .await?;
+    machine.once(DATA, "", 0).await?;
+    let told = said(machine.sites.run(&command).await?, 1)?;
+    ensure!(told.contains("deleted later"), "{told}");
+    fs::write(machine.sites.directory().join("erased.txt"), "eve")?;
+    machine.sites.kagami(&format!("{command} --except-keys erased.txt")).await?;
+    ensure_table(kafka, TOPIC, "ada=1 other=1").await
+}
+
 async fn the_log_of_a_schema_registry_is_appended_whole(kafka: &Side) -> Result<()> {
     const TOPIC: &str = "_schemas";
     let key = |kind: &str, subject: &str| json!({ "keytype": kind, "subject": subject });
@@ -197,7 +239,7 @@ async fn the_log_of_a_schema_registry_is_appended_whole(kafka: &Side) -> Result<
 async fn a_group_gets_its_earlier_offsets(kafka: &Side) -> Result<()> {
     const BILLING: GroupOffset<'static> = GroupOffset { group: "billing", topic: "orders" };
     let machine = machine_for(kafka, BILLING.topic)?;
-    kafka.client().create_topic(BILLING.topic, 1, 1, &[]).await?;
+    kafka.client().create_topic(BILLING.topic, 2, 1, &[]).await?;
     kafka.write(BILLING.topic, 0, "order", 10).await?;
     BILLING.commit(kafka.client(), 4, -1).await?;
     machine.once(DATA, "", 0).await?;
@@ -217,8 +259,27 @@ async fn a_group_gets_its_earlier_offsets(kafka: &Side) -> Result<()> {
     revert(&machine, &format!("{flags} --yes")).await?;
     BILLING.becomes(kafka.client(), 4).await?;
 
+    // Its first offset in the second partition comes after the point.
+    kafka.write(BILLING.topic, 1, "late", 3).await?;
     let mut consumer = tokio::process::Command::new("kcat");
-    consumer.args(["-b", &kafka.bootstrap, "-q", "-f", "", "-G", "billing", BILLING.topic]);
+    consumer.args([
+        "-b",
+        &kafka.bootstrap,
+        "-q",
+        "-f",
+        "",
+        "-X",
+        "auto.offset.reset=earliest",
+        "-G",
+        "billing",
+    ]);
+    let mut reading = tokio::process::Command::new("kcat");
+    reading.args(consumer.as_std().get_args()).args(["-e", BILLING.topic]);
+    ensure!(reading.status().await?.success(), "kcat has failed");
+    let told = revert(&machine, &format!("{flags} --yes")).await?;
+    ensure!(told["revert"]["read_again"] == 9, "{told}");
+
+    consumer.arg(BILLING.topic);
     let consumer = consumer.kill_on_drop(true).spawn()?;
     let dry_run = line(&format!("{flags} --dry-run"));
     machine.sites.run_until(&dry_run, |told| told.code == 1 && told.errors.contains("has members")).await?;
@@ -271,6 +332,18 @@ async fn deleted_acls_return_and_a_later_revocation_stays(kafka: &Side) -> Resul
     becomes("bdx").await?;
     let preview = machine.sites.kagami(&line(&format!("{flags} --dry-run"))).await?;
     machine.sites.kagami(&format!("{} --delete-created --yes", advice_in(&preview)?)).await?;
+    becomes("abd").await?;
+
+    machine.once(DATA, "", 0).await?;
+    let point = machine.sites.json(&format!("backup check {STORE}")).await?.1["point"].clone();
+    kafka.client().call_any(create_acls(&of("y")).into(), 3).await?;
+    becomes("abdy").await?;
+    let command = line(&format!("--acls --since {point} --delete-created --yes"));
+    let refusal = said(machine.sites.run(&command).await?, 1)?;
+    let until =
+        refusal.split_once("--until ").and_then(|it| it.1.split(". ").next()).context(refusal.clone())?;
+    machine.once(DATA, "", 0).await?;
+    machine.sites.kagami(&format!("{command} --until {until}")).await?;
     becomes("abd").await?;
     let configs = machine.sites.kagami(&format!("backup dump {STORE} --configs")).await?;
     ensure!(serde_json::from_str::<Value>(&configs)?["topic"] == "salaries", "{configs}");
