@@ -358,11 +358,8 @@ fn a_known_loss_needs_consent_and_names_the_point_before_it() {
     backup.topics[0].partitions[0].absent = gaps(&[(120, 130)]);
     let plan = Plan::of(&backup, &live, &Choice::default(), false);
     assert_eq!(plan.losses, ["orders-0: the bucket has lost the offsets 120 to 129."]);
-    assert!(
-        ["--point 41.", "--accept-loss"].iter().all(|words| plan.obstacles[0].contains(words)),
-        "{:?}",
-        plan.obstacles
-    );
+    assert!(plan.obstacles[0].contains("--accept-loss"), "{:?}", plan.obstacles);
+    assert_eq!(plan.better_point, Some((41, 0)));
     assert!(Plan::of(&backup, &live, &Choice::default(), true).obstacles.is_empty());
 }
 
