@@ -6,7 +6,7 @@ use super::reference::page;
 use crate::Cli;
 
 /// These verbs change no cluster and replace no file of a node. The console has its own previews.
-const ONLY_LOOK: &str = "status, console, runbook, completion, manual, dev, demo, verify, mirror verify, mirror list, \
+const ONLY_LOOK: &str = "status, console, runbook, completion, manual, dev, demo, backup dump, mirror verify, mirror list, \
     mirror describe, mirror history, quorum describe, quorum backup, storage random-uuid, master-key list, acl list, \
     topic list, topic describe, topic dump, group list, group describe, user list, user describe, quota list, \
     quota describe, broker list, quorum check-shrink, remote points, standby up, backup list, backup check, \
@@ -61,8 +61,7 @@ fn each_help_text_ends_with_two_examples_of_its_verb() {
             let matches = Cli::command().try_get_matches_from(words.map(|word| word.trim_matches('\'')));
             let shown =
                 crate::mode(&matches.unwrap_or_else(|error| panic!("{example}: {error}")), false).command;
-            // An old name may show the new name.
-            assert!(shown == name || verb.is_hide_set(), "{name}: {example}");
+            assert!(shown == name, "{name}: {example}");
         }
     }
 }
