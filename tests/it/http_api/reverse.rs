@@ -14,7 +14,7 @@ async fn failed_over(mut configs: Value) -> Result<(Pair, Api, Api)> {
     let (paris, berlin) = (Api::of(&pair.source.cluster, 101), Api::of(&pair.here.cluster, 101));
     configs["bootstrap.servers"] = pair.source.bootstrap().into();
     berlin.expect(201, "PUT /v1/mirrors/dr", json!({"configs": configs})).await?;
-    berlin.operate(OPERATIONS, json!({"kind": "add"}), "done").await?;
+    berlin.operate(OPERATIONS, json!({"kind": "add", "topics": [TOPIC]}), "done").await?;
     pair.caught_up(TOPIC, 0).await?;
     berlin.operate(OPERATIONS, json!({"kind": "failover"}), "done").await?;
     let own = json!({"bootstrap.servers": pair.here.bootstrap(), "mirror.groups.exclude": "own"});

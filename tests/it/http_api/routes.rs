@@ -161,6 +161,7 @@ async fn bad_input_and_foreign_pages_change_nothing() -> Result<()> {
     api.operate(OPERATIONS, json!({"kind": "failover", "dry_run": true}), "done").await?;
 
     let mirror = api.get_until("/v1/mirrors/dr", |mirror| mirror["ready"] == true).await?;
+    let configs = json!({"bootstrap.servers": pair.source.bootstrap(), "mirror.topics.include": ".*"});
     assert_eq!((&mirror["partitions"][0]["state"], &mirror["configs"]), (&json!("MIRRORING"), &configs));
     Ok(())
 }

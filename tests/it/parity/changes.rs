@@ -200,7 +200,7 @@ async fn a_topic_is_added_drilled_removed_and_comes_back_only_with_consent() -> 
         );
         berlin.shows(via, "off", &[]).await?;
 
-        seen.push(berlin.order(via, MIRROR, "remove --topic orders --wait", &[of_topic("failover")]).await?);
+        seen.push(berlin.order(via, MIRROR, "failover --topic orders --yes", &[of_topic("failover")]).await?);
         berlin.side.write(TOPIC, 0, batch(&["only at berlin"])).await?;
         seen.push(berlin.order(via, MIRROR, "add --topic orders", &[of_topic("add")]).await?);
         berlin.side.await_end(TOPIC, 0, 2).await?;

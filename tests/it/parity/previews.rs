@@ -15,7 +15,9 @@ const OPERATIONS: &str = "POST /v1/mirrors/dr/operations";
 async fn mirrored() -> Result<(Site, Site)> {
     let Pair { source, here } = start(spec(1), spec(1)).await?;
     let (paris, mut berlin) = (Site::of(source), Site::of(here));
-    berlin.api.mirror(&paris.side).await?;
+    let mirror = json!({"configs": {"bootstrap.servers": paris.side.bootstrap()}});
+    berlin.api.expect(201, "PUT /v1/mirrors/dr", mirror).await?;
+    berlin.api.operate(OPERATIONS, json!({"kind": "add", "topics": [TOPIC]}), "done").await?;
     berlin.side.await_end(TOPIC, 0, 1).await?;
     Ok((paris, berlin))
 }

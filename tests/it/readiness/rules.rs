@@ -50,7 +50,9 @@ async fn await_warnings(here: &Access, wanted: &[&str]) -> Result<()> {
     const CODES: [&str; 6] =
         ["clients_in_doubt", "not_checked", "protocol_missing", OPENNESS, CODE, "users_differ"];
     eventually(&format!("the warnings {wanted:?}"), LIMIT, || async {
-        let status: Value = serde_json::from_str(&kagami(here, "status -o json").await?)?;
+        // The status fails while the source is away.
+        let status: Value =
+            serde_json::from_str(&here.kagami("admin", &["status", "-o", "json"]).await?.output)?;
         let has =
             |code: &&str| status["findings"].as_array().into_iter().flatten().any(|it| it["code"] == *code);
         ensure!(Vec::from_iter(CODES.into_iter().filter(has)) == wanted, "{}", status["findings"]);

@@ -69,7 +69,7 @@ async fn control_characters_in_names_reach_no_terminal_and_no_page() -> Result<(
     let visitor = Visitor::of(&stage, "").await?;
     let page = visitor.await_page("/groups", SHOWN).await?;
     ensure!(is_harmless(&page), "{page:?}");
-    let link = between(&page, r#"scope="row"><a href=""#, "\"")?.replace("&amp;", "&");
+    let link = between(&page, r#"class="wraps"><a href=""#, "\"")?.replace("&amp;", "&");
     let page = visitor.await_page(&link, "group describe").await?;
     ensure!(is_harmless(&page), "{page:?}");
     let offered = between(&page, "<code>kagami ", "</code>")?;

@@ -373,6 +373,7 @@ impl Preview {
                 ));
             }
             texts.extend(match self.fence {
+                _ if self.topics.is_empty() => None,
                 Fence::UnlessLeadersAnswer => Some(format!(
                     "It does not fence {source} while the leaders there answer. To fence it anyway, add --fence-source."
                 )),

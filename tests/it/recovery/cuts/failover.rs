@@ -51,7 +51,6 @@ async fn cases_09_10_11_15_a_failover_cuts_what_it_has_shown_and_only_what_it_ha
         (&seen["missing"]["cut_records"], &seen["missing"]["open_transactions"]),
         (&json!(31), &json!(1))
     );
-    action(&stage, "remove --cluster berlin --all --dry-run", 0).await?;
     for keys in ["paris\n", "\n", "\x04"] {
         let mut asking = stage.sites.spawn_on_terminal(&format!("mirror {line}"))?;
         let page = asking.await_text("Type the mirror's name").await?;

@@ -10,7 +10,7 @@ async fn a_copy_that_lacks_a_partition_is_not_equal() -> Result<()> {
     stage.mirror(&[("orders", 1)]).await?;
     action(&stage, "failover --cluster berlin --all", 0).await?;
     stage.paris.add_second_partition("orders").await?;
-    let rows = action(&stage, "mirror verify --cluster berlin", 1).await?;
+    let rows = action(&stage, "verify --cluster berlin", 1).await?;
     ensure!(
         rows[0]["result"] == "equal" && rows[1]["partition"] == 1 && rows[1]["missing"].is_null(),
         "{rows}"
