@@ -330,18 +330,18 @@ fn advise(place: &Place, problems: &Problems, backup: &Backup, open: &[&Incident
              give `kagami backup run` the flag --no-acls."
         );
     }
+    if let Some((id, time_ms)) =
+        backup.better_point.filter(|_| problems.has(|it| matches!(it, Trouble::Loss(_))))
+    {
+        println!("The newest point from before that loss is of {}. To restore it, run:", time(time_ms));
+        println!("  {}", output::next(place.restore(&format!("--point {id}"))));
+    }
     if !problems.1.is_empty() {
         println!(
             "The next `kagami backup run` uploads these records again, if Kafka or its directory has them. After damage \
              that only --read-data finds, give it that flag once. To give up what it cannot repair, run:\n  {}",
             output::next(place.accept(problems.1.iter().map(String::as_str)))
         );
-    }
-    if let Some((id, time_ms)) =
-        backup.better_point.filter(|_| problems.has(|it| matches!(it, Trouble::Loss(_))))
-    {
-        println!("The newest point from before that loss is of {}. To restore it, run:", time(time_ms));
-        println!("  {}", output::next(place.restore(&format!("--point {id}"))));
     }
     place.print_incidents(open);
     if !open.is_empty() {

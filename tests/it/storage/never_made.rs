@@ -38,6 +38,7 @@ async fn a_log_counts_as_lost_after_a_crash_only_if_the_broker_has_made_it() -> 
     side.client.call_at(&controller, request.into(), 3).await?;
     side.kill(1)?;
     side.restart(1)?;
+    side.heed(1);
     side.write("new", 0, batch(&["first"])).await?;
     side.write("orders", 1, batch(&["first"])).await?;
     await_status(&side, 0, &[]).await?;
