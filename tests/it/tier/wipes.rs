@@ -168,6 +168,8 @@ async fn delete_records_in_steps_raises_one_alarm_that_ends_with_the_last_whole_
     for start in [30, 60, 100] {
         stage.paris.delete_records(TOPIC, 0, start).await?;
         await_offsets(&stage.berlin, TOPIC, start, 100).await?;
+        // A pause between two steps ends no accident.
+        await_fresh_point(&s3, "/points/").await?;
     }
     let whole = await_point(&stage.berlin, TOPIC, |point| point["topic"]["offsets"] == 100).await?;
     let command = restore_in(&await_alarm(&stage, &[TOPIC]).await?, TOPIC)?;

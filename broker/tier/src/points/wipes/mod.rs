@@ -344,8 +344,9 @@ impl<'a> Comparison<'a> {
         if let Some(place) = own.iter().position(|loss| loss.cause == cause && loss.balance > 0) {
             let loss = &mut own[place];
             loss.balance = loss.balance.saturating_add(lost).saturating_sub(gained).max(0);
-            // A wipe that has stopped, or that would take more than its point has, must not swallow the next one.
-            if loss.is_wipe && (lost == 0 || loss.balance > loss.size.saturating_add(loss.size / 10)) {
+            // A wipe must not swallow the loss of records that its point lacks.
+            let is_refilled = lost == 0 && gained > 0;
+            if loss.is_wipe && (is_refilled || loss.balance > loss.size.saturating_add(loss.size / 10)) {
                 loss.balance = 0;
             } else if lost > 0 {
                 loss.risen_ms = self.next.written_ms;
