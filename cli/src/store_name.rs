@@ -22,7 +22,11 @@ const FIRST_ANSWER: Duration = Duration::from_secs(30);
 
 /// Each call of this store survives a passing error.
 pub fn open(config: &StoreConfig) -> Result<Store, OpenError> {
-    let patience = Patience::new(LONGEST_OUTAGE, |error| eprintln!("kagami: {error}; trying again"));
+    open_for_outage(config, LONGEST_OUTAGE)
+}
+
+pub fn open_for_outage(config: &StoreConfig, longest: Duration) -> Result<Store, OpenError> {
+    let patience = Patience::new(longest, |error| eprintln!("kagami: {error}; trying again"));
     Store::open_with(config, Some(patience))
 }
 

@@ -26,13 +26,16 @@ use crate::mirror::exclusion::{self, ConfigConsent};
 use crate::mirror::wish::is_connection_key;
 use crate::session::Session;
 
+/// A mirror copies the last three types only if a rule names them.
+const KAFKAS_ACLS: &str = "TOPIC,GROUP,TRANSACTIONAL_ID,CLUSTER,USER,DELEGATION_TOKEN";
+
 /// With the credentials that Kafka's file has now.
 pub fn configs(job: &Job) -> Result<BTreeMap<String, String>, Failure> {
     let fixed = [
         (purpose::PURPOSE, purpose::BACKUP),
         (INCLUDE, job.choice.include.as_str()),
         ("mirror.quotas.include", "*"),
-        ("mirror.acl.include", if job.arguments.no_acls { "NONE" } else { "*,CLUSTER" }),
+        ("mirror.acl.include", if job.arguments.no_acls { "NONE" } else { KAFKAS_ACLS }),
         // The earlier points have a deleted ACL, and a short run would never see the end of a delay.
         ("mirror.acl.sync.delete.delay.ms", "0"),
     ];

@@ -73,6 +73,7 @@ use crate::{interrupt, output, store_name};
 
 /// For one request to the nodes.
 const PATIENCE: Duration = Duration::from_secs(60);
+const PROBE_PATIENCE: Duration = Duration::from_secs(10);
 /// For the last point. A container gets only a few seconds more to stop.
 const LAST_POINT_PATIENCE: Duration = Duration::from_secs(6);
 const KAFKA_PATIENCE: Duration = Duration::from_secs(30);
@@ -179,6 +180,12 @@ struct Job {
 }
 
 impl Job {
+    /// A full bucket answers with an error that may pass. It has just answered reads, so this waits only briefly.
+    async fn check_store(&self) -> Result<(), Failure> {
+        let probed = store_name::open_for_outage(self.store.config(), PROBE_PATIENCE).map_err(refused)?;
+        Box::pin(store::check(&probed)).await.map_err(refused)
+    }
+
     fn new(arguments: Arguments) -> Result<Job, Failure> {
         let (began, began_ms) = (Instant::now(), now_ms());
         let choice = Choice::new(&arguments.topics, &arguments.excluded, arguments.keep)?;
@@ -325,7 +332,7 @@ async fn attempt(
     let (origin, state) = Box::pin(Origin::find(job, kafka_id, is_spoiled)).await?;
     job.memory.replace(state.claim.memory.clone());
     // A full store fails the check too, and only this process can make room in it.
-    let unusable = Box::pin(store::check(&job.store)).await.err().map(refused);
+    let unusable = Box::pin(job.check_store()).await.err();
     match (&origin, &unusable) {
         (Origin::Nothing, Some(failure)) => return Err(refused(failure)),
         // Otherwise a kill could leave a claim in the store that the directory takes for another process's.

@@ -8,7 +8,6 @@ use broker::tier::points::account::Account;
 use broker::tier::points::format::{PointName, Summary};
 use broker::tier::points::reading::{self, ReadError};
 use broker::tier::points::wipes::is_deleted_at_source;
-use broker::tier::store;
 use common::ids::{MetadataOffset, TopicId, TopicIdPartition};
 use common::metadata::MetadataImage;
 use common::names::is_valid_topic_name;
@@ -218,7 +217,7 @@ impl<'a> Watch<'a> {
                 Box::pin(tending::act(job, nodes, &mut self.local, judged)).await?;
             }
             let swept = Box::pin(tending::sweep(job, nodes, judged.as_ref(), true)).await;
-            Box::pin(store::check(&job.store)).await.map_err(|why| refused(format!("{why}. {IF_FULL}")))?;
+            Box::pin(job.check_store()).await.map_err(|why| refused(format!("{why}. {IF_FULL}")))?;
             swept?;
         }
         Box::pin(mend_owner(job, nodes)).await?;
