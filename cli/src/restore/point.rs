@@ -113,7 +113,7 @@ impl Bucket {
         let deleted = Vec::from_iter(judged.verdict.incidents.iter().filter(is_deleted));
         Box::pin(judged.add_earlier_acls(self.objects.store(), &deleted, &mut found.snapshot)).await?;
         let mut backup = Box::pin(self.read_point((&judged, &found), wanted, now_ms)).await?;
-        for (id, why) in &found.skipped {
+        for (id, why) in found.skipped.iter().filter(|_| wanted.point.is_none()) {
             let name = format!("what the newer point {id} adds");
             backup.losses.push(Loss::new(Kind::Topic, &name, &format!("it cannot be read: {why}")));
         }
