@@ -372,17 +372,18 @@ impl Stage {
         let controller = active_controller(&self.cluster).await?;
         self.cluster.kill(controller)?;
         let begin = Instant::now();
-        let remove = [
+        let failover = [
             "mirror",
-            "remove",
+            "failover",
             "--bootstrap-controller",
             &controllers,
             "--mirror",
             MIRROR,
             "--all",
-            "--wait",
+            "--no-fence-source",
+            "--yes",
         ];
-        kagami(&remove).await?;
+        kagami(&failover).await?;
         note(&format!(
             "failed over in {:.2} s, right after kill -9 of controller {controller}",
             begin.elapsed().as_secs_f64()
@@ -412,7 +413,7 @@ impl Stage {
         let expected: Vec<i64> = last_mirrored.iter().map(|offset| offset + 1).collect();
         ensure!(committed == expected, "last stable offsets {committed:?}, expected {expected:?}");
         // Removed again: done already.
-        kagami(&remove).await?;
+        kagami(&failover).await?;
         Ok(())
     }
 

@@ -68,13 +68,14 @@ pub async fn run() -> Result<()> {
     let controllers = here.bootstrap_controller();
     kagami(&[
         "mirror",
-        "remove",
+        "failover",
         "--bootstrap-controller",
         &controllers,
         "--mirror",
         MIRROR,
         "--all",
-        "--wait",
+        "--no-fence-source",
+        "--yes",
     ])
     .await?;
     for (partition, end) in ends.iter().enumerate() {

@@ -189,7 +189,7 @@ async fn restart_at(
     applications.kill(&LIBRARIES);
     applications.failures.clear();
     applications.forget_acknowledgements();
-    mirror.command(&["remove", "--all", "--wait"]).await?;
+    mirror.command(&["failover", "--all", "--no-fence-source", "--yes"]).await?;
     applications.start(&LIBRARIES, mirror.server, Settings::Quick).await?;
     applications.check_log(mirror.server).await?;
     applications.go_on().await?;
