@@ -68,7 +68,15 @@ pub fn note(judged: &Judged, found: &FoundPoint, wanted: &Wanted<'_>, backup: &m
     let marks =
         if found.id == judged.newest.id { verdict.account.marks.clone() } else { marks_of(&found.snapshot) };
     for mark in marks.iter().filter(|mark| mark.topic.as_deref().is_none_or(is_chosen)) {
+        let is_deleted = verdict.incidents.iter().any(|it| {
+            it.cause == LossCause::Deleted
+                && mark.topic.as_ref() == Some(&it.topic)
+                && backup.topics.iter().any(|saved| saved.id == it.id.0)
+        });
         let (kind, name) = match mark.lack {
+            // The point has the deleted topic whole. These marks are of its end, and of the topic that has its name now.
+            Lack::Configs if is_deleted => continue,
+            Lack::Topic if is_deleted && wanted.point.is_some() => continue,
             // The point has the named topics, whatever else it lacks.
             Lack::Topic if mark.topic.is_none() && !named.is_empty() => continue,
             Lack::Topic | Lack::Records | Lack::Unmatched => (Kind::Topic, "some topics"),
