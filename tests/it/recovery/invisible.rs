@@ -84,11 +84,11 @@ async fn control_characters_in_names_reach_no_terminal_and_no_page() -> Result<(
     let mut producer = Producer::start(&stage.paris.bootstrap(), NAME, Version::Two, 600_000).await?;
     producer.send("orders", 0, &values("open", 3)).await?;
     group.commit(&stage.paris.bootstrap(), 13, -1).await?;
-    let names_it = |told: &Outcome| told.output.contains("transactional id");
+    let names_it = |told: &Outcome| told.output.contains("pay");
     let status = stage.sites.run_until("status --cluster berlin", names_it).await?;
-    ensure!(is_harmless(&status.output) && status.output.contains("pay"), "{status:?}");
-    let page = visitor.await_page("/", "transactional id").await?;
-    ensure!(is_harmless(&page) && page.contains("pay"), "{page:?}");
+    ensure!(is_harmless(&status.output) && status.output.contains("transactional id"), "{status:?}");
+    let page = visitor.await_page("/", "pay").await?;
+    ensure!(is_harmless(&page) && page.contains("transactional id"), "{page:?}");
     Ok(())
 }
 

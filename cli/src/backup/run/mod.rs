@@ -73,7 +73,7 @@ use crate::{interrupt, output, store_name};
 
 /// For one request to the nodes.
 const PATIENCE: Duration = Duration::from_secs(60);
-const PROBE_PATIENCE: Duration = Duration::from_secs(10);
+const SHORT_OUTAGE: Duration = Duration::from_secs(10);
 /// For the last point. A container gets only a few seconds more to stop.
 const LAST_POINT_PATIENCE: Duration = Duration::from_secs(6);
 const KAFKA_PATIENCE: Duration = Duration::from_secs(30);
@@ -182,7 +182,7 @@ struct Job {
 impl Job {
     /// A full bucket answers with an error that may pass. It has just answered reads, so this waits only briefly.
     async fn check_store(&self) -> Result<(), Failure> {
-        let probed = store_name::open_for_outage(self.store.config(), PROBE_PATIENCE).map_err(refused)?;
+        let probed = store_name::open_for_outage(self.store.config(), SHORT_OUTAGE).map_err(refused)?;
         Box::pin(store::check(&probed)).await.map_err(refused)
     }
 
@@ -199,7 +199,13 @@ impl Job {
         if config.url.kind == StoreKind::Directory {
             directory::check_store(&arguments.directory, Path::new(&config.url.bucket))?;
         }
-        let store = store_name::open(&StoreConfig { is_read_only: false, ..config }).map_err(refused)?;
+        let config = StoreConfig { is_read_only: false, ..config };
+        // A process that keeps running tries again by itself, and must report an outage meanwhile.
+        let store = match arguments.once {
+            true => store_name::open(&config),
+            false => store_name::open_for_outage(&config, SHORT_OUTAGE),
+        };
+        let store = store.map_err(refused)?;
         let directory = Directory::lock(&arguments.directory)?;
         let (memory, advanced_at) = (RefCell::default(), Cell::new(began));
         Ok(Job {
