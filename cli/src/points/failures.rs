@@ -55,4 +55,3 @@ pub fn unread(error: impl BucketError) -> Failure {
 pub fn unusable(why: impl ToString) -> Failure {
     Failure::refused(format!("the bucket: {}", why.to_string()))
 }
-

@@ -33,4 +33,3 @@ pub fn set_aside_by_name(topic: &TopicImage) -> Option<(&str, i64)> {
     let (day, time) = time.split_once('T')?;
     Some((name, since_epoch_ms(&format!("{day}T{}", time.replace('-', ":")))?))
 }
-
